@@ -96,6 +96,10 @@ export const clientErrors = {
     'value-unproven': 'the proof does not show this value for this key; check the key, or ask another replica',
     'list-unproven': 'the proof does not show the first entries of this range; check the range, or ask another node',
     'outcome-unproven': 'the proof does not show this outcome; check the transaction, or ask another node',
+    'proof-outdated':
+      'the signatures no longer count, because keys have changed or the block was repaired or dropped; renew the proof with `renewProof` or `synod verify --renew`',
+    'proof-changed':
+      'the network now proves another answer than the old file, which was not renewed; ask the question again',
     'proof-invalid': 'the file proves nothing in this chain',
     'receipt-invalid': 'the receipt proves nothing in this chain; check the file and the genesis',
     'epoch-fork':

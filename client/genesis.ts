@@ -48,6 +48,7 @@ export const chainIdOf = (genesisBytes: Bytes): Bytes => readGenesis(native, gen
  * @param options.epochs the epochs that the verifier knows: `client.epochs`, or its `proofs`, which are verified at
  *   each call
  * @throws {@link ClientError} `receipt-invalid`, with the cause in `details.reason`.
+ * @throws {@link ClientError} `proof-outdated` if its signers' keys are no longer in force.
  * @throws {@link ClientError} `genesis-invalid`, `genesis-older`, `option-unknown` or `option-invalid` for the other
  *   arguments.
  */
@@ -66,8 +67,9 @@ export function verifyReceipt(
   )
     throw new ClientError('option-invalid', { option: 'epochs' });
   const proven = verifyTransactionReceipt(text, { genesis, crypto: native, epochs });
-  if ('refused' in proven) throw new ClientError('receipt-invalid', { reason: proven.refused });
-  return proven;
+  if (!('refused' in proven)) return proven;
+  const code = proven.refused === 'inclusion-unproven' ? 'proof-outdated' : 'receipt-invalid';
+  throw new ClientError(code, { reason: proven.refused });
 }
 
 /**

@@ -52,7 +52,7 @@ import type { ChainState } from './engine/chain-state.ts';
 import type { Grants } from './engine/grants.ts';
 import type { EpochDocument } from './epoch/document.ts';
 import type { BundleExplanation, Explanation, HeightExplanation, PoolExplanation, UplinkLoad } from './explanation.ts';
-import type { EpochProof } from './verify/epoch-chain.ts';
+import type { EpochProof } from './verify/epoch-proof.ts';
 import type { ReplicaMessage, ReplicaPledge, Verified } from './wire/replica-messages.ts';
 
 export interface Core {

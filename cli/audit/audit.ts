@@ -160,7 +160,7 @@ const longest = (genesis: Genesis, sources: readonly Source[]): EpochChain =>
 /** The commit certificates of the last blocks of all epochs that have ended. */
 function endsOf({ proofs }: EpochChain): Certificate[] {
   return proofs.flatMap((bytes) => {
-    const proof = decodeEpochProof(bytes);
+    const proof = decodeEpochProof(native.sha256, bytes);
     return 'refused' in proof ? [] : [proof.certificate]; // verified proofs always decode
   });
 }

@@ -302,7 +302,7 @@ export function* continuationsIn(sources: readonly Source[], files: readonly Cha
   const ends = new Map<string, Continuation['end'] & Pick<Source, 'epochs'>>();
   for (const { epochs } of sources)
     for (const bytes of epochs.proofs) {
-      const proof = decodeEpochProof(bytes);
+      const proof = decodeEpochProof(native.sha256, bytes);
       if (!('refused' in proof)) ends.set(toHex(proof.certificate.hash), { ...proof, epochs });
     }
   for (const { epochs, runs } of files)
@@ -320,7 +320,7 @@ export function* continuationsIn(sources: readonly Source[], files: readonly Cha
 /** Returns an epoch's last block, from the epoch proof. Null if the end is unknown. */
 function endOf({ file, epochs }: Pick<Source, 'file' | 'epochs'>, epoch: number): Branch | null {
   const bytes = epochs.proofs[epoch];
-  const proof = bytes === undefined ? null : decodeEpochProof(bytes);
+  const proof = bytes === undefined ? null : decodeEpochProof(native.sha256, bytes);
   if (proof === null || 'refused' in proof) return null; // verified proofs always decode
   const { certificate, headerBytes } = proof;
   return { sources: [file], hash: certificate.hash, certificates: [certificate], headers: [headerBytes], epochs };

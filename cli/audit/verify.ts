@@ -2,29 +2,27 @@
 // client/proofs/verify-proof.ts recognises the kind, verifies the proof, and says what was proved.
 //
 // The command trusts only the genesis document and the hashes of accepted recoveries. So it never takes the genesis
-// document from the current folder by default, which the sender of the file may have filled. Only `--complete` uses the
+// document from the current folder by default, which the sender of the file may have filled. Only `--renew` uses the
 // network.
 //
-// The output also names the limits of a proof. Under Paxos and Raft, a proof holds only if no member lies. After a
-// recovery, a proof also rests on the operators' choice of where the history went on.
-//
-// Example: a receipt is of epoch 0, and `--epochs` shows that epoch 0 has ended. The old keys may have leaked since, so
-// their signatures alone are refused. `--complete` fetches an inclusion proof, which shows that the block lies below
-// the end of epoch 0, and the receipt is valid again.
+// Example: an outcome was signed in epoch 0, and `--epochs` shows that one of its three signers has left. The old key
+// may have leaked since, so the proof is refused. `--renew` fetches the outcome with the present members' signatures.
 
 import { statSync } from 'node:fs';
 import { ClientError } from '../../client/errors.ts';
 import { accepting } from '../../client/genesis.ts';
+import { renewProof } from '../../client/proofs/renew-proof.ts';
 import { verifyProof } from '../../client/proofs/verify-proof.ts';
 import { visibleJson } from '../../crypto/exact-text.ts';
 import { readTextFile } from '../../keys/text-file.ts';
-import { type EpochChain, parseReceipt } from '../../protocol/verify/verify.ts';
+import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { RECEIPT_CHARS_MAX } from '../../protocol/verify/verify-receipt.ts';
 import { replaceText } from '../../storage/files.ts';
 import { chunksOf } from '../shared/chain-file.ts';
-import { readerCommand, readerKey, withClient } from '../shared/clients.ts';
+import { readerCommand, readerKey, urlOf, withClient } from '../shared/clients.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
+import { firstBytes } from '../shared/input-files.ts';
 import { findGenesis, findNetwork, findTrustedGenesis } from '../shared/network.ts';
 import { collected, type OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
@@ -39,14 +37,13 @@ const define = () =>
     .argument(
       '<file>',
       'the proof: a receipt from `synod submit --receipt`, blocks from `synod export`, a file from `synod ' +
-        "evidence --out`, or a proof of an application's result or state from the SDK, the HTTP API or the block " +
-        'explorer',
+        "evidence --out`, a block, a checkpoint, a file of epochs, or a proof of an application's result or state " +
+        'from the SDK, the HTTP API or the block explorer',
     )
     .option(
-      '--complete',
-      "use this if a receipt is refused because the network was reconfigured after it, so that the old members' " +
-        'signatures are no longer enough; the command then goes online, fetches a proof that the chain still ' +
-        "includes the receipt's block, and adds it to the file",
+      '--renew',
+      'use this if a proof is refused as outdated, because keys were replaced or blocks were repaired after it; the ' +
+        'command then goes online, fetches a proof of the same fact that counts now, and replaces the file with it',
     )
     .option(
       '--recovery <hash>',
@@ -61,13 +58,13 @@ const define = () =>
       `
 Take the genesis file from a source that you trust. This command never uses the current folder by default, because
 the sender of a proof could have put a false genesis file there.
-Keys that were replaced in a reconfiguration may have leaked. If you give --epochs, old signatures alone are not
-enough: the proof must also show that its block is part of the history that led to the current members.
+Keys that were replaced in a reconfiguration may have leaked. If you give --epochs, a proof is valid only while the
+keys of enough of its signers are in force. After that, renew it with --renew.
 
 Examples:
   $ synod verify hello.receipt --network net/genesis.json
   $ synod verify hello.receipt --network net/genesis.json --epochs net.epochs
-  $ synod verify hello.receipt --network net --complete
+  $ synod verify hello.receipt --network net --renew
   $ synod verify net.chain --network net/genesis.json --json
   $ synod verify net.witness --network net/genesis.json`,
     );
@@ -78,26 +75,37 @@ export const verifyCommand = () => define().action(verify);
 
 async function verify(file: string, options: Options): Promise<void> {
   const genesis = accepting(findTrustedGenesis(options), options.recovery);
-  const epochs = options.complete === true ? await complete(file, options) : loadEpochs(genesis, options.epochs);
+  const epochs = options.renew === true ? await renew(file, options) : loadEpochs(genesis, options.epochs);
   const known = { epochs: epochs.proofs, recoveries: genesis.recoveries ?? [] };
-  const { text, ...fields } = await verifyProof(chunksOf(file), findGenesis(options).document, known).catch((error) => {
+  const { text, ...fields } = await verified(file, chunksOf(file), findGenesis(options).document, known);
+  await writeLine(options.json === true ? visibleJson({ valid: true, ...fields }) : text);
+}
+
+/** [PRF-6] Replaces the file with a renewed proof of the same fact. Returns the epochs in which that proof is valid. */
+async function renew(file: string, options: Options): Promise<EpochChain> {
+  if (statSync(file).size > RECEIPT_CHARS_MAX || /^synod[-/]/.test(Buffer.from(firstBytes(file)).toString()))
+    throw usageError('--renew is for receipts and for answers of an application', 'Export or fetch this file again.');
+  const found = findNetwork(options);
+  const network = { ...found, genesis: accepting(found.genesis, options.recovery) };
+  const key = await readerKey(options, network);
+  return withClient({ network, key }, async (client) => {
+    const { epochs } = client;
+    const known = { epochs: epochs.proofs, recoveries: network.genesis.recoveries ?? [] };
+    const urls = epochs.last.members
+      .flatMap((member) => urlOf(member, network.replicas, epochs) ?? [])
+      .map((url) => ({ url, key }));
+    const renewed = await renewProof(readTextFile(file), { genesis: network.document, urls, client, ...known });
+    await verified(file, renewed, network.document, known);
+    await replaceText(file, `${renewed}\n`);
+    return epochs;
+  });
+}
+
+/** Returns what the content of the file proves. Throws a complaint if it proves nothing. */
+const verified = (file: string, ...args: Parameters<typeof verifyProof>) =>
+  verifyProof(...args).catch((error) => {
     if (!(error instanceof ClientError) || error.code !== 'proof-invalid') throw error;
     const { reason, at, remedy } = error.details;
     const sentence = `not proved: ${file}${at === '' ? '' : `: ${at}`}`;
     throw new Complaint({ refused: String(reason), sentence, remedy: String(remedy) });
   });
-  await writeLine(options.json === true ? visibleJson({ valid: true, ...fields }) : text);
-}
-
-/** [WIRE-42] Replaces the file with the completed receipt. Returns the epochs against which it is now valid. */
-async function complete(file: string, options: Options): Promise<EpochChain> {
-  const receipt = parseReceipt(statSync(file).size > RECEIPT_CHARS_MAX ? '' : readTextFile(file));
-  if ('refused' in receipt)
-    throw usageError('--complete is for receipts', 'A chain file is written again by `synod export`.');
-  const network = findNetwork(options);
-  return withClient({ network, key: await readerKey(options, network) }, async (client) => {
-    const completed = await client.complete(receipt);
-    await replaceText(file, `${JSON.stringify(completed)}\n`);
-    return client.epochs;
-  });
-}

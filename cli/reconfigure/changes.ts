@@ -69,7 +69,7 @@ async function epochsOf(options: EpochOptions): Promise<EpochChain> {
 /** [OPS-5] The signers are named as in the epoch that their change ended. */
 function historyOf({ proofs, documents }: EpochChain) {
   return proofs.map((bytes, index) => {
-    const proof = decodeEpochProof(bytes);
+    const proof = decodeEpochProof(native.sha256, bytes);
     assert(!('refused' in proof), 'a verified proof decodes');
     const control = decodeControl(native.sha256, proof.control);
     assert(!('refused' in control), 'a verified change decodes');

@@ -325,7 +325,7 @@ async function submit(file: string, options: OptionsOf<typeof defineSubmit>): Pr
  */
 function outcomeOf(epochs: EpochChain, control: Control): EpochDocument | undefined {
   for (const next of epochs.documents.slice(control.body.epoch + 1)) {
-    const proof = decodeEpochProof(epochs.proofs[next.epoch - 1]!); // every later epoch has its proof
+    const proof = decodeEpochProof(native.sha256, epochs.proofs[next.epoch - 1]!); // every later epoch has its proof
     const end = 'refused' in proof ? proof : decodeControl(native.sha256, proof.control);
     assert(!('refused' in end), 'a proof that was checked holds');
     if (equalBytes(end.digest, control.digest)) return next;

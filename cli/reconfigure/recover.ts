@@ -46,10 +46,11 @@ import {
   decodeEpochProof,
   type EpochChain,
   type EpochDocument,
+  type EpochProof,
   encodeControl,
   encodeControlBody,
-  encodeEpochProof,
   parseReceipt,
+  recoveryChanges,
   recoveryIn,
 } from '../../protocol/verify/verify.ts';
 import { decodeCertificate, encodeCertificate, isRefusal } from '../../protocol/wire/codec.ts';
@@ -174,15 +175,15 @@ async function draft(files: readonly string[], options: OptionsOf<typeof defineD
   const { epoch, base, frozen, frozenMin, lost } = plan;
   const supply = supplyOf(base, epoch, epochs, evidence);
   for (const line of [...describeRecovery(plan, epoch, evidence), ...supply.lines]) await writeLine(line);
-  const changes: Change[] = [
-    { change: 'recover', header: base.header, certificate: encodeCertificate(base.certificate) },
+  const at = { header: base.header, certificate: encodeCertificate(base.certificate) };
+  const changes = recoveryChanges(native.sha256, epoch, at, [
     ...pairsOf('key', options.key).map(
       ([name, key]): Change => ({ change: 'replace-replica-key', name, publicKey: keyOf(key) }),
     ),
     ...pairsOf('address', options.address).map(
       ([name, url]): Change => ({ change: 'change-address', name, address: addressOf(url) }),
     ),
-  ];
+  ]);
   const { chainId, hash: epochHash } = epoch;
   const validUntil = base.certificate.height;
   const payload = encodeControlBody({ chainId, epoch: epoch.epoch, epochHash, validUntil, changes });
@@ -339,7 +340,7 @@ async function accept(file: string, where: Where): Promise<void> {
   const epochs = loadEpochs({ ...genesis, recoveries }, config === null ? undefined : ownEpochsFile(config));
   const isForked = (code: string) => config !== null && code === 'epoch-fork';
   for (const proof of [...links, proofOf(file, control)]) {
-    const added = epochs.add(proof);
+    const added = proof instanceof Uint8Array ? epochs.add(proof) : epochs.addEnd(proof);
     if ('refused' in added) throw isForked(added.refused) ? leftOut(file) : notSigned(file, added.refused, added.field);
   }
   let isMember = false;
@@ -386,17 +387,17 @@ const leftOut = (file: string): Complaint =>
   });
 
 function recoveryHashIn(link: Bytes): Hash[] {
-  const proof = decodeEpochProof(link);
+  const proof = decodeEpochProof(native.sha256, link);
   const control = 'refused' in proof ? proof : decodeControl(native.sha256, proof.control);
   return 'refused' in control || recoveryIn(control.body) === null ? [] : [control.digest];
 }
 
-function proofOf(file: string, control: Control): Uint8Array {
+function proofOf(file: string, control: Control): EpochProof {
   const recovery = recoveryIn(control.body);
   const certificate = recovery === null ? null : decodeCertificate(recovery.certificate);
   if (recovery === null || certificate === null || isRefusal(certificate))
     throw notSigned(file, 'control-recovery', 'changes.0');
-  return encodeEpochProof({ headerBytes: recovery.header, certificate, control: encodeControl(control) });
+  return { headerBytes: recovery.header, certificate, control: encodeControl(control) };
 }
 
 const notSigned = (file: string, code: string, field: string): Complaint =>

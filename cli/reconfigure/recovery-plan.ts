@@ -14,7 +14,8 @@ import type { Crypto } from '../../crypto/provider.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import { blockHash } from '../../protocol/chain/block.ts';
-import { decodeEpochProof, type EpochChain, signersOf } from '../../protocol/verify/epoch-chain.ts';
+import { type EpochChain, signersOf } from '../../protocol/verify/epoch-chain.ts';
+import { decodeEpochProof } from '../../protocol/verify/epoch-proof.ts';
 import { type EpochDocument, verifyCertificate } from '../../protocol/verify/verify.ts';
 import type { Found, Memory } from './memory-file.ts';
 
@@ -90,7 +91,7 @@ export const holds = ({ found }: FileCertificates, hash: Uint8Array): boolean =>
 
 /** Returns the block that began this epoch, from the epoch's proof. Null for the first epoch. */
 export function startOf({ proofs }: EpochChain, epoch: number): RecoveryBase | null {
-  const proof = decodeEpochProof(proofs[epoch - 1] ?? new Uint8Array(0));
+  const proof = decodeEpochProof(native.sha256, proofs[epoch - 1] ?? new Uint8Array(0));
   return 'refused' in proof ? null : { certificate: proof.certificate, header: proof.headerBytes };
 }
 

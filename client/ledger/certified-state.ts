@@ -10,7 +10,8 @@
 // (evm.ts). ledger-client.ts wraps the first two for users, and ask-node.ts does the requests.
 //
 // Invariants:
-//   - Only statements of the latest known epoch count. Members that were removed may have lost or sold their keys.
+//   - A node must answer with statements of the latest known epoch. Removed members may have lost or sold their keys.
+//     A saved answer stays valid while its signers' keys are in force (protocol/verify/in-force.ts).
 //   - An answer is never below the height that the caller demands.
 // These links do not show that a state is the newest. Unless the caller asks for a stale read, freshness.ts adds that.
 // With the stolen keys of an ended epoch, a node could hide the later epochs. Against that, the caller gives its known
@@ -23,6 +24,7 @@ import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { quorumsOf, type Trust } from '../../protocol/base/modes.ts';
 import { asHash } from '../../protocol/base/types.ts';
+import { statementsLast } from '../../protocol/verify/in-force.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import { ClientError } from '../errors.ts';
 import { readGenesis } from '../genesis.ts';
@@ -84,8 +86,9 @@ export function chainOf(document: Bytes, { epochs = [], recoveries = [] }: Known
  * [APP-6] Verifies the text from {@link certifiedQuery} offline, and returns the state that a quorum has signed.
  * The value in the result is still unverified: check its proof against `hash`.
  *
- * @throws {@link ClientError} `state-uncertified` if the text is malformed, or no quorum of the latest known epoch has
- *   signed it.
+ * @throws {@link ClientError} `state-uncertified` if the text is malformed, or no quorum of a known epoch has signed
+ *   it.
+ * @throws {@link ClientError} `proof-outdated` if the signatures no longer count. {@link renewProof} gets new ones.
  * @throws {@link ClientError} `genesis-invalid` or `genesis-older` for the genesis document.
  * @throws {@link ClientError} `epoch-fork`, `recovery-unknown` or `rules-unknown` if the epoch proofs cannot be
  *   followed.
@@ -95,15 +98,18 @@ export function verifyState(text: string, genesis: Bytes, known: KnownHistory = 
   const answer = parseAs(certifiedAnswerSchema, text);
   if (answer === null) throw new ClientError('state-uncertified', { because: 'malformed' });
   addProofs(chain, answer.epochs.map(bytesOf));
-  return stateIn(answer, chain);
+  return stateIn(answer, chain, chain.documents[answer.statements[0]?.epoch ?? 0]);
 }
 
-function stateIn(answer: CertifiedAnswer, chain: EpochChain): CertifiedState {
-  const { epoch } = chain.last;
-  const have = confirming(native, chain.last, answer, answer.statements).length;
-  const need = quorumsOf(chain.last).quorum;
-  if (have < need) throw new ClientError('state-uncertified', { epoch, have, need });
-  return factsIn(answer, chain);
+/** [PRF-3] Returns the state if a quorum of `signedIn` has signed it, and those signatures still count. */
+function stateIn(answer: CertifiedAnswer, chain: EpochChain, signedIn = chain.last): CertifiedState {
+  const { epoch } = signedIn;
+  const keys = confirming(native, signedIn, answer, answer.statements).map(({ key }) => bytesOf(key));
+  const need = quorumsOf(signedIn).quorum;
+  if (keys.length < need) throw new ClientError('state-uncertified', { epoch, have: keys.length, need });
+  if (!statementsLast(chain, epoch, answer.height, keys))
+    throw new ClientError('proof-outdated', { epoch, latest: chain.last.epoch });
+  return { ...factsIn(answer, chain), epoch };
 }
 
 /** Returns what an answer says, without a check of its statements. Only the node that has collected them may skip it. */

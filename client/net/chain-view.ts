@@ -3,6 +3,7 @@
 // certificate, or when f+1 replicas claim it. A wrong view would cost only time, but a wrong head could make bundles
 // expire. A new epoch resets the view to 0, and replaces an older head by the last block of the previous epoch.
 
+import { native } from '../../crypto/native.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import { proofOf, quorumsOf } from '../../protocol/base/modes.ts';
 import type { Quorums } from '../../protocol/base/quorum.ts';
@@ -78,7 +79,7 @@ export class ChainView {
   /** [EPO-30] Replaces a head of an earlier epoch with the end of the last finished epoch. */
   #headOfEpoch(): Certificate | null {
     const before = this.#head.certificate;
-    const proof = decodeEpochProof(this.#epochs.proofs.at(-1) ?? new Uint8Array(0));
+    const proof = decodeEpochProof(native.sha256, this.#epochs.proofs.at(-1) ?? new Uint8Array(0));
     if ('refused' in proof || before?.epoch === this.epoch) return null; // epoch 0 has no epoch proof
     const { certificate } = proof;
     this.#head = { height: certificate.height, hash: certificate.hash, certificate };

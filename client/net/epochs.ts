@@ -78,7 +78,7 @@ export function learnProofs(epochs: EpochChain, proofs: readonly Bytes[]): Refus
     if (epochs.knows(bytes)) continue;
     const known = epochs.add(bytes);
     if (!('refused' in known)) continue;
-    const proof = decodeEpochProof(bytes);
+    const proof = decodeEpochProof(native.sha256, bytes);
     const ended = 'refused' in proof ? undefined : epochEndedBy(native.sha256, proof);
     return { code: known.refused, epoch: ended === undefined ? null : asEpoch(ended + 1) };
   }

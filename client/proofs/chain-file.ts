@@ -10,7 +10,8 @@
 //   - A block is yielded only after a quorum's certificate covers it, directly or through the hashes of later blocks.
 //   - Every block must have its body. Headers alone would verify, and an archive without transactions would pass.
 //   - If the last block's epoch is known to have ended, the file must show that this block lies below that end. The
-//     keys of an ended epoch may have leaked, so their signatures alone prove nothing (WIRE-41).
+//     keys of an ended epoch may have leaked, so their signatures alone prove nothing (WIRE-41), unless
+//     those keys are still in force (PRF-5).
 // The last rule is checked at the end of the file. So a caller must read to the end before it trusts any block.
 //
 // Example: a file has the blocks 1,000 to 2,000, and block 1,000 is in epoch 2. The file begins with the proofs that
@@ -19,9 +20,11 @@
 
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import type { Certificate } from '../../protocol/base/certificate.ts';
 import { asEpoch, asHeight } from '../../protocol/base/types.ts';
 import { type BlockHeader, decodeHeader } from '../../protocol/chain/block.ts';
 import { FRAME_BYTES_MAX, type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
+import { certificateLasts } from '../../protocol/verify/in-force.ts';
 import { ChainVerifier, EpochChain, type ProvenBlock } from '../../protocol/verify/verify.ts';
 import { decodePayload, isRefusal, LINKS_MAX } from '../../protocol/wire/codec.ts';
 import { EPOCH_PROOF_BYTES_MAX } from '../../protocol/wire/limits.ts';
@@ -69,6 +72,7 @@ export async function* readChain(
   const proofs = new LeadingProofs(epochs);
   let verifier: ReturnType<OpenVerifier> | undefined;
   let height = 0;
+  let certificate: Certificate | null = null;
   for await (const record of records(chunks)) {
     if ('problem' in record) return yield malformed(`${record.problem} after block ${height}`);
     if (record.first) {
@@ -103,11 +107,12 @@ export async function* readChain(
     const proven = verifier.feed(block);
     if ('refused' in proven) return yield { ...proven, problem: `${proven.field} at block ${header.height}` };
     height = header.height;
+    certificate = block.certificate;
     yield* proven;
   }
   if (verifier === undefined) yield malformed('no block in it');
   else if (verifier.pending > 0) yield malformed(`the last ${verifier.pending} blocks have no certificate`);
-  else if (verifier.lacksInclusion)
+  else if (verifier.lacksInclusion && !(certificate && certificateLasts(epochs, certificate)))
     yield { refused: 'inclusion-unproven', problem: `block ${height} is of an epoch that has ended since` };
 }
 

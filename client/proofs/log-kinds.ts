@@ -8,9 +8,10 @@
 import type * as z from 'zod';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { checkpointQuorum, quorumsOf, type Trust } from '../../protocol/base/modes.ts';
+import { checkpointQuorum, type OfProtocol, quorumsOf, type Trust } from '../../protocol/base/modes.ts';
 import { asEpoch, type Epoch, type Hash, type Member } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
+import { certificateLasts } from '../../protocol/verify/in-force.ts';
 import {
   type EpochChain,
   type EpochDocument,
@@ -33,7 +34,7 @@ export interface Verifier {
 }
 
 /** Returns the facts of a proof that rests on the members of this epoch, and adds the limits of that trust. */
-export function restingOn<Fields>(
+export function restingOn<Fields extends { readonly epoch: number }>(
   epoch: Epoch,
   { genesis, epochs }: Verifier,
   lines: readonly string[],
@@ -42,8 +43,9 @@ export function restingOn<Fields>(
   const trust = epochs.trustUpTo(epoch);
   const recoveries = epochs.recoveriesUpTo(epoch);
   const chainId = toHex(genesis.chainId);
-  const chain = `in epoch ${epoch} of chain "${genesis.name}" ${chainId}`;
-  const said = [...lines, chain, ...(trust === 'byzantine' ? [] : [TRUSTED])];
+  const chain = `in epoch ${fields.epoch} of chain "${genesis.name}" ${chainId}`;
+  const inForce = epoch > fields.epoch ? [`and it still counts in epoch ${epoch}`] : [];
+  const said = [...lines, chain, ...inForce, ...(trust === 'byzantine' ? [] : [TRUSTED])];
   return {
     text: [`proved: ${said.join('\n  ')}`, ...describeRecoveries(epochs, recoveries)].join('\n'),
     fields: { ...fields, chainId, trust, recoveries: recoveries.map(toHex) },
@@ -51,25 +53,30 @@ export function restingOn<Fields>(
 }
 
 export function blockFacts(form: z.output<typeof blockSchema>, verifier: Verifier) {
-  const block = verifyServedBlock(form, verifier.genesis, verifier.epochs);
+  const block = verifyServedBlock(form, { ...verifier, isSaved: true });
   if ('refused' in block) throw notProved(block.refused, block.field);
   const { epoch, height, time, transactionCount: transactions } = block.header;
   const hash = toHex(block.hash);
   const line = `block ${height} ${hash} with these ${transactions} transactions was decided`;
   const fields = { kind: 'block' as const, epoch, height, time, hash, transactions };
-  return restingOn(epochNeeded(form.certificate), verifier, [line], fields);
+  return restingOn(asEpoch(Math.max(block.restsOn, epochNeeded(form.certificate))), verifier, [line], fields);
 }
 
 export function checkpointFacts(note: string, verifier: Verifier) {
-  const signers = verifier.epochs.signersOf(asEpoch(Number(/^epoch (\d{1,15})$/m.exec(note)?.[1] ?? 0)));
+  const { epochs } = verifier;
+  const signers = epochs.signersOf(asEpoch(Number(/^epoch (\d{1,15})$/m.exec(note)?.[1] ?? 0)));
   if (signers === undefined) throw notProved('certificate-epoch');
-  const checkpoint = importCheckpointNote(note, { ...signers, quorum: checkpointQuorum(signers, signers.quorum) });
+  const needed = (of: OfProtocol & Pick<EpochDocument, 'members'>) => checkpointQuorum(of, quorumsOf(of).quorum);
+  const { start, end } = signers.span;
+  const checkpoint = importCheckpointNote(note, { ...signers, span: { start, end: null }, quorum: needed(signers) });
   if ('refused' in checkpoint) throw notProved(checkpoint.refused);
   const { epoch, height } = checkpoint;
+  if (height > (end?.height ?? height) || !certificateLasts(epochs, checkpoint, needed))
+    throw notProved('checkpoint-epoch');
   const hash = toHex(checkpoint.hash);
   const logRoot = toHex(checkpoint.logRoot);
   const line = `the log up to block ${height} ${hash} has the root ${logRoot},`;
-  return restingOn(epoch, verifier, [line], { kind: 'checkpoint' as const, epoch, height, hash, logRoot });
+  return restingOn(epochs.last.epoch, verifier, [line], { kind: 'checkpoint' as const, epoch, height, hash, logRoot });
 }
 
 export function epochsFacts(bytes: Bytes, verifier: Verifier) {
@@ -128,6 +135,7 @@ export async function chainFacts(chunks: Chunks, { genesis, epochs }: Verifier) 
   let certificates = 0;
   const everySigner = new Set<string>();
   let last = asEpoch(0);
+  let isIncluded = false;
   for await (const block of readChain(chunks, genesis, epochs)) {
     if ('refused' in block) throw notProved(block.refused, block.problem);
     first ||= block.header.height;
@@ -137,11 +145,12 @@ export async function chainFacts(chunks: Chunks, { genesis, epochs }: Verifier) 
     if (block.certificate === null) continue;
     certificates += 1;
     last = block.header.epoch;
+    isIncluded = block.inclusion !== null || height === epochs.endOf(last)?.height;
     const members = epochs.at(last)?.members ?? genesis.initial.members;
     for (const name of namesOf(members, block.certificate.signatures)) everySigner.add(name);
   }
   const signers = [...everySigner].sort();
-  const trust: Trust = epochs.trustUpTo(last);
+  const trust: Trust = epochs.trustUpTo(isIncluded ? last : epochs.last.epoch); // PRF-5
   const recoveries = epochs.recoveriesUpTo(last);
   const quorum =
     last === 0

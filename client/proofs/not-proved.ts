@@ -6,19 +6,21 @@ const unknownEpoch =
   'It is of an epoch that it does not prove: give --epochs (GET /v1/epochs at the HTTP API of a replica).';
 const otherHistory =
   'Do not trust it. It was signed with keys of an epoch that has ended, and is not in the history that ended it.';
+const outdated =
+  "The network has changed since, and its signatures no longer count. Renew it: `synod verify FILE --renew --network DIR`, or the SDK's `renewProof`.";
 
 const remedies: Readonly<Record<string, string>> = {
   'certificate-epoch': unknownEpoch,
   'evidence-epoch': unknownEpoch,
-  'state-uncertified':
-    'Do not trust it. If it lacks its epoch proofs, give --epochs. If its epoch has ended, fetch the proof again.',
+  'state-uncertified': 'Do not trust it. If it lacks its epoch proofs, give --epochs.',
   'certificate-span': otherHistory,
   'epoch-fork': otherHistory,
   'rules-unknown': 'The chain has switched to rules that this version does not know. Verify with a later version.',
   'recovery-unknown':
     'A quorum of this network had lost its memory, and its operators have recovered it. Ask them for the hash of the recovery, and give it with --recovery.',
-  'inclusion-unproven':
-    'Its epoch has ended since it was made, and old signatures alone prove nothing. Complete a receipt with --complete --network DIR; export a chain file again.',
+  'inclusion-unproven': `${outdated} A chain file must be exported again.`,
+  'proof-outdated': outdated,
+  'checkpoint-epoch': "Its signers' keys are no longer in force. Fetch a later checkpoint.",
 };
 
 /** Returns the error `proof-invalid`. `reason` is a stable code, and `at` names the part of the file that failed. */

@@ -33,31 +33,34 @@ export const blockSchema = headedSchema.extend({
   bundles: z.array(bundleSchema),
 });
 
+type ServedContext = { readonly genesis: Genesis; readonly epochs: EpochChain; readonly isSaved?: boolean };
+
 /** Returns the header if it is decided, or a refusal of `verifyDecided`. */
-export function verifyServedHeader(form: z.output<typeof headedSchema>, genesis: Genesis, epochs: EpochChain) {
+export function verifyServedHeader(form: z.output<typeof headedSchema>, context: ServedContext) {
+  const { genesis, epochs } = context;
   const streamed = {
     headerBytes: bytesOf(form.headerBytes),
     links: form.links.map(bytesOf),
     certificate: certificateOf(form, epochs.at(asEpoch(form.certificate.epoch)) ?? genesis.initial),
     inclusion: form.inclusion === undefined ? null : inclusionOf(form.inclusion),
   };
-  const decided = verifyDecided(streamed, { genesis, crypto, epochs });
+  const decided = verifyDecided(streamed, { ...context, crypto });
   return 'refused' in decided ? decided : { streamed, ...decided };
 }
 
 /** Returns the header and the bundles if the block is decided. Otherwise returns a refusal. */
-export function verifyServedBlock(form: z.output<typeof blockSchema>, genesis: Genesis, epochs: EpochChain) {
-  const decided = verifyServedHeader(form, genesis, epochs);
+export function verifyServedBlock(form: z.output<typeof blockSchema>, context: ServedContext) {
+  const decided = verifyServedHeader(form, context);
   if ('refused' in decided) return decided;
   const mismatch = { refused: 'block-body-mismatch', field: 'bundles' } as const;
-  const context = { sha256: crypto.sha256, parameters: storedParameters };
+  const limits = { sha256: crypto.sha256, parameters: storedParameters };
   const bundles: SignedBundle[] = [];
   for (const { client, validUntil, signature, transactions: texts, ...numbers } of form.bundles) {
     const transactions = texts.map(form.encoding === 'hex' ? fromHex : fromBase64);
     if (!transactions.every((bytes) => bytes !== undefined)) return mismatch;
     const parts = { client: bytesOf(client), validUntil: asHeight(validUntil), transactions };
     const payload = encodeBundlePayload({ ...numbers, ...parts });
-    const bundle = decodeBundle({ payload, signature: bytesOf(signature) }, context);
+    const bundle = decodeBundle({ payload, signature: bytesOf(signature) }, limits);
     if ('refused' in bundle) return bundle;
     bundles.push(bundle);
   }

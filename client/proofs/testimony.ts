@@ -16,7 +16,6 @@ import {
   type Continuation,
   type EpochChain,
   type EpochDocument,
-  encodeEpochProof,
   type ProvenBlock,
   type TrustedHead,
   type VerifyRefusal,
@@ -52,7 +51,7 @@ export class Testimony {
     const control = controlOf(last);
     if (last === undefined || last.certificate === null || control === null) return proven;
     const { headerBytes, certificate } = last;
-    const next = this.#epochs.add(encodeEpochProof({ headerBytes, certificate, control }));
+    const next = this.#epochs.addEnd({ headerBytes, certificate, control });
     // A second end of the same epoch does not invalidate the file. The audit looks for exactly that.
     return 'refused' in next && next.refused !== 'epoch-fork' ? next : proven;
   }

@@ -17,7 +17,6 @@
 import * as z from 'zod';
 import { type Bytes, concat } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { asEpoch } from '../../protocol/base/types.ts';
 import { RECEIPT_CHARS_MAX } from '../../protocol/verify/verify-receipt.ts';
 import { ClientError } from '../errors.ts';
 import { readGenesis } from '../genesis.ts';
@@ -127,7 +126,7 @@ async function partFacts(text: string, verifier: FileVerifier) {
     document,
     known: { epochs: epochs.proofs, recoveries },
   });
-  return restingOn(asEpoch(fields.epoch), verifier, [...lines, 'signed by a quorum'], fields);
+  return restingOn(epochs.last.epoch, verifier, [...lines, 'signed by a quorum'], fields);
 }
 
 /** Returns the first bytes of a file, which tell its kind, and the whole file. */

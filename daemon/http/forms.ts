@@ -41,6 +41,7 @@ export function headerForm(header: BlockHeader, hash: Hash) {
     bundleCount: header.bundleCount,
     transactionCount: header.transactionCount,
     payloadBytes: header.payloadBytes,
+    handoverHash: toHex(header.handoverHash),
   };
 }
 

@@ -118,6 +118,7 @@ export const header = z.object({
   transactionTotal: int,
   memberSetHash: hash.describe('Identifies the members that may sign.'),
   bodyHash: hash,
+  handoverHash: hash.describe('Zeros, unless the block ends its epoch. Then it identifies the next members.'),
   bundleCount: int,
   transactionCount: int,
   payloadBytes: int,

@@ -17,7 +17,8 @@ import { nextHeld } from '../../protocol/chain/gaps.ts';
 import { type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
 import type { EpochEnd } from '../../protocol/core.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
-import { controlIn, encodeEpochProof } from '../../protocol/verify/epoch-chain.ts';
+import { controlIn } from '../../protocol/verify/epoch-chain.ts';
+import type { EpochProof } from '../../protocol/verify/epoch-proof.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import { decodeCertificate, decodeStoredBlock, isRefusal } from '../../protocol/wire/codec.ts';
 import { writeWhole } from '../../storage/files.ts';
@@ -40,13 +41,12 @@ export async function keepEpochs({ path, genesis, log, document, logger }: Epoch
   const before = chain.last.epoch;
   // The file is written after the log, so it may be several epochs behind.
   while (chain.last.epoch < document.epoch) {
-    const proof = await proofOutOf(log, chain.last.epoch);
+    const { epoch } = chain.last;
+    const proof = await proofOutOf(log, epoch);
+    if (proof !== null) chain.addEnd(proof);
     // [REC-31] For an epoch without blocks the log gives the proof of the epoch before.
-    if (proof === null || chain.knows(proof) || 'refused' in chain.add(proof)) {
-      logger.warn(
-        { epoch: chain.last.epoch, path },
-        'the proof of the end of this epoch is missing: no later proofs are served',
-      );
+    if (chain.last.epoch === epoch) {
+      logger.warn({ epoch, path }, 'the proof of the end of this epoch is missing: no later proofs are served');
       break;
     }
   }
@@ -97,7 +97,7 @@ export async function readEpochs(path: string, genesis: Genesis, logger: Logger)
 /**
  * Builds an epoch proof from the epoch's last block, certificate and control transaction. Null if the log lacks them.
  */
-async function proofOutOf(log: LogStore, epoch: Epoch): Promise<Bytes | null> {
+async function proofOutOf(log: LogStore, epoch: Epoch): Promise<EpochProof | null> {
   const height = await lastOf(log, epoch);
   const { blocks } = await log.readDecidedRange({ from: height, to: height, bytesMax: 1 << 20 });
   const stored = blocks[0];
@@ -106,7 +106,7 @@ async function proofOutOf(log: LogStore, epoch: Epoch): Promise<Bytes | null> {
   const certificate = decodeCertificate(stored.certificate);
   if (isRefusal(block) || isRefusal(certificate)) return null;
   const control = controlIn(block.bundles);
-  return control === null ? null : encodeEpochProof({ headerBytes: block.headerBytes, certificate, control });
+  return control === null ? null : { headerBytes: block.headerBytes, certificate, control };
 }
 
 /** Returns the highest stored height in this epoch or an earlier one. Epochs rise with the height. */

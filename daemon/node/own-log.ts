@@ -11,7 +11,7 @@ import type { LogPosition, RecoveredLog } from '../../protocol/chain/log-records
 import { epochOf } from '../../protocol/engine/begin-epoch.ts';
 import { Observer } from '../../protocol/engine/observer.ts';
 import { knowsRules } from '../../protocol/epoch/rules.ts';
-import { decodeEpochProof } from '../../protocol/verify/epoch-chain.ts';
+import { decodeEpochProof } from '../../protocol/verify/epoch-proof.ts';
 import { isRefusal } from '../../protocol/wire/codec.ts';
 import type { KeyValueStore } from '../../storage/kv.ts';
 import { type LogStore, openLogStore } from '../../storage/log-store.ts';
@@ -84,7 +84,7 @@ async function recoverEpoch(own: OwnLog, { config, genesis, logger }: Omit<OwnLo
   if (epochs.rulesOut({ epoch, height, hash })) throw forkedHistory(epoch, height);
   // A later epoch is known, so this one has an end and a proof.
   const blocks = blocksUpTo(epochs.endOf(epoch)!, own);
-  const proof = decodeEpochProof(epochs.proofs[epoch]!);
+  const proof = decodeEpochProof(native.sha256, epochs.proofs[epoch]!);
   if (blocks === null || isRefusal(proof)) return own;
   for (const block of blocks) {
     const next = epochs.recoveredAt(epoch, { height: block.header.height, hash: block.hash });

@@ -104,15 +104,14 @@ export class ExploredChain {
         throw new NotProved('chain-broken');
       if (child !== undefined)
         headers.push(decodeHeader(bytes)!); // its hash is proved
-      else if (certificate !== null)
-        headers.push(proved(verifyServedHeader({ ...block, certificate }, this.genesis, this.epochs)).header);
+      else if (certificate !== null) headers.push(proved(verifyServedHeader({ ...block, certificate }, this)).header);
     }
     return headers;
   }
 
   async block(height: number) {
     const form = await jsonAt(`v1/blocks/${height}`, blockSchema);
-    const { bundles, ...decided } = proved(verifyServedBlock(form, this.genesis, this.epochs));
+    const { bundles, ...decided } = proved(verifyServedBlock(form, this));
     const { header } = decided;
     if (header.height !== height) throw new NotProved('another-block');
     const transactions = bundles.flatMap((bundle) => bundle.transactions.map((bytes) => ({ bytes, bundle })));

@@ -437,7 +437,7 @@ async function epoch({ epochs, genesis }: ExploredChain, name: string): Promise<
   const document = epochs.at(asEpoch(Number(name)));
   if (document === undefined) throw new Error(`the node proves no epoch above ${epochs.last.epoch}`);
   const { epoch, members, start, app, parameters, protocol } = document;
-  const proof = epoch > 0 && decodeEpochProof(epochs.proofs[epoch - 1]!);
+  const proof = epoch > 0 && decodeEpochProof(native.sha256, epochs.proofs[epoch - 1]!);
   const control = proof && 'control' in proof && decodeControl(native.sha256, proof.control);
   const facts = {
     Begins:

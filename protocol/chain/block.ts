@@ -1,4 +1,4 @@
-// The block: a header of 256 bytes in a fixed layout, and a body of bundles (batches of transactions). Its format is
+// The block: a header of 288 bytes in a fixed layout, and a body of bundles (batches of transactions). Its format is
 // the same in every protocol. Read this file first in protocol/chain/, which defines the data of a chain.
 //
 // The hash of a block is the hash of its header alone, and votes sign that hash. The header commits to everything else:
@@ -7,6 +7,7 @@
 //   parent           the previous block, so that a certificate also proves all blocks below it
 //   logRoot          the log tree, with one leaf for each block up to this one, so that an old block has a short proof
 //   chainId, epoch, memberSetHash: the chain, and the members who may certify the block
+//   handoverHash     in the last block of an epoch, the next members
 //
 // Example: to prove one transaction, a replica shows its path to `transactionRoot`, the header, and a commit
 // certificate for the header's hash. The verifier needs nothing else but the members' keys.
@@ -53,6 +54,8 @@ export interface BlockHeader {
   readonly transactionCount: number;
   /** Sum of the payload bytes of the bundles. */
   readonly payloadBytes: number;
+  /** [PRF-2] If the block ends its epoch, the SHA-256 of the handover (epoch/handover.ts). Otherwise zeros. */
+  readonly handoverHash: Hash;
 }
 
 /** The header fields that describe the body. */
@@ -61,8 +64,11 @@ export type BodyMarks = Pick<
   'transactionRoot' | 'bodyHash' | 'bundleCount' | 'transactionCount' | 'payloadBytes'
 >;
 
-/** A header as it travels and is stored: 256 bytes, tag included. */
-export const HEADER_BYTES = 16 + 32 + 8 + 8 + 32 + 8 + 4 + 32 + 32 + 8 + 32 + 32 + 4 + 4 + 4;
+/** A header as it travels and is stored: 288 bytes, tag included. */
+export const HEADER_BYTES = 16 + 32 + 8 + 8 + 32 + 8 + 4 + 32 + 32 + 8 + 32 + 32 + 4 + 4 + 4 + 32;
+
+/** The `handoverHash` of a block that does not end its epoch. */
+export const NO_HANDOVER = asHash(new Uint8Array(32));
 
 export interface Block {
   readonly header: BlockHeader;
@@ -94,6 +100,7 @@ export function encodeHeader(header: BlockHeader): Bytes {
     .u32(header.bundleCount)
     .u32(header.transactionCount)
     .u32(header.payloadBytes)
+    .bytes(header.handoverHash, 32)
     .done();
 }
 
@@ -118,6 +125,7 @@ export function decodeHeader(bytes: Bytes): BlockHeader | undefined {
     bundleCount: reader.u32(),
     transactionCount: reader.u32(),
     payloadBytes: reader.u32(),
+    handoverHash: asHash(reader.bytes(32)),
   };
   const integers = [header.epoch, header.height, header.time, header.transactionTotal];
   return integers.every(Number.isSafeInteger) ? header : undefined;

@@ -35,6 +35,7 @@ export function genesisBlock({
     bundleCount: 0,
     transactionCount: 0,
     payloadBytes: 0,
+    handoverHash: zero,
   };
   const headerBytes = encodeHeader(header);
   return { header, headerBytes, hash: blockHash(sha256, headerBytes), bundles: [] };

@@ -10,7 +10,7 @@ import type { Hash, Height, View } from '../base/types.ts';
 
 /**
  * The bytes of a block as the log keeps them:
- * 256 bytes of header, and the body's MessagePack bytes (docs/reference/wire.md).
+ * 288 bytes of header, and the body's MessagePack bytes (docs/reference/wire.md).
  */
 export interface BlockBytes {
   readonly header: Bytes;

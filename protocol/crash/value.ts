@@ -46,6 +46,7 @@ export function makeValue(
     logRoot: NOTHING,
     transactionTotal: marks.transactionCount,
     memberSetHash: chainState.memberSetHash,
+    handoverHash: NOTHING,
     ...marks,
   };
   const headerBytes = encodeHeader(header);

@@ -34,7 +34,7 @@ import { LayoutReader, LayoutWriter } from '../base/layout.ts';
 import { isByzantine } from '../base/modes.ts';
 import { asHash, asHeight, type Hash, type Height, type ReplicaId, type WallTime } from '../base/types.ts';
 import type { Block, BlockHeader, BodyMarks } from '../chain/block.ts';
-import { blockHash, encodeHeader, logLeafData } from '../chain/block.ts';
+import { blockHash, encodeHeader, logLeafData, NO_HANDOVER } from '../chain/block.ts';
 import { hasExpired, type SignedBundle } from '../chain/bundle.ts';
 import { blockTransactionsMax, type Genesis } from '../chain/genesis.ts';
 import { genesisBlock } from '../chain/genesis-block.ts';
@@ -42,6 +42,7 @@ import { grantIn } from '../chain/grant.ts';
 import { bodyMarks } from '../chain/transaction-tree.ts';
 import { decodeControl, isControl } from '../epoch/control.ts';
 import { decodeEpoch, type EpochDocument, encodeEpoch, genesisEpoch } from '../epoch/document.ts';
+import { encodeHandover } from '../epoch/handover.ts';
 import { type ControlRefusal, judgeControl, nextEpoch, type Successor } from '../epoch/successor.ts';
 import { controlIn } from '../verify/epoch-chain.ts';
 import type { BucketedSession, ClientSession, SessionKey } from './client-sessions.ts';
@@ -295,6 +296,8 @@ export class ChainState {
     }
     const successor = this.#successorIn(block.bundles, header.height);
     if (successor !== null && 'refused' in successor) return refuse('block-control');
+    if (!equalBytes(header.handoverHash, this.#handoverHash(successor, header.height)))
+      return refuse('block-wrong-members');
     const frontier = (chain.at(-1)?.frontier ?? this.#frontier).clone();
     frontier.append(leafHash(this.#sha256, logLeafData(header)));
     if (!equalBytes(frontier.root(), header.logRoot)) return refuse('block-log-root-wrong'); // BLK-3
@@ -328,6 +331,12 @@ export class ChainState {
     const control = decodeControl(this.#sha256, transaction);
     if ('refused' in control) return { refused: 'control-malformed', field: control.field, problem: control.refused };
     return judgeControl(this.document, control, height);
+  }
+
+  /** [PRF-2] Returns the header's commitment to the next members. */
+  #handoverHash(next: Successor | null, height: Height): Hash {
+    if (next === null) return NO_HANDOVER;
+    return asHash(this.#sha256(encodeHandover(this.document, { next, height, isRecovery: false })));
   }
 
   #nextAfter(successor: Successor | null, { header, hash }: Block): EpochDocument | null {
@@ -442,6 +451,7 @@ export class ChainState {
       bundleCount,
       transactionCount,
       payloadBytes,
+      handoverHash: this.#handoverHash(successor, height),
     };
     const frontier = (chain.at(-1)?.frontier ?? this.#frontier).clone();
     frontier.append(leafHash(this.#sha256, logLeafData(withoutLogRoot)));

@@ -63,8 +63,9 @@ export type Change =
   /**
    * [REC-21] As the first change, makes the control transaction a *recovery*, which is in no block. The epoch ends at
    * the block of `header`. The encoded `certificate` shows that replicas decided or prepared that block.
+   * [PRF-2] `handoverHash` commits to the next members, as the header of an ordinary last block does.
    */
-  | { readonly change: 'recover'; readonly header: Bytes; readonly certificate: Bytes };
+  | { readonly change: 'recover'; readonly header: Bytes; readonly handoverHash: Hash; readonly certificate: Bytes };
 
 export type Recovery = Extract<Change, { readonly change: 'recover' }>;
 
@@ -170,7 +171,7 @@ function changeValue(change: Change): readonly WireValue[] {
     case 'set-protocol':
       return [change.change, change.protocol];
     case 'recover':
-      return [change.change, change.header, change.certificate];
+      return [change.change, change.header, change.handoverHash, change.certificate];
   }
 }
 
@@ -261,7 +262,13 @@ function readChange(fields: Fields): Change {
       return { change, protocol: fields.text('protocol', NAME_PATTERN) };
     case 'recover': {
       const header = fields.owned('header', HEADER_BYTES);
-      return { change, header, certificate: own(fields.bytes('certificate', 1, certificateBytesMax(MEMBERS_MAX))) };
+      const handoverHash = fields.hash('handoverHash');
+      return {
+        change,
+        header,
+        handoverHash,
+        certificate: own(fields.bytes('certificate', 1, certificateBytesMax(MEMBERS_MAX))),
+      };
     }
   }
 }

@@ -25,19 +25,19 @@
 // The transaction is decided in block 500. Epoch 3 has five members, starts from block 500, and decides block 501.
 //
 // The other files: control.ts has the transaction's format and signatures, and document.ts the result.
-// control-verdict.ts orders the checks so that junk is cheap to refuse. rules.ts and address.ts serve upgrades and
-// moves.
+// handover.ts states that result for verifiers without these rules. control-verdict.ts orders the checks so that junk
+// is cheap to refuse. rules.ts and address.ts serve upgrades and moves.
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import type { Sha256 } from '../../crypto/provider.ts';
 import { unreachable } from '../base/assert.ts';
 import { isByzantine, isProtocol, membersMin, quorumsOf } from '../base/modes.ts';
-import { asEpoch, asReplicaId, type Epoch, type Hash, type Height, type Member } from '../base/types.ts';
+import { asEpoch, asHash, asReplicaId, type Epoch, type Hash, type Height, type Member } from '../base/types.ts';
 import { appField, appValues } from '../chain/app.ts';
-import { type BlockHeader, blockHash, decodeHeader } from '../chain/block.ts';
+import { type BlockHeader, blockHash, decodeHeader, NO_HANDOVER } from '../chain/block.ts';
 import { type Genesis, type GenesisProblem, issuersField, parameterProblem } from '../chain/genesis.ts';
 import { MEMBERS_MAX } from '../wire/fields.ts';
-import { type Change, type Control, type ControlBody, recoveryIn } from './control.ts';
+import { type Change, type Control, type ControlBody, type Recovery, recoveryIn } from './control.ts';
 import {
   agreedOf,
   type EpochDocument,
@@ -46,6 +46,7 @@ import {
   signaturesNeeded,
   stillCounts,
 } from './document.ts';
+import { encodeHandover } from './handover.ts';
 
 /** Stable codes, explained in docs/reference/wire.md. */
 export type ControlCode =
@@ -143,7 +144,29 @@ export function judgeRecovery(sha256: Sha256, epoch: EpochDocument, control: Con
   const { quorum } = quorumsOf(epoch);
   if (signers.length < quorum)
     return refuse('control-unauthorised', 'signatures', `${signers.length} of ${quorum}, for a recovery`);
-  return successorOf(epoch, control, null);
+  const next = successorOf(epoch, control, null);
+  if ('refused' in next || equalBytes(recovery.handoverHash, recoveredHash(sha256, epoch, next))) return next;
+  return refuse('control-recovery', 'changes.0.handoverHash', 'not the members that the changes lead to');
+}
+
+/** [PRF-2] The height of the base has no effect on the handover of a recovery. */
+const recoveredHash = (sha256: Sha256, epoch: EpochDocument, next: Successor): Hash =>
+  asHash(sha256(encodeHandover(epoch, { next, height: epoch.start.height, isRecovery: true })));
+
+/**
+ * [PRF-2] Returns all changes of a recovery at this base: `recover`, with the hash of the handover, and then the given
+ * ones. If those are invalid, the hash is zeros, and `judgeRecovery` names the problem.
+ */
+export function recoveryChanges(
+  sha256: Sha256,
+  epoch: EpochDocument,
+  { header, certificate }: Pick<Recovery, 'header' | 'certificate'>,
+  changes: readonly Change[],
+): Change[] {
+  const recovery: Recovery = { change: 'recover', header, handoverHash: NO_HANDOVER, certificate };
+  const next = draftOf(epoch, { epoch: epoch.epoch, changes: [recovery, ...changes] });
+  const handoverHash = 'refused' in next ? NO_HANDOVER : recoveredHash(sha256, epoch, next);
+  return [{ ...recovery, handoverHash }, ...changes];
 }
 
 /**
@@ -219,7 +242,7 @@ const hasChangedSince = ({ ownChanges }: EpochDocument, { id }: Member, since: E
  * [EPO-33] Returns the own changes up to the next epoch, or null if that epoch is agreed. Only the content of a change
  * counts, because anybody can remove signatures from a transaction.
  */
-function ownChangesAfter(epoch: EpochDocument, { changes }: ControlBody): OwnChanges | null {
+function ownChangesAfter(epoch: EpochDocument, { changes }: Pick<ControlBody, 'changes'>): OwnChanges | null {
   const owner = ownerOf(changes);
   if (owner === null) return null;
   const { epoch: agreed, hash } = agreedOf(epoch);
@@ -280,6 +303,12 @@ export function ownerOf(changes: readonly Change[]): string | null {
 type Draft = { -readonly [K in keyof Successor]: Successor[K] };
 
 function successorOf(epoch: EpochDocument, control: Control, height: Height | null): Successor | ControlRefusal {
+  const draft = draftOf(epoch, control.body);
+  return 'refused' in draft ? draft : (discontinuous(epoch, draft, control, height) ?? draft);
+}
+
+/** Returns the epoch's settings after the changes, if each change applies and the result is well formed. */
+function draftOf(epoch: EpochDocument, body: Pick<ControlBody, 'epoch' | 'changes'>): Draft | ControlRefusal {
   const draft: Draft = {
     rules: epoch.rules,
     protocol: epoch.protocol,
@@ -289,13 +318,16 @@ function successorOf(epoch: EpochDocument, control: Control, height: Height | nu
     parameters: epoch.parameters,
     policy: epoch.policy,
   };
-  const ownChanges = ownChangesAfter(epoch, control.body);
+  const ownChanges = ownChangesAfter(epoch, body);
   if (ownChanges !== null) draft.ownChanges = ownChanges;
-  const hasChanged = (member: Member) => hasChangedSince(epoch, member, control.body.epoch);
-  const isRecovery = recoveryIn(control.body) !== null;
-  for (const [index, change] of control.body.changes.entries()) {
+  const hasChanged = (member: Member) => hasChangedSince(epoch, member, body.epoch);
+  const isRecovery = recoveryIn(body) !== null;
+  for (const [index, change] of body.changes.entries()) {
     if (isRecovery && index === 0) continue;
-    if (change.change === 'set-rules' && control.body.changes.length > 1)
+    // [PRF-4] An epoch without blocks could otherwise sign a repaired state that no later handover revokes.
+    if (isRecovery && change.change === 'set-app' && change.from !== null)
+      return refuse('control-recovery', `changes.${index}`, 'a repair must be ordered after the recovery');
+    if (change.change === 'set-rules' && body.changes.length > 1)
       return refuse('control-rules', `changes.${index}`, 'a change of the rules must be the only change');
     const at = `changes.${index}`;
     const refused =
@@ -303,7 +335,7 @@ function successorOf(epoch: EpochDocument, control: Control, height: Height | nu
     if (refused !== null) return refused;
   }
   draft.members = draft.members.map((member, id) => ({ ...member, id: asReplicaId(id) }));
-  return illFormed(draft) ?? discontinuous(epoch, draft, control, height) ?? draft;
+  return illFormed(draft) ?? draft;
 }
 
 function apply(draft: Draft, change: Exclude<Change, { change: 'set-rules' }>, at: string): ControlRefusal | null {

@@ -42,7 +42,8 @@ import type {
   Vote,
 } from '../wire/replica-messages.ts';
 import { type Conflict, denies, positionName, votesOfOneView } from './conflict.ts';
-import { type EpochChain, type EpochProof, epochAfter } from './epoch-chain.ts';
+import { type EpochChain, epochAfter } from './epoch-chain.ts';
+import type { EpochProof } from './epoch-proof.ts';
 import {
   asPledge,
   documentOf,

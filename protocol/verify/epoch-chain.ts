@@ -6,7 +6,8 @@
 // So each epoch ends with an epoch proof: the header of its last block, that block's certificate, and the control
 // transaction in it. `add` checks the certificate against the members that it already knows, and the operators'
 // signatures. It then computes the next document itself (epoch/successor.ts). By induction, every known epoch follows
-// from the genesis document, whoever supplied the proofs.
+// from the genesis document, whoever supplied the proofs. A proof also carries the next members, for verifiers that
+// lack those rules (epoch/handover.ts). `add` refuses a proof whose members differ from the computed ones.
 //
 // Invariants:
 //   - The known epochs are 0 to `last`, without a gap. The chain only grows.
@@ -25,23 +26,19 @@
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { leafHash } from '../../crypto/merkle.ts';
 import type { Crypto, Sha256 } from '../../crypto/provider.ts';
-import type { Certificate } from '../base/certificate.ts';
 import { isByzantine, quorumsOf, type Trust } from '../base/modes.ts';
-import { encodeMsgpack } from '../base/msgpack.ts';
 import type { Seen } from '../base/seen.ts';
 import { asEpoch, type Epoch, type Hash } from '../base/types.ts';
-import { type BlockHeader, blockHash, decodeHeader, HEADER_BYTES } from '../chain/block.ts';
+import { type BlockHeader, blockHash, decodeHeader } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import type { Genesis } from '../chain/genesis.ts';
 import { type Control, controlFlaw, decodeControl, isControl, recoveryIn } from '../epoch/control.ts';
 import { type EpochDocument, genesisEpoch } from '../epoch/document.ts';
+import { encodeHandover } from '../epoch/handover.ts';
 import { knowsRules } from '../epoch/rules.ts';
 import { judgeControl, judgeRecovery, nextEpoch } from '../epoch/successor.ts';
-import { own } from '../wire/bytes.ts';
-import { CERTIFICATE_VALUES_MAX, certificate as certificateField } from '../wire/certificate.ts';
-import { CONTROL_BYTES_MAX, EPOCH_PROOF_BYTES_MAX } from '../wire/limits.ts';
 import type { WireRefusal } from '../wire/refusal.ts';
-import { decodeFields } from '../wire/table.ts';
+import { decodeEpochProof, type EpochProof, encodeEpochProof } from './epoch-proof.ts';
 import type { EndBlock } from './inclusion.ts';
 import {
   canDecide,
@@ -53,39 +50,6 @@ import {
   verifyCertificate,
   verifyMarks,
 } from './verify-certificate.ts';
-
-/**
- * [WIRE-34] An epoch's last block: its header, its own commit certificate, and its only transaction. In crash-fault
- * mode the certificate has one signature (CFT-PR-1). [REC-22] After a recovery, the certificate may be a prepared one,
- * and the transaction is in no block.
- */
-export interface EpochProof {
-  readonly headerBytes: Bytes;
-  readonly certificate: Certificate;
-  readonly control: Bytes;
-}
-
-/**
- * [WIRE-34] Returns the bytes of an epoch proof, as `EpochChain.add` takes them.
- * @throws RangeError if a number in the certificate is not an integer from 0 to 2^53 - 1
- */
-export function encodeEpochProof({ headerBytes, certificate, control }: EpochProof): Bytes {
-  return encodeMsgpack([headerBytes, certificateField.write(certificate), control]);
-}
-
-/**
- * [WIRE-34] Decodes an epoch proof from untrusted bytes, and checks only its form. Keeps no view into the input.
- *
- * Never throws. A refusal has the code `payload-malformed` or `field-out-of-range`.
- */
-export function decodeEpochProof(bytes: Bytes): EpochProof | WireRefusal {
-  const limits = { bytesMax: EPOCH_PROOF_BYTES_MAX, depthMax: 4, valuesMax: 3 + CERTIFICATE_VALUES_MAX };
-  return decodeFields('epoch-link', bytes, limits, 3, (f) => ({
-    headerBytes: f.owned('header', HEADER_BYTES),
-    certificate: certificateField.read(f, 'certificate'),
-    control: own(f.bytes('control', 1, CONTROL_BYTES_MAX)),
-  }));
-}
 
 /**
  * Returns the epoch that a proof claims to end.
@@ -234,14 +198,22 @@ export class EpochChain {
    * - the change: `epoch-control`, `epoch-fork`, `recovery-unknown`, `rules-unknown`
    */
   add(bytes: Bytes): EpochDocument | VerifyRefusal {
-    const proof = decodeEpochProof(bytes);
-    if ('refused' in proof) return proof;
+    const proof = decodeEpochProof(this.#crypto.sha256, bytes);
+    return 'refused' in proof ? proof : this.addEnd(proof);
+  }
+
+  /** Like `add`, for the parts of an epoch's last block. If they have no handover, the chain computes it. */
+  addEnd(proof: EpochProof & { readonly handover?: Bytes }): EpochDocument | VerifyRefusal {
     const header = decodeHeader(proof.headerBytes);
     if (header === undefined) return refuseVerify('payload-malformed', 'epoch-link', 'header');
     const epoch = this.#documents[epochEndedBy(this.#crypto.sha256, proof) ?? header.epoch];
     if (epoch === undefined) return refuseVerify('certificate-epoch', 'epoch-link', 'header.epoch');
     const next = this.#verify(epoch, header, proof);
     if ('refused' in next) return next;
+    const recovery = recoveryOf(this.#crypto.sha256, proof.control)?.control.digest;
+    const handover = handoverTo(next, epoch, recovery !== undefined);
+    if (!equalBytes(proof.handover ?? handover, handover))
+      return refuseVerify('epoch-control', 'epoch-link', 'handover');
     const known = this.#documents[next.epoch];
     if (known === undefined) {
       if (this.#beyond !== null && !equalBytes(this.#beyond.hash, next.hash))
@@ -250,7 +222,7 @@ export class EpochChain {
         this.#beyond = next;
         return refuseVerify('rules-unknown', 'epoch-link', 'control.rules');
       }
-      this.#push(next, own(bytes), header, recoveryOf(this.#crypto.sha256, proof.control)?.control.digest);
+      this.#push(next, encodeEpochProof({ ...proof, handover }), header, recovery);
       return next;
     }
     // Two certified ends of one epoch: more than f of its members are faulty.
@@ -260,7 +232,7 @@ export class EpochChain {
 
   /** True if the epoch proof names a block that is already known as an epoch's end. Does not verify the proof. */
   knows(bytes: Bytes): boolean {
-    const proof = decodeEpochProof(bytes);
+    const proof = decodeEpochProof(this.#crypto.sha256, bytes);
     if ('refused' in proof) return false;
     const ended = epochEndedBy(this.#crypto.sha256, proof);
     const next = ended === undefined ? undefined : this.#documents[ended + 1];
@@ -275,7 +247,8 @@ export class EpochChain {
     const known = this.#documents[next.epoch];
     if (known !== undefined) return equalBytes(known.hash, next.hash);
     if (next.epoch !== this.last.epoch + 1) return false;
-    this.#push(next, encodeEpochProof(proof), decodeHeader(proof.headerBytes)!); // a core has decided it
+    const bytes = encodeEpochProof({ ...proof, handover: handoverTo(next, this.last, false) });
+    this.#push(next, bytes, decodeHeader(proof.headerBytes)!); // a core has decided it
     return true;
   }
 
@@ -312,6 +285,9 @@ export class EpochChain {
     return refuseVerify('recovery-unknown', 'epoch-link', 'control');
   }
 }
+
+const handoverTo = (next: EpochDocument, epoch: EpochDocument, isRecovery: boolean): Bytes =>
+  encodeHandover(epoch, { next, height: next.start.height, isRecovery });
 
 /** Returns a recovery and the header of the block that it names. Null for any other transaction. */
 function recoveryOf(sha256: Sha256, transaction: Bytes): { readonly control: Control; readonly header: Bytes } | null {
@@ -357,5 +333,7 @@ export function epochAfter(
   if ('refused' in successor) return refuseVerify('epoch-control', 'epoch-link', `control.${successor.field}`);
   const flaw = controlFlaw(crypto, epoch.chainId, control);
   if (flaw !== null) return refuseVerify('epoch-control', 'epoch-link', `control.${flaw.field}`);
-  return nextEpoch(crypto.sha256, epoch, successor, { header, hash });
+  const next = nextEpoch(crypto.sha256, epoch, successor, { header, hash });
+  const isNamed = equalBytes(header.handoverHash, crypto.sha256(handoverTo(next, epoch, false))); // PRF-2
+  return isNamed ? next : refuseVerify('epoch-control', 'epoch-link', 'header.handoverHash');
 }

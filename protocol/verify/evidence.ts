@@ -27,7 +27,8 @@ import type { PbftPledge, ReplicaMessage, SignedMessage } from '../wire/replica-
 import { decodeReplicaPayload, encodeReplicaPayload } from '../wire/replica-payloads.ts';
 import { decodeFields } from '../wire/table.ts';
 import { afterEndOf, type ChainedBlock, type Conflict, conflictOf, splitOf } from './conflict.ts';
-import { type EpochChain, type EpochProof, epochAfter } from './epoch-chain.ts';
+import { type EpochChain, epochAfter } from './epoch-chain.ts';
+import type { EpochProof } from './epoch-proof.ts';
 import { refuseVerify, type VerifyRefusal, verifyMarks } from './verify-certificate.ts';
 import { signingBytes } from './verify-message.ts';
 

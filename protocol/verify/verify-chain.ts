@@ -31,7 +31,7 @@ import type { StreamedBlock } from '../wire/client-messages.ts';
 import { blockOf } from '../wire/encode-block.ts';
 import { isRefusal } from '../wire/refusal.ts';
 import type { CertifiedBlock } from '../wire/replica-messages.ts';
-import { controlIn, type EpochChain, encodeEpochProof } from './epoch-chain.ts';
+import { controlIn, type EpochChain } from './epoch-chain.ts';
 import {
   canDecide,
   type HeaderMarks,
@@ -240,7 +240,7 @@ export class ChainVerifier {
     if (epochs !== undefined)
       return control === null || isEnd
         ? (epochs.at(asEpoch(header.epoch + 1)) ?? null)
-        : epochs.add(encodeEpochProof({ headerBytes, certificate, control }));
+        : epochs.addEnd({ headerBytes, certificate, control });
     // The only followed epoch has ended.
     const { height, logRoot } = header;
     this.#signers = { ...this.#signers, span: { start, end: { height, hash, logRoot } } };

@@ -7,6 +7,7 @@
 //   3. A quorum of the epoch's members has signed that block's hash.
 //   4. Epoch proofs lead from the genesis document to those members (epoch-chain.ts).
 //   5. If the verifier knows that the epoch has ended, an inclusion proof puts the block below the end (inclusion.ts).
+//      A saved receipt needs none while its signers' keys are in force (in-force.ts).
 //
 // There are two forms. Replicas send a bundle receipt, which is binary and covers all transactions of a bundle with one
 // range proof. From it a client derives a transaction receipt: a self-contained JSON file for one transaction.
@@ -54,6 +55,7 @@ import type { WireReceipt } from '../wire/client-messages.ts';
 import { MEMBERS_MAX } from '../wire/fields.ts';
 import { LINKS_MAX, PROOF_HASHES_MAX } from '../wire/limits.ts';
 import type { EpochChain } from './epoch-chain.ts';
+import { certificateLasts } from './in-force.ts';
 import {
   canDecide,
   firstSpan,
@@ -77,6 +79,8 @@ export interface ReceiptContext {
    * without an end. Omit this only if the caller cannot know more.
    */
   readonly epochs?: EpochChain | undefined;
+  /** [PRF-5] True for a saved proof, which may be older than its epoch's end. A node's answer must prove inclusion. */
+  readonly isSaved?: boolean | undefined;
 }
 
 /** The position of proven transactions. */
@@ -144,7 +148,8 @@ export interface DecidedHeader {
 
 /**
  * [WIRE-25] [EPO-28] Returns the header if a quorum of its epoch decided the block or a descendant. If the epoch's end
- * is known, the block must also be proven to be the end or its ancestor.
+ * is known, the block must also be proven to be the end or its ancestor. `restsOn` is the latest epoch whose
+ * members the proof relies on.
  *
  * Never throws. The codes of a refusal:
  * - the headers: `receipt-malformed`, `chain-mismatch`, `chain-broken`, `certificate-epoch`
@@ -155,8 +160,8 @@ export interface DecidedHeader {
  */
 export function verifyDecided(
   { headerBytes, links, certificate, inclusion = null }: DecidedHeader,
-  { genesis, crypto, seen, epochs }: ReceiptContext,
-): { readonly header: BlockHeader; readonly hash: Hash } | VerifyRefusal {
+  { genesis, crypto, seen, epochs, isSaved }: ReceiptContext,
+): { readonly header: BlockHeader; readonly hash: Hash; readonly restsOn: Epoch } | VerifyRefusal {
   const header = decodeHeader(headerBytes);
   if (header === undefined) return refuseVerify('receipt-malformed', 'receipt', 'header');
   // All headers up to the certificate belong to one epoch, because an epoch's last block has its own certificate.
@@ -181,13 +186,13 @@ export function verifyDecided(
     return refuseVerify('certificate-position', 'receipt', 'certificate');
   // The inclusion proof may be that of either block: the upper one proves the lower one.
   const notIncluded = verifyEpochInclusion({ height: header.height, hash }, inclusion, signers);
-  if (
-    notIncluded !== null &&
-    (notIncluded.refused !== 'inclusion-unproven' || verifyEpochInclusion(tip, inclusion, signers) !== null)
-  )
-    return { ...notIncluded, kind: 'receipt' };
+  const isUnproven = notIncluded?.refused === 'inclusion-unproven';
+  const isIncluded = notIncluded === null || (isUnproven && verifyEpochInclusion(tip, inclusion, signers) === null);
+  const lasts = isUnproven && isSaved && inclusion === null && epochs && certificateLasts(epochs, certificate);
+  if (!isIncluded && !lasts) return { ...notIncluded, kind: 'receipt' };
   const problem = verifyVotes(certificate, signers);
-  return problem === null ? { header, hash } : { ...problem, kind: 'receipt' };
+  if (problem !== null) return { ...problem, kind: 'receipt' };
+  return { header, hash, restsOn: lasts && !isIncluded ? epochs.last.epoch : header.epoch };
 }
 
 /** [CFT-PR-1] Returns the trust in the members that this epoch's decisions require. */
@@ -434,7 +439,7 @@ export function verifyTransactionReceipt(text: string, context: ReceiptContext):
       inclusion: receipt.inclusion === undefined ? null : inclusionOf(receipt.inclusion),
       certificate: certificateOf(receipt, context.epochs?.at(epoch) ?? context.genesis.initial),
     },
-    context,
+    { ...context, isSaved: true },
   );
   if ('refused' in decided) return decided;
   const { sha256 } = context.crypto;
@@ -456,7 +461,7 @@ export function verifyTransactionReceipt(text: string, context: ReceiptContext):
     index: receipt.index,
     transaction,
     blockHash: decided.hash,
-    trust,
+    trust: trustOf(context, decided.restsOn),
     recoveries,
   };
 }

@@ -6,6 +6,7 @@
 //   epoch-chain.ts         The genesis document names the first members, and each epoch certifies the next one's.
 //   verify-certificate.ts  A quorum of an epoch's members has signed a block's hash.
 //   inclusion.ts           If that epoch has ended, the block lies below its end, since old keys may be stolen.
+//   in-force.ts            A saved proof needs no such inclusion while its signers' keys are in force.
 //   verify-receipt.ts      The block's header has a Merkle root, and the transaction is under that root.
 //
 // The other files use the same links:
@@ -51,6 +52,7 @@ export {
   judgeControl,
   judgeRecovery,
   nextEpoch,
+  recoveryChanges,
   type Successor,
 } from '../epoch/successor.ts';
 export {
@@ -72,7 +74,8 @@ export {
   type NoteSigners,
 } from './checkpoint-note.ts';
 export type { Conflict, Offence } from './conflict.ts';
-export { decodeEpochProof, EpochChain, type EpochProof, encodeEpochProof } from './epoch-chain.ts';
+export { EpochChain } from './epoch-chain.ts';
+export { decodeEpochProof, type EpochProof, encodeEpochProof, type SentEpochProof } from './epoch-proof.ts';
 export {
   decodeEvidence,
   type EvidenceContext,

@@ -26,7 +26,9 @@ export const CONTROL_PAYLOAD_BYTES_MAX = 24 << 10;
 /** A transaction: its payload, 128 signatures, 32 joins. */
 export const CONTROL_BYTES_MAX = 16 + CONTROL_PAYLOAD_BYTES_MAX + 128 * 101 + CHANGES_MAX * 110 + 32;
 
-export const EPOCH_PROOF_BYTES_MAX = 16 + HEADER_BYTES + certificateBytesMax(MEMBERS_MAX) + CONTROL_BYTES_MAX;
+/** A header, a handover with 128 keys, a certificate, and a control transaction. */
+export const EPOCH_PROOF_BYTES_MAX =
+  HEADER_BYTES + 64 + 32 * MEMBERS_MAX + certificateBytesMax(MEMBERS_MAX) + CONTROL_BYTES_MAX;
 
 /** Headers above a block up to the one that is certified. */
 export const LINKS_MAX = ACCEPTED_MAX;

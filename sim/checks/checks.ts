@@ -36,7 +36,8 @@ import type { Decided, Ready } from '../../protocol/core.ts';
 import { sessionKey } from '../../protocol/engine/client-sessions.ts';
 import { POOL_LIMITS } from '../../protocol/engine/pool-limits.ts';
 import type { Explanation } from '../../protocol/explanation.ts';
-import { controlIn, type EpochProof } from '../../protocol/verify/epoch-chain.ts';
+import { controlIn } from '../../protocol/verify/epoch-chain.ts';
+import type { EpochProof } from '../../protocol/verify/epoch-proof.ts';
 import {
   type VerifyContext,
   verifyCertificate,

@@ -16,7 +16,7 @@ import {
   encodeHeader,
   logLeafData,
 } from '../../protocol/chain/block.ts';
-import { EpochChain, encodeEpochProof } from '../../protocol/verify/epoch-chain.ts';
+import { EpochChain } from '../../protocol/verify/epoch-chain.ts';
 import { ChainVerifier, verifyCertificate } from '../../protocol/verify/verify.ts';
 import { fail } from '../failure.ts';
 import { nodeOf } from '../membership.ts';
@@ -31,7 +31,7 @@ export function tryOldKeys(cluster: Cluster, random: Random): void {
   const epochs = new EpochChain({ genesis, crypto: cluster.epochs.contextOf(0)!.crypto }); // every run has epoch 0
   for (let proof = checks.ends.get(0); proof !== undefined; proof = checks.ends.get(epochs.last.epoch)) {
     const { epoch, start } = epochs.last;
-    const next = epochs.add(encodeEpochProof(proof));
+    const next = epochs.addEnd(proof);
     if ('refused' in next) fail('certificates-verify', `the end of epoch ${epoch} does not verify: ${next.refused}`);
     const end = proof.certificate;
     const headers = checks.headers.slice(0, end.height);

@@ -30,7 +30,7 @@ import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import type { Ready } from '../../protocol/core.ts';
 import type { Explanation, HeightExplanation } from '../../protocol/explanation.ts';
 import { Audit, type Culprit } from '../../protocol/verify/audit.ts';
-import { EpochChain, encodeEpochProof } from '../../protocol/verify/epoch-chain.ts';
+import { EpochChain } from '../../protocol/verify/epoch-chain.ts';
 import { describeMessage, valueIn } from '../../protocol/wire/describe.ts';
 import type { ReplicaMessage, ReplicaPledge, SignedMessage } from '../../protocol/wire/replica-messages.ts';
 import { CheckFailure } from '../failure.ts';
@@ -388,7 +388,7 @@ class Player {
     const { genesis, epochs, checks } = this.#cluster;
     if (!isByzantine(genesis.initial.protocol)) return [];
     const chain = new EpochChain({ genesis, crypto: standInCrypto });
-    for (const end of checks.ends.values()) chain.add(encodeEpochProof(end));
+    for (const end of checks.ends.values()) chain.addEnd(end);
     const audit = new Audit({ genesis, crypto: standInCrypto, epochs: chain });
     for (const { signed, lost, until } of this.#flights) {
       if (lost || until > this.#now || !('epoch' in signed.message) || !chain.at(signed.message.epoch)) continue;

@@ -8,7 +8,7 @@ import { ReceiptMaker } from '../../daemon/gateway/block-source.ts';
 import { transactionReceipts } from '../../daemon/http/forms.ts';
 import { voteSigningBytes } from '../../protocol/base/certificate.ts';
 import { asReplicaId } from '../../protocol/base/types.ts';
-import { EpochChain, encodeEpochProof } from '../../protocol/verify/verify.ts';
+import { EpochChain } from '../../protocol/verify/verify.ts';
 import { controlFor, EpochWorld, replicaKey } from '../support/core/epoch-world.ts';
 import { synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
@@ -24,7 +24,7 @@ t.test('[REC-21] a receipt counts in a PBFT epoch of a chain that began with Raf
   const signature = replicaKey('a').sign(voteSigningBytes(genesis.chainId, vote));
   const certificate = { ...vote, signatures: [{ replica: asReplicaId(0), signature }] };
   const epochs = new EpochChain({ genesis, crypto: native });
-  must(epochs.add(encodeEpochProof({ headerBytes, certificate, control })));
+  must(epochs.addEnd({ headerBytes, certificate, control }));
 
   const delivered = new ReceiptMaker(native.sha256, { ...world.idle(1).blocks[1]!, links: [] }).deliver(0)!;
   const directory = testdir(t);

@@ -62,12 +62,12 @@ const changes: Record<(ControlProblem | ControlFlaw)['refused'], string> = {
 
 /** A star stands for the rest of a code. */
 const unproved = [
-  [['inclusion-unproven'], 'the epoch has ended since; use `verify --complete`, or export again'],
+  [['inclusion-unproven'], "its signers' keys are no longer in force; use `verify --renew`, or export again"],
   [['certificate-epoch', 'evidence-epoch'], 'of an unknown epoch; give `--epochs`'],
   [['recovery-unknown'], 'ask the operators for the hash of their recovery, and give it with `--recovery`'],
   [['chain-mismatch', 'chain-file-other-chain', 'epochs-file-other-chain'], 'of another network'],
   [['audit-file-unknown'], 'neither a chain file nor an evidence file'],
-  [['receipt-*', 'certificate-*', 'chain-*', 'evidence-*', 'checkpoint-*', 'epoch-*'], 'a proof fails'],
+  [['receipt-*', 'certificate-*', 'chain-*', 'evidence-*', 'checkpoint-*', 'note-*', 'epoch-*'], 'a proof fails'],
   [['signature-*', 'sender-*', 'bundle-*', 'view-change-*', 'new-view-*'], 'a signed message fails'],
   [['frame-*', 'payload-*', 'field-*', 'block-*', 'kind-*', 'witness-file-*', 'epochs-*'], 'malformed'],
 ] as const;

@@ -5,6 +5,7 @@ import { configPage, configSchemaFile } from './config.ts';
 import { errorsPage } from './errors.ts';
 import { httpPage, openapiFile } from './http.ts';
 import { metricsPage } from './metrics.ts';
+import { proofVectorsFile } from './proof-vectors.ts';
 import { wirePage } from './wire.ts';
 
 export const pages: Readonly<Record<string, () => string | Promise<string>>> = {
@@ -15,5 +16,6 @@ export const pages: Readonly<Record<string, () => string | Promise<string>>> = {
   'docs/reference/http.md': httpPage,
   'docs/reference/metrics.md': metricsPage,
   'docs/reference/openapi.json': openapiFile,
+  'docs/reference/proof-vectors.json': proofVectorsFile,
   'docs/reference/wire.md': wirePage,
 };

@@ -40,6 +40,7 @@ export function block(
     logRoot: zero,
     transactionTotal: height,
     memberSetHash: zero,
+    handoverHash: zero,
     bodyHash: asHash(sha256(body)),
     bundleCount: 0,
     transactionCount: 0,

@@ -273,7 +273,7 @@ t.test('a network with an application', async (t) => {
   const later = await certifiedQuery({ genesis, urls, path: 'count', height: 9 });
   t.match(verifyState(later, genesis), { epoch: 1, height: 9 }, 'a new epoch certifies before its first block');
   await submit('more');
-  t.throws(() => verifyState(text, genesis, { epochs: client.epochs.proofs }), uncertified, 'APP-6: an ended epoch');
+  t.has(verifyState(text, genesis, { epochs: client.epochs.proofs }), { epoch: 0 }, 'PRF-3: no key has changed');
   t.match(await get('node-0', 'statements/0'), { error: { code: 'app-not-kept' } }, 'APP-6: nor its checkpoints');
 
   // Every quorum needs the vote of one of these two.

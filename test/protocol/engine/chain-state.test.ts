@@ -48,8 +48,8 @@ const shortHorizon = { checkpointInterval: 16, validUntilHorizon: 64 } satisfies
 t.test('BLK-1: the hash of a block is the SHA-256 of its 256 bytes', async (t) => {
   const chainState = newChainState();
   const { block } = build(chainState, [], [fresh()]);
-  t.equal(HEADER_BYTES, 256);
-  t.equal(block.headerBytes.length, 256);
+  t.equal(HEADER_BYTES, 288);
+  t.equal(block.headerBytes.length, 288);
   t.ok(equalBytes(block.hash, sha(block.headerBytes)));
   t.strictSame(decodeHeader(block.headerBytes), block.header, 'and the bytes say what the header says');
   t.equal(decodeHeader(block.headerBytes.slice(1)), undefined);

@@ -12,12 +12,13 @@ import { agreedOf, decodeEpoch, encodeEpoch } from '../../../protocol/epoch/docu
 import { rulesPayload } from '../../../protocol/epoch/rules.ts';
 import { judgeControl, judgeRecovery } from '../../../protocol/epoch/successor.ts';
 import { EpochChain } from '../../../protocol/verify/epoch-chain.ts';
-import { encodeCertificate, frameSigningBytes } from '../../../protocol/wire/codec.ts';
+import { frameSigningBytes } from '../../../protocol/wire/codec.ts';
 import {
   controlFor,
   EpochWorld,
   opened,
   operatorKey,
+  recovering,
   rekey,
   replicaKey,
   sha256,
@@ -102,9 +103,7 @@ t.test('EPO-34: a recovery names exactly its epoch', async (t) => {
   const w = new World();
   w.veto();
   const { block, certificate } = w.idle(1).blocks.at(-1)!;
-  const changes: Change[] = [
-    { change: 'recover', header: block.headerBytes, certificate: encodeCertificate(certificate) },
-  ];
+  const changes = recovering(w.epoch, block.headerBytes, certificate);
   t.has(judgeRecovery(native.sha256, w.epoch, opened(controlFor(w.documents[0]!, { changes, by }))), {
     refused: 'control-epoch',
   });

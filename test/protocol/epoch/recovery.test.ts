@@ -20,10 +20,8 @@ import type { Genesis } from '../../../protocol/chain/genesis.ts';
 import { epochOf } from '../../../protocol/engine/begin-epoch.ts';
 import { Observer } from '../../../protocol/engine/observer.ts';
 import {
-  type Change,
   controlVerdict,
   EpochChain,
-  encodeEpochProof,
   genesisEpoch,
   judgeRecovery,
   transactionReceipt,
@@ -31,12 +29,21 @@ import {
   verifyTransactionReceipt,
 } from '../../../protocol/verify/verify.ts';
 import type { WireReceipt } from '../../../protocol/wire/client-messages.ts';
-import { bodyOf, encodeCertificate } from '../../../protocol/wire/codec.ts';
+import { bodyOf } from '../../../protocol/wire/codec.ts';
 import { Cluster } from '../../../sim/world/cluster.ts';
 import { standInCrypto } from '../../../sim/world/signatures.ts';
 import { openLogStore } from '../../../storage/log-store.ts';
 import { openStore } from '../../../storage/open.ts';
-import { controlFor, type Draft, EpochWorld, opened, rekey, sha256 } from '../../support/core/epoch-world.ts';
+import {
+  controlFor,
+  type Draft,
+  EpochWorld,
+  encodeEnd,
+  opened,
+  recovering,
+  rekey,
+  sha256,
+} from '../../support/core/epoch-world.ts';
 import { load, torment } from '../../support/core/torment.ts';
 import { A, B, commit, freshGuard, newPath, optionsFor, prepare, secret, start } from '../../support/guard-kit.ts';
 import { testdir } from '../../support/testdir.ts';
@@ -70,14 +77,10 @@ function recover(
   certificate = prepared(world, base),
 ): Recovered {
   const { headerBytes, header } = base.block;
-  const changes: Change[] = [
-    { change: 'recover', header: headerBytes, certificate: encodeCertificate(certificate) },
-    rekey('c', c!),
-    rekey('d', d!),
-  ];
+  const changes = recovering(base.epoch, headerBytes, certificate, rekey('c', c!), rekey('d', d!));
   const body = { validUntil: header.height };
   const control = controlFor(base.epoch, { changes, by: abc, joins: { [c!]: 0, [d!]: 0 }, body, ...draft });
-  return { control, link: encodeEpochProof({ headerBytes, certificate, control }), hash: opened(control).digest };
+  return { control, link: encodeEnd(base.epoch, { headerBytes, certificate, control }), hash: opened(control).digest };
 }
 
 const accepting = (genesis: Genesis, ...recoveries: Hash[]): Genesis => ({ ...genesis, recoveries });
@@ -116,7 +119,7 @@ t.test('[REC-21] [REC-22] [REC-23] operators end an epoch at a prepared block, f
   const forged = new EpochWorld().idle(4).blocks[3]!.block;
   const weak = { ...prepared(world, base), signatures: prepared(world, base).signatures.slice(1) };
   const linkWith = (headerBytes: Bytes, certificate: Certificate) =>
-    chainOf(accepting(world.genesis, hash), encodeEpochProof({ headerBytes, certificate, control })).codes[0];
+    chainOf(accepting(world.genesis, hash), encodeEnd(base.epoch, { headerBytes, certificate, control })).codes[0];
   t.equal(linkWith(base.block.headerBytes, weak), 'certificate-below-quorum');
   t.equal(linkWith(world.blocks[2]!.block.headerBytes, prepared(world, world.blocks[2]!)), 'epoch-control');
   t.not(linkWith(forged.headerBytes, prepared(world, base)), 'ok');

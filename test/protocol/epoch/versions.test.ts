@@ -14,12 +14,20 @@ import { controlVerdict } from '../../../protocol/epoch/control-verdict.ts';
 import { decodeEpoch, encodeEpoch } from '../../../protocol/epoch/document.ts';
 import { type RulesStatement, rulesPayload } from '../../../protocol/epoch/rules.ts';
 import { judgeControl, judgeRecovery, nextEpoch } from '../../../protocol/epoch/successor.ts';
-import { decodeEpochProof, EpochChain, encodeEpochProof } from '../../../protocol/verify/epoch-chain.ts';
-import { encodeCertificate } from '../../../protocol/wire/codec.ts';
+import { EpochChain } from '../../../protocol/verify/epoch-chain.ts';
+import { decodeEpochProof } from '../../../protocol/verify/epoch-proof.ts';
 import { frameSigningBytes } from '../../../protocol/wire/frame.ts';
 import { FORMAT_VERSION } from '../../../storage/layout.ts';
 import { openStore } from '../../../storage/open.ts';
-import { controlFor, EpochWorld, genesisWith, opened, replicaKey, sha256 } from '../../support/core/epoch-world.ts';
+import {
+  controlFor,
+  EpochWorld,
+  genesisWith,
+  opened,
+  recovering,
+  replicaKey,
+  sha256,
+} from '../../support/core/epoch-world.ts';
 import { testdir } from '../../support/testdir.ts';
 
 const { epoch } = new EpochWorld();
@@ -88,10 +96,10 @@ t.test('VER-8: a verifier stops at unknown rules, but only if they are proved', 
   t.equal(world.epoch.rules, later, 'later epochs keep the rules');
   t.same(decodeEpoch(sha256, encodeEpoch(world.epoch)), world.epoch);
   const chain = new EpochChain({ genesis: world.genesis, crypto: native });
-  const proof = decodeEpochProof(world.links[0]!);
+  const proof = decodeEpochProof(native.sha256, world.links[0]!);
   if ('refused' in proof) throw new Error(proof.refused);
   const certificate = { ...proof.certificate, signatures: proof.certificate.signatures.slice(1) };
-  t.match(chain.add(encodeEpochProof({ ...proof, certificate })), { refused: /^certificate-/ });
+  t.match(chain.addEnd({ ...proof, certificate }), { refused: /^certificate-/ });
   t.equal(chain.beyond, null);
   t.has(chain.add(world.links[0]!), { refused: 'rules-unknown' });
   t.same([chain.last.epoch, chain.beyond], [0, world.documents[1]]);
@@ -140,8 +148,8 @@ t.test('VER-7 GRANT-1 APP-28: rules, issuers and the application survive a recov
   const closed = world.epoch;
   world.end({ changes: [other], by });
   const { block, certificate } = world.blocks.at(-1)!;
-  const recover: Change = { change: 'recover', header: block.headerBytes, certificate: encodeCertificate(certificate) };
-  const successor = judgeRecovery(native.sha256, closed, opened(controlFor(closed, { changes: [recover], by })));
+  const changes = recovering(closed, block.headerBytes, certificate);
+  const successor = judgeRecovery(native.sha256, closed, opened(controlFor(closed, { changes, by })));
   if ('refused' in successor) throw new Error(successor.problem);
   const next = nextEpoch(sha256, closed, successor, block);
   t.has(decodeEpoch(sha256, encodeEpoch(next)), {

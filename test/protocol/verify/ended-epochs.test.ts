@@ -42,7 +42,15 @@ import {
 import type { StreamedBlock, WireReceipt } from '../../../protocol/wire/client-messages.ts';
 import { LINKS_MAX } from '../../../protocol/wire/codec.ts';
 import { openLogStore } from '../../../storage/log-store.ts';
-import { controlFor, EpochWorld, replicaKey, sha256 } from '../../support/core/epoch-world.ts';
+import {
+  adding,
+  controlFor,
+  type Draft,
+  EpochWorld,
+  rekey,
+  replicaKey,
+  sha256,
+} from '../../support/core/epoch-world.ts';
 import { MemoryDisk } from '../../support/memory-disk.ts';
 import { program } from '../../support/program.ts';
 import { EpochNode } from '../../support/sockets/epoch-nodes.ts';
@@ -57,12 +65,15 @@ const window = (value: number) => ({
   by: abc,
 });
 
+/** The quorum becomes 4, so the three signatures of an earlier certificate no longer count by themselves (PRF-5). */
+const growing: Draft = { changes: [adding('e')], by: abc, joins: { e: 0 } };
+
 type Entry = EpochWorld['blocks'][number];
 
 /** Epoch 0 ends at height `end`; epoch 1 goes on for a few blocks. */
-function worldWith(end = 6): EpochWorld {
+function worldWith(end = 6, change: Draft = window(5)): EpochWorld {
   const world = new EpochWorld();
-  world.idle(end - 1).end(window(5));
+  world.idle(end - 1).end(change);
   return world.idle(3);
 }
 
@@ -181,7 +192,7 @@ t.test('[EPO-30] a checkpoint of an epoch that has ended proves no state, and ne
 });
 
 t.test('[EPO-28] [WIRE-40] receipts: an inclusion proof, or the end, and nothing else', (t) => {
-  const world = worldWith();
+  const world = worldWith(6, growing);
   const rival = rivalOf(world, { shared: 2 });
   const known = { genesis: world.genesis, crypto: native, epochs: epochsOf(world, world.links) };
   const ignorant = { genesis: world.genesis, crypto: native, epochs: epochsOf(world) };
@@ -398,7 +409,7 @@ t.test('[EPO-30] blocks first and the end later: a history that was believed is 
 });
 
 t.test('[WIRE-41] a chain file is proven when all of it was read', async (t) => {
-  const world = worldWith(80);
+  const world = worldWith(80, growing);
   const rival = rivalOf(world, { shared: 70, count: 79 });
   const directory = testdir(t);
   const read = async (name: string, of: EpochWorld, to: number, inclusions: readonly number[] = []) => {
@@ -482,7 +493,7 @@ t.test('[WIRE-42] [EPO-28] a client completes a receipt that was made before the
   const world = new EpochWorld();
   world.idle(8);
   const early = fileOf(world, world.blocks[3]!);
-  world.end(window(5));
+  world.end(growing);
   world.idle(2);
   const nodes = await nodesOf(t, [world, 'a'], [world, 'b'], [world, 'c'], [world, 'd']);
   const client = await clientOf(t, nodes, world, epochsOf(world, world.links));
@@ -673,9 +684,9 @@ function synod(...args: readonly string[]) {
 }
 
 t.test(
-  '[WIRE-42] [PRF-1] `synod verify`: old keys prove nothing with --epochs, and --complete adds missing proofs',
+  '[WIRE-42] [PRF-1] `synod verify`: old keys prove nothing with --epochs, and --renew adds missing proofs',
   async (t) => {
-    const world = worldWith();
+    const world = worldWith(6, growing);
     const rival = rivalOf(world);
     const directory = testdir(t);
     const at = (name: string) => join(directory, name);
@@ -685,15 +696,15 @@ t.test(
     writeFileSync(at('forged.receipt'), JSON.stringify(fileOf(rival, rival.blocks[2]!)));
     const known = ['--network', at('genesis.json'), '--epochs', at('net.epochs')];
     t.match(await synod('verify', at('forged.receipt'), ...known), { code: 3, said: /\[inclusion-unproven\]/ });
-    t.match(await synod('verify', at('early.receipt'), ...known), { code: 3, said: /--complete/ });
+    t.match(await synod('verify', at('early.receipt'), ...known), { code: 3, said: /--renew/ });
     const nodes = await nodesOf(t, [world, 'a'], [world, 'b'], [world, 'c'], [world, 'd']);
     const replicas = nodes.flatMap(({ url }, i) => ['--replica', `${'abcd'[i]}=${url}`]);
-    t.match(await synod('verify', at('early.receipt'), ...known, ...replicas, '--complete'), {
+    t.match(await synod('verify', at('early.receipt'), ...known, ...replicas, '--renew'), {
       code: 0,
       said: /^proved/,
     });
     t.match(await synod('verify', at('early.receipt'), ...known), { code: 0, said: /^proved/ }, 'offline from now on');
-    const hopeless = await synod('verify', at('forged.receipt'), ...known, ...replicas, '--complete');
+    const hopeless = await synod('verify', at('forged.receipt'), ...known, ...replicas, '--renew');
     t.match(hopeless, { code: 3, said: /history-fork/ });
   },
 );
@@ -723,7 +734,8 @@ t.test(
 
 t.test('[EPO-28] several epochs that have ended: each by its own keys, and none by those of another', (t) => {
   const world = new EpochWorld();
-  for (const value of [3, 4, 5]) world.idle(4).end(window(value));
+  for (const name of abc)
+    world.idle(4).end({ changes: [rekey(name, `${name}2`)], by: abc, joins: { [`${name}2`]: 0 } });
   world.idle(2);
   const context = () => ({ genesis: world.genesis, crypto: native, epochs: epochsOf(world, world.links) });
   const verdict = (entry: Entry, inclusion: EpochInclusion | null) =>

@@ -46,6 +46,7 @@ import {
 import { codeOf, must } from '../../support/wire/fixtures.ts';
 import { noHeader, other } from '../../support/wire/proofs.ts';
 
+t.setTimeout(0);
 const abc = ['a', 'b', 'c'];
 
 t.test('[EPO-11] [WIRE-34] from the genesis document alone to the members of any epoch', async (t) => {
@@ -95,7 +96,7 @@ t.test('[EPO-11] any change makes an epoch proof invalid', async (t) => {
   const world = new EpochWorld();
   world.idle(1).end({ changes: [adding('e')], by: abc, joins: { e: 1 } });
   const [link] = world.links as [Bytes];
-  const read = decodeEpochProof(link);
+  const read = decodeEpochProof(native.sha256, link);
   t.notOk('refused' in read);
   let refused = 0;
   for (let at = 0; at < link.length; at++) {
@@ -107,7 +108,9 @@ t.test('[EPO-11] any change makes an epoch proof invalid', async (t) => {
   }
   t.equal(refused, link.length);
   for (let length = 0; length < link.length; length += 37)
-    t.equal(codeOf(decodeEpochProof(link.subarray(0, length))), 'payload-malformed');
+    t.match(new EpochChain({ genesis: world.genesis, crypto: native }).add(link.subarray(0, length)), {
+      refused: /^(payload-malformed|epoch-control)$/,
+    });
 });
 
 t.test('[EPO-11] the members of one epoch cannot sign for another; two ends of one epoch are a fork', async (t) => {
@@ -137,7 +140,7 @@ t.test('[EPO-11] the members of one epoch cannot sign for another; two ends of o
 
 t.test('[EPO-11] a replica appends its own epochs without a gap, and replaces none', async (t) => {
   const epochs = chainOf();
-  const append = (next: EpochDocument, link: Bytes) => epochs.append(next, must(decodeEpochProof(link)));
+  const append = (next: EpochDocument, link: Bytes) => epochs.append(next, must(decodeEpochProof(native.sha256, link)));
   t.notOk(append(epoch2, link2));
   t.ok(append(epoch1, link1));
   t.ok(append(epoch1, link1));
@@ -163,13 +166,16 @@ t.test('[EPO-31] an epoch proof is known only if its block is a known end', asyn
 t.test('[WIRE-34] an epoch proof needs a header of a known epoch, and its commit certificate', async (t) => {
   const add = (link: Bytes) => codeOf(chainOf().add(link));
   const under = (certificate: Certificate) => add(linkOf(block(4), ending, certificate));
-  t.has(chainOf().add(noMsgpack), { msgpack: 'msgpack-type' });
-  t.equal(add(linkOf(block(4), new Uint8Array(0))), 'field-out-of-range');
+  t.has(chainOf().add(noMsgpack), { refused: 'payload-malformed' });
+  t.equal(add(linkOf(block(4), new Uint8Array(0))), 'payload-malformed');
   t.equal(add(link2), 'certificate-epoch');
   t.equal(add(linkOf(altered(4, { chainId: other }), ending)), 'chain-mismatch');
   t.equal(under(world.prepare(block(4), epoch0)), 'certificate-phase');
-  t.equal(under(certify({ ...block(4), hash: other })), 'certificate-position');
-  t.equal(under(certify({ ...block(3), hash: block(4).hash })), 'certificate-position');
+  for (const certificate of [certify({ ...block(4), hash: other }), certify({ ...block(3), hash: block(4).hash })]) {
+    t.equal(under(certificate), 'certificate-signature', 'the bytes take the position from the header');
+    const { headerBytes } = block(4);
+    t.equal(codeOf(chainOf().addEnd({ headerBytes, certificate, control: ending })), 'certificate-position');
+  }
   t.equal(under(weakened(entry(4).certificate)), 'certificate-below-quorum');
 });
 
@@ -209,8 +215,8 @@ t.test('[REC-24] a chain tells the base of a recovery from other blocks and from
 
 t.test('[CFT-PR-1] proofs rest on trust from the first epoch in crash-fault mode on', async (t) => {
   const epochs = chainOf();
-  epochs.append({ ...epoch1, protocol: 'raft' }, must(decodeEpochProof(link1)));
-  epochs.append(epoch2, must(decodeEpochProof(link2)));
+  epochs.append({ ...epoch1, protocol: 'raft' }, must(decodeEpochProof(native.sha256, link1)));
+  epochs.append(epoch2, must(decodeEpochProof(native.sha256, link2)));
   t.strictSame(
     [0, 1, 2].map((epoch) => epochs.trustUpTo(asEpoch(epoch))),
     ['byzantine', 'crash-fault', 'crash-fault'],

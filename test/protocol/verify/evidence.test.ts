@@ -133,7 +133,7 @@ t.test('EVD-3: messages that an honest replica may sign are not evidence', async
     ['one too many', voteOn('commit', sibling), voteOn('commit', blocks[2]!), headersUp(1, 3)],
     ['of other blocks', voteOn('commit', sibling), voteOn('commit', blocks[2]!), headersUp(3, 4)],
     ['the wrong way round', voteOn('commit', sibling), voteOn('commit', blocks[2]!), headersUp(2, 3).reverse()],
-    ['no headers', voteOn('commit', sibling), voteOn('commit', blocks[2]!), [fx.filled(1, 256), fx.filled(2, 256)]],
+    ['no headers', voteOn('commit', sibling), voteOn('commit', blocks[2]!), [fx.filled(1, 288), fx.filled(2, 288)]],
     ['links beside a pair that needs none', vote('commit', 4, 1, 1), vote('commit', 4, 1, 2), headersUp(1, 1)],
     ['links beside view-changes', viewChangeOf(5, null), viewChangeOf(5, prepared), headersUp(1, 1)],
   ];
@@ -311,7 +311,7 @@ t.test(
     const second = voteFor({ ...block(1), hash: hashOf(2) });
     t.equal(accuse({ first, second }), 'ok');
     t.equal(
-      accuse({ first, second, links: [new Uint8Array(256)] }),
+      accuse({ first, second, links: [new Uint8Array(288)] }),
       'evidence-no-conflict',
       'a link that is no header',
     );
@@ -368,7 +368,7 @@ t.test('EVD-6: only a vote for a block above the end is an offence', async (t) =
 t.test('[EVD-6] one vote convicts only with the headers from an end of its own epoch', async (t) => {
   const piece = { first: voteFor(pastEnd), second: ending, links: [block(4).headerBytes, pastEnd.headerBytes] };
   t.equal(accuse(piece), 'ok');
-  t.equal(accuse({ ...piece, links: [...piece.links, new Uint8Array(256)] }), 'evidence-no-conflict');
+  t.equal(accuse({ ...piece, links: [...piece.links, new Uint8Array(288)] }), 'evidence-no-conflict');
   t.equal(accuse({ ...piece, links: [] }), 'evidence-no-conflict');
   t.equal(accuse({ ...piece, first: voteFor(block(4)) }), 'evidence-no-conflict');
   t.equal(accuse({ ...piece, first: voteFor(block(5)) }), 'evidence-epoch');

@@ -48,7 +48,7 @@ const epoch = asEpoch(most);
 const view = asView(most);
 const height = asHeight(most);
 const hash = fx.hashOf(1);
-const headerBytes = fx.filled(1, 256);
+const headerBytes = fx.filled(1, 288);
 const limits = storedParameters;
 const hashes = (count: number) => Array.from({ length: count }, () => hash);
 

@@ -10,10 +10,12 @@ import { quorumsOf } from '../../../protocol/base/modes.ts';
 import { asHash, asHeight, asReplicaId, asView, asWallTime, type Height } from '../../../protocol/base/types.ts';
 import { thisBuild } from '../../../protocol/base/versions.ts';
 import type { Block, EpochInclusion } from '../../../protocol/chain/block.ts';
+import { decodeHeader } from '../../../protocol/chain/block.ts';
 import { bundleSigningBytes, type SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { type Genesis, type GenesisDocument, parseGenesis } from '../../../protocol/chain/genesis.ts';
 import { ChainState, STATE_CHUNKS } from '../../../protocol/engine/chain-state.ts';
 import type { FetchedState } from '../../../protocol/engine/observer.ts';
+import { encodeHandover } from '../../../protocol/epoch/handover.ts';
 import {
   type Change,
   type Control,
@@ -22,11 +24,18 @@ import {
   controlSigningBytes,
   decodeControl,
   type EpochDocument,
+  type EpochProof,
   encodeControl,
   encodeControlBody,
   encodeEpochProof,
   joinSigningBytes,
+  judgeControl,
+  judgeRecovery,
+  recoveryChanges,
+  recoveryIn,
+  type Successor,
 } from '../../../protocol/verify/verify.ts';
+import { encodeCertificate } from '../../../protocol/wire/certificate.ts';
 import type { StateHere } from '../../../protocol/wire/client-messages.ts';
 import { decodeBundle, encodeBundlePayload } from '../../../protocol/wire/codec.ts';
 import { inclusionIn } from '../../../sim/faults/old-keys.ts';
@@ -100,6 +109,22 @@ export function opened(transaction: Bytes): Control {
   const control = decodeControl(sha256, transaction);
   if ('refused' in control) throw new Error(`${control.refused} ${control.field}`);
   return control;
+}
+
+/** The changes of a recovery at this block, with the hash of their handover. */
+export const recovering = (epoch: EpochDocument, header: Bytes, certificate: Certificate, ...changes: Change[]) =>
+  recoveryChanges(sha256, epoch, { header, certificate: encodeCertificate(certificate) }, changes);
+
+/** Encodes a proof of this epoch's end. An invalid control transaction gets a handover that changes nothing. */
+export function encodeEnd(epoch: EpochDocument, proof: EpochProof): Bytes {
+  const control = decodeControl(sha256, proof.control);
+  const isRecovery = !('refused' in control) && recoveryIn(control.body) !== null;
+  let next: Successor | { readonly refused: string } = epoch;
+  if (!('refused' in control))
+    next = isRecovery ? judgeRecovery(sha256, epoch, control) : judgeControl(epoch, control, null);
+  const height = decodeHeader(proof.headerBytes)?.height ?? 0;
+  const handover = encodeHandover(epoch, { next: 'refused' in next ? epoch : next, height, isRecovery });
+  return encodeEpochProof({ ...proof, handover });
 }
 
 export const adding = (name: string): Change => ({
@@ -281,11 +306,11 @@ export class EpochWorld {
 
   /** The encoded proofs of all ended epochs. */
   get links(): Bytes[] {
-    return this.blocks.flatMap(({ block, certificate }) => {
+    return this.blocks.flatMap(({ block, certificate, epoch }) => {
       const control = block.bundles[0]?.transactions[0];
       const isEnd =
         control !== undefined && Buffer.from(control).subarray(0, 16).toString('latin1') === 'synod-v1:control';
-      return isEnd ? [encodeEpochProof({ headerBytes: block.headerBytes, certificate, control })] : [];
+      return isEnd ? [encodeEnd(epoch, { headerBytes: block.headerBytes, certificate, control })] : [];
     });
   }
 }

@@ -5,11 +5,10 @@ import { native } from '../../../crypto/native.ts';
 import type { Certificate } from '../../../protocol/base/certificate.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
 import { type Block, type BlockHeader, blockHash, encodeHeader } from '../../../protocol/chain/block.ts';
-import { type Change, EpochChain, encodeControl, encodeEpochProof } from '../../../protocol/verify/verify.ts';
+import { type Change, EpochChain, encodeControl } from '../../../protocol/verify/verify.ts';
 import type { WireReceipt } from '../../../protocol/wire/client-messages.ts';
-import { encodeCertificate } from '../../../protocol/wire/codec.ts';
 import { filled, must, text } from '../wire/fixtures.ts';
-import { controlFor, type Draft, EpochWorld, opened, sha256 } from './epoch-world.ts';
+import { controlFor, type Draft, EpochWorld, encodeEnd, opened, recovering, sha256 } from './epoch-world.ts';
 
 const abc = ['a', 'b', 'c'];
 export const moving = (name: string, address: string | null = 'ws://moved:1'): Change => ({
@@ -54,12 +53,12 @@ export const pastEnd = altered(5, { epoch: epoch0.epoch, memberSetHash: epoch0.h
 export const certify = (of: Block) => world.certify(of, epoch0);
 export const weakened = (certificate: Certificate) => ({ ...certificate, signatures: certificate.signatures.slice(1) });
 export const linkOf = (of: Block, control: Bytes, certificate = certify(of)) =>
-  encodeEpochProof({ headerBytes: of.headerBytes, certificate, control });
+  encodeEnd(epoch0, { headerBytes: of.headerBytes, certificate, control });
 
 export const prepared2 = world.prepare(block(2), epoch0);
 export const recoveryAt = ({ headerBytes: header }: Block, draft: Partial<Draft> = {}) =>
   controlFor(epoch0, {
-    changes: [{ change: 'recover', header, certificate: encodeCertificate(prepared2) }],
+    changes: recovering(epoch0, header, prepared2),
     by: abc,
     ...draft,
   });

@@ -28,6 +28,7 @@ import {
   encodeHeader,
   logLeafData,
   memberSetHash,
+  NO_HANDOVER,
 } from '../../../protocol/chain/block.ts';
 import { bundleSigningBytes, type SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { EpochSettings, Genesis, Parameters } from '../../../protocol/chain/genesis.ts';
@@ -169,6 +170,7 @@ export function block(
     transactionRoot: asHash(merkleRoot(sha256, leaves)),
     transactionTotal: 1000 + leaves.length,
     memberSetHash: memberSetHash(sha256, epoch, members),
+    handoverHash: NO_HANDOVER,
     bodyHash: bodyHash(sha256, bundles),
     bundleCount: bundles.length,
     transactionCount: leaves.length,

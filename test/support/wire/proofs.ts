@@ -43,7 +43,7 @@ export const verdict = (message: ReplicaMessage, changes: Partial<VerifyContext>
   codeOf(verifyMessage(fx.signed(message), { ...context, ...changes }));
 
 export const other = fx.hashOf(7);
-export const noHeader = fx.filled(0, 256);
+export const noHeader = fx.filled(0, 288);
 export const first = fx.block([fx.bundle(1, [fx.text('one'), fx.text('two')])]);
 export const above = ({ header, hash }: Block, changes: Parameters<typeof fx.block>[1] = {}) =>
   fx.block([], { height: header.height + 1, parent: hash, ...changes });

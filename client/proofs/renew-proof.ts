@@ -1,0 +1,114 @@
+// [PRF-6] Renews a saved proof whose signatures no longer count (protocol/verify/in-force.ts).
+//
+//   certified answer  The file repeats its question, so any node with the answer proves it again, in the present epoch.
+//   receipt           Any node with the block adds the inclusion proof, which never becomes outdated (WIRE-42).
+//   submission        Each of its parts is renewed.
+//
+// A renewed file must prove the same fact as the old one. An outcome changes only by a repair or a recovery, but a value
+// or a list changes with the state, and nodes keep no old states. If the fact has changed, nothing is renewed, so that
+// nobody replaces a saved proof with the proof of something else without noticing.
+
+import type { Bytes } from '../../crypto/bytes.ts';
+import { parseReceipt } from '../../protocol/verify/verify.ts';
+import type { Client } from '../client.ts';
+import { ClientError } from '../errors.ts';
+import { addProofs } from '../ledger/ask-node.ts';
+import {
+  type CertifiedQuery,
+  type CertifiedState,
+  certifiedQuery,
+  chainOf,
+  verifyState,
+} from '../ledger/certified-state.ts';
+import { fateIn, readTransaction } from '../ledger/fate.ts';
+import { outcomesIn } from '../ledger/proven-outcome.ts';
+import { bytesOf, type CertifiedAnswer, certifiedAnswerSchema, parseAs } from '../ledger/state-statement.ts';
+import { type ProvenFacts, submissionSchema, verifyProof } from './verify-proof.ts';
+
+export interface RenewRequest extends Omit<CertifiedQuery, 'path' | 'data' | 'check' | 'urls'> {
+  /** The nodes to ask for an outcome or another answer of the application. One is enough. */
+  readonly urls?: CertifiedQuery['urls'];
+  /** A connected client, for a receipt. */
+  readonly client?: Pick<Client, 'complete'>;
+}
+
+/**
+ * Returns a proof of the same fact whose signatures count in the present epoch, as JSON text. Use it after the error
+ * `proof-outdated`. It takes receipts, answers of `POST /v1/transactions`, and certified answers of every kind.
+ *
+ * @throws {@link ClientError} `proof-changed` if the network now proves another outcome, value or list.
+ * @throws {@link ClientError} `option-invalid` for a file of another kind, or if `urls` or `client` is missing.
+ * @throws {@link ClientError} `proof-invalid` if the old file was never valid, or a code of {@link certifiedQuery} or
+ *   {@link Client.complete}.
+ *
+ * @example
+ * ```ts
+ * import { readFileSync, writeFileSync } from 'node:fs';
+ * import { LedgerClient, renewProof } from 'synod-client';
+ *
+ * const genesis = readFileSync('net/genesis.json');
+ * const url = 'http://127.0.0.1:8000';
+ * const { proof } = await new LedgerClient({ genesis, url }).value('lot/vase'); // or a file from last year
+ * writeFileSync('vase.proof', await renewProof(proof, { genesis, urls: [url] }));
+ * ```
+ */
+export async function renewProof(text: string, request: RenewRequest): Promise<string> {
+  const answer = parseAs(certifiedAnswerSchema, text);
+  if (answer !== null) return renewAnswer(text, answer, request);
+  const submission = parseAs(submissionSchema, text);
+  if (submission !== null) {
+    const renew = async (part: unknown) => JSON.parse(await renewProof(JSON.stringify(part), request));
+    const receipts = await Promise.all(submission.receipts.map(renew));
+    return JSON.stringify({ ...JSON.parse(text), receipts, proofs: await Promise.all(submission.proofs.map(renew)) });
+  }
+  const receipt = parseReceipt(text);
+  if ('refused' in receipt)
+    throw new ClientError('option-invalid', {
+      option: 'file',
+      need: 'a receipt or an answer; fetch other proofs again',
+    });
+  if (request.client === undefined)
+    throw new ClientError('option-invalid', { option: 'client', need: 'for a receipt' });
+  return JSON.stringify(await request.client.complete(receipt));
+}
+
+async function renewAnswer(text: string, old: CertifiedAnswer, { client: _, urls = [], ...request }: RenewRequest) {
+  const { genesis, recoveries = [] } = request;
+  const { path, data, height, statements } = old;
+  const chain = chainOf(genesis, request);
+  addProofs(chain, old.epochs.map(bytesOf));
+  // A recovery may have dropped the old height.
+  const reached = chain.lastRecovered > (statements[0]?.epoch ?? 0) ? 0 : height;
+  const from = { height: Math.max(reached, request.height ?? 0), epochs: chain.proofs };
+  const asked = await certifiedQuery({ ...request, ...from, urls, path, data: bytesOf(data) });
+  const file: CertifiedAnswer = JSON.parse(asked);
+  const renewed = showing(JSON.parse(text), file, verifyState(asked, genesis, { recoveries }), chain.last.chainId);
+  const epochsThen = file.epochs.slice(0, statements[0]?.epoch).map(bytesOf);
+  const before = await verifyProof(JSON.stringify({ ...JSON.parse(text), epochs: [] }), genesis, {
+    epochs: epochsThen,
+    recoveries,
+  });
+  const claims = claimsOf(await verifyProof(renewed, genesis, { recoveries }), file);
+  if (claimsOf(before, old).every((claim) => claims.includes(claim))) return renewed;
+  throw new ClientError('proof-changed', { height: file.height });
+}
+
+/** Returns the new file with its outcomes or its fate, if the old one showed them. */
+function showing(old: Record<string, unknown>, file: CertifiedAnswer, state: CertifiedState, chainId: Bytes): string {
+  if ('outcomes' in old) return JSON.stringify({ outcomes: outcomesIn(state).outcomes, ...file });
+  if (!('fate' in old)) return JSON.stringify(file);
+  const fate = fateIn(readTransaction(bytesOf(Object(old.fate).bytes), chainId), state, file);
+  if ('proof' in fate) return fate.proof;
+  throw new ClientError('no-outcome', { because: `the node's answer is: ${fate.status}` });
+}
+
+/** The fields that say when, how and by whom a fact was proved. */
+const CIRCUMSTANCES = 'text epoch trust recoveries height time hash blockNumber blockHash timestamp reason'.split(' ');
+
+/** Returns the facts of a proof in a form that stays equal when the proof is renewed. */
+function claimsOf(facts: ProvenFacts, { value }: CertifiedAnswer): string[] {
+  if (facts.kind === 'state') return [String(value)];
+  // Each line is an outcome. A later page may have more of them.
+  if (facts.kind === 'outcomes') return new TextDecoder().decode(bytesOf(value ?? '')).split('\n');
+  return [JSON.stringify(Object.entries(facts).filter(([name]) => !CIRCUMSTANCES.includes(name)))];
+}

@@ -1,0 +1,16 @@
+// Runs the example verifier in Python.
+
+import { spawnSync } from 'node:child_process';
+import { projectPath } from '../../daemon/own-files.ts';
+
+export const VERIFY_PY = projectPath('examples/python/verify.py');
+
+/** Debian's PyNaCl belongs to Debian's Python, which need not be the first on the PATH. */
+const program = ['python3', '/usr/bin/python3'].find((name) => spawnSync(name, ['-c', 'import nacl']).status === 0);
+
+/** The value of tap's option `skip`. */
+export const withoutPython = program === undefined && 'python3 with PyNaCl is not on the PATH';
+
+/** Runs Python, without the files in which it caches modules. */
+export const python = (args: readonly string[], options: { cwd?: string; input?: string } = {}) =>
+  spawnSync(program!, ['-B', ...args], { ...options, encoding: 'utf8' });
