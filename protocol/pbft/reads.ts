@@ -16,7 +16,7 @@
 //     epoch could answer as a quorum, and hide all writes of the next epoch.
 //
 // Example: node-0 alone has decided block 9, and has given a receipt. Then a read reaches node-1, node-2 and node-3,
-// whose heads are at 8. Two of them have sent a commit for block 9. Those two answer 9, as soon as they have decided it.
+// whose heads are at 8. Two of them have sent a commit for block 9. Those two answer 9, when they have decided it.
 
 import { READ_TIMEOUTS_MAX, READS_PENDING_MAX } from '../base/bounds.ts';
 import { asHeight, type Height, type Millis } from '../base/types.ts';
