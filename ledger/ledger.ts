@@ -47,8 +47,8 @@ const timeIn = (key: string): number => Number(key.slice(TIMERS.length, NAME_AT 
 
 /**
  * The base class of a ledger. Write `apply`, and perhaps `init`, `begin` and `timer`. No method may be async.
- * `Value` is the type of all stored values, or a `ByKey`. `Body` is the type that honest clients send. `apply` never gets
- * that type, because a stranger can sign any JSON.
+ * `Value` is the type of all stored values, or a `ByKey`. `Body` is the type that honest clients send. `apply` never
+ * gets that type, because a stranger can sign any JSON.
  *
  * @example Names that belong to the first user who claims them
  * ```ts

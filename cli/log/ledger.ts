@@ -1,6 +1,7 @@
 // `synod ledger`: a ledger's user on the command line. It sends a signed body, asks for a fate, and reads keys.
 //
-// Each subcommand is one call of the SDK's `LedgerClient`, through one node's HTTP API, so everything printed is proved.
+// Each subcommand is one call of the SDK's `LedgerClient`, through one node's HTTP API, so everything
+// printed is proved.
 // A script reads the fate from the exit code. Only the code 8 leaves open whether the transaction has had an effect.
 
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';

@@ -163,9 +163,9 @@ const endsQuery = (error: unknown): boolean =>
 /**
  * Asks one node after another, and returns the first certified answer as JSON text, for {@link verifyState}.
  *
- * @throws {@link ClientError} if no node gives such an answer, with the code of the first node that is worth a retry, or
- *   else of the first node. `details.because` has each node's reason. A refusal by the application is `query-refused`,
- *   and a failed `check` is `value-unproven`.
+ * @throws {@link ClientError} if no node gives such an answer, with the code of the first node that is worth a retry,
+ *   or else of the first node. `details.because` has each node's reason. A refusal by the application is
+ *   `query-refused`, and a failed `check` is `value-unproven`.
  * @throws {@link ClientError} `genesis-invalid` or `genesis-older` for the genesis document.
  * @throws {@link ClientError} `epoch-fork`, `recovery-unknown` or `rules-unknown` if the epoch proofs cannot be
  *   followed.

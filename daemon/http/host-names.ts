@@ -43,7 +43,8 @@ export class HostNames {
   /**
    * [HTTP-2] Returns the headers that let a page of a named site read the answer.
    * No cookie counts here, so none is allowed.
-   * Any other page may read only its refusal at /v1/genesis. Without that, the page cannot tell a refusal from an outage.
+   * Any other page may read only its refusal at /v1/genesis.
+   * Without that, the page cannot tell a refusal from an outage.
    */
   corsHeaders({ method, url, headers: { host = '', origin } }: IncomingMessage): [name: string, value: string][] {
     if (origin === undefined) return [];
