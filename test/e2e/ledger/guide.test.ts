@@ -157,7 +157,7 @@ try {
   const verify = (file: string) => synod(['verify', file, '--network', 'net/genesis.json'], { cwd });
   t.match(await verify('scores.json'), { code: 0, stdout: /"score\/alice" holds 17.*no other/s });
   t.match(await verify('page.json'), { code: 0, stdout: /goes on/ });
-  for (const file of ['ended.json', 'emptied.json']) t.match(await verify(file), { code: 1, stderr: /list-unproven/ });
+  for (const file of ['ended.json', 'emptied.json']) t.match(await verify(file), { code: 3, stderr: /list-unproven/ });
   const replay = ['--replay', 'net.chain', '--network', 'net/genesis.json', '--blocks', '8'];
   t.match(await synod(['app', 'check', 'ledger.js', ...replay], { cwd }), {
     code: 0,
