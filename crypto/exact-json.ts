@@ -13,8 +13,6 @@
 import { isWellFormed } from './utf8.ts';
 
 const QUOTED_CHARS_MAX = 40;
-const BACKSLASH = 0x5c;
-const QUOTE = 0x22;
 
 /** JSON that cannot be read or written exactly. The message names the number or the field, and the remedy. */
 export class InexactJson extends SyntaxError {
@@ -87,9 +85,11 @@ function parse(text: string, isPortable: boolean): unknown {
 
 /** Returns the position after the closing quote. */
 function endOfString(text: string, start: number): number {
-  let at = start;
-  while (text.charCodeAt(at) !== QUOTE) at += text.charCodeAt(at) === BACKSLASH ? 2 : 1;
-  return at + 1;
+  for (let quote = text.indexOf('"', start); ; quote = text.indexOf('"', quote + 1)) {
+    let backslashes = 0;
+    while (text[quote - 1 - backslashes] === '\\') backslashes += 1;
+    if (backslashes % 2 === 0) return quote + 1;
+  }
 }
 
 /** True if the nearest double prints with the same digits. So 0.1, 1.50 and 1e3 are kept. */

@@ -978,7 +978,7 @@ t.test('WHY-5: HTTP APIs that lie, are slow, or are unreachable give a code, and
   t.match(await synod(['explain', '1', '--timeout', '700ms', '--replica', await api(() => null)]), { code: 4 });
   const words = JSON.stringify({ replica: { name: evil }, stage: 'unknown', words: `${evil}${'y'.repeat(60_000)}` });
   const told = await synod(['explain', '1', '--timeout', '60s', '--replica', await api(() => words)]);
-  t.match(told, { code: 0, stdout: /^\?\[2Jgotcha\?y{1000,5000}\n$/ });
+  t.match(told, { code: 0, stdout: /^\?\[2Jgotcha\?y{1000,5000}\.{3}\n$/ });
 });
 
 t.test('usage: which replica, and what is a subject', async (t) => {
