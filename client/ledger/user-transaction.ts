@@ -11,6 +11,8 @@ import { BODY_AT, ENVELOPE_AT, userSigningBytes } from '../../keys/user-key.ts';
 import { LayoutReader } from '../../protocol/base/layout.ts';
 import type { Refusal } from './refusal.ts';
 
+export { BODY_AT };
+
 export interface Signed {
   /** The user's public key in hex. */
   readonly signer: string;
