@@ -4,11 +4,12 @@
 //   receipt           Any node with the block adds the inclusion proof, which never becomes outdated (WIRE-42).
 //   submission        Each of its parts is renewed.
 //
-// A renewed file must prove the same fact as the old one. An outcome changes only by a repair or a recovery, but a value
-// or a list changes with the state, and nodes keep no old states. If the fact has changed, nothing is renewed, so that
-// nobody replaces a saved proof with the proof of something else without noticing.
+// A renewed file must prove the same fact as the old one. An outcome changes only by a repair or a recovery. But a
+// value or a list changes with the state, and nodes keep no old states. If the fact has changed, nothing is renewed, so
+// that nobody replaces a saved proof with the proof of something else without noticing.
 
 import type { Bytes } from '../../crypto/bytes.ts';
+import { decodeUtf8 } from '../../crypto/exact-text.ts';
 import { parseReceipt } from '../../protocol/verify/verify.ts';
 import type { Client } from '../client.ts';
 import { ClientError } from '../errors.ts';
@@ -109,6 +110,6 @@ const CIRCUMSTANCES = 'text epoch trust recoveries height time hash blockNumber 
 function claimsOf(facts: ProvenFacts, { value }: CertifiedAnswer): string[] {
   if (facts.kind === 'state') return [String(value)];
   // Each line is an outcome. A later page may have more of them.
-  if (facts.kind === 'outcomes') return new TextDecoder().decode(bytesOf(value ?? '')).split('\n');
+  if (facts.kind === 'outcomes') return (decodeUtf8(bytesOf(value ?? '')) ?? String(value)).split('\n');
   return [JSON.stringify(Object.entries(facts).filter(([name]) => !CIRCUMSTANCES.includes(name)))];
 }

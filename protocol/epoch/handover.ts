@@ -22,7 +22,7 @@ import { isByzantine, quorumsOf } from '../base/modes.ts';
 import { isSameApp } from '../chain/app.ts';
 import type { EpochDocument } from './document.ts';
 
-/** How an epoch ends: the settings of the next one, the last block's height, and whether a recovery chose that block. */
+/** How an epoch ends: the next one's settings, the last block's height, and whether a recovery chose that block. */
 export interface Succession {
   readonly next: Pick<EpochDocument, 'rules' | 'protocol' | 'members' | 'app'>;
   readonly height: number;

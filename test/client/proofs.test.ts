@@ -17,7 +17,7 @@ import { blockHash, encodeHeader, NO_HANDOVER } from '../../protocol/chain/block
 import { EpochChain, exportCheckpointNote, judgeRecovery } from '../../protocol/verify/verify.ts';
 import type { ProofVectors } from '../references/proof-vectors.ts';
 import { controlFor, EpochWorld, opened, recovering, rekey, sha256 } from '../support/core/epoch-world.ts';
-import { python, VERIFY_PY, withoutPython } from '../support/python.ts';
+import { python, VERIFY_PY, withoutPython } from '../support/hosts/python.ts';
 
 const read = (path: string) => readFileSync(projectPath(path), 'utf8');
 const published = read('docs/reference/proof-vectors.json');

@@ -13,7 +13,7 @@ import { operatorSigner, signJoin } from '../../../keys/operator-key.ts';
 import { asHash, asHeight } from '../../../protocol/base/types.ts';
 import { type Change, encodeControl, encodeControlBody } from '../../../protocol/verify/verify.ts';
 import { EpochNet, GENESIS } from '../../support/hosts/epoch-net.ts';
-import { python, VERIFY_PY, withoutPython } from '../../support/python.ts';
+import { python, VERIFY_PY, withoutPython } from '../../support/hosts/python.ts';
 import { step } from '../../support/step.ts';
 import { testdir } from '../../support/testdir.ts';
 

@@ -1,7 +1,7 @@
 // Runs the example verifier in Python.
 
 import { spawnSync } from 'node:child_process';
-import { projectPath } from '../../daemon/own-files.ts';
+import { projectPath } from '../../../daemon/own-files.ts';
 
 export const VERIFY_PY = projectPath('examples/python/verify.py');
 
