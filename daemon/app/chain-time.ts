@@ -7,6 +7,8 @@
 // it passes the wish on to the nodes that it follows.
 //
 // Anybody who may read can ask, so there is a bound: no node acts unless its last block is five seconds old.
+// The block that a node has asked for also counts as recent for five seconds from its arrival, whatever its time.
+// Otherwise a slow network, or a clock that is ahead, would make every new block look old.
 // Strangers can thus add a block every five seconds to a quiet chain, and none to a busy one.
 // The node's clock only causes a block. The proof rests on the block's agreed time.
 
@@ -19,12 +21,16 @@ import type { Executor } from './executor.ts';
 const RECENT_MS = 5_000;
 /** A question waits this long for the new block. The node asks for another block only after that time. */
 const BLOCK_MS_MAX = 2_000;
+/** A block that arrives within this time still counts as the one that was asked for. */
+const LATE_MS_MAX = 30_000;
 
 export class ChainTime {
   readonly #executor: Executor;
   readonly #makeBlock: () => void;
   /** The wait for the block that was asked for. All questions share it. */
   #moving: Promise<unknown> | null = null;
+  /** When the last such block arrived, by the monotonic clock. */
+  #movedAt = Number.NEGATIVE_INFINITY;
 
   constructor(executor: Executor, makeBlock: () => void) {
     this.#executor = executor;
@@ -37,6 +43,7 @@ export class ChainTime {
    */
   async prepare({ path, data }: Question): Promise<boolean> {
     if (path !== OWN_PATHS.fate && path !== OWN_PATHS.nonce) return true;
+    if (performance.now() < this.#movedAt + RECENT_MS) return true;
     const { height, states } = this.#executor;
     const time = states.get(height)?.time ?? 0;
     const expires = path === OWN_PATHS.fate ? Number.parseInt(Buffer.from(data).toString('latin1', 0, 17), 10) : time;
@@ -48,7 +55,10 @@ export class ChainTime {
 
   async #move(height: number): Promise<void> {
     this.#makeBlock();
-    await this.#executor.reach(height, pause(BLOCK_MS_MAX, undefined, { ref: false }));
+    const arrival = this.#executor.reach(height, pause(LATE_MS_MAX, undefined, { ref: false })).then(() => {
+      if (this.#executor.height >= height) this.#movedAt = performance.now();
+    });
+    await Promise.race([arrival, pause(BLOCK_MS_MAX, undefined, { ref: false })]);
     this.#moving = null;
   }
 }

@@ -9,6 +9,7 @@ import { awaitFate } from '../../client/ledger/await-fate.ts';
 import { type Fate, fateOf, readTransaction } from '../../client/ledger/fate.ts';
 import { Journal, Sender, type SenderParts, type SentFate } from '../../client/ledger/sender.ts';
 import { readSigned, type Signed } from '../../client/ledger/user-transaction.ts';
+import { ChainTime } from '../../daemon/app/chain-time.ts';
 import { UserKey } from '../../keys/user-key.ts';
 import { type Effect, Ledger, TestChain } from '../../ledger/index.ts';
 import { TabStorage } from '../support/ledgers/tab-storage.ts';
@@ -211,4 +212,22 @@ t.test('[FATE-7] a failure of any kind is the fate `unknown`, with its cause', a
   const error = new ClientError('state-uncertified');
   const fate = await awaitFate(sent, { ask: () => Promise.reject(error), timeoutMs: 1 });
   t.has(fate, { status: 'unknown', until: sent.expires, bytes: sent.bytes, error });
+});
+
+t.test('[FATE-5] a node makes a block only if a question needs it, and one serves many questions', async (t) => {
+  const blocksFor = async (ageMs: number, path: string, expiresInMs = 0) => {
+    const now = Date.now();
+    // The new block has the old time, as it would if this node's clock were ahead.
+    const executor = { height: 0, states: { get: () => ({ time: now - ageMs }) }, reach: () => turn() };
+    const time = new ChainTime(executor as never, () => void turn().then(() => executor.height++));
+    const ask = () => time.prepare({ path, data: Buffer.from(`${now + expiresInMs} 0 a`), height: 0 });
+    assert.deepEqual([...(await Promise.all([ask(), ask()])), await ask()], [true, true, true]);
+    return executor.height;
+  };
+  t.equal(await blocksFor(DAY_MS, 'synod/nonce'), 1);
+  t.equal(await blocksFor(DAY_MS, 'synod/fate', -1_000), 1);
+  t.equal(await blocksFor(DAY_MS, 'synod/fate', DAY_MS), 0, 'the expiry has not come');
+  t.equal(await blocksFor(DAY_MS, 'synod/fate', -2 * DAY_MS), 0, 'the last block proves the expiry');
+  t.equal(await blocksFor(DAY_MS, 'state'), 0);
+  t.equal(await blocksFor(-DAY_MS, 'synod/nonce'), 0, 'the last block is recent');
 });

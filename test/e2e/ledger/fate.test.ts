@@ -273,7 +273,6 @@ t.test('[FATE-5] a transaction expires on a quiet, closed chain, through an obse
   const far = Date.now() + 3_600_000;
   const open = await ledger.fate(expiring(far));
   t.ok(open.status === 'unknown' && open.until === far && open.error === undefined);
-  t.equal(ledger.height, 0, 'a question about an open transaction makes no block');
 
   const times = new Set<number>();
   // Each question has an expiry that has just passed, so each asks for a block.
