@@ -196,7 +196,9 @@ t.test('[FATE-6] tabs that race, lose answers and read old nonces pay each order
       told.push(fate);
     };
     const orders = [0, 1].map((order) => `${round}/${order}`);
-    await Promise.all([open(), open(), open()].flatMap((each, i) => [0, 1].map((j) => click(each, orders[(i + j) % 2]!))));
+    await Promise.all(
+      [open(), open(), open()].flatMap((each, i) => [0, 1].map((j) => click(each, orders[(i + j) % 2]!))),
+    );
     chain.block(withheld.splice(0));
     for (const { id, status } of told) {
       seen.add(status);

@@ -43,8 +43,14 @@ async function relayed(t: Test, net: EpochNet, slow: string, names: readonly str
   const relay = (name: string) =>
     createRelay((near) => {
       const far = connect(net.config(name).listen.port, '127.0.0.1');
-      for (const [from, to] of [[near, far], [far, near]] as const)
-        from.on('data', (data) => to.write(data)).on('error', () => {}).on('close', () => to.destroy());
+      for (const [from, to] of [
+        [near, far],
+        [far, near],
+      ] as const)
+        from
+          .on('data', (data) => to.write(data))
+          .on('error', () => {})
+          .on('close', () => to.destroy());
       const input = name === slow ? near : far;
       inputs.add(input);
       if (isHeld) input.pause();
@@ -150,7 +156,8 @@ t.test('[FATE-4] [FATE-6] [FATE-7] users know the fate of each payment, and the 
   const port = await listening(t, balancer.server);
   t.teardown(() => balancer.server.closeAllConnections());
   const FUNDS = 1_000;
-  for (const { id } of [alice, bob]) t.has(await direct.as(bank).send({ to: id, amount: FUNDS }), { status: 'applied' });
+  for (const { id } of [alice, bob])
+    t.has(await direct.as(bank).send({ to: id, amount: FUNDS }), { status: 'applied' });
 
   /** Every fate that a user has seen. Each payment has a recipient of its own. */
   const told: (SentFate & { readonly payer: string })[] = [];
@@ -159,7 +166,9 @@ t.test('[FATE-4] [FATE-6] [FATE-7] users know the fate of each payment, and the 
   const openTab = (user: typeof alice, shared: Map<string, string>, timeoutMs: number) => {
     const number = tabs++;
     const storage = new TabStorage(shared);
-    const sender = new LedgerClient({ genesis, url: `http://127.0.0.1:${port}/${number}`, storage, timeoutMs }).as(user);
+    const sender = new LedgerClient({ genesis, url: `http://127.0.0.1:${port}/${number}`, storage, timeoutMs }).as(
+      user,
+    );
     const show = (fate: SentFate) => storage.isClosed || told.push({ ...fate, payer: user.id });
     /** Clicks until the payment is on its way. An exception means that nothing was sent. */
     const click = async (body: SentFate['body'], options: { id?: string }): Promise<void> => {
@@ -222,7 +231,8 @@ t.test('[FATE-4] [FATE-6] [FATE-7] users know the fate of each payment, and the 
   for (const to of wanted) {
     const fates = told.filter((fate) => fate.body.to === to);
     const { status, payer, body } = last(to)!;
-    for (const fate of fates) if ('proof' in fate) assert.equal(verifyFateProof(fate.proof, genesis, fate.bytes).status, status);
+    for (const fate of fates)
+      if ('proof' in fate) assert.equal(verifyFateProof(fate.proof, genesis, fate.bytes).status, status);
     const amount = status === 'applied' ? Number(body.amount) : 0;
     t.equal((await direct.value(to)).value ?? 0, amount, fates.map((fate) => fate.status).join(', '));
     spent.set(payer, spent.get(payer)! + amount);
@@ -234,7 +244,12 @@ t.test('[FATE-4] [FATE-6] [FATE-7] users know the fate of each payment, and the 
   const nonce = await direct.nonce(bank.id);
   const sign = (amount: number, envelope: { nonce: number; expires?: number }) =>
     bank.sign(direct.chainId, { to: bob.id, amount }, { expires: Date.now() + 3_600_000, ...envelope });
-  const signed = [sign(5, { nonce }), sign(5, { nonce }), sign(-1, { nonce: nonce + 1 }), sign(5, { nonce: nonce + 2, expires: 1 })];
+  const signed = [
+    sign(5, { nonce }),
+    sign(5, { nonce }),
+    sign(-1, { nonce: nonce + 1 }),
+    sign(5, { nonce: nonce + 2, expires: 1 }),
+  ];
   const fates: Fate[] = [];
   for (const bytes of signed) fates.push(await direct.submit(bytes));
   t.match(fates, [{ status: 'applied' }, { reason: 'nonce-taken' }, { status: 'refused' }, { reason: 'expired' }]);
