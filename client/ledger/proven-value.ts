@@ -81,7 +81,7 @@ function exactValue(bytes: Uint8Array, key: string): unknown {
   }
 }
 
-/** [EXACT-1] Returns the data of the query `state`. @throws ClientError `option-invalid` if the key has no UTF-8 form */
+/** [EXACT-1] Returns the data of the query `state`. @throws ClientError `option-invalid` */
 export function keyQuestion(key: string): Uint8Array {
   if (typeof key === 'string' && isWellFormed(key)) return encodeUtf8(key);
   throw new ClientError('option-invalid', { option: 'key', need: 'a string without unpaired surrogates' });
