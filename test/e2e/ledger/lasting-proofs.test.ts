@@ -19,21 +19,22 @@ import { testdir } from '../../support/testdir.ts';
 
 t.setTimeout(0);
 
-const source = `
+const source = (versions: number[]) => `
 import { Ledger } from 'synod/ledger';
 export default class extends Ledger {
   name = 'notes';
-  versions = [1, 2];
+  versions = [${versions}];
   apply({ body }, { version }) {
     this.state.set(body.key, version);
   }
 }`;
 
 t.test('[PRF-2] [PRF-3] [PRF-6] proofs outlast an upgrade, and are renewed', { skip: withoutPython }, async (t) => {
-  const net = new EpochNet(t, testdir(t, { 'notes.mjs': source }));
+  const net = new EpochNet(t, testdir(t, { 'first.mjs': source([1]), 'notes.mjs': source([1, 2]) }));
   const at = (name: string) => join(net.dir, name);
   const names = [0, 1, 2, 3].map((i) => `node-${i}`);
-  await net.ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000', '--app', 'notes.mjs');
+  await net.ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000', '--app', 'first.mjs');
+  // The code with version 2 may run before the switch (APP-31).
   for (const name of names) net.start(name, '--app', 'notes.mjs');
   await net.inEpoch(0, names);
   const genesis = readFileSync(at('net/genesis.json'));
@@ -101,7 +102,8 @@ t.test('[PRF-2] [PRF-3] [PRF-6] proofs outlast an upgrade, and are renewed', { s
   };
 
   step(t, 'an upgrade of the ledger changes no key, so every proof stays valid');
-  await decide({ change: 'set-app', app: { ...ledger.epochs.last.app!, version: 2 }, from: null });
+  const code = JSON.parse(await (await fetch(`${net.api('node-0')}/v1/why`)).text()).appState.code.hash;
+  await decide({ change: 'set-app', app: { ...ledger.epochs.last.app!, version: 2, code }, from: null });
   t.has(await ledger.as(user).send({ key: 'later' }), { status: 'applied', epoch: 1 });
   await net.known('node-0');
   await allHold({ ...expected, receipt: { kind: 'receipt' } }, 0);
