@@ -26,7 +26,7 @@
  * @module
  */
 
-export { type Envelope, UserKey } from '../keys/user-key.ts';
+export { type UserEnvelope, UserKey } from '../keys/user-key.ts';
 export { isGrant } from '../protocol/chain/grant.ts';
 export { isFiller } from '../protocol/engine/filler.ts';
 export type { ProvenTransaction, TransactionReceipt } from '../protocol/verify/verify.ts';
@@ -71,7 +71,7 @@ export {
 } from './ledger/proven-outcome.ts';
 export { fetchValueProof, type ProvenValue, type ValueRequest, verifyValueProof } from './ledger/proven-value.ts';
 export type { Refusal } from './ledger/refusal.ts';
-export type { JournalStorage, Sender, SendOptions, SentFate, Signer } from './ledger/sender.ts';
+export type { JournalStorage, SendOptions, SentFate, Signer, UserSender } from './ledger/sender.ts';
 export { readSigned, type Signed, type TransactionReader } from './ledger/user-transaction.ts';
 export type { ReplicaStatus } from './net/replica-connection.ts';
 export { type MessageSocket, type OpenSocket, openWebSocket, type SocketEvents } from './net/socket.ts';

@@ -24,7 +24,7 @@ export const BODY_AT = ENVELOPE_AT + 16 + SALT_BYTES;
 export const LIFETIME_MS = 60_000;
 
 /** The fields that a user signs beside the body. `ledger.as(user).send` chooses them for you. */
-export interface Envelope {
+export interface UserEnvelope {
   /** The number of this signer's earlier transactions that have an outcome. */
   readonly nonce: number;
   /** The last block time that may apply it, in milliseconds since 1970. Default: in a minute, by this host's clock. */
@@ -60,7 +60,7 @@ export class UserKey {
    * @throws SyntaxError with the code `json-inexact` if JSON would change the body [EXACT-1]. Examples are NaN, a
    *   bigint, a Date, and a number beyond 2^53 - 1. Write those as strings.
    */
-  sign(chainId: Bytes, body: Readonly<Record<string, unknown>>, envelope: Envelope): Bytes {
+  sign(chainId: Bytes, body: Readonly<Record<string, unknown>>, envelope: UserEnvelope): Bytes {
     const { nonce, expires = Date.now() + LIFETIME_MS, salt } = Object(envelope);
     if (![nonce, expires].every((each) => Number.isSafeInteger(each) && each >= 0))
       throw new TypeError('sign(chainId, body, { nonce, expires }) needs whole numbers from 0 on');

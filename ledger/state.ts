@@ -70,7 +70,7 @@ export class State<Value = unknown> {
    * Stores a copy of the value.
    *
    * @throws {@link ClientError} `limit-passed` if the key or the value is beyond {@link LEDGER_LIMITS}.
-   * @throws {@link ClientError} `value-invalid` if the value is not plain JSON. Only `init` may write keys under `nonce/`,
+   * @throws {@link ClientError} `value-invalid` if the value is not plain JSON. Only `init` may write under `nonce/`,
    *   and only `init` and `begin` those under `timer/`.
    * @throws {@link ClientError} `state-misused` if the key is no string, or no block and no `init` is running; or
    *   `state-damaged`.

@@ -9,7 +9,7 @@
 // So entries are written in the order of their arrival. An entry is one line of text, and is in one of two states:
 //   waiting   It is in memory, in one of 1,024 buckets, chosen by its name. `new_positions` has a row with each block's
 //             entries, from which a start fills the buckets again.
-//   in a run  When 131,072 entries wait, all buckets are written to `places` as adjacent rows, and `runs` names the run.
+//   in a run  When 131,072 entries wait, all buckets are written to `places` as adjacent rows; `runs` names the run.
 // A search looks into its bucket in memory, and then into the same bucket of each run, the newest first.
 //
 // Invariants:

@@ -112,7 +112,7 @@ function stateIn(answer: CertifiedAnswer, chain: EpochChain, signedIn = chain.la
   return { ...factsIn(answer, chain), epoch };
 }
 
-/** Returns what an answer says, without a check of its statements. Only the node that has collected them may skip it. */
+/** Returns what an answer says, without a check of its statements. Only for the node that has collected them. */
 export function factsIn(answer: CertifiedAnswer, chain: EpochChain): CertifiedState {
   const { epoch } = chain.last;
   const { height, time, blockHash, hash, value, proof } = answer;
@@ -222,6 +222,8 @@ export async function certifiedQuery(request: CertifiedQuery): Promise<string> {
   ending.abort();
   // [SDK-3] One node that may answer later makes a retry worthwhile, whatever the others have said.
   const { code } = failures.find(({ action }) => action === 'retry') ?? failures[0] ?? { code: 'option-invalid' };
-  const because = failures.map(({ code, details }, at) => [nodes[at]?.url, code, details.because ?? []].flat().join(': '));
+  const because = failures.map(({ code, details }, at) =>
+    [nodes[at]?.url, code, details.because ?? []].flat().join(': '),
+  );
   throw fatal ?? new ClientError(code, nodes.length === 0 ? { option: 'urls' } : { because });
 }

@@ -20,7 +20,7 @@ import { type OutcomesRequest, streamOutcomes } from './outcome-stream.ts';
 import { listIn, listQuestion, type ProvenList } from './proven-list.ts';
 import { hashOfTransaction, outcomeOf, outcomesIn, type ProvenOutcome } from './proven-outcome.ts';
 import { keyQuestion, type ProvenValue, valueIn } from './proven-value.ts';
-import { Journal, type JournalStorage, Sender, type SenderParts, type Signer } from './sender.ts';
+import { AttemptJournal, type JournalStorage, type SenderParts, type Signer, UserSender } from './sender.ts';
 import type { TransactionReader } from './user-transaction.ts';
 
 export interface LedgerRequest extends NodeAddress, KnownHistory {
@@ -68,7 +68,7 @@ export class LedgerClient<L = unknown> {
   height = 0;
   readonly #node: LedgerRequest;
   readonly #sending: SenderParts;
-  readonly #journal: Journal;
+  readonly #journal: AttemptJournal;
   readonly #timeoutMs: number;
 
   /**
@@ -93,7 +93,7 @@ export class LedgerClient<L = unknown> {
       next: (signer) => this.#next(signer),
       submit: (bytes) => this.#awaitFate(readTransaction(bytes, this.chainId, request.read), { submitTo: request }),
     };
-    this.#journal = new Journal(this.#sending);
+    this.#journal = new AttemptJournal(this.#sending);
   }
 
   /**
@@ -101,9 +101,9 @@ export class LedgerClient<L = unknown> {
    *
    * @throws {@link ClientError} `option-invalid` if the client's URL is no HTTP address.
    */
-  as(user: Signer): Sender<L> {
+  as(user: Signer): UserSender<L> {
     this.#demandHttp();
-    return new Sender<L>(user, this.#sending, this.#journal);
+    return new UserSender<L>(user, this.#sending, this.#journal);
   }
 
   /**

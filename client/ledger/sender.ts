@@ -102,7 +102,7 @@ const WAITING_MAX = 10_000;
 const isOpen = (status: Fate['status']): boolean => status === 'unknown' || status === 'pruned';
 
 /** The attempts of all signers of one client, and the queues of their calls. */
-export class Journal {
+export class AttemptJournal {
   /** By signer, then by the transaction's hash. Used only without a storage. */
   readonly #memory = new Map<string, Map<string, Attempt>>();
   readonly #turns = new Map<string, Promise<unknown>>();
@@ -161,13 +161,13 @@ export class Journal {
 }
 
 /** Sends the transactions of one user. {@link LedgerClient.as} returns it. */
-export class Sender<L = unknown> {
+export class UserSender<L = unknown> {
   readonly #user: Signer;
   readonly #parts: SenderParts;
-  readonly #journal: Journal;
+  readonly #journal: AttemptJournal;
 
   /** @internal Only a `LedgerClient` creates a sender. */
-  constructor(user: Signer, parts: SenderParts, journal: Journal) {
+  constructor(user: Signer, parts: SenderParts, journal: AttemptJournal) {
     this.#user = user;
     this.#parts = parts;
     this.#journal = journal;

@@ -9,7 +9,6 @@
 //   certified.ts         stores the highest certified state and the highest signed state
 //   agreement.ts         compares this node's hash with the hashes of the members
 //   peers.ts             gets statements and snapshots from other nodes
-//   chain-time.ts        makes a block on a quiet chain, if a user's question depends on the time
 //   snapshots.ts         offers and restores snapshots; saved-state.ts keeps a snapshot in a backup
 //   host.ts              owns the state's folder; supervisor.ts does the same under another user
 //   app-process.ts       is the node's end of the application's process, and child.ts is the other end
@@ -46,10 +45,10 @@ import type { AppGate, AppVerdict } from '../gateway/app-gate.ts';
 import { Challenges } from '../gateway/challenges.ts';
 import type { GatewayOptions } from '../gateway/gateway.ts';
 import type { ReplicaPort } from '../ports.ts';
+import { ChainTime } from '../replica/chain-time.ts';
 import { Agreement } from './agreement.ts';
 import { type AppProcess, type Bill, resultsOf } from './app-process.ts';
 import { CERTIFIED_FILE, HighWaterMarks } from './certified.ts';
-import { ChainTime } from './chain-time.ts';
 import { Executor, type ExecutorParts, hex, isForApp } from './executor.ts';
 import { FairQueue } from './fair-queue.ts';
 import { OWN_READER, type OwnOffer } from './own-reader.ts';

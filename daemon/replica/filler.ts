@@ -3,7 +3,7 @@
 //   - A replica in quarantine (non-voting recovery after amnesia) votes again only when the chain has gone far enough.
 //   - A full table of sessions has room again only when sessions expire, and they expire by height.
 //   - A bundle that expires by time has expired only when a block has a later time.
-// An application's node also submits one when a user needs the chain's time to move (daemon/app/chain-time.ts).
+// An application's node also submits one when a user needs the chain's time to move (daemon/replica/chain-time.ts).
 //
 // A filler is a bundle that the member's own key signs, and it is ordered like any other bundle.
 

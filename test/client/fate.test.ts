@@ -7,9 +7,9 @@ import { seeded } from '../../cli/app/blocks.ts';
 import { ClientError } from '../../client/errors.ts';
 import { awaitFate } from '../../client/ledger/await-fate.ts';
 import { type Fate, fateOf, readTransaction } from '../../client/ledger/fate.ts';
-import { Journal, Sender, type SenderParts, type SentFate } from '../../client/ledger/sender.ts';
+import { AttemptJournal, type SenderParts, type SentFate, UserSender } from '../../client/ledger/sender.ts';
 import { readSigned, type Signed } from '../../client/ledger/user-transaction.ts';
-import { ChainTime } from '../../daemon/app/chain-time.ts';
+import { ChainTime } from '../../daemon/replica/chain-time.ts';
 import { UserKey } from '../../keys/user-key.ts';
 import { type Effect, Ledger, TestChain } from '../../ledger/index.ts';
 import { TabStorage } from '../support/ledgers/tab-storage.ts';
@@ -41,7 +41,7 @@ function world() {
       submit: async (bytes) => chain.submit(bytes),
       ...parts,
     };
-    return new Sender(alice, all, new Journal(all));
+    return new UserSender(alice, all, new AttemptJournal(all));
   };
   const unknown = (bytes: Uint8Array): Fate => {
     const { transaction, expires } = readTransaction(bytes, chain.chainId);
@@ -189,7 +189,7 @@ t.test('[FATE-6] tabs that race, lose answers and read old nonces pay each order
       return tab({ storage: lagging, next: () => delay(4).then(look), submit });
     };
     const told: SentFate[] = [];
-    const click = async (sender: Sender, order: string) => {
+    const click = async (sender: UserSender, order: string) => {
       let fate = await sender.send({ order }, { id: order });
       for (; !('proof' in fate); fate = await sender.send({ order }, { id: order }))
         if (random(2) === 0) told.push(...(await open().resume()));

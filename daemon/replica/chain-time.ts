@@ -15,7 +15,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Question } from '../../client/ledger/ask-node.ts';
 import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
-import type { Executor } from './executor.ts';
+import type { Executor } from '../app/executor.ts';
 
 /** A block of this age or less has a recent time. */
 const RECENT_MS = 5_000;
