@@ -15,7 +15,13 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Question } from '../../client/ledger/ask-node.ts';
 import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
-import type { Executor } from '../app/executor.ts';
+
+/** The application's progress, as daemon/app/executor.ts reports it. */
+interface ExecutedBlocks {
+  readonly height: number;
+  readonly states: { get(height: number): { readonly time: number } | undefined };
+  reach(height: number, late: Promise<unknown>): Promise<void>;
+}
 
 /** A block of this age or less has a recent time. */
 const RECENT_MS = 5_000;
@@ -25,14 +31,14 @@ const BLOCK_MS_MAX = 2_000;
 const LATE_MS_MAX = 30_000;
 
 export class ChainTime {
-  readonly #executor: Executor;
+  readonly #executor: ExecutedBlocks;
   readonly #makeBlock: () => void;
   /** The wait for the block that was asked for. All questions share it. */
   #moving: Promise<unknown> | null = null;
   /** When the last such block arrived, by the monotonic clock. */
   #movedAt = Number.NEGATIVE_INFINITY;
 
-  constructor(executor: Executor, makeBlock: () => void) {
+  constructor(executor: ExecutedBlocks, makeBlock: () => void) {
     this.#executor = executor;
     this.#makeBlock = makeBlock;
   }
