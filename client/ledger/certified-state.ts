@@ -104,7 +104,9 @@ export function verifyState(text: string, genesis: Bytes, known: KnownHistory = 
 /** [PRF-3] Returns the state if a quorum of `signedIn` has signed it, and those signatures still count. */
 function stateIn(answer: CertifiedAnswer, chain: EpochChain, signedIn = chain.last): CertifiedState {
   const { epoch } = signedIn;
-  const keys = confirming(native, signedIn, answer, answer.statements).map(({ key }) => bytesOf(key));
+  // A later verifier takes the epoch from the first statement, so a false one there would spoil the saved file.
+  const statements = answer.statements[0]?.epoch === epoch ? answer.statements : [];
+  const keys = confirming(native, signedIn, answer, statements).map(({ key }) => bytesOf(key));
   const need = quorumsOf(signedIn).quorum;
   if (keys.length < need) throw new ClientError('state-uncertified', { epoch, have: keys.length, need });
   if (!statementsLast(chain, epoch, answer.height, keys))

@@ -18,7 +18,7 @@ import type { ListRange } from './list-page.ts';
 import { NONCES, OWN_PATHS } from './outcome-log.ts';
 import { type OutcomesRequest, streamOutcomes } from './outcome-stream.ts';
 import { listIn, listQuestion, type ProvenList } from './proven-list.ts';
-import { hashOfTransaction, outcomeOf, outcomesIn, type ProvenOutcome } from './proven-outcome.ts';
+import { hashOfTransaction, outcomesIn, type ProvenOutcome, soleOutcomeIn } from './proven-outcome.ts';
 import { keyQuestion, type ProvenValue, valueIn } from './proven-value.ts';
 import { AttemptJournal, type JournalStorage, type SenderParts, type Signer, UserSender } from './sender.ts';
 import type { TransactionReader } from './user-transaction.ts';
@@ -147,8 +147,8 @@ export class LedgerClient<L = unknown> {
     const { state, file } = await this.#patiently((signal) =>
       this.#ask(OWN_PATHS.outcome, hash, { height, consistency: 'stale' }, signal),
     );
-    const { outcomes, proven } = outcomesIn(state);
-    return { ...outcomeOf(proven, hash), proof: JSON.stringify({ outcomes, ...file }) } as never;
+    const { outcomes, outcome } = soleOutcomeIn(state, hash);
+    return { ...outcome, proof: JSON.stringify({ outcomes, ...file }) } as never;
   }
 
   /**

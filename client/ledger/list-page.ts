@@ -102,7 +102,7 @@ export function verifyListPage<Value>(
   proof: Bytes,
 ): ListPage<Value> | null {
   const { limit = LIST_LIMITS.entriesByDefault } = range;
-  const lines = new TextDecoder().decode(value).split('\n', limit + 3);
+  const lines = (decodeUtf8(value) ?? '').split('\n', limit + 3);
   if (lines.length < 2 || lines.length > limit + 2) return null;
   const rows = lines.map((line) => line.split('\t', 3));
   if (rows.some((row, at) => row.length !== (at === 0 || at === rows.length - 1 ? 1 : 2))) return null;

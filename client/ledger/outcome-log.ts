@@ -5,6 +5,7 @@
 // carries the log on. A proof leads from the outcomes to the frontier, and from that entry to the application hash.
 
 import { type Bytes, concat, fromHex, toHex } from '../../crypto/bytes.ts';
+import { decodeUtf8 } from '../../crypto/exact-text.ts';
 import { Frontier, type FrontierState, verifyRange } from '../../crypto/merkle.ts';
 import { native } from '../../crypto/native.ts';
 import { LayoutReader, LayoutWriter } from '../../protocol/base/layout.ts';
@@ -97,9 +98,8 @@ export function verifyOutcomes(hash: Bytes, lines: Bytes, proof: Bytes) {
   const rest = proof.subarray(HEAD_BYTES + 32 * count);
   const head = rest.subarray(0, headBytes);
   if (!verifyMapProof(hash, LOG_KEY, headBytes === 0 ? null : head, rest.subarray(headBytes))) return null;
-  const decoder = new TextDecoder();
-  const log = frontierIn(decoder.decode(head));
-  const texts = lines.length === 0 ? [] : decoder.decode(lines).split('\n');
+  const log = frontierIn(decodeUtf8(head));
+  const texts = lines.length === 0 ? [] : (decodeUtf8(lines) ?? '').split('\n');
   const claim = { sha256, leaves: texts.map(outcomeLeaf), start: first, size: log.size, proof: range };
   if (!(texts.length === 0 ? first >= log.size : verifyRange({ ...claim, root: log.root() }))) return null;
   return { first, size: log.size, outcomes: texts.map((text): LedgerOutcome => JSON.parse(text)) };

@@ -58,10 +58,19 @@ export function outcomesIn({ hash, time, epoch, trust, unverified: { value, proo
 }
 
 /** Returns the outcome of the transaction with this hash. @throws ClientError `outcome-unproven`. */
-export function outcomeOf(outcomes: readonly ProvenOutcome[], hash: Bytes): ProvenOutcome {
+function outcomeOf(outcomes: readonly ProvenOutcome[], hash: Bytes): ProvenOutcome {
   const found = outcomes.find(({ transaction }) => transaction === toHex(hash));
   if (found === undefined) throw new ClientError('outcome-unproven', { transaction: toHex(hash) });
   return found;
+}
+
+/**
+ * [PRF-6] Returns the outcome in a node's answer about this transaction. @throws ClientError `outcome-unproven`
+ * The answer must hold no other outcome, because a renewal would not prove that one again.
+ */
+export function soleOutcomeIn(state: CertifiedState, hash: Bytes) {
+  const { outcomes, proven } = outcomesIn(state);
+  return { outcomes, outcome: outcomeOf(proven.length === 1 ? proven : [], hash) };
 }
 
 /**
@@ -76,9 +85,7 @@ export async function fetchOutcomeProof({ transaction, ...request }: OutcomeRequ
   const data = hashOfTransaction(transaction);
   let outcomes: readonly LedgerOutcome[] = [];
   const check = (state: CertifiedState) => {
-    const found = outcomesIn(state);
-    ({ outcomes } = found);
-    return outcomeOf(found.proven, data);
+    ({ outcomes } = soleOutcomeIn(state, data));
   };
   const text = await certifiedQuery({ ...request, consistency: 'stale', path: OWN_PATHS.outcome, data, check }).catch(
     (error) => {

@@ -14,6 +14,7 @@ import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { ClientError } from '../errors.ts';
 import { type KnownHistory, verifyState } from '../ledger/certified-state.ts';
 import { verifyFateProof } from '../ledger/fate.ts';
+import { freshAnswerSchema } from '../ledger/freshness.ts';
 import { rangeIn } from '../ledger/list-page.ts';
 import { OWN_PATHS } from '../ledger/outcome-log.ts';
 import { verifyListProof } from '../ledger/proven-list.ts';
@@ -34,10 +35,13 @@ interface Answer {
  * @throws ClientError
  */
 export async function answerFacts({ path, data }: CertifiedAnswer, genesis: Genesis, answer: Answer) {
-  // A file that shows a fate, outcomes or entries must prove them.
-  if ('fate' in JSON.parse(answer.text)) return fateFacts(answer);
-  if ('outcomes' in JSON.parse(answer.text)) return outcomeFacts(answer);
-  if (path === OWN_PATHS.list || 'entries' in JSON.parse(answer.text)) return listFacts(data, answer);
+  // [PRF-1] People read a file's other fields. So each must be one that the chosen verifier compares with the proof.
+  const shown = Object.keys(JSON.parse(answer.text)).filter((name) => !Object.hasOwn(freshAnswerSchema.shape, name));
+  if (shown.join() === 'fate') return fateFacts(answer);
+  if (shown.join() === 'outcomes') return outcomeFacts(answer);
+  if (shown.some((name) => name !== 'entries' && name !== 'next'))
+    throw new ClientError('state-uncertified', { because: 'the file has a field that its proof does not cover' });
+  if (path === OWN_PATHS.list || shown.length > 0) return listFacts(data, answer);
   if (genesis.initial.app?.name === 'evm') return accountFacts(answer);
   if (path === OWN_PATHS.outcome || path === OWN_PATHS.outcomes) return outcomeFacts(answer);
   if (path === 'state') return valueFacts(decodeUtf8(bytesOf(data)) ?? '', answer);

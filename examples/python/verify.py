@@ -15,6 +15,7 @@ from nacl.signing import VerifyKey
 RULES = 4  # The highest rules that this file knows. Later ones may change what a proof means.
 PREPARE, COMMIT, DECIDED = 1, 2, 3
 MALFORMED = ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError, struct.error
+ANSWER_FIELDS = set('path data height time blockHash hash value proof statements epochs fresh'.split())
 unhex = bytes.fromhex
 Header = namedtuple('Header', 'tag chain epoch height parent time transaction_root log_root count handover hash')
 # `start` is the last header of the epoch before, or None. Earlier statements count only below `revoked_from`.
@@ -50,7 +51,7 @@ def packed(number):
 def range_root(leaves, first, size, left, right):
     """Returns the RFC 6962 root of `size` leaves, given some neighbours and the siblings on both of their sides."""
     level = [sha256(b'\0', leaf) for leaf in leaves]
-    need(0 <= first and first + len(level) <= size, 'the position is outside the tree')
+    need(type(first) is int and 0 <= first <= size - len(level), 'the position is outside the tree')
     while size > 1:
         end = first + len(level)
         level = ([left.pop(0)] if first % 2 else []) + level + ([right.pop(0)] if end % 2 and end < size else [])
@@ -68,8 +69,7 @@ class Chain:
     """The known epochs. Each is proved by the signatures of the one before."""
 
     def __init__(self, genesis, recoveries=()):
-        self.id, self.recoveries = sha256(tag('genesis'), genesis), recoveries
-        document = json.loads(genesis)
+        self.id, self.recoveries, document = sha256(tag('genesis'), genesis), recoveries, json.loads(genesis)
         need(document['rules'] <= RULES, 'the rules are unknown')
         keys = [unhex(member['publicKey']) for member in document['members']]
         is_byzantine = document['protocol'] == 'pbft'
@@ -128,9 +128,6 @@ class Chain:
             keys = keys & set(epoch.keys)
             need(len(keys) >= needed(epoch), 'outdated: too few of its keys are in force; renew the proof')
 
-    def trust(self, epochs):
-        return 'byzantine' if all(epoch.is_byzantine for epoch in epochs) else 'crash-fault'
-
     def receipt(self, file):
         headers = [self.header(unhex(each)) for each in [file['header'], *file['links']]]
         block, tip, certificate = headers[0], headers[-1], file['certificate']
@@ -154,7 +151,7 @@ class Chain:
         root = leaf_root(transaction, file['index'], block.count, file['proof'])
         need(root == block.transaction_root, 'the transaction is not in the block')
         return dict(kind='receipt', epoch=block.epoch, height=block.height, time=block.time, index=file['index'],
-                    transactionSha256=sha256(transaction).hex(), trust=self.trust(rests_on))
+                    transactionSha256=sha256(transaction).hex(), trust=trust(rests_on))
 
     def state(self, file):
         """Checks that a quorum has signed the application hash, and that those signatures still count."""
@@ -167,23 +164,29 @@ class Chain:
         keys = {key for key, signature in pairs if key in epoch.keys and is_signed(key, signed, signature)}
         need(len(keys) >= epoch.quorum, 'no quorum has signed the state')
         need(height >= (epoch.start.height if epoch.start else 0), 'the state is older than its epoch')
-        is_revoked = any(height >= later.revoked_from for later in self.epochs[number + 1:])
-        need(not is_revoked, 'outdated: the state is revoked; renew the proof')
+        need(all(height < each.revoked_from for each in self.epochs[number + 1:]), 'outdated: revoked; renew the proof')
         self.need_in_force(number, keys, lambda later: later.quorum)
-        return dict(epoch=number, height=height, time=time, trust=self.trust(self.epochs))
+        return dict(epoch=number, height=height, time=time, trust=trust(self.epochs))
 
     def verify(self, text):
         """Returns what a file proves, or raises NotProved. Check that the result is about what you expect."""
         try:
-            file = json.loads(text)
+            file = json.loads(text, object_pairs_hook=fields)
             for proof in file.get('epochs', []):
                 self.add_epoch(unhex(proof))
             return self.receipt(file) if 'certificate' in file else {**self.state(file), **answer(self.id, file)}
         except MALFORMED as error:
             raise NotProved(f'malformed: {error!r}') from error
 
+def fields(pairs):
+    need(len(dict(pairs)) == len(pairs), 'a field appears twice')
+    return dict(pairs)
+
 def decision(epoch):
     return COMMIT if epoch.is_byzantine else DECIDED
+
+def trust(epochs):
+    return 'byzantine' if all(epoch.is_byzantine for epoch in epochs) else 'crash-fault'
 
 def block_signers(epoch):
     return epoch.quorum if epoch.is_byzantine else 1
@@ -222,12 +225,13 @@ def page(root, bounds, value, proof):
     leaves = [paths[at] + values[at] + paths[at + 1] for at in range(len(values))]
     need(subtree(leaves, proof[32:]) == (root, b''), 'the lines are no neighbours in the state')
     before, *keys = [json.loads(row[0]) for row in rows]
-    prefix = bounds.get('prefix', '')
+    need(set(bounds) <= {'prefix', 'from', 'to', 'after', 'limit'}, 'the range has an unknown bound')
+    prefix, limit = bounds.get('prefix', ''), bounds.get('limit', 100)
     start = max(prefix, bounds.get('from', ''), bounds['after'] + '\0' if 'after' in bounds else '')
     need((before == ['first'] or before < start) and (keys[0] is None or keys[0] >= start), 'it begins elsewhere')
     inside = [key is not None and key.startswith(prefix) and key < bounds.get('to', key + '\0') for key in keys]
     entries = [[json.loads(key), json.loads(text)] for key, text in rows[1:-1]]
-    need(all(inside[:-1]) and (entries or not inside[-1]), 'the page is not one of this range')
+    need(all(inside[:-1]) and (entries or not inside[-1]) and len(entries) <= limit, 'the page is of another range')
     return dict(kind='list', range=bounds, entries=entries, next=entries[-1][0] if inside[-1] else None)
 
 def outcomes(root, value, proof):
@@ -271,12 +275,13 @@ def answer(chain_id, file):
         facts = dict(kind='value', key=data.decode(), **({} if value is None else {'value': json.loads(value)}))
     else:
         facts = dict(kind='outcomes', outcomes=outcomes(root, value, proof))
-    shown = {**file, **file.get('fate', {})}  # People read these fields, so they must not say anything else.
-    for name in {'outcomes', 'entries', 'next', 'status', 'reason'} & set(shown):
-        need(shown[name] == facts[name], f'the file shows another `{name}` than it proves')
+    proved = {name: facts[name] for name in ('outcomes', 'entries', 'next', 'status', 'reason') if name in facts}
+    proved = {'fate': dict(proved, bytes=file['fate']['bytes'])} if 'fate' in file else proved
+    for name in set(file) - ANSWER_FIELDS:  # People read these fields, so they must not say anything else.
+        need(name in proved and file[name] == proved[name], f'the file shows another `{name}` than it proves')
     return facts
 
-def main():
+if __name__ == '__main__':
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument('genesis', type=Path, help='the genesis document, from a source that you trust')
     parser.add_argument('proof', type=Path)
@@ -291,6 +296,3 @@ def main():
     except (NotProved, OSError, *MALFORMED) as error:
         print(f'not proved: {error}', file=sys.stderr)
         sys.exit(3)
-
-if __name__ == '__main__':
-    main()

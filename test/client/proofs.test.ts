@@ -66,6 +66,15 @@ print(json.dumps([run(case) for case in vectors['cases']]))`;
   t.ok(readFileSync(VERIFY_PY, 'utf8').split('\n').length < 300, 'it stays short');
 });
 
+t.test('both verifiers refuse a file that shows a field twice', { skip: withoutPython }, async (t) => {
+  const { genesis } = histories.genesis!;
+  const { proof } = cases.find(({ name }) => name === 'an empty list')!;
+  const text = `{"entries": [["a", "forged"]], "entries": [], ${JSON.stringify(proof).slice(1)}`;
+  await t.rejects(verifyProof(text, Buffer.from(genesis)), { code: 'proof-invalid' });
+  const script = 'genesis, text = json.load(sys.stdin)\nprint(json.dumps(Chain(genesis.encode()).verify(text)))';
+  t.throws(() => withExample(script, JSON.stringify([genesis, text])), /a field appears twice/);
+});
+
 t.test("the example in Python judges Ed25519's edge cases by our rule", { skip: withoutPython }, async (t) => {
   const vectorsIn = (name: string): Record<string, string>[] => JSON.parse(read(`test/vectors/${name}.json`));
   const signed = [

@@ -7,7 +7,8 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { statementPayload } from '../../client/ledger/state-statement.ts';
+import { verifyOutcomes } from '../../client/ledger/outcome-log.ts';
+import { bytesOf, statementPayload } from '../../client/ledger/state-statement.ts';
 import type { Signed } from '../../client/ledger/user-transaction.ts';
 import { toBase64 } from '../../crypto/base64.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
@@ -61,7 +62,7 @@ const setApp = (version: number, from: number | null = null): Change => ({
 const flipped = (hex: string, at = 0): string => hex.slice(0, at) + (hex[at] === '0' ? '1' : '0') + hex.slice(at + 1);
 
 /** The chain up to block 3, and the changes that follow. The members a, b and c sign, unless a case says otherwise. */
-class History {
+export class History {
   readonly world: EpochWorld;
   /** The first four are in block 1. */
   readonly sent: Record<'applied' | 'refused' | 'second' | 'third' | 'late' | 'rival' | 'expired' | 'open', Bytes>;
@@ -208,6 +209,9 @@ async function vectors(): Promise<ProofVectors> {
   );
   invalid('a receipt of another transaction', { ...receipt, transaction: toBase64(sent.rival) }, 'receipt-range');
   invalid('a receipt with another index', { ...receipt, index: 3 }, 'receipt-range');
+  const fourth = plain.receipt(1, 3);
+  const halfway = { index: 2.5, proof: fourth.proof.toSpliced(1, 0, '') };
+  invalid('a receipt with a fraction as its index', { ...fourth, ...halfway }, 'receipt-malformed');
   invalid(
     'a receipt with two signatures',
     { ...receipt, certificate: { ...certificate, signatures: certificate.signatures.slice(1) } },
@@ -231,6 +235,9 @@ async function vectors(): Promise<ProofVectors> {
   invalid('one statement twice', await plain.value({ by: ['a', 'b', 'a'] }), 'state-uncertified');
   invalid('a statement of a stranger', await plain.value({ by: ['a', 'b', 'e'] }), 'state-uncertified');
   invalid('statements of an unknown epoch', await plain.value({ epoch: 1 }), 'state-uncertified');
+  const mislabelled = value.statements.map((each) => ({ ...each, epoch: 1 }));
+  invalid('statements that name another epoch', { ...value, statements: mislabelled }, 'state-uncertified');
+  invalid('a value with a field that nothing proves', { balance: 100, ...value }, 'state-uncertified');
 
   const outcome = await plain.answer('synod/outcome', sha256(sent.refused));
   const refusal = { height: 1, transaction: hashOf(sent.refused), refused: 'no-key' };
@@ -248,6 +255,7 @@ async function vectors(): Promise<ProofVectors> {
   });
   invalid('another outcome', { ...outcome, value: changed(outcome.value, 'no-key', 'no-way') }, 'outcome-unproven');
   invalid('an outcome that is shown as another one', { outcomes: [{ height: 1 }], ...outcome }, 'outcome-unproven');
+  invalid('an outcome after a byte order mark', { ...outcome, value: `efbbbf${outcome.value}` }, 'outcome-unproven');
 
   const page = (range: object) => plain.answer('synod/list', utf8(JSON.stringify(range)));
   const notes = await page({ prefix: 'note/' });
@@ -279,6 +287,11 @@ async function vectors(): Promise<ProofVectors> {
     { ...notes, data: asked({ prefix: 'note/', to: 'note/b' }) },
     'list-unproven',
   );
+  invalid('a list after a byte order mark', { ...notes, value: `efbbbf${notes.value}` }, 'list-unproven');
+  invalid('a list above its limit', { ...notes, data: asked({ prefix: 'note/', limit: 2 }) }, 'list-unproven');
+  invalid('a list with an unknown bound', { ...notes, data: asked({ prefix: 'note/', upTo: 'a' }) }, 'list-unproven');
+  const { outcomes } = verifyOutcomes(bytesOf(outcome.hash), bytesOf(outcome.value!), bytesOf(outcome.proof))!;
+  invalid('an outcome that also shows a list', { entries, next: null, outcomes, ...outcome }, 'state-uncertified');
 
   const never = (reason: string) => ({ status: 'never', reason });
   for (const [name, nonce, shown] of [
@@ -303,6 +316,9 @@ async function vectors(): Promise<ProofVectors> {
     await plain.fate('applied', 0, never('nonce-taken')),
     'outcome-unproven',
   );
+  const lost = await plain.fate('rival', 0, never('nonce-taken'));
+  invalid('a fate that also shows another status', { status: 'applied', ...lost }, 'state-uncertified');
+  invalid('a fate that also shows a value', { ...lost, fate: { ...lost.fate, value: 5 } }, 'outcome-unproven');
 
   const replaced = new History().change(rekey('a', 'a2'), 'a2');
   const [end = ''] = replaced.epochs;
