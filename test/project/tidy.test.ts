@@ -106,7 +106,6 @@ t.test('[EXACT-1] no entrance or display has a lossy decoder of its own', async 
     'keys/text-file.ts': 'free text with U+FFFD is refused by its callers',
     'client/connect.ts': 'a key file is ASCII',
     'client/ledger/ask-node.ts': 'the proved parts of an answer are hex',
-    'client/proofs/renew-proof.ts': 'it compares outcomes that are verified already',
     'client/proofs/verify-proof.ts': 'the proved parts of a file are hex or base64',
     'client/ledger/list-page.ts': 'the decoded text is hashed',
     'client/ledger/outcome-log.ts': 'the decoded text is hashed',

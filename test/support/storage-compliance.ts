@@ -522,7 +522,7 @@ async function readingSuite(t: Test, fresh: (t: Test) => Promise<Reopen>): Promi
         t.match(await read(1, 150, budget), { heights: upTo(1, last) }, `a budget of ${last} blocks`);
         t.match(await read(1, 150, budget - 1), { heights: upTo(1, last - 1) }, `one byte less than ${last} blocks`);
       }
-      const headers = await read(5, 9, 1300, { headersOnly: true });
+      const headers = await read(5, 9, 5 * HEADER_BYTES, { headersOnly: true });
       t.match(headers, { heights: upTo(5, 9) });
       t.equal(headers.range.blocks[0]!.bytes.body.length, 0);
       t.equal(headers.range.blocks[0]!.bytes.header.length, HEADER_BYTES);
