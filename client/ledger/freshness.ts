@@ -46,7 +46,7 @@ const freshnessSchema = z.object({
 });
 /** A certified answer, with `fresh` if the question had a challenge. */
 export const freshAnswerSchema = certifiedAnswerSchema.extend({ fresh: freshnessSchema.optional() });
-export type Confirmation = z.output<typeof confirmationSchema>;
+export type SignedConfirmation = z.output<typeof confirmationSchema>;
 export type FreshAnswer = z.output<typeof freshAnswerSchema>;
 export type Freshness = z.output<typeof freshnessSchema>;
 
@@ -64,7 +64,7 @@ export const confirmationsNeeded = (document: EpochDocument): number =>
   isByzantine(document.protocol) ? quorumsOf(document).quorum : 1;
 
 /** True if a member has signed the root in this epoch. */
-export function isConfirmed({ chainId, epoch, members }: EpochDocument, root: Bytes, by: Confirmation): boolean {
+export function isConfirmed({ chainId, epoch, members }: EpochDocument, root: Bytes, by: SignedConfirmation): boolean {
   if (by.epoch !== epoch || !members.some(({ publicKey }) => toHex(publicKey) === by.key)) return false;
   const signed = frameSigningBytes(chainId, 'confirmation', confirmationPayload(root, by));
   return native.verify(bytesOf(by.key), signed, bytesOf(by.signature));

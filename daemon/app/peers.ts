@@ -15,7 +15,7 @@
 import { randomBytes } from 'node:crypto';
 import type { z } from 'zod';
 import type { ReplicaAddress } from '../../client/connect.ts';
-import type { Confirmation } from '../../client/ledger/freshness.ts';
+import type { SignedConfirmation } from '../../client/ledger/freshness.ts';
 import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
 import {
   confirming,
@@ -71,7 +71,7 @@ class Line {
   /** By height, in rising order. The statements are not verified. */
   readonly pushes = new Map<number, Deferred<StateStatement | null>>();
   /** By root in hex, oldest first. */
-  readonly #challenges = new Map<string, (found: Confirmation) => void>();
+  readonly #challenges = new Map<string, (found: SignedConfirmation) => void>();
   readonly #talk: Conversation;
   /** The first height above the subscription. */
   #subscribedTo = 0;
@@ -114,7 +114,7 @@ class Line {
   }
 
   /** Returns the node's confirmation, unverified. Never resolves if the node sends none. */
-  challenge(root: Bytes): Promise<Confirmation> {
+  challenge(root: Bytes): Promise<SignedConfirmation> {
     if (this.#challenges.size >= CHALLENGES_MAX) this.#challenges.delete(this.#challenges.keys().next().value!);
     void this.#send({ kind: 'challenge', root: asHash(root) });
     return new Promise((resolve) => this.#challenges.set(toHex(root), resolve));
@@ -207,7 +207,12 @@ export class Peers {
 
   /** [FATE-5] Asks every node a question that needs a recent block, and ignores the answers. */
   askForTime(): void {
-    const question = { path: Buffer.from(OWN_PATHS.nonce), data: new Uint8Array(), height: asHeight(0), challenge: null };
+    const question = {
+      path: Buffer.from(OWN_PATHS.nonce),
+      data: new Uint8Array(),
+      height: asHeight(0),
+      challenge: null,
+    };
     for (const url of this.urls) void this.#line(url)?.query({ kind: 'query-proof', ...question });
   }
 
@@ -237,7 +242,7 @@ export class Peers {
   }
 
   /** [FRESH-4] Returns this node's confirmation of a root, unverified. May never resolve. */
-  async challenge(url: string, root: Bytes): Promise<Confirmation | null> {
+  async challenge(url: string, root: Bytes): Promise<SignedConfirmation | null> {
     return (await this.#line(url)?.challenge(root)) ?? null;
   }
 

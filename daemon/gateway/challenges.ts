@@ -16,11 +16,11 @@
 // next one. Each member signs twice.
 
 import {
-  type Confirmation,
   confirmationPayload,
   confirmationsNeeded,
   type Freshness,
   isConfirmed,
+  type SignedConfirmation,
 } from '../../client/ledger/freshness.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { leafHash } from '../../crypto/merkle.ts';
@@ -49,7 +49,7 @@ export interface ChallengeParts {
   readonly replica: Pick<ReplicaPort, 'document' | 'readHeight'>;
   readonly epochs: Pick<EpochChain, 'last'>;
   /** `challenge` returns a node's unverified answer. It may never resolve. */
-  readonly peers: { readonly urls: string[]; challenge(url: string, root: Bytes): Promise<Confirmation | null> };
+  readonly peers: { readonly urls: string[]; challenge(url: string, root: Bytes): Promise<SignedConfirmation | null> };
   /** Resolves when the application has reached the height, or when `late` resolves. */
   reach(height: number, late: Promise<unknown>): Promise<void>;
   publicKey(): Bytes;
@@ -99,13 +99,13 @@ export class Challenges {
   }
 
   /** Returns as soon as enough members of the latest epoch have confirmed, so slow members delay nothing. */
-  async #collect(root: Bytes): Promise<Confirmation[] | null> {
+  async #collect(root: Bytes): Promise<SignedConfirmation[] | null> {
     const { epochs, peers, reach } = this.#parts;
-    const end = deferred<Confirmation[] | null>();
+    const end = deferred<SignedConfirmation[] | null>();
     let isOver = false;
     /** By address. This node has the empty one. */
-    const counted = new Map<string, Confirmation>();
-    const take = async (url: string, found: Confirmation | null) => {
+    const counted = new Map<string, SignedConfirmation>();
+    const take = async (url: string, found: SignedConfirmation | null) => {
       if (found === null || isOver || !(url === '' || isConfirmed(epochs.last, root, found))) return;
       await reach(found.height, end.promise);
       counted.set(url, found);
@@ -130,7 +130,7 @@ export class Challenges {
     return confirmations;
   }
 
-  async #own(root: Bytes): Promise<Confirmation | null> {
+  async #own(root: Bytes): Promise<SignedConfirmation | null> {
     const { replica, publicKey, signStatement } = this.#parts;
     const found = await confirm(replica);
     if (found === null) return null;

@@ -2,7 +2,12 @@
 
 import { setImmediate as turn } from 'node:timers/promises';
 import t from 'tap';
-import { type Confirmation, confirmationPayload, type Freshness, isFresh } from '../../../client/ledger/freshness.ts';
+import {
+  confirmationPayload,
+  type Freshness,
+  isFresh,
+  type SignedConfirmation,
+} from '../../../client/ledger/freshness.ts';
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';
 import { Budget } from '../../../daemon/access/budget.ts';
 import { Challenges, confirm } from '../../../daemon/gateway/challenges.ts';
@@ -27,7 +32,7 @@ function node(heights: (number | null)[], document: EpochDocument = fx.document)
     signed.set(`${id} ${toHex(payload)}`, id);
     return fx.replicas[id]!.sign(frameSigningBytes(fx.chainId, 'confirmation', payload));
   };
-  const challenge = async (url: string, root: Bytes): Promise<Confirmation | null> => {
+  const challenge = async (url: string, root: Bytes): Promise<SignedConfirmation | null> => {
     await turn();
     const id = Number(url);
     const height = heights[id] ?? null;
@@ -73,7 +78,7 @@ t.test('FRESH-3: a reader needs its own challenge, a quorum of this epoch, and a
   const fresh = (await node([5, 6, 7, null]).prove())!;
   const accepts = (changed: Partial<Freshness>, height = 7, reader = 0, document = fx.document) =>
     isFresh(document, challengeOf(reader), height, { ...fresh, ...changed });
-  const [first, second, third] = fresh.confirmations as [Confirmation, Confirmation, Confirmation];
+  const [first, second, third] = fresh.confirmations as [SignedConfirmation, SignedConfirmation, SignedConfirmation];
   t.ok(accepts({}));
   t.notOk(accepts({}, 6), 'an older state');
   t.notOk(accepts({}, 7, 1), "another reader's proof");
