@@ -107,8 +107,6 @@ t.test('[EXACT-1] no entrance or display has a lossy decoder of its own', async 
     'client/connect.ts': 'a key file is ASCII',
     'client/ledger/ask-node.ts': 'the proved parts of an answer are hex',
     'client/proofs/verify-proof.ts': 'the proved parts of a file are hex or base64',
-    'client/ledger/list-page.ts': 'the decoded text is hashed',
-    'client/ledger/outcome-log.ts': 'the decoded text is hashed',
     'ledger/store.ts': 'the decoded text is hashed',
     'inspect/reports/self-report.ts': 'it reads diagnostics',
     'cli/shared/cluster.ts': 'it reads the log of a replica',
