@@ -255,7 +255,7 @@ export interface Challenge {
 }
 
 /** The member's height for reads that began before it knew `root`. The frame's signature is the proof. */
-export interface Confirmation {
+export interface ConfirmationMessage {
   readonly kind: 'confirmation';
   readonly epoch: Epoch;
   readonly height: Height;
@@ -316,7 +316,7 @@ export type GatewayMessage =
   | ExplainHere
   | AppHere
   | AppStatement
-  | Confirmation;
+  | ConfirmationMessage;
 
 /**
  * [WIRE-18] True if the message needs no signature: it carries its own proof, or is a hint whose loss or forgery costs
