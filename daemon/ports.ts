@@ -106,7 +106,7 @@ export interface ReplicaPort {
    * Always null on an open chain, which has no `document.issuers`.
    */
   grantOf(key: Bytes): Grant | null;
-  /** Returns the time of the last decided block, in ms. Absent at an observer, which signs no bundles. */
+  /** Returns the time of the last decided block, in ms. An observer may know only an earlier one, or 0. */
   chainTime?(): number;
   /** Absent at an observer, which has no pool. */
   explainPool?(): PoolExplanation;

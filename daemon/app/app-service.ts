@@ -36,16 +36,15 @@ import { toHex } from '../../crypto/bytes.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
 import type { AppProgress, AppTrouble, PauseReason } from '../../inspect/why/diagnosis.ts';
 import { pauseSentences } from '../../inspect/why/pauses.ts';
-import type { SecretKey } from '../../keys/keypair.ts';
 import type { Refusal, Result } from '../../ledger/application.ts';
 import { APP_PART_BYTES, type QueryApp, type QueryProof } from '../../protocol/wire/client-messages.ts';
 import { reasonOf } from '../../storage/errors.ts';
 import type { Account } from '../access/budget.ts';
 import type { AppGate, AppVerdict } from '../gateway/app-gate.ts';
+import type { ChainTime } from '../gateway/chain-time.ts';
 import { Challenges } from '../gateway/challenges.ts';
 import type { GatewayOptions } from '../gateway/gateway.ts';
 import type { ReplicaPort } from '../ports.ts';
-import { ChainTime } from '../replica/chain-time.ts';
 import { Agreement } from './agreement.ts';
 import { type AppProcess, type Bill, resultsOf } from './app-process.ts';
 import { CERTIFIED_FILE, HighWaterMarks } from './certified.ts';
@@ -53,7 +52,7 @@ import { Executor, type ExecutorParts, hex, isForApp } from './executor.ts';
 import { FairQueue } from './fair-queue.ts';
 import { OWN_READER, type OwnOffer } from './own-reader.ts';
 import { AppPauses } from './pauses.ts';
-import { Certifier, Peers } from './peers.ts';
+import { Certifier, type Peers } from './peers.ts';
 import { Recent } from './recent.ts';
 import { areCodes } from './returns.ts';
 import { Offers } from './snapshots.ts';
@@ -75,9 +74,8 @@ const UNPROVED_MAX = 64;
 type Parts = Omit<ExecutorParts, 'peers' | 'pauses' | 'signal' | 'opened' | 'reached' | 'fairQueue'> &
   Pick<GatewayOptions, 'publicKey' | 'signStatement'> & {
     readonly submitter: { readonly ungranted: string | undefined };
-    readonly readingKey: () => SecretKey;
-    /** Submits a filler. Undefined at an observer. */
-    readonly fill?: (() => void) | undefined;
+    readonly peers: Peers;
+    readonly time: ChainTime;
     /** Called for each submission that the application cannot judge. */
     readonly refused: () => void;
   };
@@ -92,7 +90,6 @@ export class AppService implements AppGate {
   readonly #pauses: AppPauses;
   readonly #peers: Peers;
   readonly #certifier: Certifier;
-  readonly #time: ChainTime;
   readonly #challenges: Challenges;
   readonly #closing = new AbortController();
   readonly #ticking = setInterval(() => this.#tick(), TICK_MS).unref();
@@ -106,7 +103,7 @@ export class AppService implements AppGate {
     const { signal } = this.#closing;
     setMaxListeners(0, signal);
     this.#parts = parts;
-    const peers = new Peers(parts.config, parts.epochs, parts.readingKey, signal);
+    const { peers } = parts;
     this.#peers = peers;
     this.#certifier = new Certifier(peers);
     this.#challenges = new Challenges({ ...parts, peers, reach: (height, late) => this.executor.reach(height, late) });
@@ -132,7 +129,6 @@ export class AppService implements AppGate {
       opened: () => this.#agreement.readMark(),
       reached: (state) => this.#reached(state),
     });
-    this.#time = new ChainTime(this.executor, parts.fill ?? (() => peers.askForTime()));
     const isLate = () => this.#isBehind || parts.replica.explain().phase === 'catching-up';
     this.#agreement = new Agreement({
       ...parts,
@@ -248,7 +244,7 @@ export class AppService implements AppGate {
       if (this.executor.trouble === null) lackedQuorum();
       return null;
     };
-    if (fresh === null || !(await this.#time.prepare(question))) return unconfirmed();
+    if (fresh === null || !(await this.#passTime(question))) return unconfirmed();
     // The application has reached these heights, but a restart can take it back.
     const height = Math.max(question.height, ...(fresh?.confirmations ?? []).map((each) => each.height));
     for (let tries = 1, until = performance.now() + PROVE_MS_MAX; ; tries++) {
@@ -272,6 +268,16 @@ export class AppService implements AppGate {
       if (performance.now() > until || this.#closing.signal.aborted) return unconfirmed();
       await pause(tries * PROVE_PAUSE_MS);
     }
+  }
+
+  /**
+   * [FATE-5] Waits for a new block if the question needs one. Returns false if the question must not be answered now,
+   * because a user would sign a transaction that has already expired.
+   */
+  async #passTime({ path, data }: Question): Promise<boolean> {
+    const height = await this.#parts.time.passFor(path, data);
+    if (this.height < height) await this.executor.reach(height, pause(CATCH_UP_MS, undefined, { ref: false }));
+    return this.height >= height || path !== OWN_PATHS.nonce;
   }
 
   /** Returns the results of a block that has so many transactions for the application. Null if they are not kept. */

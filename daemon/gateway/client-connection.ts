@@ -53,6 +53,7 @@ import type { Meter, ReplicaPort } from '../ports.ts';
 import type { ClientSocket, ClientSocketEvents } from '../transport/client.ts';
 import type { AppGate, AppVerdict } from './app-gate.ts';
 import type { Delivered } from './block-source.ts';
+import type { ChainTime } from './chain-time.ts';
 import { confirm } from './challenges.ts';
 import type { FollowSource } from './follow-source.ts';
 import { ServedStream } from './follow-stream.ts';
@@ -71,6 +72,7 @@ export interface GatewayParts {
   readonly replica: ReplicaPort;
   readonly limits: GatewayLimits;
   readonly app: AppGate | undefined;
+  readonly time?: ChainTime | undefined;
   readonly meter: Meter;
   readonly wire: WireContext;
   readonly tracker: ReceiptTracker;
@@ -433,11 +435,14 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
    * A state is large, so it must not be read faster than the client receives it.
    */
   #queryState(question: QueryApp | QueryCheckpoint | QueryDetail | QueryProof | QueryState): void {
-    const { limits, state, app, signer, detail } = this.#gateway;
+    const { limits, state, app, time, signer, detail } = this.#gateway;
     const read = async () => {
       if (question.kind === 'query-detail') return detail(question, this.account);
       if (question.kind === 'query-checkpoint' || question.kind === 'query-state')
         return state(question, this.#shareOwner);
+      // [FATE-5] An observer asks for a block in this way, also on a chain without an application.
+      if (app === undefined && question.kind === 'query-proof')
+        await time?.passFor(Buffer.from(question.path).toString(), question.data);
       const found = (await app?.answer(question, this.account, this.#socket.clientKey)) ?? null;
       return signer.signFrame({ kind: 'app-here', found });
     };

@@ -43,6 +43,7 @@ import { type Account, Budget } from '../access/budget.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import type { ClientSocket, ClientSocketEvents } from '../transport/client.ts';
 import type { AppGate } from './app-gate.ts';
+import type { ChainTime } from './chain-time.ts';
 import { ClientConnection, type GatewayParts } from './client-connection.ts';
 import { FollowSource } from './follow-source.ts';
 import { type FrameSigner, frameSigner, type SignStatement } from './frame-signer.ts';
@@ -57,6 +58,7 @@ import { UplinkQueue } from './uplink-queue.ts';
 export interface GatewayOptions {
   readonly replica: ReplicaPort;
   readonly app?: AppGate | undefined;
+  readonly time?: ChainTime;
   readonly meter: Meter;
   /** This replica's own key and the guard's function for statements (keys/). */
   readonly publicKey: () => Bytes;
@@ -146,6 +148,7 @@ export class Gateway {
     });
     this.#parts = {
       app: options.app,
+      time: options.time,
       mayRead: options.mayRead ?? (() => true),
       report: options.report ?? (() => new Uint8Array()),
       replica,

@@ -37,6 +37,7 @@ import type { Account } from '../access/budget.ts';
 import { type HttpListener, listenersOf, type RoleSettings } from '../access/roles.ts';
 import type { AppService } from '../app/app-service.ts';
 import { bindingOf } from '../config.ts';
+import type { ChainTime } from '../gateway/chain-time.ts';
 import type { Gateway } from '../gateway/gateway.ts';
 import { PoolShares } from '../gateway/pool-shares.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
@@ -103,8 +104,7 @@ export interface HttpApiOptions {
   readonly feed: Reporter;
   /** Signs the bundles of requests without a token. Null makes the API read-only. */
   readonly signer: ClientSigner | null;
-  /** Asks for one more block. Absent at an observer. */
-  readonly tick?: () => void;
+  readonly time?: ChainTime;
   /** Default: none is kept. */
   readonly evidence?: EvidenceSource;
   readonly limits?: Partial<HttpLimits>;
@@ -179,7 +179,7 @@ export class HttpApi {
       app,
       replica,
       tracker,
-      reads: new BlockRoutes({ replica, reader, tracker, epochs, tick: options.tick }),
+      reads: new BlockRoutes({ replica, reader, tracker, epochs, time: options.time }),
       why: new Why({ replica, tracker, refusals, report, app }),
       transactions: new Transactions({
         app,

@@ -7,15 +7,15 @@
 // The `location` of a 202 carries the lifetime of its bundle. So any node can tell the bundle's fate from its own
 // blocks, without having seen the bundle. Example: a bundle was signed at height 90, and expires at 12:01:00. A node
 // that has the blocks 91 to 95 finds it in none. If block 95 is dated 12:01:07, the bundle has expired. If block 95 is
-// dated 12:00:30, the bundle is pending, even at 12:05, because this node may be cut off. A member then asks for one
+// dated 12:00:30, the bundle is pending, even at 12:05, because this node may be cut off. The node then asks for one
 // more block, since the chain may only be quiet.
 
-import { setTimeout as pause } from 'node:timers/promises';
 import { fromHex, toHex } from '../../crypto/bytes.ts';
 import { asHash, asHeight } from '../../protocol/base/types.ts';
 import { blockHash, decodeHeader } from '../../protocol/chain/block.ts';
 import { contiguousFrom, describeLack, lacks } from '../../protocol/chain/gaps.ts';
 import { certificateForm, type EpochChain } from '../../protocol/verify/verify.ts';
+import type { ChainTime } from '../gateway/chain-time.ts';
 import { inclusionField } from '../gateway/inclusions.ts';
 import type { LogReader } from '../gateway/log-reader.ts';
 import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
@@ -28,15 +28,13 @@ import { type Problem, plainProblem, problem } from './problem.ts';
 const headersBytesMax = 4 << 20;
 /** Blocks and receipts that are read and rendered at once: each may be a few megabytes of JSON. */
 const bulkMax = 8;
-/** A request waits this long for the block that ends a bundle's lifetime. */
-const TICK_WAIT_MS = 3_000;
 
 export class BlockRoutes {
   readonly #replica: ReplicaPort;
   readonly #reader: LogReader;
   readonly #tracker: ReceiptTracker;
   readonly #epochs: EpochChain;
-  readonly #tick: (() => void) | undefined;
+  readonly #time: ChainTime | undefined;
   #bulk = 0;
 
   constructor(options: {
@@ -44,9 +42,9 @@ export class BlockRoutes {
     readonly reader: LogReader;
     readonly tracker: ReceiptTracker;
     readonly epochs: EpochChain;
-    readonly tick?: (() => void) | undefined;
+    readonly time?: ChainTime | undefined;
   }) {
-    this.#tick = options.tick;
+    this.#time = options.time;
     this.#replica = options.replica;
     this.#reader = options.reader;
     this.#tracker = options.tracker;
@@ -108,15 +106,9 @@ export class BlockRoutes {
 
   /** [HTTP-10] If only the chain's time keeps the bundle pending, asks for a block, and looks again. */
   async bundle(exchange: Exchange) {
-    const { height } = this.#replica.head();
     const answer = await this.#bundle(exchange);
-    const isOverdue = Number(exchange.query.get('expiresAt')) < Date.now();
-    if (!isFault(answer) || answer.code !== 'bundle-pending' || !isOverdue || this.#tick === undefined) return answer;
-    for (let ms = 0; ms < TICK_WAIT_MS && this.#replica.head().height === height; ms += 100) {
-      this.#tick();
-      await pause(100);
-    }
-    return this.#bundle(exchange);
+    if (!isFault(answer) || answer.code !== 'bundle-pending') return answer;
+    return (await this.#time?.pass(Number(exchange.query.get('expiresAt')))) ? this.#bundle(exchange) : answer;
   }
 
   #bundle({ path, query, account }: Exchange) {

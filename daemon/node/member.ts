@@ -112,8 +112,6 @@ export class MemberNode {
   readonly #parts: Parts;
   readonly #replica: CurrentReplica;
   readonly #stopping = new AbortController();
-  /** Asks the current epoch's replica for one more block. */
-  #tick = () => {};
   #end!: (end: NodeEnd) => void;
   #fail!: (error: unknown) => void;
   // `#listen` sets these two before `start` returns the node.
@@ -226,7 +224,7 @@ export class MemberNode {
       fill: () => replica.submit(fillerBundle(replica, guards.current, replica.head().height, 'time')),
       gateway: { publicKey: () => guards.current.publicKey, signStatement: transport.credentials.signStatement },
       transport: { ...transport, events: replica, overloaded: (peer, lane) => replica.overloaded(peer, lane) },
-      http: { signer: clientSigner(SecretKey.generate(), genesis.chainId), evidence, tick: () => this.#tick() },
+      http: { signer: clientSigner(SecretKey.generate(), genesis.chainId), evidence },
     });
     this.#peers = between.peers?.(this.#services.transport) ?? this.#services.transport;
   }
@@ -274,7 +272,7 @@ export class MemberNode {
       },
       logger,
     });
-    this.#tick = submitFillers(replica, guards.current, this.#stopping.signal);
+    submitFillers(replica, guards.current, this.#stopping.signal);
   }
 
   /** [EPO-22] Enters the next epoch with the same log, connections and APIs. */

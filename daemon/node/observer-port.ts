@@ -34,6 +34,7 @@ export class ObserverPort implements ReplicaPort {
   readonly #parts: ObserverPortParts;
   readonly #subscribers = new Set<ReplicaEvents>();
   #head: { readonly height: Height; readonly hash: Hash; readonly certificate: Certificate | null };
+  #time = 0;
   #seen: Height = asHeight(0);
   /** When the observer last received a block, or fell behind. Null if it is not behind. */
   #behindSince: Millis | null = null;
@@ -70,6 +71,7 @@ export class ObserverPort implements ReplicaPort {
     const { block, certificate } = decided;
     const { height } = block.header;
     this.#head = { height, hash: block.hash, certificate: certificate ?? this.#head.certificate };
+    this.#time = block.header.time;
     if (height > this.#seen) this.#seen = height;
     this.#behindSince = height < this.#seen ? this.#parts.now() : null;
     for (const each of this.#subscribers) each.decided?.([decided as Proven]); // the follower has verified its proof
@@ -131,6 +133,10 @@ export class ObserverPort implements ReplicaPort {
       disks: { low: [], lowMax: 0 },
       peers: [],
     };
+  }
+
+  chainTime(): number {
+    return this.#time;
   }
 
   grants(): Grants {

@@ -8,6 +8,7 @@
 // Attach a part that every node needs in `openServices`, and give it to `resources`. That closes all parts in reverse
 // order, after a stop and after a failed start.
 
+import { setMaxListeners } from 'node:events';
 import { mkdir } from 'node:fs/promises';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -23,8 +24,10 @@ import { Access } from '../access/access.ts';
 import { AppService } from '../app/app-service.ts';
 import { appHostOf, hasApp } from '../app/host.ts';
 import { addOwnReader } from '../app/own-reader.ts';
+import { Peers } from '../app/peers.ts';
 import { type LoadedGenesis, loadGenesis, type NodeConfig } from '../config.ts';
 import { deferred } from '../deferred.ts';
+import { ChainTime } from '../gateway/chain-time.ts';
 import { Gateway, type GatewayOptions } from '../gateway/gateway.ts';
 import { HttpApi, type HttpApiOptions } from '../http/http-api.ts';
 import type { RulesStatus } from '../http/status.ts';
@@ -95,7 +98,7 @@ export interface RoleParts {
   readonly fill?: () => void;
   readonly gateway: Pick<GatewayOptions, 'publicKey' | 'signStatement'>;
   readonly transport: TransportEpoch & Pick<TransportConfig, 'events' | 'overloaded'>;
-  readonly http: Pick<HttpApiOptions, 'signer' | 'evidence' | 'tick'>;
+  readonly http: Pick<HttpApiOptions, 'signer' | 'evidence'>;
 }
 
 export interface Services {
@@ -135,14 +138,18 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
   const host = appHostOf(config);
   const opened = deferred<Gateway>();
   const submitter = new AppSubmitter({ replica, logger, gateway: opened.promise, nodeKey: role.readingKey });
+  const closing = new AbortController();
+  setMaxListeners(0, closing.signal);
+  const peers = new Peers(config, epochs, role.readingKey, closing.signal);
+  const time = new ChainTime(replica, role.fill ?? (() => peers.askForTime()));
   const app =
     host === null
       ? undefined
       : resources.use(
           new AppService({
             ...role.gateway,
-            readingKey: role.readingKey,
-            fill: role.fill,
+            peers,
+            time,
             host,
             submitter,
             config,
@@ -153,6 +160,8 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
             refused: () => reporter.refused('app-unavailable'),
           }),
         );
+  // This runs before the application closes, which may wait for a peer.
+  resources.defer(() => closing.abort());
   const access = new Access(config, replica, epochs);
   const duplicates = (): Duplicate[] => transport.duplicates();
   const failures = (): Report['failures'] => transport.failures();
@@ -178,6 +187,7 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
     new Gateway({
       ...role.gateway,
       app,
+      time,
       replica,
       meter: metrics,
       epochs,
@@ -209,6 +219,7 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
         ...role.http,
         access,
         app,
+        time,
         // Under `synod dev`, pages on this machine may use the node.
         listen: config.dev
           ? { ...config.http, names: [...(config.http.names ?? []), 'localhost', '127.0.0.1'] }

@@ -2,8 +2,7 @@
 // blocks, but three things need its height to grow:
 //   - A replica in quarantine (non-voting recovery after amnesia) votes again only when the chain has gone far enough.
 //   - A full table of sessions has room again only when sessions expire, and they expire by height.
-//   - A bundle that expires by time has expired only when a block has a later time.
-// An application's node also submits one when a user needs the chain's time to move (daemon/replica/chain-time.ts).
+//   - A bundle or a transaction has expired only when a block has a later time (daemon/gateway/chain-time.ts).
 //
 // A filler is a bundle that the member's own key signs, and it is ordered like any other bundle.
 
@@ -16,14 +15,8 @@ import { decodeBundle, encodeBundlePayload, isRefusal } from '../../protocol/wir
 import type { ReplicaPort } from '../ports.ts';
 import type { Replica } from './replica.ts';
 
-/** [HTTP-10] Readers can cause ticks, so a member makes at most one in this time. */
-const TICK_GAP_MS = 2_000;
-
-/**
- * Submits fillers whenever they are needed, until this replica's epoch ends, or the process is stopping.
- * Returns a function that asks for a tick: one more block, which moves the chain's time on.
- */
-export function submitFillers(replica: Replica, signer: Guard, stopping: AbortSignal): () => void {
+/** Submits fillers whenever they are needed, until this replica's epoch ends, or the process is stopping. */
+export function submitFillers(replica: Replica, signer: Guard, stopping: AbortSignal): void {
   const { core, crypto } = replica.view;
   const chain = new QuietChain();
   let inQuarantine = signer.state.quarantined;
@@ -40,9 +33,7 @@ export function submitFillers(replica: Replica, signer: Guard, stopping: AbortSi
     inQuarantine = explanation.phase === 'quarantine';
     if (chain.isDue(explanation)) submit(explanation.height, 'quarantine'); // REC-13
   };
-  let nextTickAt = 0;
   const stop = () => {
-    nextTickAt = Number.POSITIVE_INFINITY;
     clearInterval(timer);
     stopping.removeEventListener('abort', stop);
     unsubscribe();
@@ -53,11 +44,6 @@ export function submitFillers(replica: Replica, signer: Guard, stopping: AbortSi
   const unsubscribe = replica.subscribe({ decided: expireSessions, ended: stop, fatal: stop });
   stopping.addEventListener('abort', stop);
   if (stopping.aborted) stop();
-  return () => {
-    if (performance.now() < nextTickAt) return;
-    nextTickAt = performance.now() + TICK_GAP_MS;
-    submit(replica.head().height, 'quarantine'); // the filler that stays valid for a few blocks
-  };
 }
 
 /** Returns this member's filler for a height, signed. */

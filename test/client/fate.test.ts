@@ -9,7 +9,7 @@ import { awaitFate } from '../../client/ledger/await-fate.ts';
 import { type Fate, fateOf, readTransaction } from '../../client/ledger/fate.ts';
 import { AttemptJournal, type SenderParts, type SentFate, UserSender } from '../../client/ledger/sender.ts';
 import { readSigned, type Signed } from '../../client/ledger/user-transaction.ts';
-import { ChainTime } from '../../daemon/replica/chain-time.ts';
+import { ChainTime } from '../../daemon/gateway/chain-time.ts';
 import { UserKey } from '../../keys/user-key.ts';
 import { type Effect, Ledger, TestChain } from '../../ledger/index.ts';
 import { TabStorage } from '../support/ledgers/tab-storage.ts';
@@ -220,11 +220,13 @@ t.test('[FATE-5] a node makes a block only if a question needs it, and one serve
   const blocksFor = async (ageMs: number, path: string, expiresInMs = 0) => {
     const now = Date.now();
     // The new block has the old time, as it would if this node's clock were ahead.
-    const executor = { height: 0, states: { get: () => ({ time: now - ageMs }) }, reach: () => turn() };
-    const time = new ChainTime(executor as never, () => void turn().then(() => executor.height++));
-    const ask = () => time.prepare({ path, data: Buffer.from(`${now + expiresInMs} 0 a`), height: 0 });
-    assert.deepEqual([...(await Promise.all([ask(), ask()])), await ask()], [true, true, true]);
-    return executor.height;
+    let [height, decided] = [0, () => {}];
+    const subscribe = (events: { decided(): void }) => ({ decided } = events);
+    const chain = { head: () => ({ height }), chainTime: () => now - ageMs, subscribe };
+    const time = new ChainTime(chain as never, () => void turn().then(() => ++height && decided()));
+    const ask = () => time.passFor(path, Buffer.from(`${now + expiresInMs} 0 a`));
+    assert.deepEqual([...(await Promise.all([ask(), ask()])), await ask()], [height, height, 0]);
+    return height;
   };
   t.equal(await blocksFor(DAY_MS, 'synod/nonce'), 1);
   t.equal(await blocksFor(DAY_MS, 'synod/fate', -1_000), 1);

@@ -1,5 +1,5 @@
 // A node answers 202 while the network has no quorum, and is then killed. Real processes, without an application.
-// Suite: long, 15 s.
+// Suite: long, 20 s.
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -10,13 +10,13 @@ import { testdir } from '../support/testdir.ts';
 
 t.setTimeout(0);
 
-t.test('[HTTP-9] [HTTP-10] every 202 gets a final answer, the same at each member, on a quiet chain', async (t) => {
+t.test('[HTTP-9] [HTTP-10] every 202 gets a final answer, the same at each node, on a quiet chain', async (t) => {
   const net = new EpochNet(t, testdir(t));
   await net.ok('init', 'net', '--unencrypted');
   const names = [0, 1, 2, 3].map((id) => `node-${id}`);
   for (const name of names) {
     const config = net.config(name);
-    const brief = { ...config, http: { ...config.http, expirySeconds: 1 } };
+    const brief = { ...config, reading: 'open', http: { ...config.http, expirySeconds: 1 } };
     writeFileSync(join(net.dir, `net/${name}/config.json`), JSON.stringify(brief));
   }
   const start = (...some: string[]) => {
@@ -60,6 +60,14 @@ t.test('[HTTP-9] [HTTP-10] every 202 gets a final answer, the same at each membe
     t.equal(await finalAt(name, lost.location), 'bundle-expired', name);
     t.equal(await finalAt(name, held.location), fate, name);
   }
+
+  // Nobody asks a member for this bundle, so only the observer can cause the block.
+  await net.observer('watch', {
+    peers: { ...net.config('node-0').peers, ...net.config('node-1').peers },
+    reading: 'open',
+  });
+  await net.eventually('the observer is up', async () => !!(await net.status('watch')));
+  t.equal(await finalAt('watch', `/v1/bundles/${'0'.repeat(64)}?above=0&expiresAt=${Date.now()}`), 'bundle-expired');
 
   const genesis = readFileSync(join(net.dir, 'net/genesis.json'));
   const ledger = new LedgerClient({ genesis, url: net.api('node-0'), timeoutMs: 3_600_000 });

@@ -62,8 +62,8 @@ const withoutApplication: readonly Example[] = [
       'With `wait=accepted`, the node answers as soon as it has taken the transaction. ' +
       'Ask any node at `location` later. ' +
       'It answers with the receipt, or with `bundle-pending`, `bundle-expired` or `bundle-pruned`. ' +
-      'After `expiresAt`, a member that reaches a quorum no longer answers `bundle-pending`. ' +
-      'On a quiet chain it makes one block for that, which an observer cannot do. ' +
+      'After `expiresAt`, a node that reaches a quorum answers `bundle-pending` only for a few more seconds. ' +
+      'On a quiet chain it has one block made for that. ' +
       'That first block after `expiresAt` may still hold the bundle, so the time alone is no answer. ' +
       'Send the transactions again only after `bundle-expired`, and with a new `Idempotency-Key`. ' +
       "That answer is the node's claim, and has no proof.",

@@ -1,0 +1,83 @@
+// [FATE-5] [HTTP-10] Moves the time of a quiet chain on when a user's question depends on it.
+//
+// Transactions and bundles expire by the time of blocks, and a quiet chain makes none. Three questions need a new one:
+//   synod/fate    The expiry has passed by this node's clock, but not by the last block.
+//   a 202's URL   The same holds for the expiry of a bundle.
+//   synod/nonce   The user is about to sign, and counts the expiry from the time of the answer.
+// A member then submits its own filler (no-op), which needs no grant on a closed chain. An observer has no vote key, so
+// it asks the nodes that it follows for `synod/nonce`. A node acts on that question also if it has no application.
+//
+// Anybody who may read can ask, so there is a bound: no node acts unless its last block is five seconds old.
+// The block that a node has asked for also counts as recent for five seconds from its arrival, whatever its time.
+// Otherwise a slow network, or a clock that is ahead, would make every new block look old.
+// Strangers can thus add a block every five seconds to a quiet chain, and none to a busy one.
+// The node's clock only causes a block. The proof rests on the block's agreed time.
+
+import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
+import type { Bytes } from '../../crypto/bytes.ts';
+import type { ReplicaPort } from '../ports.ts';
+
+/** A block of this age or less has a recent time. */
+const RECENT_MS = 5_000;
+/** A question waits this long for the new block. The node asks for another block only after that time. */
+const BLOCK_MS_MAX = 2_000;
+/** A block that arrives within this time still counts as the one that was asked for. */
+const LATE_MS_MAX = 30_000;
+
+type Chain = Pick<ReplicaPort, 'head' | 'chainTime' | 'subscribe'>;
+
+export class ChainTime {
+  readonly #chain: Chain;
+  readonly #makeBlock: () => void;
+  /** The wait for the block that was asked for. All questions share it. */
+  #moving: Promise<unknown> | null = null;
+  #arrived = () => {};
+  /** By the monotonic clock: when the awaited block was asked for, and when the last such block arrived. */
+  #askedAt = Number.NEGATIVE_INFINITY;
+  #movedAt = Number.NEGATIVE_INFINITY;
+
+  constructor(chain: Chain, makeBlock: () => void) {
+    this.#chain = chain;
+    this.#makeBlock = makeBlock;
+    chain.subscribe({ decided: () => this.#decided() });
+  }
+
+  /**
+   * Asks for a block after this time if one is due, and waits briefly for that block.
+   * Returns the block's height, also if the block has not come. Returns 0 if none is due.
+   *
+   * @param expires in milliseconds since 1970. Default: the time of the last block.
+   */
+  async pass(expires?: number): Promise<number> {
+    const time = this.#chain.chainTime?.() ?? 0;
+    const isDue = time <= (expires ?? time) && Math.max(expires ?? 0, time + RECENT_MS) < Date.now();
+    if (!isDue || performance.now() < this.#movedAt + RECENT_MS) return 0;
+    const height = this.#chain.head().height + 1;
+    this.#moving ??= this.#move().finally(() => {
+      this.#moving = null;
+    });
+    await this.#moving;
+    return height;
+  }
+
+  /** Like `pass`, for a question to a ledger. */
+  async passFor(path: string, data: Bytes): Promise<number> {
+    if (path === OWN_PATHS.fate) return this.pass(Number.parseInt(Buffer.from(data).toString('latin1', 0, 17), 10));
+    return path === OWN_PATHS.nonce ? this.pass() : 0;
+  }
+
+  #move(): Promise<void> {
+    this.#askedAt = performance.now();
+    return new Promise((resolve) => {
+      this.#arrived = resolve;
+      setTimeout(resolve, BLOCK_MS_MAX).unref();
+      this.#makeBlock();
+    });
+  }
+
+  #decided(): void {
+    if (performance.now() < this.#askedAt + LATE_MS_MAX) this.#movedAt = performance.now();
+    this.#askedAt = Number.NEGATIVE_INFINITY;
+    this.#arrived();
+  }
+}
