@@ -207,6 +207,7 @@ function drawCorePlan({
       ahead: random.pick([1, 2, 8]),
       bytesMax: random.pick([64, 1_024]),
       validFor,
+      lifetimeMs: new Random(seedOf(seed, STREAM.lifetimes)).pick([0, 0, 0, 0, 500, 5_000]) || undefined,
       replay: random.pick([0, 0.1]),
       sessionBundles: random.pick([5, 50, 1_000_000]),
       spread: new Random(seedOf(seed, STREAM.spread)).pick([0, 0, 0.5, 0.9]),

@@ -29,6 +29,7 @@ export const STREAM = {
   longTrouble: 110,
   aroundCore: 111,
   spread: 140,
+  lifetimes: 144,
   // Clients and trials.
   clients: 200,
   trialClients: 201,

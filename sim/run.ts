@@ -283,7 +283,7 @@ class Simulation {
 
   /** Runs a trial while new clients submit. */
   #withClients(prefix: string, habits: Partial<Habits>, trial: (clients: readonly PatientClient[]) => void): void {
-    const clients = this.#clients(prefix, { ...this.#plan.habits, ...habits });
+    const clients = this.#clients(prefix, { ...this.#plan.habits, lifetimeMs: undefined, ...habits });
     this.#awaitIssuers();
     trial(clients);
     for (const client of clients) client.stop();
@@ -409,6 +409,8 @@ class Simulation {
       },
       // A liar's height is not a receipt.
       height: (id: number) => (cluster.byzantine.has(id) ? 0 : cluster.height(id)),
+      timeAt: (height: number) => cluster.checks.headers[height - 1]?.time ?? 0,
+      now: () => cluster.now,
       positionOf: (digest: string) => cluster.positionOf(digest),
       acknowledge: (digest: string, height: number) => cluster.checks.acknowledged(digest, height),
     };

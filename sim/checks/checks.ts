@@ -111,6 +111,8 @@ export class Checks {
   readonly history = new Linearizability(() => this.chain.size);
   readonly #acknowledged = new Map<string, number>();
   #highestAcknowledged = 0;
+  /** The latest time of any block in the shared chain. */
+  #latestTime = 0;
 
   /** @param contextOf returns an epoch's verification context; undefined if no replica has reached the epoch */
   constructor(
@@ -427,6 +429,8 @@ export class Checks {
     this.#blocks.set(height, block.hash);
     this.chain.set(height, toHex(block.hash));
     this.headers.push(block.header);
+    const latest = this.#latestTime;
+    this.#latestTime = Math.max(latest, block.header.time);
     // Above a fork there is no shared chain to check.
     if (this.forks.length > 0) return;
     for (const bundle of block.bundles) {
@@ -441,6 +445,9 @@ export class Checks {
         fail('session-order', `sequence ${bundle.sequence} of a session follows ${last} at height ${height}`);
       if (bundle.validUntil < height)
         fail('session-order', `a bundle valid until ${bundle.validUntil} is ordered at ${height}`);
+      // [SES-12] [HTTP-9] A node that has any earlier block from after the expiry has said "never".
+      if ((bundle.expiresAt ?? latest) < latest)
+        fail('session-order', `a bundle that expired at ${bundle.expiresAt} follows a block of the time ${latest}`);
       const expires = Math.max(last === 0 ? 0 : (session?.expires ?? 0), bundle.validUntil);
       this.#sessions.set(key, { last: bundle.sequence, expires });
     }

@@ -11,7 +11,7 @@ import { leafHash } from '../../crypto/merkle.ts';
 import { native } from '../../crypto/native.ts';
 import type { SimulationKey } from '../../keys/simulation-key.ts';
 import { asHash, asHeight } from '../../protocol/base/types.ts';
-import { bundleSigningBytes, type SignedBundle } from '../../protocol/chain/bundle.ts';
+import { bundleSigningBytes, hasExpired, type SignedBundle } from '../../protocol/chain/bundle.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { encodeBundlePayload } from '../../protocol/wire/codec.ts';
 import type { Random } from '../random.ts';
@@ -21,6 +21,12 @@ const encoder = new TextEncoder();
 
 /** Returns a long validity, in blocks, that the chain allows. */
 export const validForIn = ({ initial }: Genesis): number => Math.min(3_000, initial.parameters.validUntilHorizon >> 1);
+
+interface BundleOptions {
+  readonly validUntil?: number;
+  readonly sequence?: number;
+  readonly expiresAt?: number | undefined;
+}
 
 /** A client's bundles, in sequence. */
 export class SimClient {
@@ -38,14 +44,14 @@ export class SimClient {
   /** Returns the session's next bundle, or the one with the given sequence number. */
   bundle(
     transactions: readonly Bytes[],
-    { validUntil = 1_000, sequence }: { validUntil?: number; sequence?: number } = {},
+    { validUntil = 1_000, sequence, expiresAt }: BundleOptions = {},
   ): SignedBundle {
     const bundle = {
       client: this.key.publicKey,
       session: this.#session,
       sequence: sequence ?? ++this.#sequence,
       validUntil: asHeight(validUntil),
-      expiresAt: undefined,
+      expiresAt,
       transactions,
     };
     const payload = encodeBundlePayload(bundle);
@@ -62,6 +68,10 @@ export interface Service {
   live(): number[];
   submit(to: number, bundle: SignedBundle): void;
   height(id: number): number;
+  /** Returns the time of the block at this height in the shared chain; 0 if there is none. */
+  timeAt?(height: number): number;
+  /** Returns the true time. */
+  now?(): number;
   /** Returns the bundle's height in the shared chain; undefined if it is not decided. */
   positionOf(digest: string): number | undefined;
   acknowledge(digest: string, height: number): void;
@@ -78,6 +88,8 @@ export interface Habits {
   readonly bytesMax: number;
   /** `validUntil` minus the current height. The client replaces a bundle that expires. */
   readonly validFor: number;
+  /** [SES-12] The longest time from signing to `expiresAt` (default: no expiry by time). */
+  readonly lifetimeMs?: number | undefined;
   /** How often a client sends an old bundle again. */
   readonly replay: number;
   /** How often a client gives each of its bundles to a replica of its own (default: never). */
@@ -173,7 +185,8 @@ export class PatientClient {
     });
     const waiting = this.#open.filter(({ digest }) => this.#service.positionOf(digest) === undefined);
     const isForgotten = this.#knownUntil !== null && this.#knownUntil <= height;
-    if (!isForgotten && waiting.every(({ bundle }) => bundle.validUntil > height)) return;
+    const head = { height, time: this.#service.timeAt?.(height) ?? 0 };
+    if (!isForgotten && !waiting.some(({ bundle }) => hasExpired(bundle, head))) return;
     // If the session is forgotten (SES-3) or a bundle has expired, the rest cannot be ordered (SES-1).
     // Resend all in a new session.
     this.#beginSession();
@@ -209,6 +222,10 @@ export class PatientClient {
 
   #bundle(sequence: number, transactions: readonly Bytes[], height: number): SignedBundle {
     const validUntil = height + Math.min(this.#habits.validFor, validForIn(this.#service.genesis));
-    return this.#client.bundle(transactions, { sequence, validUntil });
+    const { lifetimeMs } = this.#habits;
+    // Each bundle has a lifetime of its own, so one can expire before or after its predecessor.
+    const signedAt = Math.max(this.#service.now?.() ?? 0, this.#service.timeAt?.(height) ?? 0);
+    const expiresAt = lifetimeMs && Math.floor(signedAt) + this.#random.between(0, lifetimeMs);
+    return this.#client.bundle(transactions, { sequence, validUntil, expiresAt });
   }
 }

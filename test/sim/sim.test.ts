@@ -252,6 +252,11 @@ t.test('checks that the planted bugs do not reach first, one by one', async (t) 
     const late = new SimClient(genesis, 'bob').bundle([Buffer.from('x')], { validUntil: 1 });
     checks.decided(a, again(decided, decided.block.header.height + 1, [late]));
   });
+  breaks('session-order', ({ checks, genesis }, decided) => {
+    const { height, time } = decided.block.header;
+    const expired = new SimClient(genesis, 'bob').bundle([Buffer.from('x')], { expiresAt: time - 1 });
+    checks.decided(a, again(decided, height + 1, [expired]));
+  });
   breaks('in-order', ({ checks }, decided) => checks.decided(a, again(decided, decided.block.header.height + 2, [])));
   const checkpointTwice = (cluster: Cluster, first: 'said' | 'saidUnknowing') => {
     const vote = { kind: 'checkpoint', epoch, height: asHeight(64), hash, logRoot: hash, memberSetHash: hash } as const;
