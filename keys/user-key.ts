@@ -18,8 +18,10 @@ const tag = domainTag('synod-v1:user');
 const SALT_BYTES = 16;
 /** The offset of the envelope in a transaction. */
 export const ENVELOPE_AT = 96;
+/** The offset of the salt in a transaction. */
+export const SALT_AT = ENVELOPE_AT + 16;
 /** The offset of the body in a transaction. */
-export const BODY_AT = ENVELOPE_AT + 16 + SALT_BYTES;
+export const BODY_AT = SALT_AT + SALT_BYTES;
 /** The default time from signing to expiry. */
 export const LIFETIME_MS = 60_000;
 

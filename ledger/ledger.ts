@@ -24,8 +24,9 @@
 // copy.ts writes snapshots, keep-time.ts makes blocks for timers, and test-chain.ts runs a ledger in a unit test.
 
 import { NONCES } from '../client/ledger/outcome-log.ts';
-import { envelopeIn, readSigned, type Signed } from '../client/ledger/user-transaction.ts';
+import { contentOf, envelopeIn, readSigned, type Signed } from '../client/ledger/user-transaction.ts';
 import type { Bytes } from '../crypto/bytes.ts';
+import { isWellFormed } from '../crypto/utf8.ts';
 import type { Application, Executed, OrderedBlock, Refusal, Result, TracedStep } from './application.ts';
 import { nonceHash, type OutcomeLine, transactionHash } from './archive.ts';
 import { IDLE_LAG_MS, keepTime } from './keep-time.ts';
@@ -94,9 +95,8 @@ export abstract class Ledger<Value = unknown, Body = Signed['body']> implements 
 
   /**
    * Override this for other signatures, and give the same function to the `LedgerClient` as `read`.
-   * The result must depend only on the bytes, and each signer needs a short name of its own.
-   * Accept only one encoding of each signed transaction. If a stranger can make a second one, and have that applied,
-   * then the first is proved to be never applied, and its user pays again.
+   * The result must depend only on the bytes, and the signature must cover all of it, also a random `salt`.
+   * Each signer needs a name of its own, in up to 250 characters of valid Unicode.
    */
   read(transaction: Bytes): Signed | Refusal {
     return readSigned(transaction, this.state.chainId);
@@ -211,12 +211,14 @@ export abstract class Ledger<Value = unknown, Body = Signed['body']> implements 
     if (block.time > expires) return { refused: 'expired' };
     store.write(key, String(next + 1));
     const flaw = flawOf(signed.body, LEDGER_LIMITS.bodyDepth, Number.POSITIVE_INFINITY);
+    // [FATE-8] Before `apply`, which may change the body.
+    const content = this.read === Ledger.prototype.read || flaw !== null ? undefined : contentOf(signed);
     const judged =
       flaw === null
         ? this.#guarded(block, traced, () => this.#judged(this.apply(signed, block)))
         : { refused: flaw === TOO_DEEP ? refusalFor('bodyDepth') : 'malformed' };
     const hash = transactionHash(transaction);
-    const start = `{"height":${block.height},"transaction":"${hash}","signer":${JSON.stringify(signer)},"nonce":${nonce}`;
+    const start = JSON.stringify({ height: block.height, transaction: hash, signer, nonce, content }).slice(0, -1);
     outcomes.push({ line: this.#settle(start, judged, 1, traced), position, hash, nonce: nonceHash(signer, nonce) });
     return typeof judged === 'string' ? 'applied' : judged;
   }
@@ -228,6 +230,8 @@ export abstract class Ledger<Value = unknown, Body = Signed['body']> implements 
   #isWellRead(transaction: Bytes, { signer, nonce, expires }: Signed): boolean {
     if (this.read === Ledger.prototype.read) return true;
     if (typeof signer !== 'string' || !Number.isSafeInteger(nonce) || !Number.isSafeInteger(expires)) return false;
+    // The question for a fate could not name such a signer.
+    if (!isWellFormed(signer) || NONCES.length + signer.length > LEDGER_LIMITS.keyChars) return false;
     const usual = envelopeIn(transaction);
     if (usual === null || (usual.signer === signer && usual.nonce === nonce && usual.expires === expires)) return true;
     return 'refused' in readSigned(transaction, this.state.chainId);

@@ -251,7 +251,10 @@ export class Store {
     if (signer === undefined) return { refused: 'malformed' };
     const number = this.parts.archive.find(nonceHash(signer, Number(nonce)))?.number;
     const outcome = number === undefined ? undefined : await this.#outcomes(number, 1);
-    return outcome && 'value' in outcome ? outcome : this.query(OWN_PATHS.nonce, encoder.encode(signer));
+    // The index keeps only a part of each name, so it can return the outcome of another nonce.
+    const named = outcome && 'value' in outcome && JSON.parse(decodeUtf8(outcome.value!)!);
+    if (named?.signer === signer && named.nonce === Number(nonce)) return outcome!;
+    return this.query(OWN_PATHS.nonce, encoder.encode(signer));
   }
 
   async #outcomes(first: number, count: number): Promise<Answer | Refusal> {

@@ -18,6 +18,9 @@
 // The first three rows stay true in every later state, so their proofs need not be fresh. A liar can choose only among
 // the true row, `unknown` and `pruned`, and neither of the last two tells a user to pay again.
 //
+// Some signatures, such as ECDSA, let a stranger make a second encoding of a transaction: a *twin*. If a ledger has its
+// own `read`, an outcome therefore also names the signed content, and counts for every twin.
+//
 // Example: two tabs sign a payment with nonce 4. The first is applied. The second tab gets the same outcome, sees
 // another hash in it, and so holds a proof that its own payment can never be applied. It signs again with nonce 5.
 
@@ -30,7 +33,7 @@ import { type CertifiedState, type KnownHistory, verifyState } from './certified
 import { NONCES } from './outcome-log.ts';
 import { outcomesIn, type ProvenOutcome } from './proven-outcome.ts';
 import { valueIn } from './proven-value.ts';
-import { readSigned, type Signed, type TransactionReader } from './user-transaction.ts';
+import { contentOf, readSigned, type Signed, type TransactionReader } from './user-transaction.ts';
 
 interface OfTransaction {
   /** The SHA-256 of the transaction, in hex. */
@@ -109,8 +112,11 @@ export function fateOf(sent: ReadTransaction, facts: NonceFacts, prove: (shown: 
     if (found > sent.nonce) return { status: 'pruned', transaction, bytes };
     return time > sent.expires ? never('expired') : { status: 'unknown', transaction, bytes, until: sent.expires };
   }
-  if (found.transaction === transaction) return { ...found, ...proved({ status: found.status }) };
-  if (found.signer === sent.signer && found.nonce === sent.nonce) return never('nonce-taken');
+  const hasNonce = found.signer === sent.signer && found.nonce === sent.nonce;
+  // [FATE-8]
+  const isTwin = hasNonce && found.content !== undefined && found.content === contentOf(sent);
+  if (found.transaction === transaction || isTwin) return { ...found, ...proved({ status: found.status }) };
+  if (hasNonce) return never('nonce-taken');
   throw new ClientError('outcome-unproven', { transaction });
 }
 

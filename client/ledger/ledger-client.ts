@@ -91,7 +91,7 @@ export class LedgerClient<L = unknown> {
       storage: request.storage,
       check: (bytes) => this.#check(bytes),
       next: (signer) => this.#next(signer),
-      submit: (bytes) => this.#awaitFate(readTransaction(bytes, this.chainId, request.read), { submitTo: request }),
+      submit: (bytes) => this.#awaitFate(this.#read(bytes), { submitTo: request }),
     };
     this.#journal = new AttemptJournal(this.#sending);
   }
@@ -115,17 +115,17 @@ export class LedgerClient<L = unknown> {
    */
   async submit(transaction: Bytes): Promise<Typed<Fate, L, 'apply'>> {
     this.#demandHttp();
-    return (await this.#awaitFate(this.#check(transaction), { submitTo: this.#node })) as never;
+    return (await this.#fateOfIntent(this.#check(transaction), { submitTo: this.#node })) as never;
   }
 
   /**
    * Returns the fate of signed bytes, and does not submit them. If no node answers within `timeoutMs`, the status is
-   * `unknown`, with an `error`.
+   * `unknown`, with an `error`. For bytes from this client's `send`, the fate is that of the whole intent.
    *
    * @throws {@link ClientError} `transaction-invalid`
    */
   async fate(transaction: Bytes): Promise<Typed<Fate, L, 'apply'>> {
-    return (await this.#awaitFate(readTransaction(transaction, this.chainId, this.#node.read))) as never;
+    return (await this.#fateOfIntent(this.#read(transaction))) as never;
   }
 
   /**
@@ -249,6 +249,15 @@ export class LedgerClient<L = unknown> {
     return { nonce: valueIn<number>(state, NONCES + signer).value ?? 0, time: state.time };
   }
 
+  #read(transaction: Bytes): ReadTransaction {
+    return readTransaction(transaction, this.chainId, this.#node.read);
+  }
+
+  async #fateOfIntent(sent: ReadTransaction, more?: Pick<FateSource, 'submitTo'>): Promise<Fate> {
+    const fate = await this.#awaitFate(sent, more);
+    return this.#journal.ofIntent(sent, fate, (bytes) => this.#awaitFate(this.#read(bytes)));
+  }
+
   #awaitFate(sent: ReadTransaction, more: Pick<FateSource, 'submitTo'> = {}): Promise<Fate> {
     const ask = async (height: number, signal: AbortSignal) => {
       // A proved fate never changes. Only `unknown` can be out of date, and a submission then asks again.
@@ -261,7 +270,7 @@ export class LedgerClient<L = unknown> {
 
   /** Reads a transaction, and throws if no node could order it. */
   #check(transaction: Bytes): ReadTransaction {
-    const sent = readTransaction(transaction, this.chainId, this.#node.read);
+    const sent = this.#read(transaction);
     const max = this.epochs.last.parameters.transactionBytesMax;
     if (transaction.length > max) throw new ClientError('transaction-too-large', { bytes: transaction.length, max });
     return sent;

@@ -49,6 +49,8 @@ export interface LedgerOutcome {
   /** The transaction's signer, and the nonce that it has used. */
   readonly signer?: string | undefined;
   readonly nonce?: number | undefined;
+  /** Only if the ledger has its own `read`: a hash that all encodings of the transaction share. */
+  readonly content?: string | undefined;
   readonly timer?: string | undefined;
   /** The code of the refusal. Absent if the transaction was applied. */
   readonly refused?: string | undefined;

@@ -143,6 +143,24 @@ export class AttemptJournal {
     return all.length - old.length;
   }
 
+  /**
+   * [FATE-9] Returns what a caller may be told about a transaction whose own fate is `fate`.
+   * An attempt that has lost its nonce may be signed again, so its `never` must not invite a second payment.
+   */
+  async ofIntent(sent: ReadTransaction, fate: Fate, ask: (bytes: Bytes) => Promise<Fate>): Promise<Fate> {
+    if (fate.status !== 'never') return fate;
+    const { signer, transaction, bytes, expires } = sent;
+    const all = this.attempts(signer);
+    const own = all.find((attempt) => attempt.transaction === transaction);
+    if (own === undefined) return fate;
+    if (fate.time <= expires) return { status: 'unknown', transaction, bytes, until: expires };
+    for (const { hex } of all.filter((attempt) => attempt.id === own.id && attempt !== own)) {
+      const other = await ask(fromHex(hex)!);
+      if (other.status !== 'never') return other;
+    }
+    return fate;
+  }
+
   /** Runs the work after the signer's earlier calls, so that quick clicks do not compete for a nonce. */
   async inTurn<Value>(signer: string, work: () => Promise<Value>): Promise<Value> {
     if (this.#waiting >= WAITING_MAX) throw new ClientError('client-queue-full', { max: WAITING_MAX });
@@ -256,7 +274,10 @@ export class UserSender<L = unknown> {
     const bytes = time > expires ? null : await this.#user.sign(chainId, body, { nonce, expires });
     if (this.#attempts(id).some(({ transaction }) => !dead.has(transaction))) return false;
     if (bytes === null) return true;
-    const { transaction } = check(bytes);
+    const { transaction, ...read } = check(bytes);
+    // The invariants hold only for the envelope that was asked for, and only a salt keeps equal payments apart.
+    if (read.signer !== this.#user.id || read.nonce !== nonce || read.expires !== expires || read.salt === undefined)
+      throw new ClientError('transaction-invalid', { because: 'sign the given id, nonce and expiry, and a salt' });
     if (this.#journal.sweep(this.#user.id, time) >= ATTEMPTS_MAX)
       throw new ClientError('client-queue-full', { max: ATTEMPTS_MAX });
     const isKept = isNamed === true || storage !== undefined;

@@ -7,7 +7,7 @@ import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { parsePortable } from '../../crypto/exact-json.ts';
 import { decodeUtf8 } from '../../crypto/exact-text.ts';
 import { native } from '../../crypto/native.ts';
-import { BODY_AT, ENVELOPE_AT, userSigningBytes } from '../../keys/user-key.ts';
+import { BODY_AT, ENVELOPE_AT, SALT_AT, userSigningBytes } from '../../keys/user-key.ts';
 import { LayoutReader } from '../../protocol/base/layout.ts';
 import type { Refusal } from './refusal.ts';
 
@@ -20,6 +20,8 @@ export interface Signed {
   readonly nonce: number;
   /** The last block time that may apply the transaction, in milliseconds since 1970. */
   readonly expires: number;
+  /** Signed random text, which tells equal payments apart. A ledger's own `read` must return it for `send`. */
+  readonly salt?: string;
   /** Untrusted: check the type of every field. */
   readonly body: Readonly<Record<string, unknown>>;
 }
@@ -37,7 +39,7 @@ export function envelopeIn(transaction: Bytes): Omit<Signed, 'body'> | null {
 }
 
 /**
- * [MAP-3] Returns the signer, the nonce, the expiry and the body; or the refusal `bad-signature` or `malformed`.
+ * [MAP-3] Returns the signer, the nonce, the expiry, the salt and the body; or the refusal `bad-signature` or `malformed`.
  * [EXACT-1] A body is malformed if it repeats a name, or has a number that JavaScript would round.
  * Never throws. Anybody can submit a transaction again, so the ledger must refuse repeats.
  */
@@ -48,8 +50,27 @@ export function readSigned(transaction: Bytes, chainId: Bytes): Signed | Refusal
   if (!native.verify(transaction.subarray(0, 32), signed, transaction.subarray(32, ENVELOPE_AT)))
     return { refused: 'bad-signature' };
   try {
-    return { ...envelope, body: parsePortable(decodeUtf8(transaction.subarray(BODY_AT)) ?? '') as Signed['body'] };
+    const salt = toHex(transaction.subarray(SALT_AT, BODY_AT));
+    return {
+      ...envelope,
+      salt,
+      body: parsePortable(decodeUtf8(transaction.subarray(BODY_AT)) ?? '') as Signed['body'],
+    };
   } catch {
     return { refused: 'malformed' };
   }
+}
+
+const sorted = (_: string, value: unknown) =>
+  typeof value === 'object' && value !== null && !Array.isArray(value)
+    ? Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)))
+    : value;
+
+/**
+ * [FATE-8] Returns a hash of what was signed beside the signer and the nonce, in hex. It is the same for every encoding
+ * of a transaction. Undefined without a salt, because two equal payments would then pass for one.
+ */
+export function contentOf({ expires, salt, body }: Signed): string | undefined {
+  if (typeof salt !== 'string') return undefined;
+  return toHex(native.sha256(new TextEncoder().encode(JSON.stringify([expires, salt, body], sorted))));
 }

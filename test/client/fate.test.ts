@@ -11,6 +11,7 @@ import { AttemptJournal, type SenderParts, type SentFate, UserSender } from '../
 import { readSigned, type Signed } from '../../client/ledger/user-transaction.ts';
 import { ChainTime } from '../../daemon/gateway/chain-time.ts';
 import { UserKey } from '../../keys/user-key.ts';
+import { Archive } from '../../ledger/archive.ts';
 import { type Effect, Ledger, TestChain } from '../../ledger/index.ts';
 import { TabStorage } from '../support/ledgers/tab-storage.ts';
 
@@ -103,6 +104,80 @@ t.test("[FATE-3] a ledger's own `read` cannot apply a user's transaction under a
     const chain = new TestChain(new Renaming());
     t.equal(chain.block([alice.sign(chain.chainId, {}, { nonce: 0, expires: chain.time })]).length, outcomes);
   }
+});
+
+/** Takes unsigned JSON, which has many encodings. */
+class Lenient extends Orders {
+  // Only a node's copy keeps the index.
+  override open = (chain: Parameters<Ledger['open']>[0]) => super.open({ ...chain, node: {} as never });
+  override read = (bytes: Uint8Array): Signed => JSON.parse(Buffer.from(bytes).toString());
+}
+const json = (value: unknown) => Buffer.from(JSON.stringify(value));
+
+t.test('[FATE-8] a twin that takes the nonce is the same payment', async (t) => {
+  const ledger = new Lenient();
+  const chain = new TestChain(ledger);
+  let salts = 0;
+  const send = (change: object, submit: (bytes: Uint8Array) => Fate) => {
+    const parts: SenderParts = {
+      chainId: chain.chainId,
+      storage: undefined,
+      check: (bytes) => readTransaction(bytes, chain.chainId, ledger.read),
+      next: async () => ({ nonce: ledger.state.get('nonce/a') ?? 0, time: chain.time }),
+      submit: async (bytes) => submit(bytes),
+    };
+    const sign = (_: unknown, body: object, envelope: object) =>
+      json({ signer: 'a', salt: `${salts++}`, body, ...envelope, ...change });
+    return new UserSender({ id: 'a', sign }, parts, new AttemptJournal(parts)).send({ order: 'x', note: 1 });
+  };
+  const fate = await send({}, (bytes) => {
+    if (salts === 1) chain.block([json({ ...ledger.read(bytes), body: { note: 1, order: 'x' } })]);
+    return chain.submit(bytes);
+  });
+  t.same([fate.status, ledger.state.get('order/x')], ['applied', 1]);
+  for (const change of [{ salt: 'other' }, { salt: undefined }, { body: {} }, { expires: 2 ** 50 }])
+    t.has(chain.fate(json({ ...ledger.read(fate.bytes), ...change })), { status: 'never' });
+  for (const change of [{ salt: undefined }, { signer: 'A' }, { nonce: 0 }, { expires: 2 ** 50 }])
+    await t.rejects(
+      send(change, () => assert.fail('sent')),
+      { code: 'transaction-invalid' },
+    );
+});
+
+t.test('[FATE-3] [FATE-4] every signer that can use a nonce can ask for its fate', async (t) => {
+  const ledger = new Lenient();
+  const chain = new TestChain(ledger);
+  const outcomes = (signer: string) => chain.block([json({ signer, nonce: 0, expires: chain.time, body: {} })]).length;
+  t.same(['\ud800', 'a'.repeat(251), 'a'.repeat(250), ' "\n'].map(outcomes), [0, 0, 1, 1]);
+  const ask = async (signer: string) => {
+    const answer = await ledger.query('synod/fate', Buffer.from(`1 0 ${signer}`));
+    return 'value' in answer && answer.value && JSON.parse(Buffer.from(answer.value).toString()).signer;
+  };
+  t.equal(await ask(' "\n'), ' "\n');
+  const { find } = Archive.prototype;
+  t.teardown(() => Object.assign(Archive.prototype, { find }));
+  Archive.prototype.find = () => ({ height: 3, position: 0, number: 0 });
+  t.equal(await ask('b'), null, 'after a collision in the index, the answer is the unused nonce');
+});
+
+t.test('[FATE-9] the bytes of an open intent are not `never` while it may be signed again', async (t) => {
+  const { chain, paid, tab, unknown } = world();
+  const storage = new TabStorage(new Map());
+  const journal = new AttemptJournal({ chainId: chain.chainId, storage } as never);
+  const fate = (bytes: Uint8Array) =>
+    journal.ofIntent(readTransaction(bytes, chain.chainId), chain.fate(bytes), async (other) => chain.fate(other));
+  const abandon = async (order: string) => {
+    const { bytes } = await tab({ storage, submit: async (each) => unknown(each) }).send({ order });
+    await tab({ storage }).send({ order: 'next' });
+    return bytes;
+  };
+  const first = await abandon('a');
+  t.has(await fate(first), { status: 'unknown' });
+  await tab({ storage }).resume();
+  const second = await abandon('b');
+  chain.time += 60_001;
+  chain.block();
+  t.same([(await fate(first)).status, paid('a'), (await fate(second)).status, paid('b')], ['applied', 1, 'never', 0]);
 });
 
 t.test('[FATE-6] an id has one fate, and calls without an id are payments of their own', async (t) => {
@@ -220,7 +295,8 @@ t.test('[FATE-5] a node makes a block only if a question needs it, and one serve
   const blocksFor = async (ageMs: number, path: string, expiresInMs = 0) => {
     const now = Date.now();
     // The new block has the old time, as it would if this node's clock were ahead.
-    let [height, decided] = [0, () => {}];
+    let height = 0;
+    let decided = () => {};
     const subscribe = (events: { decided(): void }) => ({ decided } = events);
     const chain = { head: () => ({ height }), chainTime: () => now - ageMs, subscribe };
     const time = new ChainTime(chain as never, () => void turn().then(() => ++height && decided()));

@@ -102,7 +102,8 @@ t.test('[MAP-2] a state undoes refusals, reopens, restores only a true snapshot,
 
 t.test("[MAP-3] a user's signature covers every byte and the chain", async (t) => {
   const transaction = alice.sign(chainId, { a: 1 }, { nonce: 3, expires: 7 });
-  t.same(readSigned(transaction, chainId), { signer: alice.id, nonce: 3, expires: 7, body: { a: 1 } });
+  const salt = Buffer.from(transaction.subarray(112, 128)).toString('hex');
+  t.same(readSigned(transaction, chainId), { signer: alice.id, nonce: 3, expires: 7, salt, body: { a: 1 } });
   t.ok([...flips(transaction), Uint8Array.of(1)].every((bytes) => 'refused' in readSigned(bytes, chainId)));
   t.same(readSigned(transaction, new Uint8Array(32)), { refused: 'bad-signature' });
   t.same(readSigned(alice.sign(chainId, [] as never, { nonce: 0 }), chainId), { refused: 'malformed' });
