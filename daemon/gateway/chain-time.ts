@@ -4,6 +4,7 @@
 //   synod/fate    The expiry has passed by this node's clock, but not by the last block.
 //   a 202's URL   The same holds for the expiry of a bundle.
 //   synod/nonce   The user is about to sign, and counts the expiry from the time of the answer.
+// A fresh read that has found no quorum also asks for a block (challenges.ts).
 // A member then submits its own filler (no-op), which needs no grant on a closed chain. An observer has no vote key, so
 // it asks the nodes that it follows for `synod/nonce`. A node acts on that question also if it has no application.
 //

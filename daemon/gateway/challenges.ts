@@ -10,6 +10,8 @@
 //   - A reader joins only a round whose root is not yet sent.
 //   - A confirmation counts only when this node's application has reached its height. So a liar that signs a huge
 //     height delays nothing: the round takes the first quorum that this node can serve.
+//   - Only a round that fails can cause a block. A member may wait for a height that a view change has dropped, and
+//     learn nothing of that view. On a quiet chain only a new block ends its wait.
 //   - A member's work is one signature for each root, and the asker's account pays for it (client-connection.ts).
 //
 // Example: a thousand readers arrive during one round trip. The first one starts a round, and the others share the
@@ -30,6 +32,7 @@ import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { Account } from '../access/budget.ts';
 import { deferred } from '../deferred.ts';
 import type { ReplicaPort } from '../ports.ts';
+import type { ChainTime } from './chain-time.ts';
 
 /** The next round waits at most this long for the last one, so distant members cost a reader only one round trip. */
 const GATHER_MS_MAX = 25;
@@ -52,6 +55,7 @@ export interface ChallengeParts {
   readonly peers: { readonly urls: string[]; challenge(url: string, root: Bytes): Promise<SignedConfirmation | null> };
   /** Resolves when the application has reached the height, or when `late` resolves. */
   reach(height: number, late: Promise<unknown>): Promise<void>;
+  readonly time: Pick<ChainTime, 'pass'>;
   publicKey(): Bytes;
   signStatement(kind: string, payload: Bytes): Bytes;
 }
@@ -92,6 +96,7 @@ export class Challenges {
     this.#rounds += 1;
     const confirmations = await this.#collect(tree.root());
     this.#rounds -= 1;
+    if (confirmations === null) void this.#parts.time.pass();
     void this.#round();
     const shared = confirmations && { root: toHex(tree.root()), size: tree.size, confirmations };
     for (const [index, { resolve }] of readers.entries())

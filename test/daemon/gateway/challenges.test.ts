@@ -40,16 +40,18 @@ function node(heights: (number | null)[], document: EpochDocument = fx.document)
     const signature = toHex(sign(id, confirmationPayload(root, { epoch: 0, height })));
     return { epoch: 0, height, key: toHex(fx.replicas[id]!.publicKey), signature };
   };
+  const asked = { blocks: 0 };
   const own = heights[0] ?? null;
   const challenges = new Challenges({
     replica: { document, ...(own !== null && { readHeight: async () => ({ height: asHeight(own) }) }) },
     epochs: { last: document },
     peers: { urls: ['1', '2', '3'], challenge },
     reach: async (height, late) => void (height <= 7 || (await late)),
+    time: { pass: async () => ++asked.blocks },
     publicKey: () => fx.replicas[0]!.publicKey,
     signStatement: (_, payload) => sign(0, payload),
   });
-  return { signed, prove: (reader = 0) => challenges.prove(challengeOf(reader), account) };
+  return { signed, asked, prove: (reader = 0) => challenges.prove(challengeOf(reader), account) };
 }
 
 const heightsIn = (fresh: Freshness | null) => fresh?.confirmations.map(({ height }) => height).sort();
@@ -72,6 +74,15 @@ t.test('FRESH-4: a huge height or a silent member delays nothing, and a lost cha
   await turn();
   heights[3] = 7;
   t.same(heightsIn(await proof), [5, 6, 7]);
+});
+
+t.test('FRESH-4: only a round that fails asks for a block', async (t) => {
+  const served = node([5, 6, 7, null]);
+  await served.prove();
+  t.equal(served.asked.blocks, 0);
+  const stuck = node([5, 6, null, null]);
+  t.equal(await stuck.prove(), null);
+  t.equal(stuck.asked.blocks, 1);
 });
 
 t.test('FRESH-3: a reader needs its own challenge, a quorum of this epoch, and a state at every height', async (t) => {
