@@ -39,7 +39,8 @@ export function envelopeIn(transaction: Bytes): Omit<Signed, 'body'> | null {
 }
 
 /**
- * [MAP-3] Returns the signer, the nonce, the expiry, the salt and the body; or the refusal `bad-signature` or `malformed`.
+ * [MAP-3] Returns the signer, the nonce, the expiry, the salt and the body; or the refusal `bad-signature` or
+ * `malformed`.
  * [EXACT-1] A body is malformed if it repeats a name, or has a number that JavaScript would round.
  * Never throws. Anybody can submit a transaction again, so the ledger must refuse repeats.
  */
