@@ -134,7 +134,8 @@ t.test(
     };
     await says('console:');
     const { document, replicas } = findNetwork({ network });
-    const client = new LedgerClient({ genesis: document, url: replicas[0]!.http!, timeoutMs: 240_000 });
+    const read = () => ({ signer: 'a', nonce: 0, expires: 2 ** 52, body: {} });
+    const client = new LedgerClient({ genesis: document, url: replicas[0]!.http!, read, timeoutMs: 240_000 });
     await client.submit(Buffer.from('{"nonce":0}'));
     writeFileSync(module, ledger('set('));
     await says('not replayed');
