@@ -45,14 +45,13 @@ export {
   type KnownHistory,
   verifyState,
 } from './ledger/certified-state.ts';
-export {
-  type ExecutedFate,
-  type Fate,
-  type NeverFate,
-  type ProvenFate,
-  type PrunedFate,
-  type UnknownFate,
-  verifyFateProof,
+export type {
+  ExecutedFate,
+  Fate,
+  NeverFate,
+  ProvenFate,
+  PrunedFate,
+  UnknownFate,
 } from './ledger/fate.ts';
 export type { ReadOptions } from './ledger/freshness.ts';
 export { LedgerClient, type LedgerRequest, type WithProof } from './ledger/ledger-client.ts';
@@ -61,6 +60,7 @@ export { type KeyRange, LIST_LIMITS, type ListPage, type ListRange } from './led
 export { compareKeys, MerkleMap, verifyMapProof } from './ledger/merkle-map.ts';
 export type { LedgerOutcome } from './ledger/outcome-log.ts';
 export type { OutcomesRequest, StreamStatus } from './ledger/outcome-stream.ts';
+export { verifyFateProof } from './ledger/proven-fate.ts';
 export { type ProvenList, verifyListProof } from './ledger/proven-list.ts';
 export {
   fetchOutcomeProof,

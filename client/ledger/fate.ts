@@ -24,15 +24,12 @@
 // Example: two tabs sign a payment with nonce 4. The first is applied. The second tab gets the same outcome, sees
 // another hash in it, and so holds a proof that its own payment can never be applied. It signs again with nonce 5.
 
-import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
+import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import type { Trust } from '../../protocol/base/modes.ts';
 import { ClientError } from '../errors.ts';
-import { chainIdOf } from '../genesis.ts';
-import { type CertifiedState, type KnownHistory, verifyState } from './certified-state.ts';
-import { NONCES } from './outcome-log.ts';
-import { outcomesIn, type ProvenOutcome } from './proven-outcome.ts';
-import { valueIn } from './proven-value.ts';
+import type { CertifiedState } from './certified-state.ts';
+import type { ProvenOutcome } from './proven-outcome.ts';
 import { contentOf, readSigned, type Signed, type TransactionReader } from './user-transaction.ts';
 
 interface OfTransaction {
@@ -118,48 +115,4 @@ export function fateOf(sent: ReadTransaction, facts: NonceFacts, prove: (shown: 
   if (found.transaction === transaction || isTwin) return { ...found, ...proved({ status: found.status }) };
   if (hasNonce) return never('nonce-taken');
   throw new ClientError('outcome-unproven', { transaction });
-}
-
-/**
- * Returns the fate that a certified answer proves. `file` is that answer as it is saved.
- * @throws ClientError `outcome-unproven` or `value-unproven`
- */
-export function fateIn(sent: ReadTransaction, state: CertifiedState, file: object): Fate {
-  // An outcome is a JSON object, and a nonce is a number.
-  const isOutcome = state.unverified.value?.[0] === 0x7b;
-  const found = isOutcome ? outcomesIn(state).proven[0]! : (valueIn<number>(state, NONCES + sent.signer).value ?? 0);
-  return fateOf(sent, { ...state, found }, (fate) => JSON.stringify({ fate, ...file }));
-}
-
-/**
- * Verifies the proof of a fate offline, and returns the fate: `applied`, `refused` or `never`.
- *
- * @param transaction the bytes that you ask about. Without them, the answer is about the bytes in the file: check that
- *   those are the payment that you mean.
- * @param known.read the reader of a ledger that overrides `read`
- * @throws {@link ClientError} `outcome-unproven` or `value-unproven` if the file proves no fate of this transaction, or
- *   shows another one; `transaction-invalid`; or a code of {@link verifyState}.
- *
- * @example
- * ```ts
- * import { readFileSync } from 'node:fs';
- * import { verifyFateProof } from 'synod-client';
- *
- * const fate = verifyFateProof(readFileSync('fate.json', 'utf8'), readFileSync('net/genesis.json'));
- * console.log(fate.transaction, fate.status);
- * ```
- */
-export function verifyFateProof(
-  text: string,
-  genesis: Bytes,
-  transaction?: Bytes,
-  known: KnownHistory & { readonly read?: TransactionReader } = {},
-): ProvenFate {
-  const state = verifyState(text, genesis, known);
-  const { fate: shown, ...file } = JSON.parse(text);
-  const bytes = transaction ?? fromHex(String(shown?.bytes)) ?? new Uint8Array();
-  const fate = fateIn(readTransaction(bytes, chainIdOf(genesis), known.read), state, file);
-  // A person reads the field `fate`, so a file that shows something else there must not pass.
-  if ('proof' in fate && JSON.stringify(JSON.parse(fate.proof).fate) === JSON.stringify(shown)) return fate;
-  throw new ClientError('outcome-unproven', { transaction: fate.transaction });
 }

@@ -10,6 +10,7 @@ import { Frontier, type FrontierState, verifyRange } from '../../crypto/merkle.t
 import { native } from '../../crypto/native.ts';
 import { LayoutReader, LayoutWriter } from '../../protocol/base/layout.ts';
 import { textHash, verifyMapProof } from './merkle-map.ts';
+import type { ProvenOutcome } from './proven-outcome.ts';
 
 export const LOG_KEY = ['outcomes'] as const;
 /** The key of a signer's next nonce is this and the signer. */
@@ -70,6 +71,15 @@ export interface RangeProof {
 
 const HEAD_BYTES = 8 + 1 + 4;
 const { sha256 } = native;
+
+/** Returns the outcome with its status, its number in the log, and the facts about its signers. */
+export function provenOutcome(
+  outcome: LedgerOutcome,
+  number: number,
+  signedBy: Omit<ProvenOutcome, keyof LedgerOutcome | 'status' | 'number'>,
+): ProvenOutcome {
+  return { status: outcome.refused === undefined ? 'applied' : 'refused', ...outcome, number, ...signedBy };
+}
 
 export const outcomeLeaf = (line: string): Bytes => textHash(`\0${line}`);
 

@@ -13,7 +13,7 @@ import {
   type KnownHistory,
   verifyState,
 } from './certified-state.ts';
-import { type LedgerOutcome, OWN_PATHS, verifyOutcomes } from './outcome-log.ts';
+import { type LedgerOutcome, OWN_PATHS, provenOutcome, verifyOutcomes } from './outcome-log.ts';
 
 export interface ProvenOutcome extends LedgerOutcome {
   readonly status: 'applied' | 'refused';
@@ -36,15 +36,6 @@ export function hashOfTransaction(transaction: Bytes | string): Bytes {
   const hash = typeof transaction === 'string' ? fromHex(transaction) : native.sha256(transaction);
   if (hash?.length !== 32) throw new ClientError('option-invalid', { option: 'transaction' });
   return hash;
-}
-
-/** Returns the outcome with its status, its number in the log, and the facts about its signers. */
-export function provenOutcome(
-  outcome: LedgerOutcome,
-  number: number,
-  signedBy: Omit<ProvenOutcome, keyof LedgerOutcome | 'status' | 'number'>,
-): ProvenOutcome {
-  return { status: outcome.refused === undefined ? 'applied' : 'refused', ...outcome, number, ...signedBy };
 }
 
 /** [OUT-2] Returns the outcomes in an answer, and the number of the first. @throws ClientError outcome-unproven */

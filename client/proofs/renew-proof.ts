@@ -21,7 +21,8 @@ import {
   chainOf,
   verifyState,
 } from '../ledger/certified-state.ts';
-import { fateIn, readTransaction } from '../ledger/fate.ts';
+import { readTransaction } from '../ledger/fate.ts';
+import { fateIn } from '../ledger/proven-fate.ts';
 import { outcomesIn } from '../ledger/proven-outcome.ts';
 import { bytesOf, type CertifiedAnswer, certifiedAnswerSchema, parseAs } from '../ledger/state-statement.ts';
 import { type ProvenFacts, submissionSchema, verifyProof } from './verify-proof.ts';

@@ -8,10 +8,11 @@
 
 import type { Question } from '../../client/ledger/ask-node.ts';
 import { factsIn } from '../../client/ledger/certified-state.ts';
-import { fateIn, fateQuestion, readTransaction } from '../../client/ledger/fate.ts';
+import { fateQuestion, readTransaction } from '../../client/ledger/fate.ts';
 import { challengeFor } from '../../client/ledger/freshness.ts';
 import { pageIn } from '../../client/ledger/list-page.ts';
 import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
+import { fateIn } from '../../client/ledger/proven-fate.ts';
 import { readSigned } from '../../client/ledger/user-transaction.ts';
 import { type Bytes, fromHex } from '../../crypto/bytes.ts';
 import { asHeight } from '../../protocol/base/types.ts';
