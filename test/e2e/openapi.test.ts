@@ -48,7 +48,6 @@ const answers = (bundle: string): Record<string, number> => ({
   '/v1/query/count?height=1': 200,
   '/v1/query/count?data=x': 400,
   '/v1/query/throw': 422,
-  '/v1/list?prefix=a': 422,
   '/v1/list?limit=257': 400,
   '/v1/results/1': 200,
   '/v1/results/0': 404,
@@ -142,7 +141,8 @@ t.test('the proofs of a ledger', async (t) => {
   });
   const { bytes: transaction } = await ledger.as(seller).send({ op: 'open', lot: 'vase', endsAt: Date.now() + 1e9 });
   const hash = sha256(Buffer.from(transaction)).toString('hex');
-  for (const path of [`outcomes/${hash}`, 'outcomes', 'proofs/state?data=00'])
+  const fate = `fates/${Buffer.from(transaction).toString('hex')}`;
+  for (const path of [`outcomes/${hash}`, 'outcomes', 'proofs/state?data=00', 'list?prefix=lot', fate])
     t.equal((await described(`${url}/v1/${path}`)).status, 200, path);
 });
 

@@ -197,7 +197,7 @@ t.test('under PBFT', async (t) => {
     await at(url).value('register/x');
     await Promise.all([names[0]!, names[2]!].map(net.stop));
     const asked = { genesis, urls: [url], key: 'register/x' };
-    await t.rejects(fetchValueProof(asked), { code: 'node-unavailable' });
+    await t.rejects(fetchValueProof(asked), { code: 'no-quorum' });
     t.match(await get(`/v1/query/state?${route.split('?')[1]}`), { value: '32' });
   });
 });
