@@ -135,7 +135,7 @@ tap.test('init: a network of several hosts', async (t) => {
   const config = loadConfig(join(net, 'north', 'config.json'));
   if ('refused' in config) return t.fail(config.problem);
   t.strictSame(config.listen, { host: '0.0.0.0', port: 7000 });
-  t.strictSame(config.http, { host: '127.0.0.1', port: 8000, names: [], keepAliveSeconds: 120 });
+  t.strictSame(config.http, { host: '127.0.0.1', port: 8000, names: [], keepAliveSeconds: 120, expirySeconds: 60 });
   t.strictSame(Object.fromEntries(config.peers), {
     'node-1': 'ws://10.0.0.2:7000',
     'node-2': 'ws://[fd00::3]:7000',
