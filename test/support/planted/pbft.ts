@@ -654,7 +654,13 @@ export const PLANTED: readonly PlantedBug[] = [
     seedsMax: 2,
     by: ['certificates-verify', 'step-of-the-model'],
   },
-  { name: 'a decided block is not delivered', Replica: DeliversNotAll, seedsMax: 5, by: ['in-order'] },
+  {
+    name: 'a decided block is not delivered',
+    Replica: DeliversNotAll,
+    seedsMax: 5,
+    // A read may name the missing block before the next block is delivered.
+    by: ['in-order', 'reads-linearizable'],
+  },
   {
     name: 'a primary proposes two blocks at one height',
     Replica: ProposesTwice,
