@@ -25,7 +25,7 @@ export interface ReplicaMoment {
   /** In the words of the protocol's paper. */
   readonly role: string;
   readonly state: string;
-  /** What the block holds that the replica votes on, or else its last decided one. */
+  /** The content of the block on which the replica votes, or else of its last decided block. */
   readonly block: string;
   readonly isDecided: boolean;
   readonly prepares: readonly number[];

@@ -120,7 +120,7 @@ export interface Run {
   readonly doubles: readonly (Payment & { readonly at: number })[];
   /** Without repeats. */
   readonly pledges: readonly TimedPledge[];
-  /** What each proposed block holds, by its hash in hex. */
+  /** The content of each proposed block, by its hash in hex. */
   readonly names: ReadonlyMap<string, string>;
   readonly decisions: readonly Decision[];
   readonly transactions: readonly { readonly at: number; readonly doneAt: number | null }[];
