@@ -38,7 +38,7 @@ export async function transactionSkipped(net: Consortium): Promise<void> {
   await net.witness.seesOutage();
   const author = net.anyone();
   await net.hearsWhy(author, /synod app skip/);
-  const { text } = await author.shell.attempt(pages.repair('synod why'));
+  const { text } = await author.shell.attempt(pages.recover('synod why'));
   const [, HASH = ''] = /synod app skip (\w{64})/.exec(text) ?? assert.fail(text);
   await net.change(author, pages.appUpgrade('synod app skip HASH --out skip.json', { HASH }));
   const { transaction, refused } = Object(await sent);

@@ -249,7 +249,7 @@ export class Consortium {
     const look = async () => {
       const verdict = `${await at.get('/v1/health-status')}`;
       if (!(cause === 'healthy' ? /"level":"well"/ : cause).test(verdict)) return false;
-      const { ok, text } = await at.shell.attempt(pages.repair('synod why'));
+      const { ok, text } = await at.shell.attempt(pages.recover('synod why'));
       return cause === 'healthy' ? ok : !ok && cause.test(text);
     };
     await until(`${at.name} hears ${cause}`, look, 2_000);

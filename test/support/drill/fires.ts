@@ -24,7 +24,7 @@ async function fetchBackup({ recoveries }: Consortium, { laptop, shell }: Party)
   laptop.send('backups', shell, folder);
   const BACKUP = `${folder}/${readdirSync(shell.path(folder)).sort().at(-1)}`;
   for (const HASH of recoveries)
-    await shell.run(pages.restore('synod recover accept HASH --network BACKUP/genesis.json', { HASH, BACKUP }));
+    await shell.run(pages.recover('synod recover accept HASH --network BACKUP/genesis.json', { HASH, BACKUP }));
   return folder;
 }
 
@@ -32,7 +32,7 @@ export async function hostBurnt(net: Consortium): Promise<void> {
   const party = net.anyone();
   const hasMoved = await burnOne(net, party);
   const values = { '/backup/north': await fetchBackup(net, party) };
-  const restore = pages.restore('synod restore /backup/north --to /var/lib/synod', values);
+  const restore = pages.recover('synod restore /backup/north --to /var/lib/synod', values);
   next(await party.shell.runWithVotes(restore), ENABLE);
   await net.enlist(party);
   if (hasMoved) await announce(net, party);
@@ -45,7 +45,7 @@ export async function hostAndBackupBurnt(net: Consortium): Promise<void> {
   const hasMoved = await burnOne(net, party);
   const author = net.anyone(party);
   const values = { west: party.name, 'replica.key': await observe(net, party, author) };
-  await author.shell.run(pages.replace('synod member rotate west --key replica.key --out rotate.json', values));
+  await author.shell.run(pages.recover('synod member rotate west --key replica.key --out rotate.json', values));
   await promote(net, party, author, 'rotate.json');
   if (hasMoved) await announce(net, party);
 }
@@ -122,7 +122,7 @@ async function restoreWithNewKey(net: Consortium, party: Party, isTotal: boolean
   if (isTotal) {
     net.sendNewestData(party.shell, '/var/tmp/newest/data');
     const values = { '/backup/east': backup, NEWEST: '/var/tmp/newest' };
-    restore = pages.restore('synod restore /backup/east --to /var/lib/synod --new-key --history NEWEST/data', values);
+    restore = pages.recover('synod restore /backup/east --to /var/lib/synod --new-key --history NEWEST/data', values);
   }
   const restored = await party.shell.run(restore);
   const key = /new key: (\w+)/.exec(restored.stdout)![1]!;

@@ -85,7 +85,7 @@ export async function memberMoved(net: Consortium): Promise<void> {
   const files = (await old.synod.run('ls -A -I lost+found')).stdout.trim().split('\n');
   for (const file of files) old.synod.send(file, mover.shell);
   await old.burn();
-  await mover.shell.run(pages.move('synod repair --moved'));
+  await mover.shell.run(pages.recover('synod repair --moved'));
   await announce(net, mover);
   await mover.start();
   await net.enlist();
@@ -95,7 +95,7 @@ export function announce(net: Consortium, party: Party): Promise<void> {
   const values = { west: party.name, 'ws://10.0.0.5:7000': party.address };
   return net.change(
     net.anyone(party),
-    pages.replace('synod member address west ws://10.0.0.5:7000 --out move.json', values),
+    pages.recover('synod member address west ws://10.0.0.5:7000 --out move.json', values),
   );
 }
 

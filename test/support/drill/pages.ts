@@ -16,11 +16,7 @@ const files = {
   evidence: 'how-to/handle-evidence',
   found: 'how-to/found-a-network',
   install: 'how-to/install',
-  move: 'how-to/move-a-replica',
-  recover: 'how-to/recover-a-quorum',
-  repair: 'how-to/repair-a-node',
-  replace: 'how-to/replace-a-dead-host',
-  restore: 'how-to/restore',
+  recover: 'how-to/recover',
   serve: 'how-to/serve-users',
   tokens: 'how-to/tokens',
 };
@@ -65,7 +61,7 @@ export function filled(code: string, values: Values): string {
   return code.replace(pattern, (example) => String(values[example]));
 }
 
-/** `pages.restore(code, values)` returns code of that page: a command, an option, a path or an error's code. */
+/** `pages.recover(code, values)` returns code of that page: a command, an option, a path or an error's code. */
 export const pages = Object.fromEntries(
   Object.keys(files).map((page) => [page, (code: string, values?: Values) => quote(page as PageName, code, values)]),
 ) as Record<PageName, (code: string, values?: Values) => string>;

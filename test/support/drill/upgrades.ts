@@ -22,7 +22,7 @@ export async function rollingRestart(net: Consortium): Promise<void> {
 /** [OPS-20] In a stopped node's folder, `synod why` asks the other members, and its advice names the unit. */
 async function hearsOfOwnUnit({ name, shell }: Party): Promise<void> {
   const look = async () => {
-    const { text } = await shell.attempt(pages.repair('synod why'));
+    const { text } = await shell.attempt(pages.recover('synod why'));
     return /users are served.*on this host: sudo systemctl start synod$/ms.test(text);
   };
   await until(`${name} is told to start its unit`, look, 2_000);
