@@ -336,7 +336,7 @@ export interface Address {
 }
 
 /**
- * [OPS-14] Returns the options of `listen`.
+ * Returns the options of `listen`.
  * Without a host, Node takes both families, or IPv4 if the kernel has no IPv6.
  */
 export const bindingOf = ({ host, port }: Address) => (host === '::' ? { port } : { host, port });
@@ -382,7 +382,7 @@ export function loadConfig(file: string, text?: string): NodeConfig | ConfigProb
   if (rest.app !== undefined && rest.appSocket !== undefined)
     return refuse('app', 'leave it out, since `appSocket` is set');
   const at = (path: string) => resolve(dirname(where), path);
-  // [OPS-17]
+  // If the old key was deleted after a rotation, the next key is the node's only key.
   const isDestroyed = nextKey !== undefined && !existsSync(at(key)) && existsSync(at(nextKey));
   return {
     ...rest,

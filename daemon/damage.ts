@@ -1,4 +1,4 @@
-// [DMG-1] The one record of what is damaged at a node. A start, a read, the scrubber and the commands all write to it,
+// The one record of what is damaged at a node. A start, a read, the scrubber and the commands all write to it,
 // and the diagnosis, the metrics and the commands all read it. inspect/why/damage.ts lists the parts.
 //
 // The record lies on the disk that it accuses, so a state is the name of a file in the folder `damage`:

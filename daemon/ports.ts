@@ -116,9 +116,9 @@ export interface ReplicaPort {
   reach?(): Reach;
   /** [SHARE-5] Returns the peers that keep asking for more than their share. Absent at an observer. */
   throttled?(): ReplicaId[];
-  /** [CON-10] Returns the evidence for this replica's report. Absent at an observer. */
+  /** Returns the evidence for this replica's report. Absent at an observer. */
   evidence?(): Bytes[];
-  /** [WHY-12] True if this replica's uplink stays full. Absent at an observer. */
+  /** True if this replica's uplink stays full. Absent at an observer. */
   isUplinkFull?(): boolean;
   /** Returns how long the current synced write has taken, or 0 if there is none. */
   writingMs(): number;

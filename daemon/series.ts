@@ -56,7 +56,7 @@ export const seriesTable = {
     type: 'gauge',
     help: 'The number of other members to which this replica has an authenticated connection.',
   },
-  // [OPS-7] The alerts and the board in deploy/ take the member's name from this series.
+  // The alerts and the board in deploy/ take the member's name from this series.
   synod_member_info: { type: 'gauge', help: 'Is always 1. The label gives the name of this node.', labels: ['member'] },
   synod_service: {
     type: 'gauge',

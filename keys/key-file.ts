@@ -22,7 +22,7 @@ export interface LoadedKey {
   readonly secret: SecretKey;
   /** False if the file holds the secret in plain hex. The operator should be warned about that. */
   readonly encrypted: boolean;
-  /** [OPS-15] True if the file's group had access until now. */
+  /** True if the file's group had access until now. */
   readonly wasShared?: boolean;
 }
 

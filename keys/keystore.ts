@@ -102,7 +102,7 @@ async function readKeyFile(path: string): Promise<{ text: string; wasShared: boo
     // Containers get a secret as a file of root that one group may read and nobody may write.
     // No umask makes such a mode by accident.
     const isSecret = (mode & 0o777) === 0o440;
-    // [OPS-15] Kubernetes gives this mode to every file of a volume at each mount, if the pod has an `fsGroup`.
+    // Kubernetes gives this mode to every file of a volume at each mount, if the pod has an `fsGroup`.
     const wasShared = (mode & 0o777) === 0o660 && uid === self && process.getgroups?.().includes(gid) === true;
     if (wasShared) await file.chmod(0o600);
     else if ((mode & 0o077) !== 0 && !isSecret)

@@ -42,7 +42,7 @@ export function readOnce(source: PassphraseSource): PassphraseSource {
   return { from: 'ask', ask: () => (passphrase ??= readPassphrase(source)) };
 }
 
-/** [OPS-12] Returns the passphrase without a byte order mark or a line ending. */
+/** Returns the passphrase without a byte order mark or a line ending. */
 async function read(source: PassphraseSource): Promise<string> {
   switch (source.from) {
     case 'file':

@@ -1,4 +1,4 @@
-// [OPS-12] Reads text files that people write or pass on, such as key files and passphrases. Editors and shells of
+// Reads text files that people write or pass on, such as key files and passphrases. Editors and shells of
 // Windows add a byte order mark, end lines with CR LF, and may use UTF-16. Without this file, a passphrase that looks
 // right would be wrong by an invisible character.
 

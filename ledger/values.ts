@@ -32,7 +32,7 @@ export const refusalFor = (limit: Limit): string => `limit-${limit.replace(/[A-Z
 /** The answer to a query for data that is being repaired. The node tells the user to try again. */
 export const NOT_NOW = { refused: 'synod/not-now' } as const;
 
-/** [WHY-24] A node asks this query once a second. Any answer will do, also a refusal or an exception. */
+/** A node asks this query once a second. Any answer will do, also a refusal or an exception. */
 export const TRIAL_PATH = 'synod/trial';
 
 export const TOO_LARGE = 'too large';

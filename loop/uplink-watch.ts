@@ -40,7 +40,7 @@ export class UplinkWatch {
     this.#full = { since: goesOn ? this.#full.since : now, at: now };
   }
 
-  /** [WHY-12] True if the uplink stays full. */
+  /** True if the uplink stays full. */
   isFull(now: number): boolean {
     const { since, at } = this.#full;
     return at - since >= UPLINK_LIMITS.reportMs && now - at < UPLINK_LIMITS.calmMs;

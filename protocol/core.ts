@@ -120,7 +120,7 @@ export interface Core {
   /** Returns the grants after the last decided block. */
   grants(): Grants;
   /**
-   * [FLR-1] Returns the core's whole state as bytes (recording/snapshot.ts), and changes nothing.
+   * Returns the core's whole state as bytes (recording/snapshot.ts), and changes nothing.
    * The same state gives the same bytes, and a restored core behaves exactly like this one.
    * A snapshot includes the pool (up to 64 MiB) and the sessions (up to 72 MiB), and takes a few milliseconds per
    * megabyte. If the snapshot would exceed `bytesMax`, returns null as early as possible.

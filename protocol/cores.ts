@@ -28,7 +28,7 @@ export function makeCore(options: CoreOptions, recovery: CoreRecovery, now: Mill
   }
 }
 
-/** [FLR-1] Restores a core from its snapshot. For inspection only, never for a replica that votes. */
+/** Restores a core from its snapshot. For inspection only, never for a replica that votes. */
 export function restoreCore(options: CoreOptions, snapshot: Bytes): Core | SnapshotRefusal {
   if (protocolOf(options) !== 'pbft') return makeCrashCore(options, NOTHING, asMillis(0)).restored(snapshot);
   return Pbft.restore(options, snapshot);

@@ -42,7 +42,7 @@ export interface Explanation {
   /** Absent in crash-fault mode, and at an observer. */
   readonly distance?: DistanceView | undefined;
   readonly stalls: StallsView;
-  /** [WHY-9] Members against which this replica holds evidence, by ascending id. */
+  /** Members against which this replica holds evidence, by ascending id. */
   readonly proven: readonly ReplicaId[];
   /**
    * [DISK-2] Members whose disks are low, by rising id.
@@ -158,7 +158,7 @@ export interface Wait {
   readonly need: number;
   /** Replicas whose message is missing. If this replica is listed, its vote waits for its own disk. */
   readonly missing: readonly ReplicaId[];
-  /** [WHY-9] Those of `missing` that have voted for another block at this height, in the same view. Absent: none. */
+  /** Those of `missing` that have voted for another block at this height, in the same view. Absent: none. */
   readonly otherwise?: readonly ReplicaId[];
   readonly since: Millis;
 }
@@ -176,7 +176,7 @@ export interface PeerView {
   readonly votes: TurnoutView | null;
 }
 
-/** [WHY-8] How many of a member's votes reach this replica (engine/turnout.ts). */
+/** How many of a member's votes reach this replica (engine/turnout.ts). */
 export interface TurnoutView {
   /** For how many of the last `of` sampled heights the member's prepare and commit arrived, even if late. */
   readonly heard: number;

@@ -300,7 +300,7 @@ export abstract class Shell {
   }
 
   /**
-   * [FLR-1] Loads a snapshot into this core, or returns why the bytes are invalid.
+   * Loads a snapshot into this core, or returns why the bytes are invalid.
    * For inspection only, never for voting.
    */
   restored(snapshot: Bytes): this | SnapshotRefusal {

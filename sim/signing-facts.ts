@@ -1,6 +1,6 @@
 // The simulator's metadata for a signed message: the epoch in which it was signed, whether receivers may skip its
 // verification, and whether the checks have seen it. The metadata is stored outside the message object, because cores
-// keep those objects as part of their state (FLR-1).
+// keep those objects as part of their state.
 //
 // The table is keyed by the signature's array, which copies of a message share. A copy may have other content, so only
 // the very object that was signed may skip verification. A message that was decoded from bytes has no metadata.
@@ -50,7 +50,7 @@ export const originOf = ({ signature }: SignedMessage<unknown>): number | undefi
 
 /**
  * Returns a substitute for a signed message. Also replaces the payload, because a recording stores only that, and a
- * replay must get the same input (FLR-2).
+ * replay must get the same input.
  */
 export const heardInstead = (signed: SignedMessage<unknown>, message: ReplicaMessage): Verified<ReplicaMessage> =>
   asVerified({ ...signed, message, payload: encodePayload(message) });

@@ -2,7 +2,7 @@
 // for each write, and then makes the batch durable.
 //
 // A block passes through these states:
-//   pending   `block` has stored its header and body. A height may have several pending blocks (LOG-6).
+//   pending   `block` has stored its header and body. A height may have several pending blocks.
 //   accepted  `accepted` names it as the block that this replica accepted, with the view. At most one for each height.
 //   decided   `decided` has made it the new head. The other blocks of its height, and the acceptance, are deleted.
 //
@@ -133,7 +133,7 @@ class Run {
     };
   }
 
-  /** [LOG-6] Keeps all blocks of one height until one is decided. A shared body is stored once. */
+  /** Keeps all blocks of one height until one is decided. A shared body is stored once. */
   #block({ height, hash, bytes }: Of<'block'>): void {
     if (height <= this.#state.head || this.#state.pending.get(height, hash) !== undefined) return;
     const header = this.#header(bytes.header, height);
@@ -183,7 +183,7 @@ class Run {
   }
 
   /**
-   * [LOG-13] Deletes undecided blocks and acceptances up to `height`.
+   * Deletes undecided blocks and acceptances up to `height`.
    * Others have decided those heights, and this replica only helped.
    */
   #forgetAccepted(height: number): void {
@@ -201,7 +201,7 @@ class Run {
   }
 
   /**
-   * [LOG-9] Stores a checkpoint. If it is the newest stable one, marks the chunk versions that no restart needs any
+   * Stores a checkpoint. If it is the newest stable one, marks the chunk versions that no restart needs any
    * more for deletion.
    */
   async #checkpoint({ height, content, certificate }: Of<'checkpoint'>): Promise<void> {

@@ -3,7 +3,7 @@
 //
 // The problem. An engine writes each value to its write-ahead log, to a table, and again to every merged table. For a
 // node that catches up, this took almost half of the time (docs/explain/adr/0002-storage.md). A file takes each body
-// once, but costs a second sync. So only a batch with at least 2 MiB of bodies uses a file (LOG-14).
+// once, but costs a second sync. So only a batch with at least 2 MiB of bodies uses a file.
 //
 // On disk:
 //   bodies-NNNNNNNNNN  bodies, one after another. A file gets no more after 64 MiB, or after a restart.
@@ -176,7 +176,7 @@ class BulkStore implements KeyValueStore {
       await this.#engine.write([...this.#withLocations(ops), ...forget]);
       return;
     }
-    // [LOG-14] The bodies are durable before their references.
+    // The bodies are durable before their references.
     const { file, start } = await this.#append(bodies.map(({ value }) => value));
     let at = start;
     let heights = this.#known.get(file.number);

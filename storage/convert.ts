@@ -1,7 +1,7 @@
 // Moves a log from one engine to the other, inside its directory, for `synod convert-log`. A log that RocksDB wrote
 // under Node 20 needs this before a later Node can open it.
 //
-// The steps, with the old engine locked until the switch is done (LOG-17):
+// The steps, with the old engine locked until the switch is done:
 //   1. Copy every record into a folder that has the name of the new engine.
 //   2. Open the copy again, compare a SHA-256 over all records, and check that the copy opens as a log of this chain.
 //   3. Replace the file BACKEND, with one atomic rename. From this moment on, the copy is the log.
@@ -47,7 +47,7 @@ export interface ConvertOptions extends Pick<LogOptions, 'sha256' | 'chainId'> {
 }
 
 /**
- * [LOG-17] Returns the engine that the log had before, or undefined if there is no log.
+ * Returns the engine that the log had before, or undefined if there is no log.
  * Removes what an interrupted conversion has left.
  * @throws StorageError; `storage-locked` if a node or another conversion has the log open
  */

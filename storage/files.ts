@@ -83,7 +83,7 @@ async function replaceFile(path: string, content: Uint8Array, mode: number, modi
   await syncDirectory(dirname(path));
 }
 
-// [OPS-11] The one way to fill a folder. The folder itself is never renamed, and nothing is written beside it: it may
+// The one way to fill a folder. The folder itself is never renamed, and nothing is written beside it: it may
 // be a mount point or a link, and its parent may be read-only. So the draft is inside the folder, and one rename
 // decides that the draft counts.
 

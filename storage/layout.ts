@@ -68,7 +68,7 @@ export const keys = {
   bundles: (height: number): Bytes => numbered(column.bundles, height),
   journal: (sequence: number): Bytes => numbered(column.journal, sequence),
   header: (height: number, hash: Bytes): Bytes => concat(numbered(column.header, height), hash),
-  /** Uses the header's body hash, so that blocks of one height with the same body share it (LOG-6). */
+  /** Uses the header's body hash, so that blocks of one height with the same body share it. */
   body: (height: number, bodyHash: Bytes): Bytes => concat(numbered(column.body, height), bodyHash),
   bundle: (digest: Bytes): Bytes => concat(Uint8Array.of(column.bundle), digest),
   chunk: (chunk: number, height: number): Bytes => new LayoutWriter(13).u8(column.chunk).u32(chunk).u64(height).done(),

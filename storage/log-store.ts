@@ -104,7 +104,7 @@ const recentBytesDefault = 32 << 20;
 const rootsMax = 4096;
 
 /**
- * Opens the log and checks it (LOG-1 to LOG-5, LOG-11). Throws StorageError: `storage-damaged`, `storage-lost-writes`,
+ * Opens the log and checks it (LOG-2 to LOG-5). Throws StorageError: `storage-damaged`, `storage-lost-writes`,
  * `storage-wrong-chain`, `storage-format-newer`, `storage-format-older`, `storage-read-failed`, `storage-write-failed`.
  */
 export async function openLogStore(
@@ -294,7 +294,7 @@ class Log implements LogStore {
     return why === null ? null : new StorageError('storage-damaged', { kind: 'engine', why });
   }
 
-  /** [DMG-1] Runs a read, and reports its damage. If a block has become a gap, runs the read again. */
+  /** Runs a read, and reports its damage. If a block has become a gap, runs the read again. */
   async #read<Result>(read: (reader: ReaderContext) => Promise<Result>): Promise<Result> {
     const { onDamage } = this.#options;
     for (let known = this.#view.gaps; ; known = this.#view.gaps) {

@@ -25,13 +25,13 @@ import { damaged, decodeHeaderRecord, keys, parseKey, verifyChecksum } from './l
 import { type ReaderContext, readDecidedRange } from './reader.ts';
 
 /**
- * [LOG-16] Returns the first height whose header is still needed below `lowest`.
+ * Returns the first height whose header is still needed below `lowest`.
  * The frontier before that height is needed too.
  */
 export const headersFrom = (lowest: number): number => lowest - (lowest % FRONTIER_INTERVAL);
 
 /**
- * [LOG-15] Returns the proof that the block at `height` is under the log root of the block at `end`.
+ * Returns the proof that the block at `height` is under the log root of the block at `end`.
  * Undefined if a needed block is missing.
  */
 export async function readInclusionProof(

@@ -68,7 +68,7 @@ export const openEngine = ({ backend, folder }: EngineLocation): Promise<KeyValu
   backend === 'rocksdb' ? openRocks(folder) : openClassic(folder);
 
 /**
- * [LOG-17] Opens the engine that `findEngine` has named.
+ * Opens the engine that `findEngine` has named.
  * Throws `storage-locked` if a conversion has replaced it meanwhile.
  */
 export async function lockEngine(directory: string, position: EngineLocation): Promise<KeyValueStore> {

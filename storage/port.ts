@@ -103,7 +103,7 @@ export interface LogStore {
   /** Returns a block, decided or not. Undefined if it is not stored. */
   readBlock(height: Height, hash: Hash): Promise<BlockBytes | undefined>;
   /**
-   * [LOG-15] Returns the proof that a decided block is below the decided block at `end`.
+   * Returns the proof that a decided block is below the decided block at `end`.
    * Undefined if either is not stored.
    */
   readInclusionProof(height: Height, end: Height): Promise<EpochInclusion | undefined>;

@@ -1,5 +1,5 @@
 // Reads blocks for log-store.ts and recover.ts, from memory if they are recent. A read from disk verifies the checksums
-// of header and body, and the header's hash (LOG-2). A range also verifies each block's parent (LOG-11).
+// of header and body, and the header's hash (LOG-2). A range also verifies each block's parent.
 //
 // Reads take no lock, so retention may delete a block during a read. The writer raises `view.lowest` before it deletes.
 // So if a key is missing, the reader looks at `view.lowest` again: below it the block was pruned, and otherwise the log
@@ -99,7 +99,7 @@ export async function readBlock(context: ReaderContext, height: Height, hash: Ha
   const record = checkedHeader(context, height, hash, header);
   const bodyKey = keys.body(height, bodyHashIn(record.header));
   const body = await context.kv.get(bodyKey);
-  // The block was pruned except for its header (LOG-16), or dropped during the read.
+  // The block was pruned except for its header, or dropped during the read.
   if (body === undefined && (lacks(context.view, height) || (await context.kv.get(headerKey)) === undefined))
     return undefined;
   return { header: record.header, body: checkedBody(bodyKey, record, body) };
@@ -229,7 +229,7 @@ function checkedBody(key: Bytes, record: HeaderRecord, body: Bytes | undefined):
   return body;
 }
 
-/** [LOG-11] A decided block names the one before it. */
+/** A decided block names the one before it. */
 function checkProof(before: StoredHeader | undefined, after: StoredHeader): void {
   if (before === undefined) return;
   const header = decodeHeader(after.header);

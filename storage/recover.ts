@@ -2,7 +2,7 @@
 // leave.
 //
 // The steps:
-//   1. Check that the directory belongs to this chain and format, or claim it if it is empty (LOG-1).
+//   1. Check that the directory belongs to this chain and format, or claim it if it is empty.
 //   2. Check the journal against the vote guard's floor, and the values against the journal (journal.ts).
 //   3. Load the newest checkpoint, the decided blocks above it, and the accepted blocks. A core restarts from those.
 //
@@ -114,7 +114,7 @@ export async function load(
 }
 
 /**
- * [LOG-1] Checks format and chain in the meta record.
+ * Checks format and chain in the meta record.
  * Claims an empty directory, unless signatures depend on an earlier log.
  */
 async function claim(kv: KeyValueStore, { chainId, floor }: LogOptions): Promise<void> {
@@ -185,7 +185,7 @@ async function completed(context: ReaderContext, newest: FoundCheckpoints['newes
   return { height, content, certificate, header };
 }
 
-/** [LOG-11] Loads the blocks from the checkpoint to the head. Each must exist and name the previous one. */
+/** Loads the blocks from the checkpoint to the head. Each must exist and name the previous one. */
 async function loadDecided(context: ReaderContext, from: number, base: Hash | null): Promise<readonly StoredBlock[]> {
   const out: StoredBlock[] = [];
   const { head } = context.view;

@@ -98,7 +98,7 @@ export async function planPurge(kv: KeyValueStore, state: LogState, target: numb
   return { to, deletes, bodyBytes };
 }
 
-/** [LOG-16] Returns the keys of the headers in [from, to), and of the frontiers that no block above them needs. */
+/** Returns the keys of the headers in [from, to), and of the frontiers that no block above them needs. */
 async function needlessForTree(kv: KeyValueStore, from: number, to: number): Promise<readonly Bytes[]> {
   const found: Bytes[] = [];
   if (from === to) return found;

@@ -2,7 +2,7 @@
 // disk, and apply.ts advances it.
 //
 // It also tracks the versions of the replicated state's chunks. A checkpoint writes only the chunks that have changed,
-// so a chunk's value at a checkpoint is its newest version at or below that height (LOG-9). For example, a chunk has
+// so a chunk's value at a checkpoint is its newest version at or below that height. For example, a chunk has
 // versions 64, 128 and 320, and the last two stable checkpoints are 256 and 320. Then 256 needs version 128, and only
 // version 64 may be deleted.
 
@@ -40,7 +40,7 @@ export interface LogState {
 }
 
 /**
- * [LOG-9] Moves the versions older than what the last two stable checkpoints need to the garbage,
+ * Moves the versions older than what the last two stable checkpoints need to the garbage,
  * except those of `pinned` checkpoints.
  */
 export function retireChunks(state: LogState, pinned: readonly number[] = []): void {

@@ -10,7 +10,7 @@
 // Three things differ from production:
 //   - Replicas run with `--dev`, so they execute changed application code without the operators' signatures.
 //   - A replica that ends is not restarted, so the developer can kill one and watch the failover.
-//   - Unlike other commands, this one ignores SYNOD_NETWORK and the current folder (OPS-8). The keys there may already
+//   - Unlike other commands, this one ignores SYNOD_NETWORK and the current folder. The keys there may already
 //     run on other hosts, and one key must never run twice.
 //
 // Example: `synod dev --app ledger.js --watch` starts four replicas, each with its own process of ledger.js. After each
@@ -96,7 +96,7 @@ async function dev(args: string[], options: Options): Promise<void> {
   if (options.watch && (module === undefined || setupOf(module) !== undefined))
     throw usageError('--watch needs --app with a module of your own');
   await checkDriver(module, argumentsFor(0, args));
-  // [OPS-8] No default: the keys in the current folder may already run on other hosts.
+  // No default: the keys in the current folder may already run on other hosts.
   const given = options.network;
   const directory = given ?? join(mkdtempSync(join(tmpdir(), 'synod-dev-')), 'net');
   const { protocol, basePort } = options;

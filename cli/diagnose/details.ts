@@ -1,7 +1,7 @@
 // Asks all members one question through the client API, such as the progress of a transaction or their past incidents.
 //
-// An answer counts only if the member's key has signed it, together with a fresh nonce and the topic of the question
-// (CON-13). So nobody on the path can forge an answer, replay an old one, or pass off the answer to another question. A
+// An answer counts only if the member's key has signed it, together with a fresh nonce and the topic of the question.
+// So nobody on the path can forge an answer, replay an old one, or pass off the answer to another question. A
 // member can still lie. So `agreedProgress` confirms a stage only if so many members report it that one of them is
 // honest: f+1 under PBFT.
 
@@ -46,7 +46,7 @@ export async function askMembers<Detail>(
   return new Map((await Promise.all(answers)).flat());
 }
 
-/** [CON-13] Returns null unless the expected key has signed an answer to this query. */
+/** Returns null unless the expected key has signed an answer to this query. */
 async function signedAnswer(request: ConversationRequest & { expected: Bytes }, topic: string): Promise<Bytes | null> {
   const nonce = randomBytes(32);
   const talk = new Conversation(request);
@@ -91,7 +91,7 @@ export const progressSchema = z.object({
 });
 
 /**
- * [CON-14] Returns the most advanced stage and height that `oneHonest` members sign, or else the least advanced one,
+ * Returns the most advanced stage and height that `oneHonest` members sign, or else the least advanced one,
  * unconfirmed. Answers that go further are listed as claims. Undefined if there is no answer.
  */
 export function agreedProgress(answers: ReadonlyMap<string, z.output<typeof progressSchema>>, oneHonest: number) {

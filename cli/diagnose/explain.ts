@@ -101,7 +101,7 @@ async function explain(subject: string, options: Options): Promise<void> {
   if (options.json !== true) await print(best, answered, told);
 }
 
-/** [CON-13] Returns the signed answers of the current members. Null if none answers, as when reading is closed. */
+/** Returns the signed answers of the current members. Null if none answers, as when reading is closed. */
 async function askSigned(subject: string, options: Options): Promise<Told[] | null> {
   // A diagnosis must work even if the epoch proofs are damaged, or of later rules. The HTTP APIs need none.
   const network = isByAddress(options) ? null : await currentNetwork(options).catch(() => null);

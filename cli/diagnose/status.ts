@@ -97,7 +97,7 @@ function statusLines({ snapshot, answers }: HealthCheck): string[] {
     const { build, url = '-' } = answers.get(name) ?? {};
     const runs = build ? printable(describeBuild(build)) : (version ?? '-');
     if (own === null) return [name, '-', '-', 'no report', '-', '-', '-', '-', '-', url, runs];
-    const share = votes?.of ? `${Math.round((100 * votes.heard) / votes.of)} %` : '-'; // WHY-8
+    const share = votes?.of ? `${Math.round((100 * votes.heard) / votes.of)} %` : '-';
     const peers = `${hears?.length}/${members.length - 1}`;
     return [name, view, own.primary, own.phase, height, own.stable, own.pool, peers, share, url, runs].map(String);
   };

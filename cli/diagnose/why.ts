@@ -63,7 +63,7 @@ Examples:
 
 export const whyCommand = () => define().action(why);
 
-/** [WHY-10] Prints the health status. Sets exit code 1 unless the network is healthy. */
+/** Prints the health status. Sets exit code 1 unless the network is healthy. */
 async function why(options: OptionsOf<typeof define>): Promise<void> {
   const checked = await checkHealth(options);
   if (typeof checked === 'string' || checked.snapshot.level !== 'well') process.exitCode = EXIT.failure;
@@ -127,7 +127,7 @@ export function healthStatusLines({ level, headline, causes, action, source }: N
   ];
 }
 
-/** [OPS-20] Returns the command for the first action that concerns the node of this host's unit. */
+/** Returns the command for the first action that concerns the node of this host's unit. */
 function hostLines({ snapshot, localNode = '', reader }: HealthCheck): string[] {
   const own = snapshot.causes.flatMap(
     ({ action }) => (action?.who.includes(localNode) && unitAdvice[action.code]) || [],

@@ -3,8 +3,7 @@
 //
 // With `--state`, the command resumes after the last block of an earlier run. A consumer of the output must never miss
 // a block, so:
-//   - A position is saved only after its block was written. If standard output is a file, that file is synced first
-//     (OPS-13).
+//   - A position is saved only after its block was written. If standard output is a file, that file is synced first.
 //   - The position is saved at intervals and at the end. After a crash some blocks may be printed again, but none is
 //     skipped.
 //   - The position includes the block's hash. If the next block names another parent, the history has forked or been
@@ -113,7 +112,7 @@ async function follow(options: Options): Promise<void> {
 }
 
 /**
- * [OPS-13] Ends the half line that a power loss may have left in the output file. It would spoil the next block's line.
+ * Ends the half line that a power loss may have left in the output file. It would spoil the next block's line.
  */
 async function endHalfLine(): Promise<void> {
   const output = fstatSync(1);
@@ -179,7 +178,7 @@ class PositionSaver {
     if (this.#file === undefined || this.#unsaved === null) return;
     const { height, hash } = this.#unsaved;
     this.#unsaved = null;
-    // [OPS-13] The position must never be ahead of the output, even after a power loss.
+    // The position must never be ahead of the output, even after a power loss.
     if (fstatSync(1).isFile()) fdatasyncSync(1);
     const position = { synod: 'follow-state', chainId: this.#chainId, height, hash: toHex(hash) };
     await replaceText(this.#file, `${JSON.stringify(position)}\n`);

@@ -1,4 +1,4 @@
-// [LOG-21] Copies a log while a node writes to it, without that node's help.
+// Copies a log while a node writes to it, without that node's help.
 //
 // A plain copy of a live LevelDB or RocksDB can be corrupt: a compaction may delete a file that the copied manifest
 // still names. But both engines only append to their files, and delete a file only after their manifest has grown. So
@@ -62,7 +62,7 @@ function tryToPin(directory: string): Pinned[] | null {
   try {
     const names = logFilesIn(directory);
     const before = markOf(names);
-    // [LOG-14] A body is durable before its reference, so the files of bodies are measured last.
+    // A body is durable before its reference, so the files of bodies are measured last.
     for (const name of names.sort((a, b) => Number(a.startsWith('bodies-')) - Number(b.startsWith('bodies-')))) {
       const fd = openSync(join(directory, name), 'r');
       files.push({ name, fd, bytes: fstatSync(fd).size });

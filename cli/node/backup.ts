@@ -180,7 +180,7 @@ async function backup(node: string | undefined, options: Options): Promise<void>
     content = (await copyNode(files, draft, withLog)) ?? content;
     await (check === true ? checkBackupFolder(draft) : checkSnapshot(files, draft));
   }).catch(async (error) => {
-    // [DMG-1] The running node takes this up, and checks its own log at once.
+    // The running node takes this up, and checks its own log at once.
     if (isDamage(error)) await damage.found('log', describeStorageDamage(error));
     throw error;
   });

@@ -57,7 +57,7 @@ export const doctorCommand = () => define().action(doctor);
 
 const failed = (error: unknown) => ({ found: reasonOf(error), remedy: 'see docs/reference/drivers.md' });
 
-/** [OPS-6] Runs all checks and prints their results. Sets exit code 1 if a check fails. */
+/** Runs all checks and prints their results. Sets exit code 1 if a check fails. */
 async function doctor(node: string | undefined, { timeout, key, json }: Options) {
   const config = findNode(node);
   const { genesis } = orComplain(loadGenesis(native, config.genesis));

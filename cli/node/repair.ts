@@ -14,7 +14,7 @@
 // In quarantine a replica follows the chain, but does not vote until its forgotten votes no longer matter.
 //
 // The invariants:
-//   - Without an option the command only checks, and records the damage that it finds (DMG-1).
+//   - Without an option the command only checks, and records the damage that it finds.
 //   - A log or a sign-state is never deleted, only renamed.
 //   - `--readmit` first checks that a quorum of the other members can vote meanwhile (shared/votes.ts).
 //   - If a node has two keys, `--readmit` treats both: if one sign-state is lost, the other may be outdated.

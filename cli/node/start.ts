@@ -5,7 +5,7 @@
 // the process at once. An uncaught error also ends the process, because a replica in an unknown state must not vote.
 //
 // The exit code tells a service manager whether to try again: 1 if a later start may work, and 2 if the configuration
-// is wrong. A missing config, key or sign-state gives 1, because its volume may be mounted late (OPS-19).
+// is wrong. A missing config, key or sign-state gives 1, because its volume may be mounted late.
 
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
@@ -90,7 +90,7 @@ Examples:
     );
 }
 
-/** [OPS-19] A volume that is mounted late causes these errors, so a supervisor must try again. */
+/** A volume that is mounted late causes these errors, so a supervisor must try again. */
 const absent = ['config-unreadable', 'genesis-unreadable', 'key-file-missing', 'guard-missing'];
 
 /** Prints the error, and returns the exit code. */

@@ -66,7 +66,7 @@ async function epochsOf(options: EpochOptions): Promise<EpochChain> {
   return longestOf(epochs, told);
 }
 
-/** [OPS-5] The signers are named as in the epoch that their change ended. */
+/** The signers are named as in the epoch that their change ended. */
 function historyOf({ proofs, documents }: EpochChain) {
   return proofs.map((bytes, index) => {
     const proof = decodeEpochProof(native.sha256, bytes);

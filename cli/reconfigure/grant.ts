@@ -189,7 +189,7 @@ async function chainTime({ endpoints }: Network): Promise<number> {
 }
 
 /**
- * [OPS-18] Throws if the grant has already expired by the chain's time. After fast clocks, that time stays ahead until
+ * Throws if the grant has already expired by the chain's time. After fast clocks, that time stays ahead until
  * the real time has caught up.
  */
 function refuseEnded({ share, end }: Omit<Grant, 'issuer'>, time: number, outcome: string): void {

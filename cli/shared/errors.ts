@@ -203,7 +203,7 @@ export class Complaint extends Error {
 export const usageError = (sentence: string, remedy = '`synod --help` lists the commands.'): Complaint =>
   new Complaint({ code: 'usage', sentence, remedy });
 
-/** [OPS-19] Returns the error for a missing module. Its exit code is 1, so that a service manager tries again. */
+/** Returns the error for a missing module. Its exit code is 1, so that a service manager tries again. */
 export const appMissing = (module: string): Complaint =>
   new Complaint({
     code: 'app-missing',

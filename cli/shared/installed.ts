@@ -1,4 +1,4 @@
-// [OPS-20] Advice for a node that systemd runs (deploy/). There, `synod start` would start a second process with the
+// Advice for a node that systemd runs (deploy/). There, `synod start` would start a second process with the
 // same key, outside the unit and without its passphrase.
 
 import { existsSync, realpathSync } from 'node:fs';

@@ -76,7 +76,7 @@ export function localReplicas(count: number, host: string, basePort: number): Pl
   }));
 }
 
-/** [OPS-14] Returns the address to listen on for a public host. A name may lead to either family of addresses. */
+/** Returns the address to listen on for a public host. A name may lead to either family of addresses. */
 export const everyInterface = (host: string): string => (isIPv4(host) ? '0.0.0.0' : '::');
 
 /** Replicas on hosts of their own: they listen on every interface, their HTTP API on loopback only. */

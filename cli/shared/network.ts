@@ -1,4 +1,4 @@
-// Finds the node or the network that a command acts on. All commands use this file, so all name it in one way (OPS-8).
+// Finds the node or the network that a command acts on. All commands use this file, so all name it in one way.
 //
 // A command about one node takes the argument `[node]`, and every other command takes `--network`. The default of both
 // is SYNOD_NETWORK, or else the current folder. `locate` resolves the path, and the `find` functions read from it what
@@ -122,7 +122,7 @@ const isDirectory = (path: string): boolean => existsSync(path) && statSync(path
 export const namesNoTarget = (path: string): boolean =>
   isDirectory(path) && ![CONFIG_FILE, GENESIS_FILE].some((name) => existsSync(join(path, name)));
 
-/** [OPS-8] Throws if the path is a directory without a network. A file of unclear content counts as `wanted`. */
+/** Throws if the path is a directory without a network. A file of unclear content counts as `wanted`. */
 export function locate(where: Where, wanted: 'network' | 'node' = 'network'): Location {
   const { path, source } = pathOf(where);
   if (namesNoTarget(path))
@@ -164,7 +164,7 @@ function isConfigFile(path: string, otherwise: boolean): boolean {
 }
 
 /**
- * [OPS-8] Names the node or network if the command line does not. Call it before a step that cannot be undone.
+ * Names the node or network if the command line does not. Call it before a step that cannot be undone.
  * Throws if SYNOD_NETWORK names one path, and the current folder is another node.
  */
 export function announceDefault(where: Where): void {
@@ -184,7 +184,7 @@ export function announceDefault(where: Where): void {
 // ---- what is there ----------------------------------------------------------------------------------------------
 
 /**
- * Returns the config of one node, and [OPS-16] makes root the node's user. Throws if the path names a whole network.
+ * Returns the config of one node, and makes root the node's user. Throws if the path names a whole network.
  */
 export function findNode(node: Where | string | undefined): NodeConfig {
   const config = readNode(node);
@@ -205,7 +205,7 @@ export function readNode(node: Where | string | undefined): NodeConfig {
 export const findGenesis = (where: Where): LoadedGenesis => orComplain(loadGenesis(native, locate(where).genesisFile));
 
 /**
- * [OPS-8] Returns the genesis document against which a proof is verified. Refuses the current folder as a default,
+ * Returns the genesis document against which a proof is verified. Refuses the current folder as a default,
  * because the sender of the proof may have put a false document there.
  */
 export function findTrustedGenesis(where: Where): Genesis {

@@ -2,7 +2,7 @@
 //
 //   - `write` waits while the reader is slow, so a long stream does not fill the memory.
 //   - If the reader has gone, as in `synod follow | head`, `write` throws ReaderGone, which ends the command quietly.
-//   - If standard output is a file and the disk is full, the partial write is removed and the command fails (OPS-13).
+//   - If standard output is a file and the disk is full, the partial write is removed and the command fails.
 //   - `note` writes to standard error, so that remarks never mix with the result.
 //   - Colours appear only on a terminal, and only if NO_COLOR is not set.
 
@@ -35,7 +35,7 @@ export function installPipeHandling(): void {
   process.stderr.on('error', () => undefined);
 }
 
-/** [OPS-13] Writes all bytes or none. Node's own stream takes a short write for a complete one. */
+/** Writes all bytes or none. Node's own stream takes a short write for a complete one. */
 function appendWhole(bytes: Uint8Array): Error | null {
   const { size } = fstatSync(1);
   let done = 0;

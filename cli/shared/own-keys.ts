@@ -76,7 +76,7 @@ export async function assertNotPutBack(config: NodeConfig, { signState, owner }:
 }
 
 /**
- * [LOG-17] Holds the sign-state locks while `use` runs. They exclude the replica and a conversion. @throws GuardError
+ * Holds the sign-state locks while `use` runs. They exclude the replica and a conversion. @throws GuardError
  */
 export async function whileLocked<Result>(
   keys: readonly OwnKeyFiles[],

@@ -1,4 +1,4 @@
-// [OPS-16] Drops root's rights before a command touches a node's files.
+// Drops root's rights before a command touches a node's files.
 //
 // Operators often run commands with sudo. A file that root creates in the data directory would be unreadable for the
 // node's own user, and the next start would fail. So the process becomes the user that owns the node's files, and

@@ -121,7 +121,7 @@ export class Access {
       : { code: 'role-missing', message: `the token has other roles; ${remedy}` };
   }
 
-  /** [WHY-13] Returns the holder of a request's token, whatever its roles. Null if the request has no valid token. */
+  /** Returns the holder of a request's token, whatever its roles. Null if the request has no valid token. */
   holderOf(authorization = ''): Bearer | null {
     const token = tokenIn(authorization);
     return token === undefined ? null : this.#tokens.find(token);

@@ -2,7 +2,7 @@
 // certified, and which members differ. A nondeterministic application would otherwise split a network unnoticed.
 //
 // Once a second, a round asks all other nodes for their statements at this node's height, and verifies each one.
-// On a quiet chain every third second is enough. That round is part of the node's trial of itself (WHY-24).
+// On a quiet chain every third second is enough. That round is part of the node's trial of itself.
 // The node is in one of three states:
 //   agrees    `difference` is null.
 //   differs   So many members sign other hashes that this node's hash can get no quorum. No other hash has a quorum
@@ -111,7 +111,7 @@ export class Agreement {
     };
   }
 
-  /** [WHY-24] True if a quorum has lately signed this node's hash, or the node is not meant to get signatures. */
+  /** True if a quorum has lately signed this node's hash, or the node is not meant to get signatures. */
   get canProve(): boolean {
     const { n, quorum } = quorumsOf(this.#parts.replica.document);
     return this.#isApart || n - this.#unsigned.length >= quorum;

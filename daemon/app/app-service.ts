@@ -119,7 +119,7 @@ export class AppService implements AppGate {
     number,
     { own: number[]; parts: { request: OpenRequest; from: number; to: number }[] }
   >();
-  /** [WHY-24] The open query of the trial, the longest recent wait for one, and when the whole trial last passed. */
+  /** The open query of the trial, the longest recent wait for one, and when the whole trial last passed. */
   readonly #trial = { askedAt: null as number | null, ms: 0, keptUntil: 0, passedAt: performance.now() };
   #loggedPause: PauseReason | undefined;
 
@@ -263,7 +263,7 @@ export class AppService implements AppGate {
     return this.trouble === null && this.#agreement.canProve;
   }
 
-  /** [WHY-24] Asks the application a question, so that a node without users notices if no answer comes. */
+  /** Asks the application a question, so that a node without users notices if no answer comes. */
   async #try(): Promise<void> {
     const trial = this.#trial;
     const now = performance.now();

@@ -50,7 +50,7 @@ type HostRequest = z.output<typeof requestSchema>;
 /** The last message of a connection. */
 const endSchema = z.object({ ended: words.nullable(), value: z.unknown().optional() });
 
-/** [OPS-10] True if a run has ended, or could not begin, because the supervisor is stopped. That is no crash. */
+/** True if a run has ended, or could not begin, because the supervisor is stopped. That is no crash. */
 export const isSupervisorStopped = (reason: string): boolean =>
   /^app-failed: (\w+: )?(the supervisor stops$|no supervisor at .* \((ENOENT|ECONNREFUSED)\))/.test(reason);
 

@@ -24,7 +24,7 @@ export interface AppGate {
     reader: Bytes,
     counted?: OpenRequest,
   ): Promise<Bytes | null>;
-  /** [WHY-13] Counts the outcome of a decided bundle, when the application has executed it. */
+  /** Counts the outcome of a decided bundle, when the application has executed it. */
   countOutcome(request: OpenRequest, delivered: Delivered): void;
   /** The height of the last executed block. */
   readonly height: number;

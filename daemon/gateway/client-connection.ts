@@ -148,7 +148,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   readonly #waiting = new Map<string, SignedBundle>();
   /** The bundles of `#waiting` that wait for the uplink, oldest first, and the epoch that they were checked for. */
   readonly #queued = new Map<string, { readonly bundle: SignedBundle; readonly epoch: Epoch }>();
-  /** [WHY-13] The open submissions by digest. Those of a stranger do not count. */
+  /** The open submissions by digest. Those of a stranger do not count. */
   readonly #counted = new Map<string, OpenRequest | undefined>();
   #stream: ServedStream | null = null;
   /** Queries for stored bundles are answered in order. */
@@ -376,7 +376,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     else this.account.surcharge(micros);
   }
 
-  /** [WHY-13] Counts a request, unless a stranger makes it. A relayed bundle counts for its `signer` (RLY-6). */
+  /** Counts a request, unless a stranger makes it. A relayed bundle counts for its `signer` (RLY-6). */
   #begin(kind: RequestKind, signer?: Bytes): OpenRequest | undefined {
     const { budget, replica, service } = this.#gateway;
     const clientKey = signer && this.#isRelaying(signer) ? signer : this.#socket.clientKey;

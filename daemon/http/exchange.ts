@@ -55,7 +55,7 @@ export interface Exchange {
   readonly bearer?: Bearer | null;
   /** True if the same request would now be refused. An endless answer must keep asking. */
   readonly isRevoked?: () => boolean;
-  /** [WHY-13] Absent if the route does not serve users, but operators. */
+  /** Absent if the route does not serve users, but operators. */
   readonly counted?: OpenRequest | undefined;
   /** Resolves when the client has gone away. */
   readonly gone: Promise<void>;

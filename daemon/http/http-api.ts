@@ -79,7 +79,7 @@ const BACKLOG_MIN = 511;
 /** Queries of an address are refused while this part of all requests waits for its time budget. */
 const WAITING_PART_MAX = 1 / 4;
 
-/** [WHY-13] The routes that serve users. A submission also asks for its outcome (transactions.ts). */
+/** The routes that serve users. A submission also asks for its outcome (transactions.ts). */
 const USER_ROUTES: Partial<Record<RequestKind, RegExp>> = {
   receipt: /^\/v1\/transactions/,
   fate: /^\/v1\/(fates|outcomes|results)/,
@@ -371,7 +371,7 @@ export class HttpApi {
     meter.observe('synod_http_request_ms', performance.now() - startedAt, { route: name });
   }
 
-  /** [DMG-2] While the log is damaged, a final "no" may be untrue in a moment. */
+  /** While the log is damaged, a final "no" may be untrue in a moment. */
   #unlessDamaged(found: Problem): Problem {
     const isDoubtful = /^((block|bundle|tile)-(pruned|not-found)|bundle-expired|internal)$/.test(found.code);
     return isDoubtful && this.#options.isLogDamaged?.()
@@ -379,7 +379,7 @@ export class HttpApi {
       : found;
   }
 
-  /** [WHY-13] Every check of a request for a route belongs in here, so that its refusal is counted. */
+  /** Every check of a request for a route belongs in here, so that its refusal is counted. */
   async #ask(
     listener: HttpListener,
     route: Route,
@@ -415,7 +415,7 @@ export class HttpApi {
     return result !== null && 'code' in result ? problem(result.code, result.message) : result;
   }
 
-  /** [WHY-13] Counts a request, unless a stranger makes it, or the route serves operators. */
+  /** Counts a request, unless a stranger makes it, or the route serves operators. */
   #begin(kind: RequestKind | undefined, { headers }: IncomingMessage, bearer: Bearer | Problem | null) {
     const { service } = this.#options.feed;
     if (kind === undefined || bearer === null) return kind && service.begin(ANONYMOUS, kind);
@@ -513,14 +513,14 @@ export class HttpApi {
   }
 }
 
-/** [WHY-13] Returns what a request asks for, or undefined if its route serves operators. */
+/** Returns what a request asks for, or undefined if its route serves operators. */
 function kindOf({ path }: Route, parameters: Exchange['path']): RequestKind | undefined {
   const kind = requestKinds.find((each) => USER_ROUTES[each]?.test(path));
   // Unlike `decodeURIComponent`, this function does not throw.
   return kind === 'value' ? kindOfQuery(querystring.unescape(parameters.get('path') ?? '')) : kind;
 }
 
-/** [WHY-13] A read for something that does not exist is no failure. */
+/** A read for something that does not exist is no failure. */
 function resultOf({ code, status, message }: Problem, { method }: Route): string {
   if (code === 'app-refused' || code === 'no-outcome') return resultOfApp(message);
   return method === 'POST' || status >= 500 || NOT_ADMITTED.includes(status) ? code : WITHDRAWN;

@@ -52,7 +52,7 @@ export class AppSubmitter {
     const submission = this.#firstBundle(transactions);
     const { length: count } = submission.transactions;
     if (count === 0) return { count: 1, refused: this.#problemOf(transactions[0]) ?? 'too-large' };
-    // [WHY-13] The users of a driver's own RPC stand here.
+    // The users of a driver's own RPC stand here.
     const counted = this.#parts.service().begin('application', 'receipt');
     const result = await this.#order(this.#submitterOf(gateway), submission);
     counted.end('refused' in result ? result.refused : SERVED);

@@ -124,7 +124,7 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
   readHeight(): ReturnType<ReplicaPort['readPoint']> {
     return this.#now.readHeight();
   }
-  /** [WHY-9] Adds the culprits from the evidence on disk. A core knows only those that it has found itself. */
+  /** Adds the culprits from the evidence on disk. A core knows only those that it has found itself. */
   explain(): Explanation {
     const explanation = this.#now.view.core.explain();
     const kept = this.#evidence?.guiltyAmong(this.document.members) ?? [];

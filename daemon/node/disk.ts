@@ -53,7 +53,7 @@ export async function spaceOf({ dataDir, diskReserveMiB }: DiskConfig) {
   return { free, reserve, isShort: free < SHORT_RESERVES * reserve };
 }
 
-/** [DISK-3] Deletes flight recordings, the oldest first, until twice the reserve is free. */
+/** Deletes flight recordings, the oldest first, until twice the reserve is free. */
 export async function dropRecordings(config: DiskConfig, logger: Pick<Log, 'warn'>): Promise<void> {
   const folder = folderAt(config.recorderDir);
   while ((await spaceOf(config)).isShort) {
@@ -70,7 +70,7 @@ const bytesOf = ({ payloadBytes, bundleCount }: Sized): number =>
   BLOCK_BYTES + payloadBytes + bundleCount * BUNDLE_BYTES;
 
 /**
- * [DISK-1] Computes how many of the newest blocks fit into a byte limit.
+ * Computes how many of the newest blocks fit into a byte limit.
  * Counts written bytes, since files shrink long after a deletion.
  */
 export class BlockBudget {
@@ -198,7 +198,7 @@ export class DiskWatch {
     }, LOOK_MS).unref();
   }
 
-  /** [DISK-4] Applies the retention without waiting for new blocks, whose writes usually carry the deletions. */
+  /** Applies the retention without waiting for new blocks, whose writes usually carry the deletions. */
   async #prune(): Promise<void> {
     const { log } = this.#parts;
     await log.prune();

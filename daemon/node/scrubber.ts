@@ -8,7 +8,7 @@
 // rests for so long that it works for only `scrub.percent` of the time. A slow or busy disk makes the steps longer, and
 // so the rests too.
 //
-// [DMG-10] A new kind of file needs a check here, or else a line in docs/reference/node.md that says why it has none.
+// A new kind of file needs a check here, or else a line in docs/reference/node.md that says why it has none.
 //
 // The scrubber also has the last word on a damaged log: the log is healed when a whole pass over it finds nothing. That
 // pass begins as soon as the peers have supplied the blocks, and takes half of the time.

@@ -136,7 +136,7 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
   if (replica.document.issuers === undefined)
     logger.info({}, 'the chain is open: anybody who reaches a replica may write; `synod param issuers` closes it');
   metrics.watch(replica, config.member);
-  // [OPS-9] An observer needs no backup. With an application, only a backup that holds the log counts.
+  // An observer needs no backup. With an application, only a backup that holds the log counts.
   metrics.backupAgeMs = () => {
     if (role.transport.self === null) return 0;
     const noted = readNote(config);

@@ -137,13 +137,13 @@ export class EvidenceBook implements EvidenceSource {
     return [...this.#pieces.values()];
   }
 
-  /** [WHY-9] Returns the members against whose current key evidence is stored. */
+  /** Returns the members against whose current key evidence is stored. */
   guiltyAmong(members: EpochDocument['members']): ReplicaId[] {
     const keys = new Set(this.pieces.map(({ publicKey }) => toHex(publicKey)));
     return keys.size === 0 ? [] : members.flatMap(({ id, publicKey }) => (keys.has(toHex(publicKey)) ? [id] : []));
   }
 
-  /** [CON-10] Returns one piece against each guilty member, the smallest first, as far as they fit into a report. */
+  /** Returns one piece against each guilty member, the smallest first, as far as they fit into a report. */
   against(members: EpochDocument['members']): Bytes[] {
     const pieces = members.flatMap(({ publicKey }) => this.#smallest.get(toHex(publicKey)) ?? []);
     let bytes = 0;

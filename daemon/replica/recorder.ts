@@ -149,7 +149,7 @@ export class Recorder implements StepRecorder {
 
   // ---- what the loop calls ----------------------------------------------------------------------------------------
 
-  /** [FLR-2] Encodes the inputs before the step, so that they can be recorded even if the core throws. */
+  /** Encodes the inputs before the step, so that they can be recorded even if the core throws. */
   before(core: RecordedCore, inputs: readonly Input[], now: Millis): void {
     this.#running = null;
     if (this.#closed) return;
@@ -216,7 +216,7 @@ export class Recorder implements StepRecorder {
     await this.#closeFile();
   }
 
-  /** [DISK-3] Pauses recording for `ms` and closes the file, so that deleting the file frees its space. */
+  /** Pauses recording for `ms` and closes the file, so that deleting the file frees its space. */
   async rest(ms: number): Promise<void> {
     if (this.#segment !== null) this.#end('disk-slow', null);
     this.#pause('disk-slow', ms);
@@ -237,7 +237,7 @@ export class Recorder implements StepRecorder {
     this.#options.meter.count('synod_recorder_missed_total', { why: this.#gap });
   }
 
-  /** [FLR-4] True if a record of this size can be written. Starts the next segment if necessary. */
+  /** True if a record of this size can be written. Starts the next segment if necessary. */
   #hasPositionFor(core: RecordedCore, bytes: number): boolean {
     const segment = this.#segment;
     if (segment !== null && this.#waiting + bytes > RECORDER_LIMITS.waitingBytesMax + segment.start) {
@@ -307,7 +307,7 @@ export class Recorder implements StepRecorder {
     return false;
   }
 
-  /** [FLR-4] Counts the error and logs it once. Recording continues with the next segment. */
+  /** Counts the error and logs it once. Recording continues with the next segment. */
   #failed(error: unknown): void {
     const code = error instanceof Error && 'code' in error ? String(error.code) : 'internal';
     this.#options.meter.count('synod_recorder_errors_total', { code });
@@ -401,7 +401,7 @@ export class Recorder implements StepRecorder {
     return parts;
   }
 
-  /** [FLR-4] Deletes the oldest segments until a full new one fits. Returns the new segment's number. */
+  /** Deletes the oldest segments until a full new one fits. Returns the new segment's number. */
   async #makeRoom(): Promise<number> {
     const { folder, bytesMax } = this.#options;
     const segments = await folder.list();

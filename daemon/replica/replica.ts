@@ -290,7 +290,7 @@ export class Replica implements PeerEvents {
     this.#transport?.punish(from, code, what === 'message');
   }
 
-  /** [OPS-3] Returns the event with names for the log, because a member's number is valid for one epoch only. */
+  /** Returns the event with names for the log, because a member's number is valid for one epoch only. */
   #withNames(event: Ready['events'][number]) {
     if (event.type === 'view-entered') return { ...event, primary: this.#nameOf(event.primary) };
     return event.type === 'transferring-leadership' ? { ...event, to: this.#nameOf(event.to) } : { ...event };
@@ -316,7 +316,7 @@ export class Replica implements PeerEvents {
     this.#setAlarm();
   }
 
-  /** [SHARE-5] [WHY-12] Updates the gauges of throttled peers and of the uplink, at most once in `reportMs`. */
+  /** [SHARE-5] Updates the gauges of throttled peers and of the uplink, at most once in `reportMs`. */
   #reportLoad(): void {
     const { meter, logger, clock } = this.#parts;
     if (clock.now() - this.#reported.at < SHARE_LIMITS.reportMs) return;
@@ -368,7 +368,7 @@ export class Replica implements PeerEvents {
 
   // ---- requests of peers that are behind ---------------------------------------------------------------------------
 
-  /** [LIVE-1] Answers this replica's own request. Returns null if the log lacks the data, or is damaged (DMG-2). */
+  /** [LIVE-1] Answers this replica's own request. Returns null if the log lacks the data, or is damaged. */
   async #askLog(request: FetchRequest): Promise<FetchAnswer | null> {
     try {
       return await this.#server.answer(request);
@@ -400,7 +400,7 @@ export class Replica implements PeerEvents {
         charge(elapsed() + SHARE_PRICES.read + SHARE_PRICES.byteOut * bytes - advanceMs);
       })
       .catch((error: unknown) => {
-        // [DMG-2] The log has reported its damage, and the peer will ask another member.
+        // The log has reported its damage, and the peer will ask another member.
         if (error instanceof StorageError) charge(-advanceMs);
         else if (!this.#stopped) this.#die(error);
       })

@@ -14,7 +14,7 @@ import type { Logger } from '../ports.ts';
 const SAVE_MS = 10_000;
 const FILE_BYTES_MAX = 1 << 20;
 
-/** [CON-17] Loads the incidents, and keeps saving them. Setting the file's time needs neither a sync nor free space. */
+/** Loads the incidents, and keeps saving them. Setting the file's time needs neither a sync nor free space. */
 export async function openIncidents(dataDir: string, name: string, logger: Logger) {
   const path = join(dataDir, 'incidents.json');
   const stored = await read(path).catch((error): IncidentList => {

@@ -40,7 +40,7 @@ export function createLogs({ level, format, member }: LoggingOptions): Logs {
   return { logger: pino(options, { write }), flush: () => output.flush() };
 }
 
-/** [OPS-4] Applies the log level of the config file. The result is logged at any level. */
+/** Applies the log level of the config file. The result is logged at any level. */
 export function reloadLevel(logger: Logger, file: string): void {
   const config = loadConfig(file);
   const from = logger.level;

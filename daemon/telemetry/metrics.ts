@@ -134,7 +134,7 @@ export class Metrics implements Meter {
     this.registry.clear();
   }
 
-  /** [OPS-3] Removes the gauges of former members, which would keep an alert firing. Evidence stays. */
+  /** Removes the gauges of former members, which would keep an alert firing. Evidence stays. */
   #forgetAllBut(names: readonly string[]): void {
     for (const [name, series] of this.#series) {
       if (series.type !== 'gauge' || name === 'synod_evidence_kept') continue;

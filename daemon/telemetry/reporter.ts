@@ -163,12 +163,12 @@ export class Reporter {
     return this.#parts.incidents.list;
   }
 
-  /** [CON-9] Keeps asking the members, so that this node's alerts also know what the users of the others get. */
+  /** Keeps asking the members, so that this node's alerts also know what the users of the others get. */
   scraped(): void {
     this.#pollsUntil = performance.now() + SCRAPE_MS;
   }
 
-  /** [WHY-18] True if this node's application is overdue, and at least one honest member's is ahead and in time. */
+  /** True if this node's application is overdue, and at least one honest member's is ahead and in time. */
   #isLagging({ app, state }: Pick<Report, 'app' | 'state'>): boolean {
     const { document } = this.#parts.replica;
     const limitMs = overdueMs(document.parameters.viewTimeoutMs);
@@ -188,7 +188,7 @@ export class Reporter {
     return self < document.members.length;
   }
 
-  /** [CON-9] Asks the other members only for a reader, or while something is wrong. */
+  /** Asks the other members only for a reader, or while something is wrong. */
   #look(): NetworkSnapshot {
     const now = performance.now();
     this.#noteEpoch();

@@ -1,4 +1,4 @@
-// [WHY-13] Counts what the users of one node ask for and what they get. The client API, the HTTP API and the
+// Counts what the users of one node ask for and what they get. The client API, the HTTP API and the
 // application's own submitter call `begin` when a request arrives, and its result when the answer is known.
 // The meter knows no causes, so it also sees an outage that nobody has thought of.
 //

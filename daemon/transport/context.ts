@@ -68,7 +68,7 @@ export class Context {
   handshakeRefused(code: string, address: string, direction: 'in' | 'out', peer?: string): void {
     this.tally.count('synod_transport_handshakes_refused_total', { direction, code: label(code) });
     const fields = { code: printable(code), address, direction, peer };
-    // [WHY-20] The reason of our own dials has its own line, which strangers cannot hide.
+    // The reason of our own dials has its own line, which strangers cannot hide.
     if (direction === 'out') this.log.debug(fields, 'handshake refused');
     else this.#refusals.warn(fields, 'handshake refused', this.now());
   }

@@ -105,7 +105,7 @@ const TEST_PINGS = 32;
 const TEST_PAYLOAD = Buffer.alloc(125);
 
 /**
- * [WHY-22] True if a new connection opens, and then loses a burst of 4 KiB. No backlog waits in front of this burst,
+ * True if a new connection opens, and then loses a burst of 4 KiB. No backlog waits in front of this burst,
  * and a slow opening extends its time. So a full or thin uplink passes the test.
  */
 export function losesLargePackets(target: Omit<DialOptions, 'opened' | 'failed'>): Promise<boolean> {

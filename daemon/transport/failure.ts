@@ -51,7 +51,7 @@ export class PeerFailure {
   }
 
   /**
-   * [WHY-20] Logs the reason when it changes. `known`: a problem that needs no dial. `isStuck`:
+   * Logs the reason when it changes. `known`: a problem that needs no dial. `isStuck`:
    * a lane of a connected peer is silent.
    */
   sweep(now: number, known: string | null, isStuck: boolean): void {
@@ -66,7 +66,7 @@ export class PeerFailure {
     this.#logged = code ?? problem;
   }
 
-  /** [WHY-22] Tests whether the path loses large packets, and counts the losses in a row. One test runs at a time. */
+  /** Tests whether the path loses large packets, and counts the losses in a row. One test runs at a time. */
   async #test(): Promise<void> {
     const { now, options } = this.#context;
     this.#testAt = Number.POSITIVE_INFINITY;

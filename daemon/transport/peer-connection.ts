@@ -138,7 +138,7 @@ export class PeerConnection {
     return this.#live === undefined || now - this.#live.connection.provenAt > 2 * this.#context.options.pingIntervalMs;
   }
 
-  /** [WHY-22] Tests the path on a separate connection. False if only the peer dials. */
+  /** Tests the path on a separate connection. False if only the peer dials. */
   async losesLargePackets(): Promise<boolean> {
     const { url, tls, credentials } = this.#parts;
     const { options } = this.#context;

@@ -331,7 +331,7 @@ export class Transport implements PeerTransport {
       },
       down: (code) => {
         this.#context.tally.count('synod_transport_disconnects_total', { peer: name });
-        // [OPS-10]
+        // A member that has shut down cleanly is reported as stopped.
         failure.hasLeft = code === 'peer: going-away';
         if (failure.hasLeft) this.#context.tally.count('synod_transport_shutdowns_total');
         this.#context.log.info({ peer: name, code: printable(code) }, 'peer disconnected');

@@ -43,7 +43,7 @@ export class Processes {
   }
 
   /**
-   * [OPS-1] Returns the addresses of processes that ran at the same time.
+   * Returns the addresses of processes that ran at the same time.
    * Late packets of a dead process answer no new challenge.
    */
   concurrent(now: number): string[] {

@@ -53,7 +53,7 @@ export interface ReplayedStep extends RecordedStep {
   readonly threw: string;
 }
 
-/** [FLR-5] The first difference from the recording. */
+/** The first difference from the recording. */
 export interface Difference {
   /** Null: the state after the last step of the segment. */
   readonly name: StepName | null;

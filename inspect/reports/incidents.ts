@@ -92,7 +92,7 @@ interface Open {
   troubleMs: number;
 }
 
-/** [CON-15] Builds one node's list of incidents from its network snapshots. The top of this file gives the rules. */
+/** Builds one node's list of incidents from its network snapshots. The top of this file gives the rules. */
 export class Incidents {
   readonly #name: string;
   readonly #log: (event: 'began' | 'ended', incident: KeptIncident) => void;
@@ -203,7 +203,7 @@ function isPartOf(incident: KeptIncident, graver: KeptIncident): boolean {
 const clausesOf = (words: string): string[] => words.split('; ', 8);
 const FIGURES = /(^| )\d[\d.,]*( (ms|s|min|h|days)\b)?/g;
 
-/** [CON-16] Joins the members' lists, by name. Confirmed incidents come first, and among them the newest. */
+/** Joins the members' lists, by name. Confirmed incidents come first, and among them the newest. */
 export function tellIncidents(lists: ReadonlyMap<string, IncidentList>, oneHonest: number, now: number): ToldIncidents {
   const all = [...lists].flatMap(([by, { at, incidents }]) => {
     // A small difference is the age of the answer, and no wrong clock.

@@ -96,7 +96,7 @@ export const blockEntry = (header: BlockHeader, hash: string, { members }: Epoch
   transactions: header.transactionCount,
 });
 
-/** [CON-6] Returns null unless the change would end this epoch. Only valid signatures count. */
+/** Returns null unless the change would end this epoch. Only valid signatures count. */
 export function changeOf(
   from: ChangeUnderWay['from'],
   control: Control,

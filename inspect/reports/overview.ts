@@ -197,7 +197,7 @@ export class Overview {
       ...unheard.flatMap(({ who }) => who).map((name) => toldOf(unheardOf(name, answers))),
       ...said.filter(({ code }) => code === 'uplink-full'),
     ];
-    // [WHY-16] Only a proof overrules what users get.
+    // Only a proof overrules what users get.
     const fork = { code: 'stopped', words: 'no receipt can be trusted', isOutage: true } as const;
     return { ...found, margin, causes, ...(causes[0]?.code === 'fork' && fork) };
   }

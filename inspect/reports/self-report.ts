@@ -15,7 +15,7 @@ import { describeCause, formatterOf } from '../why/words.ts';
 
 export const COMMITS_MAX = 4;
 /**
- * [CON-11] The bytes of all evidence in one report. Two votes take about 330, so f culprits of the largest network fit.
+ * The bytes of all evidence in one report. Two votes take about 330, so f culprits of the largest network fit.
  */
 export const REPORTED_EVIDENCE_BYTES_MAX = 16 << 10;
 /** One report serves all queries for this long, because making it walks the pool. */
@@ -41,7 +41,7 @@ const schema = reportSchema.extend({
   certificate: bytes.nullable(),
   header: bytes.nullable(),
   commits: z.array(z.object({ height: count, ms: count })).max(COMMITS_MAX),
-  /** [CON-10] One piece against each member in `explanation.proven`, as far as they fit. */
+  /** One piece against each member in `explanation.proven`, as far as they fit. */
   evidence: z
     .array(bytes)
     .max(MEMBERS_MAX)

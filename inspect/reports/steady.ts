@@ -38,7 +38,7 @@ export class Steady {
     return this.#differsSince !== null;
   }
 
-  /** [CON-8] Returns the judgement to show. `now` is monotonic. */
+  /** Returns the judgement to show. `now` is monotonic. */
   next(fresh: Judgement, now: number): Judgement {
     const latest = { ...fresh, causes: this.#withFlapping(fresh.causes, now) };
     const shown = this.#shown;

@@ -38,18 +38,18 @@ export type Cause = ReplicaCause | NetworkCause;
 /** Causes that one replica can detect alone. */
 export type ReplicaCause =
   | About<'draining'>
-  /** [OPS-1] Two processes use this member's key at once. `addresses` are their IP addresses. */
+  /** Two processes use this member's key at once. `addresses` are their IP addresses. */
   | (About<'duplicate-process'> & { readonly addresses: readonly string[] })
   /** [SHARE-5] These peers ask for more than their share of this replica's time. */
   | About<'throttled'>
-  /** [WHY-12] The uplinks of these members stay full. This limits the rate, and is no fault. */
+  /** The uplinks of these members stay full. This limits the rate, and is no fault. */
   | About<'uplink-full'>
-  /** [DMG-1] A part of this node's stored data is damaged. */
+  /** A part of this node's stored data is damaged. */
   | (About<'damaged'> & Damage)
   | (About<'application'> & AppTrouble)
   /** A block or a query waits `ms` for the application. */
   | (About<'app-slow'> & { readonly ms: number })
-  /** [WHY-24] No quorum has lately signed this node's state. */
+  /** No quorum has lately signed this node's state. */
   | About<'unproved'>
   /**
    * [APP-24] The log outgrows its limits, because the application needs all blocks,
@@ -107,7 +107,7 @@ export type ReplicaCause =
   /** These members say that their disks are nearly full. Up to `lowMax` of them are only a warning. */
   | (About<'disk-low'> & { readonly lowMax: number })
   /**
-   * [WHY-6] The wall clock of this replica (`who`) is `offMs` ahead (negative: behind).
+   * The wall clock of this replica (`who`) is `offMs` ahead (negative: behind).
    * The other clocks date the blocks meanwhile (BLK-9).
    */
   | (About<'clock-off'> & { readonly offMs: number })
@@ -131,15 +131,15 @@ export type ReplicaCause =
   /** The event loop or disk of this replica (`who`) stalled. `since`: the end of the stall. */
   | (About<'stalled'> & { readonly what: 'loop' | 'disk'; readonly ms: number })
   /**
-   * [WHY-9] The primary (`who`) has proposed two blocks for one height. `from`:
+   * The primary (`who`) has proposed two blocks for one height. `from`:
    * the peers that vote for the other block.
    */
   | (About<'two-proposals'> & { readonly height: Height; readonly from: readonly ReplicaId[] })
   /**
-   * [WHY-9] These have signed two statements that contradict each other. The proof is kept, and they are still members.
+   * These have signed two statements that contradict each other. The proof is kept, and they are still members.
    */
   | About<'proven-faulty'>
-  /** [WHY-8] These members answer, but their votes do not arrive. */
+  /** These members answer, but their votes do not arrive. */
   | About<'not-voting'>
   /** Both replicas reach a quorum, but not each other, or only with small frames. */
   | (About<'link-down'> & { readonly pairs: readonly (readonly [ReplicaId, ReplicaId])[] })
@@ -157,15 +157,15 @@ export type NetworkCause =
   | (About<'cut-off'> & Counted)
   /** Enough replicas run, but no quorum of them is connected. */
   | (About<'split'> & Counted & { readonly groups: readonly (readonly ReplicaId[])[] })
-  /** [WHY-17] These replicas ask for a view that too few others want, and do not vote meanwhile. */
+  /** These replicas ask for a view that too few others want, and do not vote meanwhile. */
   | (About<'asks-alone'> & { readonly view: View })
   /** [APP-30] These members run other code than most, and the chain does not say which is right. */
   | About<'app-code'>
   /** [APP-11] These members run no application, and the others are too few to certify a state. */
   | (About<'app-missing'> & Counted)
-  /** [WHY-8] These members report no trouble, but their signatures of the state do not arrive. */
+  /** These members report no trouble, but their signatures of the state do not arrive. */
   | About<'not-signing'>
-  /** [WHY-23] Users of these members get this error. */
+  /** Users of these members get this error. */
   | (About<'requests-fail'> & { readonly answer: string })
   /** None of those that were asked answers. */
   | About<'unreachable'>;
@@ -176,7 +176,7 @@ interface About<Code extends string> {
   readonly code: Code;
   readonly who: readonly ReplicaId[];
   readonly since: Millis | null;
-  /** [WHY-21] Only for a cause about connections. */
+  /** Only for a cause about connections. */
   readonly reasons?: readonly Reason[];
 }
 
@@ -214,10 +214,10 @@ export interface Diagnosis {
   readonly state: ReplicaState;
   /** The most urgent cause comes first. Empty if nothing is wrong. */
   readonly causes: readonly ReplicaCause[];
-  /** [WHY-18] True if this replica can serve a user now. */
+  /** True if this replica can serve a user now. */
   readonly ready: boolean;
   readonly action: Action | null;
-  /** [WHY-8] The members that vote as this replica sees them, and how many more may fail. */
+  /** The members that vote as this replica sees them, and how many more may fail. */
   readonly margin: Margin;
 }
 
@@ -241,7 +241,7 @@ export const notReadyCodes = [
 type NotReady = Extract<Cause, { readonly code: (typeof notReadyCodes)[number] }>;
 
 /**
- * [WHY-18] Returns the cause for which a load balancer should avoid this replica, if any. All replicas change the view
+ * Returns the cause for which a load balancer should avoid this replica, if any. All replicas change the view
  * together, and keep the submissions meanwhile. All applications may fall behind together, and still answer queries:
  * that counts only if the others are ahead.
  */
@@ -256,7 +256,7 @@ export function notReadyOf(causes: readonly Cause[], { explanation: { at, baseTi
   });
 }
 
-/** [WHY-10] False for a cause that leaves a replica healthy. */
+/** False for a cause that leaves a replica healthy. */
 export const isFault = ({ code }: Cause): boolean => code !== 'uplink-full';
 
 export function diagnose(report: Report): Diagnosis {
@@ -281,7 +281,7 @@ export function diagnose(report: Report): Diagnosis {
 }
 
 /**
- * [WHY-2] True if the peer is connected and sent a message within two view timeouts.
+ * True if the peer is connected and sent a message within two view timeouts.
  * A dead connection may still look open.
  */
 export function answers({ at, baseTimeoutMs }: Explanation, { connected, heardAt }: PeerView): boolean {
@@ -312,7 +312,7 @@ function stateOf({ phase }: Explanation, causes: readonly Cause[]): ReplicaState
   return phase === 'catching-up' ? 'ordering' : phase;
 }
 
-/** [WHY-24] Returns what the trial of the application has found. */
+/** Returns what the trial of the application has found. */
 function appCausesOf(report: Report): ReplicaCause[] {
   const { app, state, explanation } = report;
   const own = { who: [explanation.self], since: null };
@@ -343,7 +343,7 @@ function causesOf(report: Report): ReplicaCause[] {
   // [REC-1] A quarantine comes first: no other repair lets the replica vote.
   let causes: ReplicaCause[] = quarantineOf(explanation);
   const noQuorum = noQuorumOf(explanation, away);
-  // [WHY-3] The local disk comes next, unless a quorum or a working set is missing.
+  // The local disk comes next, unless a quorum or a working set is missing.
   const ownDisk = ownDiskOf(report);
   const { proven } = explanation;
   const guilty: ReplicaCause[] = proven.length > 0 ? [{ code: 'proven-faulty', who: proven, since: null }] : [];
@@ -358,7 +358,7 @@ function causesOf(report: Report): ReplicaCause[] {
   for (const wait of explanation.phase === 'quarantine' ? [] : waits) {
     const late = at - wait.since > patienceMs(explanation);
     const { missing, otherwise = [] } = wait;
-    // [WHY-9] Those that voted for another block are honest, or liars that another cause names.
+    // Those that voted for another block are honest, or liars that another cause names.
     const silent = missing.filter((id) => !otherwise.includes(id));
     const cause = twoProposalsOf(explanation, wait) ?? causeOf(explanation, wait, present(silent), late);
     // One block in flight represents all, because they wait for the same thing.
@@ -395,7 +395,7 @@ function causesOf(report: Report): ReplicaCause[] {
 
 /**
  * Adds the reasons of failed connections.
- * [WHY-22] A peer that answers only in small frames is a cause of its own, and explains waits.
+ * A peer that answers only in small frames is a cause of its own, and explains waits.
  */
 function withFailures(report: Report, causes: readonly ReplicaCause[]): ReplicaCause[] {
   const { explanation } = report;
@@ -419,7 +419,7 @@ export function withReasons<C extends Cause>(cause: C, claims: readonly Reason[]
   return claims.length === 0 ? cause : { ...cause, reasons: reasonsOf(claims, liarsMax) };
 }
 
-/** [WHY-11] True if so many disks are low that only control and grant transactions are ordered. */
+/** True if so many disks are low that only control and grant transactions are ordered. */
 export const isDiskStop = (cause: Cause): boolean => cause.code === 'disk-low' && cause.who.length > cause.lowMax;
 
 /**
@@ -432,7 +432,7 @@ function withLowDisks({ disks: { low, lowMax } }: Explanation, causes: ReplicaCa
   return isDiskStop(cause) ? [cause, ...causes.filter(({ code }) => code !== 'proposal-missing')] : [...causes, cause];
 }
 
-/** [WHY-9] More than f votes for another block: one of them is honest, and votes for what the primary has signed. */
+/** More than f votes for another block: one of them is honest, and votes for what the primary has signed. */
 function twoProposalsOf(
   { primary, peers }: Explanation,
   { otherwise = [], need, height, since }: Wait,
@@ -502,7 +502,7 @@ function stalledOf(explanation: Explanation): ReplicaCause | null {
 }
 
 /**
- * [WHY-6] Returns a cause if this replica's wall clock differs from those of its peers by more than the chain allows.
+ * Returns a cause if this replica's wall clock differs from those of its peers by more than the chain allows.
  */
 function clockOffOf({ self, clock }: Explanation): ReplicaCause | null {
   const offMs = clock?.offMs ?? 0;
@@ -606,7 +606,7 @@ export function actionOf(causes: readonly Cause[]): Action | null {
 }
 
 /**
- * [WHY-21] If a connection fails for a known reason, the action removes that reason.
+ * If a connection fails for a known reason, the action removes that reason.
  * It never concerns a membership or a key.
  */
 export function actionFor(cause: Cause): Action | null {

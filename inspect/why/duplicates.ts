@@ -25,7 +25,7 @@ export const duplicatesOf = ({ explanation, duplicates = [] }: Report): Duplicat
     return found === undefined ? [] : [causeOf(replica, found.addresses)];
   });
 
-/** [OPS-2] Returns only the members and addresses that more than `liarsMax` replicas report. */
+/** Returns only the members and addresses that more than `liarsMax` replicas report. */
 export function confirmedDuplicates(
   respondents: readonly { readonly replica: ReplicaId; readonly diagnosis: Diagnosis }[],
   liarsMax: number,

@@ -127,7 +127,7 @@ const NEARLY_ALL = 4;
 const SLOW_WRITE_MS = 100;
 
 /**
- * [WHY-14] Returns what users get, and the causes in order of importance.
+ * Returns what users get, and the causes in order of importance.
  * The table at the top of this file gives the rules.
  */
 export function judge(input: HealthInput): Judgement {
@@ -238,7 +238,7 @@ class Reports {
     return this.#leaveNoQuorum(failing) ? outage('uncertified', 'no result can be proved') : null;
   }
 
-  /** [WHY-23] Returns the status if users fail, for the kind of request that is worst off. Otherwise null. */
+  /** Returns the status if users fail, for the kind of request that is worst off. Otherwise null. */
   unserved(): ServiceStatus | null {
     const all = this.#users.flatMap(({ kind, failing, served, answer }) => {
       const names = distinct(failing, 'name');
@@ -525,7 +525,7 @@ function toldOf(said: NamedCause, all: readonly NamedCause[], formatter: Formatt
   };
 }
 
-/** [WHY-16] Returns the sentence, and its colour. With a warning there is a cause, but no outage. */
+/** Returns the sentence, and its colour. With a warning there is a cause, but no outage. */
 export function healthStatusOf({ code, words, isOutage, causes, margin }: Judgement) {
   const [first] = causes;
   const action = first?.action?.words ?? null;

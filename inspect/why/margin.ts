@@ -32,7 +32,7 @@ const votelessCodes: readonly ReplicaCause['code'][] = [
   'disk-slow',
 ];
 
-/** [WHY-8] Returns the margin as one replica sees it. `causes`: that replica's own causes. */
+/** Returns the margin as one replica sees it. `causes`: that replica's own causes. */
 export function marginOf(
   { explanation, app, state }: Report,
   answering: readonly PeerView[],
@@ -69,12 +69,12 @@ export const marginForm = <Name>({ voting, mayFail, members }: Margin, nameOf: (
   mayFail,
 });
 
-/** [WHY-8] True if no vote of this peer has arrived for longer than a view timeout. */
+/** True if no vote of this peer has arrived for longer than a view timeout. */
 const isSilent = ({ at, baseTimeoutMs }: Explanation, { votes }: PeerView): boolean =>
   votes !== null && votes.silentSince !== null && at - votes.silentSince > baseTimeoutMs;
 
 /**
- * [WHY-8] Returns the peers that answer but do not vote. If they leave no quorum, this replica is the one out of step.
+ * Returns the peers that answer but do not vote. If they leave no quorum, this replica is the one out of step.
  */
 export function voteless(explanation: Explanation, answering: readonly PeerView[]): readonly PeerView[] {
   const { phase, peers, quorum } = explanation;

@@ -50,7 +50,7 @@ export interface NetworkDiagnosis {
   /** The most severe cause comes first. */
   readonly causes: readonly NamedCause[];
   readonly action: Action | null;
-  /** [WHY-8] The members that vote according to the reports, and how many more may fail. */
+  /** The members that vote according to the reports, and how many more may fail. */
   readonly margin: Margin;
   /** Every replica that was asked. The diagnosis is null if it did not answer. */
   readonly replicas: readonly { readonly replica: ReplicaId; readonly diagnosis: Diagnosis | null }[];
@@ -100,7 +100,7 @@ export function diagnoseNetwork({
   // more than f quarantines, or a missing working set, stop a network even if a quorum answers.
   const first = own.filter(({ cause, isClaim }) => firstCodes.includes(cause.code) && !isClaim);
   const disks = own.filter(({ cause }) => cause.code === 'disk-low');
-  const isFull = disks.some(({ cause }) => isDiskStop(cause)); // WHY-11
+  const isFull = disks.some(({ cause }) => isDiskStop(cause));
   const others = [...own.filter((each) => !first.includes(each) && !disks.includes(each)), ...states];
   const set = first.find(({ cause }) => cause.code === 'working-set')?.cause.who ?? [];
   const guilty = respondents.flatMap(({ explanation }) => explanation.proven);
@@ -122,7 +122,7 @@ export function diagnoseNetwork({
     (id) => !isNamed(id) && respondents.some((each) => each.replica === id && each.report.state),
   );
   if (who.length > 0) causes.push({ cause: { code: 'not-signing', who, since: null }, by: [] });
-  causes.sort((a, b) => Number(isFault(b.cause)) - Number(isFault(a.cause))); // WHY-12
+  causes.sort((a, b) => Number(isFault(b.cause)) - Number(isFault(a.cause)));
   const main = respondents.filter(({ replica }) => network.inQuorum.has(replica));
   return {
     state: network.stopped || isFull || set.length > 0 ? 'stopped' : stateOf(main, network),
@@ -142,7 +142,7 @@ export function diagnoseNetwork({
 }
 
 /**
- * [WHY-8] True if the replica votes, according to itself and most others. False if any replica has evidence against it.
+ * True if the replica votes, according to itself and most others. False if any replica has evidence against it.
  */
 function isVoting(id: ReplicaId, respondents: readonly Respondent[], { out }: Connectivity): boolean {
   if (out.has(id) || respondents.some(({ explanation }) => explanation.proven.includes(id))) return false;
@@ -178,7 +178,7 @@ function lessAway(cause: Cause, set: readonly ReplicaId[]): Cause[] {
 }
 
 /**
- * [WHY-9] Removes the guilty members from a cause about connections.
+ * Removes the guilty members from a cause about connections.
  * The others have closed those connections on purpose.
  */
 function lessGuilty(cause: Cause, guilty: readonly ReplicaId[]): Cause[] {
@@ -335,7 +335,7 @@ function groupsOf(respondents: readonly Respondent[]): ReplicaId[][] {
 const losesLarge = ({ claims }: Respondent, to: ReplicaId): boolean =>
   claims.some(({ code, who }) => code === 'small-frames' && who.includes(to));
 
-/** [WHY-22] A path that loses large packets also loses the reports, so its other end may be `hidden`. */
+/** A path that loses large packets also loses the reports, so its other end may be `hidden`. */
 function brokenPairs(respondents: readonly Respondent[], hidden: readonly ReplicaId[]): [ReplicaId, ReplicaId][] {
   return respondents.flatMap((a, index) => {
     const isBroken = (b: Respondent) => !hearEachOther(a, b) || losesLarge(a, b.replica) || losesLarge(b, a.replica);
@@ -382,7 +382,7 @@ function ownCauses(respondents: readonly Respondent[], connections: Connectivity
       if (!isOwn && (stopped || out.has(respondent.replica))) continue;
       // These count members that are down or cut off, too.
       const isWhole = isOwn || cause.code === 'disk-low' || cause.code === 'working-set';
-      // [WHY-8] Named only if most of the others say so: one alone may have missed its votes.
+      // Named only if most of the others say so: one alone may have missed its votes.
       const isHeard = (id: ReplicaId) => cause.code === 'not-voting' && isVoting(id, respondents, connections);
       const who = isWhole
         ? cause.who
@@ -398,7 +398,7 @@ function ownCauses(respondents: readonly Respondent[], connections: Connectivity
   return [...found.values()].sort((a, b) => b.by.length - a.by.length);
 }
 
-/** [WHY-17] A request for a view that the others do not share says something about its sender only. */
+/** A request for a view that the others do not share says something about its sender only. */
 const aloneOf = (cause: ReplicaCause, { replica }: Respondent): Cause =>
   cause.code === 'view-change' && (cause.stage === 'asked' || cause.stage === 'opening')
     ? { code: 'asks-alone', who: [replica], since: cause.since, view: cause.view }
@@ -411,7 +411,7 @@ const isRunning = (cause: Cause): boolean => isStage(cause, 'promise', 'vote');
 const isElection = (cause: Cause): boolean => isRunning(cause) || isStage(cause, 'leader');
 
 /**
- * [WHY-4] True if this cause only follows from another:
+ * True if this cause only follows from another:
  * a reported broken connection, a missing working set, or a running election.
  */
 function isFollowing(
@@ -427,13 +427,13 @@ function isFollowing(
 }
 
 /**
- * [WHY-4] True if a replica reports that it cannot vote or propose. That explains a view change which no member delays.
+ * True if a replica reports that it cannot vote or propose. That explains a view change which no member delays.
  */
 const somebodyLacks = (respondents: readonly Respondent[]): boolean =>
   respondents.some(({ diagnosis }) => diagnosis.causes.some(({ code }) => lackingCodes.includes(code)));
 
 /**
- * [WHY-4] Counts the backups that say why their own votes are late.
+ * Counts the backups that say why their own votes are late.
  * If a quorum needs one of them, any primary would be late.
  */
 const hinderedBackups = (primary: readonly ReplicaId[], respondents: readonly Respondent[]): number =>
@@ -476,7 +476,7 @@ function merged(
   return { who: [...new Set([...before.who, ...who])].sort(byId), since: earlier };
 }
 
-/** [WHY-4] True if the blamed replica reports a problem of its own that explains this cause. */
+/** True if the blamed replica reports a problem of its own that explains this cause. */
 function isExplained(cause: Cause, blamed: ReplicaId, respondents: readonly Respondent[]): boolean {
   const other = respondents.find(({ replica }) => replica === blamed);
   if (other === undefined) return false;

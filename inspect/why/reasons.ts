@@ -8,7 +8,7 @@ import type { ReplicaId } from '../../protocol/base/types.ts';
 import type { Report } from './diagnosis.ts';
 
 /**
- * [WHY-20] Each reason, with the errors and close codes that show it. `peer: ` marks the other end's text.
+ * Each reason, with the errors and close codes that show it. `peer: ` marks the other end's text.
  * A diagnosis keeps this order.
  */
 const signs = {
@@ -57,7 +57,7 @@ export const claimsOf = ({ explanation: { self, peers }, failures = [] }: Report
   });
 
 /**
- * [WHY-21] Unites equal claims, the confirmed ones first.
+ * Unites equal claims, the confirmed ones first.
  * Omits a claim about a member for which another reason is confirmed.
  */
 export function reasonsOf(claims: readonly Reason[], liarsMax: number): Reason[] {

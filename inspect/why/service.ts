@@ -38,7 +38,6 @@ const requestsSchema = z.object({
   users: z.array(userSchema).max(LISTED_USERS + OUTAGE_USERS),
 });
 
-/** [WHY-13] */
 export const serviceSchema = z.object({
   waitingMs: count.describe('The wait of the oldest submission that could be ordered.'),
   quietMs: count.nullable().describe('The time since a block with submissions was decided here.'),
@@ -77,7 +76,7 @@ export function byName(seen: readonly SeenUser[]): SeenUser[][] {
 }
 
 /**
- * [WHY-23] Sorts the users of one kind of request. A failure ends if other members have served the user since.
+ * Sorts the users of one kind of request. A failure ends if other members have served the user since.
  * If those members may all be liars, the user still counts as `retrying`, or as failing if that is better attested.
  * `served` has only the answers since the failures began, because earlier ones say nothing about an outage.
  */

@@ -1,7 +1,7 @@
 // Turns a diagnosis into text: one sentence for each cause and action, without the full stop. The commands, the HTTP
 // API and the pages all use these sentences. Programs read the codes instead, so a sentence may change.
 //
-// [WHY-5] A report is untrusted, and its text could hold control characters for a terminal. So names and kinds are made
+// A report is untrusted, and its text could hold control characters for a terminal. So names and kinds are made
 // printable here, and a list shows at most twelve names.
 
 import { printable } from '../../protocol/base/printable.ts';
@@ -70,7 +70,7 @@ export function describeHealthy(
   return `${votes}${states[state]} ${describePosition(explanation, formatter)}${describeChainAhead(explanation)}`;
 }
 
-/** [WHY-8] `4 of 4 vote; 1 more may fail`. */
+/** `4 of 4 vote; 1 more may fail`. */
 export function describeMargin(margin: Margin): string {
   const { voting, members, votesCounted } = margin;
   return `${voting.length} of ${members} ${votesCounted ? 'vote' : 'answer'}; ${describeMayFail(margin)}`;
@@ -79,7 +79,7 @@ export function describeMargin(margin: Margin): string {
 export const describeMayFail = ({ mayFail }: Margin): string =>
   mayFail === 0 ? 'no further replica may fail' : `${mayFail} more may fail`;
 
-/** [WHY-7] An addition to a headline while blocks are ordered; empty if the chain is not ahead. */
+/** An addition to a headline while blocks are ordered; empty if the chain is not ahead. */
 function describeChainAhead(explanation: Explanation): string {
   const aheadMs = explanation.clock?.chainAheadMs ?? 0;
   return aheadMs === 0 ? '' : `; the chain is ${age(aheadMs)} ahead of the clocks, and goes on`;
@@ -103,7 +103,7 @@ export function describeCause(cause: Cause, formatter: Formatter): string {
   return [describeWithoutReasons(cause, formatter), ...reasons].join('; ');
 }
 
-/** [WHY-21] Says why connections fail. If the reason is not confirmed, names the members that claim it. */
+/** Says why connections fail. If the reason is not confirmed, names the members that claim it. */
 function describeReason({ code, who, by, isConfirmed, builds }: Reason, formatter: Formatter): string {
   const them = named(who, formatter);
   const sayers = named(by, formatter);
@@ -356,7 +356,7 @@ function detailOf({ code, reason, about, answer, part, transaction = '' }: Actio
   return `; if one is already running, ${reason ? 'check its address and port' : 'it hangs or its network is broken'}`;
 }
 
-/** Describes a peer's last message, and [WHY-8] how many of its recent votes arrived. */
+/** Describes a peer's last message, and how many of its recent votes arrived. */
 export function describePeer(peer: PeerView, formatter: Formatter): string {
   const { replica, connected, heardAt, heard, height, view, votes } = peer;
   const share = votes === null || votes.of === 0 ? '' : `, ${votes.heard} of ${votes.of} votes heard`;

@@ -33,7 +33,7 @@ import { heardBy, namesOf, reportOf } from './survey.ts';
 const FRAMES_MAX = 64;
 /** The most inputs, effects and messages that a frame describes. */
 const LINES_MAX = 12;
-/** A running replica notices a silent peer after 2 T (WHY-2), and a busy one later. */
+/** A running replica notices a silent peer after 2 T, and a busy one later. */
 const NOTICE_TIMEOUTS = 3;
 
 /** A track's index, and a step in it, from 1. */

@@ -54,11 +54,11 @@ export type LogRecord =
       readonly height: Height;
       readonly header: Bytes;
       readonly content: Bytes;
-      /** Null for a checkpoint that this node has computed, and takes from its damaged log (DMG-5). */
+      /** Null for a checkpoint that this node has computed, and takes from its damaged log. */
       readonly certificate: Bytes | null;
     }
   /**
-   * [LOG-15] The frontier of the log tree over the blocks up to this height, which are decided (crypto/sparse-tree.ts).
+   * The frontier of the log tree over the blocks up to this height, which are decided (crypto/sparse-tree.ts).
    */
   | { readonly type: 'log-tree'; readonly height: Height; readonly hashes: readonly Hash[] };
 

@@ -106,7 +106,7 @@ export abstract class CrashCore extends Shell implements Core {
   protected abstract get elections(): number;
   protected abstract acceptedBy(height: Height): { readonly hash: Hash; readonly by: readonly ReplicaId[] }[];
   /**
-   * [FLR-1] The protocol's state outside `s`, as plain values.
+   * The protocol's state outside `s`, as plain values.
    * Each class dumps and loads its own fields and those of its superclass.
    */
   abstract dump(): object;

@@ -1,7 +1,7 @@
 // Reports what a crash-fault replica waits for, in the terms that all protocols share (protocol/explanation.ts). Those
 // are PBFT's terms, so an election is a 'view-change', a proposal is a 'pre-prepare', and an acceptance is a 'commit'.
 //
-// crash/core.ts calls these functions, and paxos/explain.ts and raft/explain.ts build their waits with them. [WHY-1]
+// crash/core.ts calls these functions, and paxos/explain.ts and raft/explain.ts build their waits with them.
 // They only read the state, so asking cannot affect the protocol.
 
 import { equalBytes } from '../../crypto/bytes.ts';

@@ -68,7 +68,7 @@ export function checkpointOf(chainState: ChainState): LogRecord[] {
 }
 
 /**
- * [LOG-15] Returns the record that the log needs to prove that a block belongs to an ended epoch (verify/inclusion.ts).
+ * Returns the record that the log needs to prove that a block belongs to an ended epoch (verify/inclusion.ts).
  */
 export function logTreeOf({ height, logFrontier }: ChainState): LogRecord {
   return { type: 'log-tree', height, hashes: logFrontier };

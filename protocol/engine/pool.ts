@@ -130,7 +130,7 @@ export class Pool {
     return { oldestMs, oldest: oldest?.bundle.digest ?? null, controls };
   }
 
-  /** [REQ-2] [WHY-13] Returns the oldest bundle that the next block could hold. */
+  /** [REQ-2] Returns the oldest bundle that the next block could hold. */
   #oldest(chainState: ChainState): PoolEntry | undefined {
     for (const entry of this.#entries.values())
       if (!entry.isEarly && !this.isPaused(entry.bundle) && chainState.draft([])(entry.bundle) === null) return entry;

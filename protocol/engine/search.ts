@@ -14,7 +14,7 @@ import { costOf } from './pool-limits.ts';
 export const SEARCHED_COST_MAX = 1 << 20;
 
 /**
- * [WHY-1] Returns the first bundle that holds the transaction, and the transaction's index.
+ * Returns the first bundle that holds the transaction, and the transaction's index.
  * Undefined if not found within the limit.
  */
 export function findTransaction(

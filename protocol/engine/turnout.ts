@@ -61,7 +61,7 @@ export class Turnout {
   readonly members = new Map<ReplicaId, Member>();
 
   /**
-   * [WHY-8] True if the count needs this vote:
+   * True if the count needs this vote:
    * its height is sampled, and no such vote has been received from the sender.
    */
   wants(kind: Vote['kind'], height: Height, sender: ReplicaId): boolean {

@@ -139,7 +139,7 @@ export class VoteBox {
   }
 
   /**
-   * [FLR-1] Returns the fields as plain values (recording/snapshot.ts), and `load` restores them.
+   * Returns the fields as plain values (recording/snapshot.ts), and `load` restores them.
    * All state classes follow this pattern.
    */
   dump() {

@@ -1,5 +1,5 @@
 // Reports the progress of one height or one bundle (batch of transactions) at a PBFT replica, for `synod explain`.
-// [WHY-1] These functions only read the state.
+// These functions only read the state.
 //
 // They see only what the core holds: the pool, the undecided blocks, and the votes of the current view. For a decided
 // block or bundle the caller must ask the log.

@@ -94,7 +94,7 @@ export function onOutline(s: PbftState, signed: Verified<Outline>): void {
  */
 export function onVote(s: PbftState, signed: Verified<Vote>): void {
   const { message, sender, signature } = signed;
-  if (message.view === s.view.number) s.turnout.heard(message, sender, s.now); // WHY-8: also a late one
+  if (message.view === s.view.number) s.turnout.heard(message, sender, s.now); // Also a late one.
   if (message.view < s.view.number || message.height <= s.chainState.height)
     return compareWithProposal(s, { ...message, phase: message.kind }, sender, signature);
   if (message.view > s.view.number || s.view.mode !== 'active') return keepForLater(s, signed);
@@ -258,7 +258,7 @@ export function decideCovered(s: PbftState): void {
 }
 
 /**
- * [WHY-8] Samples one height at a time, for which every vote is wanted.
+ * Samples one height at a time, for which every vote is wanted.
  * The height is above all known ones, so no vote was dropped yet.
  */
 export function countTurnout(s: PbftState): void {

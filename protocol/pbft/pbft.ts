@@ -377,7 +377,7 @@ export class Pbft extends Shell implements Core {
   }
 
   /**
-   * [FLR-1] Restores a core from untrusted bytes, or returns why they are invalid.
+   * Restores a core from untrusted bytes, or returns why they are invalid.
    * For inspection only, never for a replica that votes.
    */
   static restore(options: CoreOptions, snapshot: Bytes): Pbft | SnapshotRefusal {

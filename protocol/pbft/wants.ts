@@ -35,7 +35,7 @@ export function wantsVote(
 type Cast = Pick<Vote, 'kind' | 'height' | 'hash'>;
 
 /**
- * [WHY-9] True for a member's first prepare, if it names another block than the prepared one. The diagnosis then
+ * True for a member's first prepare, if it names another block than the prepared one. The diagnosis then
  * expects no commit from that member.
  */
 function tellsOfAnother(s: PbftState, { kind, height, hash }: Cast, sender: ReplicaId): boolean {
@@ -58,7 +58,7 @@ export function mayComplete(s: PbftState, vote: Vote, sender: ReplicaId, others:
   const { kind, height, hash } = vote;
   const counted = s.view.votes.of(kind, height, sender);
   if (counted !== undefined) return !equalBytes(counted.hash, hash);
-  if (!isShort(s, vote, nobody)) return false; // WHY-8: it is wanted, and changes nothing
+  if (!isShort(s, vote, nobody)) return false; // It is wanted, and changes nothing.
   const count = s.view.votes.count(kind, height, hash, others) + (others.has(sender) ? 0 : 1);
   return count >= s.quorums.quorum;
 }

@@ -1,4 +1,4 @@
-// Reports what a Raft server waits for, in the terms of crash/explain.ts. [WHY-1] It only reads the state.
+// Reports what a Raft server waits for, in the terms of crash/explain.ts. It only reads the state.
 //
 // A candidate waits for votes, and a server without a leader waits for a majority that has none either. A follower
 // waits for its leader to propose its pooled bundles. A leader waits for a majority to hold each undecided entry.

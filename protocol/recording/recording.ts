@@ -62,7 +62,7 @@ const VALUES_MAX = 1 << 20;
 const OTHER_BYTES_MAX = 8 << 20;
 
 /**
- * [FLR-2] Returns buffers to write in order: the step with a 4-byte length prefix, then its large payloads, which are
+ * Returns buffers to write in order: the step with a 4-byte length prefix, then its large payloads, which are
  * not copied. Messages and bundles are stored as the exact bytes that were signed.
  */
 export function encodeStep({ now, inputs }: RecordedStep): readonly Bytes[] {
@@ -224,7 +224,7 @@ const isPledge = (message: ReplicaMessage): message is ReplicaPledge => message.
 // ---- the digest of a Ready ------------------------------------------------------------------------------------------
 
 /**
- * [FLR-2] Returns a 32-bit digest of a step's outputs. The digest shows whether a replay behaves the same, and does not
+ * Returns a 32-bit digest of a step's outputs. The digest shows whether a replay behaves the same, and does not
  * resist forgery. To keep it cheap, a block is represented by its hash, and a signed message by its payload.
  */
 export function digestOf(ready: AnyReady): number {

@@ -3,7 +3,7 @@
 //
 // The encoder walks plain values: null, booleans, numbers, strings, bytes, arrays, maps, sets and objects without a
 // class. So new fields are included automatically. A function or class instance is a bug and throws. Classes with
-// private fields convert them to and from plain values (`dump`, `load`). [FLR-1] The same state gives the same bytes.
+// private fields convert them to and from plain values (`dump`, `load`). The same state gives the same bytes.
 // Keys are sorted, the order of maps and sets is part of the state, and object identity is not.
 //
 // Blocks, bundles and signed messages are written as their wire bytes, each bundle once. This only saves space: an

@@ -1,6 +1,6 @@
 // Takes a snapshot of a replica's whole state, and loads one, for the flight recorder. snapshot.ts encodes the values.
 //
-// [FLR-1] Every field is included, except the constant ones that are listed here. So a field that somebody adds to the
+// Every field is included, except the constant ones that are listed here. So a field that somebody adds to the
 // state is recorded without any change to this file. A class with private fields takes part through `dump` and `load`,
 // and a protocol's own state is one more such part.
 //
@@ -41,7 +41,7 @@ export interface Beside {
 const CONSTANT = ['members', 'parameters', 'epoch', 'self', 'quorums', 'sha256'];
 
 /**
- * [FLR-1] Returns null if the snapshot would exceed `bytesMax`.
+ * Returns null if the snapshot would exceed `bytesMax`.
  * Skips the encoding if the pool and the sessions already exceed it.
  */
 export function snapshotOf(s: SnapshotHost, { own, wakeAt }: Beside, bytesMax: number): Bytes | null {

@@ -31,7 +31,7 @@ export interface Status {
   readonly lowest: Height;
   /** [BLK-9] The sender's wall time. */
   readonly time: WallTime;
-  /** [WHY-8] False while the sender signs no votes: in quarantine (REC-1). */
+  /** False while the sender signs no votes: in quarantine (REC-1). */
   readonly voting: boolean;
   /** [DISK-2] True if the sender's disk is nearly full. */
   readonly diskLow: boolean;

@@ -151,7 +151,7 @@ class RealLog {
     if (position !== undefined) this.store.moveFloor(position);
   }
 
-  /** [LOG-15] Throws unless the log proves that its first block above all gaps is an ancestor of its head. */
+  /** Throws unless the log proves that its first block above all gaps is an ancestor of its head. */
   async proveInclusion(): Promise<void> {
     const { store } = this;
     const lowest = contiguousFrom(store);

@@ -1,4 +1,4 @@
-// Compares the turnout that replicas report, which is who votes, with the actual votes (WHY-8). `synod why` uses the
+// Compares the turnout that replicas report, which is who votes, with the actual votes. `synod why` uses the
 // turnout to count how many more members may fail.
 //
 // The trial checks both errors: a member that votes must not be reported as silent, and a member that withholds its
@@ -27,7 +27,7 @@ export function checkTurnout(cluster: Cluster, healed: readonly number[], mute: 
     });
   const isSilent = ({ peers }: Explanation, member: number | null) =>
     peers.some(({ replica, votes }) => replica === member && votes !== null && votes.silentSince !== null);
-  /** Returns the wrong reports. A replica in a view change gets no votes to count (PBFT-VC-6, WHY-8). */
+  /** Returns the wrong reports. A replica in a view change gets no votes to count (PBFT-VC-6). */
   const silent = (expected: number | null) =>
     explained().flatMap(({ id, epoch, explanation }) =>
       explanation.phase === 'view-change'

@@ -1,4 +1,4 @@
-// A synchronous model of one replica's log (LOG-6 to LOG-10). The real log (storage/) returns promises, which virtual
+// A synchronous model of one replica's log (LOG-7, LOG-10). The real log (storage/) returns promises, which virtual
 // time cannot await. The model takes the same records, keeps them in maps, and answers the same reads.
 //
 // Everything in this class is durable, except the retention pins, which each process sets anew. replica.ts calls
@@ -171,7 +171,6 @@ export class SimDisk {
         this.decided.set(record.height, record);
         this.everDecided.push(record.height);
         this.#head = asHeight(Math.max(this.#head, record.height));
-        // LOG-6
         this.#blocks.set(record.height, [{ hash: record.hash, bytes }]);
         this.accepted.delete(record.height);
         return;
@@ -211,7 +210,7 @@ export class SimDisk {
     }
   }
 
-  /** LOG-9: deletes the data that the last two stable checkpoints do not need. */
+  /** Deletes the data that the last two stable checkpoints do not need. */
   #becameStable(height: number): void {
     if (height <= this.#stable) return;
     this.#previousStable = this.#stable;

@@ -380,7 +380,7 @@ export class SimReplica {
     Object.assign(this.#writing, { log: null, guard: null });
   }
 
-  /** [EPO-12] [FLR-1] Checks that the inherited state equals the state recovered from the log. */
+  /** [EPO-12] Checks that the inherited state equals the state recovered from the log. */
   #assertAlike(core: Core, recovery: CoreRecovery): void {
     if (!equalBytes(core.snapshot(), this.#coreFrom(recovery).snapshot()))
       fail(

@@ -1,4 +1,4 @@
-// [DMG-5] Reads the files of LevelDB and RocksDB without the engine. The formats are in LevelDB's doc/log_format.md and
+// Reads the files of LevelDB and RocksDB without the engine. The formats are in LevelDB's doc/log_format.md and
 // doc/table_format.md, and RocksDB differs only in a table's footer and index. This file does no I/O.
 //
 // The problem. An engine is the wrong tool for its own damaged files. For one flipped bit it drops 32 KiB of its

@@ -1,4 +1,4 @@
-// [DMG-5] The sound records of a damaged log, in a form that can be searched. rebuild.ts builds a new log from them.
+// The sound records of a damaged log, in a form that can be searched. rebuild.ts builds a new log from them.
 //
 // The damaged files are only read. Every version of every record that has its checksum goes into an index, under the
 // record's key followed by the engine's sequence number. A large body stays in its file, and the index has its
@@ -56,7 +56,7 @@ const SEQUENCE_BYTES = 8;
 const INLINE = 0;
 const LOCATED = 1;
 const INLINE_BYTES_MAX = 4096;
-/** The log keeps the state of only a few checkpoints (LOG-9), so the search ends after this many records. */
+/** The log keeps the state of only a few checkpoints, so the search ends after this many records. */
 const CHECKPOINTS_MAX = 16;
 
 type Chain = Pick<LogOptions, 'sha256' | 'chainId'>;

@@ -11,7 +11,7 @@ import { openStore } from '../../storage/open.ts';
 import { block, decided, options } from '../support/storage-compliance.ts';
 import { testdir } from '../support/testdir.ts';
 
-t.test('[LOG-21] a copy has the blocks of one moment, although the engine writes and compacts meanwhile', async (t) => {
+t.test('a copy has the blocks of one moment, although the engine writes and compacts meanwhile', async (t) => {
   const root = testdir(t);
   const kv = await openStore(join(root, 'log'), { bulkBytesMin: 50_000 });
   const { log } = await openLogStore(kv, options());

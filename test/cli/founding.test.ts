@@ -215,7 +215,7 @@ t.test("[REC-8] a new copy is refused even if it has the original's inode", asyn
   await t.rejects(assertAtHome(copy), { code: 'guard-copied' });
 });
 
-t.test('[OPS-6] the doctor checks the ports of roles', async (t) => {
+t.test('the doctor checks the ports of roles', async (t) => {
   const http = { ...south.http!, roles: { metrics: south.listen } };
   t.match(await checkPorts({ ...south, http }, false), { result: 'fail', found: /named twice/ });
 });

@@ -34,7 +34,7 @@ async function newNode(parent: string) {
 const fromWindows = (text: string, encoding: BufferEncoding) =>
   Buffer.from(`\uFEFF${text.replaceAll('\n', '\r\n')}`, encoding);
 
-t.test('[OPS-12] text files from Windows', async (t) => {
+t.test('text files from Windows', async (t) => {
   const dir = testdir(t);
   const { node, at } = await newNode(dir);
   const [config, key] = ['config.json', 'replica.key'].map((name) => fs.readFileSync(at(name), 'utf8'));
@@ -65,7 +65,7 @@ t.test('[OPS-12] text files from Windows', async (t) => {
   t.match(await synod(['start', node]), { code: 2, stderr: /byte for byte/ });
 });
 
-t.test('[OPS-14] a host name may have only IPv6 addresses', async (t) => {
+t.test('a host name may have only IPv6 addresses', async (t) => {
   const hosts = ['10.0.0.1', 'fd00::1', 'north.example'].map((host) => ({ name: null, host, port: 7000 }));
   t.strictSame(
     remoteReplicas(hosts).map(({ listen }) => listen.host),
@@ -83,7 +83,7 @@ t.test('[OPS-14] a host name may have only IPv6 addresses', async (t) => {
 
 const skip = process.geteuid?.() !== 0 && 'needs root rights';
 
-t.test("[OPS-15] a pod's volume and its secrets", async (t) => {
+t.test("a pod's volume and its secrets", async (t) => {
   const { node, at } = await newNode(testdir(t));
   execFileSync('chmod', ['-R', 'g+rwX', node]);
   t.match(checkModes(findNode(node)), { result: 'fail' }, "a shared folder is not a pod's volume");
@@ -101,7 +101,7 @@ t.test("[OPS-15] a pod's volume and its secrets", async (t) => {
   await t.resolves(loadKey({ path: at('secret') }));
 });
 
-t.test("[OPS-16] root leaves only files of the node's user", { skip }, async (t) => {
+t.test("root leaves only files of the node's user", { skip }, async (t) => {
   // Another user may have no access to the checkout.
   const dir = fs.mkdtempSync(join(tmpdir(), 'synod-sudo-'));
   t.teardown(() => fs.rmSync(dir, { recursive: true }));
@@ -152,7 +152,7 @@ t.test("a snapshot in a backup does not fill the node's volume", async (t) => {
   t.same(fs.readdirSync(join(node, 'saved')), ['0']);
 });
 
-t.test('[OPS-17] the old key may be deleted', async (t) => {
+t.test('the old key may be deleted', async (t) => {
   const dir = testdir(t);
   const { node, at, genesis } = await newNode(dir);
   const secret = SecretKey.generate();
@@ -167,7 +167,7 @@ t.test('[OPS-17] the old key may be deleted', async (t) => {
   t.strictSame([inspectKeyFile(key), nextKey], [inspectKeyFile(at('new.key')), null]);
 });
 
-t.test('[OPS-19] a start before the mount creates nothing, and may be repeated', async (t) => {
+t.test('a start before the mount creates nothing, and may be repeated', async (t) => {
   const { node, at } = await newNode(testdir(t));
   fs.rmSync(at('data'), { recursive: true });
   fs.mkdirSync(at('data'));

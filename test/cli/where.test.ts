@@ -97,7 +97,7 @@ function leavesOf(command: CommandUnknownOpts, path: readonly string[] = []): [s
 
 const leaves = leavesOf(await program());
 
-t.test('[OPS-8] every command takes either [node] or --network, and shows no other way', async (t) => {
+t.test('every command takes either [node] or --network, and shows no other way', async (t) => {
   t.strictSame(leaves.map(([name]) => name).sort(), [...nowhere, 'dev', ...Object.keys(lines)].sort());
   for (const [name, command] of leaves) {
     const shown = command.options.filter(({ hidden }) => !hidden).map(({ flags }) => flags);
@@ -114,7 +114,7 @@ t.test('[OPS-8] every command takes either [node] or --network, and shows no oth
 const nothingHere = /^which (network|node)\? \S+empty \(the current folder\) has no config/;
 const distrust = /which network\? A genesis document in the current folder/;
 
-t.test('[OPS-8] every command looks in the current folder, and says so if no network is there', async (t) => {
+t.test('every command looks in the current folder, and says so if no network is there', async (t) => {
   for (const [name, args] of Object.entries(lines))
     await t.rejects(
       (await program()).parseAsync([...name.split(' '), ...args], { from: 'user' }),
@@ -123,7 +123,7 @@ t.test('[OPS-8] every command looks in the current folder, and says so if no net
     );
 });
 
-t.test('[OPS-8] a command that cannot be undone names its default', async (t) => {
+t.test('a command that cannot be undone names its default', async (t) => {
   const names = `keys generate, token create, token revoke, submit, grant add, grant revoke, grant submit, control sign,
     control submit, repair, convert-log, recover freeze, recover accept, start`.split(/,\s+/);
   // The line comes first, whether or not the command then succeeds. With damaged epoch proofs, none waits for a peer.
@@ -140,7 +140,7 @@ t.test('[OPS-8] a command that cannot be undone names its default', async (t) =>
   t.match(await synod(['repair', node]), { code: 0, stderr: /^$/ }, 'a given node needs no such line');
 });
 
-t.test('[OPS-8] a verifier does not trust a genesis document that may have come with the file', async (t) => {
+t.test('a verifier does not trust a genesis document that may have come with the file', async (t) => {
   for (const name of ['verify', 'audit']) {
     for (const cwd of [net, node]) t.match(await synod([name, change], { cwd }), { code: 2, stderr: distrust }, name);
     t.match(await synod([name, change, '--network', '.'], { cwd: node }), { code: 3 }, 'the file is read');
@@ -148,7 +148,7 @@ t.test('[OPS-8] a verifier does not trust a genesis document that may have come 
   }
 });
 
-t.test('[OPS-8] a step that cannot be undone is refused if the defaults disagree', async (t) => {
+t.test('a step that cannot be undone is refused if the defaults disagree', async (t) => {
   const cwd = at('net/node-3');
   for (const SYNOD_NETWORK of [node, net])
     t.match(await synod(['recover', 'accept', change], { cwd, env: { SYNOD_NETWORK } }), {
@@ -172,7 +172,7 @@ t.test('a new key takes --network only with --sign-state', async (t) => {
   t.match(await synod(['keys', 'generate', at('other.key'), '--unencrypted', '--network', net]), { code: 2 });
 });
 
-t.test('[OPS-8] the command line comes before SYNOD_NETWORK, and that before the current folder', async (t) => {
+t.test('the command line comes before SYNOD_NETWORK, and that before the current folder', async (t) => {
   t.teardown(() => {
     delete process.env.SYNOD_NETWORK;
     process.chdir(at('empty'));

@@ -23,7 +23,7 @@ Date.now = () => {
 };
 `;
 
-t.test('[BLK-4] [WHY-7] clocks that were an hour ahead are corrected, then a rolling restart', async (t) => {
+t.test('[BLK-4] clocks that were an hour ahead are corrected, then a rolling restart', async (t) => {
   const dir = testdir(t, { 'ahead.mjs': PRELOAD });
   const net = new EpochNet(t, dir);
   const names = ['node-0', 'node-1', 'node-2', 'node-3'];

@@ -11,7 +11,7 @@ import { testdir } from '../support/testdir.ts';
 
 t.setTimeout(0);
 
-t.test('[CON-3] [CON-6] the headline names each outage, and no honest member is accused', async (t) => {
+t.test('[CON-3] the headline names each outage, and no honest member is accused', async (t) => {
   const net = new EpochNet(t, testdir(t));
   const names = ['node-0', 'node-1', 'node-2', 'node-3'];
   await net.ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=2000');
@@ -60,7 +60,7 @@ t.test('[CON-3] [CON-6] the headline names each outage, and no honest member is 
   const stuck = await shows(/^nothing is ordered/, ({ changes }) => changes.length === 2);
   t.match(stuck, { waiting: { oldestMs: Number }, changes: [{ from: 'pool', signed, unsigned: ['node-3'] }] });
   const metrics = async () => (await fetch(`${net.api('node-0')}/metrics`)).text();
-  await net.eventually('[CON-9] a node judges without a reader', async () =>
+  await net.eventually('a node judges without a reader', async () =>
     /synod_service.code="stopped". 1/.test(await metrics()),
   );
   for (const name of names.slice(2)) signal(name, 'SIGCONT');
@@ -71,7 +71,7 @@ t.test('[CON-3] [CON-6] the headline names each outage, and no honest member is 
   signal(primary!, 'SIGKILL');
   await shows(new RegExp(`^degraded.*${primary}`), (snapshot) => snapshot.primary !== primary);
 
-  // [CON-15] [CON-16] The members agree on the incident. An HTTP API alone gives a claim.
+  // The members agree on the incident. An HTTP API alone gives a claim.
   const isConfirmed = ({ who, accordingTo }: ToldIncidents['incidents'][number]) =>
     `${who}` === primary && accordingTo.length === 0;
   await net.eventually('an incident', async () =>

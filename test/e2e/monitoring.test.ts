@@ -80,7 +80,7 @@ async function kill(name: string) {
   await net.nodes.get(name)?.ended;
 }
 
-t.test('[OPS-6] the doctor before a start', async (t) => {
+t.test('the doctor before a start', async (t) => {
   const squatter = createServer((socket) => socket.destroy()).listen(config.listen);
   chmodSync(config.key, 0o644);
   t.match(await doctor(), {
@@ -100,7 +100,7 @@ t.test('[OPS-6] the doctor before a start', async (t) => {
   await net.ok('backup', config.file, '--out', 'early');
 });
 
-t.test('[OPS-5] [OPS-3] a member is removed: its signature stays in the history, and its gauges go', async (t) => {
+t.test('a member is removed: its signature stays in the history, and its gauges go', async (t) => {
   const began = Date.now();
   for (const name of names) net.start(name);
   await net.inEpoch(0, names);
@@ -131,7 +131,7 @@ t.test('[OPS-5] [OPS-3] a member is removed: its signature stays in the history,
   t.notMatch(net.nodes.get('node-1')?.stdout, /"(peer|primary)":\d/);
 });
 
-t.test('[OPS-6] the doctor beside a running replica', async (t) => {
+t.test('the doctor beside a running replica', async (t) => {
   t.match(checkBackup(config, 1, Date.now()).found, /before the last epoch change/);
   await net.ok('backup', config.file, '--out', 'net/copy');
   t.match(await doctor(), {
@@ -147,7 +147,7 @@ t.test('[OPS-6] the doctor beside a running replica', async (t) => {
   t.match(checkBackup({ ...config, nextKey: join(dir, 'net/node-1/replica.key') }, 1, Date.now()).found, /newest key/);
 });
 
-t.test('[OPS-4] SIGHUP sets the log level, and then a member dies', async (t) => {
+t.test('SIGHUP sets the log level, and then a member dies', async (t) => {
   const node = net.nodes.get('node-1')!;
   const logs = (text: string) => net.eventually(text, async () => node.stdout.includes(text));
   for (const [level, text] of [
@@ -165,7 +165,7 @@ t.test('[OPS-4] SIGHUP sets the log level, and then a member dies', async (t) =>
   states.away = await scrapeUntil(served, served, /^$/, served);
 });
 
-t.test('[OPS-1] a backup is started beside its original, and then the quorum is lost', async (t) => {
+t.test('a backup is started beside its original, and then the quorum is lost', async (t) => {
   edit('copy', { listen: { host: '127.0.0.1', port: port + 10 }, http: null });
   net.start('copy');
   const duplicate = /synod_peer_duplicate\{peer="node-4"\} 1/;
@@ -190,7 +190,7 @@ t.test('[OPS-1] a backup is started beside its original, and then the quorum is 
   await Promise.all(names.map(kill));
 });
 
-t.test('[OPS-7] [OPS-9] [OPS-10] the alerts fire with the name, and only then', needsPromtool, async (t) => {
+t.test('the alerts fire with the name, and only then', needsPromtool, async (t) => {
   const firing = (alert: string, label: string, who: string[], minute = 10) => ({
     minute,
     query: `group by (${label}) (ALERTS{alertstate="firing",alertname=~"Synod${alert}"})`,
@@ -284,7 +284,7 @@ t.test('[OPS-7] [OPS-9] [OPS-10] the alerts fire with the name, and only then', 
 
 const board = readFileSync(projectPath('deploy/grafana.json'), 'utf8');
 
-t.test('[OPS-7] every query of the board gives series with a name', needsPromtool, async (t) => {
+t.test('every query of the board gives series with a name', needsPromtool, async (t) => {
   const panels: { targets: { expr: string }[] }[] = JSON.parse(board).panels;
   const expected = panels
     .flatMap(({ targets }) => targets)
@@ -301,7 +301,7 @@ t.test('[OPS-7] every query of the board gives series with a name', needsPromtoo
   );
 });
 
-t.test('[OPS-7] the rules and the board name only series that a replica exports', async (t) => {
+t.test('the rules and the board name only series that a replica exports', async (t) => {
   for (const name of new Set((board + readFileSync(rules, 'utf8')).match(/\b(synod|process)_\w+/g)))
     t.ok(states.healthy[0]?.includes(`# TYPE ${name.replace(/_bucket$/, '')} `), name);
 });

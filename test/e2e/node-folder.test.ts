@@ -11,7 +11,7 @@ import { testdir } from '../support/testdir.ts';
 t.setTimeout(0);
 
 t.test(
-  "[OPS-8] [FND-6] [AUTH-12] [AUTH-13] the main commands work in a node's folder, without the folders of the others",
+  "[FND-6] [AUTH-12] [AUTH-13] the main commands work in a node's folder, without the folders of the others",
   async (t) => {
     const root = testdir(t);
     const issuer = join(root, 'issuer.key');

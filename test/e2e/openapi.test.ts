@@ -78,7 +78,7 @@ t.test('a network through two epochs', async (t) => {
   for (const path of ['query/count', 'results/1', 'statements/1'])
     t.match((await described(`${net.api('node-1')}/v1/${path}`)).body, { error: { code: 'app-absent' } });
   await net.eventually(
-    '[WHY-24] two applications prove nothing',
+    'two applications prove nothing',
     async () => (await ask('/readyz')).body.error?.code === 'unproved',
   );
   await net.stop('node-1');

@@ -22,7 +22,7 @@ const HANDED_OVER: ReadonlySet<unknown> = new Set([
 ]);
 
 for (const protocol of LED)
-  t.test(`CFT-H-1 STALL-2 OPS-10: ${protocol}, a rolling restart causes no leader timeout`, async (t) => {
+  t.test(`CFT-H-1 STALL-2: ${protocol}, a rolling restart causes no leader timeout`, async (t) => {
     const directory = join(testdir(t), 'net');
     // Long enough that a busy machine causes no timeout.
     const stage = await ChaosStage.create({ directory, protocol, parameters: { viewTimeoutMs: 5_000 } });

@@ -46,7 +46,7 @@ function examining() {
   return { checks, checkHealth };
 }
 
-t.test('[CON-10] one valid piece convicts a key, and stays on record without its reporter', async (t) => {
+t.test('one valid piece convicts a key, and stays on record without its reporter', async (t) => {
   const { checkHealth } = examining();
   t.strictSame(checkHealth({}), ['']);
   t.strictSame(checkHealth({ 3: [[0], [piece(0)]] }), ['0']);
@@ -55,7 +55,7 @@ t.test('[CON-10] one valid piece convicts a key, and stays on record without its
   t.strictSame(checkHealth({ 3: [[], [piece(0)]] }, 0, { ...fx.document, members }), [''], 'the member has a new key');
 });
 
-t.test('[CON-12] accusations without valid evidence stay accusations, however many make them', async (t) => {
+t.test('accusations without valid evidence stay accusations, however many make them', async (t) => {
   const [a, b, c, d] = fx.members.map(({ name }) => name);
   t.strictSame(examining().checkHealth({ 1: [[0]], 2: [[0], [piece(0, 2)]], 3: [[0, 1, 2], [fx.filled(1)]] }), [
     '',
@@ -64,7 +64,7 @@ t.test('[CON-12] accusations without valid evidence stay accusations, however ma
   ]);
 });
 
-t.test('[CON-11] new garbage and new copies in every report cost few checks', async (t) => {
+t.test('new garbage and new copies in every report cost few checks', async (t) => {
   const { checkHealth, checks } = examining();
   for (let at = 1; at <= 20; at++) checkHealth({ 2: [[0], [piece(0, 0, at)]], 3: [[1], [piece(1, 3, at)]] }, at * 250);
   t.equal(checks.count, 3, 'two valid signatures, and one forged');

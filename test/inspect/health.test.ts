@@ -236,7 +236,7 @@ function checkLie(
 /** The local node is a member's host. Its health checker goes on while the node is down. */
 const localNodeOf = (random: Random, ids: readonly number[]) => (random.chance(0.35) ? null : random.pick(ids));
 
-t.test('[WHY-14] [WHY-16] in crash-fault mode, the health status says what the clients got', async (t) => {
+t.test('in crash-fault mode, the health status says what the clients got', async (t) => {
   const family = protocols.filter((protocol) => protocol !== 'pbft');
   // Each protocol runs. Seed 30 once blamed a healthy disk.
   for (const seed of seedsOr(1, 3, 5, 7, 9, 30)) {
@@ -248,7 +248,7 @@ t.test('[WHY-14] [WHY-16] in crash-fault mode, the health status says what the c
   }
 });
 
-t.test('[WHY-14] [WHY-15] in PBFT it does so too, and f false reports blame nobody and hide nothing', async (t) => {
+t.test('[WHY-15] in PBFT it does so too, and f false reports blame nobody and hide nothing', async (t) => {
   // Each trouble occurs. In seed 90 one primary after another fails.
   for (const seed of seedsOr(...troubleKinds.keys(), 90)) {
     const random = new Random(seedOf(seed, 2));
@@ -324,13 +324,13 @@ t.test('[WHY-15] lies that once worked', async (t) => {
   }
 });
 
-t.test('[WHY-17] a replica that asks alone for a view is named, and the network is not', async (t) => {
+t.test('a replica that asks alone for a view is named, and the network is not', async (t) => {
   const run = new WatchedRun('pbft', 4, 'none', 2);
   const last = run.snapshots(null, forgery(run, 'view change', [3], 1)).at(-1)!;
   t.match(last, { level: 'warning', phase: 'idle', headline: /^degraded: users are served, but only node-3 asks/ });
 });
 
-t.test('[CON-8] a heading holds still', async (t) => {
+t.test('a heading holds still', async (t) => {
   const judged = (code: string, cause?: string) => {
     const causes = cause ? [{ code: cause, who: ['a'], words: cause, isClaim: false }] : [];
     const network = { state: cause === 'unreachable' ? cause : 'idle' };

@@ -55,7 +55,7 @@ function nodeOf(stored: IncidentList = { at: START, incidents: [] }, wall = stor
   return { incidents, clock, logged, see, told };
 }
 
-t.test('[CON-15] a flapping trouble is one incident, with its worst figures and its settled cause', async (t) => {
+t.test('a flapping trouble is one incident, with its worst figures and its settled cause', async (t) => {
   const { see, told, logged } = nodeOf();
   see(look('stopped', 'blip'), 2);
   see(well, QUIET_S);
@@ -81,7 +81,7 @@ t.test('[CON-15] a flapping trouble is one incident, with its worst figures and 
   t.match([told().length, ended - began, last], [2, 30_000, { isOpen: true, words: 'disk-slow at b' }]);
 });
 
-t.test('[CON-15] a long warning hides no outage, and many warnings push none out', async (t) => {
+t.test('a long warning hides no outage, and many warnings push none out', async (t) => {
   const { see, told, incidents, clock } = nodeOf();
   for (const [snapshot, seconds] of [
     [look('served', 'member-away'), 600],
@@ -100,7 +100,7 @@ t.test('[CON-15] a long warning hides no outage, and many warnings push none out
   t.match(later.incidents.list.incidents, { length: 1, 0: { code: 'not-running' } }, 'old ones expire');
 });
 
-t.test('[CON-15] a death, a pause and a clock that is set', async (t) => {
+t.test('a death, a pause and a clock that is set', async (t) => {
   const first = nodeOf();
   first.see(look('stopped', 'no-quorum'), 10);
   const spans = ({ told, clock }: typeof first) =>
@@ -124,7 +124,7 @@ t.test('[CON-15] a death, a pause and a clock that is set', async (t) => {
   t.same(spans(first), ['not-running 30 0', 'no-quorum 42 32']);
 });
 
-t.test('[CON-16] an incident is confirmed by f+1 members, and a liar changes nothing in it', async (t) => {
+t.test('an incident is confirmed by f+1 members, and a liar changes nothing in it', async (t) => {
   const now = START + 3_600_000;
   const real: KeptIncident = {
     ...{ began: START, ended: START + 30_000, level: 'stopped', code: 'member-away', who: ['node-1'] },
@@ -159,7 +159,7 @@ t.test('[CON-16] an incident is confirmed by f+1 members, and a liar changes not
   );
 });
 
-t.test('[CON-17] the file outlasts a restart, and its failures stop nothing', async (t) => {
+t.test('the file outlasts a restart, and its failures stop nothing', async (t) => {
   const folder = testdir(t);
   const path = join(folder, 'incidents.json');
   const warnings: string[] = [];

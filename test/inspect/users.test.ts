@@ -50,25 +50,22 @@ class Network {
   }
 }
 
-t.test(
-  '[WHY-23] [WHY-18] three failing users are an outage, which leaves all nodes ready and ends without traffic',
-  async (t) => {
-    const net = new Network().answer(ALL, many('earlier'), SERVED);
-    for (const [i, user] of three.entries()) net.answer([i + 1], [user], resultOfApp('app-threw'));
-    net.answer(ALL, three, SERVED, 'receipt');
-    t.equal(net.status().level, 'well', 'a retry may still succeed');
-    t.match(net.wait(10_000).status(), {
-      level: 'stopped',
-      headline:
-        /^users are not served, 3 of 3 users \(ann, bob and cy\) got no outcome at b, c and d: the application throws/,
-      ready: [true, true, true, true],
-    });
-    t.equal(net.wait(60_000).status().level, 'stopped', 'nobody has been served since');
-    t.equal(net.wait(120_000).status().level, 'well');
-  },
-);
+t.test('three failing users are an outage, which leaves all nodes ready and ends without traffic', async (t) => {
+  const net = new Network().answer(ALL, many('earlier'), SERVED);
+  for (const [i, user] of three.entries()) net.answer([i + 1], [user], resultOfApp('app-threw'));
+  net.answer(ALL, three, SERVED, 'receipt');
+  t.equal(net.status().level, 'well', 'a retry may still succeed');
+  t.match(net.wait(10_000).status(), {
+    level: 'stopped',
+    headline:
+      /^users are not served, 3 of 3 users \(ann, bob and cy\) got no outcome at b, c and d: the application throws/,
+    ready: [true, true, true, true],
+  });
+  t.equal(net.wait(60_000).status().level, 'stopped', 'nobody has been served since');
+  t.equal(net.wait(120_000).status().level, 'well');
+});
 
-t.test('[WHY-23] one user, one member, or a few users among many cause amber, by name', async (t) => {
+t.test('one user, one member, or a few users among many cause amber, by name', async (t) => {
   const told = (net: Network, headline: RegExp) => t.match(net.wait().status(), { level: 'warning', headline });
   told(new Network().answer(ALL, Array(999).fill('ann'), 'app-threw'), /^1 of 1 user \(ann\) got no outcome/);
   told(new Network().answer([3], many('invented'), 'app-threw'), /at d \(by its own report\)/);
@@ -77,7 +74,7 @@ t.test('[WHY-23] one user, one member, or a few users among many cause amber, by
   told(new Network().answer([0, 1, 2], three, 'app-threw').answer([3], three, SERVED), /^3 of 3 users/);
 });
 
-t.test("[WHY-13] a ledger's refusal, a retry, and an answer from other nodes are service", async (t) => {
+t.test("a ledger's refusal, a retry, and an answer from other nodes are service", async (t) => {
   for (const net of [
     new Network().answer(ALL, three, resultOfApp('no-funds')),
     new Network().answer(ALL, three, WITHDRAWN),
@@ -95,13 +92,13 @@ t.test("[WHY-13] a ledger's refusal, a retry, and an answer from other nodes are
   t.equal(often.status().level, 'stopped', 'one success in twenty is no service');
 });
 
-t.test('[WHY-13] a user whose credential ends becomes a stranger only later', async (t) => {
+t.test('a user whose credential ends becomes a stranger only later', async (t) => {
   const net = new Network();
   const nameOf = (name?: string) => net.meters[0]!.nameOf('key', name);
   t.same([nameOf(), nameOf('ann'), nameOf(), net.wait(300_000) && nameOf()], [undefined, 'ann', 'ann', undefined]);
 });
 
-t.test('[WHY-13] requests without an answer become overdue, also if their senders give up', async (t) => {
+t.test('requests without an answer become overdue, also if their senders give up', async (t) => {
   const net = new Network();
   const open = three.map((user) => net.meters[0]!.begin(user, 'value'));
   t.equal(net.wait(overdueMs(T)).status().level, 'well');
@@ -114,7 +111,7 @@ t.test('[WHY-13] requests without an answer become overdue, also if their sender
   t.same([100, 2_000, 60_000].map(overdueMs), [3_000, 6_000, 30_000]);
 });
 
-t.test('[WHY-13] a user whose outcomes keep coming, but all too late, is not served', async (t) => {
+t.test('a user whose outcomes keep coming, but all too late, is not served', async (t) => {
   const net = new Network();
   const [first, last] = [0, 1].map(() => net.meters[0]!.begin('ann', 'outcome'));
   net.wait(12_000);
@@ -124,7 +121,7 @@ t.test('[WHY-13] a user whose outcomes keep coming, but all too late, is not ser
   t.equal(net.status().level, 'well');
 });
 
-t.test('[WHY-13] a meter knows the usual time, and a trouble does not soon become usual', async (t) => {
+t.test('a meter knows the usual time, and a trouble does not soon become usual', async (t) => {
   const net = new Network();
   const meter = net.meters[0]!;
   const serve = (count: number, ms: number, pauseMs: number) => {
@@ -143,7 +140,7 @@ t.test('[WHY-13] a meter knows the usual time, and a trouble does not soon becom
   );
 });
 
-t.test('[WHY-24] without users, the trials give the status and the margin', async (t) => {
+t.test('without users, the trials give the status and the margin', async (t) => {
   const net = new Network();
   const stopped = { ...state({ failingMs: 9_000 }), app: { stage: 'stopped', height: 1 } } as const;
   t.match(net.status(), { level: 'well', margin: { mayFail: 1 } });

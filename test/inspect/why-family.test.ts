@@ -176,7 +176,7 @@ t.test('an unanswered election: reports the candidate, its votes, and the missin
       own(cluster, 2).words[0],
       /^no leader is heard for [\d.]+ m?s: 2 of 3 replicas say so, enough to start an election$/,
     );
-    t.equal(own(cluster, 2).ready, true, '[WHY-18] submissions wait for the election');
+    t.equal(own(cluster, 2).ready, true, 'submissions wait for the election');
   }
 });
 

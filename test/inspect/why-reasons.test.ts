@@ -44,7 +44,7 @@ function own(failed: Failures) {
   return { ready, words: `${describeCause(causes[0]!, formatter)} | ${describeAction(action!, formatter)}` };
 }
 
-t.test('[WHY-20] errors and close codes have their reasons', async (t) => {
+t.test('errors and close codes have their reasons', async (t) => {
   for (const [problem, code] of Object.entries({
     'connect ECONNREFUSED 127.0.0.1:1': 'refused',
     ECONNREFUSED: 'refused',
@@ -65,7 +65,7 @@ t.test('[WHY-20] errors and close codes have their reasons', async (t) => {
   for (const code of reasonCodes) t.match(page, `\n| \`${code}\` | `);
 });
 
-t.test('[WHY-20] an unknown reason is ignored, and a build holds no free text', async (t) => {
+t.test('an unknown reason is ignored, and a build holds no free text', async (t) => {
   const parses = (failure: object) => reportSchema.shape.failures.safeParse([{ replica: 1, ...failure }]).success;
   const build = '0.1.0 (wire 1-3, log 1, rules 2)';
   t.ok(parses({ code: 'of-a-later-build', builds: [build, build] }));
@@ -74,7 +74,7 @@ t.test('[WHY-20] an unknown reason is ignored, and a build holds no free text', 
   t.match(own({ 1: 'later' }).words, /3 are needed \| start south; /);
 });
 
-t.test('[WHY-21] each cause about connections gives the reason, and the action follows it', async (t) => {
+t.test('each cause about connections gives the reason, and the action follows it', async (t) => {
   const west = (code: string) => ({ 3: code });
   const expired = west('certificate-expired');
   t.equal(
@@ -102,7 +102,7 @@ t.test('[WHY-21] each cause about connections gives the reason, and the action f
   );
 });
 
-t.test('[WHY-21] a liar is named as the source, is outvoted, and gets nobody replaced', async (t) => {
+t.test('a liar is named as the source, is outvoted, and gets nobody replaced', async (t) => {
   const refused = { 3: 'refused' };
   for (const code of reasonCodes) {
     const lone = network({ 1: code }, {}, {}, {});
@@ -115,7 +115,7 @@ t.test('[WHY-21] a liar is named as the source, is outvoted, and gets nobody rep
   }
 });
 
-t.test('[WHY-22] members that lose large packets are named, and still count as answering', async (t) => {
+t.test('members that lose large packets are named, and still count as answering', async (t) => {
   const small = { 3: 'small-frames' };
   t.match(network(small, small, {}, { 0: 'small-frames' }), {
     state: 'idle',

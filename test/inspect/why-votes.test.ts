@@ -42,7 +42,7 @@ const withholds = (cluster: Cluster, id: number, kinds: readonly ReplicaMessage[
   cluster.tamper = (from, _, message) => (from === id && kinds.includes(message.kind) ? null : message);
 };
 
-t.test('[WHY-8] all vote: how many more may fail, idle and under load', async (t) => {
+t.test('all vote: how many more may fail, idle and under load', async (t) => {
   for (const [n, mayFail] of [
     [4, 1],
     [7, 2],
@@ -60,7 +60,7 @@ t.test('[WHY-8] all vote: how many more may fail, idle and under load', async (t
   }
 });
 
-t.test('[WHY-8] a connected member that does not vote is named, and no further one may fail', async (t) => {
+t.test('a connected member that does not vote is named, and no further one may fail', async (t) => {
   for (const [kinds, pause] of [
     [['prepare', 'commit'], 0],
     [['prepare'], 50],
@@ -85,7 +85,7 @@ t.test('[WHY-8] a connected member that does not vote is named, and no further o
   }
 });
 
-t.test('[WHY-8] some are down and some do not vote: they alone are named, at every moment, and counted', async (t) => {
+t.test('some are down and some do not vote: they alone are named, at every moment, and counted', async (t) => {
   for (let seed = 1; seed <= 4; seed++) {
     const n = seed % 4 === 0 ? 4 : 7;
     const { cluster, client } = begin({ n, seed });
@@ -114,7 +114,7 @@ t.test('[WHY-8] some are down and some do not vote: they alone are named, at eve
   }
 });
 
-t.test('[WHY-8] votes that always arrive late still count', async (t) => {
+t.test('votes that always arrive late still count', async (t) => {
   for (const n of [4, 7]) {
     const { cluster, client } = begin({ n });
     for (const id of cluster.live()) if (id !== 2) cluster.setWeather(2, id, { ...fair, delayMs: 60 });
@@ -127,34 +127,31 @@ t.test('[WHY-8] votes that always arrive late still count', async (t) => {
   }
 });
 
-t.test(
-  '[WHY-8] a member that was down and is back is not blamed for what it missed, however quiet it is',
-  async (t) => {
-    for (let seed = 1; seed <= 5; seed++) {
-      const { cluster, client } = begin({ seed, parameters: { window: 2 } });
-      const id = seed % 4;
-      cluster.crash(id);
-      t.ok(orderMany(cluster, client, { count: 2 + 3 * seed }));
-      cluster.boot(id);
-      // Some blocks while it catches up, then silence.
-      for (let i = 0; i < seed % 5; i++) {
-        give(cluster, client);
-        cluster.run(20);
-      }
-      cluster.run(30 * T);
-      t.strictSame(codesOf(said(cluster)), [], `seed ${seed}`);
+t.test('a member that was down and is back is not blamed for what it missed, however quiet it is', async (t) => {
+  for (let seed = 1; seed <= 5; seed++) {
+    const { cluster, client } = begin({ seed, parameters: { window: 2 } });
+    const id = seed % 4;
+    cluster.crash(id);
+    t.ok(orderMany(cluster, client, { count: 2 + 3 * seed }));
+    cluster.boot(id);
+    // Some blocks while it catches up, then silence.
+    for (let i = 0; i < seed % 5; i++) {
+      give(cluster, client);
+      cluster.run(20);
     }
-  },
-);
+    cluster.run(30 * T);
+    t.strictSame(codesOf(said(cluster)), [], `seed ${seed}`);
+  }
+});
 
-t.test('[WHY-8] without a quorum a replica still counts itself', async (t) => {
+t.test('without a quorum a replica still counts itself', async (t) => {
   const { cluster } = begin();
   cluster.tamper = (from, _, message) => (from < 2 ? message : null);
   cluster.run(4 * T);
   t.match(own(cluster, 0), { causes: [{ code: 'no-quorum' }], margin: { voting: [0, 1], mayFail: 0 } });
 });
 
-t.test('[WHY-8] a member in quarantine is not hidden from the others', async (t) => {
+t.test('a member in quarantine is not hidden from the others', async (t) => {
   const { cluster, client } = begin();
   t.ok(orderMany(cluster, client));
   wipe(cluster, 3);
@@ -168,7 +165,7 @@ t.test('[WHY-8] a member in quarantine is not hidden from the others', async (t)
   }
 });
 
-t.test('[WHY-8] a wrong clock is named, and its owner counted by its votes', async (t) => {
+t.test('a wrong clock is named, and its owner counted by its votes', async (t) => {
   for (const offsetMs of [-HOUR, HOUR]) {
     const { cluster, client } = begin();
     cluster.nodes[2]!.clock.offsetMs = offsetMs;
@@ -181,56 +178,53 @@ t.test('[WHY-8] a wrong clock is named, and its owner counted by its votes', asy
   }
 });
 
-t.test(
-  '[WHY-9] a primary that proposes two blocks: it alone is named, before there is proof and afterwards',
-  async (t) => {
-    for (const n of [4, 7])
-      for (let seed = 1; seed <= 2; seed++) {
-        const cluster = new Cluster({ n, seed });
-        const client = new SimClient(cluster.genesis, 'alice');
-        let lying = false;
-        // The primary lies from its first block on, because its lies must extend the chain.
-        lieIn(cluster, 0, (world) => {
-          const liar = LIES.equivocates(world);
-          return { says: (to, message) => (lying ? (liar.says?.(to, message) ?? null) : message) };
-        });
-        cluster.run(20);
-        t.ok(order(cluster, client));
-        lying = true;
-        cluster.byzantine.add(0);
-        const honest = cluster.live().filter((id) => id !== 0);
-        const named = new Set<number>();
-        give(cluster, client);
-        for (let at = 0; at < 20 * T; at += 61) {
-          if (at % 5 === 0 && at < 10 * T) give(cluster, client, honest);
-          cluster.run(37);
-          for (const { code, who } of said(cluster, honest))
-            if (code !== 'catching-up' && code !== 'view-change') for (const id of who) named.add(id);
-        }
-        t.strictSame([...named], [0], `n = ${n}, seed ${seed}`);
-        t.strictSame(network(cluster).codes, ['proven-faulty 0'], `n = ${n}, seed ${seed}: in the end`);
-        t.match(network(cluster).action, { code: 'replace', who: [0], count: 1 });
-        t.equal(network(cluster).margin.mayFail, n === 4 ? 0 : 1);
-        if (n === 7 || seed > 1) continue;
-        const rest = [1, 2, 3];
-        for (const partition of [
-          [[0, 1, 2], rest],
-          [[0], rest],
-        ]) {
-          cluster.partition = partition;
-          cluster.run(3 * T);
-          t.strictSame(network(cluster).codes, ['proven-faulty 0'], 'its peers do not talk to it');
-        }
-        cluster.crash(0);
-        t.strictSame(network(cluster).codes, ['proven-faulty 0'], 'it is away');
-        cluster.crash(1);
-        cluster.run(T);
-        t.strictSame(network(cluster).codes, ['no-quorum 0,1', 'proven-faulty 0'], 'nothing is ordered');
+t.test('a primary that proposes two blocks: it alone is named, before there is proof and afterwards', async (t) => {
+  for (const n of [4, 7])
+    for (let seed = 1; seed <= 2; seed++) {
+      const cluster = new Cluster({ n, seed });
+      const client = new SimClient(cluster.genesis, 'alice');
+      let lying = false;
+      // The primary lies from its first block on, because its lies must extend the chain.
+      lieIn(cluster, 0, (world) => {
+        const liar = LIES.equivocates(world);
+        return { says: (to, message) => (lying ? (liar.says?.(to, message) ?? null) : message) };
+      });
+      cluster.run(20);
+      t.ok(order(cluster, client));
+      lying = true;
+      cluster.byzantine.add(0);
+      const honest = cluster.live().filter((id) => id !== 0);
+      const named = new Set<number>();
+      give(cluster, client);
+      for (let at = 0; at < 20 * T; at += 61) {
+        if (at % 5 === 0 && at < 10 * T) give(cluster, client, honest);
+        cluster.run(37);
+        for (const { code, who } of said(cluster, honest))
+          if (code !== 'catching-up' && code !== 'view-change') for (const id of who) named.add(id);
       }
-  },
-);
+      t.strictSame([...named], [0], `n = ${n}, seed ${seed}`);
+      t.strictSame(network(cluster).codes, ['proven-faulty 0'], `n = ${n}, seed ${seed}: in the end`);
+      t.match(network(cluster).action, { code: 'replace', who: [0], count: 1 });
+      t.equal(network(cluster).margin.mayFail, n === 4 ? 0 : 1);
+      if (n === 7 || seed > 1) continue;
+      const rest = [1, 2, 3];
+      for (const partition of [
+        [[0, 1, 2], rest],
+        [[0], rest],
+      ]) {
+        cluster.partition = partition;
+        cluster.run(3 * T);
+        t.strictSame(network(cluster).codes, ['proven-faulty 0'], 'its peers do not talk to it');
+      }
+      cluster.crash(0);
+      t.strictSame(network(cluster).codes, ['proven-faulty 0'], 'it is away');
+      cluster.crash(1);
+      cluster.run(T);
+      t.strictSame(network(cluster).codes, ['no-quorum 0,1', 'proven-faulty 0'], 'nothing is ordered');
+    }
+});
 
-t.test('[WHY-8] [LOOP-1] a vote that only this count needs is wanted once, and is not urgent', async (t) => {
+t.test('[LOOP-1] a vote that only this count needs is wanted once, and is not urgent', async (t) => {
   const solo = new Solo().connect();
   const block = solo.block();
   const commit = vote('commit', block);

@@ -1,5 +1,5 @@
 // Tests every sentence of `synod why` and `synod explain`, and the answers of /v1/explain. Also runs both commands
-// against HTTP APIs that lie, are slow, or are unreachable (WHY-5). why.test.ts creates the stalled states.
+// against HTTP APIs that lie, are slow, or are unreachable. why.test.ts creates the stalled states.
 // Suite: long, 10 s.
 
 import { readFileSync } from 'node:fs';
@@ -372,7 +372,7 @@ const sentences: readonly (readonly [Cause, string])[] = [
   [{ code: 'unreachable', who: ids(0, 1, 2, 3), since: null }, 'north, south, east and west cannot be reached'],
 ];
 
-t.test('[OPS-2] one member cannot frame another, or plant an address', async (t) => {
+t.test('one member cannot frame another, or plant an address', async (t) => {
   const told = (...claims: [by: number, address: string][]) => {
     const asked = claims.map(([by, address]) => {
       const claim = { replica: 3, addresses: [address, address] };
@@ -529,7 +529,6 @@ t.test('headlines, waits, peers, ages', async (t) => {
   t.equal(
     describePeer({ ...peer, votes: { heard: 14, of: 16, silentSince: null } }, formatter),
     'south: prepare 40 ms ago, at height 3 in view 0, 14 of 16 votes heard',
-    '[WHY-8]',
   );
   t.equal(describePeer({ ...peer, heardAt: null }, formatter), 'south: nothing was ever heard');
   t.strictSame([-5, 0, 999, 1_000, 119_900, 120_000, 7_200_000, 400_000_000].map(age), [
@@ -547,7 +546,7 @@ t.test('headlines, waits, peers, ages', async (t) => {
   t.equal(named([], formatter), 'nobody');
 });
 
-t.test('WHY-5: untrusted names and kinds are printed as printable ASCII, within bounds', async (t) => {
+t.test('untrusted names and kinds are printed as printable ASCII, within bounds', async (t) => {
   const evil = `\u001b[31mred\r\n\u202eevil${'x'.repeat(500)}`;
   const { explanation } = report();
   const hostile = formatterOf(explanation, [evil, evil, evil, evil]);
@@ -556,7 +555,7 @@ t.test('WHY-5: untrusted names and kinds are printed as printable ASCII, within 
   t.match(words, /^[\x20-\x7e]{1,400}$/);
 });
 
-t.test('WHY-2: a peer answers if it is connected and sent a message within two timeouts', async (t) => {
+t.test('a peer answers if it is connected and sent a message within two timeouts', async (t) => {
   const peers = (change: Partial<Explanation['peers'][number]>) =>
     calm().peers.map((peer) => (peer.replica === 1 ? { ...peer, ...change } : peer));
   const away = (change: Partial<Explanation['peers'][number]>) => diagnose(report({ peers: peers(change) })).causes;
@@ -584,7 +583,7 @@ t.test('WHY-2: a peer answers if it is connected and sent a message within two t
   );
 });
 
-t.test('WHY-3: a wait of at most half a timeout is not a cause', async (t) => {
+t.test('a wait of at most half a timeout is not a cause', async (t) => {
   const wait = (ms: number, missing: number[]): Wait => ({
     what: 'commit',
     height: h(1),
@@ -613,7 +612,7 @@ t.test('WHY-3: a wait of at most half a timeout is not a cause', async (t) => {
   t.match(lacking.action, { code: 'start', who: [3], count: 1 });
 });
 
-t.test('WHY-4: a cause that follows from the problem of another replica is omitted', async (t) => {
+t.test('a cause that follows from the problem of another replica is omitted', async (t) => {
   const asked = (reports: readonly (Report | null)[]) =>
     diagnoseNetwork({
       members: 4,
@@ -954,7 +953,7 @@ function healthText(change: Partial<NetworkSnapshot> = {}): string {
 }
 
 t.test(
-  '[WHY-10] [CON-7] synod why with addresses alone shows the health status of most nodes, and names its maker',
+  '[CON-7] synod why with addresses alone shows the health status of most nodes, and names its maker',
   async (t) => {
     const causes = [{ code: 'fork', who: [], words: '', since: null, by: [], isClaim: false, action: null }];
     const lie = await api(() => healthText({ level: 'stopped', headline: 'all is lost', causes }));
@@ -977,7 +976,7 @@ t.test(
   },
 );
 
-t.test('WHY-5: HTTP APIs that lie, are slow, or are unreachable give a code, and their text is escaped', async (t) => {
+t.test('HTTP APIs that lie, are slow, or are unreachable give a code, and their text is escaped', async (t) => {
   const evil = '\u001b[2Jgotcha\n';
   const cases: readonly (readonly [string, () => string | null])[] = [
     ['not-json', () => `<html>${evil}`],

@@ -372,7 +372,7 @@ t.test('a new primary that does not open its view', async (t) => {
   t.match(own(cluster, 2), { state: 'view-change', ready: true, action: { code: 'wait' } });
 });
 
-t.test('[WHY-6] a clock that is off is named by its owner, and no other', async (t) => {
+t.test('a clock that is off is named by its owner, and no other', async (t) => {
   const { cluster, client } = begin({ parameters: { timeDriftMsMax: 1_000 } });
   cluster.nodes[3]!.clock.offsetMs = 5_000;
   cluster.run(200);
@@ -393,7 +393,7 @@ t.test('a checkpoint without a quorum: who has not signed it', async (t) => {
   t.ok(network(cluster).causes.every(({ cause }) => cause.code === 'checkpoint-missing'));
 });
 
-t.test('WHY-1: explaining changes nothing: the trace is the same with and without it', async (t) => {
+t.test('explaining changes nothing: the trace is the same with and without it', async (t) => {
   const run = (asks: boolean) => {
     const { cluster, client } = begin({ parameters: { checkpointInterval: 16 } });
     cluster.faults = { delayMs: [1, 30], loss: 0.05, repeat: 0.05, writeMs: [1, 9] };

@@ -37,7 +37,7 @@ function watching() {
   };
 }
 
-t.test('[WHY-12] a burst is not reported, and a pause does not end a report', async (t) => {
+t.test('a burst is not reported, and a pause does not end a report', async (t) => {
   const { pass } = watching();
   for (let i = 0; i < 3; i++) t.same([pass(1_500, { isFull: true }), pass(1_500)], [false, false]);
   t.ok(pass(2_500, { isFull: true }));
@@ -58,7 +58,7 @@ t.test('[LINK-23] answers are paced for each peer, and only while ordering needs
   t.same([delay(), delay(), size()], [0, 0, Infinity]);
 });
 
-t.test('[WHY-12] `synod why` names every full uplink last, and every replica stays ready', async (t) => {
+t.test('`synod why` names every full uplink last, and every replica stays ready', async (t) => {
   const { cluster } = begin();
   const said = [true, true, undefined, false];
   const ask = () =>

@@ -82,7 +82,7 @@ t.test('only keys/ can sign', async (t) => {
   t.strictSame(broken, [], 'signing outside keys/: ask the guard or the client signer');
 });
 
-t.test('[OPS-11] folders are filled in one way', async (t) => {
+t.test('folders are filled in one way', async (t) => {
   // These rename single files, never a folder.
   const renamers = ['keys/first-file.ts', 'cli/shared/key-files.ts', 'cli/shared/chain-file.ts', 'cli/node/repair.ts'];
   // This one also renames a hidden folder that it has made itself, inside the log's directory.

@@ -319,7 +319,7 @@ t.test('every check is documented', async (t) => {
   for (const { name } of PLANTED) t.ok(text.includes(name), name);
 });
 
-t.test('LOG-6: bugs that are planted in the real log are caught', async (t) => {
+t.test('bugs that are planted in the real log are caught', async (t) => {
   const options = life(10, { n: 4, realSignatures: false });
   t.equal((await simulateWithLog(options)).failure, null);
   for (const forgotten of ['accepted', 'hard-state', 'decided']) {
@@ -470,7 +470,7 @@ t.test('synod sim: wrong flags are named', async (t) => {
   }
 });
 
-t.test('FLR-5: a recording of a run in each protocol replays to the same state', async (t) => {
+t.test('a recording of a run in each protocol replays to the same state', async (t) => {
   const folder = testdir(t);
   for (const protocol of protocols) {
     const runs = `${folder}/${protocol}`;

@@ -88,38 +88,35 @@ async function readThrough(path: string, backend: Backend, floor: LogPosition | 
   }
 }
 
-onDisk(
-  'LOG-14 a small batch stays in the engine, a large one gets a file, and both are read alike',
-  async (t, backend) => {
-    const path = await directory(t);
-    const kv = await openStore(path, { backend, bulkBytesMin: 50_000 });
-    const { log } = await openLogStore(kv, options({ recentBytesMax: 0 }));
-    const blocks = chain(40, { bytes: 5_000 });
-    const write = (some: readonly BlockRecord[]) => log.write([...some, ...some.map((b) => decided(b))]);
-    for (const b of blocks.slice(0, 5)) await write([b]);
-    t.same(await bodyFiles(path), []);
-    await write(blocks.slice(5, 20));
-    for (const b of blocks.slice(20, 25)) await write([b]);
-    const floor = await write(blocks.slice(25));
-    t.same(await bodyFiles(path), ['bodies-0000000001']);
-    const { size } = await stat(join(path, 'bodies-0000000001'));
-    t.equal(size, 2 * 19 * 4_096, 'each body once, and each batch in whole blocks');
-    const { blocks: read } = await log.readDecidedRange({ from: asHeight(1), to: asHeight(40), bytesMax: 1 << 20 });
-    t.ok(read.every(({ bytes }, i) => equalBytes(bytes.body, blocks[i]!.bytes.body)) && read.length === 40);
-    const column = { gte: keys.start('body'), lt: keys.end('body') };
-    const bodies = await collect(kv, column);
-    t.ok(
-      bodies.every(
-        ({ key, value }, i) => equalBytes(key, bodyKeyOf(blocks[i]!)) && equalBytes(value, blocks[i]!.bytes.body),
-      ),
-    );
-    t.equal((await collect(kv, { ...column, values: false })).length, 40);
-    await log.close();
-    t.same(await readThrough(path, backend, floor), floor);
-  },
-);
+onDisk('a small batch stays in the engine, a large one gets a file, and both are read alike', async (t, backend) => {
+  const path = await directory(t);
+  const kv = await openStore(path, { backend, bulkBytesMin: 50_000 });
+  const { log } = await openLogStore(kv, options({ recentBytesMax: 0 }));
+  const blocks = chain(40, { bytes: 5_000 });
+  const write = (some: readonly BlockRecord[]) => log.write([...some, ...some.map((b) => decided(b))]);
+  for (const b of blocks.slice(0, 5)) await write([b]);
+  t.same(await bodyFiles(path), []);
+  await write(blocks.slice(5, 20));
+  for (const b of blocks.slice(20, 25)) await write([b]);
+  const floor = await write(blocks.slice(25));
+  t.same(await bodyFiles(path), ['bodies-0000000001']);
+  const { size } = await stat(join(path, 'bodies-0000000001'));
+  t.equal(size, 2 * 19 * 4_096, 'each body once, and each batch in whole blocks');
+  const { blocks: read } = await log.readDecidedRange({ from: asHeight(1), to: asHeight(40), bytesMax: 1 << 20 });
+  t.ok(read.every(({ bytes }, i) => equalBytes(bytes.body, blocks[i]!.bytes.body)) && read.length === 40);
+  const column = { gte: keys.start('body'), lt: keys.end('body') };
+  const bodies = await collect(kv, column);
+  t.ok(
+    bodies.every(
+      ({ key, value }, i) => equalBytes(key, bodyKeyOf(blocks[i]!)) && equalBytes(value, blocks[i]!.bytes.body),
+    ),
+  );
+  t.equal((await collect(kv, { ...column, values: false })).length, 40);
+  await log.close();
+  t.same(await readThrough(path, backend, floor), floor);
+});
 
-t.test('LOG-14 a file of bodies is the same if the system refuses direct I/O', async (t) => {
+t.test('a file of bodies is the same if the system refuses direct I/O', async (t) => {
   const values = [1, 5_000, 0, 3 << 20, 2 << 20, 77].map((length, i) => new Uint8Array(length).fill(i + 1));
   // This memory is not page-aligned, so systems that require alignment refuse it.
   const unfit = new Uint8Array((1 << 20) + 8).subarray(8);
@@ -144,7 +141,7 @@ t.test('LOG-14 a file of bodies is the same if the system refuses direct I/O', a
   }
 });
 
-onDisk('LOG-14 a body that goes in the batch it came with is nowhere', async (t, backend) => {
+onDisk('a body that goes in the batch it came with is nowhere', async (t, backend) => {
   const path = await directory(t);
   const kv = await openStore(path, { backend, bulkBytesMin: always });
   const { log } = await openLogStore(kv, options());
@@ -171,7 +168,7 @@ async function inOneFile(t: Test, backend: Backend) {
   return { path, floor, file: join(path, name!) };
 }
 
-onDisk('A21 LOG-14 LOG-5 a file of bodies with a flipped bit, cut short, or gone', async (t, backend) => {
+onDisk('A21 LOG-5 a file of bodies with a flipped bit, cut short, or gone', async (t, backend) => {
   for (const part of [0.01, 0.5, 0.99]) {
     const { path, floor, file } = await inOneFile(t, backend);
     const handle = await open(file, 'r+');
@@ -204,27 +201,24 @@ onDisk('A21 LOG-14 LOG-5 a file of bodies with a flipped bit, cut short, or gone
   });
 });
 
-onDisk(
-  'A23 LOG-14 kill -9 loses no body that was acknowledged, and what it left unfinished goes',
-  async (t, backend) => {
-    const path = await directory(t);
-    let before = 0;
-    for (let round = 0; round < 3; round++) {
-      const floor = await killedWriter(path, backend, { bytes: 1_000 + 50_000 * round, more: 15 });
-      t.ok(floor.sequence > before, `round ${round}: ${floor.sequence - before} writes acknowledged`);
-      before = (await readThrough(path, backend, floor)).sequence;
-      t.ok(before >= floor.sequence);
-    }
-    t.equal((await bodyFiles(path)).length, 3, 'one for each process');
-    // Simulates a crash after the bodies are written and before the records that refer to them.
-    const orphan = join(path, 'bodies-0000000077');
-    await writeFile(orphan, 'of nobody');
-    const { log, recovered } = await openLogStore(await openStore(path, { backend, bulkBytesMin: always }), options());
-    await log.write([block(log.head + 1, recovered.decided.at(-1)!.hash)]);
-    t.same((await bodyFiles(path)).slice(3), ['bodies-0000000078']);
-    await log.close();
-  },
-);
+onDisk('A23 kill -9 loses no body that was acknowledged, and what it left unfinished goes', async (t, backend) => {
+  const path = await directory(t);
+  let before = 0;
+  for (let round = 0; round < 3; round++) {
+    const floor = await killedWriter(path, backend, { bytes: 1_000 + 50_000 * round, more: 15 });
+    t.ok(floor.sequence > before, `round ${round}: ${floor.sequence - before} writes acknowledged`);
+    before = (await readThrough(path, backend, floor)).sequence;
+    t.ok(before >= floor.sequence);
+  }
+  t.equal((await bodyFiles(path)).length, 3, 'one for each process');
+  // Simulates a crash after the bodies are written and before the records that refer to them.
+  const orphan = join(path, 'bodies-0000000077');
+  await writeFile(orphan, 'of nobody');
+  const { log, recovered } = await openLogStore(await openStore(path, { backend, bulkBytesMin: always }), options());
+  await log.write([block(log.head + 1, recovered.decided.at(-1)!.hash)]);
+  t.same((await bodyFiles(path)).slice(3), ['bodies-0000000078']);
+  await log.close();
+});
 
 /** Arguments for a Node process that writes blocks until it is killed. */
 function writerCall(path: string, bytes: number, backend: Backend): readonly string[] {
@@ -255,7 +249,7 @@ function positionIn(line: string): LogPosition {
 }
 
 onDisk(
-  'A22 LOG-14 LOG-12 a file of bodies that cannot grow ends the process, and it does not grow with the next',
+  'A22 LOG-12 a file of bodies that cannot grow ends the process, and it does not grow with the next',
   async (t, backend) => {
     const path = await directory(t);
     // A file size limit simulates a full disk: 1000 KiB, then EFBIG instead of a signal.
@@ -280,7 +274,7 @@ onDisk(
   },
 );
 
-onDisk('LOG-8 LOG-14 pruning gives the files of bodies back', async (t, backend) => {
+onDisk('LOG-8 pruning gives the files of bodies back', async (t, backend) => {
   const path = await directory(t);
   const { log } = await openLogStore(
     await openStore(path, { backend, bulkBytesMin: always }),
@@ -296,7 +290,7 @@ onDisk('LOG-8 LOG-14 pruning gives the files of bodies back', async (t, backend)
   t.same(await readThrough(path, backend, floor), floor);
 });
 
-onDisk('LOG-8 LOG-14 a node that is started again and again keeps no more', async (t, backend) => {
+onDisk('LOG-8 a node that is started again and again keeps no more', async (t, backend) => {
   const path = await directory(t);
   let parent = genesis;
   let height = 0;
@@ -317,7 +311,7 @@ onDisk('LOG-8 LOG-14 a node that is started again and again keeps no more', asyn
   }
 });
 
-onDisk('LOG-14 a file that is written to while others go stays', async (t, backend) => {
+onDisk('a file that is written to while others go stays', async (t, backend) => {
   const path = await directory(t);
   const engine = await (backend === 'rocksdb' ? openRocks(path) : openClassic(path));
   // Simulates a slow disk: the first search for remaining bodies waits for the test.

@@ -47,7 +47,7 @@ async function contents(path: string, backend: Backend): Promise<string[]> {
 const filesOf = (backend: Backend) => ['BACKEND', 'FORMAT', 'bodies-0000000001', backend];
 
 if (hasBoth) {
-  t.test('[LOG-17] a conversion keeps every record, in both directions', async (t) => {
+  t.test('a conversion keeps every record, in both directions', async (t) => {
     const path = await makeLog(
       t,
       [3, 1, 1, 1, 1, 1].map((mib) => mib << 20),
@@ -66,7 +66,7 @@ if (hasBoth) {
   });
 
   for (const phase of ['copying', 'verifying', 'switching', 'cleaning'])
-    t.test(`[LOG-17] a kill while ${phase} leaves a whole log, and a second run finishes`, async (t) => {
+    t.test(`a kill while ${phase} leaves a whole log, and a second run finishes`, async (t) => {
       const path = await makeLog(t);
       const before = await contents(path, 'rocksdb');
       const script = `
@@ -83,7 +83,7 @@ if (hasBoth) {
       t.strictSame(readdirSync(path).sort(), filesOf('classic-level'));
     });
 
-  t.test('[LOG-17] a copy that fails the verification is removed, and the log stays', async (t) => {
+  t.test('a copy that fails the verification is removed, and the log stays', async (t) => {
     const path = await makeLog(t);
     const before = await contents(path, 'rocksdb');
     const copy = join(path, 'classic-level');
@@ -99,7 +99,7 @@ if (hasBoth) {
     t.strictSame(await contents(path, 'rocksdb'), before);
   });
 
-  t.test('[LOG-17] a start that read the mark before the switch does not get the old engine', async (t) => {
+  t.test('a start that read the mark before the switch does not get the old engine', async (t) => {
     const path = await makeLog(t);
     const before = await contents(path, 'rocksdb');
     await convert(path, 'classic-level');
@@ -115,7 +115,7 @@ t.test('the command converts the log of a stopped node, or says what to do', asy
   const path = join(net, 'node-0/data/log');
   t.match(await synod(['convert-log', config]), { stderr: /\[no-log\]/ });
   const whileRunning = await whileLocked((await ownFilesOf(config)).keys, () => synod(['convert-log', config]));
-  t.match(whileRunning, { stderr: /\[guard-locked\]/ }, '[LOG-17] a replica excludes a conversion');
+  t.match(whileRunning, { stderr: /\[guard-locked\]/ }, 'a replica excludes a conversion');
   if (hasBoth) {
     const kv = await openStore(path);
     t.match(await synod(['convert-log', config]), { code: 1, stderr: /\[storage-locked\]/ });

@@ -112,7 +112,7 @@ async function rebuild(directory: string) {
   return { promises, head: log.head, gaps: log.gaps, saved, hardState, accepted };
 }
 
-t.test(`[DMG-5] ${backend}: a flipped bit anywhere in a file is noticed, and costs no record`, async (t) => {
+t.test(`${backend}: a flipped bit anywhere in a file is noticed, and costs no record`, async (t) => {
   const random = new Random(1);
   for (const [name, unitsOf, recordsOf] of [
     [table, tableUnits, tableRecords],
@@ -197,7 +197,7 @@ t.test('[DMG-6] promises are all or nothing', async (t) => {
   }
 });
 
-t.test('[DMG-5] a table without its index keeps its blocks', async (t) => {
+t.test('a table without its index keeps its blocks', async (t) => {
   const directory = copy();
   harms.truncate(join(directory, table), 0.97);
   t.equal((await rebuild(directory)).saved, head);

@@ -118,7 +118,7 @@ t.test('LOG-10: checkpoints leave gaps, and every decided block stays readable',
   await pins(log);
 });
 
-t.test('LOG-10 LOG-15: a short gap does not hide the frontier of its checkpoint', async (t) => {
+t.test('LOG-10: a short gap does not hide the frontier of its checkpoint', async (t) => {
   const { log } = await open(new MemoryDisk());
   await log.write([...decide(1, 70), ...skipTo(80), ...decide(81, 90)]);
   t.same(await included(log, 81, 89), [81, 89]);
@@ -169,7 +169,7 @@ t.test('LOG-12 LOG-18: a fill, a deletion and a write run one after another', as
   t.equal(await stored((await open(disk, { floor: log.position })).log), '40-340');
 });
 
-t.test('LOG-8 DISK-4: the retention drops old ranges and gaps without a new block, and no block more', async (t) => {
+t.test('LOG-8: the retention drops old ranges and gaps without a new block, and no block more', async (t) => {
   const { disk, log, kv } = await withGaps();
   const keeping = async (count: number) => {
     log.retainAtMost(count);
@@ -194,7 +194,7 @@ t.test('LOG-8 DISK-4: the retention drops old ranges and gaps without a new bloc
   t.equal(await stored((await open(disk, { floor: log.position })).log), '320-330');
 });
 
-t.test('LOG-16: the lowest block keeps its inclusion proof, whatever the retention has deleted', async (t) => {
+t.test('the lowest block keeps its inclusion proof, whatever the retention has deleted', async (t) => {
   const { log } = await open(new MemoryDisk());
   await log.write([...decide(1, 200), checkpoint(200)]);
   for (const lowest of [63, 64, 130]) {
@@ -237,7 +237,7 @@ t.test('LOG-8 LOG-18: a deletion that was planned before a fill leaves nothing b
   t.same([await stored(log), await keysIn(kv, 'body')], ['130-140 201-210 301-330', 51]);
 });
 
-t.test('DISK-4: a reclaim covers the deletions of an earlier process, once', async (t) => {
+t.test('a reclaim covers the deletions of an earlier process, once', async (t) => {
   const { disk, log: first } = await withGaps();
   first.retainAtMost(300);
   await first.prune();

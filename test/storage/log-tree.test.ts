@@ -68,7 +68,7 @@ function keptFrom(base: number, counts = { frontiers: 0, leaves: 0 }): SparseTre
 
 const inHex = (hashes: readonly Bytes[] | null) => hashes?.map(toHex).join(' ') ?? null;
 
-t.test('[LOG-15] the same proofs as from all leaves', async (t) => {
+t.test('the same proofs as from all leaves', async (t) => {
   const whole = keptFrom(0);
   let wrong = 0;
   for (let size = 1; size <= 200; size++)
@@ -88,7 +88,7 @@ t.test('[LOG-15] the same proofs as from all leaves', async (t) => {
   );
 });
 
-t.test('[LOG-15] a proof needs few reads, and none is built if data is missing', async (t) => {
+t.test('a proof needs few reads, and none is built if data is missing', async (t) => {
   const counts = { frontiers: 0, leaves: 0 };
   await sparseInclusionProof(keptFrom(0, counts), { index: 640, size: 2_950 });
   t.ok(counts.frontiers <= 12 && counts.leaves <= 3 * 64 + 12, JSON.stringify(counts));
@@ -165,7 +165,7 @@ const engines: Readonly<Record<string, (t: Test) => Promise<Reopen>>> = {
 };
 
 for (const [engine, fresh] of Object.entries(engines)) {
-  t.test(`${engine}: [LOG-15] [LOG-16] every block that is here has its proof`, async (t) => {
+  t.test(`${engine}: every block that is here has its proof`, async (t) => {
     const reopen = await fresh(t);
     const kept = options({ retainBlocks: 20, recentBytesMax: 0 });
     let kv = await reopen();
@@ -201,7 +201,7 @@ for (const [engine, fresh] of Object.entries(engines)) {
   });
 }
 
-t.test('[LOG-15] a tail that is lost is written again', async (t) => {
+t.test('a tail that is lost is written again', async (t) => {
   const disk = new MemoryDisk();
   const first = await openLogStore(disk.open(), options());
   for (let height = 1; height <= 150; height++) await first.log.write(written.records(height, height));
@@ -215,7 +215,7 @@ t.test('[LOG-15] a tail that is lost is written again', async (t) => {
   await log.close();
 });
 
-t.test('[LOG-15] a damaged frontier is damage', async (t) => {
+t.test('a damaged frontier is damage', async (t) => {
   const disk = new MemoryDisk();
   const { log } = await openLogStore(disk.open(), options());
   await log.write(written.records(1, 200));

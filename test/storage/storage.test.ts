@@ -193,7 +193,7 @@ t.test('LOG-2 LOG-3 LOG-5 a flipped bit or a lost key is noticed, whatever it hi
   }
 });
 
-t.test('LOG-2 LOG-11 below the retained journal, damage is noticed when it is read', async (t) => {
+t.test('LOG-2 below the retained journal, damage is noticed when it is read', async (t) => {
   const disk = new MemoryDisk();
   const { log } = await openLogStore(disk.open(), options());
   await populate(log);
@@ -568,7 +568,7 @@ onDisk('a block is equal after a restart, byte for byte', async (t, backend) => 
 for (const backend of backends)
   for (const bulkBytesMin of [1, 1 << 30])
     t.test(
-      `${backend}: DISK-4 space comes back without a new block, ${bulkBytesMin === 1 ? 'from files' : 'from the engine'}`,
+      `${backend}: space comes back without a new block, ${bulkBytesMin === 1 ? 'from files' : 'from the engine'}`,
       async (t) => {
         const path = await directory(t);
         const start = async () => (await openLogStore(await openStore(path, { backend, bulkBytesMin }), options())).log;

@@ -53,7 +53,7 @@ const textsIn = (folder: string) =>
     .map((name) => readFileSync(join(folder, name, name === 'data' ? 'file' : ''), 'utf8'))
     .join(' ');
 
-t.test('[OPS-11] a folder is filled in its place, behind a link and beside lost+found', async (t) => {
+t.test('a folder is filled in its place, behind a link and beside lost+found', async (t) => {
   const dir = testdir(t);
   const volume = join(dir, 'volume');
   const link = join(dir, 'link');
@@ -70,7 +70,7 @@ t.test('[OPS-11] a folder is filled in its place, behind a link and beside lost+
   t.notOk(existsSync(join(dir, 'missing')));
 });
 
-t.test('[OPS-11] of two that fill one folder, only the second succeeds', async (t) => {
+t.test('of two that fill one folder, only the second succeeds', async (t) => {
   const folder = testdir(t);
   const first = fillFolder(folder, async (draft) => {
     await newDraft(folder);
@@ -80,7 +80,7 @@ t.test('[OPS-11] of two that fill one folder, only the second succeeds', async (
   t.strictSame(contentOf(folder), []);
 });
 
-t.test('[OPS-11] a crash at any step leaves the old content or the new one', async (t) => {
+t.test('a crash at any step leaves the old content or the new one', async (t) => {
   const dir = testdir(t);
   const replace = async (folder: string) => {
     const draft = await newDraft(folder);

@@ -214,7 +214,7 @@ async function portSuite(t: Test, fresh: (t: Test) => Promise<Reopen>): Promise<
 }
 
 async function startSuite(t: Test, fresh: (t: Test) => Promise<Reopen>): Promise<void> {
-  await t.test('LOG-1 an empty directory becomes the chain’s, and only that chain’s', async (t) => {
+  await t.test('an empty directory becomes the chain’s, and only that chain’s', async (t) => {
     const reopen = await fresh(t);
     const { log, recovered } = await openLogStore(await reopen(), options());
     t.match(recovered, { hardState: null, checkpoint: null, stable: null, decided: [], accepted: [], lowest: 1 });
@@ -235,7 +235,7 @@ async function startSuite(t: Test, fresh: (t: Test) => Promise<Reopen>): Promise
     await kv.close();
   });
 
-  await t.test('LOG-1 records without a meta record are damage', async (t) => {
+  await t.test('records without a meta record are damage', async (t) => {
     const kv = await (await fresh(t))();
     await kv.write([{ type: 'put', key: keys.hardState, value: ascii('x') }]);
     await t.rejects(openLogStore(kv, options()), { code: 'storage-damaged', fields: { kind: 'meta' } });
@@ -354,7 +354,7 @@ async function recordSuite(t: Test, fresh: (t: Test) => Promise<Reopen>): Promis
     await log.close();
   });
 
-  await t.test('LOG-6 two blocks of one height stand side by side until one is decided', async (t) => {
+  await t.test('two blocks of one height stand side by side until one is decided', async (t) => {
     const kv = await (await fresh(t))();
     const { log } = await openLogStore(kv, options());
     const a = block(1, zero, { salt: 1 });
@@ -370,61 +370,58 @@ async function recordSuite(t: Test, fresh: (t: Test) => Promise<Reopen>): Promis
     await log.close();
   });
 
-  await t.test(
-    'LOG-6 a body that two blocks of one height have is there once, and as long as one of them is',
-    async (t) => {
-      const reopen = await fresh(t);
-      let kv = await reopen();
-      let { log } = await openLogStore(kv, options({ recentBytesMax: 0 }));
-      const of = (height: number, parent: Hash, salt: number) => block(height, parent, { salt, bodySalt: 1 });
-      const value = of(1, zero, 1);
-      const made = of(1, zero, 2);
-      const other = block(1, zero, { salt: 3 });
-      const counts = async () => [await keysIn(kv, 'header'), await keysIn(kv, 'body'), await keysIn(kv, 'accepted')];
-      const bodyOf = async ({ height, hash }: BlockRecord) => (await log.readBlock(height, hash))?.body;
-      await log.write([value, accepted(value), other]);
-      await log.write([made]);
-      t.same(await counts(), [3, 2, 1]);
-      for (const one of [value, made]) t.ok(equalBytes((await bodyOf(one))!, value.bytes.body));
-      // The block of an accepted value, in a later batch or in the same one.
-      await log.write([decided(made)]);
-      t.same(await counts(), [1, 1, 0], 'the value goes, its body stays');
-      t.equal(await bodyOf(value), undefined);
-      const second = of(2, made.hash, 1);
-      const secondMade = of(2, made.hash, 2);
-      await log.write([second, accepted(second), secondMade, decided(secondMade)]);
-      t.same(await counts(), [2, 2, 0]);
-      // Over a restart, when memory has forgotten what was written.
-      const third = of(3, secondMade.hash, 1);
-      const thirdMade = of(3, secondMade.hash, 2);
-      const fourth = of(4, zero, 1);
-      const floor = await log.write([third, accepted(third), fourth, accepted(fourth)]);
-      await log.close();
-      kv = await reopen();
-      const opened = await openLogStore(kv, options({ floor, recentBytesMax: 0 }));
-      log = opened.log;
-      t.same(
-        opened.recovered.accepted.map(({ hash }) => toHex(hash)),
-        [third, fourth].map(({ hash }) => toHex(hash)),
-      );
-      await log.write([thirdMade, decided(thirdMade)]);
-      t.same(await counts(), [4, 4, 1]);
-      for (const one of [made, secondMade, thirdMade]) t.ok(equalBytes((await bodyOf(one))!, one.bytes.body));
-      await log.write([{ type: 'forget-accepted', height: asHeight(4) }]);
-      t.same(await counts(), [3, 3, 0]);
-      await log.write([fourth, accepted(fourth), of(4, thirdMade.hash, 2)]);
-      const end = await log.write([hardState('end')]);
-      await log.close();
-      kv = await reopen();
-      log = (await openLogStore(kv, options({ floor: end }))).log;
-      t.same(await counts(), [5, 4, 1], 'what was deleted is written again');
-      const wrong = of(4, thirdMade.hash, 5);
-      const cut = { ...wrong, bytes: { ...wrong.bytes, body: wrong.bytes.body.subarray(1) } };
-      await t.rejects(log.write([cut]), InvariantViolation, 'one body hash is that of one body');
-    },
-  );
+  await t.test('a body that two blocks of one height have is there once, and as long as one of them is', async (t) => {
+    const reopen = await fresh(t);
+    let kv = await reopen();
+    let { log } = await openLogStore(kv, options({ recentBytesMax: 0 }));
+    const of = (height: number, parent: Hash, salt: number) => block(height, parent, { salt, bodySalt: 1 });
+    const value = of(1, zero, 1);
+    const made = of(1, zero, 2);
+    const other = block(1, zero, { salt: 3 });
+    const counts = async () => [await keysIn(kv, 'header'), await keysIn(kv, 'body'), await keysIn(kv, 'accepted')];
+    const bodyOf = async ({ height, hash }: BlockRecord) => (await log.readBlock(height, hash))?.body;
+    await log.write([value, accepted(value), other]);
+    await log.write([made]);
+    t.same(await counts(), [3, 2, 1]);
+    for (const one of [value, made]) t.ok(equalBytes((await bodyOf(one))!, value.bytes.body));
+    // The block of an accepted value, in a later batch or in the same one.
+    await log.write([decided(made)]);
+    t.same(await counts(), [1, 1, 0], 'the value goes, its body stays');
+    t.equal(await bodyOf(value), undefined);
+    const second = of(2, made.hash, 1);
+    const secondMade = of(2, made.hash, 2);
+    await log.write([second, accepted(second), secondMade, decided(secondMade)]);
+    t.same(await counts(), [2, 2, 0]);
+    // Over a restart, when memory has forgotten what was written.
+    const third = of(3, secondMade.hash, 1);
+    const thirdMade = of(3, secondMade.hash, 2);
+    const fourth = of(4, zero, 1);
+    const floor = await log.write([third, accepted(third), fourth, accepted(fourth)]);
+    await log.close();
+    kv = await reopen();
+    const opened = await openLogStore(kv, options({ floor, recentBytesMax: 0 }));
+    log = opened.log;
+    t.same(
+      opened.recovered.accepted.map(({ hash }) => toHex(hash)),
+      [third, fourth].map(({ hash }) => toHex(hash)),
+    );
+    await log.write([thirdMade, decided(thirdMade)]);
+    t.same(await counts(), [4, 4, 1]);
+    for (const one of [made, secondMade, thirdMade]) t.ok(equalBytes((await bodyOf(one))!, one.bytes.body));
+    await log.write([{ type: 'forget-accepted', height: asHeight(4) }]);
+    t.same(await counts(), [3, 3, 0]);
+    await log.write([fourth, accepted(fourth), of(4, thirdMade.hash, 2)]);
+    const end = await log.write([hardState('end')]);
+    await log.close();
+    kv = await reopen();
+    log = (await openLogStore(kv, options({ floor: end }))).log;
+    t.same(await counts(), [5, 4, 1], 'what was deleted is written again');
+    const wrong = of(4, thirdMade.hash, 5);
+    const cut = { ...wrong, bytes: { ...wrong.bytes, body: wrong.bytes.body.subarray(1) } };
+    await t.rejects(log.write([cut]), InvariantViolation, 'one body hash is that of one body');
+  });
 
-  await t.test('LOG-13 what was accepted and is not needed any more leaves nothing behind', async (t) => {
+  await t.test('what was accepted and is not needed any more leaves nothing behind', async (t) => {
     const reopen = await fresh(t);
     const kv = await reopen();
     const { log } = await openLogStore(kv, options());
@@ -499,7 +496,7 @@ async function recordSuite(t: Test, fresh: (t: Test) => Promise<Reopen>): Promis
 async function readingSuite(t: Test, fresh: (t: Test) => Promise<Reopen>): Promise<void> {
   // Once with everything in memory, once with nothing.
   for (const recentBytesMax of [32 << 20, 0]) {
-    await t.test(`LOG-11 ranges, ${recentBytesMax === 0 ? 'from disk' : 'from memory'}`, async (t) => {
+    await t.test(`ranges, ${recentBytesMax === 0 ? 'from disk' : 'from memory'}`, async (t) => {
       const { log } = await openLogStore(await (await fresh(t))(), options({ recentBytesMax }));
       const blocks = chain(150, { bytes: 1000 });
       for (const b of blocks) await log.write([b, decided(b, b.height % 50 === 0 ? ascii('certificate') : null)]);
@@ -545,7 +542,7 @@ async function readingSuite(t: Test, fresh: (t: Test) => Promise<Reopen>): Promi
     });
   }
 
-  await t.test('LOG-11 no certificate within 64 headers: not proven', async (t) => {
+  await t.test('no certificate within 64 headers: not proven', async (t) => {
     const { log } = await openLogStore(await (await fresh(t))(), options());
     const blocks = chain(80);
     await log.write([...blocks, ...blocks.map((b) => decided(b, b.height === 80 ? ascii('c') : null))]);
@@ -572,7 +569,7 @@ async function retentionSuite(t: Test, fresh: (t: Test) => Promise<Reopen>): Pro
     await settleUntil(log, async () => (await keysIn(kv, 'bundle')) <= 333);
     t.equal(log.lowest, 90);
     for (const name of ['decided', 'body', 'bundles'] as const) t.equal(await keysIn(kv, name), 111, name);
-    t.equal(await keysIn(kv, 'header'), 111 + 26, 'LOG-16: from 64 on');
+    t.equal(await keysIn(kv, 'header'), 111 + 26, 'from 64 on');
     t.equal(await keysIn(kv, 'bundle'), 333);
     t.equal(await log.readDecided(asHeight(89)), undefined);
     t.equal(await log.findBundle(digestsOf(89)[0]!), undefined);
@@ -596,7 +593,7 @@ async function retentionSuite(t: Test, fresh: (t: Test) => Promise<Reopen>): Pro
     await log.close();
   });
 
-  await t.test('LOG-9 state chunks: the newest version at or below a checkpoint, for the last two', async (t) => {
+  await t.test('state chunks: the newest version at or below a checkpoint, for the last two', async (t) => {
     const reopen = await fresh(t);
     let kv = await reopen();
     let { log } = await openLogStore(kv, options());

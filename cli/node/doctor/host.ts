@@ -111,7 +111,7 @@ export async function checkPorts({ listen, http }: NodeConfig, isRunning: boolea
   return ok(`${isRunning ? 'the replica runs' : 'free'}: ${all}`);
 }
 
-/** [OPS-14] Fails if the replica listens only on IPv4, and the others dial it on IPv6. Otherwise returns null. */
+/** Fails if the replica listens only on IPv4, and the others dial it on IPv6. Otherwise returns null. */
 export async function checkFamily({ listen }: NodeConfig, address: string | undefined): Promise<DoctorFinding | null> {
   if (listen.host !== '0.0.0.0' || address === undefined || !address.startsWith('ws:')) return null;
   const { hostname } = new URL(address);
@@ -120,7 +120,7 @@ export async function checkFamily({ listen }: NodeConfig, address: string | unde
   return fail(`${hostname} has only IPv6 addresses, and 0.0.0.0 is only IPv4`, 'set listen.host to "::", and restart');
 }
 
-/** [OPS-16] Returns the paths that this user may not read or write, such as those that `sudo cp` has left. */
+/** Returns the paths that this user may not read or write, such as those that `sudo cp` has left. */
 function foreignIn(path: string, depth: number): string[] {
   try {
     accessSync(path, constants.R_OK | constants.W_OK);
@@ -141,7 +141,7 @@ export function checkModes({
   dataDir,
   signState,
 }: NodeConfig): DoctorFinding {
-  // [OPS-15] On the volume of a pod with an `fsGroup`, the group is the replica's own.
+  // On the volume of a pod with an `fsGroup`, the group is the replica's own.
   const volume = statSync(existing(dataDir));
   const isPods =
     (volume.mode & SETGID_AND_GROUP_RWX) === SETGID_AND_GROUP_RWX &&

@@ -142,7 +142,7 @@ function codeOf(document: EpochDocument, crypto: Crypto, message: ReplicaMessage
   return 'refused' in verified ? verified.refused : 'ok';
 }
 
-t.test('[WHY-1] looking for a transaction costs a bounded number of hashes, however small they are', async (t) => {
+t.test('looking for a transaction costs a bounded number of hashes, however small they are', async (t) => {
   const { genesis } = new EpochWorld();
   for (const protocol of ['pbft', 'raft'] as const) {
     let hashes = 0;

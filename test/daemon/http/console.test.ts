@@ -58,7 +58,7 @@ function snapshotOf(claim: object, certificate: Certificate = proof(), ms = DISP
 }
 const blame = ({ accusations }: NetworkSnapshot) => accusations.map(({ code, who }) => `${code} ${who}`);
 
-t.test('[CON-4] proofs name a liar at once, and a fork names nobody', async (t) => {
+t.test('proofs name a liar at once, and a fork names nobody', async (t) => {
   t.match(snapshotOf({}), { level: 'well', mayFail: 1, head: { height: 2 } });
   const lies = [{ hash: fx.hashOf(1) }, { quorum: 1 }, { self: 0 }].map((claim) => snapshotOf(claim, proof(), 0));
   for (const snapshot of [...lies, snapshotOf({}, { ...proof(), hash: fx.hashOf(1) }, 0)]) {
@@ -69,7 +69,7 @@ t.test('[CON-4] proofs name a liar at once, and a fork names nobody', async (t) 
   t.same(blame(snapshotOf(at(rival), proof(rival))), ['fork ']);
 });
 
-t.test('[CON-5] the others contradict a lasting claim, but not a member that is behind or ahead', async (t) => {
+t.test('the others contradict a lasting claim, but not a member that is behind or ahead', async (t) => {
   for (const claim of [{ height: 900 }, { view: 4 }, { primary: 3 }, { epoch: 1 }]) {
     t.same(blame(snapshotOf(claim, proof(), DISPUTE_MS - 1)), []);
     t.same(blame(snapshotOf(claim)), [`disputed-snapshot ${names[3]}`]);
@@ -80,7 +80,7 @@ t.test('[CON-5] the others contradict a lasting claim, but not a member that is 
   t.same([blame(slander), slander.mayFail, slander.level], [[`accused ${names[3]}`], 1, 'warning']);
 });
 
-t.test('[CON-8] reports of the old epoch are no outage while the new epoch begins', async (t) => {
+t.test('reports of the old epoch are no outage while the new epoch begins', async (t) => {
   const answers = fx.members.map(({ id, name }) => {
     const explanation = { ...fx.calm(id), ...at() };
     const report = { ...rest, controls: [], commits: [], explanation, certificate: encodeCertificate(proof()) };
@@ -94,7 +94,7 @@ t.test('[CON-8] reports of the old epoch are no outage while the new epoch begin
   t.same([1, NEW_EPOCH_MS, NEW_EPOCH_MS + 1].map(levelAt), ['well', 'well', 'stopped']);
 });
 
-t.test('[CON-4] the reports of every protocol are accepted', async (t) => {
+t.test('the reports of every protocol are accepted', async (t) => {
   for (const protocol of protocols) {
     const { genesis, nodes } = begin({ protocol }).cluster;
     const answers = nodes.map(({ id, core }) => {
@@ -140,7 +140,7 @@ t.test('[CON-3] a report needs the key of the member and the nonce of the query'
   for (const poller of pollers) poller.close();
 });
 
-t.test('[CON-13] a detail counts for its signer, and only if it is fresh and well formed', async (t) => {
+t.test('a detail counts for its signer, and only if it is fresh and well formed', async (t) => {
   const valid = { stage: 'decided', height: 2, words: 'paid\u001b[2J', replica: { name: names[0] } };
   const details: Record<string, unknown> = { 1: valid, 2: { ...valid, words: { type: 'img' } } };
   const { port } = (await world(t, { detail: (topic, account) => account.run(async () => details[topic]) })).transport;
@@ -175,7 +175,7 @@ t.test('[CON-13] a detail counts for its signer, and only if it is fresh and wel
   t.same(await ask('2'), [], 'an object in the place of words');
 });
 
-t.test('[CON-14] one liar decides neither the stage, nor the height, nor the words of a transaction', async (t) => {
+t.test('one liar decides neither the stage, nor the height, nor the words of a transaction', async (t) => {
   const say = (stage: string, height: number | null = null, words = stage) =>
     progressSchema.parse({ stage, height, words });
   const agreed = (...answers: ReturnType<typeof say>[]) =>
@@ -213,7 +213,7 @@ t.test('[CON-18] a member cannot keep its health checker busy with frames that n
   t.equal(poller.problem, 'frames-unasked');
 });
 
-t.test('[CON-6] only valid signatures of this epoch count', async (t) => {
+t.test('only valid signatures of this epoch count', async (t) => {
   const document = { ...epochs.last, members: fx.members.map((each) => ({ ...each, operatorKey: each.publicKey })) };
   const digest = fx.hashOf(1);
   const signature = fx.replicas[0]!.sign(controlSigningBytes(fx.chainId, digest));

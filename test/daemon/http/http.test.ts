@@ -528,7 +528,7 @@ t.test('HTTP: /readyz reports why the node is not ready, and /v1/status reports 
     t.strictSame([status, body], [503, { error: { code, message: words } }]);
   }
   replica.explanation = { ...calm, phase: 'view-change', waits: [wait] };
-  t.equal((await ask(`${url}/readyz`)).status, 200, '[WHY-18] all replicas change the view together');
+  t.equal((await ask(`${url}/readyz`)).status, 200, 'all replicas change the view together');
   replica.explanation = { ...calm, highestSeen: asHeight(8), waits: [{ ...wait, what: 'prepare' }] };
   t.equal((await ask(`${url}/readyz`)).status, 200, 'a window ahead is the normal case');
   const { body } = await ask(`${url}/v1/status`);

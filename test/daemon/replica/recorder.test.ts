@@ -145,7 +145,7 @@ async function record(t: Test, name = 'recorder'): Promise<{ file: string; direc
   return { directory, file: join(directory, segmentName(1)), flight };
 }
 
-t.test('FLR-3, FLR-5: the steps of the next epoch have a segment of their own', async (t) => {
+t.test('FLR-3: the steps of the next epoch have a segment of their own', async (t) => {
   const directory = join(testdir(t), 'recorder');
   const flight = new Flight({ folder: folderAt(directory) });
   flight.step({ type: 'leading', view: asView(0) });
@@ -170,7 +170,7 @@ t.test('FLR-3, FLR-5: the steps of the next epoch have a segment of their own', 
 
 // ---- the ring -------------------------------------------------------------------------------------------------------
 
-t.test('FLR-4: a ring never takes more than its bytes, and each segment replays by itself', async (t) => {
+t.test('a ring never takes more than its bytes, and each segment replays by itself', async (t) => {
   const directory = join(testdir(t), 'recorder');
   const flight = new Flight({ folder: folderAt(directory) });
   let most = 0;
@@ -205,7 +205,7 @@ t.test('FLR-4: a ring never takes more than its bytes, and each segment replays 
   t.equal(flight.counts.get('synod_recorder_bytes_total')! > 16 * MiB, true);
 });
 
-t.test('FLR-4: a restart continues the ring of the previous process; other files stay', async (t) => {
+t.test('a restart continues the ring of the previous process; other files stay', async (t) => {
   const { directory, flight } = await record(t);
   writeFileSync(join(directory, 'notes.txt'), 'mine');
   const next = new Flight({ folder: folderAt(directory) });
@@ -223,7 +223,7 @@ t.test('FLR-4: a restart continues the ring of the previous process; other files
   t.equal(filesIn(directory).length, RECORDER_LIMITS.filesMin + 1, 'and the notes');
 });
 
-t.test('FLR-4: a ring that is made smaller, and one with less room than a step', async (t) => {
+t.test('a ring that is made smaller, and one with less room than a step', async (t) => {
   const directory = join(testdir(t), 'recorder');
   const large = new Flight({ folder: folderAt(directory) });
   await large.fly(12 * MiB);
@@ -265,7 +265,7 @@ function folderWith(directory: string, append: (bytes: number) => Promise<void>)
   };
 }
 
-t.test('FLR-4: a full disk stops nothing: it is counted, logged once, and the ring continues', async (t) => {
+t.test('a full disk stops nothing: it is counted, logged once, and the ring continues', async (t) => {
   const directory = join(testdir(t), 'recorder');
   let full = false;
   const folder = folderWith(directory, async () => {
@@ -294,7 +294,7 @@ t.test('FLR-4: a full disk stops nothing: it is counted, logged once, and the ri
   t.match(run, { code: 0, stdout: /not recorded \(write-failed\)\n(.*\n)*identical\n$/ });
 });
 
-t.test('FLR-4: a disk that hangs: memory is bounded, and the rest of the segment is left out', async (t) => {
+t.test('a disk that hangs: memory is bounded, and the rest of the segment is left out', async (t) => {
   const directory = join(testdir(t), 'recorder');
   let release = () => {};
   const hanging = new Promise<void>((resolve) => {
@@ -315,7 +315,7 @@ t.test('FLR-4: a disk that hangs: memory is bounded, and the rest of the segment
   t.match(await replay(directory, '--quiet'), { code: 0 });
 });
 
-t.test('FLR-4: a state that is slow to write, or too large, leaves a gap', async (t) => {
+t.test('a state that is slow to write, or too large, leaves a gap', async (t) => {
   const directory = join(testdir(t), 'recorder');
   const flight = new Flight({ folder: folderAt(directory) });
   const { snapshot } = flight.solo.core;
@@ -441,7 +441,7 @@ function written(
   );
 }
 
-t.test('FLR-5: a changed recording differs, and the first step that does is named', async (t) => {
+t.test('a changed recording differs, and the first step that does is named', async (t) => {
   const { file } = await record(t);
   const whole = segment(file);
   written(file, whole);
@@ -545,7 +545,7 @@ const stepOf = (...inputs: readonly unknown[]): StepRecord => ({
 
 const ESCAPES = '\u001b]0;mine\u0007\u001b[2J\u009b31m\u202e\r\n';
 
-t.test('FLR-3, FLR-5: hostile recordings fail with a code, and inject nothing into a terminal', async (t) => {
+t.test('FLR-3: hostile recordings fail with a code, and inject nothing into a terminal', async (t) => {
   const attacks: readonly (readonly [string, number, RegExp, Change])[] = [
     [
       'a map that is none',
@@ -765,7 +765,7 @@ t.test('recorderMiB: 0, or at least 16; 256 by default', async (t) => {
 
 // ---- a real replica -------------------------------------------------------------------------------------------------
 
-t.test('FLR-2, FLR-4, FLR-5, FLR-6: replicas under load, one killed, one without a recorder', async (t) => {
+t.test('FLR-6: replicas under load, one killed, one without a recorder', async (t) => {
   const directory = join(testdir(t), 'net');
   const parameters = { viewTimeoutMs: 1_000, heartbeatMs: 200, checkpointInterval: 16 };
   const stage = await ChaosStage.create({ directory, parameters, config: { recorderMiB: 16 } });

@@ -806,11 +806,7 @@ t.test('one turn checks no more votes than a quorum needs (PBFT-P-2)', async (t)
   };
   const votes = (block: Block, ids: readonly number[], spoilt: readonly number[] = []) =>
     ids.map((id) => [id, stage.frame(id, vote('prepare', block), { spoilt: spoilt.includes(id) })] as const);
-  t.equal(
-    await checks(votes(first!, peers)),
-    peers.length,
-    '[WHY-8] all of them at a position whose votes are counted',
-  );
+  t.equal(await checks(votes(first!, peers)), peers.length, 'all of them at a position whose votes are counted');
   t.equal(await checks(votes(second!, peers, [1])), quorum + 1, 'one that is none does not count');
   t.strictSame(stage.network.punished, [{ peer: 1, code: 'signature-invalid' }]);
   t.equal(await checks(votes(third!, peers.slice(0, 3))), 3);

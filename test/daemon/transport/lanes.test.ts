@@ -85,7 +85,7 @@ const lines = (node: Node) => node.logs.filter((line) => !line.startsWith('debug
 const codeAt = (node: Node, peer: number) => node.transport.failures().find(({ replica }) => replica === peer)?.code;
 const quick = { sweepMs: 20, backoffMsMin: 5, backoffMsMax: 20 };
 
-t.test('[WHY-20] the reason of failed dials is reported, and logged once for each change', async (t) => {
+t.test('the reason of failed dials is reported, and logged once for each change', async (t) => {
   const first = await Node.open(one);
   const { port } = first;
   await first.close();
@@ -122,7 +122,7 @@ t.test('[WHY-20] the reason of failed dials is reported, and logged once for eac
 });
 
 for (const way of ['out', 'back'] as const)
-  t.test(`[WHY-22] a path that loses large packets is found, and its repair too: ${way}`, async (t) => {
+  t.test(`a path that loses large packets is found, and its repair too: ${way}`, async (t) => {
     const limits = { out: Infinity, back: Infinity, [way]: 2500 };
     const b = await Node.open(one);
     const wall = await firewall(b.port, limits);

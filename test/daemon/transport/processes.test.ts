@@ -9,7 +9,7 @@ import { FORGET_MS, markOf, Processes } from '../../../daemon/transport/processe
 import { ownBuild } from '../../../daemon/version.ts';
 import { Node, one, zero } from '../../support/sockets/transport-world.ts';
 
-t.test('[OPS-1] only processes whose lives overlap are duplicates', async (t) => {
+t.test('only processes whose lives overlap are duplicates', async (t) => {
   const processes = new Processes();
   const saw = (mark: string, provenAt: number, now: number) => {
     processes.saw({ mark, ip: `${mark}@${now}`, provenAt }, now);
@@ -28,7 +28,7 @@ for (const [self, peer] of [
   [zero, one],
   [one, zero],
 ] as const)
-  t.test(`[OPS-1] replica ${self} reports a second process, but no restart or reconnect`, async (t) => {
+  t.test(`replica ${self} reports a second process, but no restart or reconnect`, async (t) => {
     const open = async (...[id, peers, more]: Parameters<typeof Node.open>) => {
       const node = await Node.open(id, peers, { ...more, options: { pingIntervalMs: 100 } });
       t.teardown(() => node.close());
@@ -53,7 +53,7 @@ for (const [self, peer] of [
     t.strictSame(witness.transport.duplicates(), [{ replica: peer, addresses: ['127.0.0.1'] }]);
   });
 
-t.test('[OPS-6] a slow disk, a wrong clock and another version', async (t) => {
+t.test('a slow disk, a wrong clock and another version', async (t) => {
   t.strictSame(
     [
       [1, 1, 9],

@@ -40,7 +40,7 @@ t.test('GRANT-1 GRANT-6 GRANT-9: grant, revoke offline, end a quarantine, and op
     await says('grant add net/client.key --key issuer.key --share 7 --until 2999-01-01', /decided at height 1/);
     await stage.allEqual();
     await says('submit x', /height 2/);
-    // [OPS-18] For a command whose clock is two hours slow, the chain is ahead.
+    // For a command whose clock is two hours slow, the chain is ahead.
     const slow = { NODE_OPTIONS: '--import=data:text/javascript,Date.now=((now)=>()=>now()-7.2e6)(Date.now)' };
     const dead = `grant add net/client.key --key issuer.key --until ${new Date(Date.now() - 3.6e6).toISOString()}`;
     await says(dead, /ahead of this clock: nothing was submitted \[grant-ended\]/, undefined, slow);
@@ -84,7 +84,7 @@ t.test('GRANT-1 GRANT-6 GRANT-9: grant, revoke offline, end a quarantine, and op
     await says('submit x', /height \d+/);
     await says('status', /the chain is open/);
 
-    // [OPS-13] The file has room for the first block and a half.
+    // The file has room for the first block and a half.
     const follow = 'follow --network net --from oldest --to 3 --json --state place'.split(' ');
     const appending = (limit = '') => ({ cwd, through: ['sh', '-c', `${limit}exec "$@" >>ledger`, 'sh'] });
     t.match(await synod(follow, appending('ulimit -f 2;')), { code: 1, stderr: /EFBIG.*\[output\]/ });

@@ -128,7 +128,7 @@ t.test('[AUTH-2] a role has its own port, or is off', async (t) => {
   t.equal(await codeOf(`${url}/v1/transactions`, token, 'POST'), 'role-not-served');
 });
 
-t.test("[WHY-13] a token's request counts whichever check refuses it, and a stranger's does not", async (t) => {
+t.test("a token's request counts whichever check refuses it, and a stranger's does not", async (t) => {
   const { url, token } = urls[1]!;
   const failures = async (code: string) => {
     const metrics = await (await fetch(`http://127.0.0.1:${metricsPort}/metrics`)).text();

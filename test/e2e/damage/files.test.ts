@@ -88,7 +88,7 @@ function harm(file: string, way: Way, kind?: Kind): void {
   else harms[way](path(file), kind === undefined ? 0.5 : net.random.next());
 }
 
-t.test('[DMG-10] every file has its line, here and in the reference', async (t) => {
+t.test('every file has its line, here and in the reference', async (t) => {
   t.same(
     listed().filter((file) => !kinds.some(({ files }) => files.test(file))),
     [],
@@ -101,7 +101,7 @@ t.test('[DMG-10] every file has its line, here and in the reference', async (t) 
 });
 
 for (const way of ways)
-  t.test(`[DMG-10] ${way}: the node heals`, async (t) => {
+  t.test(`${way}: the node heals`, async (t) => {
     // Only a command writes this file, and an earlier way may have deleted it.
     writeFileSync(path('data/last-backup'), old.get('data/last-backup')!);
     const inGroup = (group: Kind['group']) => kinds.filter((kind) => kind.group === group);
@@ -129,7 +129,7 @@ for (const way of ways)
 const losses = ['flip', 'truncate', 'delete'] as const;
 const start = () => net.synod('start', `net/${patient}/config.json`);
 
-t.test("[DMG-8] [DMG-10] the operator's files are named while the node runs, and a copy repairs them", async (t) => {
+t.test("[DMG-8] the operator's files are named while the node runs, and a copy repairs them", async (t) => {
   t.match(await repair(), { code: 0, stdout: /log: valid, blocks 1 to \d+, in epoch 2\napplication: sound/ });
   await net.up([patient]);
   for (const [index, file] of ['replica.key', 'config.json', 'genesis.json'].entries())
@@ -149,7 +149,7 @@ t.test("[DMG-8] [DMG-10] the operator's files are named while the node runs, and
     }
 });
 
-t.test('[DMG-10] a damaged token is refused, and a new one works', async (t) => {
+t.test('a damaged token is refused, and a new one works', async (t) => {
   // The token is checked before the body, which is empty.
   const headers = () => ({ authorization: `Bearer ${token}`, 'content-type': 'application/octet-stream' });
   const ask = () => net.get(patient, '/v1/transactions', { method: 'POST', body: '', headers: headers() });
@@ -164,7 +164,7 @@ t.test('[DMG-10] a damaged token is refused, and a new one works', async (t) => 
   await net.stop(patient);
 });
 
-t.test('[DMG-10] the records of what was signed need the operator, whose repair works', async (t) => {
+t.test('the records of what was signed need the operator, whose repair works', async (t) => {
   for (const way of ['flip', 'truncate'] as const) {
     harm('data/sign-state.home', way);
     t.match(await start(), { stderr: /\[guard-copied\]/ }, way);

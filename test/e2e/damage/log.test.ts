@@ -39,50 +39,47 @@ async function announcesItsHead(net: DamageNet, name: string): Promise<void> {
   await net.until(name, 'a certified head', async () => client.head().height > 0).finally(() => client.close());
 }
 
-t.test(
-  '[DMG-1] [DMG-2] [DMG-3] three disks have one damaged block each, and the fourth member catches up',
-  async (t) => {
-    const net = new DamageNet(t);
-    await net.found('pbft', false);
-    const three = net.names.slice(0, 3);
-    await net.stop('node-3');
-    const heights = [];
-    for (const name of three) heights.push(await net.order('node-0', padded(`old-${name}`)));
-    let head = 0;
-    while (head < 20) head = await net.order('node-0', `later ${head}`);
-    // A start moves the records into a table.
-    await Promise.all(three.map(net.stop));
-    await net.up(three);
-    for (const name of three) harm(net, name, `old-${name}`, 'flip');
-    net.start('node-3');
-    for (const [index, name] of three.entries()) {
-      const { status } = await net.get(name, `/v1/blocks/${heights[index]}`);
-      t.ok([0, 200, 503].includes(status), `a reader of ${name} gets the block or may retry: ${status}`);
-    }
-    await stored(net, net.names, head);
-    await net.scrubbed();
-    for (const name of three) t.match(await net.damage(name), [{ part: 'log', isHealed: true }], `${name} says so`);
-    t.same(await net.damage('node-3'), []);
-    t.match(
-      (await net.synod('why', '--network', 'net')).stdout,
-      /the log of node-1 was damaged \(.+\), and is whole again/,
-    );
+t.test('[DMG-3] three disks have one damaged block each, and the fourth member catches up', async (t) => {
+  const net = new DamageNet(t);
+  await net.found('pbft', false);
+  const three = net.names.slice(0, 3);
+  await net.stop('node-3');
+  const heights = [];
+  for (const name of three) heights.push(await net.order('node-0', padded(`old-${name}`)));
+  let head = 0;
+  while (head < 20) head = await net.order('node-0', `later ${head}`);
+  // A start moves the records into a table.
+  await Promise.all(three.map(net.stop));
+  await net.up(three);
+  for (const name of three) harm(net, name, `old-${name}`, 'flip');
+  net.start('node-3');
+  for (const [index, name] of three.entries()) {
+    const { status } = await net.get(name, `/v1/blocks/${heights[index]}`);
+    t.ok([0, 200, 503].includes(status), `a reader of ${name} gets the block or may retry: ${status}`);
+  }
+  await stored(net, net.names, head);
+  await net.scrubbed();
+  for (const name of three) t.match(await net.damage(name), [{ part: 'log', isHealed: true }], `${name} says so`);
+  t.same(await net.damage('node-3'), []);
+  t.match(
+    (await net.synod('why', '--network', 'net')).stdout,
+    /the log of node-1 was damaged \(.+\), and is whole again/,
+  );
 
-    await t.test('[DMG-8] the commands read every byte of a stopped node', async (t) => {
-      await net.stop('node-2');
-      t.match(await net.synod('repair', 'net/node-2'), { code: 0, stdout: /log: valid[\s\S]*whole again/ });
-      harm(net, 'node-2', 'old-node-0', 'flip');
-      t.match(await net.synod('backup', 'net/node-2', '--out', 'b', '--with-log'), {
-        code: 1,
-        stderr: /storage-damaged/,
-      });
-      t.same(readdirSync(net.path('node-2', 'data/damage')), ['log'], 'the backup has recorded the damage');
-      t.match(await net.synod('repair', 'net/node-2'), { code: 1, stdout: /log: damaged[\s\S]*next: synod start/ });
-      await net.up(['node-2']);
-      await net.ok('backup', 'net/node-2', '--out', 'b', '--check');
+  await t.test('[DMG-8] the commands read every byte of a stopped node', async (t) => {
+    await net.stop('node-2');
+    t.match(await net.synod('repair', 'net/node-2'), { code: 0, stdout: /log: valid[\s\S]*whole again/ });
+    harm(net, 'node-2', 'old-node-0', 'flip');
+    t.match(await net.synod('backup', 'net/node-2', '--out', 'b', '--with-log'), {
+      code: 1,
+      stderr: /storage-damaged/,
     });
-  },
-);
+    t.same(readdirSync(net.path('node-2', 'data/damage')), ['log'], 'the backup has recorded the damage');
+    t.match(await net.synod('repair', 'net/node-2'), { code: 1, stdout: /log: damaged[\s\S]*next: synod start/ });
+    await net.up(['node-2']);
+    await net.ok('backup', 'net/node-2', '--out', 'b', '--check');
+  });
+});
 
 for (const protocol of protocols)
   t.test(`[DMG-4] [DMG-6] ${protocol}: each member loses another block above its checkpoint`, async (t) => {
@@ -136,7 +133,7 @@ t.test('[DMG-7] a member of Raft that has lost its last writes only observes, un
   t.ok(await net.order('node-2', 'with its vote'));
 });
 
-t.test('[DMG-10] a member of Raft does without a damaged `last-write`, and writes it again', async (t) => {
+t.test('a member of Raft does without a damaged `last-write`, and writes it again', async (t) => {
   const net = new DamageNet(t);
   await net.found('raft', false, []);
   const data = net.path('node-2', 'data');

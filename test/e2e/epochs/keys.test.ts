@@ -55,7 +55,7 @@ t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new on
   while ((await status('node-2'))!.height < 8) await order();
   t.match((await submit('node-2', alone)).stdout, /^epoch 1 began at height \d+: /);
   await inEpoch(1, four);
-  // [OPS-17] The old key is destroyed, and the config still names it.
+  // The old key is destroyed, and the config still names it.
   nodes.get('node-2')!.child.kill('SIGKILL');
   await nodes.get('node-2')!.ended;
   rmSync(join(dir, 'net/node-2/replica.key'));

@@ -122,7 +122,7 @@ t.test(
     await ok('submit', '--network', 'net', 'seven', '--receipt', 'seven.receipt');
 
     step(t, 'a lost host returns');
-    // [WHY-20] A lost host turns up, and knows nothing of the recovery.
+    // A lost host turns up, and knows nothing of the recovery.
     await stop('node-2');
     renameSync(join(net.dir, 'burnt-node-2'), join(net.dir, 'net/burnt'));
     start('burnt');

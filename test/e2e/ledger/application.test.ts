@@ -242,7 +242,7 @@ t.test('a network with an application', async (t) => {
   await net.eventually('block 3 is repeated', async () => existsSync(file('node-3/data/app/stalled')));
   t.match(await get('node-3', 'why'), { app: { stage: 'failed' } }, 'APP-12');
   t.match(await post('node-3', 'more'), { error: { code: 'app-unavailable' } }, 'APP-3');
-  t.match(await (await fetch(`${net.api('node-3')}/readyz`)).json(), { error: { code: 'application' } }, '[WHY-18]');
+  t.match(await (await fetch(`${net.api('node-3')}/readyz`)).json(), { error: { code: 'application' } });
   for (const name of ['forget', 'fail', 'stall']) rmSync(file(`node-3/data/app/${name}`));
   await inStage('node-3');
   t.match(await get('node-3', 'query/count?height=5'), { value: '34' }, 'APP-2: each block counts once');

@@ -135,7 +135,7 @@ t.test('a user of a ledger', async (t) => {
     t.has(list, { code: 0, stdout: `"seat/A001" "${id}"\n` });
   });
 
-  await t.test('[WHY-13] fates count apart from values, whose failures they would hide', async (t) => {
+  await t.test('fates count apart from values, whose failures they would hide', async (t) => {
     const served = async (kind: string) => {
       const metrics = await (await fetch(`${url}/metrics`)).text();
       const series = new RegExp(`^synod_user_requests_total{kind="${kind}",result="served"} (\\d+)`, 'm');

@@ -110,7 +110,7 @@ t.test('CFT-T-1: a step that is late by more than a heartbeat is a stall', async
   }
 });
 
-t.test('WHY-1: a height is explained as decided, proposed or unknown', async (t) => {
+t.test('a height is explained as decided, proposed or unknown', async (t) => {
   const solo = follower(2);
   solo.take(commit(1));
   const heights = [1, 2, 3].map((height) => solo.core.explainHeight(asHeight(height)));
@@ -120,7 +120,7 @@ t.test('WHY-1: a height is explained as decided, proposed or unknown', async (t)
   );
 });
 
-t.test('WHY-3: each role says what it waits for, and from whom', async (t) => {
+t.test('each role says what it waits for, and from whom', async (t) => {
   const waits = ({ core }: CrashSolo) =>
     core.explain().waits.map(({ what, view, missing }) => `${what} in view ${view} from ${missing}`);
   t.same(waits(new CrashSolo(usual)), ['leader in view 0 from 0,1']);
@@ -208,6 +208,6 @@ t.test('GEN-1: a replica ignores its own messages, and tolerates a status from o
   );
 });
 
-t.test('FLR-1: bytes that are no snapshot give no core', async (t) => {
+t.test('bytes that are no snapshot give no core', async (t) => {
   t.ok('refused' in restoreCore(follower().options, text('no snapshot')));
 });

@@ -266,7 +266,7 @@ t.test('CFT-H-3: a take-over counts only from the last leader, and only if nothi
   t.equal(r.hear(1, 'take-over 7'), '');
 });
 
-t.test('FLR-2: a leadership transfer is recorded like every input', async (t) => {
+t.test('a leadership transfer is recorded like every input', async (t) => {
   const { cluster } = begin('raft');
   const [step, ...large] = encodeStep({ now: asMillis(7), inputs: [{ type: 'transfer-leadership' }] });
   t.same(large, []);

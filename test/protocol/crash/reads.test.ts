@@ -358,7 +358,7 @@ t.test('CFT-RP-4: a read is refused once, after 4 T, or at once if too many wait
   t.same(reader.at(5 * T), [`read ${READS_PENDING_MAX}: reads-full`]);
 });
 
-t.test('FLR-1: reads that wait are in a snapshot', async (t) => {
+t.test('reads that wait are in a snapshot', async (t) => {
   const { cluster } = begin({ protocol: 'raft' });
   const { core, clock, epoch } = cluster.nodes[(cluster.primary + 1) % 3]!;
   core!.step([{ type: 'read', id: 7 }], clock.now());

@@ -94,7 +94,7 @@ t.test('[BLK-9] a clock counts unless it is off by more than D/4 from what a quo
   t.equal(blockClock(clocksOf(9_999, [0, 0, 0], false)) - now, 9_999, 'nor are those that are gone');
 });
 
-t.test('[WHY-6] no clock is named if half of all clocks differ from the other half', async (t) => {
+t.test('no clock is named if half of all clocks differ from the other half', async (t) => {
   const off = (own: number, others: readonly (number | null)[]) => clockOffset(clocksOf(own, others));
   t.equal(off(50, [0, 0, 0]), 50);
   t.equal(off(-50, [0, 0, 0]), -50);
@@ -105,7 +105,7 @@ t.test('[WHY-6] no clock is named if half of all clocks differ from the other ha
   t.same([ahead(drift), ahead(drift + 1)], [0, drift + 1]);
 });
 
-t.test('WHY-6, WHY-7: a clock is off beyond the two middle ones, and a chain is ahead beyond the drift', async (t) => {
+t.test('a clock is off beyond the two middle ones, and a chain is ahead beyond the drift', async (t) => {
   t.same(
     [100, 450, 550, 900].map((own) => clockOffset(tightClocksOf(own, [400, 500, 600]))),
     [-300, 0, 0, 300],

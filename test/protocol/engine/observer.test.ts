@@ -70,7 +70,7 @@ t.test('[EPO-17] an observer keeps certificates, and writes a checkpoint at each
   t.strictSame(heightsOf(certified, 'decided'), [4, 5, 6, 7, 8]);
 });
 
-t.test('[EPO-17] [LOG-15] an observer keeps the frontiers of the log tree', async (t) => {
+t.test('[EPO-17] an observer keeps the frontiers of the log tree', async (t) => {
   const { genesis, blocks } = new EpochWorld().idle(FRONTIER_INTERVAL);
   const observer = new Observer({ sha256, genesis }, null);
   const records = blocks.flatMap(({ block }) => observer.take(block, null));

@@ -169,7 +169,7 @@ t.test('DISK-2: a revocation does not wait for low disks', async (t) => {
   t.ok(cluster.until(() => cluster.has(0, bundle), boundsOf(cluster).T));
 });
 
-t.test('WHY-11: one low disk is a warning, and f+1 are why nothing is ordered', async (t) => {
+t.test('one low disk is a warning, and f+1 are why nothing is ordered', async (t) => {
   for (const protocol of protocols) {
     const { cluster } = begin({ protocol });
     const after = (id: number, isLow: boolean) => {
@@ -195,7 +195,7 @@ t.test('WHY-11: one low disk is a warning, and f+1 are why nothing is ordered', 
   }
 });
 
-t.test('DISK-1: the budget in bytes follows the sizes of blocks', async (t) => {
+t.test('the budget in bytes follows the sizes of blocks', async (t) => {
   t.equal(new BlockBudget(1e6, { lowest: 101, gaps: [], head: 500, bytes: 4e6 }).blocksMax, 100);
   const budget = new BlockBudget(1e6, { lowest: 1, gaps: [], head: 0, bytes: 0 });
   let height = 0;
@@ -210,7 +210,7 @@ t.test('DISK-1: the budget in bytes follows the sizes of blocks', async (t) => {
   );
 });
 
-t.test('DISK-1: a gap takes no space until it is filled', async (t) => {
+t.test('a gap takes no space until it is filled', async (t) => {
   const gaps = [{ from: 101, to: 9_900 }];
   t.equal(new BlockBudget(1.5e6, { lowest: 1, gaps, head: 10_000, bytes: 2e6 }).blocksMax, 9_950);
   const budget = new BlockBudget(2e6, { lowest: 1, gaps, head: 10_000, bytes: 2e6 });
@@ -219,7 +219,7 @@ t.test('DISK-1: a gap takes no space until it is filled', async (t) => {
   t.equal(budget.blocksMax, 9_980);
 });
 
-t.test('DISK-4: a log that is too large shrinks after a start, although no block is decided', async (t) => {
+t.test('a log that is too large shrinks after a start, although no block is decided', async (t) => {
   const dataDir = testdir(t);
   const kv = new MemoryDisk().open();
   const { log } = await openLogStore(kv, options());
@@ -238,7 +238,7 @@ t.test('DISK-4: a log that is too large shrinks after a start, although no block
   t.ok(log.lowest > 40 && log.lowest < 60, `from block ${log.lowest} on`);
 });
 
-t.test('DISK-3: when space is short, only recordings are deleted', async (t) => {
+t.test('when space is short, only recordings are deleted', async (t) => {
   const dataDir = testdir(t, { recorder: { '0000000001.flight': 'a', '0000000002.flight': 'b', notes: 'c' } });
   const recorderDir = join(dataDir, 'recorder');
   const lookWith = async (diskReserveMiB: number) => {
@@ -262,7 +262,7 @@ t.test('LOG-2: a chunk whose last session has expired is read back', async (t) =
   t.equal(verifyChecksum(key, addChecksum(key, new Uint8Array(new ArrayBuffer(0))).value).length, 0);
 });
 
-t.test('DISK-1: the log drops blocks beyond the budget, unless the chain wants them kept', async (t) => {
+t.test('the log drops blocks beyond the budget, unless the chain wants them kept', async (t) => {
   const { cluster, client } = begin({ parameters: { checkpointInterval: 16 } });
   const { disk } = cluster.nodes[0]!;
   const writes = t.capture(disk, 'write', disk.write);

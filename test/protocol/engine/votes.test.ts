@@ -50,7 +50,7 @@ t.test('PBFT-P-2, PBFT-P-3: votes are counted once, by replica and hash', async 
   }
 });
 
-t.test('PBFT-P-2, PBFT-P-3, LOOP-2, WHY-9: votes count by hash, one for each replica', async (t) => {
+t.test('PBFT-P-2, PBFT-P-3, LOOP-2: votes count by hash, one for each replica', async (t) => {
   const box = new VoteBox(epoch, quorums);
   const height = asHeight(1);
   const add = (id: number, hash = A) => box.add('prepare', height, hash, asReplicaId(id), signatureOf(id));

@@ -235,7 +235,7 @@ t.test('operators, addresses and the policy of a genesis document are checked, a
   t.equal(member({ address: 'ws://10.0.0.1' }), 'members.0.address');
 });
 
-t.test('[EPO-12] [FLR-1] a core inherits the same state that it would read from the log', async (t) => {
+t.test('[EPO-12] a core inherits the same state that it would read from the log', async (t) => {
   const world = new EpochWorld();
   world.idle(3).end({ changes: [{ change: 'set-parameter', parameter: 'window', value: 5 }], by: abc });
   const disk = new SimDisk();

@@ -347,7 +347,7 @@ t.test(
       'the action is enough',
     );
     t.notOk(isBlamed(), 'and nobody is blamed meanwhile');
-    t.ok(tally.moved.has('own.lacks'), 'FLR-1: a snapshot has it');
+    t.ok(tally.moved.has('own.lacks'), 'a snapshot has it');
   },
 );
 

@@ -509,7 +509,7 @@ t.test(
     const byId = (kept: typeof book.pieces) => [...kept].sort((a, b) => (a.id < b.id ? -1 : 1));
     t.strictSame(byId(again.pieces), byId(book.pieces));
     const { members } = cluster.genesis.initial;
-    t.strictSame(again.guiltyAmong(members), [0], '[WHY-9] it is named as long as it is a member');
+    t.strictSame(again.guiltyAmong(members), [0], 'it is named as long as it is a member');
     // The cast is safe: no other part of a replica is used here.
     const core = { explain: () => ({ proven: [asReplicaId(2)] }) };
     const restarted = { document: { members }, view: { core }, subscribe() {} };
@@ -521,11 +521,11 @@ t.test(
     t.strictSame(
       shown.map((each) => fx.must(each).culprit.id),
       [0],
-      '[CON-10] its report has one piece',
+      'its report has one piece',
     );
-    t.strictSame(proven, [0, 2], '[WHY-9] beside those that the core has caught since its start');
+    t.strictSame(proven, [0, 2], 'beside those that the core has caught since its start');
     const rekeyed = members.map((member) => ({ ...member, publicKey: new Uint8Array(32) }));
-    t.strictSame([again.guiltyAmong(rekeyed), again.against(rekeyed)], [[], []], '[WHY-9] and has this key');
+    t.strictSame([again.guiltyAmong(rekeyed), again.against(rekeyed)], [[], []], 'and has this key');
     for (const { id } of again.pieces) {
       const witness = fx.must(readEvidenceFile((await again.read(id))!, cluster.genesis, native));
       t.equal(witness.pieces[0]!.proven.culprit.name, 'node-0');

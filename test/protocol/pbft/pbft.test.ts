@@ -122,7 +122,7 @@ t.test('BLK-9: statuses tell the clocks of the others', async (t) => {
   t.equal(solo.core.explain().clock?.offMs, 70);
 });
 
-t.test('FLR-1: a restored core has the same snapshot, and other bytes give no core', async (t) => {
+t.test('a restored core has the same snapshot, and other bytes give no core', async (t) => {
   const { core, genesis } = replica();
   const options = { genesis, self: asReplicaId(3), sha256: native.sha256 };
   const restored = Pbft.restore(options, core.snapshot());

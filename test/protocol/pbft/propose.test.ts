@@ -136,7 +136,7 @@ t.test('BODY-9: no such bundle is proposed while an earlier block with such bund
   t.strictSame([825, 826].map(sizesAfter), [[1], []]);
 });
 
-t.test('BODY-9, FLR-1: after a long stall, no sender gets a very large bundle at risk for as long again', async (t) => {
+t.test('BODY-9: after a long stall, no sender gets a very large bundle at risk for as long again', async (t) => {
   // Three copies of this size take longer than T at the first rate.
   const VERY_LARGE = 120_000;
   const holders = [3, 4, 5, 6, 7];

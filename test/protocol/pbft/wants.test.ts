@@ -104,7 +104,7 @@ t.test('LOOP-1: a status is urgent if it has news, and always between views and 
   }
 });
 
-t.test('LOOP-2, WHY-9: a vote is wanted up to a quorum, and if it contradicts what is counted', async (t) => {
+t.test('LOOP-2: a vote is wanted up to a quorum, and if it contradicts what is counted', async (t) => {
   const solo = replica();
   enter(solo, 4);
   const first = solo.block();
@@ -131,7 +131,7 @@ t.test('LOOP-2, WHY-9: a vote is wanted up to a quorum, and if it contradicts wh
   t.ok(wants(solo, vote('commit', solo.block(), 5), 1, [0, 2, 3]), 'between views');
 });
 
-t.test('WHY-8: every vote of the view is wanted at the next height that nobody has voted for', async (t) => {
+t.test('every vote of the view is wanted at the next height that nobody has voted for', async (t) => {
   const solo = replica();
   const base = solo.block();
   const block = solo.block();
@@ -150,7 +150,7 @@ t.test('WHY-8: every vote of the view is wanted at the next height that nobody h
   t.match(solo.core.explain().peers[2]?.votes, { heard: 0, of: 0 });
 });
 
-t.test('WHY-8: between views no sample is held against a member', async (t) => {
+t.test('between views no sample is held against a member', async (t) => {
   const solo = replica();
   const block = solo.block();
   leave(solo);

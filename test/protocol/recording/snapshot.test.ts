@@ -48,19 +48,16 @@ const sources = projectPath('protocol');
 
 const tally = newTally();
 
-t.test(
-  'FLR-1, FLR-2: a core restored at random steps of faulty runs continues bit for bit like the original',
-  async (t) => {
-    for (let seed = 1; seed <= SEEDS; seed++) {
-      const Replica = twinned(tally, { seed, every: 20 });
-      const { failure } = simulate({ seed, n: null, ms: 15_000, realSignatures: null, Replica, coreOnly: true });
-      t.equal(failure, null, `seed ${seed}`);
-    }
-    t.comment(`${tally.steps} steps, ${tally.snapshots} snapshots, the largest of ${tally.largest} bytes`);
-  },
-);
+t.test('a core restored at random steps of faulty runs continues bit for bit like the original', async (t) => {
+  for (let seed = 1; seed <= SEEDS; seed++) {
+    const Replica = twinned(tally, { seed, every: 20 });
+    const { failure } = simulate({ seed, n: null, ms: 15_000, realSignatures: null, Replica, coreOnly: true });
+    t.equal(failure, null, `seed ${seed}`);
+  }
+  t.comment(`${tally.steps} steps, ${tally.snapshots} snapshots, the largest of ${tally.largest} bytes`);
+});
 
-t.test('FLR-1: also during a state transfer, and while messages of a future view are buffered', async (t) => {
+t.test('also during a state transfer, and while messages of a future view are buffered', async (t) => {
   const Replica = twinned(tally, { seed: 1, every: 1 });
   const cluster = new Cluster({
     seed: 7,
@@ -107,7 +104,7 @@ t.test('FLR-1: also during a state transfer, and while messages of a future view
   t.ok(cluster.until(() => new Set([1, 2, 3, 4, 5, 6].map((id) => cluster.height(id))).size === 1, 20_000));
 });
 
-t.test('FLR-1: also across the end of an epoch that is decided but not yet durable', async (t) => {
+t.test('also across the end of an epoch that is decided but not yet durable', async (t) => {
   const Replica = twinned(tally, { seed: 2, every: 1 });
   const cluster = new Cluster({ seed: 8, operators: true, Replica });
   const operators = new Operators(cluster);
@@ -122,7 +119,7 @@ t.test('FLR-1: also across the end of an epoch that is decided but not yet durab
   }
 });
 
-t.test('FLR-1: also if the last block of an epoch is decided after its proposer was deposed', async (t) => {
+t.test('also if the last block of an epoch is decided after its proposer was deposed', async (t) => {
   const cluster = new Cluster({ operators: true, Replica: twinned(tally, { seed: 1, every: 1 }) });
   cluster.run(20);
   cluster.tamper = (_, __, message) => (message.kind === 'commit' && message.view === 0 ? null : message);
@@ -133,7 +130,7 @@ t.test('FLR-1: also if the last block of an epoch is decided after its proposer 
   t.ok(cluster.until(() => cluster.nodes.every((node) => node.core?.primary === 1), 2_000));
 });
 
-t.test('FLR-1: also while requests for a withheld block stay unanswered', async (t) => {
+t.test('also while requests for a withheld block stay unanswered', async (t) => {
   const cluster = new Cluster({ Replica: twinned(tally, { seed: 1, every: 1 }) });
   cluster.run(20);
   const withheld = ['pre-prepare', 'outline', 'block-data', 'blocks'];
@@ -142,7 +139,7 @@ t.test('FLR-1: also while requests for a withheld block stay unanswered', async 
   t.ok(cluster.until(() => tally.moved.has('catchUp.unanswered'), 3_000));
 });
 
-t.test('FLR-1, PBFT-CU-6: also while the only peer with old blocks sends one at a time, slowly', async (t) => {
+t.test('PBFT-CU-6: also while the only peer with old blocks sends one at a time, slowly', async (t) => {
   const Replica = twinned(tally, { seed: 1, every: 20 });
   const cluster = new Cluster({ parameters: { checkpointInterval: 16, window: 4 }, Replica });
   const client = new SimClient(cluster.genesis, 'alice');
@@ -168,7 +165,7 @@ t.test('FLR-1, PBFT-CU-6: also while the only peer with old blocks sends one at 
   t.ok(tally.moved.has('catchUp.shortfall'));
 });
 
-t.test('FLR-1: also while bodies travel apart, and an outline waits for them', async (t) => {
+t.test('also while bodies travel apart, and an outline waits for them', async (t) => {
   const cluster = new Cluster({ seed: 1, Replica: twinned(tally, { seed: 1, every: 1 }) });
   cluster.run(20);
   // Replica 3 gets bodies only by asking the primary.
@@ -188,7 +185,7 @@ t.test('FLR-1: also while bodies travel apart, and an outline waits for them', a
   t.ok(isOrdered([submit(2, 120_000), submit(2, 120_000)]), 'bodies larger than the window');
 });
 
-t.test('FLR-1: also while a primary is convicted', async (t) => {
+t.test('also while a primary is convicted', async (t) => {
   const cluster = new Cluster({ Replica: twinned(tally, { seed: 1, every: 1 }) });
   cluster.run(20);
   lieIn(cluster, 0, LIES.equivocates);
@@ -197,13 +194,13 @@ t.test('FLR-1: also while a primary is convicted', async (t) => {
   cluster.run(100);
 });
 
-t.test('FLR-1: also while disk space is low', async (t) => {
+t.test('also while disk space is low', async (t) => {
   const cluster = new Cluster({ Replica: twinned(tally, { seed: 1, every: 1 }) });
   for (const node of cluster.nodes) node.input({ type: 'disk', isLow: true });
   t.doesNotThrow(() => cluster.run(400));
 });
 
-t.test('FLR-2: also if a primary receives only a part of a message', async (t) => {
+t.test('also if a primary receives only a part of a message', async (t) => {
   const Replica = twinned(newTally(), { seed: 3, every: 5 });
   const cluster = new Cluster({ seed: 9, Replica });
   const [alice, bob] = ['alice', 'bob'].map((name) => new SimClient(cluster.genesis, name));
@@ -216,7 +213,7 @@ t.test('FLR-2: also if a primary receives only a part of a message', async (t) =
 });
 
 for (const protocol of protocols.filter((name) => name !== 'pbft'))
-  t.test(`FLR-1, FLR-2: the same in crash-fault mode: ${protocol}`, async (t) => {
+  t.test(`the same in crash-fault mode: ${protocol}`, async (t) => {
     const own = newTally();
     const rare = new Set(RARE[protocol]);
     const unseen = () =>
@@ -240,7 +237,7 @@ for (const protocol of protocols.filter((name) => name !== 'pbft'))
     t.same(unseen(), [], 'every other field was more than one thing in snapshots');
   });
 
-t.test('FLR-1: the coverage of the runs above', async (t) => {
+t.test('the coverage of the runs above', async (t) => {
   const still = [...tally.first.keys()].filter((path) => !tally.moved.has(path)).sort();
   // These chains are open: grants.test.ts takes grants through a snapshot.
   // The second field is settled inside every step: see leaveContradicted.
@@ -258,7 +255,7 @@ t.test('FLR-1: the coverage of the runs above', async (t) => {
     t.ok(tally.inputs.has(name), name);
 });
 
-t.test('FLR-1: a core that has not taken a step yet, and fresh bundles of a pool', async (t) => {
+t.test('a core that has not taken a step yet, and fresh bundles of a pool', async (t) => {
   const { core, genesis } = new Solo({ self: 0 });
   const options = { genesis, self: asReplicaId(0), sha256: native.sha256 };
   const twin = Pbft.restore(options, core.snapshot());
@@ -355,7 +352,7 @@ const problemsIn = (source: string): string[] =>
         ),
     );
 
-t.test('FLR-1: every private field of every class of the state is dumped and loaded', async (t) => {
+t.test('every private field of every class of the state is dumped and loaded', async (t) => {
   const files = readdirSync(sources, { recursive: true, encoding: 'utf8' }).filter((file) => file.endsWith('.ts'));
   const texts = files.map((file) => readFileSync(`${sources}/${file}`, 'utf8'));
   t.same(texts.flatMap(problemsIn), [], 'in dump() and load(), or in the lists of this test with a reason');
@@ -367,7 +364,7 @@ t.test('FLR-1: every private field of every class of the state is dumped and loa
   t.same(problemsIn(forgetful), ['VoteBox.dump says nothing of #heard', 'VoteBox.load says nothing of #heard']);
 });
 
-t.test('FLR-1: a value that cannot be written is a bug, and is never skipped', async (t) => {
+t.test('a value that cannot be written is a bug, and is never skipped', async (t) => {
   class Private {
     readonly #secret = 1;
     get secret() {
@@ -431,7 +428,7 @@ function troubledRun(): void {
   order(4);
 }
 
-t.test('FLR-1: a core restored from an incomplete snapshot diverges, and the twins notice', async (t) => {
+t.test('a core restored from an incomplete snapshot diverges, and the twins notice', async (t) => {
   for (const [name, prototype, field, empty] of forgotten) {
     // The cast is safe: every prototype has this method.
     const part = prototype as { dump(): object };
@@ -450,7 +447,7 @@ t.test('FLR-1: a core restored from an incomplete snapshot diverges, and the twi
 
 // ---- untrusted bytes ------------------------------------------------------------------------------------------------
 
-t.test('FLR-1, FLR-3: malformed snapshots and steps are refused without throwing', async (t) => {
+t.test('FLR-3: malformed snapshots and steps are refused without throwing', async (t) => {
   const solo = new Solo().connect();
   const { genesis } = solo;
   solo.all({ type: 'bundle', bundle: solo.client.bundle([text('one')]) });
@@ -493,7 +490,7 @@ t.test('FLR-1, FLR-3: malformed snapshots and steps are refused without throwing
   for (const [bytes, refused] of refusals) t.match(Pbft.restore(options, bytes), { refused });
 });
 
-t.test('FLR-2: the digest of a Ready covers every field, in any order of fields', async (t) => {
+t.test('the digest of a Ready covers every field, in any order of fields', async (t) => {
   const solo = new Solo({ self: 0 }).connect();
   solo.all({ type: 'leading', view: asView(0) });
   const out = solo.step({ type: 'bundle', bundle: solo.client.bundle([text('one')]) });

@@ -19,7 +19,7 @@ export async function rollingRestart(net: Consortium): Promise<void> {
   }
 }
 
-/** [OPS-20] In a stopped node's folder, `synod why` asks the other members, and its advice names the unit. */
+/** In a stopped node's folder, `synod why` asks the other members, and its advice names the unit. */
 async function hearsOfOwnUnit({ name, shell }: Party): Promise<void> {
   const look = async () => {
     const { text } = await shell.attempt(pages.recover('synod why'));
