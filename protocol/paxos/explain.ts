@@ -1,4 +1,5 @@
-// Reports the waits of the Paxos variants that have a leader, in the terms of crash/explain.ts. It only reads the state.
+// Reports the waits of the Paxos variants that have a leader, in the terms of crash/explain.ts.
+// It only reads the state.
 //
 // A candidate waits for promises, and a replica without a leader waits for a majority that has none either. A follower
 // waits for its leader to propose its pooled bundles. A leader waits for the acceptances of each proposed slot. Any
