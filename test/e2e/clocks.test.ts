@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import t from 'tap';
 import { freePortRange } from '../../cli/shared/ports.ts';
+import { eventually } from '../support/eventually.ts';
 import { EpochNet } from '../support/hosts/epoch-net.ts';
 import { Program } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
@@ -37,7 +38,7 @@ t.test('[BLK-4] clocks that were an hour ahead are corrected, then a rolling res
   const start = (name: string) =>
     net.nodes.set(name, new Program(['start', join('net', name, 'config.json')], { cwd: dir, env }));
   const allReady = () =>
-    net.eventually('all are ready', async () => {
+    eventually('all are ready', async () => {
       const all = await Promise.all(names.map(net.status));
       return all.every((status) => status?.ready === true && status.peers.every(({ connected }) => connected));
     });
@@ -57,7 +58,7 @@ t.test('[BLK-4] clocks that were an hour ahead are corrected, then a rolling res
     await allReady();
   }
   await order('started again');
-  await net.eventually('it says so, and blames no clock', async () => {
+  await eventually('it says so, and blames no clock', async () => {
     const { stdout } = await net.synod('why', '--network', 'net');
     return /the chain is \d+ min ahead of the clocks, and goes on/.test(stdout) && !/clock-off/.test(stdout);
   });

@@ -4,6 +4,7 @@
 import t from 'tap';
 import type { NetworkSnapshot, Update } from '../../inspect/reports/feed.ts';
 import type { ToldIncidents } from '../../inspect/reports/incidents.ts';
+import { eventually } from '../support/eventually.ts';
 import { EpochNet } from '../support/hosts/epoch-net.ts';
 import { Program, synod } from '../support/program.ts';
 import { described } from '../support/sockets/openapi.ts';
@@ -25,7 +26,7 @@ t.test('[CON-3] the headline names each outage, and no honest member is accused'
   );
   const program = new Program(['console', '--network', 'net', '--change', `${file}.1`], { cwd: net.dir });
   net.nodes.set('console', program);
-  await net.eventually('a URL', async () => program.stdout + program.stderr !== '');
+  await eventually('a URL', async () => program.stdout + program.stderr !== '');
   const url = /http:[^#]+(?=\/#)/.exec(program.stdout)?.[0] ?? program.stderr;
   const read = async (base = url): Promise<Update> => (await described(`${base}/v1/events`)).body;
   const shows = async (words: RegExp, also = (_: NetworkSnapshot) => true) => {
@@ -34,7 +35,7 @@ t.test('[CON-3] the headline names each outage, and no honest member is accused'
       ({ snapshot } = await read());
       return words.test(snapshot.headline) && also(snapshot);
     };
-    await net.eventually(String(words), matches).finally(() => t.comment(snapshot?.headline));
+    await eventually(String(words), matches).finally(() => t.comment(snapshot?.headline));
     t.same(snapshot.accusations, []);
     return snapshot;
   };
@@ -44,10 +45,10 @@ t.test('[CON-3] the headline names each outage, and no honest member is accused'
   const { bundle } = (await described(`${net.api('node-1')}/v1/transactions?timeout=60000`, Buffer.from('x'))).body;
   for (const base of [url, net.api('node-1')]) {
     for (const type of ['block', 'commit'])
-      await net.eventually(type, async () => (await read(base)).entries.some((entry) => entry.type === type));
+      await eventually(type, async () => (await read(base)).entries.some((entry) => entry.type === type));
     t.match(await (await fetch(base)).text(), /<script/);
   }
-  await net.eventually('an explanation', async () =>
+  await eventually('an explanation', async () =>
     /^\{"stage":"decided".*"signers".*"confirmedBy":\["node-.","node-/.test(
       await (await fetch(`${url}/v1/explain/${bundle}`)).text(),
     ),
@@ -60,7 +61,7 @@ t.test('[CON-3] the headline names each outage, and no honest member is accused'
   const stuck = await shows(/^nothing is ordered/, ({ changes }) => changes.length === 2);
   t.match(stuck, { waiting: { oldestMs: Number }, changes: [{ from: 'pool', signed, unsigned: ['node-3'] }] });
   const metrics = async () => (await fetch(`${net.api('node-0')}/metrics`)).text();
-  await net.eventually('a node judges without a reader', async () =>
+  await eventually('a node judges without a reader', async () =>
     /synod_service.code="stopped". 1/.test(await metrics()),
   );
   for (const name of names.slice(2)) signal(name, 'SIGCONT');
@@ -74,7 +75,7 @@ t.test('[CON-3] the headline names each outage, and no honest member is accused'
   // The members agree on the incident. An HTTP API alone gives a claim.
   const isConfirmed = ({ who, accordingTo }: ToldIncidents['incidents'][number]) =>
     `${who}` === primary && accordingTo.length === 0;
-  await net.eventually('an incident', async () =>
+  await eventually('an incident', async () =>
     (await described(`${url}/v1/incidents`)).body.incidents.some(isConfirmed),
   );
   const why = async (...args: string[]) => (await synod(['why', '--since', '8h', ...args], { cwd: net.dir })).stdout;

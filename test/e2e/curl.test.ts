@@ -18,6 +18,7 @@ import {
   networks,
   recordedAnswers,
 } from '../references/examples.ts';
+import { eventually } from '../support/eventually.ts';
 import { EpochNet } from '../support/hosts/epoch-net.ts';
 import { synod } from '../support/program.ts';
 import { checkJson } from '../support/sockets/openapi.ts';
@@ -57,7 +58,7 @@ const isSubmission = (command: string): boolean => command.includes('/v1/transac
 /** Runs an example until it gets its status. Only an example that submits nothing is repeated. */
 async function runExample(net: EpochNet, example: Example, network: readonly Example[]): Promise<void> {
   const command = commandOf(example, network, answers);
-  await net.eventually(command, async () => {
+  await eventually(command, async () => {
     const answer = await curl(net, command);
     answers[example.title] = answer;
     return answer.status === (example.status ?? 200) || isSubmission(command);
@@ -92,10 +93,7 @@ t.test('the examples run on a network with a ledger', async (t) => {
     join(net.dir, 'payment'),
     users.bank.sign(chainId, { to: users.alice.id, amount: 5 }, { nonce: 0, expires: Date.now() + 3_600_000 }),
   );
-  await net.eventually(
-    'the ledger answers',
-    async () => (await curl(net, 'curl "$API/v1/query/state"')).status === 200,
-  );
+  await eventually('the ledger answers', async () => (await curl(net, 'curl "$API/v1/query/state"')).status === 200);
   for (const example of networks.withLedger) await runExample(net, example, networks.withLedger);
   writeFileSync(join(net.dir, 'value.json'), answers["Prove a value of a ledger's state"]!.output);
   await net.ok('verify', 'value.json', '--network', 'net/genesis.json');

@@ -9,6 +9,7 @@ import { connect } from '../../client/index.ts';
 import { native } from '../../crypto/native.ts';
 import { openLogStore } from '../../storage/log-store.ts';
 import { openStore } from '../../storage/open.ts';
+import { eventually } from '../support/eventually.ts';
 import { EpochNet, GENESIS } from '../support/hosts/epoch-net.ts';
 import { testdir } from '../support/testdir.ts';
 
@@ -17,7 +18,7 @@ t.setTimeout(0);
 t.test('[LOG-10] [LOG-18] an archive returns after the others have pruned', async (t) => {
   const dir = testdir(t);
   const net = new EpochNet(t, dir);
-  const { synod, ok, start, stop, config, api, status, eventually } = net;
+  const { synod, ok, start, stop, config, api, status } = net;
   const configure = (name: string, more: object) => {
     const http = { ...config(name).http, roles: { read: { access: 'open' }, submit: { access: 'open' } } };
     writeFileSync(join(dir, `net/${name}/config.json`), JSON.stringify({ ...config(name), http, ...more }));

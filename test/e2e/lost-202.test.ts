@@ -5,6 +5,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { LedgerClient } from '../../client/index.ts';
+import { eventually } from '../support/eventually.ts';
 import { EpochNet } from '../support/hosts/epoch-net.ts';
 import { testdir } from '../support/testdir.ts';
 
@@ -21,7 +22,7 @@ t.test('[HTTP-9] [HTTP-10] every 202 gets a final answer, the same at each node,
   }
   const start = (...some: string[]) => {
     for (const name of some) net.start(name);
-    return Promise.all(some.map((name) => net.eventually(`${name} is up`, async () => !!(await net.status(name)))));
+    return Promise.all(some.map((name) => eventually(`${name} is up`, async () => !!(await net.status(name)))));
   };
   const submit = async (body: string) => {
     const request = { method: 'POST', headers: { 'content-type': 'application/octet-stream' }, body };
@@ -34,7 +35,7 @@ t.test('[HTTP-9] [HTTP-10] every 202 gets a final answer, the same at each node,
     return status ?? error.code;
   };
   const finalAt = async (name: string, location: string) => {
-    await net.eventually('a final answer', async () => (await fateAt(name, location)) !== 'bundle-pending');
+    await eventually('a final answer', async () => (await fateAt(name, location)) !== 'bundle-pending');
     return fateAt(name, location);
   };
   const crash = async () => {
@@ -46,7 +47,7 @@ t.test('[HTTP-9] [HTTP-10] every 202 gets a final answer, the same at each node,
   await start('node-3');
   const lost = await submit('pay bob 5');
   await crash();
-  await net.eventually('the expiry', async () => Date.now() > lost.expiresAt);
+  await eventually('the expiry', async () => Date.now() > lost.expiresAt);
   t.equal(await fateAt('node-3', lost.location), 'bundle-pending', 'a node that is cut off cannot know');
 
   // The primary may hold this bundle when its sender dies, so either fate is right.
@@ -66,7 +67,7 @@ t.test('[HTTP-9] [HTTP-10] every 202 gets a final answer, the same at each node,
     peers: { ...net.config('node-0').peers, ...net.config('node-1').peers },
     reading: 'open',
   });
-  await net.eventually('the observer is up', async () => !!(await net.status('watch')));
+  await eventually('the observer is up', async () => !!(await net.status('watch')));
   t.equal(await finalAt('watch', `/v1/bundles/${'0'.repeat(64)}?above=0&expiresAt=${Date.now()}`), 'bundle-expired');
 
   const genesis = readFileSync(join(net.dir, 'net/genesis.json'));

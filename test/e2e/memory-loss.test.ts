@@ -4,6 +4,7 @@
 import { readdirSync, renameSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { eventually } from '../support/eventually.ts';
 import { EpochNet } from '../support/hosts/epoch-net.ts';
 import { testdir } from '../support/testdir.ts';
 
@@ -14,7 +15,7 @@ t.test(
   '[REC-11] [REC-12] [REC-13] a member comes back on a quiet chain, and no second one is lost meanwhile',
   async (t) => {
     const net = new EpochNet(t, testdir(t));
-    const { ok, synod, start, stop, status, inEpoch, eventually } = net;
+    const { ok, synod, start, stop, status, inEpoch } = net;
     const small = ['viewTimeoutMs=1500', 'window=2', 'checkpointInterval=4'].flatMap((each) => ['--param', each]);
     await ok('init', 'net', '--unencrypted', ...small);
     for (const name of four) start(name);

@@ -13,6 +13,7 @@ import { freePortRange } from '../../cli/shared/ports.ts';
 import { postTransaction } from '../../cli/shared/replica-http.ts';
 import { loadConfig } from '../../daemon/config.ts';
 import { projectPath } from '../../daemon/own-files.ts';
+import { eventually } from '../support/eventually.ts';
 import { EpochNet, GENESIS } from '../support/hosts/epoch-net.ts';
 import { evaluate, needsPromtool, type Scrapes } from '../support/hosts/promtool.ts';
 import { testdir } from '../support/testdir.ts';
@@ -61,7 +62,7 @@ async function doctor() {
 /** Scrapes all replicas until each has its pattern. */
 async function scrapeUntil(...patterns: RegExp[]): Promise<Scrapes> {
   let texts: string[] = [];
-  await net.eventually(patterns.join(), async () => {
+  await eventually(patterns.join(), async () => {
     texts = await Promise.all(
       names.map((name) =>
         fetch(`${net.api(name)}/metrics`).then(
@@ -149,7 +150,7 @@ t.test('the doctor beside a running replica', async (t) => {
 
 t.test('SIGHUP sets the log level, and then a member dies', async (t) => {
   const node = net.nodes.get('node-1')!;
-  const logs = (text: string) => net.eventually(text, async () => node.stdout.includes(text));
+  const logs = (text: string) => eventually(text, async () => node.stdout.includes(text));
   for (const [level, text] of [
     ['loud', 'the log level stays'],
     ['debug', '"from":"info","to":"debug"'],
@@ -176,7 +177,7 @@ t.test('a backup is started beside its original, and then the quorum is lost', a
   // A node makes its verdict from the reports of its last poll, which may be older than the metrics.
   const replicas = names.flatMap((name) => ['--replica', net.api(name)]);
   let healthStatus = '';
-  await net.eventually('a verdict with the duplicate', async () => {
+  await eventually('a verdict with the duplicate', async () => {
     healthStatus = (await net.synod('why', '--timeout', '60s', ...replicas)).stdout;
     return healthStatus.includes('[duplicate-process]');
   });

@@ -14,6 +14,7 @@ import { modulePath } from '../../daemon/own-files.ts';
 import { users } from '../../examples/accounts/users.ts';
 import { loadKey } from '../../keys/keystore.ts';
 import { asHeight } from '../../protocol/base/types.ts';
+import { eventually } from '../support/eventually.ts';
 import { EpochNet, GENESIS } from '../support/hosts/epoch-net.ts';
 import { step } from '../support/step.ts';
 import { testdir } from '../support/testdir.ts';
@@ -31,7 +32,7 @@ t.test('[RLY-1] [RLY-2] [RLY-4] [RLY-7] [EPO-36] users of hidden members submit 
   const grant = (key: string, name: string) =>
     net.ok('grant', 'add', key, '--name', name, '--key', 'issuer.key', '--network', 'net/node-1');
   const signal = (name: string, which: NodeJS.Signals) => net.nodes.get(name)!.child.kill(which);
-  const isReady = (name: string) => net.eventually(`${name} is ready`, async () => !!(await net.status(name))?.ready);
+  const isReady = (name: string) => eventually(`${name} is ready`, async () => !!(await net.status(name))?.ready);
   const get = async (name: string, route: string) => JSON.parse(await (await fetch(net.api(name) + route)).text());
   let token = '';
   const post = async (body: string | Uint8Array, query = '', name = 'left') => {
@@ -45,7 +46,7 @@ t.test('[RLY-1] [RLY-2] [RLY-4] [RLY-7] [EPO-36] users of hidden members submit 
     const ask = async (query: string) =>
       JSON.parse(Buffer.from((await get(name, `/v1/query/${query}`)).value, 'hex').toString());
     await ask(what);
-    await net.eventually('the application has its answer', async () => (await ask('heard')) !== null);
+    await eventually('the application has its answer', async () => (await ask('heard')) !== null);
     return ask('heard');
   };
 
@@ -64,7 +65,7 @@ t.test('[RLY-1] [RLY-2] [RLY-4] [RLY-7] [EPO-36] users of hidden members submit 
     writeFileSync(path(name, 'config.json'), JSON.stringify({ ...config, http, clients }));
     net.start(name, '--app', app);
   }
-  await net.eventually(
+  await eventually(
     'the members are ready',
     async () => (await fetch(`${net.api('node-1')}/readyz`).catch(() => null))?.ok === true,
   );
@@ -76,10 +77,10 @@ t.test('[RLY-1] [RLY-2] [RLY-4] [RLY-7] [EPO-36] users of hidden members submit 
   token = /synod_\S+/.exec(stdout)![0];
   t.match(await post('early'), { code: 403, error: { code: 'not-granted' } });
   await grant(/\b[0-9a-f]{64}\b/.exec((stdout + stderr).replace(token, ''))![0], 'shop');
-  await net.eventually('left knows the grant', async () => (await post('first')).code === 200);
+  await eventually('left knows the grant', async () => (await post('first')).code === 200);
   const accepted = await post('second', 'wait=accepted');
   t.match(accepted, { code: 202, status: 'accepted' });
-  await net.eventually('right has it', async () => (await get('right', accepted.location)).status === 'committed');
+  await eventually('right has it', async () => (await get('right', accepted.location)).status === 'committed');
   t.match(await post('bad'), { code: 422, error: { code: 'app-refused' } });
   const ledger = new LedgerClient({ genesis, url: net.api('left'), token, timeoutMs: 120_000 });
   t.match(await ledger.as(users.bank).send({ to: users.alice.id, amount: 5 }), { status: 'applied' });
@@ -144,7 +145,7 @@ t.test('[RLY-1] [RLY-2] [RLY-4] [RLY-7] [EPO-36] users of hidden members submit 
 
   step(t, '[EPO-36] an observer gets a stable checkpoint, below which its log may prune');
   const request = { url: sources[0]!.url, epochs: client.epochs, crypto: native, openSocket: openWebSocket };
-  await net.eventually('left serves a certified state', async () => {
+  await eventually('left serves a certified state', async () => {
     await client.submit(Buffer.from('one more block'));
     return 'chunks' in (await fetchCheckpoint({ ...request, above: asHeight(0), timeoutMs: 30_000 }));
   });
@@ -157,9 +158,9 @@ t.test('[RLY-1] [RLY-2] [RLY-4] [RLY-7] [EPO-36] users of hidden members submit 
 
   step(t, 'without a quorum, an observer is not ready and takes nothing');
   signal('node-3', 'SIGKILL');
-  await net.eventually('left knows', async () => (await net.status('left'))?.reason?.code === 'observer-cut-off');
+  await eventually('left knows', async () => (await net.status('left'))?.reason?.code === 'observer-cut-off');
   t.equal((await fetch(`${net.api('left')}/readyz`)).status, 503);
   t.match(await post('in vain', 'wait=accepted'), { code: 503, error: { code: 'busy' } });
   t.equal(await own('left', 'tick'), 'busy');
-  await net.eventually('inner knows', async () => (await net.status('inner'))?.reason?.code === 'observer-cut-off');
+  await eventually('inner knows', async () => (await net.status('inner'))?.reason?.code === 'observer-cut-off');
 });

@@ -10,6 +10,7 @@ import { LedgerClient } from '../../client/index.ts';
 import { modulePath } from '../../daemon/own-files.ts';
 import { demoUsers } from '../../examples/auction/ledger.ts';
 import { asHeight } from '../../protocol/base/types.ts';
+import { eventually } from '../support/eventually.ts';
 import { EpochNet } from '../support/hosts/epoch-net.ts';
 import { world } from '../support/sockets/gateway-world.ts';
 import { described, unseen } from '../support/sockets/openapi.ts';
@@ -69,7 +70,7 @@ t.test('a network through two epochs', async (t) => {
   for (const name of names) net.start(name, ...(name === 'node-1' ? [] : app));
   await net.inEpoch(0, ['node-1']);
   const ask = (path: string, body?: object) => described(net.api('node-0') + path, body);
-  const served = (path: string) => net.eventually(path, async () => (await ask(path)).status === 200);
+  const served = (path: string) => eventually(path, async () => (await ask(path)).status === 200);
   const order = async (body: object = Buffer.from('x')) => (await ask('/v1/transactions?timeout=60000', body)).body;
 
   t.equal((await ask('/v1/log/checkpoint')).status, 404);
@@ -77,7 +78,7 @@ t.test('a network through two epochs', async (t) => {
   t.match(await order(Buffer.from('bad')), { error: { code: 'app-refused' } });
   for (const path of ['query/count', 'results/1', 'statements/1'])
     t.match((await described(`${net.api('node-1')}/v1/${path}`)).body, { error: { code: 'app-absent' } });
-  await net.eventually(
+  await eventually(
     'two applications prove nothing',
     async () => (await ask('/readyz')).body.error?.code === 'unproved',
   );
@@ -125,7 +126,7 @@ t.test('a network through two epochs', async (t) => {
   t.match((await ask('/v1/log/checkpoint')).body, /^epoch 1$/m);
 
   await net.stop('node-2');
-  await net.eventually('no quorum', async () => (await ask('/readyz')).status === 503);
+  await eventually('no quorum', async () => (await ask('/readyz')).status === 503);
   const stuck = await ask('/v1/transactions?wait=accepted', Buffer.from('stuck'));
   t.equal(stuck.status, 202);
   await ask(`/v1/explain/${stuck.body.bundle}`);

@@ -1,8 +1,13 @@
-// Runs `synod` as a child process, and captures its output and exit code.
+// The one way in which a test starts a process that runs beside it: `synod`, or any other program.
+//
+// A `Program` keeps its output, and a wait that fails shows the end of that output (eventually.ts). A program that
+// still runs when the test's process exits is killed.
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { basename, join } from 'node:path';
+import { createInterface } from 'node:readline';
 import { modulePath } from '../../daemon/own-files.ts';
+import { addWitness, eventually } from './eventually.ts';
 
 /**
  * Returns the module to run for one of the programs of bundle.ts.
@@ -37,44 +42,97 @@ export interface Run {
 }
 
 export interface RunOptions {
-  /** The main module of another build. */
+  /** The module that Node runs. Default: `synod`. */
   readonly main?: string;
+  /** A program to run instead of Node and `main`, such as `haproxy`. */
+  readonly executable?: string;
+  /** A command that executes the program, such as `nsenter` with its options. */
+  readonly through?: readonly string[];
+  /** The program's name in the report of a failed wait. Default: its command line. */
+  readonly name?: string;
   readonly cwd?: string;
   /** Null keeps standard input open. */
-  readonly input?: string | null;
-  /** A command that executes Node, such as `nsenter` with its options. */
-  readonly through?: readonly string[];
-  /** Added to the test's environment. A passphrase and a default network are never inherited. */
-  readonly env?: Readonly<Record<string, string>>;
+  readonly input?: string | Uint8Array | null;
+  /** Added to the test's environment; undefined removes. A passphrase and a default network are never inherited. */
+  readonly env?: Readonly<Record<string, string | undefined>>;
+  /** Receives each line of standard output. */
+  readonly onLine?: (line: string) => void;
 }
 
+const REPORT_LINES = 12;
+const REPORT_COLUMNS = 400;
+/** A failed wait shows all programs that run, and this many of those that have ended last. */
+const ENDED_REPORTS = 4;
+
+const running = new Set<Program>();
+const lastEnded: Program[] = [];
+
+addWitness({ report: () => [...lastEnded, ...running].map((each) => each.report()).join('\n') });
+process.on('exit', () => {
+  for (const { child } of running) child.kill('SIGKILL');
+});
+
 export class Program {
+  readonly name: string;
   readonly child: ChildProcess;
+  /** Resolves when the process has exited and its output has closed. */
   readonly ended: Promise<Run>;
   stdout = '';
   stderr = '';
 
-  constructor(args: readonly string[], { main = program, cwd, input = '', env = {}, through = [] }: RunOptions = {}) {
+  constructor(args: readonly string[], options: RunOptions = {}) {
+    const { main = program, executable, through = [], cwd, input = '', env = {}, onLine } = options;
     const { SYNOD_PASSPHRASE: _, SYNOD_NETWORK: __, ...inherited } = process.env;
-    const [command, ...words] = [...through, process.execPath, main, ...args];
-    const child = spawn(command!, words, {
-      ...(cwd === undefined ? {} : { cwd }),
-      env: { ...inherited, ...env },
-      stdio: ['pipe', 'pipe', 'pipe'],
-    });
+    const [command, ...words] = [...through, ...(executable ? [executable] : [process.execPath, main]), ...args];
+    const child = spawn(command!, words, { ...(cwd === undefined ? {} : { cwd }), env: { ...inherited, ...env } });
+    this.name = options.name ?? [basename(executable ?? main), ...args].join(' ');
     this.child = child;
+    running.add(this);
     child.stdout.setEncoding('utf8').on('data', (chunk: string) => {
       this.stdout += chunk;
     });
     child.stderr.setEncoding('utf8').on('data', (chunk: string) => {
       this.stderr += chunk;
     });
+    if (onLine !== undefined) createInterface({ input: child.stdout }).on('line', onLine);
     // It may end without reading.
     child.stdin.on('error', () => undefined);
     if (input !== null) child.stdin.end(input);
     this.ended = new Promise((resolve) => {
-      child.on('close', (code) => resolve({ code, stdout: this.stdout, stderr: this.stderr }));
+      child.on('close', (code) => {
+        running.delete(this);
+        if (lastEnded.push(this) > ENDED_REPORTS) lastEnded.shift();
+        resolve({ code, stdout: this.stdout, stderr: this.stderr });
+      });
     });
+  }
+
+  get isRunning(): boolean {
+    return (this.child.exitCode ?? this.child.signalCode) === null;
+  }
+
+  /** Waits until standard output or standard error has this text. Fails at once if the program ends without it. */
+  printed(text: string | RegExp): Promise<true> {
+    const has = (output: string) => (typeof text === 'string' ? output.includes(text) : text.test(output));
+    return eventually(`${this.name} prints ${text}`, () => {
+      if (has(this.stdout) || has(this.stderr)) return true;
+      if (!running.has(this)) throw new Error('the program has ended');
+      return false;
+    });
+  }
+
+  /** Sends a signal, by default the one that simulates a crash, and waits until the program has ended. */
+  end(signal: NodeJS.Signals = 'SIGKILL'): Promise<Run> {
+    this.child.kill(signal);
+    return eventually(`${this.name} ends after ${signal}`, () => this.ended);
+  }
+
+  /** Returns the program's state and the end of its output. */
+  report(): string {
+    const state = this.isRunning ? 'running' : (this.child.signalCode ?? `exit code ${this.child.exitCode}`);
+    const tail = (output: string) => output.split('\n').filter(Boolean).slice(-REPORT_LINES);
+    const lines = [`(${state}) ${this.name}`, ...tail(this.stdout), ...tail(this.stderr)];
+    return lines.map((line) => line.slice(0, REPORT_COLUMNS)).join('\n  ');
   }
 }
 

@@ -21,6 +21,7 @@ import { encodeGrant, NO_END } from '../../../protocol/chain/grant.ts';
 import { encodeControl } from '../../../protocol/epoch/control.ts';
 import { decodeFrame, encodeFrame, encodePayload, type Message } from '../../../protocol/wire/codec.ts';
 import { Handshake } from '../../../protocol/wire/handshake.ts';
+import { eventually } from '../../support/eventually.ts';
 import { EpochNet } from '../../support/hosts/epoch-net.ts';
 import { browserSocket, framesOf, Relay } from '../../support/sockets/sockets.ts';
 import { testdir } from '../../support/testdir.ts';
@@ -66,7 +67,7 @@ async function read(request: Partial<ConversationRequest>, secret = key): Promis
   talk.end();
   return answer?.message.kind ?? talk.code;
 }
-for (const { url } of all) await net.eventually(`${url} serves`, async () => (await read({ url })) === 'follow-blocks');
+for (const { url } of all) await eventually(`${url} serves`, async () => (await read({ url })) === 'follow-blocks');
 
 const relay = await Relay.open(t, gone.url);
 const asBrowser = (id: number) => ({ url: relay.url, openSocket: browserSocket, expected: members[id]!.publicKey });
@@ -163,7 +164,7 @@ t.test('AUTH-9: the path to an observer and to the SDK shows no transaction', as
   const sources = { archive: { url: peers[first.name], publicKey: toHex(members[0]!.publicKey) } };
   const url = await net.observer('watch', { peers, sources });
   await grant((await openKeyFile(at('watch', 'replica.key'), undefined)).publicKey);
-  await net.eventually('the observer serves', async () => (await read({ url })) === 'follow-blocks');
+  await eventually('the observer serves', async () => (await read({ url })) === 'follow-blocks');
   await net.stop('watch');
   t.notMatch(Buffer.concat(chunks).toString('latin1'), /SECRET|Upgrade/);
 });
@@ -209,7 +210,7 @@ t.test('AUTH-5: the key of a removed member reads nothing, despite its grant', a
   const file = await net.change(first.name, operators, ['member', 'remove', gone.name]);
   await writer.submit(encodeControl(readControlFile(join(net.dir, file))));
   for (const { url } of replicas)
-    await net.eventually(`${url} refuses`, async () => (await read({ url }, goneKey)) === 'read-refused');
+    await eventually(`${url} refuses`, async () => (await read({ url }, goneKey)) === 'read-refused');
   t.equal(await read({}, goneReader), 'read-refused', 'AUTH-12: nor does its pass');
   await t.rejects(member.submit(Buffer.from('y')), { code: 'not-granted' }, 'GRANT-8: nor does it write');
   const later = await writer.submit(Buffer.from('LATER'));

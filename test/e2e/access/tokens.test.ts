@@ -29,6 +29,7 @@ import { SecretKey, signBytes } from '../../../keys/keypair.ts';
 import { encodeGrant, NO_END } from '../../../protocol/chain/grant.ts';
 import type { ClientMessage } from '../../../protocol/wire/client-messages.ts';
 import { launchBrowser } from '../../support/browser.ts';
+import { eventually } from '../../support/eventually.ts';
 import { EpochNet, freePort } from '../../support/hosts/epoch-net.ts';
 import { Program } from '../../support/program.ts';
 import { described } from '../../support/sockets/openapi.ts';
@@ -72,7 +73,7 @@ async function codeOf(url: string, token?: string, method = 'GET'): Promise<stri
 
 const outputOf = (name: string) => `${net.nodes.get(name)?.stdout}${net.nodes.get(name)?.stderr}`;
 const until = (name: string, condition: () => Promise<boolean>) =>
-  net.eventually(`${name}: ${condition}`, () => {
+  eventually(`${name}: ${condition}`, () => {
     if (net.nodes.get(name)?.child.exitCode !== null) throw new Error(outputOf(name));
     return condition().catch(() => false);
   });

@@ -140,7 +140,7 @@ t.test("[DMG-8] the operator's files are named while the node runs, and a copy r
       else harm(file, way);
       // Each wait takes a pass, so the running node sees each file and each way once.
       if (way === losses[index])
-        await net.until(patient, `${way} ${file}`, async () =>
+        await net.waitAt(patient, `${way} ${file}`, async () =>
           (await net.damage(patient))?.some(({ what, isHealed }) => what === file && !isHealed),
         );
       t.match(await start(), { stderr: /\[(config|key|genesis)-[\w-]+\]/ }, `${way} ${file}`);

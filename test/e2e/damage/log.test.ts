@@ -24,7 +24,7 @@ function harm(net: DamageNet, name: string, mark: string, how: keyof typeof harm
 
 async function stored(net: DamageNet, names: readonly string[], height: number): Promise<void> {
   for (const name of names)
-    await net.until(name, `block ${height}`, async () => {
+    await net.waitAt(name, `block ${height}`, async () => {
       const { status, text } = await net.get(name, '/v1/blocks?limit=1');
       return status === 200 && JSON.parse(text).head >= height;
     });
@@ -32,11 +32,11 @@ async function stored(net: DamageNet, names: readonly string[], height: number):
 
 /** [EPO-21] Without this, a damaged peer that follows a node with no blocks would never turn to this node. */
 async function announcesItsHead(net: DamageNet, name: string): Promise<void> {
-  await net.until(name, 'an answer', () => net.status(name));
+  await net.waitAt(name, 'an answer', () => net.status(name));
   const { host, port } = net.config(name).listen;
   const genesis = readFileSync(net.path('genesis.json'));
   const client = await connect({ genesis, replicas: [], sources: [{ name, url: `ws://${host}:${port}` }] });
-  await net.until(name, 'a certified head', async () => client.head().height > 0).finally(() => client.close());
+  await net.waitAt(name, 'a certified head', async () => client.head().height > 0).finally(() => client.close());
 }
 
 t.test('[DMG-3] three disks have one damaged block each, and the fourth member catches up', async (t) => {

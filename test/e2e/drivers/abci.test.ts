@@ -73,7 +73,7 @@ async function underKills(
       await pause(100);
     }
   });
-  await net.kill(LIAR, ['replica']);
+  await net.crash(LIAR, ['replica']);
   net.isLying = true;
   net.up(LIAR);
   const goesOn = (wanted = executed.size + 2 * users) => net.until('more results', async () => executed.size >= wanted);

@@ -124,7 +124,7 @@ async function underKills(net: EvmNet): Promise<Map<string, string>> {
       await Promise.all(raws.map(async (raw) => receipts.set(raw, (await net.send(raw, name)).blockHash)));
     }
   });
-  await net.kill(LIAR, ['replica']);
+  await net.crash(LIAR, ['replica']);
   net.isLying = true;
   net.up(LIAR);
   const goesOn = (wanted = receipts.size + 40) => net.until('more receipts', async () => receipts.size >= wanted);
@@ -219,7 +219,7 @@ async function behindABalancer(t: Test, net: EvmNet): Promise<void> {
   // These wait behind a gap, so no block can have them while their observer lives.
   const [gap = '', ...later] = Array.from({ length: 20 }, (_, index) => carol.sign({ nonce: 40 + index, to: PAYEE }));
   await Promise.all(later.map((raw) => net.call('node-5', 'eth_sendRawTransaction', raw)));
-  await net.kill('node-5');
+  await net.crash('node-5');
   await callRpc(url, 'eth_sendRawTransaction', [gap]);
   for (const raw of [...raws, gap, ...later]) await net.until('a receipt', () => net.receipt('node-4', raw));
   t.pass('DRV-12, DRV-19: every hash has its receipt, and nothing was sent twice');
@@ -246,7 +246,7 @@ t.test('an EVM network in production', needs('geth'), async (t) => {
   net.up('node-3');
   const receipts = await underKills(net);
   // A power failure may also undo what geth has not synced.
-  await net.kill('node-3');
+  await net.crash('node-3');
   rmSync(net.path('node-3.state'), { recursive: true, maxRetries: 20 });
   renameSync(net.path('earlier'), net.path('node-3.state'));
   net.up('node-3');
@@ -272,7 +272,7 @@ t.test('an EVM network in production', needs('geth'), async (t) => {
 
   const { stdout } = await net.ok('backup', 'net/node-1', '--out', 'new', '--check');
   t.match(stdout, /'s certified state.* would restore/, 'DRV-7');
-  await net.kill('node-2');
+  await net.crash('node-2');
   for (const folder of ['net/node-2', 'node-2.state']) rmSync(net.path(folder), { recursive: true, maxRetries: 20 });
   await net.ok('restore', 'old', '--to', 'net/node-2');
   net.up('node-2');

@@ -9,6 +9,7 @@ import { connect } from '../../../client/index.ts';
 import { native } from '../../../crypto/native.ts';
 import { loadGenesis } from '../../../daemon/config.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
+import { eventually } from '../../support/eventually.ts';
 import { EpochNet, freePort } from '../../support/hosts/epoch-net.ts';
 import { synod as run } from '../../support/program.ts';
 import { testdir } from '../../support/testdir.ts';
@@ -16,7 +17,7 @@ import { testdir } from '../../support/testdir.ts';
 t.setTimeout(0);
 t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its members while it orders', async (t) => {
   const dir = testdir(t);
-  const { synod, ok, start, config, api, eventually, inEpoch, nodes, status, stop } = new EpochNet(t, dir);
+  const { synod, ok, start, config, api, inEpoch, nodes, status, stop } = new EpochNet(t, dir);
   const genesisFlag = ['--network', 'net/genesis.json'];
   await ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=1500');
   let receipts = 0;

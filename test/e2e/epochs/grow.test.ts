@@ -9,6 +9,7 @@ import { fetchStatus } from '../../../cli/shared/replica-http.ts';
 import { connect } from '../../../client/index.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { byzantineQuorums } from '../../../protocol/base/quorum.ts';
+import { eventually } from '../../support/eventually.ts';
 import { EpochNet, GENESIS } from '../../support/hosts/epoch-net.ts';
 import { SteadyLoad } from '../../support/hosts/steady-load.ts';
 import { step } from '../../support/step.ts';
@@ -19,7 +20,7 @@ t.setTimeout(0);
 t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, under load', async (t) => {
   const dir = testdir(t);
   const net = new EpochNet(t, dir);
-  const { ok, start, stop, config, api, inEpoch, nodes, status, eventually } = net;
+  const { ok, start, stop, config, api, inEpoch, nodes, status } = net;
   const originals = [0, 1, 2, 3].map((i) => `node-${i}`);
   // Seven replicas share the processors with another test. Rare heartbeats save processor time.
   await ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=3000', '--param', 'heartbeatMs=500');

@@ -2,6 +2,7 @@
 // Suite: long, 25 s.
 
 import t from 'tap';
+import { eventually } from '../../support/eventually.ts';
 import { EpochNet } from '../../support/hosts/epoch-net.ts';
 import { testdir } from '../../support/testdir.ts';
 
@@ -31,7 +32,7 @@ t.test('EPO-34: files that were signed before an own change are decided after it
     await sign(file, names.slice(0, 3));
   }
   for (let i = 0; i < 4; i++) await ok('submit', ...NETWORK, `block ${i}`);
-  await net.eventually('all at height 4', async () =>
+  await eventually('all at height 4', async () =>
     (await Promise.all(names.map(net.status))).every((each) => each?.height === 4),
   );
   const address = `ws://127.0.0.1:${net.config('node-3').listen.port}/moved`;

@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { connect, type Receipt } from '../../../client/index.ts';
 import type { Protocol } from '../../../protocol/base/modes.ts';
+import { eventually } from '../../support/eventually.ts';
 import { EpochNet, GENESIS } from '../../support/hosts/epoch-net.ts';
 import { SteadyLoad } from '../../support/hosts/steady-load.ts';
 import { testdir } from '../../support/testdir.ts';
@@ -19,7 +20,7 @@ const operators = names.slice(0, 3).map((name) => `net/operators/${name}.key`);
 t.test('CFT-PR-1, EPO-12: from pbft to raft, to multi-paxos and back to pbft, under load', async (t) => {
   const dir = testdir(t);
   const net = new EpochNet(t, dir);
-  const { synod, ok, start, config, api, inEpoch, nodes, eventually, submit } = net;
+  const { synod, ok, start, config, api, inEpoch, nodes, submit } = net;
   await ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=1500');
   for (const name of names) start(name);
   await inEpoch(0, names);

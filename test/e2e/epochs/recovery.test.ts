@@ -10,6 +10,7 @@ import { readGenesis } from '../../../client/genesis.ts';
 import { connect } from '../../../client/index.ts';
 import { native } from '../../../crypto/native.ts';
 import { openState } from '../../../daemon/node/recovery-state.ts';
+import { eventually } from '../../support/eventually.ts';
 import { EpochNet, GENESIS } from '../../support/hosts/epoch-net.ts';
 import { FEW_BLOCKS } from '../../support/program.ts';
 import { step } from '../../support/step.ts';
@@ -22,7 +23,7 @@ t.test(
   '[REC-20] [REC-21] [REC-23] [REC-24] operators recover a network that has lost two memories of four',
   async (t) => {
     const net = new EpochNet(t, testdir(t));
-    const { ok, synod, start, stop, inEpoch, eventually } = net;
+    const { ok, synod, start, stop, inEpoch } = net;
     const small = ['viewTimeoutMs=1500', 'blockBundlesMax=1'].flatMap((each) => ['--param', each]);
     await ok('init', 'net', '--unencrypted', ...small);
     const config = (name: string) => `net/${name}/config.json`;

@@ -5,6 +5,7 @@
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { eventually } from '../../support/eventually.ts';
 import { EpochNet } from '../../support/hosts/epoch-net.ts';
 import { Program } from '../../support/program.ts';
 import { testdir } from '../../support/testdir.ts';
@@ -17,7 +18,7 @@ const encrypted = ['--passphrase-file', 'passphrase'];
 t.test('[KEY-8] [REC-7] [REC-10] passphrases are read once, and restored members start as they are told', async (t) => {
   const dir = testdir(t);
   const net = new EpochNet(t, dir);
-  const { ok, start, stop, config, api, status, inEpoch, nodes, change, submit, eventually } = net;
+  const { ok, start, stop, config, api, status, inEpoch, nodes, change, submit } = net;
   writeFileSync(join(dir, 'passphrase'), `${PASSPHRASE}\n`);
   const configure = (name: string, more: object) =>
     writeFileSync(join(dir, 'net', name, 'config.json'), JSON.stringify({ ...config(name), ...more }));

@@ -10,6 +10,7 @@ import { type Client, connect, verifyReceiptFile } from '../../../client/index.t
 import { native } from '../../../crypto/native.ts';
 import { loadGenesis } from '../../../daemon/config.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
+import { eventually } from '../../support/eventually.ts';
 import { EpochNet, GENESIS } from '../../support/hosts/epoch-net.ts';
 import { FEW_BLOCKS } from '../../support/program.ts';
 import { step } from '../../support/step.ts';
@@ -20,7 +21,7 @@ t.setTimeout(0);
 t.test('[EPO-18] [EPO-19] [EPO-20] [EPO-21] replicas and clients return after a long absence', async (t) => {
   const dir = testdir(t);
   const net = new EpochNet(t, dir);
-  const { synod, ok, start, stop, config, api, status, eventually, inEpoch, change, submit, isClose } = net;
+  const { synod, ok, start, stop, config, api, status, inEpoch, change, submit, isClose } = net;
   const operators = [0, 1, 2].map((i) => `net/operators/node-${i}.key`);
   await ok(
     'init',

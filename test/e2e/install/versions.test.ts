@@ -5,6 +5,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { describeBuild, ownBuild } from '../../../daemon/version.ts';
+import { eventually } from '../../support/eventually.ts';
 import { constant, MixedNet, patchedBuild } from '../../support/hosts/builds.ts';
 import { GENESIS } from '../../support/hosts/epoch-net.ts';
 import { program } from '../../support/program.ts';
@@ -37,7 +38,7 @@ t.test('VER-3 VER-4 VER-6 VER-7 VER-8: a network of different builds', async (t)
   const alien = await net.run('node-3', far);
   await net.together(0, net.names.slice(0, 3));
 
-  await net.eventually(
+  await eventually(
     'both sides log the refusal',
     async () =>
       /node-3.*99\.0\.0.*handshake-version/.test(old.stdout) &&
@@ -53,7 +54,7 @@ t.test('VER-3 VER-4 VER-6 VER-7 VER-8: a network of different builds', async (t)
   const { height } = await client.submit(Buffer.from('ordered by two builds'));
   await net.run('node-3', next);
   await net.together(height);
-  await net.eventually('the reason is gone', async () => (await get('node-0', '/v1/why')).includes('"failures":[]'));
+  await eventually('the reason is gone', async () => (await get('node-0', '/v1/why')).includes('"failures":[]'));
   const metrics = await get('node-0', '/metrics');
   for (const code of ['frame-version', 'frame-kind-unknown']) t.match(metrics, `code="${code}"`);
   t.match(metrics, `synod_build_info{version="${ownBuild().version}"`);
@@ -66,7 +67,7 @@ t.test('VER-3 VER-4 VER-6 VER-7 VER-8: a network of different builds', async (t)
     await net.ok('control', 'sign', 'rules.json', ...GENESIS, '--key', `net/operators/${name}.key`);
   await net.command(next, 'control', 'submit', 'rules.json', ...GENESIS, '--replica', net.api('node-1'));
   const stopped = { code: 2, stderr: /epoch 1 has rules 50, .* \[rules-unknown\]/ };
-  await net.eventually('the old build stops', async () => old.child.exitCode !== null);
+  await eventually('the old build stops', async () => old.child.exitCode !== null);
   t.match(await old.ended, stopped);
   await t.rejects(async () => client.submit(Buffer.from('too late')), { code: 'rules-unknown' });
   await t.rejects(net.client(), { code: 'rules-unknown' });

@@ -22,6 +22,7 @@ import { modulePath, moduleUrl } from '../../../daemon/own-files.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
 import { hashOf } from '../../support/counter-app.ts';
+import { eventually } from '../../support/eventually.ts';
 import { EpochNet } from '../../support/hosts/epoch-net.ts';
 import { testdir } from '../../support/testdir.ts';
 
@@ -205,7 +206,7 @@ t.test('a network with an application', async (t) => {
   const post = (name: string, body: string) =>
     get(name, 'transactions', { method: 'POST', body, headers: { 'content-type': 'application/octet-stream' } });
   const inStage = (name: string, stage?: string) =>
-    net.eventually(`${name}: ${stage}`, async () => (await get(name, 'why')).app?.stage === stage);
+    eventually(`${name}: ${stage}`, async () => (await get(name, 'why')).app?.stage === stage);
   const urls = names.map(net.api).reverse();
 
   await t.rejects(submit('bad'), { code: 'app-refused' }, 'APP-4');
@@ -239,7 +240,7 @@ t.test('a network with an application', async (t) => {
   for (const name of ['stall', 'stalled']) rmSync(file(`node-3/data/app/${name}`));
   await inStage('node-3', 'failed');
   writeFileSync(file('node-3/data/app/stall'), '4');
-  await net.eventually('block 3 is repeated', async () => existsSync(file('node-3/data/app/stalled')));
+  await eventually('block 3 is repeated', async () => existsSync(file('node-3/data/app/stalled')));
   t.match(await get('node-3', 'why'), { app: { stage: 'failed' } }, 'APP-12');
   t.match(await post('node-3', 'more'), { error: { code: 'app-unavailable' } }, 'APP-3');
   t.match(await (await fetch(`${net.api('node-3')}/readyz`)).json(), { error: { code: 'application' } });
@@ -253,18 +254,18 @@ t.test('a network with an application', async (t) => {
   t.same(Buffer.from(verifyState(honest, genesis).hash), hashOf(7), 'a wrong replica is skipped');
   await inStage('node-3', 'diverged');
   const split = /node-3 differs from those of node-0, node-1 and node-2, first seen at height 6/;
-  await net.eventually('APP-7', async () => split.test((await net.synod('why', '--network', 'net')).stdout));
-  await net.eventually('APP-9 APP-11', async () => {
+  await eventually('APP-7', async () => split.test((await net.synod('why', '--network', 'net')).stdout));
+  await eventually('APP-9 APP-11', async () => {
     const { appState, causes } = await get('node-3', 'why');
     return appState.certified === 8 && causes.some(({ code }: { code: string }) => code === 'app-split');
   });
   const metrics = async () => (await fetch(`${net.api('node-3')}/metrics`)).text();
-  await net.eventually('the gauges', async () =>
+  await eventually('the gauges', async () =>
     /_app_up 0.*_app_certified_height 8.*_app_uncertified_seconds 0.*_app_diverged 1/s.test(await metrics()),
   );
   await net.stop('node-3');
   net.start('node-3', '--app', module);
-  await net.eventually('restarted', async () => (await net.status('node-3')) !== null);
+  await eventually('restarted', async () => (await net.status('node-3')) !== null);
   t.match(await get('node-3', 'query/count'), { error: { code: 'app-unavailable' } }, 'APP-10: after a restart');
 
   const operators = names.slice(0, 3).map((name) => `net/operators/${name}.key`);
@@ -312,7 +313,7 @@ t.test('a network with an application', async (t) => {
     signal: ending.signal,
   });
   await net.isClose('node-4', 'node-0');
-  await net.eventually('the first blocks are neither kept nor wanted', async () => {
+  await eventually('the first blocks are neither kept nor wanted', async () => {
     const status = await net.status('node-4');
     return status !== null && Math.min(status.lowest, status.gaps[0]?.from ?? status.lowest) > 10;
   });
@@ -320,7 +321,7 @@ t.test('a network with an application', async (t) => {
   await skipping;
   net.start('node-4', '--observe');
   await net.isClose('node-4', 'node-0');
-  await net.eventually('restored', async () => 'hash' in (await get('node-4', `query/count?height=${height}`)));
+  await eventually('restored', async () => 'hash' in (await get('node-4', `query/count?height=${height}`)));
   const query = `query/count?height=${await submit('last')}`;
   t.same(await get('node-4', query), await get('node-0', query), 'APP-8: an observer goes on from a snapshot');
 });

@@ -12,6 +12,7 @@ import { certifiedQuery, connect, verifyState } from '../../../client/index.ts';
 import { toHex } from '../../../crypto/bytes.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { hashOf } from '../../support/counter-app.ts';
+import { eventually } from '../../support/eventually.ts';
 import { EpochNet, GENESIS } from '../../support/hosts/epoch-net.ts';
 import { Program, programPath } from '../../support/program.ts';
 import { step } from '../../support/step.ts';
@@ -21,7 +22,7 @@ t.setTimeout(0);
 
 t.test('a ledger comes back from its backups', async (t) => {
   const net = new EpochNet(t, testdir(t));
-  const { ok, synod, eventually } = net;
+  const { ok, synod } = net;
   await ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000', '--param', 'checkpointInterval=16');
   const names = [0, 1, 2, 3].map((i) => `node-${i}`);
   const path = (...parts: string[]) => join(net.dir, ...parts);

@@ -18,6 +18,7 @@ import {
 } from '../../../client/index.ts';
 import { toHex } from '../../../crypto/bytes.ts';
 import { modulePath } from '../../../daemon/own-files.ts';
+import { eventually } from '../../support/eventually.ts';
 import { EpochNet } from '../../support/hosts/epoch-net.ts';
 import { testdir } from '../../support/testdir.ts';
 
@@ -174,12 +175,12 @@ t.test('a user of a ledger', async (t) => {
     const reading = (async () => {
       for await (const { status } of ledger.outcomes({ onStatus, signal: ending.signal })) seen.push(status);
     })();
-    await net.eventually('both are live', async () => last === 'live' && blocks === 'live');
+    await eventually('both are live', async () => last === 'live' && blocks === 'live');
     t.strictSame(seen, ['applied', 'refused']);
     for (const name of ['node-2', 'node-3']) net.nodes.get(name)!.child.kill('SIGKILL');
     const impatient = new LedgerClient({ genesis, url, token, timeoutMs: 1_000 });
     t.match(await failure(impatient.outcomes({ from: 2 }).next()), / retry$/, 'without a listener');
-    await net.eventually('both report the outage', async () => last === 'no-quorum' && blocks === 'outage');
+    await eventually('both report the outage', async () => last === 'no-quorum' && blocks === 'outage');
     ending.abort();
     await reading;
   });

@@ -14,6 +14,7 @@ import { operatorSigner } from '../../../keys/operator-key.ts';
 import { transactionHashHex } from '../../../ledger/skips.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
 import { encodeControl, encodeControlBody } from '../../../protocol/verify/verify.ts';
+import { eventually } from '../../support/eventually.ts';
 import { EpochNet } from '../../support/hosts/epoch-net.ts';
 import { step } from '../../support/step.ts';
 import { testdir } from '../../support/testdir.ts';
@@ -61,7 +62,7 @@ t.test('the network knows which code it runs', async (t) => {
         await net.stop(name);
         writeFileSync(path(`${name}.mjs`), text);
         net.start(name, '--app', `${name}.mjs`);
-        await net.eventually(`${name} has code`, async () => (await get(name, 'why'))?.appState.code !== undefined);
+        await eventually(`${name} has code`, async () => (await get(name, 'why'))?.appState.code !== undefined);
       }),
     );
   const get = (name: string, route: string) =>
@@ -70,7 +71,7 @@ t.test('the network knows which code it runs', async (t) => {
       () => null,
     );
   const inTrouble = (want: string | undefined, ...some: string[]) =>
-    net.eventually(`${some}: ${want}`, async () => {
+    eventually(`${some}: ${want}`, async () => {
       const all = await Promise.all(some.map((name) => get(name, 'why')));
       return all.every((why) => why !== null && (why.app?.pauseReason ?? why.app?.stage) === want);
     });
@@ -84,7 +85,7 @@ t.test('the network knows which code it runs', async (t) => {
   const proved = async (height: number) => {
     let text = '';
     const query = { genesis, urls: names.map(net.api), path: 'sum', height };
-    await net.eventually(`a proof of ${height}`, async () => {
+    await eventually(`a proof of ${height}`, async () => {
       text = await certifiedQuery(query).catch(() => '');
       return text !== '';
     });
@@ -120,7 +121,7 @@ t.test('the network knows which code it runs', async (t) => {
   const changed = source([1], '7');
   writeFileSync(path('node-3.mjs'), changed);
   await get('node-3', 'query/crash');
-  await net.eventually('APP-34', async () => net.nodes.get('node-3')!.stdout.includes('app-edited'));
+  await eventually('APP-34', async () => net.nodes.get('node-3')!.stdout.includes('app-edited'));
   await install(changed, 'node-3');
   await inTrouble('code', 'node-3'); // APP-31
   await install(source([1, 2]), 'node-0', 'node-1');
@@ -145,7 +146,7 @@ t.test('the network knows which code it runs', async (t) => {
   t.equal(await proved(paid), sum, 'APP-29');
 
   step(t, 'a transaction crashes every copy, and version 3 repairs that');
-  await net.eventually('APP-33', async () => readCertified(path('net/node-0/data'))?.height === paid);
+  await eventually('APP-33', async () => readCertified(path('net/node-0/data'))?.height === paid);
   copyFileSync(path(`net/node-0/data/${CERTIFIED_FILE}`), path(CERTIFIED_FILE));
   await inTrouble(undefined, ...names);
   const poisoned = (await client.submit(Buffer.from('poison'))).height;
@@ -188,7 +189,7 @@ t.test('the network knows which code it runs', async (t) => {
   const refusal = await net.synod('app', 'skip', bombHash, ...where, '--out', 'never.json');
   t.match(refusal.stderr, /\[app-repair-refused\]/, 'APP-47: not while the applications work');
   const bombed = (await client.submitBundle([Buffer.from('pay'), bomb, Buffer.from('pay')])).height;
-  await net.eventually('APP-49', async () => {
+  await eventually('APP-49', async () => {
     const all = await Promise.all(names.map((name) => get(name, 'why')));
     return all.every((why) => why?.app?.failing?.transaction === bombHash);
   });

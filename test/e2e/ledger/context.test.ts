@@ -5,6 +5,7 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { AppProcess } from '../../../daemon/app/app-process.ts';
+import { eventually } from '../../support/eventually.ts';
 import { EpochNet } from '../../support/hosts/epoch-net.ts';
 import { Program } from '../../support/program.ts';
 import { testdir } from '../../support/testdir.ts';
@@ -48,7 +49,7 @@ t.test('APP-39 APP-40: each application submits in order, under the key of its m
   let found:
     | { own: [text: string, key: string, height: number][]; tick?: number; last: number; keys: number }
     | undefined;
-  await net.eventually('all is ordered', async () => {
+  await eventually('all is ordered', async () => {
     const answer = await Promise.resolve()
       .then(async () => (await fetch(`${net.api('node-2')}/v1/query/report`)).json() as Promise<{ value?: string }>)
       .catch(() => null);
@@ -74,7 +75,7 @@ t.test('APP-42: a program is watched, and stopped after `close`', async (t) => {
   const start = (options = ['sh', '-c', script]) =>
     AppProcess.start({ module: join(directory, 'app.mjs'), chain, options, output: () => {}, callMsMax: 600_000 });
   let app = await start();
-  await new EpochNet(t, directory).eventually('the trap is set', async () => existsSync(join(directory, 'runs')));
+  await eventually('the trap is set', () => existsSync(join(directory, 'runs')));
   t.equal(await app.close(), null);
   t.equal(readFileSync(join(directory, 'order'), 'utf8'), 'close term\n');
   app = await start();

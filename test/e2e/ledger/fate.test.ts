@@ -16,6 +16,7 @@ import { type Fate, LedgerClient, type SentFate, verifyFateProof, verifyProof } 
 import { toHex } from '../../../crypto/bytes.ts';
 import { modulePath } from '../../../daemon/own-files.ts';
 import { users } from '../../../examples/accounts/users.ts';
+import { eventually } from '../../support/eventually.ts';
 import { EpochNet, GENESIS } from '../../support/hosts/epoch-net.ts';
 import { TabStorage } from '../../support/ledgers/tab-storage.ts';
 import { step } from '../../support/step.ts';
@@ -215,7 +216,7 @@ t.test('[FATE-4] [FATE-6] [FATE-7] users know the fate of each payment, and the 
     const victim = names[random(3)]!;
     const shopping = shop();
     const before = told.length;
-    await net.eventually('a fate', async () => told.length > before, PATIENT.timeoutMs);
+    await eventually('a fate', async () => told.length > before, PATIENT.timeoutMs);
     net.nodes.get(victim)!.child.kill('SIGKILL');
     await net.nodes.get(victim)!.ended;
     net.start(victim, '--app', app);
@@ -224,7 +225,7 @@ t.test('[FATE-4] [FATE-6] [FATE-7] users know the fate of each payment, and the 
 
   step(t, 'the users reload until they know every fate, and the liar then sends what it has withheld');
   const resumeAll = () => Promise.all(browsers.map(({ user, shared }) => openTab(user, shared, 20_000).resume()));
-  await net.eventually('every fate', () => resumeAll().then(() => [...wanted].every(last)), PATIENT.timeoutMs);
+  await eventually('every fate', () => resumeAll().then(() => [...wanted].every(last)), PATIENT.timeoutMs);
   for (const bytes of balancer.withheld) await direct.submit(bytes);
 
   const spent = new Map([alice, bob].map(({ id }) => [id, 0]));

@@ -12,6 +12,7 @@ import { readSaved } from '../../../daemon/app/saved-state.ts';
 import { DamageRecord } from '../../../daemon/damage.ts';
 import { modulePath } from '../../../daemon/own-files.ts';
 import { openSqlite } from '../../../ledger/sqlite.ts';
+import { eventually } from '../../support/eventually.ts';
 import { EpochNet, GENESIS } from '../../support/hosts/epoch-net.ts';
 import { balanceOf } from '../../support/ledgers/balances.ts';
 import { shortFolder } from '../../support/ledgers/programs.ts';
@@ -26,7 +27,7 @@ t.test("an application's files heal", async (t) => {
     t,
     shortFolder(t, async () => void (await end())),
   );
-  const { ok, synod, eventually } = net;
+  const { ok, synod } = net;
   const all = [0, 1, 2, 3];
   const names = all.map((i) => `node-${i}`);
   const data = (i: number, ...parts: string[]) => join(net.dir, `net/node-${i}/data`, ...parts);

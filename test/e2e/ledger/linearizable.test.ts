@@ -15,6 +15,7 @@ import t, { type Test } from 'tap';
 import { fetchValueProof, LedgerClient, UserKey, verifyValueProof } from '../../../client/index.ts';
 import { modulePath } from '../../../daemon/own-files.ts';
 import { Random, seedOf } from '../../../sim/random.ts';
+import { eventually } from '../../support/eventually.ts';
 import { EpochNet } from '../../support/hosts/epoch-net.ts';
 import { needs } from '../../support/ledgers/programs.ts';
 import { testdir } from '../../support/testdir.ts';
@@ -100,7 +101,7 @@ async function record(t: Test, { net, names, urls, run, at }: World, consistency
   const trouble = async () => {
     while (!isOver()) {
       const due = begun + Math.max(100, OPERATIONS / 10);
-      await net.eventually('the users go on', async () => isOver() || begun >= due, 600_000);
+      await eventually('the users go on', async () => isOver() || begun >= due, 600_000);
       if (isOver()) return;
       const fault = FAULTS[faults.length % FAULTS.length]!;
       const { primary } = JSON.parse(await (await fetch(`${urls[0]}/v1/status`)).text());

@@ -23,6 +23,7 @@ import { demoUsers } from '../../../examples/auction/ledger.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { fillerTransaction } from '../../../protocol/engine/filler.ts';
 import { launchBrowser } from '../../support/browser.ts';
+import { eventually } from '../../support/eventually.ts';
 import { EpochNet } from '../../support/hosts/epoch-net.ts';
 import { Program } from '../../support/program.ts';
 import { testdir } from '../../support/testdir.ts';
@@ -136,7 +137,7 @@ t.test('outcomes', async (t) => {
     };
     let nonce = 0;
     let height = 0;
-    await net.eventually('node-2 subscribes', async () => {
+    await eventually('node-2 subscribes', async () => {
       height = await submit(nonce++);
       return (await subscriptions()) > before;
     });
@@ -147,7 +148,7 @@ t.test('outcomes', async (t) => {
     const { epochs } = findNetwork({ network: at('net') });
     const peers = new Peers(config, epochs, SecretKey.generate, ending.signal);
     const member = config.peers.get('node-0')!;
-    await net.eventually('a line', async () => (await peers.asked(member, height)) !== null);
+    await eventually('a line', async () => (await peers.asked(member, height)) !== null);
     peers.subscribe(height);
     await peers.pushed(member, height);
     height = await submit(nonce);
@@ -321,7 +322,7 @@ t.test('outcomes', async (t) => {
 
     const own = new Program(['console', '--network', 'net'], { cwd: net.dir });
     t.teardown(() => void own.child.kill());
-    await net.eventually('the console', async () => own.stdout.includes('#console'));
+    await eventually('the console', async () => own.stdout.includes('#console'));
     await page.goto(`${/http\S+(?=#)/.exec(own.stdout)}#explorer/transaction/${hashOf(refused)}`);
     await sheet('Outcome', /Proved.*Refused: no-funds/);
     t.same(faults, []);

@@ -19,6 +19,7 @@ import { LedgerClient, UserKey } from '../../../client/index.ts';
 import { modulePath } from '../../../daemon/own-files.ts';
 import type { Damage } from '../../../inspect/why/damage.ts';
 import { Random, seedOf } from '../../../sim/random.ts';
+import { eventually, reportOfWitnesses } from '../eventually.ts';
 import { EpochNet } from '../hosts/epoch-net.ts';
 import { testdir } from '../testdir.ts';
 
@@ -99,11 +100,6 @@ export class DamageNet extends EpochNet {
     await this.whole(names);
   }
 
-  async kill(names = this.names): Promise<void> {
-    for (const name of names) this.nodes.get(name)?.child.kill('SIGKILL');
-    await Promise.all(names.map((name) => this.nodes.get(name)?.ended));
-  }
-
   /** The status is 0 without an answer. */
   async get(name: string, route: string, init: RequestInit = {}) {
     try {
@@ -119,21 +115,18 @@ export class DamageNet extends EpochNet {
     return status === 200 ? JSON.parse(text).damage : undefined;
   }
 
-  /** Like `eventually`, but fails at once if the node has ended. */
-  until(name: string, what: string, condition: () => Promise<unknown>): Promise<void> {
-    const check = async () => {
-      const { exitCode, signalCode } = this.nodes.get(name)!.child;
-      if ((exitCode ?? signalCode) !== null)
-        throw new Error(`${name} has ended, before: ${what}\n${await this.report()}`);
-      return Boolean(await condition());
-    };
-    return this.eventually(`${name}: ${what}`, check, PATIENCE_MS);
+  /** Waits for a condition of one node, and fails at once if that node has ended. */
+  waitAt<T>(name: string, what: string, look: () => Promise<T>) {
+    return eventually(`${name}: ${what}`, () => {
+      if (!this.nodes.get(name)!.isRunning) throw new Error(`${name} has ended`);
+      return look();
+    });
   }
 
   /** Waits until these nodes are ready members, and know of no gap and no damage. */
   async whole(names = this.names): Promise<void> {
     for (const name of names)
-      await this.until(name, 'whole', async () => {
+      await this.waitAt(name, 'whole', async () => {
         const status = await this.status(name);
         const isServing = status?.ready && !status.node.observer && status.gaps.length === 0;
         return isServing && (await this.damage(name))?.every(({ isHealed }) => isHealed);
@@ -147,7 +140,7 @@ export class DamageNet extends EpochNet {
     const one = async (name: string) => {
       // The counter begins again with each role.
       let lowest = haveJustStarted ? -1 : Number.POSITIVE_INFINITY;
-      await this.until(name, 'a pass of the scrubber', async () => {
+      await this.waitAt(name, 'a pass of the scrubber', async () => {
         const now = await passes(name);
         lowest = Math.min(lowest, now);
         return now >= lowest + 2;
@@ -161,7 +154,7 @@ export class DamageNet extends EpochNet {
   async order(name: string, text: string): Promise<number> {
     const init = { method: 'POST', body: text, headers: { 'content-type': 'application/octet-stream' } };
     let answer = { status: 0, text: '' };
-    await this.until(name, 'an ordered text', async () => {
+    await this.waitAt(name, 'an ordered text', async () => {
       answer = await this.get(name, '/v1/transactions', init);
       return answer.status === 200;
     });
@@ -179,7 +172,7 @@ export class DamageNet extends EpochNet {
     const outcome = await this.ledger(name)
       .as(user)
       .send({ key: `k${value}`, value }, { lifetimeMs: 2 * PATIENCE_MS });
-    if (outcome.status !== 'applied') throw new Error(`a payment is ${inspect(outcome)}\n${await this.report()}`);
+    if (outcome.status !== 'applied') throw new Error(`a payment is ${inspect(outcome)}\n${await reportOfWitnesses()}`);
     return { ...outcome, value };
   }
 

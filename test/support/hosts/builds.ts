@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { type Client, connect } from '../../../client/index.ts';
 import { projectPath } from '../../../daemon/own-files.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
+import { eventually } from '../eventually.ts';
 import { Program, synod } from '../program.ts';
 import { EpochNet } from './epoch-net.ts';
 
@@ -57,8 +58,8 @@ export class MixedNet extends EpochNet {
    * Waits until these members are ready at this height, and connected to each other.
    * Throws if one has exited, or at a penalty.
    */
-  together(height: number, names = this.names): Promise<void> {
-    return this.eventually(`${names} at height ${height}`, async () => {
+  together(height: number, names = this.names): Promise<true> {
+    return eventually(`${names} at height ${height}`, async () => {
       if (this.penalties.length > 0) throw new Error(this.penalties[0]);
       for (const name of names) {
         const { child, stdout, stderr } = this.nodes.get(name)!;

@@ -5,6 +5,7 @@ import { createServer } from 'node:net';
 import { join } from 'node:path';
 import type { Test } from 'tap';
 import { z } from 'zod';
+import { addWitness, eventually } from '../eventually.ts';
 import { Program, type Run, synod as run } from '../program.ts';
 
 const configSchema = z.looseObject({
@@ -23,8 +24,6 @@ const statusSchema = z.object({
   gaps: z.array(z.object({ from: z.int(), to: z.int() })).default([]),
   peers: z.array(z.object({ name: z.string(), connected: z.boolean() })),
 });
-
-const REPORT_LINES = 6;
 
 /** In the directory of the test. */
 export const GENESIS = ['--network', 'net/genesis.json'] as const;
@@ -46,10 +45,8 @@ export class EpochNet {
 
   constructor(t: Test, dir: string) {
     this.dir = dir;
-    t.teardown(async () => {
-      for (const { child } of this.nodes.values()) child.kill('SIGKILL');
-      await Promise.all([...this.nodes.values()].map(({ ended }) => ended));
-    });
+    t.teardown(addWitness({ report: () => this.#states() }));
+    t.teardown(() => this.kill());
   }
 
   synod = (...args: string[]): Promise<Run> => run(args, { cwd: this.dir });
@@ -65,9 +62,12 @@ export class EpochNet {
   };
 
   stop = async (name: string): Promise<void> => {
-    const node = this.nodes.get(name);
-    node?.child.kill('SIGTERM');
-    await node?.ended;
+    await this.nodes.get(name)?.end('SIGTERM');
+  };
+
+  /** Simulates a crash of these nodes, by default of all. */
+  kill = async (names: readonly string[] = [...this.nodes.keys()]): Promise<void> => {
+    await Promise.all(names.map((name) => this.nodes.get(name)?.end()));
   };
 
   config = (name: string) =>
@@ -85,31 +85,19 @@ export class EpochNet {
     }
   };
 
-  eventually = async (what: string, condition: () => Promise<boolean>, ms = 90_000): Promise<void> => {
-    const deadline = performance.now() + ms;
-    while (!(await condition())) {
-      if (performance.now() > deadline) throw new Error(`never: ${what}\n${await this.report()}`);
-      await new Promise((resolve) => setTimeout(resolve, 100));
-    }
-  };
-
-  /** Returns each node's state and its last log lines, so that a rare failure explains itself. */
-  report = async (): Promise<string> => {
-    const parts = [...this.nodes].map(async ([name, { child, stdout, stderr }]) => {
+  /** Returns a line for each node, for the report of a failed wait. */
+  async #states(): Promise<string> {
+    const lines = [...this.nodes.keys()].map(async (name) => {
       const now = await this.status(name);
-      const state =
-        now === null
-          ? `no answer, ${child.signalCode ?? (child.exitCode === null ? 'running' : `exit code ${child.exitCode}`)}`
-          : `epoch ${now.epoch}, view ${now.view}, height ${now.height}, ${now.reason?.message ?? 'ready'}`;
-      const lines = `${stdout}${stderr}`.trimEnd().split('\n').slice(-REPORT_LINES);
-      return [`${name}: ${state}`, ...lines].join('\n  ');
+      if (now === null) return `${name}: no answer`;
+      return `${name}: epoch ${now.epoch}, view ${now.view}, height ${now.height}, ${now.reason?.message ?? 'ready'}`;
     });
-    return (await Promise.all(parts)).join('\n');
-  };
+    return (await Promise.all(lines)).join('\n');
+  }
 
   /** Waits until these nodes are members in the epoch. A new member briefly remains an observer. */
-  inEpoch = (epoch: number, names: readonly string[]): Promise<void> =>
-    this.eventually(`epoch ${epoch} at ${names}`, async () => {
+  inEpoch = (epoch: number, names: readonly string[]): Promise<true> =>
+    eventually(`epoch ${epoch} at ${names}`, async () => {
       const all = await Promise.all(names.map(this.status));
       return all.every((each) => each?.ready === true && each.epoch === epoch && each.node.observer !== true);
     });
@@ -163,8 +151,8 @@ export class EpochNet {
   };
 
   /** Waits until a node has nearly caught up with another one that keeps deciding. */
-  isClose = (name: string, to: string): Promise<void> =>
-    this.eventually(`${name} is at the head`, async () => {
+  isClose = (name: string, to: string): Promise<true> =>
+    eventually(`${name} is at the head`, async () => {
       const there = await this.status(to);
       const here = await this.status(name);
       return here !== null && there !== null && here.epoch === there.epoch && here.height >= there.height;

@@ -10,6 +10,7 @@ import { type Client, chainIdOf, connect } from '../../../client/index.ts';
 import { toHex } from '../../../crypto/bytes.ts';
 import { loadKey } from '../../../keys/keystore.ts';
 import { Random, seedOf } from '../../../sim/random.ts';
+import { eventually } from '../eventually.ts';
 import { EpochNet, GENESIS } from '../hosts/epoch-net.ts';
 import { Program, programPath } from '../program.ts';
 import { shortFolder } from './programs.ts';
@@ -49,8 +50,8 @@ export class LedgerNet extends EpochNet {
 
   path = (...parts: string[]): string => join(this.dir, ...parts);
   rpc = (name: string): string => `http://127.0.0.1:${this.#port + 12 + Number(name.at(-1))}`;
-  until = (what: string, condition: () => Promise<unknown>): Promise<void> =>
-    this.eventually(what, () => condition().then(Boolean, () => false), PATIENCE_MS);
+  until = (what: string, condition: () => Promise<unknown>): Promise<true> =>
+    eventually(what, () => condition().then(Boolean, () => false));
 
   get genesis(): Buffer {
     return readFileSync(this.path('net/genesis.json'));
@@ -113,7 +114,7 @@ export class LedgerNet extends EpochNet {
   /** Starts the processes of a node that do not run. The nodes keep as few blocks as they can. */
   up = (name: string, ...flags: string[]): void => {
     const { app, options } = this.#plan;
-    const isGone = (each?: Program) => each === undefined || (each.child.exitCode ?? each.child.signalCode) !== null;
+    const isGone = (each?: Program) => each?.isRunning !== true;
     const serve = ['app', 'serve', app, '--state', `${name}.state`, '--socket', `${name}.sock`, '--'];
     const rpc = ['--rpc', this.rpc(name).slice('http://'.length)];
     // A killed driver leaves its temporary folder behind.
@@ -142,7 +143,7 @@ export class LedgerNet extends EpochNet {
   }
 
   /** Kills processes of a node, and resolves when the test's own children among them are gone. */
-  async kill(name: string, kinds: readonly (typeof KINDS)[number][] = KINDS): Promise<void> {
+  async crash(name: string, kinds: readonly (typeof KINDS)[number][] = KINDS): Promise<void> {
     const own = { replica: this.nodes.get(name), supervisor: this.supervisors.get(name) };
     const driver = childOf(own.supervisor?.child.pid);
     const pids = { driver, program: childOf(driver) };
@@ -157,15 +158,15 @@ export class LedgerNet extends EpochNet {
    * Kills one process of each kind, at random moments, and then all at once.
    * `goesOn` waits until users are served again.
    */
-  async torment(goesOn: () => Promise<void>): Promise<void> {
+  async torment(goesOn: () => Promise<unknown>): Promise<void> {
     for (const kind of [...KINDS, this.random.pick(KINDS)]) {
       const victim = this.random.pick(MEMBERS);
       await pause(this.random.pick([0, 130, 370, 610, 890]));
-      await this.kill(victim, [kind]);
+      await this.crash(victim, [kind]);
       this.up(victim);
       await goesOn();
     }
-    await Promise.all(MEMBERS.map((name) => this.kill(name)));
+    await Promise.all(MEMBERS.map((name) => this.crash(name)));
     this.isLying = false;
     for (const name of MEMBERS) this.up(name);
     await goesOn();
@@ -190,7 +191,7 @@ export class LedgerNet extends EpochNet {
 
   async #end(): Promise<void> {
     await Promise.all(this.#clients.map((client) => client.close()));
-    await Promise.all([...this.supervisors.keys()].map((name) => this.kill(name)));
+    await Promise.all([...this.supervisors.keys()].map((name) => this.crash(name)));
   }
 }
 
