@@ -250,7 +250,7 @@ export class Client {
     return new ClientError(this.#setupFault() ?? 'connect-timeout', { needed: oneHonest, replicas });
   }
 
-  /** [SDK-2] Returns the fault if so many of the given addresses have one that the rest cannot be enough. */
+  /** Returns the fault if so many of the given addresses have one that the rest cannot be enough. */
   #setupFault() {
     const given = this.#isFollower ? this.#sources : this.#connections;
     const faults = given.flatMap(({ lastCode }) => setupFaultOf(lastCode) ?? []);

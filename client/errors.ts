@@ -1,5 +1,5 @@
 // The SDK's errors. There is one class, `ClientError`. Its stable `code` says what happened, and its `action` says what
-// the caller must do. [SDK-1] Each code belongs to exactly one action, by its position in the table below.
+// the caller must do. Each code belongs to exactly one action, by its position in the table below.
 // Each code also has a sentence for people. For a submission, the sentence says whether the transaction may still be
 // ordered. docs/reference/errors.md is generated from this table.
 

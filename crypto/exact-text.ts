@@ -1,4 +1,4 @@
-// Turns bytes into text for programs [EXACT-1], and text into something that a person can trust [EXACT-2].
+// Turns bytes into text for programs [EXACT-1], and text into something that a person can trust.
 //
 // The usual decoders replace each invalid byte by U+FFFD, and drop a byte order mark. Then "Müller" and "Möller" from
 // a Windows file are one text. A terminal or a page loses more: it hides some characters, and obeys others.

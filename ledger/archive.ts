@@ -97,7 +97,7 @@ export class Archive {
     return first !== undefined && first > this.outcomes.extent.oldest ? first - 1 : first;
   }
 
-  /** [OUT-3] Returns where the transaction with this hash was executed. Undefined if it is unknown, or was dropped. */
+  /** Returns where the transaction with this hash was executed. Undefined if it is unknown, or was dropped. */
   find(hash: string): Occurrence | undefined {
     const found = this.index.find(hash);
     if (found?.number !== undefined) return found.number >= this.outcomes.extent.oldest ? found : undefined;

@@ -1,4 +1,4 @@
-// [MAP-5] A snapshot of a ledger's state: one line for each entry, in the order of the keys, cut into chunks of 1 MiB.
+// A snapshot of a ledger's state: one line for each entry, in the order of the keys, cut into chunks of 1 MiB.
 // Copying a large state at once would stop the execution of blocks. So the copy is written in short turns between the
 // application's calls. It reads through a second connection in one SQLite read transaction, and so sees the state of
 // one height while later blocks are committed. The caller must flush the map's journal first.

@@ -111,7 +111,7 @@ export class OutcomeRows {
   }
 
   /**
-   * [HEAL-5] Stores the true rows of an untrusted batch, and returns the outcomes that this node did not have before.
+   * Stores the true rows of an untrusted batch, and returns the outcomes that this node did not have before.
    * A null batch says that no source has the lacking outcomes. Nothing below the block `lowest` is wanted.
    */
   fill(batch: string | null, head: string, lowest: number): (LedgerOutcome & { number: number })[] {

@@ -192,7 +192,7 @@ export class Store {
   }
 
   /**
-   * [MAP-2] Runs the steps of a block, and stores their writes and outcomes with the height.
+   * Runs the steps of a block, and stores their writes and outcomes with the height.
    * After an exception, open a new store.
    */
   execute(block: OrderedBlock, steps: (outcomes: OutcomeLine[]) => Result[]): Executed {
@@ -310,7 +310,7 @@ export class Store {
     return archive.outcomes.lack(log);
   }
 
-  /** [HEAL-2] A cursor has the index of a table in `SCRUBBED`, and a position in that table. */
+  /** A cursor has the index of a table in `SCRUBBED`, and a position in that table. */
   #scrub(cursor: string): string | null {
     const { file, map, archive } = this.parts;
     if (cursor === '' || this.#view === undefined) {
@@ -376,7 +376,7 @@ export class Store {
     return { height: this.height, hash: this.#hash, chunks: copy.chunks };
   }
 
-  /** [MAP-2] The state stays new unless the content has the snapshot's hash. */
+  /** The state stays new unless the content has the snapshot's hash. */
   async #restore({ height, hash }: Snapshot, chunks: AsyncIterable<Bytes>): Promise<Position> {
     if (this.height !== 0) throw misused('restore only into a new state');
     const { map } = this.parts;

@@ -340,7 +340,7 @@ export class StoredMap {
     );
   }
 
-  /** [MAP-4] Returns the entry for a stored text. Throws `state-damaged` if the text does not match its leaf. */
+  /** Returns the entry for a stored text. Throws `state-damaged` if the text does not match its leaf. */
   #checked(key: MapKey, text: string | undefined): Entry {
     const path = pathOf(key);
     const leaf = leafAt(this.#tree, path);
@@ -369,7 +369,7 @@ export class StoredMap {
     return [next, next === undefined ? NO_HASH : pathOf(next)];
   }
 
-  /** [MAP-4] Returns the entry before the range and the first ones inside it, and the key that follows them. */
+  /** Returns the entry before the range and the first ones inside it, and the key that follows them. */
   #walk(range: KeyRange, limit: number, bytesMax: number) {
     this.#link();
     const entries = [this.#before(startOf(range))];
@@ -389,7 +389,7 @@ export class StoredMap {
   /**
    * [MAP-8] Writes the new and the removed keys to `items`, and repairs the chain around each of them.
    *
-   * [MAP-4] The chain names each key exactly once. So the names that the leaves gain and lose must be those of the new
+   * The chain names each key exactly once. So the names that the leaves gain and lose must be those of the new
    * and the removed keys, and `balance`, the XOR of all of them, must be zero. A lost or a stray row upsets it.
    */
   #link({ isWritten = false } = {}): void {

@@ -1,4 +1,4 @@
-// [OUT-3] The transaction index: finds a transaction's block, position and outcome by a name. The name is the
+// The transaction index: finds a transaction's block, position and outcome by a name. The name is the
 // transaction's hash, or that of its signer and nonce (archive.ts).
 //
 // The problem: every transaction adds two names, and few are ever searched for. Names are random, so in SQLite's own

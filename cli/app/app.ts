@@ -188,7 +188,7 @@ const readState = (file: string): Certified =>
     ),
   ).certified;
 
-/** [APP-36] A repair also applies to earlier blocks, so a first pass reads all epochs. */
+/** A repair also applies to earlier blocks, so a first pass reads all epochs. */
 async function* recordedBlocks(
   file: string,
   genesis: Genesis,

@@ -1,4 +1,4 @@
-// [APP-44] Describes the divergence of two copies of an application, for the errors of `synod app check`.
+// Describes the divergence of two copies of an application, for the errors of `synod app check`.
 //
 // Two different state hashes do not tell a developer where to look. So this file compares the traces of the block
 // (watched.ts), and names the first transaction, hook or timer whose writes or outcome differ. An application that

@@ -1,4 +1,4 @@
-// [APP-44] Importing this module makes the process look as if it ran on another host. Only the twin of `synod app
+// Importing this module makes the process look as if it ran on another host. Only the twin of `synod app
 // check` imports it (twins.ts).
 //
 // The module changes the clock, the time zone, the host's name and memory, the version of Node, and the last bit of

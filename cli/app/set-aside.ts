@@ -3,7 +3,7 @@
 //
 // The state may be the last copy, if the log is pruned. So the command first looks for a source of a new state: a
 // backup's snapshot, the node's complete log, or a snapshot that enough other members confirm. Without a source it
-// refuses, unless it is forced. The old state is never deleted (APP-27).
+// refuses, unless it is forced. The old state is never deleted.
 
 import { cpSync } from 'node:fs';
 import { join } from 'node:path';
@@ -66,7 +66,7 @@ type Options = OptionsOf<typeof define>;
 
 export const setAsideCommand = () => define().action(setAside);
 
-/** [APP-27] Moves the state aside, after `sourceOf` has found a source for a new one. */
+/** Moves the state aside, after `sourceOf` has found a source for a new one. */
 async function setAside(node: string | undefined, options: Options): Promise<void> {
   const files = await ownFilesOf(node);
   const config = withLastApp(files.config);

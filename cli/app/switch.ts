@@ -2,7 +2,7 @@
 // Operators then sign and submit the file with `synod control`.
 //
 // The hash of the code is taken from the members' reports, and all members must report the same one, except those left
-// behind by name (APP-35). So the new code is installed first, and activated afterwards. This command loads no
+// behind by name. So the new code is installed first, and activated afterwards. This command loads no
 // application code, so it is safe on a machine with an operator's key.
 
 import type { CommandUnknownOpts } from 'commander';
@@ -63,7 +63,7 @@ export function addSwitchCommand(parent: CommandUnknownOpts): void {
 }
 
 /**
- * [APP-35] Returns the change to this version. Throws unless all members, except those left behind, report the same
+ * Returns the change to this version. Throws unless all members, except those left behind, report the same
  * code with that version.
  */
 function switching(version: number, { epoch, reported }: EpochAtHand, options: Options): Change {

@@ -49,7 +49,7 @@ const remedies = {
     'Let `samples` yield transactions that the ledger applies: sign them with `sign`, and check their funds and times.',
 };
 
-/** [APP-44] One clock is before every block, and the other after. The twin has about half of the stack. */
+/** One clock is before every block, and the other after. The twin has about half of the stack. */
 const copies = {
   reference: { setup: 'setClock(Date.UTC(2001, 1, 3, 4, 5))', frames: 0, variables: { LC_ALL: 'en_US.UTF-8' } },
   twin: {
@@ -72,7 +72,7 @@ export interface TwinPlan {
   /** The twin is killed at every multiple of this height. */
   readonly killEvery: number;
   readonly snapshotAt: number;
-  /** [APP-36] The reference must reach this state. A real history is long, so no kill comes before it. */
+  /** The reference must reach this state. A real history is long, so no kill comes before it. */
   readonly certified: { readonly height: number; readonly hash: string } | null;
 }
 

@@ -81,7 +81,7 @@ async function verify(file: string, options: Options): Promise<void> {
   await writeLine(options.json === true ? visibleJson({ valid: true, ...fields }) : text);
 }
 
-/** [PRF-6] Replaces the file with a renewed proof of the same fact. Returns the epochs in which that proof is valid. */
+/** Replaces the file with a renewed proof of the same fact. Returns the epochs in which that proof is valid. */
 async function renew(file: string, options: Options): Promise<EpochChain> {
   if (statSync(file).size > RECEIPT_CHARS_MAX || /^synod[-/]/.test(Buffer.from(firstBytes(file)).toString()))
     throw usageError('--renew is for receipts and for answers of an application', 'Export or fetch this file again.');

@@ -78,7 +78,7 @@ const unanswered = (sentence: string) =>
     remedy: 'Check that the replicas run, and that this is the right network.',
   });
 
-/** [APP-30] Returns one line for each distinct code of the application, with the members that have loaded it. */
+/** Returns one line for each distinct code of the application, with the members that have loaded it. */
 function codeLines(members: readonly MemberStatus[]): string[] {
   const groups = new Map<string, string[]>();
   for (const { name, own } of members) {

@@ -116,7 +116,7 @@ async function checkState(history: Opened, scratch: string): Promise<string> {
 }
 
 /**
- * [HEAL-6] Throws unless the snapshot of a new backup restores. Statements certify only a hash, and only the
+ * Throws unless the snapshot of a new backup restores. Statements certify only a hash, and only the
  * application can tell whether the bytes have that hash.
  */
 export async function checkSnapshot(files: OwnFiles, backup: string): Promise<void> {

@@ -161,7 +161,7 @@ export function describeBlocks({ from, to, time, gaps }: NonNullable<Manifest['l
   return gaps.length === 0 ? blocks : `${blocks}; below that, ${describeGaps(gaps)}`;
 }
 
-/** [HEAL-6] Returns the words that follow those for a saved state. */
+/** Returns the words that follow those for a saved state. */
 export function describeOutcomes({ outcomes }: SavedState): string {
   if (outcomes === undefined) return '';
   return outcomes.oldest === 0 ? ', with all outcomes' : `, with all outcomes but the first ${outcomes.oldest}`;

@@ -224,7 +224,7 @@ function copyBackup(from: string, { dataDir }: NodeConfig, data: string, draft: 
   const skipped = [...history, MANIFEST_FILE].map((name) => join(dataDir, name));
   for (const name of contentOf(from))
     copy(join(from, name), join(draft, name), (path) => !path.endsWith(HOME_SUFFIX) && !skipped.includes(path));
-  // [APP-26] The node gives the snapshot to its application, which may not run yet.
+  // The node gives the snapshot to its application, which may not run yet.
   for (const name of history.filter((each) => existsSync(join(data, each))))
     copy(join(data, name), name === STATE_FOLDER ? pendingFolder(target) : join(target, name));
 }

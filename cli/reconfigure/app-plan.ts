@@ -7,7 +7,7 @@
 // highest that it has executed, signed or seen certified.
 //
 // In a split that would not help, because the members have signed the states that must go. The repair then begins
-// above the states that they have seen certified, and the plan names the proofs that users may lose (SIGN-3).
+// above the states that they have seen certified, and the plan names the proofs that users may lose.
 //
 // Example: four stopped applications report the settled heights 90, 99, 99 and 100. The quorum is three, so a repair
 // may begin at block 100.
@@ -40,7 +40,7 @@ export function repairHeight(epoch: EpochDocument, reported: ReportedApps): numb
 }
 
 /**
- * [SIGN-3] Returns which states from this block on may be certified, or false if there is none. Each certifying quorum
+ * Returns which states from this block on may be certified, or false if there is none. Each certifying quorum
  * shares an honest member with the quorum that reports the lowest settled heights.
  */
 function revocationWarning(epoch: EpochDocument, from: number, reported: ReportedApps): string | false {
@@ -79,7 +79,7 @@ export function appWarnings(epoch: EpochDocument, change: Change, reported: Repo
   ].filter((warning) => warning !== false);
 }
 
-/** [APP-49] Among n - q + 1 members one is honest, so their reports show that the hash is no typo and no lie. */
+/** Among n - q + 1 members one is honest, so their reports show that the hash is no typo and no lie. */
 function skipWarning(epoch: EpochDocument, change: Change, reported: ReportedApps): string | false {
   if (change.change !== 'skip-transaction' || change.isUndo) return false;
   const { n, quorum } = quorumsOf(epoch);

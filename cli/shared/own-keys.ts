@@ -107,7 +107,7 @@ export async function withOwnLog<Result>(
   const isFirst = await keepFiles(logDir, false);
   const kv = await openStore(logDir);
   try {
-    // [APP-21] Only the running node knows which blocks its application needs.
+    // Only the running node knows which blocks its application needs.
     const own = await openLogStore(kv, { sha256: native.sha256, chainId, floor, retainBlocks, retainFrom: 0 });
     // [DMG-4] Without a floor, a log that has failed an earlier check may pass this one.
     if (isFirst || floor !== null) await releaseFiles(logDir, true);

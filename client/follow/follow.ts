@@ -237,7 +237,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     else if (now - this.#behindSince > settings.withholdMs) this.#leave('withholding', 'distrust');
   }
 
-  /** [SDK-5] An open connection has a signed head from a moment ago, because a silent one is closed. */
+  /** An open connection has a signed head from a moment ago, because a silent one is closed. */
   #noteStatus(): void {
     const { connections, chain } = this.#world;
     const status = connections.filter(({ open }) => open).length >= chain.quorums.quorum ? 'live' : 'outage';

@@ -1,7 +1,7 @@
 // Asks one node for a certified answer, over its HTTP API or over a member's WebSocket address.
 // Only the form of the answer and its epoch proofs are checked here; certified-state.ts checks the signatures.
 //
-// [SDK-2] Every failure becomes a `ClientError` here, with the code of its true cause. A `NodeUnavailable` is the only
+// Every failure becomes a `ClientError` here, with the code of its true cause. A `NodeUnavailable` is the only
 // kind that the SDK retries, so every other kind ends a call at once. Two causes do not show in the failed request:
 //   - A wrong genesis document makes an honest node's signatures look forged.
 //   - A browser hides a refusal of the page's origin, so the node looks dead.

@@ -43,7 +43,7 @@ export async function awaitFate(sent: ReadTransaction, { submitTo, ask, timeoutM
     if (fate !== undefined && ('proof' in fate || (fate.status === 'unknown' && !submitTo))) return fate;
     if (fate?.status === 'pruned') pruned = fate;
     if (fate?.status === 'pruned' || failures.some((each) => !(each instanceof NodeUnavailable))) futile += 1;
-    // [SDK-2] Under a wrong genesis document, the node refuses the signature, but only the read finds the cause.
+    // Under a wrong genesis document, the node refuses the signature, but only the read finds the cause.
     const cause = failures.find((each) => each instanceof ClientError && each.action === 'fix-config') ?? failures[0];
     // A request that the deadline has cut off says least.
     error = left() > 0 ? (cause ?? error) : (error ?? cause);

@@ -130,7 +130,7 @@ export function factsIn(answer: CertifiedAnswer, chain: EpochChain): CertifiedSt
   };
 }
 
-/** [APP-43] Returns one node's answer, verified and as a file; or the refusal that the node claims. */
+/** Returns one node's answer, verified and as a file; or the refusal that the node claims. */
 export const askCertified: typeof askAndVerify = (node, question, chain, signal, ...rest) =>
   askAndVerify(node, question, chain, signal, ...rest).catch((error) =>
     error.action === 'distrust' ? blame(error, node, chain.last.chainId, signal) : Promise.reject(error),
@@ -145,7 +145,7 @@ async function askAndVerify(
 ): Promise<{ readonly state: CertifiedState; readonly file: CertifiedAnswer } | Refusal> {
   const found = await askNode(node, question, chain, signal);
   if ('refused' in found) return found;
-  // [FRESH-5] A file says nothing about freshness, because a later verifier has not chosen the challenge.
+  // A file says nothing about freshness, because a later verifier has not chosen the challenge.
   const { fresh, ...answer } = found;
   if (answer.height < question.height) throw new ClientError('state-uncertified', { because: 'the answer is too old' });
   await epochsKnown?.();
@@ -222,7 +222,7 @@ export async function certifiedQuery(request: CertifiedQuery): Promise<string> {
     if (fatal !== undefined) break;
   }
   ending.abort();
-  // [SDK-3] One node that may answer later makes a retry worthwhile, whatever the others have said.
+  // One node that may answer later makes a retry worthwhile, whatever the others have said.
   const { code } = failures.find(({ action }) => action === 'retry') ?? failures[0] ?? { code: 'option-invalid' };
   const because = failures.map(({ code, details }, at) =>
     [nodes[at]?.url, code, details.because ?? []].flat().join(': '),

@@ -48,7 +48,7 @@ type AskPage<Outcome> = (
   wait: { readonly height: number; readonly ms: number } | null,
 ) => Promise<OutcomePage<Outcome> | ClientError>;
 
-/** [OUT-4] [SDK-4] Yields every outcome from `from` on. */
+/** Yields every outcome from `from` on. */
 export async function* streamOutcomes<Outcome extends ProvenOutcome>(
   ask: AskPage<Outcome>,
   { from: next = 0, signal, onStatus }: OutcomesRequest,

@@ -56,7 +56,7 @@ function outcomeOf(outcomes: readonly ProvenOutcome[], hash: Bytes): ProvenOutco
 }
 
 /**
- * [PRF-6] Returns the outcome in a node's answer about this transaction. @throws ClientError `outcome-unproven`
+ * Returns the outcome in a node's answer about this transaction. @throws ClientError `outcome-unproven`
  * The answer must hold no other outcome, because a renewal would not prove that one again.
  */
 export function soleOutcomeIn(state: CertifiedState, hash: Bytes) {

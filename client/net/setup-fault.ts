@@ -3,7 +3,7 @@
 /** [AUTH-7] A socket takes no other reason for a close from the node, or the node could pass one off as a finding. */
 export const NODE_REASONS: readonly string[] = ['read-refused', 'handshake-chain'];
 
-/** [SDK-2] Returns the error code for the reason why a connection has ended. Null if another attempt may help. */
+/** Returns the error code for the reason why a connection has ended. Null if another attempt may help. */
 export function setupFaultOf(reason: string | null): 'genesis-mismatch' | 'not-a-node' | null {
   if (reason === 'handshake-chain') return 'genesis-mismatch';
   // Under Node: a server without TLS, such as the HTTP API, or one that answers the upgrade with a page.

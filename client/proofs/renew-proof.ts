@@ -1,4 +1,4 @@
-// [PRF-6] Renews a saved proof whose signatures no longer count (protocol/verify/in-force.ts).
+// Renews a saved proof whose signatures no longer count (protocol/verify/in-force.ts).
 //
 //   certified answer  The file repeats its question, so any node with the answer proves it again, in the present epoch.
 //   receipt           Any node with the block adds the inclusion proof, which never becomes outdated (WIRE-42).

@@ -43,7 +43,7 @@ export class Sender {
     for (const listener of this.listeners) listener(connection, admission);
   }
 
-  /** [APP-4] Retransmits the bundle to all nodes until the search ends, or f+1 of them refuse the bundle. */
+  /** Retransmits the bundle to all nodes until the search ends, or f+1 of them refuse the bundle. */
   async send(client: Client, prepared: Prepared, judges: () => Judges, retryMs: number): Promise<OrderStatus> {
     const { digest, validUntil } = prepared;
     check(digest, prepared);

@@ -626,7 +626,7 @@ export class Pipeline {
       const ended = new ClientError('session-ended', { session, sequence, because: code });
       for (const other of later) {
         this.#settle(other);
-        // [APP-4] A faulty primary may still order a bundle that the application refuses, and then the later ones too.
+        // A faulty primary may still order a bundle that the application refuses, and then the later ones too.
         for (const waiter of other.batch.waiters) waiter.failed(isProved ? ended : error);
       }
       this.queue.fail(ended);

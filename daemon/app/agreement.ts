@@ -35,7 +35,7 @@ import { Recent } from './recent.ts';
 
 const COMPARE_MS = 1_000;
 const QUIET_ROUND_EVERY = 3;
-/** [APP-10] The mark lies with the state, so a copy of the state has it, and a replaced state does not. */
+/** The mark lies with the state, so a copy of the state has it, and a replaced state does not. */
 export const DIVERGED_MARK = 'synod-diverged';
 
 interface Parts extends Pick<ExecutorParts, 'host' | 'pauses' | 'replica' | 'peers' | 'logger' | 'signal'> {
@@ -80,7 +80,7 @@ export class Agreement {
   }
 
   /**
-   * [APP-10] Reads from the state's folder whether this state was found to be wrong. Call this after each start of the
+   * Reads from the state's folder whether this state was found to be wrong. Call this after each start of the
    * application.
    */
   async readMark(): Promise<void> {
@@ -91,7 +91,7 @@ export class Agreement {
   }
 
   /**
-   * [APP-9] Returns what this node reports about its application: how far it is executed and certified, and sample
+   * Returns what this node reports about its application: how far it is executed and certified, and sample
    * hashes for a comparison.
    */
   get progress(): AppProgress {
@@ -249,7 +249,7 @@ export class Agreement {
   }
 
   /**
-   * [APP-11] Notes which members share a hash, if they are split. Runs a while after a round, so that its late answers
+   * Notes which members share a hash, if they are split. Runs a while after a round, so that its late answers
    * count.
    */
   #noteSplit(): void {

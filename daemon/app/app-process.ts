@@ -33,7 +33,7 @@ export interface AppProcessOptions {
    * [APP-40] Takes the first few of the application's own transactions, and never rejects. Absent: it cannot submit.
    */
   readonly submit?: (transactions: readonly Bytes[]) => Promise<Submitted>;
-  /** [APP-34] Code with another hash is not loaded. */
+  /** Code with another hash is not loaded. */
   readonly pinned?: string | undefined;
   /** A call that takes longer counts as a hang. Default: 30 seconds. */
   readonly callMsMax?: number | undefined;
@@ -50,7 +50,7 @@ export class AppError extends Error {
   readonly code: 'app-failed' | 'app-hung';
   /** The block that the application was executing, if any. */
   height: number | undefined;
-  /** [APP-49] The last that `chain.executing` has named in a watched block: a hash in hex, or null. */
+  /** The last that `chain.executing` has named in a watched block: a hash in hex, or null. */
   executing: string | null | undefined;
 
   constructor(code: AppError['code'], reason: string) {
@@ -79,7 +79,7 @@ const CHUNK_PAUSE_MS = 20;
 /** The timeout of a call is counted in ticks of a timer, so that a stall of the node itself uses up only one tick. */
 const TICKS_PER_TIMEOUT = 10;
 const CLOSED = 'the application was closed';
-/** [APP-18] Anybody can choose the input of these calls, so no progress extends their time. */
+/** Anybody can choose the input of these calls, so no progress extends their time. */
 const isUrgent = (method: Call['method']): boolean => method === 'admit' || method === 'query';
 
 export class AppProcess {
@@ -202,7 +202,7 @@ export class AppProcess {
   }
 
   /**
-   * [MAP-5] Other calls go on while the chunk is not ready.
+   * Other calls go on while the chunk is not ready.
    * Throws as soon as `isKept` says that later snapshots have replaced this one.
    */
   async chunk(snapshot: Snapshot, index: number, bill?: Bill, isKept = () => true): Promise<Bytes> {
@@ -227,7 +227,7 @@ export class AppProcess {
     await this.ended;
   }
 
-  /** [APP-16] Lets the application close. Returns the reason if it has failed, then or earlier. */
+  /** Lets the application close. Returns the reason if it has failed, then or earlier. */
   async close(): Promise<AppError | null> {
     if (!this.#isClosing && this.#failure === null) this.#run.close();
     this.#isClosing = true;

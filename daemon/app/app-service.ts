@@ -222,7 +222,7 @@ export class AppService implements AppGate {
   }
 
   /**
-   * [HEAL-2] Makes one pass over the application's files, in small steps, and records any damage.
+   * Makes one pass over the application's files, in small steps, and records any damage.
    * Throws if the pass cannot be completed now. Returns false if the application cannot check its state.
    */
   async *scrub(): AsyncGenerator<void, boolean> {
@@ -340,7 +340,7 @@ export class AppService implements AppGate {
   }
 
   /**
-   * [APP-3] Operators must be able to change the network while no application runs,
+   * Operators must be able to change the network while no application runs,
    * so control transactions always pass.
    */
   admit(transactions: readonly Bytes[], account: Account): AppVerdict | Promise<AppVerdict> {
@@ -358,7 +358,7 @@ export class AppService implements AppGate {
     );
   }
 
-  /** [APP-5] Returns null if the application cannot answer for the height now. */
+  /** Returns null if the application cannot answer for the height now. */
   async read({ path, data, height }: Question, account: Account) {
     const found = await this.#query(path, data, account);
     if (found === null || 'refused' in found) return this.executor.height < height ? null : found;
@@ -374,7 +374,7 @@ export class AppService implements AppGate {
   }
 
   /**
-   * [APP-43] Like `read`, with the statements of a quorum. [FRESH-4] With a challenge, the answer is fresh.
+   * Like `read`, with the statements of a quorum. With a challenge, the answer is fresh.
    * Calls `lackedQuorum` before it returns null, if the other members are the cause.
    */
   async prove(question: Question, account: Account, lackedQuorum = () => {}): Promise<FreshAnswer | Refusal | null> {
@@ -411,7 +411,7 @@ export class AppService implements AppGate {
   }
 
   /**
-   * [FATE-5] Waits for a new block if the question needs one. Returns false if the question must not be answered now,
+   * Waits for a new block if the question needs one. Returns false if the question must not be answered now,
    * because a user would sign a transaction that has already expired.
    */
   async #passTime({ path, data }: Question): Promise<boolean> {
@@ -531,7 +531,7 @@ export class AppService implements AppGate {
     return this.#offers;
   }
 
-  /** [APP-25] Returns a new snapshot for a backup, with the members' statements about it. Null if there is none now. */
+  /** Returns a new snapshot for a backup, with the members' statements about it. Null if there is none now. */
   async #offerOwn(offers: Offers, account: Account): Promise<OwnOffer | null> {
     const { executor } = this;
     const { replica } = this.#parts;

@@ -28,7 +28,7 @@ export type Call =
       /** As JSON, because a long text travels more cheaply than a list. */
       readonly indexes?: string | undefined;
       readonly lowest?: number;
-      /** [APP-49] True if the process must report each transaction before it executes that one. */
+      /** True if the process must report each transaction before it executes that one. */
       readonly isWatched?: boolean;
     })
   | { readonly method: 'admit'; readonly packed: Bytes }

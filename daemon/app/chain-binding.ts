@@ -1,4 +1,4 @@
-// [APP-20] The chain binding of a state: refuses a state that belongs to another chain, or to another history of it.
+// The chain binding of a state: refuses a state that belongs to another chain, or to another history of it.
 // Without this check, a folder that was copied from another network would be continued, and its hashes signed.
 // An application may store the chain id and the block hash with its height. Not every application can, so the node also
 // writes a note with a recent block into the state's folder. The executor compares both with the log at each start.

@@ -80,7 +80,7 @@ async function open({ module, chain, pinned, options, maySubmit }: CallOf<'open'
   const edited =
     'app-edited: the files have changed; put them back, or restart `synod app serve` or, without that, the node';
   const hash = codeHashOf(module);
-  demand(hash === (pinned ?? hash), edited); // [APP-34]
+  demand(hash === (pinned ?? hash), edited);
   const { default: Ledger } = await import(pathToFileURL(module).href);
   demand(codeHashOf(module) === hash, edited);
   demand(typeof Ledger === 'function', 'make the class of the application the default export');
@@ -111,7 +111,7 @@ function executing(transaction: number | Uint8Array | null): void {
   running[1] = typeof transaction === 'number' ? (indexes?.[transaction] ?? transaction) : -1;
   if (watched === undefined) return;
   const bytes = typeof transaction === 'number' ? watched[transaction] : transaction;
-  // [APP-49] The write blocks, so the line outlasts any end of this process.
+  // The write blocks, so the line outlasts any end of this process.
   writeSync(WATCH_FD, `${bytes ? transactionHashHex(bytes) : 'nothing'}\n`);
 }
 
@@ -237,7 +237,7 @@ function enqueue(method: string, work: () => Promise<void>): void {
 }
 
 let reportedAt = Number.NEGATIVE_INFINITY;
-/** [APP-18] The write is synchronous, so this also works in a call that never yields. */
+/** The write is synchronous, so this also works in a call that never yields. */
 function progress(): void {
   if (performance.now() < reportedAt + PROGRESS_MS) return;
   reportedAt = performance.now();
@@ -252,7 +252,7 @@ readFrames(channel, CALL_JSON_MAX, (message) => {
     send({ value: await answer(call), micros: 1_000 * (performance.now() - began) });
   });
 });
-// [APP-16] If the write fails, the parent is dead.
+// If the write fails, the parent is dead.
 // Then the watching thread ends this process together with its children.
 channel.on('end', () =>
   enqueue('close', async () => {

@@ -1,4 +1,4 @@
-// [APP-30] The hash of an application's code, which operators sign and members compare.
+// The hash of an application's code, which operators sign and members compare.
 // The hash is the same on every host: it covers the content of files and the versions of packages, but no path.
 // Imports are found by a pattern in the text, so computing the hash runs none of the application's code.
 // A file that is imported under a computed name is therefore not covered.
@@ -53,7 +53,7 @@ export function codeHashOf(module: string): string {
 const pins = new Map<string, string>();
 
 /**
- * [APP-34] Returns the hash that the module had when this process first asked.
+ * Returns the hash that the module had when this process first asked.
  * Only a deliberate restart loads other code.
  */
 export function pinnedHashOf(module: string): string {

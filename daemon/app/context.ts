@@ -9,7 +9,7 @@ import { fillerTransaction } from '../../protocol/engine/filler.ts';
 import { CHUNK_BYTES_MAX, pack, type Submitted } from './calls.ts';
 
 /**
- * [APP-42] The programs that an application has started. If one of them ends before `stop`, the application's process
+ * The programs that an application has started. If one of them ends before `stop`, the application's process
  * ends too.
  */
 export class Programs {

@@ -1,4 +1,4 @@
-// [APP-49] Finds the transaction at which an application keeps failing, so that operators can sign to skip it (ADR 50).
+// Finds the transaction at which an application keeps failing, so that operators can sign to skip it (ADR 50).
 //
 // The problem. A crash, a kill or a hang leaves no message, and an ABCI program gets a whole block in one call.
 // A wrong name would cost an innocent user a transaction, so the node does not guess. It has two sound ways:

@@ -129,7 +129,7 @@ export async function blockHashIn(
   return above && decodeHeader(above.bytes.header)?.parent;
 }
 
-/** [HEAL-7] A block that cannot be read counts as one that has not arrived. The log heals its own damage. */
+/** A block that cannot be read counts as one that has not arrived. The log heals its own damage. */
 const unread = () => undefined;
 
 export interface ExecutorParts {
@@ -160,9 +160,9 @@ export class Executor {
   process: AppProcess | null = null;
   height = 0;
   trouble: AppTrouble['stage'] | null = null;
-  /** [APP-20] Why the state does not run on this log. */
+  /** Why the state does not run on this log. */
   mismatch: AppTrouble['mismatch'];
-  /** [APP-49] The block in which the application has last failed, until it has executed that block. */
+  /** The block in which the application has last failed, until it has executed that block. */
   failing: FailingBlock | undefined;
   readonly #parts: ExecutorParts;
   readonly #reader: LogReader;
@@ -178,9 +178,9 @@ export class Executor {
   readonly #startedAt = performance.now();
   /** The log keeps the blocks from this height on. */
   #durable = 0;
-  /** [APP-22] True if only the whole log can rebuild the state. */
+  /** True if only the whole log can rebuild the state. */
   #needsWholeLog = false;
-  /** [APP-25] The durable heights at which backups have begun. */
+  /** The durable heights at which backups have begun. */
   readonly #backups = new Set<{ readonly from: number }>();
   #noted = { height: 0, at: 0 };
 
@@ -191,7 +191,7 @@ export class Executor {
     this.ended = this.#supervise();
   }
 
-  /** [APP-13] True if one call takes so long that users miss their results. */
+  /** True if one call takes so long that users miss their results. */
   get isStuck(): boolean {
     return (this.process?.busyMs ?? 0) > STUCK_MS;
   }
@@ -204,7 +204,7 @@ export class Executor {
   }
 
   /**
-   * [APP-24] Describes the application's retention pin, if that keeps the whole log or more than the log's limits
+   * Describes the application's retention pin, if that keeps the whole log or more than the log's limits
    * allow. Otherwise undefined.
    */
   get pinsLog(): AppProgress['pinsLog'] {
@@ -215,7 +215,7 @@ export class Executor {
   }
 
   /**
-   * [APP-21] [APP-22] Moves the retention pin to the durable height. The pin stays lower while a backup runs, and at 0
+   * Moves the retention pin to the durable height. The pin stays lower while a backup runs, and at 0
    * if only the whole log can rebuild the state.
    */
   #keepFrom(durable: number): void {
@@ -279,7 +279,7 @@ export class Executor {
         if ((await recordFailure(this.#parts.damage, error)) !== undefined) this.#isDamaged = true;
         if (isSupervisorStopped(reasonOf(error))) [this.trouble, this.#restartMs] = ['stopped', RESTART_MS.min];
         else meter.count('synod_app_restarts_total');
-        // [APP-18] `synod why` sends the operator to this line, whatever `log.level` is.
+        // `synod why` sends the operator to this line, whatever `log.level` is.
         const loud = logger.child?.({}, { level: 'error' }) ?? logger;
         loud.error(
           { height: this.height, error: reasonOf(error) },
@@ -293,7 +293,7 @@ export class Executor {
     unsubscribe();
   }
 
-  /** [APP-49] Counts a failure in a block, and looks for its transaction if that is due. Never throws. */
+  /** Counts a failure in a block, and looks for its transaction if that is due. Never throws. */
   async #blame(error: AppError, logger: Logger): Promise<void> {
     const { host, epochs, signal } = this.#parts;
     const { failing } = this;
@@ -445,7 +445,7 @@ export class Executor {
         .then(
           ({ codes, durable, ...position }) => {
             if (codes !== undefined) this.results.set(height, codes, ENTRY_BYTES + codes.length);
-            // [APP-12] A restart may repeat earlier blocks, and fail again at the same one.
+            // A restart may repeat earlier blocks, and fail again at the same one.
             if (height > this.#failedAt || height >= replica.head().height) {
               this.trouble = null;
               this.#restartMs = RESTART_MS.min;
@@ -459,7 +459,7 @@ export class Executor {
   }
 
   /**
-   * [APP-20] Renews the note of the chain binding. A failure is only logged, because a full disk must not stop the
+   * Renews the note of the chain binding. A failure is only logged, because a full disk must not stop the
    * application here.
    */
   async #note(): Promise<void> {

@@ -1,4 +1,4 @@
-// [APP-23] Makes snapshots from an application's `export` and `import`, inside the application's process.
+// Makes snapshots from an application's `export` and `import`, inside the application's process.
 // The application writes or reads one file, and this adapter cuts the file into chunks or joins them.
 // An export is deleted as soon as it is open, so its disk space is freed when the process ends, even in a crash.
 

@@ -1,4 +1,4 @@
-// [APP-37] [APP-38] Divides the application's time among clients by their shares (start-time fair queueing: Goyal et
+// [APP-37] Divides the application's time among clients by their shares (start-time fair queueing: Goyal et
 // al., SIGCOMM 1996). app-service.ts sends every `admit` and `query` of a client through this queue.
 //
 // The application answers one call at a time, and executes blocks in the order of the chain. Once a transaction is

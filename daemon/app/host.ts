@@ -38,7 +38,7 @@ export type StartOptions = Omit<AppProcessOptions, 'module' | 'pinned' | 'option
 };
 
 /**
- * [APP-39] Returns what `open` tells an application about its chain. The settings are those of the genesis document.
+ * Returns what `open` tells an application about its chain. The settings are those of the genesis document.
  */
 export const factsOf = ({ chainId, name, initial }: Genesis): StartOptions['chain'] => ({
   chainId,
@@ -179,7 +179,7 @@ export class ChildHost implements AppHost {
   }
 
   /**
-   * [APP-16] Makes `work` the only user of the slots, and gives it the first one's folder.
+   * Makes `work` the only user of the slots, and gives it the first one's folder.
    * Waits for a user that may be closing.
    */
   async using<Value>(slots: readonly [Slot, ...Slot[]], work: (directory: string) => Promise<Value>): Promise<Value> {

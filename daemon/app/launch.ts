@@ -19,7 +19,7 @@ const TAIL_CHARS = 4_096;
 const DRAIN_MS = 1_000;
 /** [MAP-7] The part of a reason that names the transaction during which the process has hung or died. */
 export const LAST_SEEN = /; last seen in block \d+, transaction \d+/;
-/** [APP-49] The last line of a watched block. It opens the reason, since users can choose a part of the last output. */
+/** The last line of a watched block. It opens the reason, since users can choose a part of the last output. */
 export const WATCHED = /^while executing (nothing|[0-9a-f]{64}): /;
 
 /** One run of an application, here or behind a socket. */
@@ -76,7 +76,7 @@ export function launchChild(listener: AppListener, variables: Record<string, str
   const exited = async ([code, signal]: unknown[]) => {
     const lastSeen = performance.now() - slow.at < 3 * REPORT_MS ? slow.text : '';
     await endProcessTree(child.pid!, mark); // it has run
-    // [APP-18] The last output may still be in the pipe. A process that has escaped may keep that open.
+    // The last output may still be in the pipe. A process that has escaped may keep that open.
     clearTimeout(timer);
     timer = setTimeout(() => {
       for (const stream of child.stdio) stream?.destroy();

@@ -1,4 +1,4 @@
-// [APP-19] Lets an application import `synod` on a host that has only the release folder, and no `node_modules`.
+// Lets an application import `synod` on a host that has only the release folder, and no `node_modules`.
 // child.ts registers this file as a hook of Node's module resolution. The hook acts only after the usual resolution
 // has failed, so an application's own copy of the package comes first.
 

@@ -1,7 +1,7 @@
 // Gets statements and snapshots from the applications of other nodes, as a client of theirs. No answer is trusted.
 //
 // A proved outcome needs the statements of a quorum about one state. A question takes two delays, and a new connection
-// eight more. So a node keeps one connection, a line, to each other node (APP-46), and subscribes to statements before
+// eight more. So a node keeps one connection, a line, to each other node, and subscribes to statements before
 // it needs them (APP-45).
 //
 // Example: a user submits at height 100. The node subscribes to the heights 101 to 180, which takes one delay. The
@@ -194,7 +194,7 @@ export class Peers {
     return statements.find((state) => state.height === height && isConfirmed(state)) ?? null;
   }
 
-  /** [APP-46] Dials the nodes that have no line, and ends the lines to former addresses. Call this every second. */
+  /** Dials the nodes that have no line, and ends the lines to former addresses. Call this every second. */
   keepLines(): void {
     const { urls } = this;
     for (const url of urls) this.#line(url, this.#lines.get(url)?.restMs);
@@ -205,7 +205,7 @@ export class Peers {
     }
   }
 
-  /** [FATE-5] Asks every node a question that needs a recent block, and ignores the answers. */
+  /** Asks every node a question that needs a recent block, and ignores the answers. */
   askForTime(): void {
     const question = {
       path: Buffer.from(OWN_PATHS.nonce),
@@ -241,7 +241,7 @@ export class Peers {
     return found?.height === height && (expected === undefined || found.key === toHex(expected)) ? found : null;
   }
 
-  /** [FRESH-4] Returns this node's confirmation of a root, unverified. May never resolve. */
+  /** Returns this node's confirmation of a root, unverified. May never resolve. */
   async challenge(url: string, root: Bytes): Promise<SignedConfirmation | null> {
     return (await this.#line(url)?.challenge(root)) ?? null;
   }
@@ -301,7 +301,7 @@ const PUSH_MS_MAX = 500;
 type Collection = Promise<StateStatement[] | null>;
 
 /**
- * [APP-43] Collects a quorum's statements of one state, for clients that can reach only this node.
+ * Collects a quorum's statements of one state, for clients that can reach only this node.
  * All askers of a height share the work.
  */
 export class Certifier {

@@ -1,4 +1,4 @@
-// [APP-17] Ends an application's process tree: the process, and every program that it has started.
+// Ends an application's process tree: the process, and every program that it has started.
 // A leftover program, such as geth, would keep its port and its database, and the next start would fail.
 // The tree is found by its process group, and on Linux also by a variable that all descendants inherit.
 //

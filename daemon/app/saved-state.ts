@@ -1,5 +1,5 @@
 // A snapshot on disk, as a backup holds it: a folder with one file for each chunk, and one file that describes them.
-// [HEAL-6] The outcomes follow the chunks, with one file for each batch, the newest first.
+// The outcomes follow the chunks, with one file for each batch, the newest first.
 // The description is written last, so an unfinished folder counts as no snapshot.
 // A restored backup leaves its snapshot pending in the data directory. At its next start the node restores the snapshot
 // into a draft, and adopts the draft only if its hash is the described one. A crash before that repeats the restore.
@@ -45,7 +45,7 @@ export function readSaved(folder: string): SavedState | null {
   return existsSync(file) ? parseAs(savedSchema, readFileSync(file, 'utf8')) : null;
 }
 
-/** [APP-26] A snapshot above the base of a recovery is of another history. Returns null for it. */
+/** A snapshot above the base of a recovery is of another history. Returns null for it. */
 export function readUsable(folder: string, epochs: Pick<EpochChain, 'documents'>): SavedState | null {
   const state = readSaved(folder);
   return state && isDropped(state, epochs) ? null : state;
@@ -140,7 +140,7 @@ export async function restoreSaved(
   return reached <= oldest;
 }
 
-/** [APP-26] Makes a pending snapshot the state, unless the state is as high. Returns the snapshot if it did. */
+/** Makes a pending snapshot the state, unless the state is as high. Returns the snapshot if it did. */
 export async function adoptPending(
   host: AppHost,
   options: StartOptions,

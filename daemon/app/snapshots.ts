@@ -57,7 +57,7 @@ export class Offers {
   /**
    * Returns a snapshot of this height or above, and takes one if necessary. If a new one is not allowed yet, returns
    * the newest one, or null.
-   * [APP-25] The node's own backup need not wait, and keeps its snapshot for as long as it reads.
+   * The node's own backup need not wait, and keeps its snapshot for as long as it reads.
    */
   async atLeast(height: number, bill: Bill, isOwn = false): Promise<z.output<typeof offerSchema> | null> {
     const [newer, older] = this.#kept;
@@ -85,7 +85,7 @@ export class Offers {
   }
 
   /**
-   * [MAP-5] Waits for a copy in the background, and extends the rest. That copy costs time and disk too, so no stranger
+   * Waits for a copy in the background, and extends the rest. That copy costs time and disk too, so no stranger
    * may keep one running all the time.
    */
   async #restAfterCopy(snapshot: Snapshot): Promise<void> {

@@ -233,7 +233,7 @@ export class Supervisor {
       const { module, pinned, options } = this.#host;
       const run = launchChild({ message: (message) => sendFrame(socket, Object(message)), output: this.#log });
       this.#runs.add(run);
-      // [APP-16] If the node is gone, the application still gets its clean stop.
+      // If the node is gone, the application still gets its clean stop.
       calls.on('end', run.close).on('data', (call: ToApp | { readonly stop: 'close' | 'kill' }) => {
         if ('stop' in call) return call.stop === 'kill' ? run.kill() : run.close();
         const isOpen = 'method' in call && call.method === 'open';

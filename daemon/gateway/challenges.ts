@@ -72,7 +72,7 @@ export class Challenges {
   }
 
   /**
-   * [FRESH-4] Returns the proof for one reader, when the application has reached all heights in it.
+   * Returns the proof for one reader, when the application has reached all heights in it.
    * Null if too few members confirm within five seconds, if the application lags, or if too many readers wait.
    */
   prove(challenge: Bytes, account?: Account): Promise<Freshness | null> {

@@ -357,7 +357,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     });
   }
 
-  /** [APP-4] Passes the bundle on if the application has admitted it. Otherwise tells the client why not. */
+  /** Passes the bundle on if the application has admitted it. Otherwise tells the client why not. */
   #judged(bundle: SignedBundle, key: string, verdict: AppVerdict): void {
     if (verdict !== 'valid') this.#count(key, verdict === 'busy' ? 'app-unavailable' : resultOfApp(verdict.refused));
     if (verdict === 'valid') this.#passOn(bundle, key);
@@ -491,7 +491,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
       let counted: OpenRequest | undefined;
       if (question.kind === 'query-proof') {
         const path = Buffer.from(question.path).toString();
-        // [FATE-5] An observer asks for a block in this way, also on a chain without an application.
+        // An observer asks for a block in this way, also on a chain without an application.
         if (app === undefined) await time?.passFor(path, question.data);
         else counted = this.#begin(kindOfQuery(path));
       }

@@ -31,7 +31,7 @@ const WAIT_MS_MAX = 10_000;
 const unavailable = plainProblem('app-unavailable', { retryAfterSeconds: 1 });
 const notKept = problem('app-not-kept');
 
-/** [OUT-6] Answers with a list that has an entry for every transaction of the block, as a receipt counts them. */
+/** Answers with a list that has an entry for every transaction of the block, as a receipt counts them. */
 export const appResults = (app: AppService | undefined, exchange: Exchange, tracker: ReceiptTracker) =>
   atHeight(app, exchange, async (app, height) => {
     const block = (await tracker.chain(asHeight(height), exchange.account))?.block;
@@ -67,7 +67,7 @@ export const appProof = (app: AppService | undefined, exchange: Exchange, epochs
     return isFault(found) ? found : json(200, found);
   });
 
-/** [FRESH-4] Returns a certified answer, which is fresh unless the request asks for a stale one. */
+/** Returns a certified answer, which is fresh unless the request asks for a stale one. */
 async function proved(app: AppService, { query, account }: Exchange, epochs: EpochChain, question: Question) {
   const known = integer(query.get('epoch'), parameters.epoch);
   const consistency = choice(query.get('consistency'), parameters.consistency);
@@ -186,7 +186,7 @@ function questionIn({ path, query }: Exchange) {
   }
 }
 
-/** [APP-5] Answers when the application has reached the requested height. */
+/** Answers when the application has reached the requested height. */
 async function atHeight<Body>(
   app: AppService | undefined,
   exchange: Exchange,

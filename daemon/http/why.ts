@@ -209,7 +209,7 @@ export class Why {
     return decided === null ? { ...none, digest: null, stage: 'unknown' } : { ...none, ...decided };
   }
 
-  /** [OUT-3] Asks the application for the transaction's position, and checks that in the log. */
+  /** Asks the application for the transaction's position, and checks that in the log. */
   async #executedTransaction(asked: Hash, account: Account) {
     const { app, tracker, replica } = this.#parts;
     const [height, index = 0] = (await app?.positionOf(asked, account)) ?? [];

@@ -52,12 +52,12 @@ export type ReplicaCause =
   /** No quorum has lately signed this node's state. */
   | About<'unproved'>
   /**
-   * [APP-24] The log outgrows its limits, because the application needs all blocks,
+   * The log outgrows its limits, because the application needs all blocks,
    * or those above its durable `height`.
    */
   | (About<'log-pinned'> & { readonly stage: 'whole' | 'durable'; readonly height: number })
   /**
-   * [APP-11] The application hashes differ, first seen at `height`. `groups`: the members with equal hashes, the
+   * The application hashes differ, first seen at `height`. `groups`: the members with equal hashes, the
    * largest first. `who`: the members outside the largest group, or all if there is a tie. `without`:
    * the members that run no application.
    */
@@ -159,9 +159,9 @@ export type NetworkCause =
   | (About<'split'> & Counted & { readonly groups: readonly (readonly ReplicaId[])[] })
   /** These replicas ask for a view that too few others want, and do not vote meanwhile. */
   | (About<'asks-alone'> & { readonly view: View })
-  /** [APP-30] These members run other code than most, and the chain does not say which is right. */
+  /** These members run other code than most, and the chain does not say which is right. */
   | About<'app-code'>
-  /** [APP-11] These members run no application, and the others are too few to certify a state. */
+  /** These members run no application, and the others are too few to certify a state. */
   | (About<'app-missing'> & Counted)
   /** These members report no trouble, but their signatures of the state do not arrive. */
   | About<'not-signing'>
@@ -323,7 +323,7 @@ function appCausesOf(report: Report): ReplicaCause[] {
   return state?.failingMs ? [...causes, { code: 'unproved', ...own }] : causes;
 }
 
-/** [APP-24] If the whole log is kept, a low disk is reason enough, since no limit would free it. */
+/** If the whole log is kept, a low disk is reason enough, since no limit would free it. */
 function logPinnedOf({ state, explanation: { self, disks } }: Report): ReplicaCause[] {
   const pin = state?.pinsLog;
   if (pin === undefined || !(pin.isBeyondLimits || disks.low.includes(self))) return [];
@@ -597,7 +597,7 @@ function causeOf(explanation: Explanation, wait: Wait, who: readonly ReplicaId[]
 export function actionOf(causes: readonly Cause[]): Action | null {
   const [first, ...others] = causes;
   if (first === undefined) return null;
-  // [APP-24] A lower limit would free nothing there.
+  // A lower limit would free nothing there.
   const pinned = others.find(({ code, who }) => code === 'log-pinned' && who.some((id) => first.who.includes(id)));
   if (first.code === 'disk-low' && pinned !== undefined) return actionFor(pinned);
   const isWaiting = first.code === 'quarantine' && first.stage === 'standing';
@@ -674,7 +674,7 @@ function plainActionFor(cause: Cause): Action | null {
       if (cause.stage === 'stopped') return all('start-app');
       if (cause.pauseReason !== undefined) return { ...all('code'), about: cause.pauseReason };
       if (cause.mismatch !== undefined) return all('set-aside');
-      // [APP-49] If only one member fails at a transaction, its host is at fault.
+      // If only one member fails at a transaction, its host is at fault.
       if (who.length > 1 && cause.failing?.transaction !== undefined)
         return { ...all('code'), about: 'skip', transaction: cause.failing.transaction };
       if (who.length > 1 && (cause.stage === 'failed' || cause.stage === 'hung'))

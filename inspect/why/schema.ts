@@ -34,7 +34,7 @@ export const word = z.string().max(64);
 /** A sentence quotes this, so it must hold no free text. */
 const build = z.string().regex(/^[\w.+-]{0,64} \(wire [\d-]{1,33}(, (log|rules) \d{1,16}){1,2}\)$/);
 const hash = z.string().regex(/^[0-9a-f]{64}$/);
-/** [APP-30] The code that a node has loaded. */
+/** The code that a node has loaded. */
 export const codeSchema = z.object({
   name: z.string().regex(NAME_PATTERN),
   versions: z.array(count.min(1)).min(1).max(256),
@@ -142,7 +142,7 @@ export const reportSchema = z.object({
       height: count,
       /** With `behind`: why the application is not given its next block. pauses.ts has the words. */
       pauseReason: z.enum(['version', 'code', 'overtaken', 'repair', 'contradicts']).optional(),
-      /** [APP-20] With `failed`: the state is of another history, or the log lacks its last block so far. */
+      /** With `failed`: the state is of another history, or the log lacks its last block so far. */
       mismatch: z.enum(['foreign', 'ahead']).optional(),
       failing: z
         .object({ height: count, transaction: hash.optional() })
@@ -155,7 +155,7 @@ export const reportSchema = z.object({
     .optional()
     .describe('Only at an observer: `have` of the `of` members answer it, and `need` make a quorum.'),
   isLagging: z.boolean().optional().describe('True if the application is overdue, and those of other members are not.'),
-  /** [APP-9] Null if the node runs no application. Absent if the report is simulated or recorded. */
+  /** Null if the node runs no application. Absent if the report is simulated or recorded. */
   state: z
     .object({
       executed: count,
@@ -164,7 +164,7 @@ export const reportSchema = z.object({
       lagMs: count.optional().describe('How long a block or a query waits for the application.'),
       failingMs: count.optional().describe('How long the trial of the application has failed; 0 if it passes.'),
       unsigned: ids.optional().describe("The members that have not lately signed this node's state."),
-      /** [APP-11] This node's own hashes at some recent heights. */
+      /** This node's own hashes at some recent heights. */
       hashes: z
         .array(z.object({ height: count, hash }))
         .max(HASHES_MAX)
@@ -174,11 +174,11 @@ export const reportSchema = z.object({
       isNamed: z.boolean().optional(),
       /** [APP-32] The highest height that the node has executed, signed or seen certified. */
       settled: count.optional(),
-      /** [SIGN-3] The height of the stored certified state. The node follows no repair that changes that state. */
+      /** The height of the stored certified state. The node follows no repair that changes that state. */
       proved: count.optional(),
       /** [APP-7] The first height at which this node's hash can get no quorum. */
       differsAt: count.optional(),
-      /** [APP-24] The log keeps the blocks from this height on for the application. `isWhole`: it has no snapshots. */
+      /** The log keeps the blocks from this height on for the application. `isWhole`: it has no snapshots. */
       pinsLog: z.object({ from: count, isWhole: z.boolean(), isBeyondLimits: z.boolean() }).optional(),
       /** If the last verified statements differ: their signers by hash, and the first height with a difference. */
       split: z

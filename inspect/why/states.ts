@@ -1,4 +1,4 @@
-// [APP-11] Finds which members' applications agree with each other, for the diagnosis of a network (network.ts). No
+// Finds which members' applications agree with each other, for the diagnosis of a network (network.ts). No
 // I/O.
 //
 // Members report their state hashes at a few round heights, so that members at different heights have some in common.
@@ -68,7 +68,7 @@ export function stateCauses(
   ];
 }
 
-/** [APP-30] If the chain names the application, each member checks its own code. */
+/** If the chain names the application, each member checks its own code. */
 function otherCode(reports: readonly Reported[]): NamedCause[] {
   const hashes = reports.flatMap(({ replica, report: { state } }) =>
     state?.code && !state.isNamed ? [[replica, state.code.hash] as const] : [],

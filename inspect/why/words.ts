@@ -421,7 +421,7 @@ const answer = (who: readonly ReplicaId[]): string => (who.length === 1 ? 'answe
 const has = (who: readonly ReplicaId[]): string => (who.length === 1 ? 'has' : 'have');
 export const counted = (count: number, thing: string): string => `${count} ${thing}${count === 1 ? '' : 's'}`;
 
-/** [APP-11] Names the one member whose application differs, or else lists the groups with equal hashes. */
+/** Names the one member whose application differs, or else lists the groups with equal hashes. */
 function describeSplit(
   { who, groups, height, without }: Extract<Cause, { code: 'app-split' }>,
   formatter: Formatter,

@@ -1,4 +1,4 @@
-// [EXP-1] Fetches the parts of a chain from the server of this page, and verifies them, for the pages of the explorer.
+// Fetches the parts of a chain from the server of this page, and verifies them, for the pages of the explorer.
 // A method returns only what it has proved, and throws `NotProved` for an answer that fails a check.
 //
 // Every proof starts from the genesis document. Epoch proofs give each epoch's members, their certificate proves a

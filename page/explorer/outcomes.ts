@@ -1,4 +1,4 @@
-// [EXP-2] Fetches and verifies a ledger's outcomes for the explorer: by number, by block, and by transaction.
+// Fetches and verifies a ledger's outcomes for the explorer: by number, by block, and by transaction.
 //
 // The log of outcomes is in the order of execution. So a block's outcomes are complete if the page has seen an outcome
 // of an earlier block or the log's start, and an outcome of a later block or the log's end.

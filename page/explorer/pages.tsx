@@ -271,7 +271,7 @@ const NEVER = {
   expired: 'It has expired, and its nonce was not used until then.',
 };
 
-/** [EXP-2] Shows the fate of a transaction's bytes, and whether it is the copy at this index that had the effect. */
+/** Shows the fate of a transaction's bytes, and whether it is the copy at this index that had the effect. */
 async function fateSheet(chain: ExploredChain, block: ProvedBlock, index: number) {
   const { header, transactions } = block;
   const { bytes } = transactions[index]!;
@@ -359,7 +359,7 @@ async function outcome(chain: ExploredChain, name: string): Promise<ExplorerPage
   return { title: `Outcome ${found.number}`, body };
 }
 
-/** [EXP-3] The name is PREFIX, or for a later page the JSON `[prefix, after]`. */
+/** The name is PREFIX, or for a later page the JSON `[prefix, after]`. */
 const listPage =
   (isLater: boolean) =>
   async ({ ledger }: ExploredChain, name: string): Promise<ExplorerPage> => {

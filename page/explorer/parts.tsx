@@ -1,7 +1,7 @@
 // The parts that all pages of the explorer share: links, the marks "proved" and "claim", the button that saves a proof,
 // and views of bytes.
 //
-// Anybody may have written the bytes of a transaction. So hidden characters are shown as escapes [EXACT-2], and deeply
+// Anybody may have written the bytes of a transaction. So hidden characters are shown as escapes, and deeply
 // nested JSON is not indented. `Proved` verifies nothing itself: its caller must put only verified facts into it.
 
 import type { ComponentChildren } from 'preact';
@@ -26,7 +26,7 @@ interface SheetProps {
   readonly children?: ComponentChildren;
 }
 
-/** [EXP-1] Holds only facts that this browser has verified. */
+/** Holds only facts that this browser has verified. */
 export function Proved({ title, trust, children }: SheetProps & { readonly trust: Trust }) {
   const mark = trust === 'byzantine' ? '✓ Proved in this browser' : '✓ Proved, if no member lies';
   return <Marked {...{ title, mark, children }} kind="proved" />;

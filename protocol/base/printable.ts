@@ -1,6 +1,6 @@
 // Makes text from a peer or a file safe for a log line or a terminal. A line break in such a text could forge a log
 // entry, and an escape sequence could control the operator's terminal. So the text is cut to a maximum length, and
-// every character outside printable ASCII becomes a question mark. [EXACT-2] A text that was cut ends with three dots.
+// every character outside printable ASCII becomes a question mark. A text that was cut ends with three dots.
 // This is for diagnostics. Transactions, keys and values are shown by crypto/exact-text.ts, which loses nothing.
 
 const textCharsMax = 120;

@@ -28,7 +28,7 @@ export const fillerTransaction = (): Bytes => tag.slice();
 /**
  * For how many blocks a filler is valid.
  * A filler for a full table expires with the next block, so that it needs no entry in it (SES-10).
- * A filler that moves the chain's time on (FATE-5) is the same bundle.
+ * A filler that moves the chain's time on is the same bundle.
  */
 const VALID_BLOCKS = { quarantine: 16, 'full-table': 1, time: 1 } as const;
 

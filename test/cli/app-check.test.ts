@@ -86,7 +86,7 @@ export function* samples() { for (let nonce = 0; ; nonce++) yield Buffer.from(JS
 const fileOf = (body: string) => join(testdir(t, { 'app.mjs': ledger(body) }), 'app.mjs');
 const parts = /transaction \d+ \(\{"nonce":\d}\) leaves the key "the\/key" .+ in one copy, and .+ in the other/;
 
-t.test('[APP-44] names the transaction and the key', async (t) => {
+t.test('names the transaction and the key', async (t) => {
   for (const [body, words] of [
     ['set((1234.5).toLocaleString())', parts],
     ['set(hostname())', parts],

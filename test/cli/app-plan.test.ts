@@ -13,18 +13,15 @@ const warning = (from: number | null, reported: ReportedApp[] | null) =>
     each.includes('revokes'),
   );
 
-t.test(
-  'SIGN-3: the repair of a split begins above the certified states, and names those that it revokes',
-  async (t) => {
-    const three = [report(16, 20, 'differs'), report(12, 19, 'works'), report(16, 20, 'works')];
-    t.equal(repairHeight(epoch, three), null, 'one member may lie');
-    const split = [...three, report(900, 900, 'differs')];
-    t.equal(repairHeight(epoch, split), 17);
-    t.match(warning(17, split), /from height 17 to 20 may already be certified.* knows epoch 5/);
-    t.match(warning(17, null), /from height 17 on may/, 'without reports');
-    t.equal(warning(null, split), undefined);
-  },
-);
+t.test('the repair of a split begins above the certified states, and names those that it revokes', async (t) => {
+  const three = [report(16, 20, 'differs'), report(12, 19, 'works'), report(16, 20, 'works')];
+  t.equal(repairHeight(epoch, three), null, 'one member may lie');
+  const split = [...three, report(900, 900, 'differs')];
+  t.equal(repairHeight(epoch, split), 17);
+  t.match(warning(17, split), /from height 17 to 20 may already be certified.* knows epoch 5/);
+  t.match(warning(17, null), /from height 17 on may/, 'without reports');
+  t.equal(warning(null, split), undefined);
+});
 
 t.test('APP-32: the repair of stopped applications revokes nothing', async (t) => {
   const stopped = [90, 99, 99, 100].map((settled) => report(80, settled, 'stopped'));
@@ -32,7 +29,7 @@ t.test('APP-32: the repair of stopped applications revokes nothing', async (t) =
   t.match(warning(99, stopped), /from height 99 to 99/);
 });
 
-t.test('APP-49: the plan of a skip warns unless an honest member names the transaction', async (t) => {
+t.test('the plan of a skip warns unless an honest member names the transaction', async (t) => {
   const change = { change: 'skip-transaction', transaction: 'ab', from: 8, isUndo: false } as const;
   const { app } = report(7, 7, 'stopped');
   const warnings = (...culprits: string[]) =>

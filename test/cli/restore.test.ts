@@ -92,7 +92,7 @@ t.test("[REC-29] neither blocks nor a state are taken on another member's word",
   t.same(doubted, [toHex(secret.publicKey)], "SIGN-5: a backup's damaged record stops only the old key");
 });
 
-t.test('[APP-27] a node without a log also keeps its state if nobody can supply one', async (t) => {
+t.test('a node without a log also keeps its state if nobody can supply one', async (t) => {
   const cwd = testdir(t);
   await synod(['init', 'net', '--unencrypted'], { cwd });
   const config = join(cwd, 'net/node-0/config.json');

@@ -874,7 +874,7 @@ t.test('one replica cannot move the start of a stream past the blocks that other
   t.throws(() => client.follow({ from: 3, source: 'nobody' }), { code: 'option-invalid' });
 });
 
-t.test('[APP-4] an outbox fails after f+1 refusals, and never signs the refused transaction again', async (t) => {
+t.test('an outbox fails after f+1 refusals, and never signs the refused transaction again', async (t) => {
   const { log, replicas, connect } = await cluster(t);
   const outbox = new Outbox(await connect({ retryMs: 20 }), new FileStorage(`${testdir(t)}/outbox`));
   for (const replica of replicas) replica.onSubmit = () => {};

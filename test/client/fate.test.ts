@@ -291,7 +291,7 @@ t.test('[FATE-7] a failure of any kind is the fate `unknown`, with its cause', a
   t.has(fate, { status: 'unknown', until: sent.expires, bytes: sent.bytes, error });
 });
 
-t.test('[FATE-5] a node makes a block only if a question needs it, and one serves many questions', async (t) => {
+t.test('a node makes a block only if a question needs it, and one serves many questions', async (t) => {
   const blocksFor = async (ageMs: number, path: string, expiresInMs = 0) => {
     const now = Date.now();
     // The new block has the old time, as it would if this node's clock were ahead.

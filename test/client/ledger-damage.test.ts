@@ -88,51 +88,48 @@ async function restored(): Promise<Careless> {
   return ledger;
 }
 
-t.test(
-  '[HEAL-1] [HEAL-2] no flipped bit changes an answer or a hash, and a scrub finds what a read finds',
-  async (t) => {
-    const uses: ((ledger: Careless) => unknown)[] = [
-      ...upTo(SIZE / 8).map((at) => (ledger: Careless) => ledger.outcome(8 * at)),
-      ...upTo(BLOCKS).map((at) => (ledger: Careless) => ledger.ask(OWN_PATHS.results, at + 1)),
-      ...upTo(BLOCKS).map((at) => (ledger: Careless) => ledger.fate(at * PER_BLOCK)),
-      (ledger) => ledger.block(BLOCKS + 1),
-      (ledger) => ledger.copy(),
-      (ledger) => ledger.ask(OWN_PATHS.list, '{"limit":1000}'),
-    ];
-    const expected: unknown[] = [];
-    const reference = Careless.from(sound);
-    t.equal(await reference.scrub(), null);
-    for (const use of uses) expected.push(await use(reference));
-    const isDamage = (error: unknown) => Object(error).code === DAMAGED.code || Promise.reject(error);
-    const readFinds = async (bytes: Uint8Array) => {
-      const ledger = Careless.from(bytes);
-      for (const [index, use] of uses.entries()) {
-        const answer = await use(ledger);
-        if (answer === NOT_NOW) return true;
-        assert.ok(isDeepStrictEqual(answer, expected[index]), String(use));
-      }
-      return false;
-    };
-    const scrubFinds = async (bytes: Uint8Array) => (await Careless.from(bytes).scrub()) !== null;
-    const random = seeded('flips');
-    const filled = upTo(sound.length).filter((at) => sound[at] !== 0);
-    const count = Number(process.env.SYNOD_FLIPS ?? 60);
-    let found = 0;
-    for (let round = 0; round < count; round++) {
-      // Every third flip hits the header of one of SQLite's pages. A read may be the first to meet that damage.
-      const isHeader = round % 3 === 0;
-      const at = isHeader ? 4_096 * random(sound.length / 4_096) + random(24) : filled[random(filled.length)]!;
-      const bytes = Uint8Array.from(sound).with(at, sound[at]! ^ (1 << random(8)));
-      const byRead = await readFinds(bytes).catch(isDamage);
-      const byScrub = await scrubFinds(bytes).catch(isDamage);
-      assert.ok(byScrub || !byRead || isHeader, `byte ${at}`);
-      found += Number(byScrub);
+t.test('[HEAL-1] no flipped bit changes an answer or a hash, and a scrub finds what a read finds', async (t) => {
+  const uses: ((ledger: Careless) => unknown)[] = [
+    ...upTo(SIZE / 8).map((at) => (ledger: Careless) => ledger.outcome(8 * at)),
+    ...upTo(BLOCKS).map((at) => (ledger: Careless) => ledger.ask(OWN_PATHS.results, at + 1)),
+    ...upTo(BLOCKS).map((at) => (ledger: Careless) => ledger.fate(at * PER_BLOCK)),
+    (ledger) => ledger.block(BLOCKS + 1),
+    (ledger) => ledger.copy(),
+    (ledger) => ledger.ask(OWN_PATHS.list, '{"limit":1000}'),
+  ];
+  const expected: unknown[] = [];
+  const reference = Careless.from(sound);
+  t.equal(await reference.scrub(), null);
+  for (const use of uses) expected.push(await use(reference));
+  const isDamage = (error: unknown) => Object(error).code === DAMAGED.code || Promise.reject(error);
+  const readFinds = async (bytes: Uint8Array) => {
+    const ledger = Careless.from(bytes);
+    for (const [index, use] of uses.entries()) {
+      const answer = await use(ledger);
+      if (answer === NOT_NOW) return true;
+      assert.ok(isDeepStrictEqual(answer, expected[index]), String(use));
     }
-    t.ok(found > count / 2, `${found} of ${count} flips hit data`);
-  },
-);
+    return false;
+  };
+  const scrubFinds = async (bytes: Uint8Array) => (await Careless.from(bytes).scrub()) !== null;
+  const random = seeded('flips');
+  const filled = upTo(sound.length).filter((at) => sound[at] !== 0);
+  const count = Number(process.env.SYNOD_FLIPS ?? 60);
+  let found = 0;
+  for (let round = 0; round < count; round++) {
+    // Every third flip hits the header of one of SQLite's pages. A read may be the first to meet that damage.
+    const isHeader = round % 3 === 0;
+    const at = isHeader ? 4_096 * random(sound.length / 4_096) + random(24) : filled[random(filled.length)]!;
+    const bytes = Uint8Array.from(sound).with(at, sound[at]! ^ (1 << random(8)));
+    const byRead = await readFinds(bytes).catch(isDamage);
+    const byScrub = await scrubFinds(bytes).catch(isDamage);
+    assert.ok(byScrub || !byRead || isHeader, `byte ${at}`);
+    found += Number(byScrub);
+  }
+  t.ok(found > count / 2, `${found} of ${count} flips hit data`);
+});
 
-t.test('[HEAL-1] [HEAL-2] a lost row, a changed format and a lost file are damage', async (t) => {
+t.test('[HEAL-1] a lost row, a changed format and a lost file are damage', async (t) => {
   const tables = ['head', 'journal', 'new_positions', 'results', 'pages'];
   const lost = tables.flatMap((name) =>
     ['min', 'max'].map((end) => `DELETE FROM ${name} WHERE id = (SELECT ${end}(id) FROM ${name})`),
@@ -153,7 +150,7 @@ t.test('[HEAL-1] [HEAL-2] a lost row, a changed format and a lost file are damag
   t.throws(() => index.find(name), DAMAGED, 'the index does not call a transaction unknown');
 });
 
-t.test('[HEAL-5] two ledgers with other damaged outcomes go on, and repair each other', async (t) => {
+t.test('two ledgers with other damaged outcomes go on, and repair each other', async (t) => {
   const one = Careless.from(sound, "UPDATE outcomes SET text = replace(text, 'user', 'uses') WHERE id IN (0, 72, 80)");
   const other = Careless.from(sound, 'DELETE FROM outcomes WHERE id IN (40, 192)');
   t.same([await one.outcome(75), await one.fate(75)], [NOT_NOW, NOT_NOW]);
@@ -170,7 +167,7 @@ t.test('[HEAL-5] two ledgers with other damaged outcomes go on, and repair each 
   }
 });
 
-t.test('[HEAL-5] a restored ledger takes only true outcomes, however a liar cuts them', async (t) => {
+t.test('a restored ledger takes only true outcomes, however a liar cuts them', async (t) => {
   const ledger = await restored();
   const fill = (...lines: string[]) => ledger.healing.fill(Buffer.from(`0\n\n${lines.join('\n')}`), 0);
   t.same(
@@ -202,7 +199,7 @@ t.test('[HEAL-5] a restored ledger takes only true outcomes, however a liar cuts
   t.equal(await ledger.scrub(), null);
 });
 
-t.test('[HEAL-5] a ledger fills in no more than its retention wants', async (t) => {
+t.test('a ledger fills in no more than its retention wants', async (t) => {
   const ledger = await restored();
   t.equal(await ledger.healing.fill(await source.batch(0), 4), null);
   t.same(await ledger.outcome(3 * PER_BLOCK), await source.outcome(3 * PER_BLOCK));

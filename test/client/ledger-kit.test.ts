@@ -60,7 +60,7 @@ t.test('[MAP-1] the root depends only on the content, and only true claims have 
   t.notOk(verifyMapProof(map.root(), 'a', null, new Uint8Array(0)));
 });
 
-t.test('[MAP-2] a state undoes refusals, reopens, restores only a true snapshot, and notices damage', async (t) => {
+t.test('a state undoes refusals, reopens, restores only a true snapshot, and notices damage', async (t) => {
   const root = testdir(t, { a: {}, b: {} });
   const a = chainIn(join(root, 'a'));
   const b = chainIn(join(root, 'b'));
@@ -98,7 +98,7 @@ t.test('[MAP-2] a state undoes refusals, reopens, restores only a true snapshot,
   openSqlite(join(b.directory, 'state.sqlite')).exec(`UPDATE items SET value = '6' WHERE value = '5'`);
   const damaged = new BareState();
   damaged.open(b);
-  t.throws(() => damaged.get('5'), { code: 'state-damaged' }, '[MAP-4]');
+  t.throws(() => damaged.get('5'), { code: 'state-damaged' }, 'a read checks its entry');
 });
 
 t.test("[MAP-3] a user's signature covers every byte and the chain", async (t) => {

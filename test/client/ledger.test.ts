@@ -88,73 +88,69 @@ function rootOf(entries: Iterable<[string, string]>): string {
   return toHex(hashOf(leaves, 0));
 }
 
-t.test(
-  '[MAP-1] [MAP-2] [MAP-5] a state agrees with a model through writes, refusals, scans, restarts and snapshots',
-  async (t) => {
-    const random = seeded('state');
-    const { newChain } = opener(t);
-    const letters = ['\0', '\x01', ' ', '"', '\\', 'a', '\ud7ff', '\udc00', '\uffff', '😀'];
-    const anyKey = (length = random(4)) => Array.from({ length }, () => letters[random(letters.length)]).join('');
-    const order = (key: string) =>
-      Array.from(key, (char) => char.codePointAt(0)!.toString(16).padStart(6, '0')).join('');
-    let chain = newChain();
-    let state = new BareState<number>();
-    let model = new Map<string, string>();
-    state.open(chain);
-    for (let height = 1; height <= 60; height++) {
-      const { hash } = state.execute(blockOf(height, [chainId, chainId]), () => {
-        const before = new Map(model);
-        // The last blocks empty the map again.
-        for (const key of height > 56 ? [...model.keys()] : Array.from({ length: random(80) }, () => anyKey())) {
-          const value = height > 56 ? 0 : random(5);
-          for (const each of [state, model]) if (value === 0) each.delete(key);
-          if (value > 0) state.set(key, value);
-          if (value > 0) model.set(key, String(value));
-        }
-        const prefix = anyKey(random(2));
-        const after = random(2) ? anyKey() : undefined;
-        const keys = [...model.keys()].filter(
-          (key) => key.startsWith(prefix) && (after === undefined || order(key) > order(after)),
-        );
-        assert.deepEqual(
-          state.scan({ prefix, limit: 20, ...(after !== undefined && { after }) }),
-          keys
-            .sort((a, b) => (order(a) < order(b) ? -1 : 1))
-            .slice(0, 20)
-            .map((key) => [key, Number(model.get(key))]),
-        );
-        if (random(3) > 0) return 'applied';
-        model = before;
-        return { refused: 'no' };
-      });
-      assert.equal(toHex(hash), rootOf(model));
-      for (const key of ['a', 'aa', '😀 ', 'none']) {
-        const { value, proof } = state.store.query('state', Buffer.from(key)) as Answer;
-        assert.ok(
-          verifyMapProof(hash, key, value, proof!) &&
-            (value && Buffer.from(value).toString()) === (model.get(key) ?? null),
-        );
+t.test('[MAP-1] a state agrees with a model through writes, refusals, scans, restarts and snapshots', async (t) => {
+  const random = seeded('state');
+  const { newChain } = opener(t);
+  const letters = ['\0', '\x01', ' ', '"', '\\', 'a', '\ud7ff', '\udc00', '\uffff', '😀'];
+  const anyKey = (length = random(4)) => Array.from({ length }, () => letters[random(letters.length)]).join('');
+  const order = (key: string) => Array.from(key, (char) => char.codePointAt(0)!.toString(16).padStart(6, '0')).join('');
+  let chain = newChain();
+  let state = new BareState<number>();
+  let model = new Map<string, string>();
+  state.open(chain);
+  for (let height = 1; height <= 60; height++) {
+    const { hash } = state.execute(blockOf(height, [chainId, chainId]), () => {
+      const before = new Map(model);
+      // The last blocks empty the map again.
+      for (const key of height > 56 ? [...model.keys()] : Array.from({ length: random(80) }, () => anyKey())) {
+        const value = height > 56 ? 0 : random(5);
+        for (const each of [state, model]) if (value === 0) each.delete(key);
+        if (value > 0) state.set(key, value);
+        if (value > 0) model.set(key, String(value));
       }
-      const last = state;
-      const next = new BareState<number>();
-      if (height % 9 === 0) {
-        chain = newChain();
-        next.open(chain);
-        await copied(last, next, () =>
-          last.execute(blockOf(height + 1), () => {
-            last.set('later', 1);
-            return 'applied';
-          }),
-        );
-      } else if (height % 4 === 0) assert.deepEqual(next.open(chain).hash, hash);
-      else continue;
-      state = next;
+      const prefix = anyKey(random(2));
+      const after = random(2) ? anyKey() : undefined;
+      const keys = [...model.keys()].filter(
+        (key) => key.startsWith(prefix) && (after === undefined || order(key) > order(after)),
+      );
+      assert.deepEqual(
+        state.scan({ prefix, limit: 20, ...(after !== undefined && { after }) }),
+        keys
+          .sort((a, b) => (order(a) < order(b) ? -1 : 1))
+          .slice(0, 20)
+          .map((key) => [key, Number(model.get(key))]),
+      );
+      if (random(3) > 0) return 'applied';
+      model = before;
+      return { refused: 'no' };
+    });
+    assert.equal(toHex(hash), rootOf(model));
+    for (const key of ['a', 'aa', '😀 ', 'none']) {
+      const { value, proof } = state.store.query('state', Buffer.from(key)) as Answer;
+      assert.ok(
+        verifyMapProof(hash, key, value, proof!) &&
+          (value && Buffer.from(value).toString()) === (model.get(key) ?? null),
+      );
     }
-    t.equal(model.size, 0);
-  },
-);
+    const last = state;
+    const next = new BareState<number>();
+    if (height % 9 === 0) {
+      chain = newChain();
+      next.open(chain);
+      await copied(last, next, () =>
+        last.execute(blockOf(height + 1), () => {
+          last.set('later', 1);
+          return 'applied';
+        }),
+      );
+    } else if (height % 4 === 0) assert.deepEqual(next.open(chain).hash, hash);
+    else continue;
+    state = next;
+  }
+  t.equal(model.size, 0);
+});
 
-t.test('[MAP-4] a state that is larger than its memory keeps its hash', async (t) => {
+t.test('a state that is larger than its memory keeps its hash', async (t) => {
   const chain = opener(t).newChain();
   const map = new MerkleMap();
   const entries = Array.from({ length: 9_000 }, (_, i): [string, string] => [
@@ -181,7 +177,7 @@ t.test('[MAP-4] a state that is larger than its memory keeps its hash', async (t
   );
 });
 
-t.test('[OUT-1] [OUT-3] only the occurrence that uses the nonce has an outcome', async (t) => {
+t.test('[OUT-1] only the occurrence that uses the nonce has an outcome', async (t) => {
   const { ledger } = opener(t).open();
   const refused = json({ nonce: 0, refused: 'no' });
   const paid = json({ nonce: 1, n: 5 });
@@ -263,7 +259,7 @@ t.test(
   },
 );
 
-t.test('[OUT-3] a transaction is found in an earlier run, before later copies, until its run is pruned', async (t) => {
+t.test('a transaction is found in an earlier run, before later copies, until its run is pruned', async (t) => {
   const database = openSqlite(':memory:');
   const hash = toHex(sha('paid'));
   const flood = (height: number) => Array<string>(1 << 17).fill(entryOf(hash, false, height, 0));

@@ -216,7 +216,7 @@ t.test('[MAP-8] a snapshot in another order, or without an entry or the sentinel
   }
 });
 
-t.test('[MAP-4] a lost or a stray row stops a scan, a page, and a write next to it', async (t) => {
+t.test('a lost or a stray row stops a scan, a page, and a write next to it', async (t) => {
   const root = testdir(t);
   const uses = [
     (chain: Chain) => chain.state.scan(),

@@ -56,7 +56,7 @@ const replays: Record<string, Freshen> = {
 };
 
 for (const [name, freshen] of Object.entries(replays))
-  t.test(`[SDK-4] [FRESH-3] a node that repeats an old state with ${name} is no quiet chain`, async (t) => {
+  t.test(`[FRESH-3] a node that repeats an old state with ${name} is no quiet chain`, async (t) => {
     let first: FreshAnswer | undefined;
     const { ledger } = await nodeThat(t, (honest, challenge) => {
       if (first !== undefined) return { ...honest, fresh: freshen(challenge, first) };
@@ -79,7 +79,7 @@ for (const [name, freshen] of Object.entries(replays))
     await t.rejects(ledger.list({ prefix: 'note/' }), { code: 'state-not-fresh' });
   });
 
-t.test('[PRF-3] [PRF-6] a node cannot give a proof that passes today, and fails after an upgrade', async (t) => {
+t.test('[PRF-3] a node cannot give a proof that passes today, and fails after an upgrade', async (t) => {
   const { refused } = history.sent;
   const lies: [code: string, lie: Parameters<typeof nodeThat>[1]][] = [
     [

@@ -42,7 +42,7 @@ t.test('[EXACT-1] text has the very bytes that it came from', async (t) => {
   }
 });
 
-t.test('[EXACT-2] different inputs are shown differently, and a cut is marked', async (t) => {
+t.test('different inputs are shown differently, and a cut is marked', async (t) => {
   const texts = [...LOOKALIKES.flatMap((bytes) => decodeUtf8(bytes) ?? []), '\ud800', '\ud801'];
   for (const shown of [
     LOOKALIKES.map((bytes) => visibleBytes(bytes)),

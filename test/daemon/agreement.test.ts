@@ -73,13 +73,13 @@ async function until(condition: () => unknown): Promise<void> {
   while (!condition()) await pause(20);
 }
 
-t.test('APP-9: a member that never answers delays nothing', async (t) => {
+t.test('a member that never answers delays nothing', async (t) => {
   const { agreement } = start(t, [() => new Promise(() => {}), agrees, agrees]);
   await until(() => agreement.progress.certified !== null);
   t.match(agreement.progress, { executed: 40, certified: 40, waitingMs: 0 });
 });
 
-t.test('APP-9: if the others lag, the height that they have reached is certified', async (t) => {
+t.test('if the others lag, the height that they have reached is certified', async (t) => {
   const lags: Member = (height) => (height > 30 ? null : 'own');
   const { agreement } = start(t, [lags, lags, lags]);
   await until(() => agreement.progress.certified === 30);
@@ -110,7 +110,7 @@ for (const [name, others, groups] of [
     t.strictSame([errors, isMarked()], [[{ code: 'app-diverged', height: 17, isWrong: false }], false]);
   });
 
-t.test('APP-7 APP-10: a diverged node stays so after a restart, until a quorum signs its hash', async (t) => {
+t.test('APP-7: a diverged node stays so after a restart, until a quorum signs its hash', async (t) => {
   const first = start(t, Array(3).fill(from(17, 'x')));
   await until(() => first.agreement.difference);
   t.match(first.agreement.progress, { certified: 40, waitingMs: 0 }, 'the others certify without it');

@@ -48,7 +48,7 @@ t.test('APP-33: the marks are kept, until a recovery drops their blocks', async 
   t.same([heights(open(dataDir, 9)), heights(open(dataDir, 8)), open(dataDir, 4).floor], [[5, 9], [5], 0]);
 });
 
-t.test("APP-26: a backup's snapshot is not restored if a recovery has dropped its block", async (t) => {
+t.test("a backup's snapshot is not restored if a recovery has dropped its block", async (t) => {
   const dataDir = testdir(t);
   const state = { ...at(9), statements: [], chunks: 0 };
   await writeSaved(pendingFolder(dataDir), state, chunksOf(state, null as never));
@@ -212,7 +212,7 @@ t.test('APP-32: a repair ends a state that has run beyond it, and is refused bel
   t.equal(pauses.pauseReason, 'overtaken', 'the others have followed');
 });
 
-t.test('APP-30: the hash covers imported files and the versions of packages, but not the path or synod', async (t) => {
+t.test('the hash covers imported files and the versions of packages, but not the path or synod', async (t) => {
   const files = {
     'main.js': `import { fee } from './lib/fee.js'; import 'synod/ledger'; // import('./gone.js')`,
     lib: {

@@ -61,7 +61,7 @@ t.test('APP-48: an application gets no copy of a skipped transaction, and each c
   t.equal(readFileSync(join(folder, 'state'), 'utf8'), '2,a,no');
 });
 
-t.test('APP-49: a watched block names the last transaction, however the process ends', async (t) => {
+t.test('a watched block names the last transaction, however the process ends', async (t) => {
   const many = Array.from({ length: 5_000 }, (_, index) => `${index}`);
   for (const [kind, texts, wanted] of [
     ['names', [...many, 'die'], hashOf('die')],
@@ -78,7 +78,7 @@ t.test('APP-49: a watched block names the last transaction, however the process 
   }
 });
 
-t.test('APP-49: only the second failure is reported, and only silence starts a search', async (t) => {
+t.test('only the second failure is reported, and only silence starts a search', async (t) => {
   for (const executing of [undefined, null, 'ab']) {
     const failing = new FailingBlock(2, 0);
     t.equal(failing.report, undefined);
@@ -87,7 +87,7 @@ t.test('APP-49: only the second failure is reported, and only silence starts a s
   }
 });
 
-t.test('APP-49: a search names only a transaction that makes the block fail, and leaves the state alone', async (t) => {
+t.test('a search names only a transaction that makes the block fail, and leaves the state alone', async (t) => {
   const search = async ({ host, folder }: ReturnType<typeof hostOf>, texts: string[]) => {
     const failing = new FailingBlock(2, 0);
     failing.failedAgain({ executing: undefined });

@@ -14,51 +14,48 @@ import { testdir } from '../support/testdir.ts';
 
 t.setTimeout(0);
 
-t.test(
-  '[HEAL-7] [HEAL-3] the executor waits for an unreadable block, and keeps a state that it cannot replace',
-  async (t) => {
-    const dataDir = testdir(t);
-    const hash = new Uint8Array(32);
-    const nothing = async () => {};
-    let reads = 0;
-    t.capture(LogReader.prototype, 'certifiedChain', async () => {
-      if (++reads < 3) throw new Error('checksum');
-      return { block: { header: { height: 1, time: 1 }, hash, bundles: [] } };
-    });
-    const pins: number[] = [];
-    const log = { head: 0, lowest: 1, gaps: [], retainFrom: (height: number) => pins.push(height) };
-    const genesis = { chainId: hash, name: 'test', createdAt: 0, initial: {} };
-    const host = new ChildHost(modulePath('test/support/ledgers/balances.ts'), join(dataDir, 'app'));
-    const damage = new DamageRecord(dataDir);
-    const closing = new AbortController();
-    const executor = new Executor({
-      ...{ host, damage, signal: closing.signal, config: { dataDir, limits: {} }, epochs: { documents: [] } },
-      ...{ opened: nothing, reached: nothing, submitter: {}, fairQueue: { executed: nothing } },
-      ...{ meter: { count: nothing, gauge: nothing }, logger: { info: nothing, warn: nothing, error: nothing } },
-      replica: { log, genesis, crypto: native, head: () => ({ height: log.head, hash }), subscribe: () => nothing },
-      pauses: { opened: nothing, mayExecute: async () => true },
-      peers: { urls: [] },
-      fallback: { restore: async () => false },
-    } as never);
-    t.teardown(() => {
-      closing.abort();
-      return executor.ended;
-    });
-    const reach = (height: number) => executor.reach(height, executor.ended);
-    await reach(0);
-    const app = executor.process!;
-    log.head = 1;
-    await reach(1);
-    t.same([reads, executor.process === app], [3, true]);
+t.test('[HEAL-3] the executor waits for an unreadable block, and keeps a state that it cannot replace', async (t) => {
+  const dataDir = testdir(t);
+  const hash = new Uint8Array(32);
+  const nothing = async () => {};
+  let reads = 0;
+  t.capture(LogReader.prototype, 'certifiedChain', async () => {
+    if (++reads < 3) throw new Error('checksum');
+    return { block: { header: { height: 1, time: 1 }, hash, bundles: [] } };
+  });
+  const pins: number[] = [];
+  const log = { head: 0, lowest: 1, gaps: [], retainFrom: (height: number) => pins.push(height) };
+  const genesis = { chainId: hash, name: 'test', createdAt: 0, initial: {} };
+  const host = new ChildHost(modulePath('test/support/ledgers/balances.ts'), join(dataDir, 'app'));
+  const damage = new DamageRecord(dataDir);
+  const closing = new AbortController();
+  const executor = new Executor({
+    ...{ host, damage, signal: closing.signal, config: { dataDir, limits: {} }, epochs: { documents: [] } },
+    ...{ opened: nothing, reached: nothing, submitter: {}, fairQueue: { executed: nothing } },
+    ...{ meter: { count: nothing, gauge: nothing }, logger: { info: nothing, warn: nothing, error: nothing } },
+    replica: { log, genesis, crypto: native, head: () => ({ height: log.head, hash }), subscribe: () => nothing },
+    pauses: { opened: nothing, mayExecute: async () => true },
+    peers: { urls: [] },
+    fallback: { restore: async () => false },
+  } as never);
+  t.teardown(() => {
+    closing.abort();
+    return executor.ended;
+  });
+  const reach = (height: number) => executor.reach(height, executor.ended);
+  await reach(0);
+  const app = executor.process!;
+  log.head = 1;
+  await reach(1);
+  t.same([reads, executor.process === app], [3, true]);
 
-    log.lowest = 2;
-    writeFileSync(join(dataDir, 'app/witness'), '');
-    await app.kill('state-damaged: an entry');
-    while (executor.process === app) await new Promise(setImmediate);
-    await reach(1);
-    t.same(
-      [damage.has('state'), contentOf(join(dataDir, 'app')).includes('witness'), Math.max(...pins)],
-      [true, true, 1],
-    );
-  },
-);
+  log.lowest = 2;
+  writeFileSync(join(dataDir, 'app/witness'), '');
+  await app.kill('state-damaged: an entry');
+  while (executor.process === app) await new Promise(setImmediate);
+  await reach(1);
+  t.same(
+    [damage.has('state'), contentOf(join(dataDir, 'app')).includes('witness'), Math.max(...pins)],
+    [true, true, 1],
+  );
+});

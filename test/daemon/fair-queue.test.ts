@@ -62,7 +62,7 @@ t.test('[APP-37] one account cannot take all the room', async (t) => {
   await work();
 });
 
-t.test('[APP-38] submissions wait for execution, and the larger share goes first', async (t) => {
+t.test('submissions wait for execution, and the larger share goes first', async (t) => {
   const { fairQueue, clock, call, work } = model();
   const passed: string[] = [];
   const submit = (by: typeof small, count: number) =>

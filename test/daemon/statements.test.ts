@@ -131,7 +131,7 @@ async function start(t: Test, pushMsMax = 600_000) {
   return { members, one, two, three, peers, addresses, epochs, ending, certify, counts };
 }
 
-t.test('APP-45 APP-46: 200 proofs take no question, no new connection, and few subscriptions', async (t) => {
+t.test('APP-45: 200 proofs take no question, no new connection, and few subscriptions', async (t) => {
   const { one, two, peers, certify, counts } = await start(t);
   const proofs = new Set<string>();
   for (let height = 1; height <= 200; height++) {
@@ -160,7 +160,7 @@ t.test('APP-45: pushes end with the subscription, and are checked only for a pro
     counts(({ questions }) => questions),
     '0 0 0',
   );
-  t.equal((await certify(100))?.length, 3, 'APP-43: a height outside the subscription is asked for');
+  t.equal((await certify(100))?.length, 3, 'a height outside the subscription is asked for');
   t.same(
     counts(({ sockets }) => sockets.length),
     '1 1 1',
@@ -198,7 +198,7 @@ t.test('APP-45: if pushes are lost, the members are asked', async (t) => {
   t.equal(await certify(2), undefined);
 });
 
-t.test('CON-18 APP-46: a member that floods loses its line, and is dialled again', async (t) => {
+t.test('CON-18: a member that floods loses its line, and is dialled again', async (t) => {
   const { one, two, three, peers, certify } = await start(t);
   const payload = statementPayload(0, stateAt(1_000));
   const frame = encodeFrame({ kind: 'app-statement', payload, sender: fx.filled(1), signature: fx.filled(1, 64) });
@@ -211,7 +211,7 @@ t.test('CON-18 APP-46: a member that floods loses its line, and is dialled again
   await until('a new line', () => peers.keepLines() ?? one.sockets.length === 2);
 });
 
-t.test('APP-46: the rest between dials doubles up to eight seconds', async (t) => {
+t.test('the rest between dials doubles up to eight seconds', async (t) => {
   const { one, peers, addresses } = await start(t);
   for (const name of ['replica-2', 'replica-3']) addresses.delete(name);
   let now = performance.now();
@@ -228,7 +228,7 @@ t.test('APP-46: the rest between dials doubles up to eight seconds', async (t) =
   t.same(seconds, [1, 2, 3, 5, 9, 17]);
 });
 
-t.test('APP-46: lines follow addresses and epochs, and end with the node', async (t) => {
+t.test('lines follow addresses and epochs, and end with the node', async (t) => {
   const { members, one, two, peers, addresses, epochs, ending } = await start(t);
   const moved = await new Member(1).listen(t);
   addresses.set('replica-1', moved.url);
@@ -270,7 +270,7 @@ t.test('APP-45: a member owes a bounded range, and a subscriber in debt waits', 
   t.equal(member.pushed.length, STATEMENTS_DUE_MAX);
 });
 
-t.test('APP-46 CON-18: pings keep a line open, and a flood of pings ends it', async (t) => {
+t.test('CON-18: pings keep a line open, and a flood of pings ends it', async (t) => {
   let now = 0;
   t.intercept(performance, 'now', { value: () => now });
   const sockets: SocketEvents[] = [];

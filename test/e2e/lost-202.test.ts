@@ -72,5 +72,5 @@ t.test('[HTTP-9] [HTTP-10] every 202 gets a final answer, the same at each node,
 
   const genesis = readFileSync(join(net.dir, 'net/genesis.json'));
   const ledger = new LedgerClient({ genesis, url: net.api('node-0'), timeoutMs: 3_600_000 });
-  await t.rejects(ledger.value('a'), { code: 'app-absent', action: 'fix-config' }, '[SDK-2]');
+  await t.rejects(ledger.value('a'), { code: 'app-absent', action: 'fix-config' });
 });

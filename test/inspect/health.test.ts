@@ -294,7 +294,7 @@ t.test(
     t.match(
       last((id) => (id < 2 ? hung : stuckAt([id])(id))),
       { headline: /no result could be proved .*: the application of node-0 and node-1 hangs/ },
-      '[APP-13]',
+      'a hung application is named',
     );
     const failed = { stage: 'failed', height: 1 } as const;
     t.match(

@@ -44,7 +44,7 @@ function told(...members: Partial<Report>[]) {
 const groups = 'the applications differ, first seen at height 70; their hashes form the groups';
 const alone = 'the application of d differs from those of a, b and c, first seen at height 70';
 
-t.test('APP-11: who agrees with whom, also if the members are at different heights', async (t) => {
+t.test('who agrees with whom, also if the members are at different heights', async (t) => {
   const diverged = { ...differs('y', { executed: 91 }), app: { stage: 'diverged', height: 70 } } as const;
   t.strictSame(told(runs('x'), runs('x', { executed: 97 }), runs('x'), diverged), [alone, 'rebuild 3']);
   t.strictSame(told(...[...'xyxy'].map((hash) => differs(hash))), [`${groups} {a and c} {b and d}`, 'compare 0,1,2,3']);
@@ -56,7 +56,7 @@ t.test('APP-11: who agrees with whom, also if the members are at different heigh
   t.strictSame(told(runs('x'), runs('x', { executed: 3 }), runs('x'), runs('x')), []);
 });
 
-t.test('APP-11: members without an application', async (t) => {
+t.test('members without an application', async (t) => {
   t.strictSame(told(none, none, none, none), []);
   t.strictSame(told(runs('x'), runs('x'), runs('x'), none), []);
   t.strictSame(told(runs('x'), {}, {}, {}), [], 'a report without the field says nothing');
@@ -67,7 +67,7 @@ t.test('APP-11: members without an application', async (t) => {
   });
 });
 
-t.test('APP-11: a liar frames nobody, and hides nothing', async (t) => {
+t.test('a liar frames nobody, and hides nothing', async (t) => {
   const blamed = (...members: Partial<Report>[]) => network(...members).causes.map(({ cause }) => cause.who.join());
   const onlyAt = (height: number) => differs('', { differsAt: 0, hashes: [{ height, hash: 'lie' }] });
   const framing = runs('x', { split: { height: 1, groups: [[1, 2, 3], [0]] } });
@@ -89,7 +89,7 @@ t.test('the same trouble of several applications is one cause', async (t) => {
   ]);
 });
 
-t.test('APP-22 APP-24: what holds the log is named, and changes the remedy for a low disk', async (t) => {
+t.test('what holds the log is named, and changes the remedy for a low disk', async (t) => {
   const whole = (isBeyondLimits: boolean) => runs('x', { pinsLog: { from: 0, isWhole: true, isBeyondLimits } });
   t.strictSame(told(whole(false), whole(false), whole(false), whole(false)), []);
   t.match(told(whole(true), whole(true), whole(false), whole(false)), [/^the whole log of a and b/, 'export 0,1']);
@@ -102,7 +102,7 @@ t.test('APP-22 APP-24: what holds the log is named, and changes the remedy for a
   t.equal(told(...withLowDisks(whole(false))).at(-1), 'export 0,1');
 });
 
-t.test('APP-49: the remedy is a skip only if several members name one transaction', async (t) => {
+t.test('the remedy is a skip only if several members name one transaction', async (t) => {
   const failsAt = (transaction?: string) =>
     ({ ...runs('x'), app: { stage: 'failed', height: 6, failing: { height: 7, transaction } } }) as const;
   const { causes, action } = network(failsAt('ee'), failsAt('ab'), failsAt('ab'), failsAt('ab'));

@@ -1,4 +1,4 @@
-// [HEAL-4] The fallback: a node's own certified snapshot with its outcomes, from which its pruned log continues.
+// The fallback: a node's own certified snapshot with its outcomes, from which its pruned log continues.
 //
 // The problem: a peer can supply a state only if that peer's whole state is sound. If each member has one flipped bit,
 // and all logs are pruned, nobody has a source. With the fallback, each node can build its state again alone.

@@ -94,7 +94,7 @@ export class Healer {
     await fallback.renew(app, executor);
   }
 
-  /** [HEAL-5] Asks each peer for the lacking outcomes, unless a pause is due. Returns false if they count as lost. */
+  /** Asks each peer for the lacking outcomes, unless a pause is due. Returns false if they count as lost. */
   async #search(app: AppProcess, { end, isDamaged }: Lack): Promise<boolean> {
     const { isDiskShort, replica, peers, fallback } = this.#parts;
     if (this.#futile?.app !== app || this.#futile.end !== end) this.#futile = { app, end, count: 0, nextAt: 0 };

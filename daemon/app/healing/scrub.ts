@@ -27,7 +27,7 @@ export async function recordLack(damage: Recorder, app: AppProcess, lowest = 0):
   return lack;
 }
 
-/** [HEAL-2] Checks the state's folder in small steps. If the state is damaged, ends the application and throws. */
+/** Checks the state's folder in small steps. If the state is damaged, ends the application and throws. */
 export async function* scrubState(damage: Recorder, app: AppProcess, host: AppHost): AsyncGenerator<void> {
   try {
     for (const name of NOTES) await host.readNote(name);

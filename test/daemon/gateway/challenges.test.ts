@@ -56,7 +56,7 @@ function node(heights: (number | null)[], document: EpochDocument = fx.document)
 
 const heightsIn = (fresh: Freshness | null) => fresh?.confirmations.map(({ height }) => height).sort();
 
-t.test('FRESH-4: a thousand readers share two signatures of each member', async (t) => {
+t.test('a thousand readers share two signatures of each member', async (t) => {
   const { prove, signed } = node([7, 7, 7, 7]);
   const proofs = await Promise.all(Array.from({ length: 1_000 }, (_, reader) => prove(reader)));
   await turn();
@@ -65,7 +65,7 @@ t.test('FRESH-4: a thousand readers share two signatures of each member', async 
   t.not(proofs[0]?.root, proofs[1]?.root, 'a reader never joins a round that has begun');
 });
 
-t.test('FRESH-4: a huge height or a silent member delays nothing, and a lost challenge is repeated', async (t) => {
+t.test('a huge height or a silent member delays nothing, and a lost challenge is repeated', async (t) => {
   t.same(heightsIn(await node([5, 2 ** 50, 6, 7]).prove()), [5, 6, 7]);
   t.same(heightsIn(await node([null, 5, 6, 7]).prove()), [5, 6, 7], 'at an observer');
   const heights = [5, 6, null, null];
@@ -76,7 +76,7 @@ t.test('FRESH-4: a huge height or a silent member delays nothing, and a lost cha
   t.same(heightsIn(await proof), [5, 6, 7]);
 });
 
-t.test('FRESH-4: only a round that fails asks for a block', async (t) => {
+t.test('only a round that fails asks for a block', async (t) => {
   const served = node([5, 6, 7, null]);
   await served.prove();
   t.equal(served.asked.blocks, 0);

@@ -127,7 +127,7 @@ async function colons(t: Test, net: LedgerNet): Promise<void> {
   const txs = ['p=1', 'p=1', 'q=1', 'c:d', 'r=1'].map((text) => Buffer.from(text));
   const poison = hashOf(txs[3]!).toLowerCase();
   const stopped = await liar.submitBundle(txs);
-  await net.until('APP-49', async () => {
+  await net.until('why advises the skip', async () => {
     const { stdout } = await net.synod('why', '--network', 'net/node-1');
     return stdout.includes(`synod app skip ${poison}`);
   });

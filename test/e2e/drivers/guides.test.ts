@@ -41,7 +41,7 @@ async function follow(t: Test, page: string, more?: (urls: string[]) => Promise<
   await more?.(/^RPC: (.*)/m.exec(dev.stdout)![1]!.trim().split(/ +/));
   dev.child.kill('SIGINT');
   t.match(await dev.ended, { code: 0 });
-  t.notMatch(dev.stdout, /has not closed|is restarted/, 'APP-42: the programs have stopped cleanly');
+  t.notMatch(dev.stdout, /has not closed|is restarted/, 'the programs have stopped cleanly');
   return { cwd, started: dev.stdout, stdout };
 }
 

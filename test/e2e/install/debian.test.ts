@@ -250,7 +250,7 @@ t.test('in a plain Debian root', { skip: whyNoRoot(), timeout: 0 }, async (t) =>
       t.match(
         await sh('systemctl start synod-backup || true; cat /output'),
         /backup-000001: node-1, with its log .* state at height \d+, in quarantine; it would restore/,
-        'APP-25: the backup unit gets the state without a passphrase',
+        'the backup unit gets the state without a passphrase',
       );
       t.match(await sh('systemctl stop synod; cat /output'), /"reason":"SIGTERM".*the service ended/s);
       t.equal(await sh('systemctl show -P Result synod'), 'success\n');

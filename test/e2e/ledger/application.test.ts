@@ -101,7 +101,7 @@ t.test('APP-8: a snapshot that has outlasted its question is offered at the next
   t.same([await offers.atLeast(20, () => {}), takes], [{ height: 9, chunks: 1 }, 1]);
 });
 
-t.test('MAP-5: a stranger gets no new snapshot during a copy, and the wait for a replaced one ends', async (t) => {
+t.test('a stranger gets no new snapshot during a copy, and the wait for a replaced one ends', async (t) => {
   const module = join(
     testdir(t, {
       'slow.mjs': `const hash = new Uint8Array(32); let height = 0;
@@ -134,7 +134,7 @@ t.test('MAP-5: a stranger gets no new snapshot during a copy, and the wait for a
   await waiting;
 });
 
-t.test('APP-20 APP-21: a state is tied to its chain and to its last block, and says what is durable', async (t) => {
+t.test('a state is tied to its chain and to its last block, and says what is durable', async (t) => {
   const hashes = [0, 1, 2].map(hashOf);
   const chain = { chainId: hashes[0]!, name: 'test' };
   const own = { ...chain, hashAt: async (height: number) => hashes[height] };
@@ -163,7 +163,7 @@ t.test('APP-20 APP-21: a state is tied to its chain and to its last block, and s
   }
 });
 
-t.test('APP-23: an export of several chunks is imported', async (t) => {
+t.test('an export of several chunks is imported', async (t) => {
   const start = () => AppProcess.start({ ...optionsIn(testdir(t)), module: modulePath('test/support/export-app.ts') });
   const [from, to] = await Promise.all([start(), start()]);
   t.teardown(() => Promise.all([from.kill(), to.kill()]));
@@ -209,11 +209,11 @@ t.test('a network with an application', async (t) => {
     eventually(`${name}: ${stage}`, async () => (await get(name, 'why')).app?.stage === stage);
   const urls = names.map(net.api).reverse();
 
-  await t.rejects(submit('bad'), { code: 'app-refused' }, 'APP-4');
+  await t.rejects(submit('bad'), { code: 'app-refused' }, 'admit refuses');
   await t.rejects(client.send(client.prepare(Buffer.from('bad'))), { code: 'app-refused' });
   const early = get('node-1', 'query/the/count?height=1');
   await submit('one');
-  t.match(await early, { height: 1, value: '31' }, 'APP-5: a query waits for its height');
+  t.match(await early, { height: 1, value: '31' }, 'a query waits for its height');
   t.match(await post('node-1', 'bad'), { error: { code: 'app-refused', message: 'bad' } });
   t.match(await get('node-1', `results/${await submit('void')}`), { results: [{ refused: 'void' }] });
 
@@ -236,13 +236,13 @@ t.test('a network with an application', async (t) => {
   writeFileSync(file('node-3/data/app/stall'), '3');
   for (let i = 0; i < 3; i++) await submit('more');
   await net.isClose('node-3', 'node-0');
-  await inStage('node-3', 'hung'); // APP-13
+  await inStage('node-3', 'hung');
   for (const name of ['stall', 'stalled']) rmSync(file(`node-3/data/app/${name}`));
   await inStage('node-3', 'failed');
   writeFileSync(file('node-3/data/app/stall'), '4');
   await eventually('block 3 is repeated', async () => existsSync(file('node-3/data/app/stalled')));
-  t.match(await get('node-3', 'why'), { app: { stage: 'failed' } }, 'APP-12');
-  t.match(await post('node-3', 'more'), { error: { code: 'app-unavailable' } }, 'APP-3');
+  t.match(await get('node-3', 'why'), { app: { stage: 'failed' } }, 'failed until the block passes');
+  t.match(await post('node-3', 'more'), { error: { code: 'app-unavailable' } }, 'no submission');
   t.match(await (await fetch(`${net.api('node-3')}/readyz`)).json(), { error: { code: 'application' } });
   for (const name of ['forget', 'fail', 'stall']) rmSync(file(`node-3/data/app/${name}`));
   await inStage('node-3');
@@ -255,7 +255,7 @@ t.test('a network with an application', async (t) => {
   await inStage('node-3', 'diverged');
   const split = /node-3 differs from those of node-0, node-1 and node-2, first seen at height 6/;
   await eventually('APP-7', async () => split.test((await net.synod('why', '--network', 'net')).stdout));
-  await eventually('APP-9 APP-11', async () => {
+  await eventually('the split is reported', async () => {
     const { appState, causes } = await get('node-3', 'why');
     return appState.certified === 8 && causes.some(({ code }: { code: string }) => code === 'app-split');
   });
@@ -266,7 +266,7 @@ t.test('a network with an application', async (t) => {
   await net.stop('node-3');
   net.start('node-3', '--app', module);
   await eventually('restarted', async () => (await net.status('node-3')) !== null);
-  t.match(await get('node-3', 'query/count'), { error: { code: 'app-unavailable' } }, 'APP-10: after a restart');
+  t.match(await get('node-3', 'query/count'), { error: { code: 'app-unavailable' } }, 'diverged after a restart');
 
   const operators = names.slice(0, 3).map((name) => `net/operators/${name}.key`);
   await net.submit('node-0', await net.change('node-0', operators, ['param', 'set', 'window=4']));
@@ -284,7 +284,7 @@ t.test('a network with an application', async (t) => {
   while (height < 20) height = await submit('more');
   for (const name of stalled) {
     await inStage(name, 'behind');
-    t.match(await post(name, 'more'), { error: { code: 'app-unavailable' } }, 'APP-3: behind, but voting');
+    t.match(await post(name, 'more'), { error: { code: 'app-unavailable' } }, 'behind, but voting');
     rmSync(file(`${name}/data/app/stall`));
     await inStage(name);
   }

@@ -64,9 +64,12 @@ t.test('a ledger comes back from its backups', async (t) => {
   await order(40);
   for (const name of names) await executed(name);
   await eventually('pruned', async () => (await lowest('node-0')) > 16 && (await lowest('node-1')) > 16);
-  await eventually('APP-21', async () => (await lowest('node-2')) === 5 && (await held('node-2')) !== undefined);
-  t.match(await held('node-2'), { stage: 'durable', height: 5 }, 'APP-24');
-  t.match([await lowest('node-3'), await held('node-3')], [1, { stage: 'whole' }], 'APP-22');
+  await eventually(
+    'the log is pinned',
+    async () => (await lowest('node-2')) === 5 && (await held('node-2')) !== undefined,
+  );
+  t.match(await held('node-2'), { stage: 'durable', height: 5 }, 'the pin is named');
+  t.match([await lowest('node-3'), await held('node-3')], [1, { stage: 'whole' }], 'no snapshots');
   rmSync(path('net/node-2/data/app/durable'));
 
   step(t, 'each kind of backup says what it holds');
@@ -75,13 +78,13 @@ t.test('a ledger comes back from its backups', async (t) => {
     ok('backup', 'net/node-2', '--out', 'backup/node-2'),
     ok('backup', 'net/node-3', '--out', 'backup/node-3', '--check'),
   ]);
-  t.match(old.stdout, /and the application's certified state at height 4\d/, 'APP-25 REC-25');
+  t.match(old.stdout, /and the application's certified state at height 4\d/, 'REC-25');
   t.match(plain.stdout, /without its log and its application's state/);
   t.match(whole.stdout, /blocks 1 to .* builds its state again .* would restore/);
 
   step(t, 'backups rotate under load');
   await order(40);
-  await eventually('APP-21: durable now', async () => (await lowest('node-2')) > 48);
+  await eventually('durable now', async () => (await lowest('node-2')) > 48);
   const rotate = ['backup', 'net/node-0', '--out', 'backup/node-0', '--keep', '1'];
   await ok(...rotate);
   let isBusy = true;
@@ -103,24 +106,24 @@ t.test('a ledger comes back from its backups', async (t) => {
   await writeManifest(path('forged/data'), readManifest(path('forged/data'))!, []);
   t.match(await synod('backup', '--check', 'forged'), { code: 3, stderr: /\[backup-unproven\]/ }, 'REC-27');
   const forged = await ownFilesOf(path('forged'));
-  await t.rejects(checkSnapshot(forged, path('forged')), /not the confirmed one/, 'HEAL-6: the check of every backup');
+  await t.rejects(checkSnapshot(forged, path('forged')), /not the confirmed one/, 'the check of every backup');
 
   step(t, 'a state is set aside, and comes back from a backup');
-  await eventually('APP-25: the backup of node-1 holds its log no longer', async () => {
+  await eventually('the backup of node-1 holds its log no longer', async () => {
     await order(1);
     return (await lowest('node-1')) > 50;
   });
   for (const name of names) await executed(name);
   await net.stop('node-1');
-  t.match((await ok('app', 'set-aside', 'net/node-1')).stdout, /from a snapshot of another node/, 'APP-27');
+  t.match((await ok('app', 'set-aside', 'net/node-1')).stdout, /from a snapshot of another node/);
   await Promise.all(names.map(net.stop));
-  t.match(await synod('app', 'set-aside', 'net/node-2'), { stderr: /\[app-no-source\]/ }, 'APP-27: nobody answers');
+  t.match(await synod('app', 'set-aside', 'net/node-2'), { stderr: /\[app-no-source\]/ }, 'nobody answers');
   t.match(await synod('backup', 'net/node-1', '--out', 'x', '--with-log'), { stderr: /\[backup-without-state\]/ });
   t.match((await ok('backup', 'net/node-2', '--out', 'stopped', '--check')).stdout, /'s certified state/, 'REC-25');
   t.match(await synod('app', 'set-aside', 'net/node-1', '--from', 'backup/node-1'), { stderr: /\[app-no-source\]/ });
   await ok('app', 'set-aside', 'net/node-1', '--from', 'stopped');
   start('node-1');
-  await eventually('APP-26: no peer is needed', async () => {
+  await eventually('no peer is needed', async () => {
     const why = await get('node-1', 'why').catch(() => null);
     return why?.appState?.executed >= ordered.at(-1)!;
   });

@@ -59,7 +59,7 @@ t.test('a user of a ledger', async (t) => {
   const ledger = new LedgerClient({ genesis, url, token, timeoutMs: 180_000 });
   await ledger.value('a');
 
-  await t.test('[SDK-1] [SDK-2] each wrong setup has its own code, and fails without a retry', async (t) => {
+  await t.test('each wrong setup has its own code, and fails without a retry', async (t) => {
     const member = members[0]!.address;
     for (const [wrong, expected] of [
       [{ token: undefined }, 'token-missing fix-credential'],
@@ -92,7 +92,7 @@ t.test('a user of a ledger', async (t) => {
     t.equal(await failure(connect({ genesis: `${genesis}` as never, replicas })), 'genesis-invalid fix-config');
   });
 
-  await t.test('[SDK-2] [SDK-3] a failure that may pass asks for a retry', async (t) => {
+  await t.test('a failure that may pass asks for a retry', async (t) => {
     const dead = await serve((request) => request.socket.destroy());
     for (const [url, expected] of [
       [dead, 'node-unreachable retry'],
@@ -161,7 +161,7 @@ t.test('a user of a ledger', async (t) => {
     t.same(await kindsOf(async () => (await fetch(`${url}/v1/outcomes`, { headers })).text()), onlyFate);
   });
 
-  await t.test('[SDK-4] [SDK-5] a node without a quorum does not look like a quiet chain', async (t) => {
+  await t.test('a node without a quorum does not look like a quiet chain', async (t) => {
     const replicas = members.map(({ name, address }) => ({ name, url: address }));
     const client = await connect({ genesis, replicas, options: { connectTimeoutMs: 120_000 } });
     const ending = new AbortController();

@@ -121,7 +121,7 @@ t.test('the network knows which code it runs', async (t) => {
   const changed = source([1], '7');
   writeFileSync(path('node-3.mjs'), changed);
   await get('node-3', 'query/crash');
-  await eventually('APP-34', async () => net.nodes.get('node-3')!.stdout.includes('app-edited'));
+  await eventually('edited code is refused', async () => net.nodes.get('node-3')!.stdout.includes('app-edited'));
   await install(changed, 'node-3');
   await inTrouble('code', 'node-3'); // APP-31
   await install(source([1, 2]), 'node-0', 'node-1');
@@ -129,9 +129,9 @@ t.test('the network knows which code it runs', async (t) => {
   t.equal(await proved(await pay()), sum, 'APP-31: a higher version runs at once');
 
   step(t, 'the operators switch to version 2, and leave two members behind');
-  t.match((await net.ok('status', ...where)).stdout, /till, versions 1, 2, code \w+: node-0, node-1\n/, 'APP-30');
+  t.match((await net.ok('status', ...where)).stdout, /till, versions 1, 2, code \w+: node-0, node-1\n/);
   const early = await net.synod('app', 'switch', '2', ...where, '--plan');
-  t.match(early.stderr, /node-1 has versions 1, 2 .*node-2 has versions 1 .*\[app-code-unconfirmed\]/, 'APP-30 APP-35');
+  t.match(early.stderr, /node-1 has versions 1, 2 .*node-2 has versions 1 .*\[app-code-unconfirmed\]/);
   const second = await switchBy('2', '--settings', 'five.json', '--leave-behind', 'node-2', 'node-3');
   t.match(second.stderr, /no state is certified until 3 members/);
   await inTrouble('version', 'node-2');
@@ -157,7 +157,7 @@ t.test('the network knows which code it runs', async (t) => {
     const history = ['--replay', 'net.chain', '--certified', CERTIFIED_FILE, '--repair'];
     return net.synod('app', 'check', 'v3.mjs', ...history, '--blocks', '1', ...where);
   };
-  t.match(await check(source([1, 2, 3], '3')), { code: 1, stderr: /\[app-check-history\]/ }, 'APP-36');
+  t.match(await check(source([1, 2, 3], '3')), { code: 1, stderr: /\[app-check-history\]/ });
   t.match(await check(source([1, 2, 3])), { code: 0, stdout: /reached the certified state at height 4/ });
   await install(source([1, 2, 3]), ...names);
   await inTrouble('failed', ...names);
@@ -189,7 +189,7 @@ t.test('the network knows which code it runs', async (t) => {
   const refusal = await net.synod('app', 'skip', bombHash, ...where, '--out', 'never.json');
   t.match(refusal.stderr, /\[app-repair-refused\]/, 'APP-47: not while the applications work');
   const bombed = (await client.submitBundle([Buffer.from('pay'), bomb, Buffer.from('pay')])).height;
-  await eventually('APP-49', async () => {
+  await eventually('all members name the transaction', async () => {
     const all = await Promise.all(names.map((name) => get(name, 'why')));
     return all.every((why) => why?.app?.failing?.transaction === bombHash);
   });
@@ -222,7 +222,7 @@ t.test('the network knows which code it runs', async (t) => {
   await net.ok('backup', 'net/node-3', '--out', 'saved', '--with-log');
   writeFileSync(path('v3.mjs'), source([1, 2, 3], '3'));
   const restored = await net.synod('app', 'check', 'v3.mjs', '--backup', 'saved/data', '--network', 'net/genesis.json');
-  t.match(restored.stderr, /is not the certified one/, 'APP-36: from a backup');
+  t.match(restored.stderr, /is not the certified one/, 'the check from a backup');
   rmSync(path('net/node-3/data/app'), { recursive: true });
   await install(source([1, 2, 3]), 'node-3');
   const last = await pay();

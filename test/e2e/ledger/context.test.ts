@@ -41,7 +41,7 @@ const application = `
     close() { writeFileSync(this.chain.directory + '/order', 'close '); }
   }`;
 
-t.test('APP-39 APP-40: each application submits in order, under the key of its member', async (t) => {
+t.test('APP-40: each application submits in order, under the key of its member', async (t) => {
   const net = new EpochNet(t, testdir(t, { 'app.mjs': application, 'settings.json': '{ "fee": 1 }' }));
   const args = ['--network', 'net', '--app', 'app.mjs', '--app-settings', 'settings.json', '--', 'n{replica}'];
   const dev = new Program(['dev', ...args], { cwd: net.dir });
@@ -68,7 +68,7 @@ t.test('APP-39 APP-40: each application submits in order, under the key of its m
   await dev.ended;
 });
 
-t.test('APP-42: a program is watched, and stopped after `close`', async (t) => {
+t.test('a program is watched, and stopped after `close`', async (t) => {
   const directory = testdir(t, { 'app.mjs': application });
   const chain = { chainId: new Uint8Array(32), name: 'test', directory };
   const script = `cd '${directory}'; trap 'echo term >> order; exit' TERM; : > runs; until [ -e ends ]; do sleep 0.05; done; echo no space >&2; exit 7`;

@@ -70,7 +70,7 @@ t.test('exact input and output', async (t) => {
     t.strictSame((await ledger.value('odd/\u202ekey ')).value, texts);
   });
 
-  await t.test('[EXACT-1] [EXACT-2] the commands', async (t) => {
+  await t.test('[EXACT-1] the commands', async (t) => {
     const lines = LOOKALIKES.flatMap((line, index) => [line, Buffer.from(index % 2 ? '\r\n' : '\n\n')]);
     writeFileSync(at('lines'), Buffer.concat([Buffer.from('\ufeff'), ...lines.slice(0, -1)]));
     const submit = ['submit', '--network', 'net', '--timeout', '120s', '--json'];
@@ -92,7 +92,7 @@ t.test('exact input and output', async (t) => {
     t.match(await net.synod(...submit, '--lines', '--file', 'lines'), { code: 2, stderr: /is UTF-16/ });
   });
 
-  await t.test('[EXACT-1] [EXACT-2] a proof shows what it proves', async (t) => {
+  await t.test('[EXACT-1] a proof shows what it proves', async (t) => {
     const proof = 'proof' in echoed ? echoed.proof : '';
     t.ok((await verifyProof(Buffer.from(proof), genesis)).text.includes(visibleJson(texts)));
     // A person would read the first of the two fields.
@@ -132,7 +132,7 @@ t.test('exact input and output', async (t) => {
     const large = Buffer.from(INEXACT_JSON[0]!);
     const height = await order([second, first, second, second, ...losers, unsigned, large, ...LOOKALIKES]);
 
-    await t.test('[EXP-2] only the executed copy is shown as applied', async (t) => {
+    await t.test('only the executed copy is shown as applied', async (t) => {
       await visit(`block/${height}`);
       await sheet(/transactions$/, /applied/);
       const rows = await page.locator('.rows li').allInnerTexts();
@@ -145,7 +145,7 @@ t.test('exact input and output', async (t) => {
       t.same(
         previews.slice(8),
         LOOKALIKES.map((bytes) => visibleBytes(bytes)),
-        '[EXACT-2]',
+        'different bytes look different',
       );
       await inspect('copies');
       for (const [index, words] of [
@@ -168,7 +168,7 @@ t.test('exact input and output', async (t) => {
     let timer = { height: 0, number: 0 };
     for await (timer of ledger.outcomes()) if ('timer' in timer) break;
 
-    await t.test('[EXP-2] a block leads to the outcomes of its hook and its timers', async (t) => {
+    await t.test('a block leads to the outcomes of its hook and its timers', async (t) => {
       await page.emulateMedia({ colorScheme: 'dark' });
       await visit(`block/${timer.height}`);
       t.notMatch(await sheet('Hook and timers', /hook.*applied.*timer "lot-7".*applied/), /does not prove/);
@@ -178,7 +178,7 @@ t.test('exact input and output', async (t) => {
       t.match(await saved(), /the timer "lot-7"/);
     });
 
-    await t.test('[EXP-3] a list is proved complete, page by page', async (t) => {
+    await t.test('a list is proved complete, page by page', async (t) => {
       await page.setViewportSize({ width: 360, height: 740 });
       await page.getByLabel('Search for').fill('list seat/');
       await page.keyboard.press('Enter');
@@ -191,7 +191,7 @@ t.test('exact input and output', async (t) => {
       await inspect('list');
     });
 
-    await t.test('[EXP-2] [EXP-3] a liar can leave out no key and no timer', async (t) => {
+    await t.test('a liar can leave out no key and no timer', async (t) => {
       const hex = (text: string) => Buffer.from(text).toString('hex');
       const liar = createServer(async ({ url: path = '' }, response) => {
         // It answers with true outcomes, but from the timer on, so the hook's outcome is missing.

@@ -81,7 +81,7 @@ t.test("an application's files heal", async (t) => {
   const first = await send({ memo: 'first' });
   await reached(first.height);
 
-  step(t, '[HEAL-2] [HEAL-3] all states are damaged, and heal from their whole logs');
+  step(t, '[HEAL-3] all states are damaged, and heal from their whole logs');
   await stopAll();
   // A check also moves the balances from the journal into their table.
   t.match(await Promise.all([0, 1].map(check)), [/^sound at height/, /^sound at height/]);
@@ -101,12 +101,12 @@ t.test("an application's files heal", async (t) => {
   for (const i of all) await eventually('the old state is gone', async () => !existsSync(inState(i, '.synod-damaged')));
   t.match([0, 1, 3].map(logOf), [/state-damaged: an entry, in query/, /an entry, in scrub/, /the file synod-epoch/]);
 
-  step(t, '[HEAL-5] an outcome that is damaged at all nodes comes from the log');
+  step(t, 'an outcome that is damaged at all nodes comes from the log');
   for (const i of all) rotOutcome(i, 'first');
   t.same(await Promise.all(all.map((i) => outcomeAt(i, first))), Array(4).fill('first'));
   await healed();
 
-  step(t, '[HEAL-5] a damaged outcome comes from a peer, while the application runs on');
+  step(t, 'a damaged outcome comes from a peer, while the application runs on');
   while ((await send({})).height < 22);
   const paid = await send({ memo: 'paid' });
   await reached(paid.height);
@@ -121,7 +121,7 @@ t.test("an application's files heal", async (t) => {
   await healed();
   t.notMatch(logOf(3).slice(logged), /is restarted/);
 
-  step(t, '[HEAL-4] all states are damaged with pruned logs, and one fallback too');
+  step(t, 'all states are damaged with pruned logs, and one fallback too');
   await stopAll();
   truncateSync(data(2, 'app-fallback/0'), 100);
   t.match(await check(2), /^damaged \(the fallback/);
@@ -135,7 +135,7 @@ t.test("an application's files heal", async (t) => {
   const sources = all.map((i) => /restored from (its fallback|a snapshot)/.exec(logOf(i))?.[1]);
   t.same(sources, ['its fallback', 'its fallback', 'a snapshot', 'its fallback']);
 
-  step(t, '[HEAL-6] after a total loss, a payment below the end of the backup is proved');
+  step(t, 'after a total loss, a payment below the end of the backup is proved');
   const backups = await Promise.all(
     names.map((name, i) => ok('backup', `net/${name}`, '--out', name, ...(i === 2 ? ['--with-log'] : []))),
   );

@@ -29,7 +29,7 @@ export default class extends Ledger {
   }
 }`;
 
-t.test('[PRF-2] [PRF-3] [PRF-6] proofs outlast an upgrade, and are renewed', { skip: withoutPython }, async (t) => {
+t.test('[PRF-2] [PRF-3] proofs outlast an upgrade, and are renewed', { skip: withoutPython }, async (t) => {
   const net = new EpochNet(t, testdir(t, { 'first.mjs': source([1]), 'notes.mjs': source([1, 2]) }));
   const at = (name: string) => join(net.dir, name);
   const names = [0, 1, 2, 3].map((i) => `node-${i}`);

@@ -142,42 +142,39 @@ t.test('under PBFT', async (t) => {
   const get = async (route: string) => JSON.parse(await (await fetch(url + route)).text());
   const route = `/v1/proofs/state?data=${Buffer.from('register/x').toString('hex')}`;
 
-  await t.test(
-    '[FRESH-3] [FRESH-5] a lying node passes neither an old value nor an old absence as fresh',
-    async (t) => {
-      const challenge = `&challenge=${'ab'.repeat(32)}`;
-      const absent = await get(route + challenge);
-      await write(1);
-      const old = await get(route + challenge);
-      await write(2);
-      const lies: Record<string, (kept: object, honest: { fresh: object }) => object> = {
-        'a replayed answer': (kept) => kept,
-        'no proof of freshness': (kept) => ({ ...kept, fresh: undefined }),
-        'new confirmations with an old state': (kept, { fresh }) => ({ ...kept, fresh }),
-      };
-      for (const [name, lie] of Object.entries(lies))
-        for (const kept of [absent, old]) {
-          const liar = await serve(t, async (asked, response) => {
-            if (asked.url === '/v1/genesis') response.end(genesis);
-            else response.end(JSON.stringify(lie(kept, await get(asked.url!))));
-          });
-          await t.rejects(at(liar).value('register/x'), { code: 'state-not-fresh' }, name);
-          await t.rejects(fetchValueProof({ genesis, urls: [liar], key: 'register/x' }), { code: 'state-not-fresh' });
-          t.equal((await at(liar).value('register/x', { consistency: 'stale' })).height, kept.height);
-        }
-      for (const address of [url, members[2]!.address]) {
-        const { value, time, height, proof } = await at(address).value('register/x');
-        t.equal(value, 2);
-        t.equal(time, (await get(`/v1/results/${height}`)).time);
-        t.notMatch(proof, 'fresh');
-        t.match(verifyValueProof(proof, genesis, 'register/x'), { value, time });
+  await t.test('[FRESH-3] a lying node passes neither an old value nor an old absence as fresh', async (t) => {
+    const challenge = `&challenge=${'ab'.repeat(32)}`;
+    const absent = await get(route + challenge);
+    await write(1);
+    const old = await get(route + challenge);
+    await write(2);
+    const lies: Record<string, (kept: object, honest: { fresh: object }) => object> = {
+      'a replayed answer': (kept) => kept,
+      'no proof of freshness': (kept) => ({ ...kept, fresh: undefined }),
+      'new confirmations with an old state': (kept, { fresh }) => ({ ...kept, fresh }),
+    };
+    for (const [name, lie] of Object.entries(lies))
+      for (const kept of [absent, old]) {
+        const liar = await serve(t, async (asked, response) => {
+          if (asked.url === '/v1/genesis') response.end(genesis);
+          else response.end(JSON.stringify(lie(kept, await get(asked.url!))));
+        });
+        await t.rejects(at(liar).value('register/x'), { code: 'state-not-fresh' }, name);
+        await t.rejects(fetchValueProof({ genesis, urls: [liar], key: 'register/x' }), { code: 'state-not-fresh' });
+        t.equal((await at(liar).value('register/x', { consistency: 'stale' })).height, kept.height);
       }
-      t.match(await get(`${route}&challenge=ab`), { error: { field: 'challenge' } });
-      await t.rejects(at(url).value('x', { consistency: 'eventual' as never }), { code: 'option-invalid' });
-    },
-  );
+    for (const address of [url, members[2]!.address]) {
+      const { value, time, height, proof } = await at(address).value('register/x');
+      t.equal(value, 2);
+      t.equal(time, (await get(`/v1/results/${height}`)).time);
+      t.notMatch(proof, 'fresh');
+      t.match(verifyValueProof(proof, genesis, 'register/x'), { value, time });
+    }
+    t.match(await get(`${route}&challenge=ab`), { error: { field: 'challenge' } });
+    await t.rejects(at(url).value('x', { consistency: 'eventual' as never }), { code: 'option-invalid' });
+  });
 
-  await t.test('[FRESH-4] a thousand readers share the signatures, and make no block', async (t) => {
+  await t.test('a thousand readers share the signatures, and make no block', async (t) => {
     const signatures = async () => {
       const text = await (await fetch(`${urls[2]}/metrics`)).text();
       return Number(/^synod_client_frames_total{.*"challenge".*} (\d+)/m.exec(text)?.[1]);
@@ -194,7 +191,7 @@ t.test('under PBFT', async (t) => {
 
   await t.test('Porcupine accepts the history', needs('porcupine-check'), (t) => checkHistory(t, world));
 
-  await t.test('[FRESH-4] a node without a quorum answers no fresh read', async (t) => {
+  await t.test('a node without a quorum answers no fresh read', async (t) => {
     await at(url).value('register/x');
     await Promise.all([names[0]!, names[2]!].map(net.stop));
     const asked = { genesis, urls: [url], key: 'register/x' };

@@ -78,7 +78,7 @@ t.test('outcomes', async (t) => {
     ledger.as(seller).send({ op: 'open', lot, endsAt: Date.now() + ms });
   await openLot('vase', 1e9);
 
-  await t.test('[APP-43] [HTTP-2] a page of a named site submits and proves through one node', async (t) => {
+  await t.test('[HTTP-2] a page of a named site submits and proves through one node', async (t) => {
     const sdk = buildSync({
       entryPoints: [modulePath('client/index.ts')],
       bundle: true,
@@ -101,7 +101,7 @@ t.test('outcomes', async (t) => {
     await t.rejects(new LedgerClient({ genesis, url }).value('a'), /token-missing/);
   });
 
-  await t.test('[OUT-1] [OUT-6] a filler shifts no result, and a copy has the outcome of the original', async (t) => {
+  await t.test('[OUT-1] a filler shifts no result, and a copy has the outcome of the original', async (t) => {
     const { height, receipts, proofs } = await call('transactions?wait=outcome', [fillerTransaction(), refused, paid]);
     const { results } = await call(`results/${height}`);
     t.same(
@@ -157,7 +157,7 @@ t.test('outcomes', async (t) => {
     t.ok(stored.some((highWaterMark) => highWaterMark.height >= height));
   });
 
-  await t.test('[OUT-4] [OUT-5] a timer runs on a quiet chain, and a stream resumes without a gap', async (t) => {
+  await t.test('[OUT-5] a timer runs on a quiet chain, and a stream resumes without a gap', async (t) => {
     await openLot('soon', 4_000);
     const seen = [];
     for await (const outcome of ledger.outcomes()) if (seen.push(outcome) === 2) break;
@@ -172,7 +172,7 @@ t.test('outcomes', async (t) => {
     for await (const { timer } of ledger.outcomes({ from: 4 })) if (timer) break;
   });
 
-  await t.test('[OUT-3] [WIRE-40] after an epoch and restarts, the new members prove the old outcomes', async (t) => {
+  await t.test('[WIRE-40] after an epoch and restarts, the new members prove the old outcomes', async (t) => {
     const operators = names.slice(0, 3).map((name) => `net/operators/${name}.key`);
     await net.submit('node-0', await net.change('node-0', operators, ['param', 'set', 'window=4']));
     for (const name of names) await net.stop(name);
@@ -218,7 +218,7 @@ t.test('outcomes', async (t) => {
   const inText = (from: string, to: string) => ({ ...honest, text: (text: string) => text.replaceAll(from, to) });
   const inPath = (from: string, to: string) => ({ ...honest, path: (path: string) => path.replace(from, to) });
 
-  await t.test('[OUT-2] [OUT-4] a liar cannot make the SDK believe a false outcome, event or value', async (t) => {
+  await t.test('[OUT-2] a liar cannot make the SDK believe a false outcome, event or value', async (t) => {
     const client = new LedgerClient({ genesis, url: liar, token });
     const money = () => client.value(`money/${buyer.id}`);
     for (const [each, ask, code] of [
@@ -241,7 +241,7 @@ t.test('outcomes', async (t) => {
     t.match(await money(), { value: 999_995 });
   });
 
-  await t.test('[EXP-1] the explorer', async (t) => {
+  await t.test('the explorer', async (t) => {
     const { height } = await ledger.outcome(refused);
     const sheet = (name: string, text: RegExp) =>
       page.locator(`section[aria-label="${name}"]`, { hasText: text }).waitFor();

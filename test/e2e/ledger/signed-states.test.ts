@@ -79,7 +79,7 @@ t.test('what a member has signed stays true', async (t) => {
     t.notOk(await signs(name, paid));
   }
 
-  step(t, 'SIGN-3: a repair does, and revokes the proof');
+  step(t, 'a repair does, and revokes the proof');
   const { stderr } = await net.ok('app', 'switch', '1', '--repair', ...where, '--out', 'repair.json');
   t.match(stderr, /from height \d+ to \d+ may already be certified.* until it knows epoch 1/);
   for (const name of names.slice(1))

@@ -94,7 +94,7 @@ async function workersOf(app: AppProcess): Promise<() => string[]> {
 }
 
 for (const way of ['a child', 'a supervisor'])
-  t.test(`APP-19: under ${way}, an application imports synod without a copy of its own`, async (t) => {
+  t.test(`under ${way}, an application imports synod without a copy of its own`, async (t) => {
     const dataDir = scratch(t);
     if (way === 'a supervisor') await serve(t, dataDir).serves;
     const where = way === 'a child' ? { app: join(dataDir, 'app.mjs') } : { appSocket: join(dataDir, 'app.sock') };
@@ -103,8 +103,8 @@ for (const way of ['a child', 'a supervisor'])
     let app = await host.start('state', options);
     const living = await workersOf(app);
     t.equal(living().length, 2);
-    await t.rejects(app.query('crash', hash), /ended with 1.*the pool is closed/, 'APP-18: a crash has its reason');
-    while (living().length > 0) await pause(20); // APP-17: its children end with it
+    await t.rejects(app.query('crash', hash), /ended with 1.*the pool is closed/, 'a crash has its reason');
+    while (living().length > 0) await pause(20); // its children end with it
     t.equal(await host.readNote('synod-closed'), null);
 
     await host.writeNote('synod-slow', hash);
@@ -116,7 +116,7 @@ for (const way of ['a child', 'a supervisor'])
       if (++reports === 3) void host.writeNote('synod-slow', null);
     };
     app = await host.start('state', { ...options, progress });
-    t.ok(reports >= 3, 'APP-18: an open that makes progress outlasts its limit');
+    t.ok(reports >= 3, 'an open that makes progress outlasts its limit');
     await host.writeNote('synod-slow', hash);
     reports = 0;
     await app.execute({ ...block, height: 1 });
@@ -124,7 +124,7 @@ for (const way of ['a child', 'a supervisor'])
     const aside = host.setAside();
     await host.writeNote('synod-stuck', hash, 'draft');
     t.equal(await app.close(), null);
-    t.ok(fs.existsSync(join(await aside, 'synod-closed')), 'APP-16: close has run, and the next user has waited');
+    t.ok(fs.existsSync(join(await aside, 'synod-closed')), 'close has run, and the next user has waited');
 
     await host.adoptDraft();
     t.same(fs.readdirSync(join(dataDir, 'disk')).slice(1), ['lost+found', 'synod-stuck'], 'the link stays');
@@ -132,7 +132,7 @@ for (const way of ['a child', 'a supervisor'])
     t.match((await app.close())?.message, /close: Error: cannot flush/);
   });
 
-t.test('APP-16, APP-17: the end of a supervisor', async (t) => {
+t.test('the end of a supervisor', async (t) => {
   const dataDir = scratch(t);
   const host = appHostOf({ dataDir, appSocket: join(dataDir, 'app.sock') })!;
   await serve(t, dataDir).serves;
