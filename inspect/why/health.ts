@@ -7,17 +7,10 @@
 //
 // The status follows from two kinds of figures: what users got (service.ts), and each node's trial of itself, which
 // needs no users. The trial asks: is the node in a quorum that can order, does its application answer, and can it prove
-// a state? The first row that applies gives the status. "Overdue" is three view timeouts, from 3 s to 30 s.
+// a state? docs/reference/causes.md has the table that gives the status.
 //
-//   status       colour  the figures say
-//   unknown      red     Nothing. Or the members that answer cannot order, and too little is known of the others.
-//   stopped      red     Too few members can order for a quorum. Or a submission is overdue, and nothing is ordered.
-//   uncertified  red     Too few members pass the application's trial for a quorum. Or a block's proof is overdue.
-//   stopped      red     At least three users fail, and they are more than four in five.
-//   partial      amber   Some user fails.
-//   unknown      amber   Too few members have answered for a fact.
-//   slow         amber   Users wait much longer than usual, must often try again, or must wait for a new primary.
-//   served, idle green   None of the above. A cause makes the colour amber, but leaves the status.
+// The trial also runs while there are users. Otherwise a node whose users ask only for receipts would not learn that it
+// can prove nothing.
 //
 // One member's report is enough for `partial` and `slow`, and the headline then says whose report it is. So a liar can
 // cause a warning. The causes are sorted by `RANK`: root causes come before symptoms, and claims come after both. The
