@@ -13,6 +13,14 @@
 // download: the other parts bring verifiers or whole cores, and load on demand. If a part throws while it renders, a
 // message replaces that part, and the navigation still works.
 //
+// Every replica serves the page, because a dashboard for Grafana needs an installation and cannot verify a receipt. The
+// page makes no diagnosis of its own: its headline comes from inspect/why/, as in the terminal.
+//
+// `preact` renders, and drawings are plain SVG, because a chart library would be larger than the whole console. Text
+// from a replica, a URL or a file never becomes markup, which the content security policy enforces with Trusted Types.
+// A test keeps the first view under 150 KB compressed. If the server dies, the parts that have not loaded are
+// unavailable.
+//
 // Example: for `#explorer/block/7` the shell loads the explorer, which reads the rest of the fragment itself. With no
 // fragment the shell shows the console, or the playground if the server has no network.
 

@@ -19,6 +19,9 @@
 //
 // Every value ends with a CRC-32 over its key and its bytes, so a valid value under the wrong key is damage too
 // (LOG-2). Only a body is stored unchanged, which saves a copy; its CRC-32 is in the header record.
+//
+// Bodies have the lowest column. New bodies then overlap only the engine's last table, so compaction does not rewrite
+// the chain as it grows.
 
 import { type Bytes, concat } from '../crypto/bytes.ts';
 import { crc32 } from '../crypto/crc32.ts';

@@ -4,6 +4,9 @@
 // The log does not store the tree's inner nodes. It stores a frontier (crypto/frontier.ts) about every 64 blocks, and
 // each leaf follows from a header. crypto/sparse-tree.ts computes the other nodes from those. So adding a block costs
 // almost nothing, and a proof costs a few small reads. Block h is the leaf with index h - 1.
+//
+// Any block may end an epoch, so the log must be able to prove any block under any later root.
+// For that reason, the headers below the lowest block stay, back to the last frontier.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { bitsSet, Frontier, type FrontierState } from '../crypto/frontier.ts';

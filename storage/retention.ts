@@ -7,6 +7,8 @@
 // This file only plans, in the background. log-store.ts adds a plan to its next batch, together with the new lowest
 // height, so a crash cannot separate the two. A plan covers at most 64 heights, so that no vote waits for a large
 // deletion. A later compaction of the emptied range frees the disk space.
+//
+// A plan names each key, because the RocksDB binding cannot delete a range.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { gapAt } from '../protocol/chain/gaps.ts';

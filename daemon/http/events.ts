@@ -4,6 +4,9 @@
 // Nothing is queued for a slow reader. An update is skipped while the previous one is unsent, or while the reader's
 // account owes too much. The next update makes up for it, as far as the feed's ring still has the entries. A reader
 // that misses 20 updates in a row is disconnected. No timer runs while there is no reader.
+//
+// Server-sent events suffice, because the page has nothing to send. Each update carries the whole present state, so a
+// lost connection needs no repair. Updates also come when nothing happens, so silence means that the source has failed.
 
 import type { ServerResponse } from 'node:http';
 import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';

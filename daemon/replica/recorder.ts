@@ -1,6 +1,9 @@
-// The flight recorder writes the inputs of every core step to disk, so that `synod replay` can repeat the steps
-// (docs/explain/adr/0007-flight-recorder.md). A core is deterministic, so its state and its inputs are enough to
-// reproduce a bug. Of the output only a digest is kept, with which a replay checks itself.
+// The flight recorder writes the inputs of every core step to disk, so that `synod replay` can repeat the steps. A core
+// is deterministic, so its state and its inputs are enough to reproduce a bug. Of the output only a digest is kept,
+// with which a replay checks itself.
+//
+// Trouble comes without warning, so the recorder is on by default. It takes about a fortieth of a loaded replica's
+// processor time.
 //
 // The files form a ring of segments. Each segment begins with a snapshot of the core, so it can be replayed alone, and
 // the oldest segment can be deleted.

@@ -10,6 +10,10 @@
 //
 // Memory is bounded, because a caller must be known to get a name: all other permitted callers are `ANONYMOUS`.
 //
+// Counting requests instead of users would let one busy client decide the status. Counting a ledger's signers would see
+// the customers behind one token. But anybody can make signers, and a node would have to understand each application's
+// transactions.
+//
 // Example: every payment throws. `shop` is served for `receipt`, and failing for `outcome` with the code `app-threw`.
 
 import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';

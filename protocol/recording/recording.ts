@@ -2,9 +2,11 @@
 //
 // The problem. An operator wants to know why a replica did something, after the fact and on another machine. A core is
 // deterministic, so its state at one moment and its inputs since then are enough to repeat every step, without keys. A
-// recording therefore has two kinds of data (docs/explain/adr/0007-flight-recorder.md):
+// recording therefore has two kinds of data:
 //   a snapshot  the core's whole state, at the start of a segment (state-snapshot.ts, snapshot.ts, snapshot-writer.ts)
 //   steps       the time and the inputs of each call, and a 32-bit digest of the Ready that the core returned
+//
+// A replay cannot start from the log instead of a snapshot, because a restart forgets votes, the pool and timers.
 //
 // Outputs are not stored. A replay computes them again and compares the digests, so it finds the first step that
 // differs.

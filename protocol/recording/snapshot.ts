@@ -1,10 +1,12 @@
-// Converts a core's state to bytes and back. Each flight recorder segment begins with a snapshot
-// (docs/explain/adr/0007-flight-recorder.md).
+// Converts a core's state to bytes and back. Each flight recorder segment begins with a snapshot.
 //
 // The encoder walks plain values: null, booleans, numbers, strings, bytes, arrays, maps, sets and objects without a
 // class. So new fields are included automatically. A function or class instance is a bug and throws. Classes with
 // private fields convert them to and from plain values (`dump`, `load`). The same state gives the same bytes.
 // Keys are sorted, the order of maps and sets is part of the state, and object identity is not.
+//
+// So no code may depend on two fields sharing a mutable object. A hand-written encoder would be exact only until
+// somebody adds a field. The simulator checks that a twin, restored from a snapshot, produces the same Readys.
 //
 // Blocks, bundles and signed messages are written as their wire bytes, each bundle once. This only saves space: an
 // object with different fields is walked like any other.

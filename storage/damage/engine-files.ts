@@ -12,6 +12,10 @@
 // A unit is parsed only if its checksum fits, after a correction of at most one bit. Users choose the bytes of bodies,
 // so a parser that searched damaged bytes for the next record could find a forged one.
 //
+// A corrected record must still have the log's own checksum, which uses another polynomial, and a block must have its
+// hashes. So a single flipped bit costs no promise, even in the last write. The log is stored without compression,
+// which keeps this reader short.
+//
 // Example: a table has lost its second half, and with it the index. The units are then found one after the other, from
 // the start of the file, and all records of the first half are saved.
 
