@@ -1,7 +1,7 @@
 // Checks that references to documents and source files lead somewhere, and that the map names every page.
 
 import t from 'tap';
-import { deadReferences, projectFiles, textFile } from '../support/english.ts';
+import { deadReferences, projectFiles, textFile } from '../support/links.ts';
 
 const pages = projectFiles.filter((path) => /^docs\/.+\/.*\.md$/.test(path));
 

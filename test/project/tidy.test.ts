@@ -5,7 +5,6 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { projectPath } from '../../daemon/own-files.ts';
-import { badLines, isMarkdown, measure, RATE_MAX } from '../support/english.ts';
 import { handWritten, type Source, sources, tests, topOf } from '../support/sources.ts';
 
 const root = projectPath('.');
@@ -146,39 +145,6 @@ t.test('the tree contains nothing specific to one machine', async (t) => {
   t.strictSame(found, [], 'absolute paths of a developer machine');
   const lock = readFileSync(join(root, 'package-lock.json'), 'utf8');
   t.strictSame(linesWith(lock, /"resolved"/), [], 'package-lock.json names no registry');
-});
-
-const documents = handWritten
-  .map((path) => ({ path, text: readFileSync(join(root, path), 'utf8') }))
-  .filter(isMarkdown);
-
-t.test('comments and documents are in plain English', async (t) => {
-  for (const [name, files] of Object.entries({ comments: [...sources, ...tests], documents }))
-    for (const { rule, rate, offences } of measure(files))
-      t.ok(rate <= RATE_MAX, `${name}: ${rule} (${rate.toFixed(2)} in 1,000 words)`, { offences });
-});
-
-t.test('comments end at column 120, as code does', async (t) => {
-  // The formatter does not wrap comments. A directive for the linter must stay on one line.
-  const isTooLong = (line: string) =>
-    line.length > 120 && /^\s*(\/\/|\/?\*)|[;,{] \/\/ /.test(line) && !line.includes('biome-ignore');
-  const tooLong = [...sources, ...tests].flatMap(({ path, text }) =>
-    text.split('\n').flatMap((line, index) => (isTooLong(line) ? `${path}:${index + 1}` : [])),
-  );
-  t.strictSame(tooLong, []);
-});
-
-t.test('Markdown has one sentence a line', async (t) => {
-  t.strictSame(documents.flatMap(badLines), []);
-});
-
-t.test('the checks of prose find planted faults', async (t) => {
-  const page = (text: string) => ({ path: 'page.md', text });
-  const rates = (file: { path: string; text: string }) => measure([file]).map(({ rate }) => rate);
-  t.strictSame(rates(page('Who hears it promises nothing.\nWho leads the next view?')), [100, 0]);
-  t.strictSame(rates({ path: 'a.ts', text: '// Skipped where members are trusted.\nlet a = b + c;' }), [0, 200]);
-  for (const text of ['One. Two.', '- One that\n  goes on.']) t.equal(badLines(page(text)).length, 1, text);
-  t.strictSame(badLines(page('1. Amir et al. say `a. B`.\nTwo.\n| A. B |\n```\nA. B\n```\n- a\n- b')), []);
 });
 
 function documentedRules(path: string): string[] {

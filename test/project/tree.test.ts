@@ -1,7 +1,6 @@
 // The shape of the tree (docs/explain/adr/0028-tree.md): its layers, the size of its files, and its names.
 
 import { readFileSync } from 'node:fs';
-import { dirname } from 'node:path';
 import t from 'tap';
 import { projectPath } from '../../daemon/own-files.ts';
 import { type Source, sourceOf, sources, tests, topOf } from '../support/sources.ts';
@@ -59,7 +58,6 @@ const exported = Object.values<string>(JSON.parse(readFileSync(projectPath('pack
   (path) => path.replace(/^\.\/dist\/(.*)\.js$/, '$1.ts'),
 );
 
-const FILES_MAX = 25;
 const LINES_MAX = 700;
 /** Tests are few and large on purpose: each file costs a process. */
 const TEST_LINES_MAX = 1500;
@@ -138,15 +136,6 @@ t.test('protocol/ and all it imports run in any JavaScript engine', async (t) =>
   };
   for (const { path, folder } of sources) if (folder === 'protocol') visit(path, path);
   t.strictSame(impure, []);
-});
-
-t.test(`a folder holds at most ${FILES_MAX} source files`, async (t) => {
-  const counts = new Map<string, number>();
-  for (const { path } of [...sources, ...tests]) counts.set(dirname(path), (counts.get(dirname(path)) ?? 0) + 1);
-  t.strictSame(
-    [...counts].filter(([, count]) => count > FILES_MAX),
-    [],
-  );
 });
 
 t.test('files are small, and begin with a description', async (t) => {

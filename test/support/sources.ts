@@ -3,7 +3,7 @@
 import { readFileSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
 import { projectPath } from '../../daemon/own-files.ts';
-import { projectFiles } from './english.ts';
+import { projectFiles } from './links.ts';
 
 const root = projectPath('.');
 

@@ -19,7 +19,7 @@ import { SecretKey } from '../../../keys/keypair.ts';
 import { saveKey } from '../../../keys/keystore.ts';
 import { launchBrowser } from '../../support/browser.ts';
 import { editorOf } from '../../support/editor.ts';
-import { deadReferences } from '../../support/english.ts';
+import { deadReferences } from '../../support/links.ts';
 import { synod } from '../../support/program.ts';
 
 t.setTimeout(0);
