@@ -13,15 +13,16 @@ import { PORTS } from '../cli/shared/ports.ts';
 import { modulePath, projectPath } from '../daemon/own-files.ts';
 import { bundlePrograms } from './support/bundle.ts';
 import { isExpected, readSkips } from './support/skips.ts';
-import { select, type TestFile, testFiles } from './support/suite.ts';
+import { type Suite, select, type TestFile, testFiles } from './support/suite.ts';
 
 const usage = `Usage: npm test -- [options] [filter ...]
 
-Runs the checks and the short test files. With filters, runs what they name, short or long.
+Runs the checks and the short test files. With filters, runs all tests of what they name, in any suite.
 A filter is a file or a folder below test/, such as "keys", or else a part of a name.
 
-  --rest             run the long files, and the second Node, instead (npm run test:all)
-  --second-node N    the version of Node that --rest gets through npx, or "none" (default: 20, or 24 under 20)
+  --suite long       run the long files, and the second Node, instead (npm run test:all)
+  --suite release    run the slow rest instead (npm run test:release also installs what they need)
+  --second-node N    the version of Node that the long suite gets through npx, or "none" (default: 20, or 24 under 20)
   --list             print what would run, and end
   --no-checks        leave out style and purity
   --skips FILE       count a skipped test as a failure, unless this list expects it (CI uses .ci/skips)
@@ -68,13 +69,14 @@ let isYielding = false;
 
 async function main(): Promise<number> {
   const all = testFiles();
-  const { filters, rest } = settings;
+  const { filters, suite } = settings;
   const unknown = filters.find((filter) => select(all, filter).length === 0);
   if (unknown !== undefined) return giveUp(`No file below test/ matches "${unknown}".`);
   const named = filters.length === 0 ? all : all.filter((file) => filters.some((f) => select(all, f).includes(file)));
-  const files = filters.length > 0 && !rest ? named : named.filter(({ long }) => long === rest);
-  const again = rest && settings.secondNode !== 'none' ? named.filter(({ everyNode }) => everyNode) : [];
-  if (files.length + again.length === 0) return giveUp('These files are all short. Run them with `npm test`.');
+  const files = named.filter(({ suites }) => suite === undefined || suites.includes(suite));
+  const again = suite === 'long' && settings.secondNode !== 'none' ? named.filter(({ everyNode }) => everyNode) : [];
+  if (files.length + again.length === 0)
+    return giveUp(`None of these files is in the suite "${suite}". Run them with \`npm test\`.`);
   if (settings.list) {
     for (const name of [...files.map(({ name }) => name), ...again.map(secondName)]) console.log(name);
     return 0;
@@ -92,8 +94,8 @@ async function main(): Promise<number> {
   const report = [...outcomes].flatMap(([{ name }, { failures }]) => failures.map((each) => `--- ${name}: ${each}`));
   if (report.length > 0) console.log(`\n${report.slice(0, failuresShownMax).join('\n\n')}`);
   if (report.length > failuresShownMax) console.log(`\n... and ${report.length - failuresShownMax} more failures`);
-  if (filters.length === 0 && !rest)
-    console.log(`\nLeft out: ${all.length - files.length} long files and a second Node. Run \`npm run test:all\`.`);
+  if (suite === 'short')
+    console.log(`\nLeft out: ${all.length - files.length} slow files, for \`npm run test:all\` and \`test:release\`.`);
   const sum = (key: 'tests' | 'passed' | 'processorSeconds', jobs = [...outcomes.keys()]) =>
     Math.round(jobs.reduce((total, job) => total + (outcomes.get(job)?.[key] ?? 0), 0));
   console.log(`\n${Math.round(process.uptime())} s${processorTime(sum('processorSeconds'))}`);
@@ -173,7 +175,7 @@ function testJob({ name, background, noBuild }: TestFile, node: string, runsType
   // A file that only computes makes much short-lived garbage, and a large young generation collects it more cheaply.
   const heap = background ? ['--min-semi-space-size=64', '--max-semi-space-size=64'] : [];
   const args = [...heap, ...(noBuild && runsTypeScript ? [projectPath(`test/${name}.test.ts`)] : built)];
-  const job = { name, file: name, background: background && settings.rest, command: [node, ...args], tap: true };
+  const job = { name, file: name, background: background && settings.isSlow, command: [node, ...args], tap: true };
   return noBuild ? job : { ...job, bundle };
 }
 
@@ -265,6 +267,7 @@ function execute(job: Job, ports: string, onOutput: (chunk: Buffer) => void): Pr
       ...process.env,
       SYNOD_PORTS: ports,
       SYNOD_TEST_BUNDLE: job.bundle,
+      SYNOD_TEST_SUITE: settings.suite,
       TAP: '1',
       TAP_TIMEOUT: String(seconds),
       NO_COLOR: '1',
@@ -392,7 +395,7 @@ function readSettings() {
       options: {
         list: { type: 'boolean', default: false },
         checks: { type: 'boolean', default: true },
-        rest: { type: 'boolean', default: false },
+        suite: { type: 'string' },
         'second-node': { type: 'string', default: process.version.startsWith('v20.') ? '24' : '20' },
         jobs: { type: 'string', default: String(Math.min(2, availableParallelism())) },
         skips: { type: 'string' },
@@ -408,11 +411,12 @@ function readSettings() {
       process.stdout.write(usage);
       process.exit(0);
     }
-    const checks = values.checks && !values.rest;
+    const isSlow = values.suite !== undefined;
     return {
       list: values.list,
-      checks,
-      rest: values.rest,
+      checks: values.checks && !isSlow,
+      isSlow,
+      suite: suiteOf(values.suite, positionals),
       secondNode: values['second-node'],
       skips: values.skips === undefined ? null : readSkips(readFileSync(values.skips, 'utf8')),
       jobs,
@@ -423,6 +427,13 @@ function readSettings() {
     process.stderr.write(`${error instanceof Error ? error.message : 'invalid arguments'}\n\n${usage}`);
     process.exit(2);
   }
+}
+
+/** Returns undefined for filters without `--suite`: the files that they name then run whole. */
+function suiteOf(flag: string | undefined, filters: readonly string[]): Suite | undefined {
+  if (flag === undefined) return filters.length === 0 ? 'short' : undefined;
+  if (flag === 'long' || flag === 'release') return flag;
+  throw new Error('--suite: long or release');
 }
 
 process.exitCode = await main();

@@ -1,4 +1,5 @@
 # Runs the simulator and the drill with fresh seeds every night, because the seeds of CI are fixed.
+# Also runs the slow tests that a landing leaves out.
 # The log of a failed run has the command that replays each failure.
 name: Nightly soak
 
@@ -46,3 +47,28 @@ jobs:
         with:
           name: drill-logs
           path: /tmp/synod-drills-*/*.log
+
+  release-tests:
+    runs-on: ubuntu-latest
+    # .ci/run ends by itself after 90 minutes.
+    timeout-minutes: 100
+    container:
+      # The long tests install Debian's packages, and need root rights for namespaces and control groups.
+      image: node:24-bookworm
+      options: --init --privileged
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Let git read the clone, which belongs to the runner's user
+        run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      # .ci/run gets Helm, Compose, actionlint and Go with micromamba.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - name: Keep geth and the ABCI programs between runs
+        uses: actions/cache@v4
+        with:
+          path: ~/.cache/synod/geth-*
+          key: ledgers-${{ hashFiles('.ci/ledgers') }}
+      - run: npm run test:release

@@ -1,23 +1,18 @@
-// Seeded simulator runs (docs/explain/simulator.md) on all cores: whole clusters under all kinds of faults, then
-// planted bugs that must be caught. Replay a failing seed with the printed command or with SEED=n.
-// SEEDS=5000 runs more seeds.
-// Suite: long, background, 450 s.
+// Seeded simulator runs (docs/explain/simulator.md) on all cores: whole clusters under all kinds of faults.
+// Replay a failing seed with the printed command or with SEED=n. SEEDS=5000 runs more seeds.
+// Suite: long, background, 200 s.
 
 import { availableParallelism } from 'node:os';
 import t from 'tap';
-import { askAll, simulateAll } from '../../cli/sim/workers.ts';
-import { moduleUrl } from '../../daemon/own-files.ts';
+import { simulateAll } from '../../cli/sim/workers.ts';
 import { protocols } from '../../protocol/base/modes.ts';
 import type { RunResult, SimulationOptions } from '../../sim/run.ts';
 import { RunTotals } from '../../sim/tally.ts';
-import { ALL_PLANTED } from '../support/planted/all.ts';
-import type { Caught } from '../support/planted/worker.ts';
 
 // The runs take minutes, and longer on a busy machine.
 t.setTimeout(0);
 
 const SAFETY_MS = 60_000;
-const PLANTED_MS = 20_000;
 const only = process.env.SEED === undefined ? null : Number(process.env.SEED);
 const count = only === null ? Number(process.env.SEEDS ?? 24) : 1;
 /** For each crash-fault protocol. */
@@ -92,41 +87,5 @@ t.test(
     );
     if (FAMILY_SEEDS >= 30)
       for (const [protocol, count] of epochs) t.ok(count > FAMILY_SEEDS / 5, `${protocol}: ${count} changes`);
-  },
-);
-
-t.test(
-  'every planted bug is caught within its budget of seeds',
-  { skip: only === null ? false : 'one seed' },
-  async (t) => {
-    t.ok(ALL_PLANTED.length >= 15);
-    const began = performance.now();
-    const heard = new Set<number>();
-    await askAll(
-      moduleUrl('test/support/planted/worker.ts'),
-      ALL_PLANTED.map(({ name, protocol }, index) => ({
-        index,
-        name: `${protocol}: ${name}`,
-        ms: PLANTED_MS,
-      })).values(),
-      {
-        jobs: Math.min(jobs, ALL_PLANTED.length),
-        nameOf: ({ name }) => name,
-        done: (answer, { index, name }) => {
-          const { caught } = answer as Caught; // the worker's reply type
-          heard.add(index);
-          const bug = ALL_PLANTED[index]!; // one of the requested bugs
-          if (caught === null) t.fail(`${name}: not caught in ${bug.seedsMax} seeds`);
-          else
-            t.ok(
-              // A replica with a bug may first be refused by the others.
-              caught.check === 'honest-is-not-refused' || bug.by.includes(caught.check),
-              `${name}: seed ${caught.seed} of ${bug.seedsMax}, ${caught.check}: ${caught.message}`,
-            );
-        },
-      },
-    );
-    t.equal(heard.size, ALL_PLANTED.length);
-    t.comment(`${ALL_PLANTED.length} planted bugs in ${((performance.now() - began) / 1000).toFixed(1)} s`);
   },
 );

@@ -1,13 +1,18 @@
 // Reads when a test file runs, from its name and from the `Suite:` line of its header. CONTRIBUTING.md lists the marks.
+//
+// There are three suites, and together they run every test. `short` is `npm test`. `long` is `npm run test:all`, and
+// each landing runs both. `release` is the slow rest. A file belongs to one suite, unless it has the mark `split`: such
+// a file runs in `long` and in `release`, and asks `runsIn` or `casesOf` for its part.
 
 import { readdirSync, readFileSync } from 'node:fs';
 import { projectPath } from '../../daemon/own-files.ts';
 
+export type Suite = 'short' | 'long' | 'release';
+
 export interface TestFile {
   /** The path below test/, without `.test.ts`. */
   readonly name: string;
-  /** True if the file belongs to `npm run test:all`, false if it belongs to `npm test`. */
-  readonly long: boolean;
+  readonly suites: readonly Suite[];
   /** True if the file only computes. Such a file can use the processor time that the others leave. */
   readonly background: boolean;
   /** True if the file also runs under the second Node. */
@@ -23,6 +28,8 @@ export interface TestFile {
 /** The product's code in these folders has no sockets, disks or processes, so the version of Node matters little. */
 const pureFolders = /^(inspect|loop|page|protocol|sim)\//;
 
+const knownMark = /^(short|long|release|split|background|every Node|no build|mutants|\d+ s)$/;
+
 /** Returns all test files, the longest first, so that no core waits for a long file at the end. */
 export function testFiles(): TestFile[] {
   return readdirSync(projectPath('test'), { recursive: true, encoding: 'utf8' })
@@ -35,19 +42,33 @@ export function testFiles(): TestFile[] {
 /** @throws if the header has an unknown mark */
 export function readMarks(name: string, source: string): TestFile {
   const marks = /^\/\/ Suite: (.*?)\.?$/m.exec(source)?.[1]?.split(', ') ?? [];
-  const unknown = marks.find((mark) => !/^(short|long|background|every Node|no build|mutants|\d+ s)$/.test(mark));
+  const unknown = marks.find((mark) => !knownMark.test(mark));
   if (unknown !== undefined)
     throw new Error(`test/${name}.test.ts: unknown mark "${unknown}". CONTRIBUTING.md lists the marks.`);
-  const long = marks.includes('long') || (name.startsWith('e2e/') && !marks.includes('short'));
+  const suites = suitesOf(name, marks);
   return {
     name,
-    long,
+    suites,
     background: marks.includes('background'),
-    everyNode: marks.includes('every Node') || !(long || pureFolders.test(name)),
+    everyNode: marks.includes('every Node') || (suites.includes('short') && !pureFolders.test(name)),
     noBuild: marks.includes('no build'),
     mutants: marks.includes('mutants'),
     seconds: Number.parseInt(marks.find((mark) => mark.endsWith(' s')) ?? '0', 10),
   };
+}
+
+function suitesOf(name: string, marks: readonly string[]): Suite[] {
+  if (marks.includes('split')) return ['long', 'release'];
+  const marked = (['release', 'long', 'short'] as const).find((suite) => marks.includes(suite));
+  return [marked ?? (name.startsWith('e2e/') ? 'long' : 'short')];
+}
+
+/** For a file with the mark `split`: true if its tests of this suite run now. A file that runs by itself runs all. */
+export const runsIn = (suite: Suite): boolean => (process.env.SYNOD_TEST_SUITE ?? suite) === suite;
+
+/** For a file with the mark `split`: returns the cases that run now. Each landing runs `often`, and a release the rest. */
+export function casesOf<Case>(all: readonly Case[], often: readonly NoInfer<Case>[]): Case[] {
+  return all.filter((each) => runsIn(often.includes(each) ? 'long' : 'release'));
 }
 
 /** Returns the file or the folder that the filter names. If there is none, returns the files whose names contain it. */

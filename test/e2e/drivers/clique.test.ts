@@ -1,5 +1,5 @@
 // The commands of docs/how-to/leave-clique.md, on a real Clique chain of the last geth that can sign one.
-// Suite: long, 40 s.
+// Suite: release, 40 s.
 
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';

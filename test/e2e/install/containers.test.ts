@@ -1,6 +1,6 @@
 // Builds the release twice, and compares the builds.
 // Then starts the containers of its Compose file and of its Helm chart.
-// Suite: long, 80 s.
+// Suite: release, 80 s.
 
 import { execFile, spawnSync } from 'node:child_process';
 import * as fs from 'node:fs';

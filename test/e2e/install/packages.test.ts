@@ -1,6 +1,6 @@
 // Packs both tarballs, installs each in an empty folder, and uses them from TypeScript, Node and Chromium.
 // It also runs the tools of tools/: the linters of packages, and TypeDoc.
-// Suite: long, 70 s.
+// Suite: release, 70 s.
 
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
