@@ -16,9 +16,11 @@ t.test('every link, anchor, path and quoted section leads somewhere', async (t) 
 
 t.test('the map names every page, and the README leads to it', async (t) => {
   const { text } = textFile('docs/README.md');
-  t.ok(pages.length > 0);
+  // Decision records are for contributors, who find them through CONTRIBUTING.md.
+  const forUsers = pages.filter((path) => !path.startsWith('docs/explain/adr/'));
+  t.ok(forUsers.length > 0);
   t.strictSame(
-    pages.filter((path) => !text.includes(`](${path.slice('docs/'.length)})`)),
+    forUsers.filter((path) => !text.includes(`](${path.slice('docs/'.length)})`)),
     [],
   );
   t.match(textFile('README.md').text, '](docs/README.md)');
