@@ -1,4 +1,4 @@
-// A process that looks for planted bugs, one after the other, as seeds.test.ts asks. It ends with its parent.
+// A process that looks for planted bugs, one after the other, as planted.test.ts asks. It ends with its parent.
 
 import type { CheckName } from '../../../sim/checks/checks.ts';
 import { ALL_PLANTED } from './all.ts';
