@@ -114,7 +114,7 @@ export interface ReplicaPort {
   uplink?(): UplinkLoad;
   /** [RLY-2] Absent at a member. */
   reach?(): Reach;
-  /** [SHARE-5] Returns the peers that keep asking for more than their share. Absent at an observer. */
+  /** Returns the peers that keep asking for more than their share. Absent at an observer. */
   throttled?(): ReplicaId[];
   /** Returns the evidence for this replica's report. Absent at an observer. */
   evidence?(): Bytes[];

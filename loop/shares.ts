@@ -1,4 +1,4 @@
-// Gives each peer a fair share of this replica's event loop, disk and uplink (SHARE-1 to SHARE-5, ADR 24). A faulty
+// Gives each peer a fair share of this replica's event loop, disk and uplink (SHARE-1 to SHARE-4, ADR 24). A faulty
 // member could otherwise slow the chain with valid messages that nobody needs. Crash-fault mode has no shares.
 //
 // Each peer has two accounts of time, one for votes and one for bulk data. Work that ordering needs is free, and the
@@ -134,7 +134,7 @@ export class PeerShares {
     return true;
   }
 
-  /** [SHARE-5] Returns the peers that keep asking for more than their share. */
+  /** Returns the peers that keep asking for more than their share. */
   throttled(): ReplicaId[] {
     const { reportMs } = SHARE_LIMITS;
     const now = this.#parts.now();

@@ -1,4 +1,4 @@
-// [REC-27] `synod backup --check`: proves that a backup would restore, by doing what a restored node would do.
+// `synod backup --check`: proves that a backup would restore, by doing what a restored node would do.
 //
 // The check opens a copy of the log as a start does. Each block must extend the one before, and a quorum must have
 // signed the last certificate, which then vouches for all blocks below it. If there is an application, the check

@@ -74,7 +74,7 @@ async function digestOf(root: string): Promise<string> {
 }
 
 /**
- * [REC-26] Checks the files of a backup against the hashes in its manifest. `isWanted` selects the files to check.
+ * Checks the files of a backup against the hashes in its manifest. `isWanted` selects the files to check.
  * @throws Complaint backup-damaged
  */
 export async function verifyFiles(data: string, isWanted = (_path: string) => true): Promise<void> {
@@ -136,7 +136,7 @@ export async function openHistory(path: string, genesis: Genesis): Promise<strin
 }
 
 /**
- * [REC-26] Throws if the directory has a link, which could lead to any file of this host. A subfolder is copied as a
+ * Throws if the directory has a link, which could lead to any file of this host. A subfolder is copied as a
  * whole, so its hidden entries count too.
  */
 function refuseLinksIn(directory: string, names = contentOf(directory)): void {

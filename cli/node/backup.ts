@@ -12,7 +12,7 @@
 // The invariants:
 //   - The folder is written completely or not at all, and `--keep n` always leaves the newest n complete backups.
 //   - The snapshot is chosen first, and the log is cut afterwards, so that the log reaches the snapshot. A backup that
-//     could not rebuild the application is refused, unless `pruneWithoutSnapshots` is set (REC-25).
+//     could not rebuild the application is refused, unless `pruneWithoutSnapshots` is set.
 //   - A backup on the node's own volume must leave twice the node's reserve of free space.
 //
 // Example: the log is pruned to the blocks 900 to 1,200, and the snapshot is at height 1,150. A restored node loads the
@@ -197,7 +197,7 @@ async function backup(node: string | undefined, options: Options): Promise<void>
   if (problem !== null) note(`do not restore it now: ${problem.message} [${problem.code}]`);
 }
 
-/** [REC-28] Deletes this member's numbered backups but the newest `keep`, and returns the folder for the next one. */
+/** Deletes this member's numbered backups but the newest `keep`, and returns the folder for the next one. */
 function rotate(out: string, keep: number, { config, genesis }: OwnFiles): string {
   const all = numberedIn(out);
   // A killed command may have left an empty one.
@@ -248,7 +248,7 @@ function copyRecords({ dataDir }: NodeConfig, to: string, names = ['epochs', CER
   for (const name of names) if (existsSync(join(dataDir, name))) copyFileSync(join(dataDir, name), join(to, name));
 }
 
-/** [REC-25] Copies the state, and the log of the moment after it. Refuses if the two cannot rebuild the ledger. */
+/** Copies the state, and the log of the moment after it. Refuses if the two cannot rebuild the ledger. */
 async function copyHistory(files: OwnFiles, folder: string) {
   const { config, genesis } = files;
   const { logDir, epochsFile } = dataPaths(folder);

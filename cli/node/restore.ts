@@ -5,7 +5,7 @@
 // when its forgotten votes no longer matter. The steps:
 //   1. Validate the backup and the hashes of its files (backup-folder.ts).
 //   2. With `--history`, take the log and the state from another member's backup if they reach further. That log is
-//      verified first, and that state must be signed by a quorum (REC-29).
+//      verified first, and that state must be signed by a quorum.
 //   3. Check that a quorum of the other members can vote during the quarantine (shared/votes.ts).
 //   4. Write the new directory completely or not at all. The backup itself stays unchanged.
 //   5. Print which blocks may be lost, and what the operator must do before the start.
@@ -149,7 +149,7 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, hist
   const secret = newKey === true ? SecretKey.generate() : null;
   await fillFolder(directory, async (draft) => {
     copyBackup(from, config, data, draft);
-    // [REC-29] What another member claims to have signed binds nobody here.
+    // What another member claims to have signed binds nobody here.
     const known = readCertified(data);
     const epochs = epochsOf(files);
     const dataDir = join(draft, relative(from, config.dataDir));
@@ -191,7 +191,7 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, hist
   await writeLine(`next: ${startAdvice(file, start)}, once no other process with this key runs, anywhere`);
 }
 
-/** [REC-29] Returns the folder `data` whose log reaches further: the backup's own, or that of `--history`. */
+/** Returns the folder `data` whose log reaches further: the backup's own, or that of `--history`. */
 async function newerOf(own: OwnFiles, history: string, doubt: (problem: Error) => void): Promise<string> {
   const { genesis, config } = own;
   const other = await openHistory(history, genesis);
@@ -229,7 +229,7 @@ function copyBackup(from: string, { dataDir }: NodeConfig, data: string, draft: 
     copy(join(data, name), name === STATE_FOLDER ? pendingFolder(target) : join(target, name));
 }
 
-/** [REC-30] Returns the lines that tell the operator what was restored, and which blocks may be lost. */
+/** Returns the lines that tell the operator what was restored, and which blocks may be lost. */
 function describeLoss(data: string, config: NodeConfig): string[] {
   const blocks = readManifest(data)?.log;
   if (!blocks)

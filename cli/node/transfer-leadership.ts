@@ -2,7 +2,7 @@
 // maintenance. The replica keeps running and voting.
 //
 // The command writes a request file into the node's data directory, and waits for an answer file there. So only a user
-// who may write to that directory can move the leader, and no network route needs protection (PLACE-6).
+// who may write to that directory can move the leader, and no network route needs protection.
 
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { setTimeout as pause } from 'node:timers/promises';
@@ -39,7 +39,7 @@ Examples:
 
 export const transferLeadershipCommand = () => define().action(transferLeadership);
 
-/** [PLACE-6] Asks the running node through its data directory, and fails unless another member leads afterwards. */
+/** Asks the running node through its data directory, and fails unless another member leads afterwards. */
 async function transferLeadership(node: string | undefined, { timeout }: OptionsOf<typeof define>): Promise<void> {
   const config = findNode(node);
   becomeUserOf(config);

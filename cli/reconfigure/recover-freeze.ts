@@ -2,8 +2,8 @@
 // (memory-file.ts). recover.ts explains the whole recovery.
 //
 // A frozen key never votes in this epoch again, and nothing can undo that. So the command first refuses every case in
-// which a recovery is needless or impossible (REC-35): a quorum still votes, the protocol is not PBFT, too few members
-// have operators, or the chain has no block.
+// which a recovery is needless or impossible: a quorum still votes, the protocol is not PBFT, too few members have
+// operators, or the chain has no block.
 //
 // The freeze is durable in the sign-state before the file is written (REC-20). In the other order, the member could
 // vote again after a crash, and the file would lack its latest certificate.
@@ -117,7 +117,7 @@ export async function freeze(node: string | undefined, { out, plan }: OptionsOf<
   });
 }
 
-/** [REC-35] Returns in words who must sign a recovery of this epoch. Throws if too few can. */
+/** Returns in words who must sign a recovery of this epoch. Throws if too few can. */
 function signersIn(epoch: EpochDocument): string {
   const { quorum } = quorumsOf(epoch);
   const operators = epoch.members.flatMap(({ name, operatorKey }) => (operatorKey === undefined ? [] : name));

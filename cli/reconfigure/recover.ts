@@ -318,7 +318,7 @@ async function evidenceIn(file: string, genesis: Genesis, epochs: EpochChain): P
 
 /**
  * [REC-23] Makes a replica or verifier on this host trust the recovery.
- * [REC-35] Writes nothing unless the node can start afterwards.
+ * Writes nothing unless the node can start afterwards.
  */
 async function accept(file: string, where: Where): Promise<void> {
   announceDefault(where);

@@ -95,7 +95,7 @@ export function startOf({ proofs }: EpochChain, epoch: number): RecoveryBase | n
   return 'refused' in proof ? null : { certificate: proof.certificate, header: proof.headerBytes };
 }
 
-/** [REC-35] Plans for the latest epoch that a log reaches. The changes that began later epochs are lost. */
+/** Plans for the latest epoch that a log reaches. The changes that began later epochs are lost. */
 export function planLatest(epochs: EpochChain, evidence: readonly FileCertificates[]) {
   const lost: RecoveryPlan['lost'][number][] = [];
   for (const epoch of epochs.documents.toReversed()) {

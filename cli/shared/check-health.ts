@@ -79,7 +79,7 @@ export async function checkNetworkHealth(
   const { localNode, endpoints } = network;
   const checked = { snapshot, answers: new Map(answers), localNode, endpoints, reader: { network, key } };
   watch.close();
-  // [REC-36] Members with new keys give no report that this host believes.
+  // Members with new keys give no report that this host believes.
   if (snapshot.level !== 'well') {
     const urls = answers.flatMap(([, { report, url }]) => (report === null && url) || []);
     if (

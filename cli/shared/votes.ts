@@ -47,7 +47,7 @@ export async function votesProblem(files: OwnFiles): Promise<Complaint | null> {
   const lost = others.filter(({ quarantined }) => quarantined === true).map(({ name }) => name);
   const silent = others.filter(({ quarantined }) => quarantined === null).map(({ name }) => name);
   if (others.length - lost.length < quorum) return tooFew(member, lost, quorum);
-  // [REC-36] Members with new keys give no answer that this host believes.
+  // Members with new keys give no answer that this host believes.
   const urls = [...files.config.peers.values(), ...last.members.flatMap(({ address }) => address ?? [])];
   const talk = { epochs, crypto: native, openSocket: openWebSocket, timeoutMs: ASK_MS };
   return (await isRecovered([...new Set(urls)], talk)) ? recovered(files) : unknown(member, silent, quorum);

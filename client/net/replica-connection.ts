@@ -94,7 +94,7 @@ const rekeyMsMax = 2_000;
 /** Key changes allowed on one connection within one epoch. */
 const rekeysMax = 8;
 
-/** [LINK-47] A busy moment can make one round trip long, so a replica counts as far only after this many. */
+/** A busy moment can make one round trip long, so a replica counts as far only after this many. */
 const farTrips = 3;
 
 /** A refused handshake will hardly succeed at once, so it doubles the next pause this many more times. */
@@ -195,7 +195,7 @@ export class ReplicaConnection {
   get roundTripMs(): number | null {
     return this.#roundTripMs;
   }
-  /** [LINK-47] The shortest round trip on the current connection. Null while more must be measured. */
+  /** The shortest round trip on the current connection. Null while more must be measured. */
   get distanceMs(): number | null {
     const { count, shortestMs } = this.#trips;
     return count >= farTrips || shortestMs <= this.#options.settings.nearMs ? shortestMs : null;

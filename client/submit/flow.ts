@@ -6,18 +6,21 @@
 // `Carriers` matters when the links are full. The member that gets a bundle must send it to all others, so one member's
 // uplink would limit the whole network. The client then spreads its bundles over all members, and gives a smaller share
 // to a member for which it has had to wait. For example, two more seconds of waiting halve a member's share.
+//
+// A member cannot keep a bundle for long. If a bundle stays the oldest for too long, all bundles of its carrier go to
+// one other member. If a carrier refuses a bundle or loses its connection, the bundle goes to the primary at once.
 
-/** [LINK-43] How much longer than a lone bundle the bundles in flight may wait, in ms. */
+/** How much longer than a lone bundle the bundles in flight may wait, in ms. */
 const QUEUE_MS = 1_000;
 /** Small, because many clients may start at once, before any member can say that its uplink is full. */
 const WINDOW_BYTES_FIRST = 64 << 10;
 const WINDOW_BYTES_MIN = 32 << 10;
-/** [LINK-43] On full links the window holds this many bundles, so that every member carries several at a time. */
+/** On full links the window holds this many bundles, so that every member carries several at a time. */
 const WINDOW_BUNDLES = 64;
 const BUNDLE_BYTES_MIN = 4 << 10;
 
 /**
- * [LINK-43] The limit on a client's bytes in flight.
+ * The limit on a client's bytes in flight.
  * It follows the rate of receipts, as the window of FAST TCP does (Wei and others, 2006).
  */
 export class ByteWindow {
@@ -48,13 +51,13 @@ const HALVING_MS = 2_000;
  * Without this quick signal the shares oscillate.
  */
 const HALVING_QUEUED = 4;
-/** [LINK-46] The halvings for a bundle that a member refused, or kept for too long. */
+/** The halvings for a bundle that a member refused, or kept for too long. */
 const FAULT_HALVINGS = { refused: 1, kept: 8 } as const;
 /** Limits the blame, so that a member that has recovered is tried again. */
 const HALVINGS_MAX = 16;
 
 /**
- * [LINK-45] Divides bundles among the members. A session is ordered in sequence, so a slow member delays the receipts
+ * Divides bundles among the members. A session is ordered in sequence, so a slow member delays the receipts
  * of all others too. Therefore only the wait for the oldest bundle counts.
  * The shares settle when the client waits equally long for each member.
  */

@@ -60,7 +60,7 @@ export interface InFlight {
   sentOn: number[];
   /** The bytes that were in flight before this bundle. */
   bytesAhead: number;
-  /** [LINK-45] The member that got the bundle in place of the usual targets. */
+  /** The member that got the bundle in place of the usual targets. */
   carrier: ReplicaConnection | null;
   /** True while the bundle waits for a member's uplink, and false afterwards. Null if it never did. */
   isQueued: boolean | null;

@@ -1,4 +1,4 @@
-// Chooses a near member to send to, in place of a far primary (LINK-47, LINK-48).
+// Chooses a near member to send to, in place of a far primary.
 //
 // A bundle that goes to the primary needs five delays: there, three rounds, and back. A member beside the client saves
 // the last one, because it sees the decision itself.
@@ -13,7 +13,7 @@
 
 import type { Settings } from '../options.ts';
 
-/** [LINK-48] In units of the time through the primary: the limits for the mean of the receipts, and for one bundle. */
+/** In units of the time through the primary: the limits for the mean of the receipts, and for one bundle. */
 const MEAN_MAX = 1.25;
 const WAIT_MAX = 2;
 
@@ -35,7 +35,7 @@ export class Nearest<Member extends Measured> {
     this.#settings = settings;
   }
 
-  /** [LINK-47] Chooses a member if one is much nearer than the primary, through which receipts take `directMs` now. */
+  /** Chooses a member if one is much nearer than the primary, through which receipts take `directMs` now. */
   choose(primary: Member, members: readonly Member[], directMs: number, now: number): void {
     if (now < this.#pause.until) return;
     let limitMs = ((primary.distanceMs ?? 0) - this.#settings.nearMs) / 2;
@@ -48,7 +48,7 @@ export class Nearest<Member extends Measured> {
   }
 
   /**
-   * [LINK-48] Gives the member up if it has failed.
+   * Gives the member up if it has failed.
    * Receipts take `meanMs`, and the oldest bundle has waited for `waitedMs`.
    */
   judge(meanMs: number, waitedMs: number, now: number): void {

@@ -62,7 +62,7 @@ const retryDoublingsMax = 4;
  */
 const fullRetryEvery = 3;
 /**
- * [LINK-43] [LINK-45] In units of `retryMs`:
+ * In units of `retryMs`:
  * how long links count as full after a member has said so, and the longest patience then.
  */
 const fullRetries = 16;
@@ -277,7 +277,7 @@ export class Pipeline {
   }
 
   /**
-   * [LINK-47] Looks for a near member after a receipt from the primary.
+   * Looks for a near member after a receipt from the primary.
    * Raft's followers hear of decisions from the leader, so they save nothing.
    */
   #chooseNearest(from: ReplicaConnection, ms: number, now: number): void {
@@ -287,7 +287,7 @@ export class Pipeline {
     if (this.#nearest.member !== null) soon(() => this.retarget());
   }
 
-  /** [LINK-48] If the near member has failed, the primary gets all bundles at once. */
+  /** If the near member has failed, the primary gets all bundles at once. */
   #judgeNearest(now: number): void {
     if (this.#nearest.member === null) return;
     this.#nearest.judge(this.#latency.meanMs, now - (this.#oldest()?.sentAt ?? now), now);
@@ -298,7 +298,7 @@ export class Pipeline {
     return now - this.#fullAt < fullRetries * this.#world.settings.retryMs;
   }
 
-  /** [LINK-45] Returns the members over which bundles are spread now. None if bundles go to the targets. */
+  /** Returns the members over which bundles are spread now. None if bundles go to the targets. */
   #possibleCarriers(now: number): ReplicaConnection[] {
     const { chain, connections, settings } = this.#world;
     if (!this.#areLinksFull(now) || !isByzantine(chain.document.protocol)) return [];
@@ -349,7 +349,7 @@ export class Pipeline {
     this.#retryAt = now + this.#patienceMs(this.#world.settings.retryMs);
   }
 
-  /** [LINK-45] Returns the larger of `leastMs` and the time that a receipt may take now. */
+  /** Returns the larger of `leastMs` and the time that a receipt may take now. */
   #patienceMs(leastMs: number): number {
     const { chain, settings } = this.#world;
     const { usualMs } = this.#latency;
@@ -386,7 +386,7 @@ export class Pipeline {
       this.#doubts.expire(bundle);
     }
     this.#doubts.tick(now);
-    // [LINK-45] On full links a retry would only add copies.
+    // On full links a retry would only add copies.
     const mayRetry = !this.#areLinksFull(now) || this.#oldest()?.mayBeLost === true;
     if (mayRetry && now >= this.#retryAt) this.#retry(now);
     else if (now >= this.#watchedAt + this.#patienceMs(this.#world.settings.escalateMs)) this.#escalate(now);
@@ -411,7 +411,7 @@ export class Pipeline {
   }
 
   /**
-   * [LINK-46] Gives all bundles of the oldest bundle's carrier to one other member.
+   * Gives all bundles of the oldest bundle's carrier to one other member.
    * Returns false if there is no such member.
    */
   #move({ carrier, sentOn }: InFlight, now: number): boolean {
@@ -464,7 +464,7 @@ export class Pipeline {
     const bundle = this.#flight.get(keyOf(digest));
     if (bundle === undefined) return;
     if (connection === bundle.carrier && code !== 'pooled' && code !== 'known' && code !== 'queued') {
-      // [LINK-46] The targets get the bundle, and their answer counts as if there had been no carrier.
+      // The targets get the bundle, and their answer counts as if there had been no carrier.
       this.#carriers.failed(connection, 'refused');
       bundle.carrier = null;
       this.retarget();
@@ -472,7 +472,7 @@ export class Pipeline {
     if (code === 'busy' || lacksRoom(code)) return this.#pause(connection, bundle, true);
     switch (code) {
       case 'queued':
-        // [LINK-43] It counts once for each bundle, so that no member can keep a waiting client patient for ever.
+        // It counts once for each bundle, so that no member can keep a waiting client patient for ever.
         if (bundle.isQueued !== null || !(connection === bundle.carrier || this.#targets().includes(connection)))
           return;
         bundle.isQueued = true;
@@ -490,7 +490,7 @@ export class Pipeline {
         // The replica lacks an earlier bundle, even if it admitted that one. Retransmit all in order, after a pause.
         for (const earlier of this.#flight.values()) forget(earlier, connection.serial);
         if (this.#targets().includes(connection)) {
-          // [LINK-46] The primary has no room for early bundles.
+          // The primary has no room for early bundles.
           this.#gapAt = performance.now();
           for (const each of this.#flight.values()) each.carrier = null;
         }

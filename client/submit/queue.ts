@@ -203,7 +203,7 @@ export class SubmitQueue {
 }
 
 /**
- * [LINK-43] Removes the first transactions from the batch, and returns them.
+ * Removes the first transactions from the batch, and returns them.
  * Returns the batch itself if nothing would be left.
  */
 function cut(batch: QueuedBundle, bytesWanted: number): QueuedBundle {

@@ -422,7 +422,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     // [LINK-35] A refusal would make the client send the bundle again. A socket that is not read would look dead to it.
     this.#queued.set(key, { bundle, epoch: replica.document.epoch });
     uplink.join(this);
-    this.#answer(bundle.digest, 'queued'); // LINK-43
+    this.#answer(bundle.digest, 'queued');
   }
 
   /** [LINK-34] True for a control or grant transaction, unless it must follow a queued bundle of its session. */

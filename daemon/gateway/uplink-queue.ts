@@ -27,7 +27,7 @@ const BACKLOG_SECONDS = 0.1;
 /** How often a full uplink is checked for room. */
 const CHECK_MS = 5;
 /**
- * [LINK-31] The least gap between paced bundles, for each member.
+ * The least gap between paced bundles, for each member.
  * Every replica then checks at most 400 of them in a second, for each key.
  */
 const GAP_MS_PER_MEMBER = 2.5;
@@ -86,7 +86,7 @@ export class UplinkQueue {
   }
 
   /**
-   * [LINK-30] The size for a new bundle, in bytes.
+   * The size for a new bundle, in bytes.
    * A link that is not full yet may still be thin, so the backlog limits the size then.
    */
   get bundleBytes(): number {
@@ -97,7 +97,7 @@ export class UplinkQueue {
   }
 
   /**
-   * [LINK-31] Returns the least time between two paced bundles, in ms.
+   * Returns the least time between two paced bundles, in ms.
    * Infinity if links are short of room, since small bundles waste it.
    */
   gapMs(members: number): number {
@@ -118,7 +118,7 @@ export class UplinkQueue {
     this.#senders.leave(sender);
   }
 
-  /** [LINK-30] Fills the backlog. The core takes these bundles in its next step, which comes before the next run. */
+  /** Fills the backlog. The core takes these bundles in its next step, which comes before the next run. */
   #run(): void {
     const { waitingBytes = 0, bundleBytes = 1, bytesPerSecond = 0 } = this.#replica.uplink?.() ?? {};
     let room = Math.max(bundleBytes, BACKLOG_SECONDS * bytesPerSecond) - waitingBytes;

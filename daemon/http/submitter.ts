@@ -13,8 +13,8 @@
 //
 // Eight bundles may be in flight, and more if they are full. That suits short paths and full uplinks, which need few
 // and large bundles. On a long path a light load would wait for one of the eight to land, so further bundles are
-// *paced*: one leaves in each gap (LINK-31). Only distance earns them, because their number follows the shortest
-// flight, which has met no queue.
+// *paced*: one leaves in each gap. Only distance earns them, because their number follows the shortest flight, which
+// has met no queue.
 //
 // Example: four members, and a shortest flight of 200 ms. A bundle may leave every 10 ms, and 40 may be in flight.
 
@@ -39,11 +39,11 @@ import type { Submission } from './submission.ts';
 
 /** Bundles in flight that need not be full. Later requests wait, and so share a signature. */
 const flightsUsual = 8;
-/** [LINK-31] Paced bundles in flight. Each one has a session, which takes an entry in every replica's table. */
+/** Paced bundles in flight. Each one has a session, which takes an entry in every replica's table. */
 const flightsPacedMax = 64;
-/** [LINK-31] Pacing goes on while flights take up to this many times as long as the shortest. */
+/** Pacing goes on while flights take up to this many times as long as the shortest. */
 const pacedSlack = 2;
-/** [LINK-30] Small bundles on a long path need this many to keep the uplink busy. */
+/** Small bundles on a long path need this many to keep the uplink busy. */
 const flightsMax = 256;
 /** Keeps large bundles within this replica's part of the pools. */
 const flightBytesMax = 16 << 20;
@@ -155,7 +155,7 @@ export class Submitter implements ReceiptWaiter, BundleSender {
   readonly #byDigest = new Map<string, Session>();
   readonly #queue: RequestQueue<OpenJob>;
   readonly #urgent: RequestQueue<OpenJob>;
-  /** [LINK-31] The shortest flight since the last lone one, and when the last bundle left. */
+  /** The shortest flight since the last lone one, and when the last bundle left. */
   #shortestMs = 0;
   #sentAt = 0;
   #gapTimer: NodeJS.Timeout | undefined;
@@ -182,7 +182,7 @@ export class Submitter implements ReceiptWaiter, BundleSender {
   submit({ transactions, bundleBytes }: Submission, from: string, limitMs: number): Job | Refused {
     if (this.#draining) return { refused: 'draining' };
     const address = isSelfAuthorised({ transactions }) ? URGENT : from;
-    // [LINK-33] After this time, the queue has become short enough.
+    // After this time, the queue has become short enough.
     const excessMs = this.#queueOf(address).waitMs(address) - queuedPartMax * limitMs;
     if (excessMs > 0) return { refused: 'busy', retryAfterSeconds: Math.ceil(excessMs / 1000) };
     if (!this.#parts.shares.hasRoom(address)) return { refused: 'busy' };
@@ -339,7 +339,7 @@ export class Submitter implements ReceiptWaiter, BundleSender {
       this.#gapTimer = setTimeout(() => this.#fill(), Math.max(1, Math.ceil(waitMs))).unref();
   }
 
-  /** [LINK-31] Returns when a paced bundle may leave. Infinity if it must wait until another one has landed. */
+  /** Returns when a paced bundle may leave. Infinity if it must wait until another one has landed. */
   #pacedAt(): number {
     const spanMs = pacedSlack * this.#shortestMs;
     const gapMs = Math.max(this.#parts.uplink.gapMs(this.#replica.document.members.length), spanMs / flightsPacedMax);
@@ -355,7 +355,7 @@ export class Submitter implements ReceiptWaiter, BundleSender {
     return queued - this.#queue.bytes;
   }
 
-  /** [LINK-30] True if one more bundle of this size may be in flight. */
+  /** True if one more bundle of this size may be in flight. */
   #mayFly(bundleBytes: number): boolean {
     if (this.#byDigest.size < flightsUsual || this.#parts.now() >= this.#pacedAt()) return true;
     const [oldest] = this.#byDigest.values();

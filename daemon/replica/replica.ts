@@ -103,7 +103,7 @@ export class Replica implements PeerEvents {
 
   readonly #inbox: FrameInbox;
   readonly #shares: PeerShares | undefined;
-  /** [SHARE-5] The peers that were last reported as throttled, and when. */
+  /** The peers that were last reported as throttled, and when. */
   #reported = { peers: [] as readonly ReplicaId[], at: Number.NEGATIVE_INFINITY };
   readonly #uplinks: UplinkWatch;
   readonly #loop: Loop<Bytes>;
@@ -316,7 +316,7 @@ export class Replica implements PeerEvents {
     this.#setAlarm();
   }
 
-  /** [SHARE-5] Updates the gauges of throttled peers and of the uplink, at most once in `reportMs`. */
+  /** Updates the gauges of throttled peers and of the uplink, at most once in `reportMs`. */
   #reportLoad(): void {
     const { meter, logger, clock } = this.#parts;
     if (clock.now() - this.#reported.at < SHARE_LIMITS.reportMs) return;
@@ -454,7 +454,7 @@ export class Replica implements PeerEvents {
   }
 
   /**
-   * [PLACE-6] Gives up the lead.
+   * Gives up the lead.
    * Returns the primary's names before and after, when another member leads, or else after four view timeouts.
    */
   async transferLeadership(): Promise<{ before: string | null; after: string | null }> {

@@ -40,7 +40,7 @@ export type ReplicaCause =
   | About<'draining'>
   /** Two processes use this member's key at once. `addresses` are their IP addresses. */
   | (About<'duplicate-process'> & { readonly addresses: readonly string[] })
-  /** [SHARE-5] These peers ask for more than their share of this replica's time. */
+  /** These peers ask for more than their share of this replica's time. */
   | About<'throttled'>
   /** The uplinks of these members stay full. This limits the rate, and is no fault. */
   | About<'uplink-full'>

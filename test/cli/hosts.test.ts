@@ -128,7 +128,7 @@ t.test("root leaves only files of the node's user", { skip }, async (t) => {
   t.match(await synod(['doctor', node, '--timeout', '100ms']), { code: 1, stdout: /chown -R 54321 .*tokens\/ops/ });
 });
 
-t.test('[REC-26] a hidden link in a backup does not lead root to another file', async (t) => {
+t.test('a hidden link in a backup does not lead root to another file', async (t) => {
   const dir = testdir(t);
   const { node } = await newNode(dir);
   const victim = join(dir, 'victim');

@@ -19,7 +19,7 @@ const filesIn = (folder: string) =>
     .filter((entry) => entry.isFile())
     .map(({ parentPath, name }) => [join(parentPath, name), readFileSync(join(parentPath, name), 'hex')]);
 
-t.test('[REC-26] a backup without its list of hashes is not restored', async (t) => {
+t.test('a backup without its list of hashes is not restored', async (t) => {
   await run('backup', 'net/node-0', '--out', 'copy');
   rmSync(join(cwd, 'copy/data/backup.json'));
   t.match(await run('restore', 'copy', '--to', 'back'), { stderr: /backup\.json is missing.*\[backup-damaged\]/ });

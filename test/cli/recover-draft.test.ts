@@ -37,7 +37,7 @@ t.test('[REC-21] a receipt counts in a PBFT epoch of a chain that began with Raf
   t.notMatch(stdout, 'ignored');
 });
 
-t.test('[REC-35] a crash-fault network is told that it has no recovery', async (t) => {
+t.test('a crash-fault network is told that it has no recovery', async (t) => {
   const cwd = testdir(t);
   await synod(['init', 'net', '--unencrypted', '--protocol', 'raft'], { cwd });
   const { stderr } = await synod(['recover', 'freeze', 'net/node-0', '--plan'], { cwd });

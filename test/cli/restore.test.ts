@@ -43,14 +43,14 @@ const unsigned = world.blocks.map((each) => ({
   certificate: { ...each.certificate, signatures: each.certificate.signatures.slice(1) },
 }));
 
-t.test('[REC-27] a log is as long as its description says, and a quorum has signed it', async (t) => {
+t.test('a log is as long as its description says, and a quorum has signed it', async (t) => {
   const dir = testdir(t);
   t.equal(await checkHistory(await history(join(dir, 'true'))), 'blocks 1 to 3');
   await t.rejects(checkHistory(await history(join(dir, 'short'), world.blocks, 9)), /ends at block 3, not at 9/);
   await t.rejects(checkHistory(await history(join(dir, 'weak'), unsigned)), /no quorum has certified block 3/);
 });
 
-t.test('[REC-25] with `pruneWithoutSnapshots`, the check accepts a pruned log without a state', async (t) => {
+t.test('with `pruneWithoutSnapshots`, the check accepts a pruned log without a state', async (t) => {
   const pruned = new EpochWorld().idle(2);
   const after = pruned.checkpoint();
   const found = await history(testdir(t), pruned.idle(1).blocks.slice(2), 3, after);
@@ -58,7 +58,7 @@ t.test('[REC-25] with `pruneWithoutSnapshots`, the check accepts a pruned log wi
   t.match(await checkHistory({ ...found, app: 'unused', pruneWithoutSnapshots: true }), /NOT the application's state/);
 });
 
-t.test("[REC-29] neither blocks nor a state are taken on another member's word", async (t) => {
+t.test("neither blocks nor a state are taken on another member's word", async (t) => {
   const cwd = testdir(t);
   const write = (name: string, value: object) => writeFileSync(join(cwd, name), JSON.stringify(value));
   mkdirSync(join(cwd, 'own/data'), { recursive: true });

@@ -31,7 +31,7 @@ function flood(window: ByteWindow, bytesPerMs: number, pathMs: number) {
   return { used: committed / (now * bytesPerMs), waitMs };
 }
 
-t.test('LINK-43: the window fills any link, and queues for about a second', async (t) => {
+t.test('the window fills any link, and queues for about a second', async (t) => {
   const window = new ByteWindow();
   // One window meets all of these in turn: the link gets thinner and wider, and the path longer.
   for (const [bytesPerMs, pathMs] of [
@@ -46,7 +46,7 @@ t.test('LINK-43: the window fills any link, and queues for about a second', asyn
   }
 });
 
-t.test('LINK-45: the shares of the members follow their links', async (t) => {
+t.test('the shares of the members follow their links', async (t) => {
   const members = [1, 1, 0.25, 1].map((rate, id) => ({ id, bytesPerMs: 800 * rate, freeAt: 0 }));
   type Member = (typeof members)[number];
   const carriers = new Carriers<Member>();
@@ -70,7 +70,7 @@ t.test('LINK-45: the shares of the members follow their links', async (t) => {
 
   const picks = () => range(1, 100).filter(() => carriers.pick(members, 40_000)?.id === 0).length;
   carriers.failed(members[0]!, 'kept');
-  t.ok(picks() <= 1, 'LINK-46: a member that failed gets almost nothing');
+  t.ok(picks() <= 1, 'a member that failed gets almost nothing');
   for (const member of members.slice(1)) carriers.waited(member, 16_000, members);
   t.ok(picks() >= 10, 'until the client has waited as long for the others');
 });
@@ -96,7 +96,7 @@ const names = range(1, 200).map((number) => String(number).padEnd(1_000));
 const submitAll = (client: Client) => Promise.all(names.map((name) => client.submit(text(name))));
 const counts = (replicas: readonly Replica[]) => replicas.map(({ submitted }) => submitted.length);
 
-t.test('LINK-43, LINK-45: only on full links, small bundles go to all members, once and in order', async (t) => {
+t.test('only on full links, small bundles go to all members, once and in order', async (t) => {
   const { log, replicas, connect } = await cluster(t);
   log.keepsEarly = true;
   const client = await connect();
@@ -114,7 +114,7 @@ t.test('LINK-43, LINK-45: only on full links, small bundles go to all members, o
   t.equal(log.blocks.at(-1)?.bundles[0]?.transactions.length, 50, "the caller's bundle is not cut");
 });
 
-t.test('LINK-43: a client sends no more than its window', async (t) => {
+t.test('a client sends no more than its window', async (t) => {
   const { log, replicas, connect } = await cluster(t);
   log.automatic = false;
   const client = await connect({ bundleTransactionsMax: 20 });
@@ -126,7 +126,7 @@ t.test('LINK-43: a client sends no more than its window', async (t) => {
   await all;
 });
 
-t.test('LINK-45: a bundle that waits for a full uplink is not copied', async (t) => {
+t.test('a bundle that waits for a full uplink is not copied', async (t) => {
   const { log, replicas, connect } = await cluster(t);
   const client = await connect({ escalateMs: 1, headIntervalMs: 1 });
   await fill(replicas, client);
@@ -140,7 +140,7 @@ t.test('LINK-45: a bundle that waits for a full uplink is not copied', async (t)
 });
 
 for (const code of ['queued', 'pooled', 'sequence-gap', 'busy', 'expired'] as const)
-  t.test(`LINK-46: the client gets past a member that answers ${code} and keeps the bundles`, async (t) => {
+  t.test(`the client gets past a member that answers ${code} and keeps the bundles`, async (t) => {
     const { log, replicas, connect } = await cluster(t);
     log.keepsEarly = true;
     const client = await connect(code === 'queued' || code === 'pooled' ? { retryMs: 100, escalateMs: 100 } : {});
@@ -150,7 +150,7 @@ for (const code of ['queued', 'pooled', 'sequence-gap', 'busy', 'expired'] as co
     t.same(mine(log), ['first', ...names]);
   });
 
-t.test('LINK-46: if the members refuse early bundles, all bundles go to the primary', async (t) => {
+t.test('if the members refuse early bundles, all bundles go to the primary', async (t) => {
   const { log, replicas, connect } = await cluster(t);
   const client = await connect();
   await fill(replicas, client);

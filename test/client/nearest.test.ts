@@ -11,7 +11,7 @@ t.setTimeout(0);
 const settings = { nearMs: 20, suspicionMs: 60_000 };
 const at = (distanceMs: number | null, trusted = true) => ({ distanceMs, trusted });
 
-t.test('LINK-47: the nearest trusted member is chosen, unless the primary is about as near', async (t) => {
+t.test('the nearest trusted member is chosen, unless the primary is about as near', async (t) => {
   const chosen = (primary: ReturnType<typeof at>, ...others: ReturnType<typeof at>[]) => {
     const nearest = new Nearest(settings);
     nearest.choose(primary, [primary, ...others], 300, 0);
@@ -24,7 +24,7 @@ t.test('LINK-47: the nearest trusted member is chosen, unless the primary is abo
   t.equal(chosen(at(null), at(0.1)), undefined, 'the primary is not measured yet');
 });
 
-t.test('LINK-48: a member that is slow, silent or gone is given up, for longer each time', async (t) => {
+t.test('a member that is slow, silent or gone is given up, for longer each time', async (t) => {
   const primary = at(100);
   const near = at(2);
   const nearest = new Nearest(settings);
@@ -44,7 +44,7 @@ t.test('LINK-48: a member that is slow, silent or gone is given up, for longer e
   t.same([360_999, 361_000].map(isChosenAt), [false, true], 'after good service the pause is short again');
 });
 
-t.test('LINK-47, LINK-48: a client leaves a far primary, and returns if the near member drops bundles', async (t) => {
+t.test('a client leaves a far primary, and returns if the near member drops bundles', async (t) => {
   const { log, replicas, connect } = await cluster(t);
   const primary = replicas[0]!;
   const near = replicas[2]!;
@@ -67,7 +67,7 @@ t.test('LINK-47, LINK-48: a client leaves a far primary, and returns if the near
   t.ok(primary.submitted[0]?.sequence === 1 && near.submitted[0]!.sequence > 1, 'the primary is measured first');
 });
 
-t.test('LINK-47: a near member that serves well gets the bundles, until the view changes', async (t) => {
+t.test('a near member that serves well gets the bundles, until the view changes', async (t) => {
   const { log, replicas, events, connect } = await cluster(t);
   const primary = replicas[0]!;
   const near = replicas[2]!;

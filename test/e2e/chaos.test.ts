@@ -159,7 +159,7 @@ tap.test(
       const backup = join(stage.directory, 'backup');
       t.match(await synod(['backup', join(home, 'config.json'), '--out', backup]), { code: 0 }, 'of a running replica');
       const live = await synod(['backup', join(home, 'config.json'), '--out', `${backup}-live`, '--check']);
-      t.match(live, { code: 0, stdout: /would restore/ }, 'REC-25: also with a log that is being written');
+      t.match(live, { code: 0, stdout: /would restore/ }, 'also with a log that is being written');
       await stage.kill(patient);
       rmSync(data, { recursive: true });
       cpSync(join(backup, 'data'), data, { recursive: true });

@@ -15,7 +15,7 @@ t.setTimeout(0);
 
 for (const protocol of ['pbft', 'raft'] as const)
   t.test(
-    `[PLACE-6] ${protocol}: the leader transfers leadership on its operator's command, and keeps running`,
+    `${protocol}: the leader transfers leadership on its operator's command, and keeps running as a member of the network`,
     async (t) => {
       const directory = join(testdir(t), 'net');
       // Long enough that a busy machine causes no timeout.

@@ -121,7 +121,7 @@ class World {
 const forward = (bundles: readonly SignedBundle[]): ReplicaMessage => ({ kind: 'forward', bundles });
 const nonce = new Uint8Array(32);
 
-t.test('[SHARE-1] [SHARE-2] [SHARE-5] a member that floods gets its share, whatever it sends', async (t) => {
+t.test('[SHARE-1] [SHARE-2] a member that floods gets its share, whatever it sends', async (t) => {
   const floods: Record<string, (world: World) => ReplicaMessage> = {
     'proposals for a later view': ({ solo }) => proposal(solo.block(), 5),
     'votes for a later view': ({ solo }) => vote('prepare', solo.block(), 5),

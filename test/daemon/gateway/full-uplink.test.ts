@@ -83,7 +83,7 @@ async function settled({ replica }: World): Promise<number> {
   return replica.submitted.length;
 }
 
-t.test('[LINK-30] HTTP: a full uplink gets a short backlog of small bundles', async (t) => {
+t.test('HTTP: a full uplink gets a short backlog of small bundles', async (t) => {
   let now = 0;
   const here = await world(t, { now: () => now });
   const { replica } = here;
@@ -113,7 +113,7 @@ function settledAt({ replica, gateway }: World): true | undefined {
   return isFree || undefined;
 }
 
-t.test('LINK-30: bundles are small if the uplink is full, or this replica sends them to all members', async (t) => {
+t.test('bundles are small if the uplink is full, or this replica sends them to all members', async (t) => {
   const sizeAt = (load: object) => new UplinkQueue({ uplink: () => ({ ...thin, ...load }) }).bundleBytes;
   t.same([sizeAt({}), sizeAt({ isFull: false, isOffering: true }), sizeAt({ isFull: false })], [3_500, 3_500, 10_000]);
 });
@@ -141,7 +141,7 @@ t.test('[LINK-32] addresses get equal bytes of the queue, and senders of the upl
   t.ok(Math.abs(sent.get(1_000)! - sent.get(50_000)!) <= 55_000, JSON.stringify([...sent]));
 });
 
-t.test('[LINK-33] HTTP: a request that would wait too long is refused at once, with the time to retry', async (t) => {
+t.test('HTTP: a request that would wait too long is refused at once, with the time to retry', async (t) => {
   let now = 0;
   const here = await world(t, { now: () => now });
   const send = fill(here.replica);
@@ -195,7 +195,7 @@ t.test('[LINK-35] the gateway holds bundles in order, without a refusal, and cli
   t.same(
     busy.queued.map(({ digest }) => [...digest]),
     many.map(({ digest }) => [...digest]),
-    'LINK-43: each is reported as queued, once',
+    'each is reported as queued, once',
   );
   // Another member has had this one ordered.
   await replica.decide([[many[0]!]]);

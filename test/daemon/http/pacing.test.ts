@@ -52,7 +52,7 @@ const shapeOf = (times: readonly number[]) => ({
   gaps: [...new Set(times.slice(8).map((ms, i) => ms - times[i + 7]!))],
 });
 
-t.test('LINK-31: the number of bundles follows the path, and they leave evenly', async (t) => {
+t.test('the number of bundles follows the path, and they leave evenly', async (t) => {
   const shape = async (...args: [number[], Partial<UplinkLoad>?]) => shapeOf(await pacedAfter(t, ...args));
   t.same(await shape([30]), { flights: 8, gaps: [] }, 'a short path');
   t.same(await shape([200]), { flights: 40, gaps: [10] });
@@ -62,7 +62,7 @@ t.test('LINK-31: the number of bundles follows the path, and they leave evenly',
   t.same(await shape([200], { isOffering: true }), { flights: 8, gaps: [] }, 'links without room');
 });
 
-t.test('LINK-31: a waiting request leaves after the gap, although nothing else happens', async (t) => {
+t.test('a waiting request leaves after the gap, although nothing else happens', async (t) => {
   const { clock, replica, request, fly } = await start(t);
   await fly(200);
   for (let i = 0; i < 10; i++) await request();
@@ -72,7 +72,7 @@ t.test('LINK-31: a waiting request leaves after the gap, although nothing else h
   t.equal(replica.submitted[8]?.transactions.length, 2);
 });
 
-t.test('LINK-31: a queue is no distance', async (t) => {
+t.test('a queue is no distance', async (t) => {
   const { clock, replica, request, fly } = await start(t);
   await fly(30);
   await request();

@@ -1067,7 +1067,7 @@ t.test('[SHARE-1] a peer pays for the blocks that it fetches, and for each new c
   t.match(
     diagnose(report).causes.find(({ code }) => code === 'throttled'),
     { who: [2] },
-    'SHARE-5: it is named',
+    'the throttled peer is named',
   );
 });
 

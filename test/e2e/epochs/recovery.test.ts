@@ -113,7 +113,7 @@ t.test(
     step(t, 'the network runs again, for users who accept the recovery');
     for (const name of four) start(name);
     await inEpoch(2, four);
-    // [REC-36]
+    // A host that has not accepted the recovery is told so.
     for (const command of [['submit', 'seven'], ['status'], ['why']])
       t.match(await synod(...command, '--network', 'net'), { code: 1, stderr: /\[recovery-unknown\]\n.*accept HASH/ });
     t.match(await synod('restore', 'backup/node-1', '--to', 'elsewhere'), {

@@ -78,7 +78,7 @@ t.test('a ledger comes back from its backups', async (t) => {
     ok('backup', 'net/node-2', '--out', 'backup/node-2'),
     ok('backup', 'net/node-3', '--out', 'backup/node-3', '--check'),
   ]);
-  t.match(old.stdout, /and the application's certified state at height 4\d/, 'REC-25');
+  t.match(old.stdout, /and the application's certified state at height 4\d/);
   t.match(plain.stdout, /without its log and its application's state/);
   t.match(whole.stdout, /blocks 1 to .* builds its state again .* would restore/);
 
@@ -94,7 +94,7 @@ t.test('a ledger comes back from its backups', async (t) => {
   t.match((await ok(...rotate, '--check')).stdout, /'s certified state.* would restore/, 'under load');
   isBusy = false;
   await load;
-  t.same(readdirSync(path('backup/node-0')), ['backup-000002'], 'REC-28');
+  t.same(readdirSync(path('backup/node-0')), ['backup-000002'], 'only the newest backup is kept');
   const newest = 'backup/node-0/backup-000002/data';
   const manifest = readManifest(path(newest))!;
 
@@ -102,9 +102,9 @@ t.test('a ledger comes back from its backups', async (t) => {
   cpSync(path('backup/node-1'), path('forged'), { recursive: true });
   const chunk = path('forged/data/app/1');
   writeFileSync(chunk, readFileSync(chunk, 'utf8').replace('"count":', '"count":1'));
-  t.match(await synod('restore', 'forged', '--to', 'nowhere'), { stderr: /data\/app .*\[backup-damaged\]/ }, 'REC-26');
+  t.match(await synod('restore', 'forged', '--to', 'nowhere'), { stderr: /data\/app .*\[backup-damaged\]/ });
   await writeManifest(path('forged/data'), readManifest(path('forged/data'))!, []);
-  t.match(await synod('backup', '--check', 'forged'), { code: 3, stderr: /\[backup-unproven\]/ }, 'REC-27');
+  t.match(await synod('backup', '--check', 'forged'), { code: 3, stderr: /\[backup-unproven\]/ });
   const forged = await ownFilesOf(path('forged'));
   await t.rejects(checkSnapshot(forged, path('forged')), /not the confirmed one/, 'the check of every backup');
 
@@ -119,7 +119,7 @@ t.test('a ledger comes back from its backups', async (t) => {
   await Promise.all(names.map(net.stop));
   t.match(await synod('app', 'set-aside', 'net/node-2'), { stderr: /\[app-no-source\]/ }, 'nobody answers');
   t.match(await synod('backup', 'net/node-1', '--out', 'x', '--with-log'), { stderr: /\[backup-without-state\]/ });
-  t.match((await ok('backup', 'net/node-2', '--out', 'stopped', '--check')).stdout, /'s certified state/, 'REC-25');
+  t.match((await ok('backup', 'net/node-2', '--out', 'stopped', '--check')).stdout, /'s certified state/);
   t.match(await synod('app', 'set-aside', 'net/node-1', '--from', 'backup/node-1'), { stderr: /\[app-no-source\]/ });
   await ok('app', 'set-aside', 'net/node-1', '--from', 'stopped');
   start('node-1');
@@ -136,7 +136,7 @@ t.test('a ledger comes back from its backups', async (t) => {
     names.map(async (name) => {
       rmSync(path('net', name), { recursive: true });
       const { stdout } = await ok('restore', `backup/${name}`, '--to', `net/${name}`, '--new-key', '--history', newest);
-      t.match(stdout, `every block after ${last} is lost`, 'REC-29 REC-30');
+      t.match(stdout, `every block after ${last} is lost`);
       await ok('recover', 'freeze', `net/${name}`, '--out', `${name}.memory`);
     }),
   );

@@ -198,7 +198,7 @@ t.test('[REC-22] [REC-23] what a verifier believes on either side of a recovery'
   }
 });
 
-t.test('[REC-31] [REC-35] the block that began an epoch is a base, also twice in a row', async (t) => {
+t.test('[REC-31] the block that began an epoch is a base, also twice in a row', async (t) => {
   const world = new EpochWorld();
   world.idle(3).end({ changes: [rekey('a', 'a2')], by: abc, joins: { a2: 0 } });
   const first = world.links[0]!;
