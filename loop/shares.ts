@@ -1,5 +1,5 @@
-// Gives each peer a fair share of this replica's event loop, disk and uplink (SHARE-1 to SHARE-4, ADR 24). A faulty
-// member could otherwise slow the chain with valid messages that nobody needs. Crash-fault mode has no shares.
+// Gives each peer a fair share of this replica's event loop, disk and uplink (SHARE-1 to SHARE-4). A faulty member
+// could otherwise slow the chain with valid messages that nobody needs. Crash-fault mode has no shares.
 //
 // Each peer has two accounts of time, one for votes and one for bulk data. Work that ordering needs is free, and the
 // protocol limits how much of it a peer can cause. All other work is timed, and charged to the peer that caused it.
@@ -15,6 +15,12 @@
 // The bodies of bundles (batches of transactions) are paid in advance, because nobody knows yet whether they will be
 // ordered. A backup refunds a body when it is decided. The primary chooses whose bodies are ordered, so it refunds
 // nothing: it charges a sender only while another sender competes.
+//
+// Time is measured, because a list of prices or rates for each kind of message would miss the next expensive one. A
+// peer only waits, and is never punished, because an honest member that catches up looks like one that only asks. In
+// the same way, a member that forwards for many clients looks like one that makes its bundles up. So valid bundles
+// compete only with other bundles. SECURITY.md, "Limits of the shares", says what remains possible. The simulator has
+// the queues but no accounts, because work takes no time there.
 //
 // Example: with f = 1, a backup floods this busy replica with useless requests. The backup spends its credit of 250 ms,
 // and is throttled. From then on its bulk account earns 150 ms in a second, and a part of the price of the bundles that

@@ -8,9 +8,9 @@
 // decision takes longer. Each member executes block 101, signs the state, stores that it has signed, and pushes the
 // statement. One delay later the node has a quorum. If no user follows, the pushes end at height 180.
 //
-// A push is only a shortcut. If it is missing, late or wrong, the node asks that member.
-// A line holds only the first statement for each height that it has subscribed to.
-// A signature is checked only when a proof needs it.
+// A subscription is not permanent, because each pushed statement costs a signature and a durable write. A push is only
+// a shortcut. If it is missing, late or wrong, the node asks that member. A line holds only the first statement for
+// each height that it has subscribed to. A signature is checked only when a proof needs it.
 
 import { randomBytes } from 'node:crypto';
 import type { z } from 'zod';

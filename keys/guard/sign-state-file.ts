@@ -8,6 +8,14 @@
 //   the log is lost           The marks stay, and the key gives up the view whose votes depended on the log.
 //   the epoch is to be ended  For a recovery by operators, the epoch is frozen: the key never votes in it again.
 //
+// Undoing a quarantine is safe, because the guard signs nothing binding in quarantine. Both files must be the originals
+// (REC-8), since a copy would look valid for ever. The log has changed meanwhile, so the key gives up its view, as
+// after a lost log.
+//
+// A lost log needs no quarantine, because the marks and the lock are all that a view-change needs. Only the undecided
+// chain of the current view is lost. The next view-change carries the lock, and every later vote is at an unused
+// position (REC-6).
+//
 // Each change is one write under the file's lock. So it is atomic, and fails with `guard-locked` while the replica
 // runs.
 

@@ -10,6 +10,10 @@
 //   above the target  The window shrinks, by at most half of those bytes, but only after three late samples in a row.
 // The window never falls below what the thinnest supported uplink sends in 60 ms, so sending never stops.
 //
+// A sender cannot see the queues in its kernel and its routers, but it can see late acknowledgements. So the window
+// needs no setting. Each peer's delay is compared with that peer's own shortest round trip, so a far peer does not look
+// like a queue.
+//
 // Example: the base is 40 ms, so the target is 70 ms. In a full window, 100 KB are acknowledged after 75 ms. The queue
 // was 35 ms, half of the target, so the window grows by 50 KB.
 //

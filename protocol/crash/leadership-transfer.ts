@@ -6,8 +6,8 @@
 // rules, so a transfer cannot break safety.
 //
 // One thing differs from the dissertation. The leader steps down and reports that in its status, so followers answer
-// the successor like any candidate. If the message to the successor is lost, an election follows without the usual
-// timeout.
+// the successor like any candidate, and no flag in a vote request can unseat a leader. If the message to the successor
+// is lost, an election follows without the usual timeout.
 
 import { asReplicaId, type Millis, type ReplicaId } from '../base/types.ts';
 import { trailingBlocksMax } from '../engine/pacing.ts';

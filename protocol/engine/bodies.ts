@@ -1,4 +1,4 @@
-// Stores the bodies of undecided bundles, and exchanges them between replicas (BODY-1 to BODY-5, ADR 29). This is batch
+// Stores the bodies of undecided bundles, and exchanges them between replicas (BODY-1 to BODY-5). This is batch
 // dissemination; Castro, Practical Byzantine Fault Tolerance, 2001, section 5.1.5, calls it separate request
 // transmission. forward.ts decides when a member sends its bundles, and this file is the exchange itself.
 //
@@ -14,6 +14,15 @@
 // bundles it can propose by reference (pbft/propose.ts). The delays of the acknowledgements also measure the round
 // trips, and drive the send window (base/send-window.ts). A retransmission is only a reference, so a body travels again
 // only if the receiver says that it lacks the body.
+//
+// Bodies go first, and the timers start afterwards. A block of 512 KiB takes 2.5 s to reach three peers at 5 Mbit/s,
+// which is five view timeouts. But on full links ordering consists only of small messages, so no timeout must grow with
+// the size of a block. Narwhal does the same with certificates of availability, which synod does not need (see the
+// invariants). The price: an offer costs each peer two more signature checks and an answer, and a member serves its own
+// clients at only its uplink's rate divided by n-1.
+//
+// Crash-fault mode has no references in proposals, so its rate is that of the leader's uplink. References would need
+// another message and another recovery rule in each of five protocols.
 //
 // A peer's body goes through these states:
 //

@@ -10,7 +10,8 @@
 //                            fetching a checkpoint ──▶ fetching its 257 chunks
 //
 // A replica that is only a little behind first waits for two heartbeats, because the votes are probably on their way.
-// Apart from all this, the protocol can `want` one block by its hash, such as the base of a new view.
+// Votes also often arrive before their block, so fetching at once would double the traffic of every loaded cluster
+// (attack A6). Apart from all this, the protocol can `want` one block by its hash, such as the base of a new view.
 //
 // Invariants:
 //   - A peer's claim can cause a request, but never a decision. A fetched block needs a certificate that covers it, and

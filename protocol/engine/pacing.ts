@@ -9,6 +9,9 @@
 // the window. Only distance earns more blocks. Their number follows the round without queues, but the gap follows the
 // real round. So if processors or links fall behind, the rounds grow, and the blocks become fewer and larger.
 //
+// The price: a light load on long paths makes up to 100 blocks a second with four members, and each costs processor
+// time and disk space.
+//
 // Example: four members, a window of 8, and a round of 210 ms. Seven blocks are undecided, and one leaves every 30 ms.
 // A bundle (batch of transactions) waits for 15 ms on average. If the proposer's event loop is 20 ms late, the gap is
 // 80 ms.

@@ -20,6 +20,9 @@
 // promise of a member, and every member holds all that the set has chosen. The price: if the set has shrunk to one main
 // and that main fails, the chain waits for it.
 //
+// In the paper a command in the log changes the working set. Here the replicas record the set instead, because a block
+// has no room for such a command.
+//
 // Example: node-0 and node-1 are mains, and node-2 is the auxiliary. node-1 crashes while slot 7 is open. node-0 starts
 // a new ballot, and completes slot 7 with node-2. Both record a working set of node-0 alone, with the floor 7. node-2
 // forgets slot 7, and node-0 goes on alone.

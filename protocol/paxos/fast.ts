@@ -19,6 +19,9 @@
 // fast quorum, and that value has the most votes. The leader proposes the value with the most votes (`pick`), and so
 // does any later leader.
 //
+// In the paper a client proposes. Here its replica does, because a value needs a time and a proposer. So a client gains
+// nothing at the leader, or with three members.
+//
 // Example: of five replicas, four are a fast quorum. The leader sees two acceptances of A and one of B for slot 7. With
 // the two unseen acceptors A may have four, but B has three at most. So the leader proposes A. The bundles of B stay in
 // their replica's pool (mempool), and go into a later slot.

@@ -4,8 +4,10 @@
 // Only acceptances of the same ballot count together. A majority that has accepted one value in different ballots has
 // not chosen it, because a later ballot can still replace it.
 //
-// Acceptors tell every learner, so a value is learned one message delay after it was accepted. The learner stores
-// nothing on disk. If it misses acceptances, catch-up fetches the block (engine/catch-up.ts).
+// Acceptors tell every learner, so a value is learned one message delay after it was accepted. Unlike the paper's
+// distinguished learner, that costs n more small messages for each slot, and saves one delay for clients away from the
+// leader. The learner stores nothing on disk. If it misses acceptances, catch-up fetches the block
+// (engine/catch-up.ts).
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';

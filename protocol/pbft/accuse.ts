@@ -11,6 +11,9 @@
 // replica shows it the primary's signature (ACC-5). An honest voter holds the other signature, and completes the proof.
 // A replica with two conflicting votes sends them to the other members (ACC-6).
 //
+// A replica shows the signature at most once in a heartbeat, so finding such a primary can take two heartbeats (attack
+// A1). Accepted hashes in every status would also reveal the conflict, but a status would then grow with the window.
+//
 // Evidence always consists of two verified signatures of the culprit, so a liar cannot get an honest member accused.
 // Agreement does not depend on finding evidence. Evidence against the primary ends its view at once (view-change.ts).
 //

@@ -131,7 +131,7 @@ function pathTo(s: PbftState, view: ActiveView, certificate: Certificate): Block
   if (path !== 'apart') return path;
   // A faulty primary can send one replica valid view-changes that show less than those it sends to others. A later view
   // may then decide against this base.
-  // But a base cannot contradict a decision of its own view or an earlier one (ADR 1).
+  // But a base cannot contradict a decision of its own view or an earlier one (pbft.ts).
   const head = s.headCertificate;
   const wasDecidedBefore = head !== null && head.height >= s.chainState.height && head.view <= certificate.view;
   assert(!wasDecidedBefore, 'a prepared block extends what was decided before it: more than f replicas are faulty');

@@ -1,5 +1,5 @@
-// A backup's side of an outline (compact block): a proposal that names its bundles by their hashes (BODY-7, ADR 29).
-// The bodies of those bundles (batches of transactions) have usually arrived before, through engine/bodies.ts.
+// A backup's side of an outline (compact block): a proposal that names its bundles by their hashes (BODY-7). The bodies
+// of those bundles (batches of transactions) have usually arrived before, through engine/bodies.ts.
 //
 // The backup rebuilds the block from its store, checks it against the signed header, and then treats it as any
 // pre-prepare. It votes only for a whole block, so no rule of agreement depends on this file.

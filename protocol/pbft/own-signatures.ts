@@ -4,7 +4,7 @@
 //
 // The replica keeps upper bounds on the views and heights that it may have signed. chain.ts and new-view.ts compare
 // certificates and view-changes with those bounds. The check is no guarantee: a certificate holds only a quorum of the
-// signatures, and the replica may vote before it sees one (ADR 6).
+// signatures, and the replica may vote before it sees one.
 
 import { assert } from '../base/assert.ts';
 import type { Certificate } from '../base/certificate.ts';

@@ -14,6 +14,11 @@
 // A member that has lost or given up the lead is *barred*: no move goes to it or past it. The bar doubles each time, so
 // neither a faulty member nor a changing load can make the lead swing for long.
 //
+// AWARE (Berger et al., 2020) orders its measurements in the log, so that all replicas decide alike. Here only the
+// primary decides, so the replicas need not agree on any figure. The shortest round trip of a connection counts,
+// because any member can cause a queue. The price: a route that grows longer is noticed only with the next connection.
+// Also, each step of a move is a view change, and the lead passes members that may be faulty.
+//
 // Example: the members are in Frankfurt, Singapore, London and Paris. Frankfurt restarts, so Singapore leads, and
 // Frankfurt is barred for 30 s. All replicas find London better. After 20 s Singapore gives up its view, and London
 // leads.

@@ -19,10 +19,70 @@
 //     honest answer makes up for that.
 //   - Each new vote has a higher view and a greater height than every forgotten vote, so the two cannot conflict.
 //
-// ADR 6 has the whole argument, and a theorem prover checks it (docs/explain/proof.md).
-//
 // Example: the window is 8, and the answers prove height 100, so the bound is 132. The others decide block 133 in
 // view 2. They then change to view 3, and the replica votes there.
+//
+// WHY THE FORGOTTEN VOTES ARE HARMLESS
+//
+// A theorem prover checks this argument (docs/explain/proof.md). ADR 6 has its assumptions, and extends it across
+// epochs. Let r be the replica, t the moment when its last process ended, q the size of a quorum, and W the window. Let
+// Q be the q other replicas that answered r's fresh nonce. They answered after t, and at least q - f of them are
+// honest.
+//
+// *Intersection.* Let C be any q replicas that signed something before t. C has at least q - f - 1 honest replicas
+// other than r. If f are faulty, there are at most n - 1 - f honest others. Since 2q > n + f, we have (q - f - 1) + (q
+// - f) > n - 1 - f. So C and Q share an honest replica other than r.
+//
+// *The bound.* An honest replica ignores votes and proposals more than 4 W above its decided height (PBFT-PP-2). The
+// exception is the base of a view, but honest replicas first voted for that block as a proposal. So every honest vote
+// before t is at most 4 W above a height that an honest replica had decided before t. That height has q commits, and
+// one of their signers is honest, not r, and in Q. Before that signer committed, it durably held a prepared certificate
+// at least as high, and its lock is never lower than a decided block. If the signer has left a quarantine since, it has
+// a commit certificate or a stable checkpoint above that height. An answer includes all three.
+//
+// *Above the bound.* Let D be a block above the bound, with a commit certificate. That certificate has no vote of r. So
+// q others have decided D and all blocks below, and the honest ones remember. Any q view-changes for a later view
+// include one of those honest replicas, whatever r reports. In D's own view, any prepared certificate shares an honest
+// signer other than r with D's, and so lies on D's chain. r has never voted above D, so it may vote at heights above
+// the bound.
+//
+// *Views.* A view-change has no height, and a forgotten one can still appear in a new-view. So r must not sign a commit
+// in a lower view now. A second view-change for the same view, with other certificates, would prove r guilty (ACC-1).
+// Two facts bound the views that r may have requested, even if no peer received the requests.
+//
+// First, no honest replica requests a view more than one above a view that a quorum has requested. View 0 counts as
+// requested. The cases are:
+//   - A replica requests the view after one that it is active in, or has led. That view's new-view holds q requests.
+//   - A replica requests the view after one that q replicas request (PBFT-VC-4).
+//   - A replica joins f+1 others (PBFT-VC-3). One of those is honest, and its earlier request obeyed the limit.
+//   - A lone requester only makes the others suspect the primary, which leads to the cases above (PBFT-VC-6).
+//   - After a restart, a replica retransmits its request with the same bytes, even if the log lost it (GRD-18).
+//   - A replica in quarantine requests nothing.
+//
+// Second, a view that q replicas requested before t is no higher than D's view. Those q and the signers of D's commits
+// share an honest replica other than r. That replica voted for D after t, since D is above the bound, and views never
+// go back. By this same argument, they do not even go back across a quarantine.
+//
+// So r never requested a view above D's view plus one. That view comes from a certificate, so a liar cannot push it out
+// of reach. r votes again in a view u above D's, which the others opened without r, and requests only views above u:
+//
+//   before t                              after the return      why they do not conflict
+//   vote or proposal, up to D's view      from view u           the views and the heights differ
+//   view-change up to D's view + 1        commit from view u    a view-change denies only commits of lower views
+//   view-change up to u                   view-change above u   the views differ; readmission marks D's view + 1 as used
+//   new-view or lead, up to D's view      above u               the views differ
+//   checkpoint up to the bound            above the bound       the heights differ
+//   commit                                view-change above u   it shows the later lock P (see below)
+//
+// A new-view, even that of u, may contain a forgotten view-change for a view w up to u. That view-change correctly
+// reports r's commits in views below w, because r signed all of those before t. If an answer or r's surviving log shows
+// a view that r has requested, that view counts too, but it never exceeds the limit above.
+//
+// *The lock.* A view-change that shows less than a commit of the same key is evidence (ACC-3), and r may have forgotten
+// such a commit. So r returns only with a prepared certificate P above the bound, built from prepares that it received
+// while following. Each commit of r had q prepares before t, and one of their honest signers, other than r, also
+// prepared P after t. So P's view is not lower, and its height is greater. The write that ends the quarantine makes P
+// the guard's lock, so neither a crash nor a lost log can remove P.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
@@ -113,7 +173,7 @@ export function onQuarantineTime(s: PbftState, quarantine: Quarantine): void {
   }
   quarantine.terms ??= termsOf(s, quarantine);
   const { terms } = quarantine;
-  // [REC-5] Send no view-change: if nobody received it, another loss of memory would leave no trace of it (ADR 6).
+  // [REC-5] Send no view-change: if nobody received it, another loss of memory would leave no trace of it.
   if (terms === null || quarantine.asked || s.view.number <= terms.view || isPrimary(s)) return;
   assert(s.prepared !== null, 'the terms rest on a prepared certificate');
   quarantine.asked = true;

@@ -21,6 +21,12 @@
 // can at most make it follow a farther backup. The account belongs to the primary and not to the epoch, so a new epoch
 // does not clear it. A replica counts neither its own stalls, nor time in which it sees no quorum.
 //
+// A timeout alone cannot stop a primary that meets it and orders almost nothing: T must tolerate the slowest honest
+// moment, and the attacker stays just below T. Round trips grow with distance, as an honest primary's delay does. The
+// time of a round would grow too, but a faulty primary can lengthen its own rounds. RBFT's redundant instances (Aublin
+// et al., 2013) would cost f+1 times the work. The price: a primary can be late for a third of the time, and slowness
+// leaves no evidence. Round trips do not show a slow disk, so a primary with one is replaced.
+//
 // Example, with T = 0.5 s and near members: the allowance is 0.3 s, and the account holds 7.2 s. A primary leaves out
 // one member's bundle. That member calls it overdue, and the others adopt it. After 0.3 s the primary is late, after
 // another 7.2 s the backups suspect it, and the view changes.

@@ -1,5 +1,5 @@
 // Reads and writes the MessagePack subset directly, for the hot paths: the frame, the vote, the bundle and the body of
-// a block. It is up to four times faster than the library there (ADR 3), so measure before you change it.
+// a block. It is up to four times faster than the library there, so measure before you change it.
 //
 // The reader must accept exactly the integers, arrays and byte strings that the scan of base/msgpack.ts accepts, or one
 // value would have two encodings (WIRE-6). A property test compares the two. The writer always uses the shortest form.

@@ -1,6 +1,7 @@
 // Checks that each message of an honest PBFT replica is a step of the proved models (docs/explain/proof.md). The proof
 // is about a model, and says nothing about code that takes other steps. This file connects the two, and uses the names
-// of the steps in test/proof/. world/cluster.ts keeps one instance for each epoch.
+// of the steps in test/proof/. A broken condition shows in far more runs than the fork that it could cause.
+// world/cluster.ts keeps one instance for each epoch.
 //
 // The state is all that honest keys have sent in the epoch. No crash or lost memory erases that history. Faulty members
 // are assumed to have signed everything, so they count for every quorum. A certificate therefore "exists" as soon as an

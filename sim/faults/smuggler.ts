@@ -1,6 +1,6 @@
-// Faulty members and clients that misuse the separate bodies of PBFT (ADR 29). A member offers the bodies of its
-// bundles to its peers (batch dissemination), so that a proposal can be an outline (compact block) which only names
-// them. A smuggler makes the replicas disagree about who holds which body.
+// Faulty members and clients that misuse the separate bodies of PBFT (protocol/engine/bodies.ts). A member offers the
+// bodies of its bundles to its peers (batch dissemination), so that a proposal can be an outline (compact block) which
+// only names them. A smuggler makes the replicas disagree about who holds which body.
 //
 // The injector starts one lie of `SMUGGLINGS` for a whole run. All messages are well formed and correctly signed. There
 // is no special check: the chain must stay safe and keep its bounds of progress.

@@ -4,6 +4,11 @@
 // own algorithm, and the fork that follows from a wrong choice. So the course has models, and says so on each page.
 // They share no code with protocol/, and nothing but the course uses them.
 //
+// A switch in protocol/ would put an unsafe path into every replica, and a drawn animation could show something that
+// the rules do not allow. The price: the rules of Paxos and Raft are written twice, and only tests with random faults
+// keep the models right. A visitor can answer a model's questions, but cannot act freely in its picture. PBFT has no
+// model, because its differences hardly show in a run of one slot, and the real code can be lied to.
+//
 // A model runs in *beats*. A message that is sent in one beat arrives at the end of that beat, or is lost. A *story*
 // (stories.ts) plays the environment: it says who begins something, who crashes, and which connections are cut. The
 // answers, the logs and the decisions come from the paper's rules.

@@ -4,6 +4,9 @@
 // The counts of message delays and synced writes are measured, not looked up. A message takes 50 ms and a write 10 ms
 // (play.ts), so 120 ms are two delays and two writes. test/protocol/crash/figures.test.ts compares the figures in the
 // documents with these counts.
+//
+// The crash-fault cores wait for 1.25 view timeouts, and PBFT for one. The playground scales the view timeouts to make
+// those waits equal, so that the race compares protocols and not settings.
 
 import { isByzantine, type Protocol } from '../../protocol/base/modes.ts';
 import { heardAt, lookOf } from './moment.ts';

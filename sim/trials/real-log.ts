@@ -13,6 +13,9 @@
 // Example: node-1 writes block 7, crashes, and restarts. The model recovers with block 7 as accepted. The replay makes
 // the same write, opens a copy of the store as a new process would, and must recover block 7 too. Otherwise the run
 // fails with `real-log-agrees`.
+//
+// Answers about blocks that the model has already deleted are not compared. Reads never overlap a write here; the tests
+// of storage/ cover that.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

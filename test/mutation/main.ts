@@ -1,6 +1,14 @@
 // `npm run test:mutants`: tries one-line mutants of the protocols, the chain state, the verifiers, the guard and the
 // log, one at a time. Prints those that no nearby test detects.
-// docs/explain/adr/0012-mutants.md explains why this is our own tool.
+//
+// A rule's tag in a test says little if the test also passes without the rule. All mutants go into one copy of `dist/`,
+// each behind a switch, and only the tests that reach a mutant run.
+//
+// This is our own tool, because StrykerJS chooses among test files, and ours are few and large. StrykerJS also knows
+// nothing of rule tags, and its type checker needs an API that TypeScript 7 lacks.
+//
+// A survivor means only that no near test fails within 3 seconds; the simulator's seeds are left out. The log and
+// catch-up have had no whole run, so survivors remain there.
 
 import {
   appendFileSync,

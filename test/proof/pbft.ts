@@ -2,6 +2,11 @@
 // docs/reference/spec.md has the rules. A `Member` is an honest member. Faulty members sign everything, so a quorum has
 // signed as soon as its honest members have.
 // sim/checks/model-checks.ts checks the conditions of these steps on the messages of the real core.
+//
+// No paper covers our chained PBFT or our quarantine, and a simulator finds only the forks that it happens to reach. A
+// model checker would cover a few members and views; an inductive invariant covers all. The models are TypeScript that
+// writes SMT-LIB, so contributors need no further language. The price: a change of the voting rules must also change
+// the model, its invariant and the simulator's check.
 
 import {
   A,
@@ -208,7 +213,7 @@ function invariant(s: State<Signed>): Record<string, Claim> {
     'a member prepares one chain in a view': {
       holds: forAll([N, V, A, B], implies(and(s.prepare(N, V, A), s.prepare(N, V, B)), oneChain(A, B))),
     },
-    // ADR 1 (a)
+    // Step 1 of the argument in protocol/pbft/pbft.ts.
     'a view certifies one chain': {
       holds: forAll([V, A, B], implies(and(s.prepared(V, A), s.prepared(V, B)), oneChain(A, B))),
       uses: ['a certificate has prepares', 'a member prepares one chain in a view'],
@@ -226,7 +231,7 @@ function invariant(s: State<Signed>): Record<string, Claim> {
       ),
       uses: ['a view-change shows the lock'],
     },
-    // ADR 1 (b): a later view builds only on blocks that extend all that an earlier view may still decide.
+    // Step 3: a later view builds only on blocks that extend all that an earlier view may still decide.
     'later views keep decisions': {
       holds: forAll([B, U, A, Q], implies(and(isBuiltOn, not(leadsTo(A, B))), cannotDecide)),
       uses: [

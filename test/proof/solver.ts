@@ -1,5 +1,7 @@
 // Installs and runs Z3. The package has 35 MB and only the proof needs it, so it has its own lockfile,
 // and `npm start` never downloads it.
+//
+// Z3 is limited by its own count of work, so the load of the machine cannot change an answer.
 
 import { execFileSync } from 'node:child_process';
 import { copyFileSync } from 'node:fs';
