@@ -27,9 +27,7 @@
 // et al., 2013) would cost f+1 times the work. The price: a primary can be late for a third of the time, and slowness
 // leaves no evidence. Round trips do not show a slow disk, so a primary with one is replaced.
 //
-// Example, with T = 0.5 s and near members: the allowance is 0.3 s, and the account holds 7.2 s. A primary leaves out
-// one member's bundle. That member calls it overdue, and the others adopt it. After 0.3 s the primary is late, after
-// another 7.2 s the backups suspect it, and the view changes.
+// docs/explain/progress.md follows one example from a left-out bundle to the new view.
 
 import type { Millis, ReplicaId } from '../base/types.ts';
 import { forgetShortestTrips, neededTripMs, roundTrips } from '../engine/bodies.ts';

@@ -7,6 +7,7 @@
 //   - As primary, a liar proposes different valid chains (rivals.ts) to two halves of the honest replicas.
 //   - The liars echo honest votes, so that each half sees as many votes as possible for its own block.
 //   - They hide their certificates in view-changes, and open a view with two different sets of view-changes.
+//   - They withhold information from a replica in quarantine.
 //   - They serve forged blocks and state to a replica that catches up, and replay old messages.
 //
 // Invariant: the adversary does nothing that the fault model forbids. It signs only with the liars' keys. It also reads

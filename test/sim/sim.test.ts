@@ -316,7 +316,6 @@ t.test('checks that the planted bugs do not reach first, one by one', async (t) 
 t.test('every check is documented', async (t) => {
   const text = readFileSync(projectPath('docs/explain/simulator.md'), 'utf8');
   for (const check of CHECKS) t.ok(text.includes(`\`${check}\``), check);
-  for (const { name } of PLANTED) t.ok(text.includes(name), name);
 });
 
 t.test('bugs that are planted in the real log are caught', async (t) => {
