@@ -69,7 +69,7 @@
 //   before t                              after the return      why they do not conflict
 //   vote or proposal, up to D's view      from view u           the views and the heights differ
 //   view-change up to D's view + 1        commit from view u    a view-change denies only commits of lower views
-//   view-change up to u                   view-change above u   the views differ; readmission marks D's view + 1 as used
+//   view-change up to u                   view-change above u   the views differ; D's view + 1 is marked as used
 //   new-view or lead, up to D's view      above u               the views differ
 //   checkpoint up to the bound            above the bound       the heights differ
 //   commit                                view-change above u   it shows the later lock P (see below)
