@@ -2,6 +2,8 @@
 // the caller must do. Each code belongs to exactly one action, by its position in the table below.
 // Each code also has a sentence for people. For a submission, the sentence says whether the transaction may still be
 // ordered. docs/reference/errors.md is generated from this table.
+//
+// A caller must decide what to do next, so causes with different remedies never share a code.
 
 export const clientErrors = {
   retry: {

@@ -18,6 +18,13 @@
 //   - An error that another host might not have, such as a full disk or stack, stops the application instead.
 //     Treating that error as a refusal would give this member another hash than the others.
 //
+// A provable refusal of a copy, or of a forgery with the same body, would be true, and would still mislead. The price
+// is that a wrong nonce or signature has only a node's claim as its answer.
+// A passed limit refuses the transaction even if the ledger catches the error. Otherwise a `catch` around a loop would
+// apply half of a refund, and report success.
+// The application's code decides how a block is executed, and the epoch's rules do not. A switch by those rules would
+// split the members whose applications bring their own copy of synod.
+//
 // Example: Alice signs a payment with nonce 4, and it is applied. Somebody submits the same bytes again. Her next nonce
 // is now 5, so the copy is refused as `nonce-used` without an outcome. Nobody can prove that her payment was refused.
 //

@@ -1,4 +1,4 @@
-// The outcomes that a node keeps, and how it gets those that it lacks (ADR 46).
+// The outcomes that a node keeps, and how it gets those that it lacks.
 //
 // The state holds only the frontier of the log of outcomes. This file keeps the outcomes themselves, in rows of up to
 // 32 of one block, each with the frontier before it. A proof is computed from a few rows, so no tree is stored.

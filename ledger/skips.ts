@@ -1,5 +1,8 @@
 // Skipped transactions: those that the operators have signed to leave out, because they stop the application.
 // A skip names a transaction by its hash, and so also covers every later copy of the same bytes.
+//
+// A `Ledger`'s own `read` parses the bytes of strangers, and so may be the code that fails. It never sees a skipped
+// transaction, so only a transaction in synod's own format gets the outcome `skipped`.
 
 import { hash } from 'node:crypto';
 import { toHex } from '../crypto/bytes.ts';

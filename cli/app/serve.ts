@@ -1,4 +1,4 @@
-// `synod app serve`: runs an application for a node that belongs to another user of the host (ADR 31).
+// `synod app serve`: runs an application for a node that belongs to another user of the host.
 //
 // An application that runs as the node's child can read the replica's key. This command is a supervisor under its own
 // user: it listens on a Unix socket, and starts the application when the node asks. Only the socket's owner and group

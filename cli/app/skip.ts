@@ -1,4 +1,4 @@
-// `synod app skip`: drafts the repair that leaves one transaction out, because it stops the application (ADR 50).
+// `synod app skip`: drafts the repair that leaves one transaction out, because it stops the application.
 // Operators then sign and submit the file with `synod control`. The first block follows from the members' reports, as
 // for any repair (reconfigure/app-plan.ts).
 

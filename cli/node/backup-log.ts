@@ -12,6 +12,8 @@
 // bodies of bundles are measured last. A body is durable before the database refers to it, so the copy has every body
 // that it refers to.
 //
+// An iterator inside the node would be simpler, but would take the voting thread's time for the whole log.
+//
 // Example: a compaction merges 7.ldb into 9.ldb during step 2. The manifest grows, and step 3 starts again. If the
 // compaction comes during step 4 instead, the copy still reads 7.ldb through its open descriptor.
 

@@ -4,6 +4,12 @@
 // file starts the application on the node's state, and holds the lock of the log so that the node cannot start
 // meanwhile. The node may be starting or stopping, so both ways are tried in turn for some seconds. In that time, a
 // running node's snapshot is accepted only if a quorum has signed its hash.
+//
+// A backup holds a snapshot, and not the state's folder. A running application's files are torn, and may belong to
+// another user, while a snapshot can be checked against the members' statements. So every backup is a full copy.
+// The snapshot comes through the client API, under a reading key that the node writes into its data directory at each
+// start. A timer then needs no passphrase, and the node needs no further port. That reader gets a new snapshot without
+// a wait, and the log keeps the blocks above the snapshot for 15 seconds more.
 
 import { setTimeout as pause } from 'node:timers/promises';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';

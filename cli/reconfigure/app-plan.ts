@@ -9,6 +9,10 @@
 // In a split that would not help, because the members have signed the states that must go. The repair then begins
 // above the states that they have seen certified, and the plan names the proofs that users may lose.
 //
+// Members make no promise before the repair is ordered. A promise to sign nothing more would make the height exact, but
+// a repair that is never ordered would then stop all proofs. If half of the members follow a repair and the others
+// refuse it, no state is certified. That is why the applications of a quorum must stand still, or be split.
+//
 // Example: four stopped applications report the settled heights 90, 99, 99 and 100. The quorum is three, so a repair
 // may begin at block 100.
 

@@ -7,6 +7,10 @@
 //   - A browser hides a refusal of the page's origin, so the node looks dead.
 // So after such a failure the client asks for the node's genesis document, which needs no token and no preflight.
 // That answer is only the node's claim. It chooses between two errors, and never makes the client accept anything.
+//
+// Checking the document before the first request would cost every client a round trip. A request in the mode `no-cors`
+// cannot tell a refused origin from a balancer's error page. So the node lets any page read its refusal at
+// `/v1/genesis`, from which a hostile page learns only that a node listens there.
 
 import * as z from 'zod';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';

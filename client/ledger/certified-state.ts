@@ -17,6 +17,8 @@
 // With the stolen keys of an ended epoch, a node could hide the later epochs. Against that, the caller gives its known
 // epochs, or several nodes, which are all asked for later epochs.
 //
+// The node collects the statements, because members can reach each other, and users often reach only one company.
+//
 // Example: a user has a receipt for block 120, and asks for her balance with `height: 120`. The node answers at height
 // 123, with the statements of three of four members. Anybody with the genesis document can check that answer offline.
 

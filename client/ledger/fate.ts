@@ -1,4 +1,4 @@
-// The fate of a transaction, and its proof (ADR 40).
+// The fate of a transaction, and its proof.
 //
 // The problem: a user who has sent a payment must learn whether to pay again, from nodes that may lie. An outcome
 // proves that a transaction was applied or refused. But silence proves nothing, so "never" needs a proof too.
@@ -20,6 +20,12 @@
 //
 // Some signatures, such as ECDSA, let a stranger make a second encoding of a transaction: a *twin*. If a ledger has its
 // own `read`, an outcome therefore also names the signed content, and counts for every twin.
+//
+// Rejected alternatives:
+//   - A record of each failed transaction would need the transaction to be ordered, and a liar can prevent that.
+//   - A list of recent hashes in the state, instead of nonces, would cost a new key for each transaction.
+//   - An upper bound on the expiry would not end the question sooner, because a transaction that is refused as too
+//     early becomes valid later. sender.ts bounds the lifetime instead.
 //
 // Example: two tabs sign a payment with nonce 4. The first is applied. The second tab gets the same outcome, sees
 // another hash in it, and so holds a proof that its own payment can never be applied. It signs again with nonce 5.

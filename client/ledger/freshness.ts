@@ -1,16 +1,32 @@
-// The proof that an answer is fresh: its state has every block that was decided before the reader asked (ADR 39).
-// A certified state alone can be of any age, because a node can keep old statements. This file runs in browsers too.
+// The main file of fresh reads: the proof that an answer has every block that was decided before the reader asked.
+// This file runs in browsers too. docs/reference/reads.md has the guarantees.
 //
+// The problem: a certified state can be of any age, because a node can keep old statements. A user who takes an old
+// nonce or balance for the current one makes wrong payments. So reads are linearizable by default, in four steps:
 //   1. The reader sends 32 random bytes with its question: the challenge.
-//   2. The node makes a Merkle tree of the challenges of all waiting readers, and sends the root to the members.
-//   3. Each member signs the root, its epoch and a height: a confirmation (daemon/gateway/challenges.ts).
+//   2. The node makes a Merkle tree of the challenges of all waiting readers, and sends the root to the members
+//      (daemon/gateway/challenges.ts). A signature for each reader would be too expensive.
+//   3. Each member signs the root, its epoch and a height: a confirmation.
 //   4. The node answers at a height that is at least that of each confirmation, and adds the path to the root.
-//
 // Nobody could know the root before the reader chose its challenge, so the confirmations are newer than the question.
-// Under PBFT the reader needs a quorum of them (protocol/pbft/reads.ts says why). In crash-fault mode nobody lies, and
-// a member signs a read point (protocol/crash/reads.ts), so one confirmation is enough.
-//
 // Only the reader knows when it chose the challenge. So the proof convinces nobody else, and saved files leave it out.
+//
+// Under PBFT a receipt needs only one replica that has decided, and that replica may be the faulty one. So the heads of
+// all honest members can be below an acknowledged write. But a quorum has sent its commit for that write. A member
+// therefore signs a height that covers its commits, after it has decided that height (protocol/pbft/reads.ts). Any
+// quorum of confirmations includes one from an honest member that had sent the commit, so the reader needs a quorum.
+// In crash-fault mode nobody lies, and a member signs a read point (protocol/crash/reads.ts). One confirmation is
+// enough.
+//
+// Example: node-0 alone has decided block 9, and has given a receipt. Then a read reaches node-1, node-2 and node-3,
+// whose heads are at 8. Two of them have sent a commit for block 9. Those two confirm 9, when they have decided it.
+//
+// Rejected alternatives:
+//   - Ordering each read would make a block and synced writes, and would need the right to write.
+//   - Signed times bound the age of an answer only as far as the clocks agree, and never give linearizability.
+//   - Members could sign the challenge together with the application hash. But they execute at different speeds, so
+//     they would rarely sign the same state. Separate statements are also shared by all readers and outcomes of a
+//     height.
 
 import * as z from 'zod';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';

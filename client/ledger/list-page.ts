@@ -9,6 +9,11 @@
 // wrong key, and the root differs. The node never says whether the list goes on: the verifier reads that from the key
 // that follows. A node may send a short page, but each page advances.
 //
+// DNSSEC's NSEC records form such a chain too. A tree in the order of the keys would make a page cheaper to prove. But
+// users choose keys, and could make a trie as deep as a key is long. A balanced tree depends on the order of writes, so
+// a snapshot would have to carry its shape. The chain depends only on the keys, so a restore computes it.
+// Keys are ordered by code points, which is the order of UTF-8 in SQLite and Go, and of strings in Python.
+//
 // Example: the map has a/1, b/1, b/2 and c/1. The page of the prefix b/ has the lines a/1, b/1, b/2 and c/1, with the
 // leaves of the first three. a/1 lies before the range and c/1 beyond it, so b/1 and b/2 are the whole list.
 

@@ -18,6 +18,7 @@
 // path that begins with 10 goes right and finds the leaf 11. That leaf and one sibling prove the absence.
 //
 // The tree is cut into pages of four bits each, so that it can lie on disk. The cut has no effect on any hash.
+// So one verifier checks the proofs of a map in memory and on disk. A library for the tree would give other hashes.
 
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
 import { BoundedCache } from '../../crypto/cache.ts';

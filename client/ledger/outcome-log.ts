@@ -3,6 +3,10 @@
 // for ever. So outcomes are the leaves of an append-only Merkle tree, and one entry of the state holds the tree's
 // frontier: the few hashes that are needed to append. The application hash thus covers every outcome, and a snapshot
 // carries the log on. A proof leads from the outcomes to the frontier, and from that entry to the application hash.
+//
+// That entry's key is a list, and a ledger's keys are strings, so no user can write it. Statements, snapshots, backups
+// and repairs thus need no second hash. A second root in each statement would have to be kept equal to the state
+// through every crash and restore.
 
 import { type Bytes, concat, fromHex, toHex } from '../../crypto/bytes.ts';
 import { decodeUtf8 } from '../../crypto/exact-text.ts';

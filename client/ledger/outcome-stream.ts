@@ -8,6 +8,8 @@
 //   wait        A cheap read that the node holds back until the next block. Its failure means nothing.
 // Waits go on for five seconds after a heartbeat. So a node that hides outcomes is noticed at the next heartbeat.
 //
+// A caller that does not listen for outages gets an exception, so no program can overlook one.
+//
 // Example: the node is cut off at 12:00:00. The waits bring nothing. The heartbeat of 12:00:05 fails, and the stream
 // reports an outage. It reports `live` only when a heartbeat has succeeded, and has delivered all that was missed.
 

@@ -1,4 +1,4 @@
-// Sends a user's transactions so that each intended one happens at most once: `ledger.as(user).send(body)` (ADR 40).
+// Sends a user's transactions so that each intended one happens at most once: `ledger.as(user).send(body)`.
 //
 // The problem: a payment needs a nonce, and a second click, a second tab or a lagging node can take that nonce away.
 // Signing again repairs that, but pays twice if the first transaction was applied after all.
@@ -18,6 +18,9 @@
 // journal between signing and writing. If two tabs still miss each other's write, they have read their nonces before
 // either attempt was sent. Then the nonces are equal, or the lower one is already used, so at most one attempt is
 // applied. The loser learns that only after a block, finds the winner in the journal, and returns the winner's fate.
+//
+// The calls of one user wait for each other. With several nonces in flight, one lost transaction would block all later
+// ones until they expire.
 //
 // Example: a user clicks "Pay" with the id `order-7`, and reloads the page while the node is silent. The new page calls
 // `resume`, which submits the same bytes again, and gets their proved fate. Another click with `order-7` gets it too.

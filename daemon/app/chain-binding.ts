@@ -2,6 +2,8 @@
 // Without this check, a folder that was copied from another network would be continued, and its hashes signed.
 // An application may store the chain id and the block hash with its height. Not every application can, so the node also
 // writes a note with a recent block into the state's folder. The executor compares both with the log at each start.
+//
+// The note lags by up to ten seconds, so it misses a fork of the last blocks. agreement.ts finds such a fork.
 
 import { z } from 'zod';
 import { hexSchema, type StateAtHeight } from '../../client/ledger/state-statement.ts';

@@ -2,6 +2,8 @@
 // The hash is the same on every host: it covers the content of files and the versions of packages, but no path.
 // Imports are found by a pattern in the text, so computing the hash runs none of the application's code.
 // A file that is imported under a computed name is therefore not covered.
+//
+// The hash finds mistakes, and is no defence against an application that lies.
 
 import { createHash } from 'node:crypto';
 import { readFileSync, realpathSync, statSync } from 'node:fs';

@@ -1,4 +1,4 @@
-// Finds the transaction at which an application keeps failing, so that operators can sign to skip it (ADR 50).
+// Finds the transaction at which an application keeps failing, so that operators can sign to skip it.
 //
 // The problem. A crash, a kill or a hang leaves no message, and an ABCI program gets a whole block in one call.
 // A wrong name would cost an innocent user a transaction, so the node does not guess. It has two sound ways:
@@ -11,6 +11,11 @@
 //   - A search never touches the real state. Each probe has a new copy, so a failure while storing is found too.
 //   - No transaction is named if the block fails without any, or if the whole block passes on a copy.
 //   - A node searches at most once for each block and epoch, and for as long as it knows no later epoch.
+//
+// To skip the whole block would cost every user in it a transaction. Trials on the real state would need no copy, but
+// could not run ABCI's Commit, where CometBFT's own example panics. A search copies the state about log2(n) times for n
+// transactions, and a hang costs `appCallMsMax` in each trial.
+// The node never gives up on the block: it tries again every 10 seconds, and so outlasts a fault of its host.
 //
 // Example: block 42 has 8 transactions, and the program has died in it twice. The prefixes of 0 and 4 transactions
 // pass, that of 6 fails, and that of 5 passes. So `synod why` names the sixth.

@@ -17,6 +17,7 @@
 //     disagree. Each block is executed exactly once on the state that survives.
 //   - A retention pin keeps the log's blocks above the application's durable height. If the application has no
 //     snapshots, the pin keeps the whole log, unless the operator has set `pruneWithoutSnapshots`.
+//     A full disk stops submissions and loses nothing, but a deleted block may lose the ledger.
 //   - `states` has the hashes of recent heights only, and only those that this node's process has seen.
 //
 // Example: the application has executed block 500, and has reported 480 as durable. The power fails. After the restart

@@ -4,6 +4,8 @@
 // For example, `{ hash }` becomes `{"hash":{"$bytes":32}}` and 32 bytes. Long texts travel as bytes too, because
 // parsing JSON is slow. Both lengths are checked before any memory is allocated. A reader that spends more than a
 // quarter of its time on frames pauses the stream, so a flood of messages cannot starve the replica.
+//
+// V8's serialization is not used, because it would let the sender choose what the node allocates.
 
 import type { Duplex } from 'node:stream';
 import { isWellFormed } from '../../crypto/utf8.ts';

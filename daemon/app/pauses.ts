@@ -1,4 +1,4 @@
-// Says when a node may execute the next block (ADR 33). The application pauses for one of five reasons.
+// Says when a node may execute the next block. The application pauses for one of five reasons.
 // Three concern the state, and come from protocol/app/signing.ts. Two concern the code:
 //   version       The loaded code lacks the version of the next block.
 //   code          The operators have not signed the loaded code.

@@ -3,6 +3,9 @@
 // The description is written last, so an unfinished folder counts as no snapshot.
 // A restored backup leaves its snapshot pending in the data directory. At its next start the node restores the snapshot
 // into a draft, and adopts the draft only if its hash is the described one. A crash before that repeats the restore.
+// The node restores the snapshot, and not `synod restore`, because the application's supervisor may not run yet.
+// One restored state is confirmed by one member only, and another node's snapshot needs f+1 (APP-8). So after the loss
+// of all hosts, every member must restore the newest backup's history.
 
 import { existsSync, readFileSync } from 'node:fs';
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';

@@ -1,4 +1,4 @@
-// [APP-14] Runs an application under another user than its node (ADR 31), so that it cannot read the node's keys.
+// [APP-14] Runs an application under another user than its node, so that it cannot read the node's keys.
 // `Supervisor` is the server of `synod app serve`, on a Unix socket. `SocketHost` is the node's end of that socket.
 //
 // One connection carries one request about the state's folder, or one whole run of the application:
@@ -10,6 +10,13 @@
 // The application has the supervisor's user, so it can take the supervisor's place. The node therefore believes nothing
 // that arrives here: it checks every message, and has a deadline for every wait. The only thing that the node does
 // on request is to submit the application's transactions. The supervisor, not the node, chooses the module and folder.
+//
+// All members run the same application, so one bad dependency in a child process would take all n keys. Node's
+// permission model does not cover native code or other programs, and a node that changes users would need privileges.
+// So the operating system separates two services. The price is a second unit, and one more copy of each call. Both
+// services still share the host's memory and, by default, a disk.
+// No path and no file descriptor crosses the socket, so the two need no common folder but the socket's.
+// The supervisor speaks first, so a link from the socket to another service makes the node send nothing there.
 
 import { createConnection, createServer, type Server, type Socket } from 'node:net';
 import { PassThrough } from 'node:stream';

@@ -13,6 +13,9 @@
 // Otherwise a slow network, or a clock that is ahead, would make every new block look old.
 // Strangers can thus add a block every five seconds to a quiet chain, and none to a busy one.
 // The node's clock only causes a block. The proof rests on the block's agreed time.
+//
+// Regular empty blocks would fill the log of a chain that nobody uses. Expiry by height alone would need thousands of
+// fillers. A node that only forgets a bundle cannot say "never", because other members may still hold it.
 
 import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
 import type { Bytes } from '../../crypto/bytes.ts';

@@ -1,8 +1,7 @@
 // Fresh reads in a node: `confirm` signs a challenge as a member, and `Challenges` collects the members' confirmations
 // for this node's readers. client/ledger/freshness.ts explains the proof.
 //
-// A signature for each reader would be too expensive. So the readers that wait together form a round, and the members
-// sign only the Merkle root of the round's challenges:
+// The readers that wait together form a round, which has one root:
 //
 //   gathering ──the last round has ended, or is 25 ms old──▶ asking ──enough confirmations──▶ done
 //

@@ -1,4 +1,4 @@
-// Decides which states of the application a member signs (ADR 45). The functions are pure: daemon/app/ gives them a
+// Decides which states of the application a member signs. The functions are pure: daemon/app/ gives them a
 // disk and a process, and sim/trials/ledger.ts gives them faults.
 //
 // The problem: no verifier may accept two proofs that contradict each other. Two quorums share an honest member, so it
@@ -18,6 +18,20 @@
 //     In the first case the signed state is an ancestor of the certified one, or can never get a quorum.
 //   - A key whose record may be incomplete is in doubt, and signs nothing. The doubt ends when the other members have
 //     certified a state that is as high as any that the key can have signed.
+//
+// The reasons for this design:
+//   - A member must not forget a signed state because f+1 others contradict it: a liar may have signed both sides. So a
+//     split without a quorum needs the operators' repair, even if one side is plainly right.
+//   - The record holds every signed state above the certified one. A repair may begin between two of them, and the
+//     lower one must then still bind. The simulator finds contradicting proofs if a member keeps only its highest
+//     state.
+//   - A fresh read bounds the heights that a key in doubt can have signed. The member's own log does not, because the
+//     application runs ahead of the log's writes. If too few others can sign, a new key helps, because proofs that need
+//     the old key then no longer count. So no command has to offer an unsafe way on.
+//   - If a snapshot needed a quorum, two of four members with damaged states and pruned logs would wait for each other.
+//   - The same rules hold on a chain that names no application. There, changed code that replays the log reaches
+//     another hash at a mark, and signs nothing.
+// The price is that a statement at a new height waits for one synced write.
 //
 // Example: two members sign hash A at height 17, and two sign B. The first two get other code, rebuild their states,
 // and reach B. They pause with `contradicts`, because a liar may have made A certified. The operators then order a

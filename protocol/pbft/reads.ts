@@ -1,10 +1,5 @@
 // A member's part in a linearizable read under PBFT. The read makes no block, and the member sends no message here.
-//
-// The problem: a receipt needs only one replica that has decided, and that replica may be the faulty one. So the heads
-// of all honest members can be below an acknowledged write. But a quorum has sent its commit for that write.
-// A member therefore answers a read with a height that covers its commits, and only after it has decided that height.
-// One answer proves nothing. Any quorum of answers includes one from an honest member that had sent the commit, so the
-// highest of those answers covers every block that was decided before the read (client/ledger/freshness.ts).
+// client/ledger/freshness.ts explains why the member answers with a height that covers its commits.
 //
 //   a read arrives ──▶ waits, with its height ──that height is decided here──▶ answered
 //
@@ -14,9 +9,6 @@
 //   - A member in quarantine has forgotten its commits, and answers nothing.
 //   - A member never answers at the block that ends its epoch. That is why it waits: otherwise slow members of an ended
 //     epoch could answer as a quorum, and hide all writes of the next epoch.
-//
-// Example: node-0 alone has decided block 9, and has given a receipt. Then a read reaches node-1, node-2 and node-3,
-// whose heads are at 8. Two of them have sent a commit for block 9. Those two answer 9, when they have decided it.
 
 import { READ_TIMEOUTS_MAX, READS_PENDING_MAX } from '../base/bounds.ts';
 import { asHeight, type Height, type Millis } from '../base/types.ts';

@@ -1,4 +1,4 @@
-// Makes an application's files whole again, while the node runs (ADR 46).
+// Makes an application's files whole again, while the node runs.
 //
 // The application checks all that it reads, and the scrubber has it read everything. There are two kinds of damage:
 //   state      The application ends. executor.ts replaces the state from the fallback, from the log, or from a peer.
@@ -11,6 +11,12 @@
 //   - A record alone replaces nothing: the application must find the damage itself. So a stale record costs one pass.
 //   - A part counts as healed only after a whole pass has found nothing, in an application that has caught up.
 //   - The state that was set aside is deleted only when the new one is healed and lacks no outcome.
+//
+// A damaged state is replaced as a whole. The damage may be in SQLite's own structure, which no write repairs, and a
+// peer is usually at another height. Results and the index count as state, because only an execution produces them
+// again.
+// Outcomes are no part of a snapshot. So snapshots stay small, and a new member signs states before it has the old
+// outcomes.
 //
 // Example: a query meets a flipped bit in a balance. The user gets "try again", and the damage is recorded. The node
 // sets the state aside, and executes its log again. The next round reads the new state, and ends the record.
