@@ -15,8 +15,8 @@
 // all honest members can be below an acknowledged write. But a quorum has sent its commit for that write. A member
 // therefore signs a height that covers its commits, after it has decided that height (protocol/pbft/reads.ts). Any
 // quorum of confirmations includes one from an honest member that had sent the commit, so the reader needs a quorum.
-// In crash-fault mode nobody lies, and a member signs a read point (protocol/crash/reads.ts). One confirmation is
-// enough.
+// In crash-fault mode nobody lies, and a member signs a read point (protocol/crash/reads.ts).
+// There, one confirmation is enough.
 //
 // Example: node-0 alone has decided block 9, and has given a receipt. Then a read reaches node-1, node-2 and node-3,
 // whose heads are at 8. Two of them have sent a commit for block 9. Those two confirm 9, when they have decided it.

@@ -348,7 +348,7 @@ export class AppService implements AppGate {
     const app = this.#available;
     const isDown = app === null || this.executor.trouble !== null || this.trouble?.pauseReason !== undefined;
     if (isDown || this.#isBehind) return 'busy';
-    // [APP-45] The SDK asks for an outcome only after the receipt. A subscription would then come too late.
+    // The SDK asks for an outcome only after the receipt. A subscription would then come too late.
     if (this.#unproved++ < UNPROVED_MAX) this.#peers.subscribe(this.height + 1);
     const own = transactions.filter(isForApp);
     return this.#fairQueue.submit(
@@ -367,7 +367,7 @@ export class AppService implements AppGate {
     return { ...state, value: found.value && hex(found.value), proof: found.proof ? hex(found.proof) : null };
   }
 
-  /** [APP-45] Has the other members push their statements about the next blocks. */
+  /** Has the other members push their statements about the next blocks. */
   expectProof(): void {
     this.#unproved = 0;
     this.#peers.subscribe(this.height + 1);

@@ -2,15 +2,17 @@
 //
 // A proved outcome needs the statements of a quorum about one state. A question takes two delays, and a new connection
 // eight more. So a node keeps one connection, a line, to each other node, and subscribes to statements before
-// it needs them (APP-45).
+// it needs them.
 //
 // Example: a user submits at height 100. The node subscribes to the heights 101 to 180, which takes one delay. The
 // decision takes longer. Each member executes block 101, signs the state, stores that it has signed, and pushes the
 // statement. One delay later the node has a quorum. If no user follows, the pushes end at height 180.
 //
-// A subscription is not permanent, because each pushed statement costs a signature and a durable write. A push is only
-// a shortcut. If it is missing, late or wrong, the node asks that member. A line holds only the first statement for
-// each height that it has subscribed to. A signature is checked only when a proof needs it.
+// A subscription is not permanent, because each pushed statement costs a signature and a durable write.
+// A request for a proof or an outcome subscribes. So does any other submission, unless 64 have come since the last such
+// request. A push is only a shortcut. If it is missing, 500 ms late or wrong, the node asks that member.
+// A line holds only the first statement for each height that it has subscribed to.
+// A signature is checked only when a proof needs it.
 
 import { randomBytes } from 'node:crypto';
 import type { z } from 'zod';
@@ -216,7 +218,7 @@ export class Peers {
     for (const url of this.urls) void this.#line(url)?.query({ kind: 'query-proof', ...question });
   }
 
-  /** [APP-45] Subscribes to the statements of all nodes, from this height on. */
+  /** Subscribes to the statements of all nodes, from this height on. */
   subscribe(height: number): void {
     for (const { line } of this.#lines.values()) line.subscribe(height);
   }

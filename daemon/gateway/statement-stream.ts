@@ -1,4 +1,4 @@
-// [APP-45] Pushes this member's statements to one subscriber. A statement is the signed hash of the application's state
+// Pushes this member's statements to one subscriber. A statement is the signed hash of the application's state
 // at one height. daemon/app/peers.ts is the other end, and explains the design.
 //
 // A subscription is a range of heights, not a time. So it needs no timer, and costs nothing while the chain is quiet.

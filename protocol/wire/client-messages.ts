@@ -225,7 +225,7 @@ export interface QueryApp {
 }
 
 /**
- * [APP-45] Subscribes to the statements of `count` heights.
+ * Subscribes to the statements of `count` heights.
  * The node sends each as an `app-statement`, when it has executed that block.
  */
 export interface FollowApp {

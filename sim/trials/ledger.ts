@@ -1,5 +1,6 @@
 // [SIGN-1] A small ledger on each member, under the real decisions of protocol/app/signing.ts. The other checks show
 // that all members get the same blocks, so this trial takes the order as given, and has its own random stream.
+// Without a cluster, a seed with several repairs takes milliseconds.
 //
 // Each block is one payment. The ledger applies a payment up to a limit, which depends on the block's version and on a
 // bug that some builds have. A state's hash is the list of all outcomes, such as "aar" for applied, applied, refused.

@@ -131,7 +131,7 @@ async function start(t: Test, pushMsMax = 600_000) {
   return { members, one, two, three, peers, addresses, epochs, ending, certify, counts };
 }
 
-t.test('APP-45: 200 proofs take no question, no new connection, and few subscriptions', async (t) => {
+t.test('200 proofs take no question, no new connection, and few subscriptions', async (t) => {
   const { one, two, peers, certify, counts } = await start(t);
   const proofs = new Set<string>();
   for (let height = 1; height <= 200; height++) {
@@ -147,7 +147,7 @@ t.test('APP-45: 200 proofs take no question, no new connection, and few subscrip
   t.equal(one.subscriptions, 12);
 });
 
-t.test('APP-45: pushes end with the subscription, and are checked only for a proof', async (t) => {
+t.test('pushes end with the subscription, and are checked only for a proof', async (t) => {
   const { members, one, peers, certify, counts } = await start(t);
   const checks = t.capture(native, 'verify', native.verify);
   for (const member of members) member.execute(100);
@@ -167,7 +167,7 @@ t.test('APP-45: pushes end with the subscription, and are checked only for a pro
   );
 });
 
-t.test('APP-45: a line forgets old pushes', async (t) => {
+t.test('a line forgets old pushes', async (t) => {
   const { one, peers } = await start(t);
   one.execute(1);
   t.ok(await peers.pushed(one.url, 1));
@@ -181,7 +181,7 @@ for (const [name, lie] of Object.entries({
   'a bad signature': { signature: '00'.repeat(64) },
   "a bad signature under another member's key": { key: toHex(fx.replicas[2]!.publicKey) },
 }))
-  t.test(`APP-45: a push with ${name} does not count, and its sender is asked at once`, async (t) => {
+  t.test(`a push with ${name} does not count, and its sender is asked at once`, async (t) => {
     const { one, two, peers, certify, counts } = await start(t);
     one.push = (height) => ({ ...statementOf(1, height), ...lie });
     one.execute(1);
@@ -191,7 +191,7 @@ for (const [name, lie] of Object.entries({
     t.same([await proof, counts(({ questions }) => questions)], [[0, 1, 2], '1 0 0']);
   });
 
-t.test('APP-45: if pushes are lost, the members are asked', async (t) => {
+t.test('if pushes are lost, the members are asked', async (t) => {
   const { one, two, certify } = await start(t, 10);
   for (const member of [one, two]) Object.assign(member, { push: () => null }).execute(1);
   t.same(await certify(1), [0, 1, 2]);
@@ -251,7 +251,7 @@ t.test('AUTH-5: a revoked reader gets no further statement', async (t) => {
   t.equal(await peers.pushed(one.url, 1), null);
 });
 
-t.test('APP-45: a member owes a bounded range, and a subscriber in debt waits', async (t) => {
+t.test('a member owes a bounded range, and a subscriber in debt waits', async (t) => {
   const member = new Member(1);
   const clock = { now: 0 };
   const budget = new Budget({ isBusy: () => false, now: () => clock.now });

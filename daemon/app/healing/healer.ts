@@ -15,8 +15,7 @@
 // A damaged state is replaced as a whole. The damage may be in SQLite's own structure, which no write repairs, and a
 // peer is usually at another height. Results and the index count as state, because only an execution produces them
 // again.
-// Outcomes are no part of a snapshot. So snapshots stay small, and a new member signs states before it has the old
-// outcomes.
+// Outcomes are no part of a snapshot. So snapshots stay small, and a new member signs before it has old outcomes.
 //
 // Example: a query meets a flipped bit in a balance. The user gets "try again", and the damage is recorded. The node
 // sets the state aside, and executes its log again. The next round reads the new state, and ends the record.

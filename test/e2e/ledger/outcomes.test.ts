@@ -122,7 +122,7 @@ t.test('outcomes', async (t) => {
     });
   });
 
-  await t.test('[APP-45] [APP-33] a submission subscribes, and a member pushes what it has stored', async (t) => {
+  await t.test('[APP-33] a submission subscribes, and a member pushes what it has stored', async (t) => {
     const subscriptions = async () => {
       const text = await (await fetch(`${net.api('node-0')}/metrics`)).text();
       return Number(/^synod_client_frames_total{.*"follow-app".*} (\d+)/m.exec(text)?.[1] ?? 0);
