@@ -97,7 +97,7 @@ function switching(version: number, { epoch, reported }: EpochAtHand, options: O
   return { change: 'set-app', app: { name: first.name, version, code: first.hash, settings }, from };
 }
 
-/** [APP-32] Returns the repair that cancels the last skip or switch, whichever is later. */
+/** Returns the repair that cancels the last skip or switch, whichever is later. */
 function undoing({ epoch: { app }, documents }: EpochAtHand): Change[] {
   const before = app && documents.findLast((each) => !isSameApp(each.app, app));
   const skips = documents.slice((before?.epoch ?? 0) + 1).findLast((each) => each.skips)?.skips;

@@ -248,7 +248,7 @@ async function sign(file: string, options: OptionsOf<typeof defineSign>): Promis
 }
 
 /**
- * [APP-32] Throws if the members' reports show that they would not follow a repair in this change, or if a driver
+ * Throws if the members' reports show that they would not follow a repair in this change, or if a driver
  * cannot follow its settings. An operator who is offline has no reports, so `submit` checks again.
  */
 export async function checkSwitch({ genesis, epoch, reported }: EpochAtHand, control: Control): Promise<void> {
