@@ -9,6 +9,7 @@ import t, { type Test } from 'tap';
 import type { BundleReceipt } from '../../../client/index.ts';
 import { hashOf } from '../../../drivers/abci/results.ts';
 import { callRpc, sha256 } from '../../../drivers/shared/setup.ts';
+import { eventually } from '../../support/eventually.ts';
 import { HONEST, LedgerNet, LIAR, MEMBERS } from '../../support/ledgers/ledger-net.ts';
 import { installTools, needs } from '../../support/ledgers/programs.ts';
 
@@ -31,11 +32,11 @@ async function resultsOf(net: LedgerNet, { height, firstIndex, transactionCount 
 
 /** Sends again until the transaction is executed, and returns its height. */
 async function send(net: LedgerNet, name: string, tx: Uint8Array): Promise<string> {
-  let height = '';
-  await net.until(`a result at ${name}`, async () => {
-    const found = await find(net.rpc(name), tx).catch(() => broadcast(net.rpc(name), tx));
-    ({ height } = found);
-    return found.tx_result.code === 0;
+  const { height } = await eventually(`${name} has executed a transaction`, async () => {
+    const found = await find(net.rpc(name), tx)
+      .catch(() => broadcast(net.rpc(name), tx))
+      .catch(() => null);
+    return found?.tx_result?.code === 0 && found;
   });
   return height;
 }
@@ -76,7 +77,8 @@ async function underKills(
   await net.crash(LIAR, ['replica']);
   net.isLying = true;
   net.up(LIAR);
-  const goesOn = (wanted = executed.size + 2 * users) => net.until('more results', async () => executed.size >= wanted);
+  const goesOn = (wanted = executed.size + 2 * users) =>
+    eventually(`${wanted} transactions are executed`, () => executed.size >= wanted);
   await net.torment(goesOn).finally(() => {
     isOver = true;
   });
@@ -127,7 +129,7 @@ async function colons(t: Test, net: LedgerNet): Promise<void> {
   const txs = ['p=1', 'p=1', 'q=1', 'c:d', 'r=1'].map((text) => Buffer.from(text));
   const poison = hashOf(txs[3]!).toLowerCase();
   const stopped = await liar.submitBundle(txs);
-  await net.until('why advises the skip', async () => {
+  await eventually('why advises the skip', async () => {
     const { stdout } = await net.synod('why', '--network', 'net/node-1');
     return stdout.includes(`synod app skip ${poison}`);
   });
@@ -204,7 +206,10 @@ t.test('an application of the Cosmos SDK, with cosmjs', needs('cosmos-app'), asy
   while (burst.length < 100) burst.push(await next());
   // Blocks are committed meanwhile, so this needs the pending transactions to be checked again.
   for (const tx of burst) await client.broadcastTxSync(tx);
-  await net.until('the burst', async () => (await client.getSequence(address)).sequence === sequence);
+  await eventually(
+    'the burst is executed',
+    async () => (await client.getSequence(address).catch(() => null))?.sequence === sequence,
+  );
   const executed = 1 + burst.length + (await underKills(t, net, 1, next));
   for (const name of MEMBERS)
     t.match(await (await StargateClient.connect(net.rpc(name))).getBalance(friend, 'stake'), {

@@ -1,11 +1,9 @@
 // The commands of docs/how-to/leave-clique.md, on a real Clique chain of the last geth that can sign one.
 // Suite: release, 40 s.
 
-import { execFile, spawn } from 'node:child_process';
-import { once } from 'node:events';
+import { execFile } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as pause } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { keccak_256 } from '@noble/hashes/sha3.js';
 import t from 'tap';
@@ -13,6 +11,7 @@ import { EthAccount, funding, transactionHash } from '../../../bench/harness/eth
 import { projectPath } from '../../../daemon/own-files.ts';
 import { hex } from '../../../drivers/evm/geth.ts';
 import { callRpc } from '../../../drivers/shared/setup.ts';
+import { eventually } from '../../support/eventually.ts';
 import { freePort } from '../../support/hosts/epoch-net.ts';
 import { needs, shortFolder } from '../../support/ledgers/programs.ts';
 import { Program } from '../../support/program.ts';
@@ -29,17 +28,13 @@ const crowd = Object.fromEntries(
   Array.from({ length: 300 }, (_, index) => [`0x${`${1_000 + index}`.repeat(10)}`, { balance: '1' }]),
 );
 
-async function until<Result>(look: () => Promise<Result>): Promise<NonNullable<Result>> {
-  for (const end = performance.now() + 240_000; performance.now() < end; await pause(100)) {
-    const found = await look().catch(() => null);
-    if (found) return found;
-  }
-  throw new Error(`never: ${look}`);
-}
+/** Waits until the call has a result. A node that starts does not answer yet. */
+const resultOf = <Result>(url: string, method: string, ...params: unknown[]) =>
+  eventually(`${url} has a result for ${method}`, () => callRpc<Result>(url, method, params).catch(() => null));
 
 async function send(url: string, raw: string) {
-  await until(() => callRpc(url, 'eth_sendRawTransaction', [raw]));
-  return until(() => callRpc<{ contractAddress: string }>(url, 'eth_getTransactionReceipt', [transactionHash(raw)]));
+  await resultOf(url, 'eth_sendRawTransaction', raw);
+  return resultOf<{ contractAddress: string }>(url, 'eth_getTransactionReceipt', transactionHash(raw));
 }
 
 t.test('a Clique chain moves with its balances, code and storage', needs('geth-clique'), async (t) => {
@@ -72,12 +67,11 @@ t.test('a Clique chain moves with its balances, code and storage', needs('geth-c
   const port = await freePort();
   const flags = `--datadir old --http --http.api eth,debug --http.port ${port} --port 0 --authrpc.port 0 --nodiscover --ipcdisable --cache 64 --mine --miner.etherbase ${signer.address} --unlock ${signer.address} --password key --allow-insecure-unlock`;
   const start = (words: string) => {
-    const geth = spawn('geth-clique', words.split(' '), { cwd, stdio: 'ignore' });
-    const stopped = once(geth, 'exit');
-    stops.push(() => geth.kill('SIGKILL') && stopped);
-    return () => geth.kill('SIGINT') && stopped;
+    const geth = new Program(words.split(' '), { executable: 'geth-clique', cwd });
+    stops.push(() => geth.end());
+    return geth;
   };
-  const stopSigner = start(flags);
+  const signing = start(flags);
   const fields = { type: 0, chainId, value: 0n, gas: 200_000 } as const;
   const oldUrl = `http://127.0.0.1:${port}`;
   const { contractAddress: counter } = await send(oldUrl, alice.sign({ ...fields, nonce: 0, to: '0x', data: COUNTER }));
@@ -89,15 +83,15 @@ t.test('a Clique chain moves with its balances, code and storage', needs('geth-c
     ([, lines]) => lines,
   );
   await t.rejects(shell(alloc), /lacks the address.*--cache.preimages/, 'the old folder itself is not enough');
-  await stopSigner();
+  await signing.end('SIGINT');
   await shell(copy);
   start(/^geth-clique (.* --http .*)/m.exec(page)![1]!);
-  await until(() => callRpc(oldUrl, 'eth_blockNumber'));
+  await resultOf(oldUrl, 'eth_blockNumber');
   await shell(alloc + settings);
   const words = /^synod (dev .*)/m.exec(page)![1]!.replace('$PWD', cwd).split(' ');
   const dev = new Program([...words, '--cache', '64'], { cwd });
-  stops.push(() => dev.child.kill('SIGINT') && dev.ended);
-  const url = await until(async () => /^RPC: (\S+)/m.exec(dev.stdout)?.[1]);
+  stops.push(() => dev.end('SIGINT'));
+  const url = await eventually('`synod dev` names its RPC', () => /^RPC: (\S+)/m.exec(dev.stdout)?.[1]);
   const comparing = compare.replace('http://127.0.0.1:8545', url);
   t.match((await shell(comparing)).stdout, /all 303 accounts have the same/);
 

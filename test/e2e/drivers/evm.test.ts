@@ -2,7 +2,7 @@
 // that join after pruning. The log is pruned only after 160 EVM blocks, so this takes at least as many seconds.
 // Suite: release, 240 s.
 
-import { execFileSync, spawn } from 'node:child_process';
+import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { cpSync, existsSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { setTimeout as pause } from 'node:timers/promises';
@@ -14,9 +14,11 @@ import { projectPath } from '../../../daemon/own-files.ts';
 import { checkHeaders } from '../../../drivers/evm/export-file.ts';
 import { bytesOf, hex, quantity } from '../../../drivers/evm/geth.ts';
 import { callRpc } from '../../../drivers/shared/setup.ts';
+import { eventually } from '../../support/eventually.ts';
 import { freePort } from '../../support/hosts/epoch-net.ts';
-import { HONEST, LedgerNet, LIAR, MEMBERS, PATIENCE_MS } from '../../support/ledgers/ledger-net.ts';
+import { HONEST, LedgerNet, LIAR, MEMBERS } from '../../support/ledgers/ledger-net.ts';
 import { environmentOf, needs } from '../../support/ledgers/programs.ts';
+import { Program } from '../../support/program.ts';
 
 t.setTimeout(0);
 
@@ -36,26 +38,32 @@ type EthBlock = Record<'slotNumber' | 'hash' | 'number' | 'gasLimit' | 'timestam
 class EvmNet extends LedgerNet {
   /** On a busy machine a node may be behind for a moment. */
   call = async <Result>(name: string, method: string, ...params: unknown[]): Promise<Result> => {
-    for (const end = performance.now() + PATIENCE_MS; ; await pause(200))
-      try {
-        return await callRpc<Result>(this.rpc(name), method, params);
-      } catch (error) {
-        if (!/is behind/.test(`${error}`) || performance.now() > end) throw error;
-      }
+    const answer = await eventually(`${name} is not behind`, () =>
+      callRpc<Result>(this.rpc(name), method, params).then(
+        (result) => ({ result }),
+        (error: unknown) => !/is behind/.test(`${error}`) && { error },
+      ),
+    );
+    if ('error' in answer) throw answer.error;
+    return answer.result;
   };
   block = (name: string, number = 'latest') => this.call<EthBlock>(name, 'eth_getBlockByNumber', number, false);
   receipt = (name: string, raw: string) =>
     this.call<EthReceipt | null>(name, 'eth_getTransactionReceipt', transactionHash(raw));
 
-  /** Sends again until there is a receipt, as a wallet does. */
-  async send(raw: string, name: string): Promise<EthReceipt> {
-    let found: EthReceipt | null = null;
-    await this.until(`a receipt at ${name}`, async () => {
+  /** Waits until the node's newest block has this property. A node that starts does not answer yet. */
+  hasHead = (name: string, what: string, holds: (head: EthBlock) => boolean = () => true) =>
+    eventually(`${name} has ${what}`, () => this.block(name).then(holds, () => false));
+  hasReceipt = (name: string, raw: string) =>
+    eventually(`${name} has the receipt of ${transactionHash(raw)}`, () => this.receipt(name, raw).catch(() => null));
+
+  /** Sends again until there is a receipt, as a wallet does, and at a wallet's pace. */
+  send(raw: string, name: string): Promise<EthReceipt> {
+    return eventually(`${name} has executed ${transactionHash(raw)}`, async () => {
       await this.call(name, 'eth_sendRawTransaction', raw).catch(() => undefined);
-      found = await pause(200).then(() => this.receipt(name, raw));
-      return found;
+      await pause(200);
+      return this.receipt(name, raw).catch(() => null);
     });
-    return found!;
   }
 }
 
@@ -127,7 +135,8 @@ async function underKills(net: EvmNet): Promise<Map<string, string>> {
   await net.crash(LIAR, ['replica']);
   net.isLying = true;
   net.up(LIAR);
-  const goesOn = (wanted = receipts.size + 40) => net.until('more receipts', async () => receipts.size >= wanted);
+  const goesOn = (wanted = receipts.size + 40) =>
+    eventually(`there are ${wanted} receipts`, () => receipts.size >= wanted);
   await net.torment(goesOn).finally(() => {
     isOver = true;
   });
@@ -137,7 +146,7 @@ async function underKills(net: EvmNet): Promise<Map<string, string>> {
 
 async function proofs(t: Test, net: EvmNet, balance: bigint): Promise<void> {
   const { genesis } = net;
-  const { height } = (await net.status('node-1'))!;
+  const { height } = await eventually('node-1 answers', () => net.status('node-1'));
   const prove = (address: string, slots: bigint[]) =>
     fetchAccountProof({ genesis, urls: MEMBERS.map(net.api), address, slots, height });
   const text = await prove(PAYEE, [3n]);
@@ -190,7 +199,9 @@ async function theSwitch(t: Test, net: EvmNet): Promise<void> {
       'wrong.json',
     ];
     // The plan needs a report of each member, which may be late.
-    await net.until(`a refusal with ${stderr}`, async () => stderr.test((await net.synod(...args)).stderr));
+    await eventually(`the switch is refused with ${stderr}`, async () =>
+      stderr.test((await net.synod(...args)).stderr),
+    );
   }
   t.notOk(existsSync(net.path('wrong.json')), 'DRV-22: nothing wrong is written');
   writeFileSync(net.path('settings.json'), JSON.stringify(next));
@@ -205,11 +216,11 @@ async function behindABalancer(t: Test, net: EvmNet): Promise<void> {
   const urls = [url, net.rpc('node-4'), net.rpc('node-5')];
   const config = /```haproxy\n(.*?)```/s.exec(page)![1]!.replace(/[\d.]+:8545/g, () => new URL(urls.shift()!).host);
   writeFileSync(net.path('haproxy.cfg'), config);
-  for (const name of ['node-4', 'node-5']) await net.until(`${name} serves`, () => net.block(name));
-  const balancer = spawn('haproxy', ['-db', '-f', net.path('haproxy.cfg')], { env: environmentOf('haproxy') });
-  balancer.stderr.on('data', (text) => t.comment(`${text}`));
-  t.teardown(() => void balancer.kill('SIGKILL'));
-  await net.until('the balancer answers', () => callRpc(url, 'eth_chainId'));
+  for (const name of ['node-4', 'node-5']) await net.hasHead(name, 'a block');
+  const options = { executable: 'haproxy', env: environmentOf('haproxy') };
+  const balancer = new Program(['-db', '-f', net.path('haproxy.cfg')], options);
+  t.teardown(() => balancer.end());
+  await eventually('the balancer answers', () => callRpc(url, 'eth_chainId').catch(() => null));
   const raws: string[] = [];
   for (let index = 0; index < 40; index++) {
     const nonce = Number(await callRpc(url, 'eth_getTransactionCount', [carol.address, 'pending']));
@@ -221,7 +232,7 @@ async function behindABalancer(t: Test, net: EvmNet): Promise<void> {
   await Promise.all(later.map((raw) => net.call('node-5', 'eth_sendRawTransaction', raw)));
   await net.crash('node-5');
   await callRpc(url, 'eth_sendRawTransaction', [gap]);
-  for (const raw of [...raws, gap, ...later]) await net.until('a receipt', () => net.receipt('node-4', raw));
+  for (const raw of [...raws, gap, ...later]) await net.hasReceipt('node-4', raw);
   t.pass('DRV-12, DRV-19: every hash has its receipt, and nothing was sent twice');
 }
 
@@ -231,7 +242,7 @@ t.test('an EVM network in production', needs('geth'), async (t) => {
   await net.found({ app: 'evm', settings, options: ['geth', '--cache', '64', '--miner.gaslimit', '5000000'] });
   for (const name of MEMBERS) net.up(name);
   await net.agree();
-  await net.until('the RPC answers', () => net.block('node-1'));
+  await net.hasHead('node-1', 'a block');
   const first = await net.block('node-1', '0x0');
   t.match(
     [first.extraData, Number(first.gasLimit)],
@@ -252,7 +263,7 @@ t.test('an EVM network in production', needs('geth'), async (t) => {
   net.up('node-3');
   await net.agree();
   const hasAll = async (name: string) => {
-    await net.until(`${name} has indexed`, () => net.receipt(name, [...receipts.keys()][0]!));
+    await net.hasReceipt(name, [...receipts.keys()][0]!);
     const lost = [];
     for (const [raw, blockHash] of receipts)
       if ((await net.receipt(name, raw))?.blockHash !== blockHash) lost.push(raw);
@@ -262,7 +273,7 @@ t.test('an EVM network in production', needs('geth'), async (t) => {
   await proofs(t, net, BigInt(receipts.size));
 
   await theSwitch(t, net);
-  await net.until('the gas limit rises', async () => Number((await net.block('node-1')).gasLimit) > 30e6);
+  await net.hasHead('node-1', 'a higher gas limit', ({ gasLimit }) => Number(gasLimit) > 30e6);
   t.match(await net.block('node-1'), { slotNumber: /^0x/ }, 'DRV-21: the fork has begun');
   t.match(
     await net.send(alice.sign({ nonce: 4, to: PAYEE }), 'node-2'),
@@ -285,20 +296,20 @@ t.test('an EVM network in production', needs('geth'), async (t) => {
   await hasAll('node-2');
 
   for (const name of MEMBERS) {
-    await net.until('128 blocks', async () => Number((await net.block(name)).number) > 128);
-    await net.until(`the log of ${name} is pruned`, async () => (await net.status(name))!.lowest > 2);
+    await net.hasHead(name, '128 blocks', ({ number }) => Number(number) > 128);
+    await eventually(`the log of ${name} is pruned`, async () => ((await net.status(name))?.lowest ?? 0) > 2);
   }
   // On a slow machine the other two have needed a snapshot, and dropped the blocks below it.
   for (const name of ['node-0', 'node-1']) {
-    const { lowest } = (await net.status(name))!;
+    const { lowest } = await eventually(`${name} answers`, () => net.status(name));
     const { number } = await net.block(name);
     const safe = await net.block(name, quantity(Number(number) - 160));
     t.ok(lowest <= Number(safe.extraData) + 1, 'DRV-14: it keeps the blocks that a killed geth needs');
   }
   await net.join('node-4');
   await net.join('node-5');
-  await net.until('the new node has the chain', async () => Number((await net.block('node-4')).number) > 128);
-  t.match(net.nodes.get('node-4')!.stdout, 'restored from a snapshot');
+  await net.hasHead('node-4', 'the chain', ({ number }) => Number(number) > 128);
+  await net.nodes.get('node-4')!.printed('restored from a snapshot');
   await hasAll('node-4');
   await t.test('observers behind a balancer', needs('haproxy'), (t) => behindABalancer(t, net));
 

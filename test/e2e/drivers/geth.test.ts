@@ -17,6 +17,7 @@ import { readTransaction } from '../../../drivers/evm/transaction.ts';
 import { readOptions } from '../../../drivers/shared/setup.ts';
 import { transactionHash as orderedHash } from '../../../ledger/index.ts';
 import { Random, seedOf } from '../../../sim/random.ts';
+import { eventually } from '../../support/eventually.ts';
 import { GETH, LoneGeth } from '../../support/ledgers/lone-geth.ts';
 import { needs, shortFolder } from '../../support/ledgers/programs.ts';
 import { synod } from '../../support/program.ts';
@@ -278,16 +279,12 @@ t.test('one geth through its life', options, async (t) => {
       archive.second = lone.second;
       archive.block = lone.block;
       await archive.open();
-      const ask = async (method: string, ...params: unknown[]) => {
-        // geth indexes in the background.
-        for (let tries = 0; ; tries++) {
+      // geth indexes in the background.
+      const ask = (method: string, ...params: unknown[]) =>
+        eventually(`the archive node answers ${method}`, async () => {
           await archive.seal();
-          const answer = await archive
-            .call(method, ...params)
-            .catch((error) => (tries > 300 ? Promise.reject(error) : null));
-          if (answer !== null) return answer;
-        }
-      };
+          return archive.call(method, ...params).catch(() => null);
+        });
       t.equal(Number(await ask('eth_getStorageAt', STORE, '0x0', '0x3')), 3, 'old state');
       t.match(await ask('debug_traceTransaction', stored, { tracer: 'callTracer' }), { to: STORE }, 'an old trace');
       t.match(await ask('eth_getProof', STORE, [], '0x3'), { accountProof: Array }, 'an old proof');

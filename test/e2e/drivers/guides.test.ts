@@ -5,11 +5,11 @@ import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as pause } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import t, { type Test } from 'tap';
 import { projectPath } from '../../../daemon/own-files.ts';
 import { callRpc } from '../../../drivers/shared/setup.ts';
+import { eventually } from '../../support/eventually.ts';
 import { installTools, needs, shortFolder } from '../../support/ledgers/programs.ts';
 import { Program, program, synod } from '../../support/program.ts';
 
@@ -18,14 +18,13 @@ t.setTimeout(0);
 /** Returns the output of `synod dev`, and that of the page's commands. Pinned packages stand in for `npm install`. */
 async function follow(t: Test, page: string, more?: (urls: string[]) => Promise<void>) {
   const guide = readFileSync(projectPath(`docs/learn/${page}.md`), 'utf8');
-  const cwd = shortFolder(t, () => dev.child.kill('SIGINT') && dev.ended);
+  const cwd = shortFolder(t, () => dev.end('SIGINT'));
   for (const [, text, name] of guide.matchAll(/^echo '(.*)' > (\S+)$/gm)) writeFileSync(join(cwd, name!), text!);
-  const dev = new Program(/^synod (dev .*)/m.exec(guide)![1]!.split(' '), { cwd });
+  const dev: Program = new Program(/^synod (dev .*)/m.exec(guide)![1]!.split(' '), { cwd });
   installTools(cwd);
   symlinkSync(projectPath('.'), join(cwd, 'node_modules/synod'));
   for (const [, name, code] of guide.matchAll(/```\w+\n\/\/ (\S+)\n(.*?)```/gs)) writeFileSync(join(cwd, name!), code!);
-  for (const end = performance.now() + 240_000; !/^ready$/m.test(dev.stdout); await pause(100))
-    if (dev.child.exitCode !== null || performance.now() > end) throw new Error(dev.stdout + dev.stderr);
+  await dev.printed(/^ready$/m);
   const pinned = JSON.parse(readFileSync(join(cwd, 'package.json'), 'utf8')).dependencies;
   const commands = [...guide.matchAll(/```sh\n(.*?)```/gs)].map(([, lines]) => lines).join('');
   for (const name of /^npm install (.*)/m.exec(commands)![1]!.split(' ')) t.ok(pinned[name], `${name} is pinned`);
@@ -39,8 +38,7 @@ async function follow(t: Test, page: string, more?: (urls: string[]) => Promise<
   ];
   const { stdout } = await promisify(execFile)('bash', ['-c', script.join('\n')], { cwd, timeout: 480_000 });
   await more?.(/^RPC: (.*)/m.exec(dev.stdout)![1]!.trim().split(/ +/));
-  dev.child.kill('SIGINT');
-  t.match(await dev.ended, { code: 0 });
+  t.match(await dev.end('SIGINT'), { code: 0 });
   t.notMatch(dev.stdout, /has not closed|is restarted/, 'the programs have stopped cleanly');
   return { cwd, started: dev.stdout, stdout };
 }
@@ -71,7 +69,9 @@ async function broadcastOddities(t: Test, urls: string[]): Promise<void> {
     const { hash } = await callRpc<{ hash: string }>(url, 'broadcast_tx_sync', { tx: btoa(`last=${index}`) });
     const find = () => callRpc(url, 'tx', { hash: Buffer.from(hash, 'hex').toString('base64') });
     // Any other error means that the program has died.
-    while (!(await find().catch((error) => assert.match(error.message, /not found/)))) await pause(100);
+    await eventually(`${url} has executed its last transaction`, () =>
+      find().catch((error) => assert.match(error.message, /not found/)),
+    );
   }
 }
 

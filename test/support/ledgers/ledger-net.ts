@@ -19,7 +19,7 @@ export const MEMBERS = ['node-0', 'node-1', 'node-2', 'node-3'];
 /** It leads the first view. */
 export const LIAR = 'node-0';
 export const HONEST = MEMBERS.slice(1);
-export const PATIENCE_MS = 240_000;
+const PATIENCE_MS = 240_000;
 const KINDS = ['replica', 'supervisor', 'driver', 'program'] as const;
 
 export interface LedgerPlan {
@@ -50,8 +50,6 @@ export class LedgerNet extends EpochNet {
 
   path = (...parts: string[]): string => join(this.dir, ...parts);
   rpc = (name: string): string => `http://127.0.0.1:${this.#port + 12 + Number(name.at(-1))}`;
-  until = (what: string, condition: () => Promise<unknown>): Promise<true> =>
-    eventually(what, () => condition().then(Boolean, () => false));
 
   get genesis(): Buffer {
     return readFileSync(this.path('net/genesis.json'));
@@ -147,11 +145,11 @@ export class LedgerNet extends EpochNet {
     const own = { replica: this.nodes.get(name), supervisor: this.supervisors.get(name) };
     const driver = childOf(own.supervisor?.child.pid);
     const pids = { driver, program: childOf(driver) };
-    for (const kind of kinds) {
-      if (kind === 'replica' || kind === 'supervisor') own[kind]?.child.kill('SIGKILL');
-      else if (pids[kind] !== undefined) killIfThere(pids[kind]);
-    }
-    await Promise.all(kinds.map((kind) => (kind === 'replica' || kind === 'supervisor') && own[kind]?.ended));
+    const ends = kinds.map((kind) => {
+      if (kind === 'replica' || kind === 'supervisor') return own[kind]?.end();
+      return pids[kind] !== undefined && killIfThere(pids[kind]);
+    });
+    await Promise.all(ends);
   }
 
   /**
@@ -174,9 +172,11 @@ export class LedgerNet extends EpochNet {
 
   /** Waits until these nodes state one application hash, at a height that is new. */
   async agree(names: readonly string[] = MEMBERS): Promise<void> {
-    await this.until('one application hash', async () => {
-      const heights = await Promise.all(names.map(async (name) => (await this.status(name))!.height));
-      const stated = await Promise.all(names.map((name) => this.get(name, `statements/${Math.max(...heights)}`)));
+    await eventually(`${names} state one application hash`, async () => {
+      const all = await Promise.all(names.map(this.status));
+      if (!all.every((each) => each !== null)) return false;
+      const route = `statements/${Math.max(...all.map(({ height }) => height))}`;
+      const stated = await Promise.all(names.map((name) => this.get(name, route).catch(() => ({}))));
       return stated.every(({ hash }) => hash !== undefined && hash === stated[0].hash);
     });
   }
@@ -184,7 +184,8 @@ export class LedgerNet extends EpochNet {
   /** Has a change signed by three operators, and ordered. */
   async decide(...args: string[]): Promise<void> {
     // The plan needs a report of each member, which may be late.
-    await this.until('a plan', () => this.ok(...args, '--network', 'net/node-1', '--out', 'change.json'));
+    const plan = () => this.synod(...args, '--network', 'net/node-1', '--out', 'change.json');
+    await eventually('the change is written', async () => (await plan()).code === 0);
     for (const name of HONEST) await this.ok('control', 'sign', 'change.json', '--key', `${name}.key`, ...GENESIS);
     await this.submit('node-1', 'change.json');
   }
