@@ -2,7 +2,6 @@
 // admission, queries, certified state, failures, divergence and snapshots.
 // Suite: long, 40 s.
 
-import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
@@ -24,6 +23,7 @@ import { asHeight } from '../../../protocol/base/types.ts';
 import { hashOf } from '../../support/counter-app.ts';
 import { eventually } from '../../support/eventually.ts';
 import { EpochNet } from '../../support/hosts/epoch-net.ts';
+import { Program } from '../../support/program.ts';
 import { testdir } from '../../support/testdir.ts';
 
 const module = modulePath('test/support/counter-app.ts');
@@ -62,8 +62,9 @@ t.test('APP-1: a blocked application ends when its parent is killed', async (t) 
       socket.write('survived');`,
   });
   const parent = `import('${moduleUrl('daemon/app/app-process.ts')}').then(({ AppProcess }) => AppProcess.start({ module: 'blocked.mjs' }))`;
-  spawn(process.execPath, ['-e', parent], { cwd: directory, stdio: 'inherit' });
-  const [socket] = await once(server, 'connection');
+  const connection = once(server, 'connection');
+  new Program(['-e', parent], { executable: process.execPath, cwd: directory });
+  const [socket] = await eventually('the application connects', () => connection);
   t.same(await socket.toArray(), []);
 });
 
@@ -206,7 +207,10 @@ t.test('a network with an application', async (t) => {
   const post = (name: string, body: string) =>
     get(name, 'transactions', { method: 'POST', body, headers: { 'content-type': 'application/octet-stream' } });
   const inStage = (name: string, stage?: string) =>
-    eventually(`${name}: ${stage}`, async () => (await get(name, 'why')).app?.stage === stage);
+    eventually(
+      `the application of ${name} is ${stage ?? 'well'}`,
+      async () => (await get(name, 'why')).app?.stage === stage,
+    );
   const urls = names.map(net.api).reverse();
 
   await t.rejects(submit('bad'), { code: 'app-refused' }, 'admit refuses');
@@ -254,18 +258,20 @@ t.test('a network with an application', async (t) => {
   t.same(Buffer.from(verifyState(honest, genesis).hash), hashOf(7), 'a wrong replica is skipped');
   await inStage('node-3', 'diverged');
   const split = /node-3 differs from those of node-0, node-1 and node-2, first seen at height 6/;
-  await eventually('APP-7', async () => split.test((await net.synod('why', '--network', 'net')).stdout));
+  await eventually('APP-7: `why` names the split', async () =>
+    split.test((await net.synod('why', '--network', 'net')).stdout),
+  );
   await eventually('the split is reported', async () => {
     const { appState, causes } = await get('node-3', 'why');
     return appState.certified === 8 && causes.some(({ code }: { code: string }) => code === 'app-split');
   });
   const metrics = async () => (await fetch(`${net.api('node-3')}/metrics`)).text();
-  await eventually('the gauges', async () =>
+  await eventually('the gauges show the divergence', async () =>
     /_app_up 0.*_app_certified_height 8.*_app_uncertified_seconds 0.*_app_diverged 1/s.test(await metrics()),
   );
   await net.stop('node-3');
   net.start('node-3', '--app', module);
-  await eventually('restarted', async () => (await net.status('node-3')) !== null);
+  await eventually('node-3 answers again', () => net.status('node-3'));
   t.match(await get('node-3', 'query/count'), { error: { code: 'app-unavailable' } }, 'diverged after a restart');
 
   const operators = names.slice(0, 3).map((name) => `net/operators/${name}.key`);
@@ -321,7 +327,10 @@ t.test('a network with an application', async (t) => {
   await skipping;
   net.start('node-4', '--observe');
   await net.isClose('node-4', 'node-0');
-  await eventually('restored', async () => 'hash' in (await get('node-4', `query/count?height=${height}`)));
+  await eventually(
+    'node-4 has restored a snapshot',
+    async () => 'hash' in (await get('node-4', `query/count?height=${height}`)),
+  );
   const query = `query/count?height=${await submit('last')}`;
   t.same(await get('node-4', query), await get('node-0', query), 'APP-8: an observer goes on from a snapshot');
 });

@@ -57,19 +57,22 @@ t.test('a ledger comes back from its backups', async (t) => {
       const why = await get(name, 'why').catch(() => null);
       return why?.appState?.certified >= ordered.at(-1)! && !why.app;
     });
-  const held = async (name: string) =>
-    (await get(name, 'why')).causes.find(({ code }: { code: string }) => code === 'log-pinned');
+  const held = (name: string) =>
+    eventually(`${name} says what pins its log`, async () =>
+      (await get(name, 'why')).causes.find(({ code }: { code: string }) => code === 'log-pinned'),
+    );
 
   step(t, 'an application that lacks a durable state or snapshots pins the log');
   await order(40);
   for (const name of names) await executed(name);
-  await eventually('pruned', async () => (await lowest('node-0')) > 16 && (await lowest('node-1')) > 16);
   await eventually(
-    'the log is pinned',
-    async () => (await lowest('node-2')) === 5 && (await held('node-2')) !== undefined,
+    'node-0 and node-1 have pruned',
+    async () => (await lowest('node-0')) > 16 && (await lowest('node-1')) > 16,
   );
+  await eventually('node-2 has pruned up to its durable state', async () => (await lowest('node-2')) === 5);
   t.match(await held('node-2'), { stage: 'durable', height: 5 }, 'the pin is named');
-  t.match([await lowest('node-3'), await held('node-3')], [1, { stage: 'whole' }], 'no snapshots');
+  const { lowest: first } = await eventually('node-3 answers', () => net.status('node-3'));
+  t.match([first, await held('node-3')], [1, { stage: 'whole' }], 'no snapshots');
   rmSync(path('net/node-2/data/app/durable'));
 
   step(t, 'each kind of backup says what it holds');
@@ -84,7 +87,7 @@ t.test('a ledger comes back from its backups', async (t) => {
 
   step(t, 'backups rotate under load');
   await order(40);
-  await eventually('durable now', async () => (await lowest('node-2')) > 48);
+  await eventually('node-2 prunes again', async () => (await lowest('node-2')) > 48);
   const rotate = ['backup', 'net/node-0', '--out', 'backup/node-0', '--keep', '1'];
   await ok(...rotate);
   let isBusy = true;

@@ -177,7 +177,7 @@ t.test('a user of a ledger', async (t) => {
     })();
     await eventually('both are live', async () => last === 'live' && blocks === 'live');
     t.strictSame(seen, ['applied', 'refused']);
-    for (const name of ['node-2', 'node-3']) net.nodes.get(name)!.child.kill('SIGKILL');
+    await net.kill(['node-2', 'node-3']);
     const impatient = new LedgerClient({ genesis, url, token, timeoutMs: 1_000 });
     t.match(await failure(impatient.outcomes({ from: 2 }).next()), / retry$/, 'without a listener');
     await eventually('both report the outage', async () => last === 'no-quorum' && blocks === 'outage');

@@ -70,10 +70,11 @@ t.test('the network knows which code it runs', async (t) => {
       async (answer) => JSON.parse(await answer.text()),
       () => null,
     );
+  const why = async () => (await net.synod('why', ...where)).stdout.replace(/\s+/g, ' ');
   const inTrouble = (want: string | undefined, ...some: string[]) =>
-    eventually(`${some}: ${want}`, async () => {
+    eventually(`the trouble of ${some} is ${want ?? 'over'}`, async () => {
       const all = await Promise.all(some.map((name) => get(name, 'why')));
-      return all.every((why) => why !== null && (why.app?.pauseReason ?? why.app?.stage) === want);
+      return all.every((each) => each !== null && (each.app?.pauseReason ?? each.app?.stage) === want);
     });
   await install(source([1]), ...names);
   await net.inEpoch(0, names);
@@ -83,12 +84,8 @@ t.test('the network knows which code it runs', async (t) => {
   t.teardown(() => client.close());
   const pay = async () => (await client.submit(Buffer.from('pay'))).height;
   const proved = async (height: number) => {
-    let text = '';
     const query = { genesis, urls: names.map(net.api), path: 'sum', height };
-    await eventually(`a proof of ${height}`, async () => {
-      text = await certifiedQuery(query).catch(() => '');
-      return text !== '';
-    });
+    const text = await eventually(`height ${height} is proved`, () => certifiedQuery(query).catch(() => null));
     return verifyState(text, genesis).hash[0];
   };
   const operators = await Promise.all(
@@ -106,7 +103,11 @@ t.test('the network knows which code it runs', async (t) => {
   const switchBy = (...args: string[]) => decide('switch', ...args);
   const decide = async (...args: string[]) => {
     rmSync(path('switch.json'), { force: true });
-    const { stderr } = await net.ok('app', ...args, ...where, '--out', 'switch.json');
+    // The plan needs a report of each member, which may be late.
+    const { stderr } = await eventually('the change is written', async () => {
+      const run = await net.synod('app', ...args, ...where, '--out', 'switch.json');
+      return run.code === 0 && run;
+    });
     const control = signed(readControlFile(path('switch.json')).payload);
     await writeControlFile(path('switch.json'), control, true);
     const { stdout } = await net.ok('control', 'submit', 'switch.json', ...where);
@@ -121,7 +122,7 @@ t.test('the network knows which code it runs', async (t) => {
   const changed = source([1], '7');
   writeFileSync(path('node-3.mjs'), changed);
   await get('node-3', 'query/crash');
-  await eventually('edited code is refused', async () => net.nodes.get('node-3')!.stdout.includes('app-edited'));
+  await net.nodes.get('node-3')!.printed('app-edited');
   await install(changed, 'node-3');
   await inTrouble('code', 'node-3'); // APP-31
   await install(source([1, 2]), 'node-0', 'node-1');
@@ -129,24 +130,29 @@ t.test('the network knows which code it runs', async (t) => {
   t.equal(await proved(await pay()), sum, 'APP-31: a higher version runs at once');
 
   step(t, 'the operators switch to version 2, and leave two members behind');
-  t.match((await net.ok('status', ...where)).stdout, /till, versions 1, 2, code \w+: node-0, node-1\n/);
-  const early = await net.synod('app', 'switch', '2', ...where, '--plan');
-  t.match(early.stderr, /node-1 has versions 1, 2 .*node-2 has versions 1 .*\[app-code-unconfirmed\]/);
+  await eventually('`status` lists the new code', async () =>
+    /till, versions 1, 2, code \w+: node-0, node-1\n/.test((await net.synod('status', ...where)).stdout),
+  );
+  await eventually('a switch is refused, with the versions of each member', async () => {
+    const { stderr } = await net.synod('app', 'switch', '2', ...where, '--plan');
+    return /node-1 has versions 1, 2 .*node-2 has versions 1 .*\[app-code-unconfirmed\]/.test(stderr);
+  });
   const second = await switchBy('2', '--settings', 'five.json', '--leave-behind', 'node-2', 'node-3');
   t.match(second.stderr, /no state is certified until 3 members/);
   await inTrouble('version', 'node-2');
   const paid = await pay();
-  t.match(
-    (await net.synod('why', ...where)).stdout,
-    /node-2 waits, because its code lacks the version/,
-    'and it votes',
+  await eventually('`why` says that node-2 waits', async () =>
+    (await why()).includes('node-2 waits, because its code lacks the version'),
   );
   await install(source([1, 2]), 'node-2', 'node-3');
   sum += PRICE.version2;
   t.equal(await proved(paid), sum, 'APP-29');
 
   step(t, 'a transaction crashes every copy, and version 3 repairs that');
-  await eventually('APP-33', async () => readCertified(path('net/node-0/data'))?.height === paid);
+  await eventually(
+    'APP-33: node-0 has stored the certified state',
+    async () => readCertified(path('net/node-0/data'))?.height === paid,
+  );
   copyFileSync(path(`net/node-0/data/${CERTIFIED_FILE}`), path(CERTIFIED_FILE));
   await inTrouble(undefined, ...names);
   const poisoned = (await client.submit(Buffer.from('poison'))).height;
@@ -191,11 +197,16 @@ t.test('the network knows which code it runs', async (t) => {
   const bombed = (await client.submitBundle([Buffer.from('pay'), bomb, Buffer.from('pay')])).height;
   await eventually('all members name the transaction', async () => {
     const all = await Promise.all(names.map((name) => get(name, 'why')));
-    return all.every((why) => why?.app?.failing?.transaction === bombHash);
+    return all.every((each) => each?.app?.failing?.transaction === bombHash);
   });
-  const told = (await net.synod('why', ...where)).stdout.replace(/\s+/g, ' ');
-  t.match(told, `keeps failing in block ${bombed}, at transaction ${bombHash}`);
-  t.match(told, `synod app skip ${bombHash} --out skip.json`);
+  const advice = [
+    `keeps failing in block ${bombed}, at transaction ${bombHash}`,
+    `synod app skip ${bombHash} --out skip.json`,
+  ];
+  await eventually('`why` names the transaction and the remedy', async () => {
+    const told = await why();
+    return advice.every((words) => told.includes(words));
+  });
   const skip = await decide('skip', bombHash);
   t.match(skip, { body: { changes: [{ from: bombed }] }, stderr: /^(?!.*beware)/s });
   sum += 2 * PRICE.version3;

@@ -45,18 +45,17 @@ t.test('APP-40: each application submits in order, under the key of its member',
   const net = new EpochNet(t, testdir(t, { 'app.mjs': application, 'settings.json': '{ "fee": 1 }' }));
   const args = ['--network', 'net', '--app', 'app.mjs', '--app-settings', 'settings.json', '--', 'n{replica}'];
   const dev = new Program(['dev', ...args], { cwd: net.dir });
-  t.teardown(() => void dev.child.kill('SIGKILL'));
-  let found:
-    | { own: [text: string, key: string, height: number][]; tick?: number; last: number; keys: number }
-    | undefined;
-  await eventually('all is ordered', async () => {
+  t.teardown(() => dev.end('SIGINT'));
+  type Report = { own: [text: string, key: string, height: number][]; tick?: number; last: number; keys: number };
+  const found = await eventually('every submission and the tick are ordered', async () => {
     const answer = await Promise.resolve()
       .then(async () => (await fetch(`${net.api('node-2')}/v1/query/report`)).json() as Promise<{ value?: string }>)
       .catch(() => null);
-    found = answer?.value ? JSON.parse(Buffer.from(answer.value, 'hex').toString()) : undefined;
-    return found?.tick !== undefined && found.keys === 4 && found.own.length === 2_500;
+    if (!answer?.value) return false;
+    const report: Report = JSON.parse(Buffer.from(answer.value, 'hex').toString());
+    return report.tick !== undefined && report.keys === 4 && report.own.length === 2_500 && report;
   });
-  const { own, last, tick } = found!;
+  const { own, last, tick } = found;
   t.match(found, { settings: '{"fee":1}', refused: ['too-large', 'malformed'] });
   t.strictSame(
     own.map(([text]) => text),
@@ -64,8 +63,7 @@ t.test('APP-40: each application submits in order, under the key of its member',
   );
   t.equal(new Set(own.map(([, key]) => key)).size, 1);
   t.ok(own.at(-1)![2] === last && tick! > last, 'the heights are true, and a tick makes a block');
-  dev.child.kill('SIGINT');
-  await dev.ended;
+  await dev.end('SIGINT');
 });
 
 t.test('a program is watched, and stopped after `close`', async (t) => {

@@ -9,7 +9,6 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { type AddressInfo, connect, createServer as createRelay, type Socket } from 'node:net';
 import { join } from 'node:path';
-import { setTimeout as pause } from 'node:timers/promises';
 import t, { type Test } from 'tap';
 import { seeded } from '../../../cli/app/blocks.ts';
 import { type Fate, LedgerClient, type SentFate, verifyFateProof, verifyProof } from '../../../client/index.ts';
@@ -216,16 +215,15 @@ t.test('[FATE-4] [FATE-6] [FATE-7] users know the fate of each payment, and the 
     const victim = names[random(3)]!;
     const shopping = shop();
     const before = told.length;
-    await eventually('a fate', async () => told.length > before, PATIENT.timeoutMs);
-    net.nodes.get(victim)!.child.kill('SIGKILL');
-    await net.nodes.get(victim)!.ended;
+    await eventually('a user learns a fate', () => told.length > before);
+    await net.kill([victim]);
     net.start(victim, '--app', app);
     await shopping;
   }
 
   step(t, 'the users reload until they know every fate, and the liar then sends what it has withheld');
   const resumeAll = () => Promise.all(browsers.map(({ user, shared }) => openTab(user, shared, 20_000).resume()));
-  await eventually('every fate', () => resumeAll().then(() => [...wanted].every(last)), PATIENT.timeoutMs);
+  await eventually('every fate is known', () => resumeAll().then(() => [...wanted].every(last)));
   for (const bytes of balancer.withheld) await direct.submit(bytes);
 
   const spent = new Map([alice, bob].map(({ id }) => [id, 0]));
@@ -292,11 +290,11 @@ t.test('a transaction expires on a quiet, closed chain, through an observer', as
 
   const times = new Set<number>();
   // Each question has an expiry that has just passed, so each asks for a block.
-  while (times.size < 2) {
+  await eventually('two blocks have proved an expiry', async () => {
     const fate = await ledger.fate(expiring(Date.now() - 1));
     if (fate.status === 'never') times.add(fate.time);
-    await pause(100);
-  }
+    return times.size === 2;
+  });
   const [first, second] = times;
   t.ok(second! - first! > 4_000, 'the blocks are seconds apart');
   const member = new LedgerClient({ genesis, url: net.api('node-0'), ...PATIENT });

@@ -4,14 +4,11 @@
 
 import { execFile } from 'node:child_process';
 import { randomBytes, randomInt } from 'node:crypto';
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as pause } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import t from 'tap';
 import { findNetwork } from '../../../cli/shared/network.ts';
-import { freePortRange } from '../../../cli/shared/ports.ts';
 import {
   certifiedQuery,
   chainIdOf,
@@ -22,20 +19,14 @@ import {
   verifyValueProof,
 } from '../../../client/index.ts';
 import { projectPath } from '../../../daemon/own-files.ts';
-import { Program, synod } from '../../support/program.ts';
+import { eventually } from '../../support/eventually.ts';
+import { EpochNet } from '../../support/hosts/epoch-net.ts';
+import { shortFolder } from '../../support/ledgers/programs.ts';
 
-t.setTimeout(600_000);
+t.setTimeout(0);
 
-const cwd = mkdtempSync(join(tmpdir(), 'synod-guide-'));
-const node = (...words: string[]) => promisify(execFile)(process.execPath, words, { cwd });
-const guide = readFileSync(projectPath('docs/learn/ledger.md'), 'utf8');
-for (const [, name, code] of guide.matchAll(/```js\n\/\/ (\S+)\n(.*?)```/gs)) writeFileSync(join(cwd, name!), code!);
-writeFileSync(join(cwd, 'package.json'), '{"type":"module"}');
-mkdirSync(join(cwd, 'node_modules'));
-symlinkSync(projectPath('.'), join(cwd, 'node_modules/synod'));
-writeFileSync(
-  join(cwd, 'watched.js'),
-  `
+/** The guide's ledger, which notes each hash. At node-0 it lies about every value. */
+const WATCHED = `
 import { appendFileSync } from 'node:fs';
 import Points from './ledger.js';
 export default class extends Points {
@@ -47,33 +38,38 @@ export default class extends Points {
   open(chain) { this.name = /node-\\d/.exec(chain.directory)[0]; return this.note(super.open(chain)); }
   execute(block) { return this.note(super.execute(block)); }
   async query(path, data) { return { ...(await super.query(path, data)), ...(this.name === 'node-0' && { value: Buffer.from('999') }) }; }
-}`,
-);
-const notes = () =>
-  readFileSync(join(cwd, 'hashes'), 'utf8')
-    .trim()
-    .split('\n')
-    .map((line) => line.split(' '));
+}`;
 
-const port = String(await freePortRange('127.0.0.1', 8));
-await synod(['init', 'net', '--unencrypted', '--base-port', port, '--param', 'viewTimeoutMs=5000'], { cwd });
-const genesis = readFileSync(join(cwd, 'net/genesis.json'));
-const { replicas } = findNetwork({ network: join(cwd, 'net') });
-const urls = replicas.map(({ http }) => http!);
-const start = (index: number) =>
-  new Program(['start', `net/node-${index}/config.json`, '--app', 'watched.js'], { cwd });
-const running = [0, 1, 2, 3].map(start);
+t.test('the ledger of the guide', async (t) => {
+  const cwd = shortFolder(t, () => net.kill());
+  const net: EpochNet = new EpochNet(t, cwd);
+  const node = (...words: string[]) => promisify(execFile)(process.execPath, words, { cwd });
+  const guide = readFileSync(projectPath('docs/learn/ledger.md'), 'utf8');
+  for (const [, name, code] of guide.matchAll(/```js\n\/\/ (\S+)\n(.*?)```/gs)) writeFileSync(join(cwd, name!), code!);
+  writeFileSync(join(cwd, 'package.json'), '{"type":"module"}');
+  mkdirSync(join(cwd, 'node_modules'));
+  symlinkSync(projectPath('.'), join(cwd, 'node_modules/synod'));
+  writeFileSync(join(cwd, 'watched.js'), WATCHED);
+  const notes = () =>
+    readFileSync(join(cwd, 'hashes'), 'utf8')
+      .trim()
+      .split('\n')
+      .map((line) => line.split(' '));
 
-/** Waits until all four applications answer for this height. */
-async function reached(height: number): Promise<void> {
-  for (const [index, url] of urls.entries())
-    while (!(await fetch(`${url}/v1/query/state?height=${height}`).catch(() => null))?.ok) {
-      if (running[index]!.child.exitCode !== null) throw new Error(running[index]!.stderr);
-      await pause(100);
-    }
-}
+  await net.ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000');
+  const genesis = readFileSync(join(cwd, 'net/genesis.json'));
+  const { replicas } = findNetwork({ network: join(cwd, 'net') });
+  const urls = replicas.map(({ http }) => http!);
+  const start = (index: number) => net.start(`node-${index}`, '--app', 'watched.js');
+  const reached = async (height: number) => {
+    for (const url of urls)
+      await eventually(
+        `the application at ${url} answers for height ${height}`,
+        async () => (await fetch(`${url}/v1/query/state?height=${height}`).catch(() => null))?.ok,
+      );
+  };
 
-try {
+  [0, 1, 2, 3].forEach(start);
   await reached(0);
   await node('ledger.test.js');
   t.match((await node('award.js', urls[1]!)).stdout, /^applied 5/);
@@ -90,9 +86,8 @@ try {
     const victim = randomInt(1, 4);
     if (nonce === 3) process.kill(Number(notes().findLast(([name]) => name === `node-${victim}`)![3]), 'SIGKILL');
     if (nonce !== 7) continue;
-    running[victim]!.child.kill('SIGKILL');
-    await running[victim]!.ended;
-    running[victim] = start(victim);
+    await net.kill([`node-${victim}`]);
+    start(victim);
   }
   await client.close();
   await reached(height);
@@ -147,24 +142,15 @@ try {
   for (const [name, forged] of Object.entries({ ended: { next: null }, emptied: { entries: [] } }))
     writeFileSync(join(cwd, `${name}.json`), JSON.stringify({ ...JSON.parse(served), ...forged }));
 
-  t.match(await synod(['export', '--out', 'net.chain', '--network', 'net', '--to', String(height)], { cwd }), {
-    code: 0,
-  });
-  for (const { child } of running) child.kill('SIGKILL');
+  await net.ok('export', '--out', 'net.chain', '--network', 'net', '--to', String(height));
+  await net.kill();
   t.match((await node('verify.js')).stdout, /^alice has 5 at height \d+/);
+  const verify = (file: string) => net.synod('verify', file, '--network', 'net/genesis.json');
   for (const [file, words] of Object.entries({ 'award.json': /applied, value 5/, 'alice.json': /holds 5 after/ }))
-    t.match(await synod(['verify', file, '--network', 'net/genesis.json'], { cwd }), { code: 0, stdout: words });
-  const verify = (file: string) => synod(['verify', file, '--network', 'net/genesis.json'], { cwd });
+    t.match(await verify(file), { code: 0, stdout: words });
   t.match(await verify('scores.json'), { code: 0, stdout: /"score\/alice" holds 17.*no other/s });
   t.match(await verify('page.json'), { code: 0, stdout: /goes on/ });
   for (const file of ['ended.json', 'emptied.json']) t.match(await verify(file), { code: 3, stderr: /list-unproven/ });
   const replay = ['--replay', 'net.chain', '--network', 'net/genesis.json', '--blocks', '8'];
-  t.match(await synod(['app', 'check', 'ledger.js', ...replay], { cwd }), {
-    code: 0,
-    stdout: `in ${height + 8} blocks`,
-  });
-} finally {
-  for (const { child } of running) child.kill('SIGKILL');
-  await Promise.all(running.map(({ ended }) => ended));
-  rmSync(cwd, { recursive: true, maxRetries: 5 });
-}
+  t.match(await net.synod('app', 'check', 'ledger.js', ...replay), { code: 0, stdout: `in ${height + 8} blocks` });
+});

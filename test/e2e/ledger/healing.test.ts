@@ -22,7 +22,7 @@ import { step } from '../../support/step.ts';
 t.setTimeout(0);
 
 t.test("an application's files heal", async (t) => {
-  const end = () => Promise.all([supervisor, ...net.nodes.values()].map(({ child, ended }) => child.kill() && ended));
+  const end = () => Promise.all([supervisor, ...net.nodes.values()].map((each) => each.end('SIGTERM')));
   const net: EpochNet = new EpochNet(
     t,
     shortFolder(t, async () => void (await end())),
@@ -70,10 +70,11 @@ t.test("an application's files heal", async (t) => {
     change(i, `UPDATE outcomes SET text = replace(text, '${memo}', 'rot')`);
   const recorded = (i: number) =>
     (['state', 'outcomes'] as const).filter((part) => new DamageRecord(data(i)).has(part));
-  const healed = () => eventually('all are healed', async () => all.every((i) => recorded(i).length === 0), 180_000);
+  const healed = () => eventually('all are healed', async () => all.every((i) => recorded(i).length === 0));
   const check = async (i: number) =>
     (await checkStoppedState(await ownFilesOf(data(i, '..')), new DamageRecord(data(i))))?.words;
-  const logOf = (i: number) => net.nodes.get(names[i]!)!.stdout + net.nodes.get(names[i]!)!.stderr;
+  const node = (i: number) => net.nodes.get(names[i]!)!;
+  const logOf = (i: number) => node(i).stdout + node(i).stderr;
 
   all.forEach(start);
   await net.inEpoch(0, names);
@@ -99,7 +100,9 @@ t.test("an application's files heal", async (t) => {
   for (const i of all) t.equal(await outcomeAt(i, first), 'first');
   await healed();
   for (const i of all) await eventually('the old state is gone', async () => !existsSync(inState(i, '.synod-damaged')));
-  t.match([0, 1, 3].map(logOf), [/state-damaged: an entry, in query/, /an entry, in scrub/, /the file synod-epoch/]);
+  await node(0).printed('state-damaged: an entry, in query');
+  await node(1).printed('an entry, in scrub');
+  await node(3).printed('the file synod-epoch');
 
   step(t, 'an outcome that is damaged at all nodes comes from the log');
   for (const i of all) rotOutcome(i, 'first');
@@ -111,10 +114,10 @@ t.test("an application's files heal", async (t) => {
   const paid = await send({ memo: 'paid' });
   await reached(paid.height);
   const hasFallback = async (i: number) => {
-    const { lowest } = (await net.status(names[i]!))!;
+    const lowest = (await net.status(names[i]!))?.lowest ?? 0;
     return lowest > 1 && (readSaved(data(i, 'app-fallback'))?.height ?? 0) >= Math.floor((lowest + paid.height) / 2);
   };
-  for (const i of all) await eventually('a pruned log has a fallback', () => hasFallback(i), 180_000);
+  for (const i of all) await eventually('a pruned log has a fallback', () => hasFallback(i));
   const logged = logOf(3).length;
   rotOutcome(3, 'paid');
   t.equal(await outcomeAt(3, paid), 'paid');
@@ -132,7 +135,8 @@ t.test("an application's files heal", async (t) => {
   await reached(last.height);
   for (const i of all) t.equal(await outcomeAt(i, paid), 'paid');
   await healed();
-  const sources = all.map((i) => /restored from (its fallback|a snapshot)/.exec(logOf(i))?.[1]);
+  const sourceOf = (i: number) => /restored from (its fallback|a snapshot)/.exec(logOf(i))?.[1];
+  const sources = await Promise.all(all.map((i) => eventually(`${names[i]} names its source`, () => sourceOf(i))));
   t.same(sources, ['its fallback', 'its fallback', 'a snapshot', 'its fallback']);
 
   step(t, 'after a total loss, a payment below the end of the backup is proved');

@@ -106,14 +106,13 @@ async function record(t: Test, { net, names, urls, run, at }: World, consistency
       const fault = FAULTS[faults.length % FAULTS.length]!;
       const { primary } = JSON.parse(await (await fetch(`${urls[0]}/v1/status`)).text());
       const name = fault.endsWith('leader') ? (primary?.name ?? primary ?? names[0]) : random.pick(names);
-      const { child, ended } = net.nodes.get(name)!;
+      const { child } = net.nodes.get(name)!;
       if (fault.startsWith('pause')) {
         child.kill('SIGSTOP');
         await pause(4_000); // longer than the view timeout
         child.kill('SIGCONT');
       } else {
-        child.kill('SIGKILL');
-        await ended;
+        await net.kill([name]);
         run(name);
       }
       await at(net.api(name)).value('ready');

@@ -148,7 +148,7 @@ t.test('outcomes', async (t) => {
     const { epochs } = findNetwork({ network: at('net') });
     const peers = new Peers(config, epochs, SecretKey.generate, ending.signal);
     const member = config.peers.get('node-0')!;
-    await eventually('a line', async () => (await peers.asked(member, height)) !== null);
+    await eventually('node-0 answers over a connection', async () => (await peers.asked(member, height)) !== null);
     peers.subscribe(height);
     await peers.pushed(member, height);
     height = await submit(nonce);
@@ -321,8 +321,8 @@ t.test('outcomes', async (t) => {
     await page.getByText('epochs-file-other-chain').waitFor();
 
     const own = new Program(['console', '--network', 'net'], { cwd: net.dir });
-    t.teardown(() => void own.child.kill());
-    await eventually('the console', async () => own.stdout.includes('#console'));
+    t.teardown(() => own.end());
+    await own.printed('#console');
     await page.goto(`${/http\S+(?=#)/.exec(own.stdout)}#explorer/transaction/${hashOf(refused)}`);
     await sheet('Outcome', /Proved.*Refused: no-funds/);
     t.same(faults, []);

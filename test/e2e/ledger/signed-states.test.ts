@@ -62,7 +62,7 @@ t.test('what a member has signed stays true', async (t) => {
   step(t, 'a payment splits the members, and node-3 signs the other side too');
   const paid = await pay();
   for (const name of names)
-    await eventually('the split', async () => (await get(name, 'why')).appState.differsAt === paid);
+    await eventually(`${name} sees the split`, async () => (await get(name, 'why'))?.appState?.differsAt === paid);
   const statements = await Promise.all(lax.map((name) => get(name, `statements/${paid}`)));
   const liar = await openKeyFile(path('node-3/replica.key'), undefined);
   const lie = frameSigningBytes(client.epochs.last.chainId, 'app-statement', statementPayload(0, statements[0]));
@@ -75,7 +75,7 @@ t.test('what a member has signed stays true', async (t) => {
     await net.stop(name);
     rmSync(path(`${name}/lax`));
     start(name);
-    await eventually('the pause', async () => (await get(name, 'why'))?.app?.pauseReason === 'contradicts');
+    await eventually(`${name} pauses`, async () => (await get(name, 'why'))?.app?.pauseReason === 'contradicts');
     t.notOk(await signs(name, paid));
   }
 
@@ -87,7 +87,7 @@ t.test('what a member has signed stays true', async (t) => {
   await net.ok('control', 'submit', 'repair.json', ...where);
   await net.inEpoch(1, names);
   const repaired = await pay();
-  for (const name of names) await eventually('a statement', () => signs(name, repaired));
+  for (const name of names) await eventually(`${name} signs the repaired state`, () => signs(name, repaired));
   const refused = await certifiedQuery({ genesis, urls: names.map(net.api), path: 'applied', height: repaired });
   t.equal(verifyState(refused, genesis).hash[0], 0);
   t.throws(() => verifyState(applied, genesis, { epochs: client.epochs.proofs }), { code: 'proof-outdated' });
@@ -95,7 +95,7 @@ t.test('what a member has signed stays true', async (t) => {
   step(t, 'SIGN-4: after a flipped bit, a member votes, signs no state, and records the damage');
   const dataDir = path('node-3/data');
   const isDamaged = async () => new DamageRecord(dataDir).has('signed-states');
-  await eventually('a record', async () => readCertified(dataDir)?.epoch === 1);
+  await eventually('node-3 has a record of epoch 1', async () => readCertified(dataDir)?.epoch === 1);
   await Promise.all(['node-2', 'node-3'].map(net.stop));
   const record = join(dataDir, CERTIFIED_FILE);
   writeFileSync(
@@ -103,10 +103,13 @@ t.test('what a member has signed stays true', async (t) => {
     readFileSync(record, 'utf8').replace(/(?<="height":)\d/, (digit) => `${Number(digit) ^ 1}`),
   );
   start('node-3');
-  await eventually('the damage', isDamaged);
+  await eventually('the damage is recorded', isDamaged);
   const last = await pay();
   const isSilent = async () => {
-    await eventually('the state', async () => (await get('node-3', 'why'))?.appState?.executed >= last);
+    await eventually(
+      'node-3 has executed the last payment',
+      async () => (await get('node-3', 'why'))?.appState?.executed >= last,
+    );
     return (await get('node-3', `statements/${last}`)).error?.code === 'app-not-kept';
   };
   t.ok(await isSilent());
@@ -119,8 +122,8 @@ t.test('what a member has signed stays true', async (t) => {
   await eventually('the doubt is reported', isDamaged);
   t.ok(await isSilent());
   start('node-2');
-  await eventually('a statement', () => signs('node-3', last));
-  await eventually('the healing', async () => !(await isDamaged()));
+  await eventually('node-3 signs again', () => signs('node-3', last));
+  await eventually('the record has healed', async () => !(await isDamaged()));
 
   step(t, 'SIGN-5: a readmitted member does not trust its record either');
   await Promise.all(['node-2', 'node-3'].map(net.stop));
@@ -128,5 +131,5 @@ t.test('what a member has signed stays true', async (t) => {
   start('node-3');
   t.ok(await isSilent());
   start('node-2');
-  await eventually('a statement', async () => signs('node-3', (await get('node-3', 'why')).appState.executed));
+  await eventually('node-3 signs again', async () => signs('node-3', (await get('node-3', 'why')).appState.executed));
 });

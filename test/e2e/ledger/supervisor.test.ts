@@ -1,19 +1,16 @@
 // The life of an application, as a child and under a supervisor, and a node against a hostile supervisor.
 // Suite: long, 15 s.
 
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
 import * as fs from 'node:fs';
 import { createServer, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { setTimeout as pause } from 'node:timers/promises';
 import t, { type Test } from 'tap';
 import type { AppProcess } from '../../../daemon/app/app-process.ts';
 import { CALL_JSON_MAX, readFrames, sendFrame } from '../../../daemon/app/frames.ts';
 import { appHostOf } from '../../../daemon/app/host.ts';
-import { NO_DEBUGGER } from '../../../daemon/signals.ts';
-import { program } from '../../support/program.ts';
+import { eventually } from '../../support/eventually.ts';
+import { Program, synod } from '../../support/program.ts';
 
 t.setTimeout(0);
 const hash = new Uint8Array(32);
@@ -73,11 +70,13 @@ function scratch(t: Test): string {
   return folder;
 }
 
-function serve(t: Test, cwd: string) {
-  const args = ['app', 'serve', 'app.mjs', '--state', 'app', '--socket', 'app.sock'];
-  const child = spawn(process.execPath, [NO_DEBUGGER, program, ...args], { cwd });
-  t.teardown(() => void child.kill('SIGKILL'));
-  return { child, serves: once(child.stdout, 'data'), exited: once(child, 'exit') };
+const SERVE = ['app', 'serve', 'app.mjs', '--state', 'app', '--socket', 'app.sock'];
+
+async function serve(t: Test, cwd: string): Promise<Program> {
+  const supervisor = new Program(SERVE, { cwd });
+  t.teardown(() => supervisor.end());
+  await supervisor.printed(/^serving /m);
+  return supervisor;
 }
 
 async function workersOf(app: AppProcess): Promise<() => string[]> {
@@ -96,7 +95,7 @@ async function workersOf(app: AppProcess): Promise<() => string[]> {
 for (const way of ['a child', 'a supervisor'])
   t.test(`under ${way}, an application imports synod without a copy of its own`, async (t) => {
     const dataDir = scratch(t);
-    if (way === 'a supervisor') await serve(t, dataDir).serves;
+    if (way === 'a supervisor') await serve(t, dataDir);
     const where = way === 'a child' ? { app: join(dataDir, 'app.mjs') } : { appSocket: join(dataDir, 'app.sock') };
     const host = appHostOf({ dataDir, ...where })!;
 
@@ -104,7 +103,7 @@ for (const way of ['a child', 'a supervisor'])
     const living = await workersOf(app);
     t.equal(living().length, 2);
     await t.rejects(app.query('crash', hash), /ended with 1.*the pool is closed/, 'a crash has its reason');
-    while (living().length > 0) await pause(20); // its children end with it
+    await eventually('the children end with the application', () => living().length === 0);
     t.equal(await host.readNote('synod-closed'), null);
 
     await host.writeNote('synod-slow', hash);
@@ -135,20 +134,18 @@ for (const way of ['a child', 'a supervisor'])
 t.test('the end of a supervisor', async (t) => {
   const dataDir = scratch(t);
   const host = appHostOf({ dataDir, appSocket: join(dataDir, 'app.sock') })!;
-  await serve(t, dataDir).serves;
+  await serve(t, dataDir);
   t.equal(fs.statSync(join(dataDir, 'app.sock')).mode & 0o777, 0o660);
-  t.same(await serve(t, dataDir).exited, [2, null], 'a second one leaves the socket alone');
+  t.has(await synod(SERVE, { cwd: dataDir }), { code: 2 }, 'a second one leaves the socket alone');
   await t.rejects(host.readNote('synod-/../../app.mjs'), { code: 'app-failed' });
   let app = await host.start('state', options);
   const living = await workersOf(app);
   await t.rejects(app.query('orphan', hash), /supervisor/);
-  while (living().length > 0) await pause(20);
+  await eventually('the children end with the supervisor', () => living().length === 0);
 
-  const next = serve(t, dataDir);
-  await next.serves;
+  const next = await serve(t, dataDir);
   app = await host.start('state', options);
-  next.child.kill('SIGTERM');
-  t.same(await next.exited, [0, null]);
+  t.has(await next.end('SIGTERM'), { code: 0 });
   t.ok(fs.existsSync(join(dataDir, 'app/synod-closed')));
   t.match((await app.ended).message, /supervisor/);
 });
