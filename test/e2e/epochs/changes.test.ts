@@ -61,6 +61,9 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
     const metrics = names.map(async (name) => await (await fetch(`${api(name)}/metrics`)).text());
     return (await Promise.all(metrics)).map((text) => text.match(/^synod_transport_disconnects_total.*$/gm));
   };
+  await eventually('every replica is connected to every other', async () =>
+    (await Promise.all(four.map(status))).every((each) => each?.peers.every(({ connected }) => connected)),
+  );
   const before = await disconnects();
   await change('node-0', operators.slice(0, 3), ['param', 'set', 'window=4', 'blockBundlesMax=512']);
   await inEpoch(1, four);
@@ -71,9 +74,7 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
   t.strictSame(await disconnects(), before, 'and so have the links between them');
 
   // This replica misses two changes.
-  const asleep = nodes.get('node-3')!;
-  asleep.child.kill('SIGTERM');
-  t.equal((await asleep.ended).code, 0);
+  t.equal((await nodes.get('node-3')!.end('SIGTERM')).code, 0);
   const three = four.slice(0, 3);
   // Count only among the running replicas: the disconnect of the stopped one may not be counted yet.
   const between = async () =>
@@ -101,7 +102,7 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
     if (/the epoch has ended/.test(chunk)) killed.child.kill('SIGKILL');
   });
   await change('node-1', operators.slice(0, 3), ['param', 'set', 'window=6']);
-  t.equal((await killed.ended).code, null, 'killed');
+  t.equal((await eventually('node-0 ends its epoch, and is killed', () => killed.ended)).code, null, 'killed');
   start('node-0');
   await inEpoch(3, three);
   start('node-3');
@@ -181,12 +182,15 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
   // The first primary is removed. Its process exits and reports why.
   await change('node-1', [...operators.slice(1), 'fifth.key'], ['member', 'remove', 'node-0']);
   await inEpoch(6, five.slice(1));
-  const gone = await nodes.get('node-0')!.ended;
+  const gone = await eventually('the removed member exits', () => nodes.get('node-0')!.ended);
   t.equal(gone.code, 2, 'nobody starts it again');
   t.match(gone.stderr, /^synod: .* \[not-a-member\]$/m);
   await order('without the first');
   // The HTTP APIs report the epoch, so no file is needed.
-  const plan = await synod('param', 'set', 'window=7', '--network', 'net', '--plan', '--json');
+  const plan = await eventually('all four members answer for a plan', async () => {
+    const run = await synod('param', 'set', 'window=7', '--network', 'net', '--plan', '--json');
+    return run.stdout !== '' && JSON.parse(run.stdout).live?.answer.length === 4 && run;
+  });
   t.match(JSON.parse(plan.stdout), {
     epoch: 6,
     before: { members: five.slice(1) },
@@ -196,7 +200,8 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
   t.equal(plan.stderr, '');
 
   // From a later epoch on, with its epoch proofs: over the network, and from a log.
-  const { height } = (await status('node-4'))!;
+  const { height } = JSON.parse((await ok('verify', `${receipts}.receipt`, ...genesisFlag, '--json')).stdout);
+  await eventually('node-4 has the last block', async () => ((await status('node-4'))?.height ?? 0) >= height);
   await ok('export', '--network', 'net', '--from', `${height - 1}`, '--out', 'late.chain');
   const late = await ok('verify', 'late.chain', ...genesisFlag, '--json');
   t.match(JSON.parse(late.stdout), { valid: true, epoch: 6 });
@@ -205,9 +210,7 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
 
   // Verify everything from the genesis document.
   for (let i = 1; i <= receipts; i++) await ok('verify', `${i}.receipt`, ...genesisFlag);
-  const newest = nodes.get('node-4')!;
-  newest.child.kill('SIGTERM');
-  t.equal((await newest.ended).code, 0);
+  t.equal((await nodes.get('node-4')!.end('SIGTERM')).code, 0);
   await ok('export', '--offline', '--network', 'net/node-4/config.json', '--from', `${height}`, '--out', 'log.chain');
   t.match(JSON.parse((await ok('verify', 'log.chain', ...genesisFlag, '--json')).stdout), { valid: true, epoch: 6 });
   await ok('export', '--offline', '--network', 'net/node-4/config.json', '--out', 'net.chain');

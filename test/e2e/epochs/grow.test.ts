@@ -43,10 +43,11 @@ t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, 
   const load = new SteadyLoad(clients);
   const more = (count: number) => {
     const from = load.receipts.size;
-    return eventually(`${count} more are ordered`, async () => load.receipts.size >= from + count, 60_000);
+    return eventually(`${count} more are ordered`, async () => load.receipts.size >= from + count);
   };
 
-  const primaryOf = async (by: string) => (await fetchStatus(api(by), 2_000))?.primary.name;
+  const primaryOf = async (by: string) =>
+    (await eventually(`${by} answers`, () => fetchStatus(api(by), 2_000))).primary.name;
   /** Signs with as few operators as needed, preferring those of the newest members. */
   const change = async (by: string, args: readonly string[], joining?: readonly string[]) => {
     const { quorum } = byzantineQuorums(members.length);
@@ -67,7 +68,8 @@ t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, 
     await net.isClose(name, by);
     const key = ['--key', `net/${name}/replica.key`];
     const add = ['member', 'add', name, ...key, '--operator', `${name}.key`, '--address', url];
-    await change(by, add, [...key, '--at', String((await status(name))?.height)]);
+    const { height } = await eventually(`${name} answers`, () => status(name));
+    await change(by, add, [...key, '--at', String(height)]);
     members = [...members, name];
     await inEpoch(
       epoch,
@@ -78,7 +80,7 @@ t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, 
   const shrink = async (name: string) => {
     await change(members.findLast((each) => each !== name)!, ['member', 'remove', name]);
     members = members.filter((each) => each !== name);
-    const gone = await nodes.get(name)!.ended;
+    const gone = await eventually(`the removed ${name} exits`, () => nodes.get(name)!.ended);
     t.equal(gone.code, 2, `nobody starts ${name} again`);
     t.match(gone.stderr, /^synod: .* \[not-a-member\]$/m, 'and it says why');
     await inEpoch(epoch, members);
@@ -91,8 +93,7 @@ t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, 
   // Four of five, and then of six, are a quorum.
   const primary = await primaryOf('node-4');
   const down = originals.findLast((name) => name !== primary)!;
-  nodes.get(down)!.child.kill('SIGKILL');
-  t.equal((await nodes.get(down)!.ended).code, null, 'killed');
+  t.equal((await nodes.get(down)!.end()).code, null, 'killed');
   await grow('node-5', [down]);
   start(down);
   await inEpoch(epoch, members);
@@ -108,7 +109,7 @@ t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, 
   const led: string[] = [];
   const shrinkFirst = async () => {
     const leads = await primaryOf(members.at(-1)!);
-    const name = originals.includes(leads ?? '') ? leads! : members.find((each) => originals.includes(each))!;
+    const name = originals.includes(leads) ? leads : members.find((each) => originals.includes(each))!;
     if (name === leads) led.push(name);
     removed.push(name);
     await shrink(name);
@@ -137,12 +138,11 @@ t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, 
   t.equal(late.epochs.last.parameters.blockBundlesMax, 2);
   for await (const { header, bundles } of late.follow({ from: limited + 1, to: load.height }))
     if ((bundles?.length ?? 0) > 2) t.fail(`a block of ${bundles?.length} bundles, at ${header.height}`);
-  await eventually('one head', async () => {
+  const { height } = await eventually('all members have one head', async () => {
     const all = await Promise.all(members.map((name) => fetchStatus(api(name), 2_000)));
     const heads = new Set(all.map((each) => `${each?.height} ${each?.hash}`));
-    return heads.size === 1 && all.every((each) => each !== null && each.height >= load.height);
+    return heads.size === 1 && all.every((each) => each !== null && each.height >= load.height) && all[0];
   });
-  const { height } = (await status('node-7'))!;
   await Promise.all(members.map(stop));
   const ofMember = async (name: string) => {
     t.equal((await nodes.get(name)!.ended).code, 0, `${name} ends well`);

@@ -5,6 +5,7 @@
 import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { eventually } from '../../support/eventually.ts';
 import { EpochNet, GENESIS } from '../../support/hosts/epoch-net.ts';
 import { step } from '../../support/step.ts';
 import { testdir } from '../../support/testdir.ts';
@@ -16,9 +17,10 @@ const operatorOf = (i: number) => `net/operators/node-${i}.key`;
 t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new one, and by the others', async (t) => {
   const dir = testdir(t);
   const net = new EpochNet(t, dir);
-  const { synod, ok, start, stop, config, api, status, inEpoch, nodes, change, submit, known, isClose } = net;
+  const { synod, ok, start, stop, config, api, status, inEpoch, change, submit, known, isClose } = net;
   const configure = (name: string, more: object) =>
     writeFileSync(join(dir, 'net', name, 'config.json'), JSON.stringify({ ...config(name), ...more }));
+  const answerOf = (name: string) => eventually(`${name} answers`, () => status(name));
   let orders = 0;
   const order = () => ok('submit', '--network', 'net', `order ${++orders}`);
   /** Three of four are a quorum, so this one votes. */
@@ -27,7 +29,7 @@ t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new on
     await stop(other);
     await order();
     start(other);
-    await inEpoch((await status(name))!.epoch, four);
+    await inEpoch((await answerOf(name)).epoch, four);
   };
   const newKey = (file: string) => ok('keys', 'generate', file, '--unencrypted', '--sign-state', 'net/genesis.json');
 
@@ -52,12 +54,11 @@ t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new on
   const soon = await synod('control', 'submit', alone, ...GENESIS, '--replica', api('node-2'));
   t.equal(soon.code, 1, 'too soon');
   t.match(soon.stderr, /control-refused/);
-  while ((await status('node-2'))!.height < 8) await order();
+  while ((await answerOf('node-2')).height < 8) await order();
   t.match((await submit('node-2', alone)).stdout, /^epoch 1 began at height \d+: /);
   await inEpoch(1, four);
   // The old key is destroyed, and the config still names it.
-  nodes.get('node-2')!.child.kill('SIGKILL');
-  await nodes.get('node-2')!.ended;
+  await net.kill(['node-2']);
   rmSync(join(dir, 'net/node-2/replica.key'));
   start('node-2');
   await inEpoch(1, four);
@@ -86,8 +87,7 @@ t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new on
   step(t, 'the other operators replace a lost key');
   // A key is lost, and nothing else of that replica. docs/how-to/change-members.md: "If the old key is lost, make the
   // new one `key`, start with `--observe`, and let the other operators sign."
-  nodes.get('node-3')!.child.kill('SIGKILL');
-  await nodes.get('node-3')!.ended;
+  await net.kill(['node-3']);
   rmSync(join(dir, 'net/node-3/replica.key'));
   await order();
   await newKey('net/node-3/found.key');
@@ -99,7 +99,7 @@ t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new on
   start('node-3', '--observe');
   await isClose('node-3', 'node-0');
   const found = ['--key', 'net/node-3/found.key'];
-  const at = ['--at', String((await status('node-3'))!.height)];
+  const at = ['--at', String((await answerOf('node-3')).height)];
   const rotate = ['member', 'rotate', 'node-3', ...found];
   const three = [operatorOf(0), 'operator.key', operatorOf(2)];
   t.match((await submit('node-1', await change('node-1', three, rotate, [...found, ...at]))).stdout, /^epoch 4 began/);
@@ -117,7 +117,7 @@ t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new on
     const response = await fetch(`${api('node-4')}${path}`);
     return { status: response.status, json: JSON.parse(await response.text()) };
   };
-  const { height } = (await status('node-4'))!;
+  const { height } = await answerOf('node-4');
   const { json: list } = await ask(`/v1/blocks?from=1&limit=${height}`);
   t.same(
     list.blocks.map(({ header }: { header: { height: number } }) => header.height),
@@ -145,5 +145,5 @@ t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new on
   t.match(explained, { status: 200, json: { stage: 'decided' } });
   const readPoint = await ask('/v1/read-point');
   t.match(readPoint, { status: 501, json: { error: { code: 'reads-unsupported' } } });
-  t.equal((await fetch(`${api('node-4')}/readyz`)).status, 200);
+  await eventually('the observer is ready', async () => (await fetch(`${api('node-4')}/readyz`)).status === 200);
 });

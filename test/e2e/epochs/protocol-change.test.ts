@@ -20,7 +20,7 @@ const operators = names.slice(0, 3).map((name) => `net/operators/${name}.key`);
 t.test('CFT-PR-1, EPO-12: from pbft to raft, to multi-paxos and back to pbft, under load', async (t) => {
   const dir = testdir(t);
   const net = new EpochNet(t, dir);
-  const { synod, ok, start, config, api, inEpoch, nodes, submit } = net;
+  const { synod, ok, start, config, api, inEpoch, submit } = net;
   await ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=1500');
   for (const name of names) start(name);
   await inEpoch(0, names);
@@ -35,19 +35,20 @@ t.test('CFT-PR-1, EPO-12: from pbft to raft, to multi-paxos and back to pbft, un
   const { receipts } = load;
   const more = (count: number) => {
     const from = receipts.size;
-    return eventually(`${count} more are ordered`, async () => receipts.size >= from + count, 60_000);
+    return eventually(`${count} more are ordered`, async () => receipts.size >= from + count);
   };
 
   /** Every transaction with a receipt is at or below the read point of any replica. */
   const readPoints = async (members: readonly string[]) => {
     const told = load.height;
     for (const name of members) {
-      const response = await fetch(`${api(name)}/v1/read-point`);
-      const { height } = (await response.json()) as { height?: number };
-      t.ok(
-        response.ok && height !== undefined && height >= told,
-        `CFT-RP-1: ${name} ${response.status}, ${height} of ${told}`,
-      );
+      // A replica has no read point during an election.
+      const { height } = await eventually(`${name} has a read point`, async () => {
+        const response = await fetch(`${api(name)}/v1/read-point`);
+        const answer = (await response.json()) as { height: number };
+        return response.ok && answer;
+      });
+      t.ok(height >= told, `CFT-RP-1: ${name}, ${height} of ${told}`);
     }
   };
 
@@ -72,7 +73,7 @@ t.test('CFT-PR-1, EPO-12: from pbft to raft, to multi-paxos and back to pbft, un
   await inEpoch(1, names);
   await more(50);
   await readPoints(names);
-  nodes.get('node-1')!.child.kill('SIGKILL');
+  await net.kill(['node-1']);
   await more(50);
   // This replica misses the next change.
   await change('multi-paxos', 2, 'node-0');
@@ -81,13 +82,14 @@ t.test('CFT-PR-1, EPO-12: from pbft to raft, to multi-paxos and back to pbft, un
   await readPoints(['node-0', 'node-2', 'node-3']);
   start('node-1');
   await inEpoch(2, names);
-  nodes.get('node-2')!.child.kill('SIGKILL');
+  await net.kill(['node-2']);
   await more(50);
   start('node-2');
   await change('pbft', 3, 'node-3');
   await inEpoch(3, names);
   await more(50);
   await load.end();
+  await eventually('node-0 has every block', async () => ((await net.status('node-0'))?.height ?? 0) >= load.height);
   t.equal((await fetch(`${api('node-0')}/v1/read-point`)).status, 501, 'in pbft there are none');
 
   t.same(await load.wrongs(client), [], 'nothing is lost, nothing is doubled');

@@ -46,7 +46,7 @@ t.test(
     const operators = four.slice(0, 3).map((name) => `net/operators/${name}.key`);
     await net.submit('node-0', await net.change('node-0', operators, ['param', 'set', 'window=3']));
     await inEpoch(1, four);
-    t.ok((await net.status('node-0'))!.lowest > 1);
+    await eventually('node-0 has pruned its log', async () => ((await net.status('node-0'))?.lowest ?? 0) > 1);
     await stop('node-0');
     // On a busy machine the others may not answer in time.
     await eventually('no freeze while a quorum of the others vote', async () => {

@@ -38,7 +38,8 @@ t.test('[KEY-8] [REC-7] [REC-10] passphrases are read once, and restored members
   let epoch = 0;
   const rotate = async (name: string, key: string) => {
     const own = ['--key', key];
-    const at = ['--at', String((await status(name))?.height)];
+    const { height } = await eventually(`${name} answers`, () => status(name));
+    const at = ['--at', String(height)];
     const operators = [0, 1, 3].map((i) => `net/operators/node-${i}.key`);
     const file = await change(
       'node-0',
@@ -100,7 +101,7 @@ t.test('[KEY-8] [REC-7] [REC-10] passphrases are read once, and restored members
     return (await status('twice'))?.ready === true;
   };
   // [PBFT-VC-6] If the first return has caused a view change, the next one comes 64 T later at the earliest.
-  await eventually('readmitted', isReadmitted, 180_000);
+  await eventually('the restored member is readmitted', isReadmitted);
   // Three of four are a quorum, so this one votes.
   await stop('node-1');
   await order();

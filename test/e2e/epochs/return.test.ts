@@ -22,6 +22,7 @@ t.test('[EPO-18] [EPO-19] [EPO-20] [EPO-21] replicas and clients return after a 
   const dir = testdir(t);
   const net = new EpochNet(t, dir);
   const { synod, ok, start, stop, config, api, status, inEpoch, change, submit, isClose } = net;
+  const answerOf = (name: string) => eventually(`${name} answers`, () => status(name));
   const operators = [0, 1, 2].map((i) => `net/operators/node-${i}.key`);
   await ok(
     'init',
@@ -94,20 +95,22 @@ t.test('[EPO-18] [EPO-19] [EPO-20] [EPO-21] replicas and clients return after a 
 
   step(t, 'the logs are pruned, and observers join');
   // More blocks than any of them keeps.
-  while ((await status('node-1'))!.height < FEW_BLOCKS + 100)
+  while ((await answerOf('node-1')).height < FEW_BLOCKS + 100)
     for (let i = 0; i < 100; i++) await late.submit(Buffer.from(`block ${i}`));
-  await eventually('blocks are forgotten', async () => (await status('node-1'))!.lowest > 1);
+  await eventually('blocks are forgotten', async () => (await answerOf('node-1')).lowest > 1);
 
   // A fifth node, an observer, starts from a checkpoint and serves clients.
   const members = Object.fromEntries(old.map(({ name, url }) => [name, url]));
   const fifthUrl = await net.observer('node-4', { peers: members, retainBlocks: FEW_BLOCKS });
   await isClose('node-4', 'node-1');
-  const fifth = (await status('node-4'))!;
+  const fifth = await eventually('the observer is ready', async () => {
+    const now = await status('node-4');
+    return now?.ready === true && now;
+  });
   t.ok(fifth.lowest > 1, `it begins at height ${fifth.lowest}`);
   t.match(fifth.node, { name: 'node-4', observer: true });
-  t.equal(fifth.ready, true);
   const { height } = await late.submit(Buffer.from('served'));
-  await eventually('it follows', async () => (await status('node-4'))!.height >= height);
+  await eventually('the observer follows', async () => (await answerOf('node-4')).height >= height);
   t.equal((await fetch(`${api('node-4')}/v1/blocks/${height}`)).status, 200);
   t.equal((await fetch(`${api('node-4')}/v1/transactions`, { method: 'POST', body: '{}' })).ok, false, 'it takes none');
 
@@ -148,7 +151,7 @@ t.test('[EPO-18] [EPO-19] [EPO-20] [EPO-21] replicas and clients return after a 
   await isClose('node-5', 'node-1');
 
   step(t, 'the first stream has missed no block');
-  await eventually('the stream has all', async () => heights.at(-1) === lasting.head().height, 30_000);
+  await eventually('the stream has reached the head', () => heights.at(-1) === lasting.head().height);
   t.strictSame(
     heights,
     Array.from({ length: heights.length }, (_, i) => i + 1),

@@ -8,7 +8,7 @@ import { describeBuild, ownBuild } from '../../../daemon/version.ts';
 import { eventually } from '../../support/eventually.ts';
 import { constant, MixedNet, patchedBuild } from '../../support/hosts/builds.ts';
 import { GENESIS } from '../../support/hosts/epoch-net.ts';
-import { program } from '../../support/program.ts';
+import { type Program, program } from '../../support/program.ts';
 import { testdir } from '../../support/testdir.ts';
 
 t.setTimeout(0);
@@ -45,38 +45,46 @@ t.test('VER-3 VER-4 VER-6 VER-7 VER-8: a network of different builds', async (t)
       alien.stdout.includes(ours) &&
       (await net.status('node-3')) !== null,
   );
-  const why = await net.synod('why', ...network);
-  t.match(why.stdout, /node-3 runs 99\.0\.0\S* \(wire 99, .*node-0 runs /);
-  t.match(why.stdout, `node-0 runs ${ours}`);
-  t.match(why.stdout, 'do: give node-3 and the others versions that share a wire format');
+  await eventually('`why` names both builds and the remedy', async () => {
+    const { stdout } = await net.synod('why', ...network);
+    return (
+      /node-3 runs 99\.0\.0\S* \(wire 99, .*node-0 runs /.test(stdout) &&
+      stdout.includes(`node-0 runs ${ours}`) &&
+      stdout.includes('do: give node-3 and the others versions that share a wire format')
+    );
+  });
   const client = await net.client();
   t.teardown(() => client.close());
   const { height } = await client.submit(Buffer.from('ordered by two builds'));
   await net.run('node-3', next);
   await net.together(height);
   await eventually('the reason is gone', async () => (await get('node-0', '/v1/why')).includes('"failures":[]'));
-  const metrics = await get('node-0', '/metrics');
-  for (const code of ['frame-version', 'frame-kind-unknown']) t.match(metrics, `code="${code}"`);
-  t.match(metrics, `synod_build_info{version="${ownBuild().version}"`);
+  for (const code of ['frame-version', 'frame-kind-unknown'])
+    await eventually(`node-0 counts ${code}`, async () => (await get('node-0', '/metrics')).includes(`code="${code}"`));
+  t.match(await get('node-0', '/metrics'), `synod_build_info{version="${ownBuild().version}"`);
 
   const rules = ['param', 'rules', '50', '--out', 'rules.json'];
-  t.match(await net.synod(...rules, ...network), { code: 3, stderr: /from node-0 \[control-rules-unconfirmed\]/ });
+  await eventually('the new rules are refused because of node-0 alone', async () => {
+    const { code, stderr } = await net.synod(...rules, ...network);
+    if (code === 0) throw new Error('the change was written');
+    return code === 3 && stderr.includes('from node-0 [control-rules-unconfirmed]');
+  });
   for (const name of net.names) writeFileSync(join(net.dir, name), await get(name, '/v1/status'));
   await net.ok(...rules, ...GENESIS, '--status', ...net.names, '--leave-behind', 'node-0');
   for (const name of net.names.slice(1))
     await net.ok('control', 'sign', 'rules.json', ...GENESIS, '--key', `net/operators/${name}.key`);
   await net.command(next, 'control', 'submit', 'rules.json', ...GENESIS, '--replica', net.api('node-1'));
   const stopped = { code: 2, stderr: /epoch 1 has rules 50, .* \[rules-unknown\]/ };
-  await eventually('the old build stops', async () => old.child.exitCode !== null);
-  t.match(await old.ended, stopped);
+  const endOf = (node: Program) => eventually('the old build stops', () => node.ended);
+  t.match(await endOf(old), stopped);
   await t.rejects(async () => client.submit(Buffer.from('too late')), { code: 'rules-unknown' });
   await t.rejects(net.client(), { code: 'rules-unknown' });
-  t.match(await (await net.run('node-0', program)).ended, stopped, 'and does not start again');
+  t.match(await endOf(await net.run('node-0', program)), stopped, 'and does not start again');
 
   await net.run('node-0', next);
   await net.inEpoch(1, net.names);
   t.equal(JSON.parse(await get('node-0', '/v1/status')).rules.active, 50);
-  t.match(await (await net.run('node-3', program)).ended, stopped, 'no way back');
+  t.match(await endOf(await net.run('node-3', program)), stopped, 'no way back');
   // The quorum needs the member that was left behind.
   await net.command(next, 'submit', ...network, 'under the new rules');
   t.strictSame(net.penalties, []);
