@@ -37,14 +37,16 @@ export function addWitness(witness: Witness): () => void {
  * Calls `look` until its answer is truthy, and returns that answer. The first call is immediate.
  *
  * @param what the condition in words, such as "node-1 is ready"
- * @param ms the time limit, which also ends a `look` that never answers
+ * @param limit the time limit in milliseconds, which also ends a `look` that never answers. If each look does costly
+ *   work, pass a fixed pause between two looks instead.
  * @throws if the time is over, if `look` throws, or if a witness finds a broken invariant
  */
 export async function eventually<T>(
   what: string,
   look: () => T | PromiseLike<T>,
-  ms = PATIENCE_MS,
+  limit: number | { readonly pauseMs: number } = PATIENCE_MS,
 ): Promise<Truthy<T>> {
+  const [ms, fixedPauseMs] = typeof limit === 'number' ? [limit] : [PATIENCE_MS, limit.pauseMs];
   const startedAt = performance.now();
   const { promise: timeout, cancel } = rejectAfter(ms);
   try {
@@ -53,7 +55,7 @@ export async function eventually<T>(
       if (found) return found as Truthy<T>;
       for (const witness of witnesses) witness.check?.();
       // The pauses grow with the wait: a short wait ends promptly, and a long one leaves the processor to the nodes.
-      const pauseMs = Math.min((performance.now() - startedAt) / 4, PAUSE_MS_MAX);
+      const pauseMs = fixedPauseMs ?? Math.min((performance.now() - startedAt) / 4, PAUSE_MS_MAX);
       await Promise.race([pauseMs < 1 ? turn() : pause(pauseMs), timeout]);
     }
   } catch (cause) {
