@@ -3,7 +3,8 @@
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import type { Random } from '../../../sim/random.ts';
-import { laptop, type Said, type Shell, type Site, until } from './machines.ts';
+import { eventually } from '../eventually.ts';
+import { laptop, type Said, type Shell, type Site } from './machines.ts';
 import { pages } from './pages.ts';
 import { Party, type Software } from './party.ts';
 import type { Release } from './releases.ts';
@@ -98,7 +99,7 @@ export class Consortium {
   async #bringEpochs(from: Party, to: Shell): Promise<void> {
     await this.tellRecoveries(to);
     pages.change('curl http://REPLICA/v1/epochs');
-    await to.write('epochs', await until('the epochs are served', () => from.get('/v1/epochs')));
+    await to.write('epochs', await eventually('the epochs are served', () => from.get('/v1/epochs')));
   }
 
   /** Carries a change from the author's host through the laptops of a quorum of operators, and back. */
@@ -227,7 +228,9 @@ export class Consortium {
 
   /** Waits until a member in trouble fails `/readyz`, and the others serve everybody. */
   async isServedWithout(member: Party): Promise<void> {
-    await until(`${member.name} is unready`, async () => (await member.get('/readyz')) === null, 1_000);
+    await eventually(`${member.name} is unready`, async () => (await member.get('/readyz')) === null, {
+      pauseMs: 1_000,
+    });
     await this.isServed();
     await this.witness.looks(3);
   }
@@ -252,7 +255,7 @@ export class Consortium {
       const { ok, text } = await at.shell.attempt(pages.recover('synod why'));
       return cause === 'healthy' ? ok : !ok && cause.test(text);
     };
-    await until(`${at.name} hears ${cause}`, look, 2_000);
+    await eventually(`${at.name} hears ${cause}`, look, { pauseMs: 2_000 });
   }
 
   async isHealthy(): Promise<void> {

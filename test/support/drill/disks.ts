@@ -6,8 +6,8 @@ import { join } from 'node:path';
 import type { Damage } from '../../../inspect/why/damage.ts';
 import { damages } from '../chaos/damage.ts';
 import { filesIn, harms } from '../chaos/damage-net.ts';
+import { eventually } from '../eventually.ts';
 import type { Consortium } from './consortium.ts';
-import { until } from './machines.ts';
 import { pages } from './pages.ts';
 import type { Party } from './party.ts';
 
@@ -35,7 +35,7 @@ async function healsItself(net: Consortium, victim: Party, folder: string): Prom
     const found: Damage[] = JSON.parse(`${await victim.get('/v1/why')}`)?.damage ?? [];
     return found.length > 0 && found.every((damage) => damage.isHealed);
   };
-  await until(`${victim.name} has found the damage, and healed`, isHealed, 1_000);
+  await eventually(`${victim.name} has found the damage, and healed`, isHealed, { pauseMs: 1_000 });
   await net.isHealthy();
 }
 
@@ -47,7 +47,7 @@ async function loseSignState(net: Consortium, victim: Party): Promise<void> {
   damage.do(victim.shell.path('data'));
   await root.run('systemctl start synod');
   const isRefused = async () => damage.code.test((await root.quietly('journalctl -u synod -n 20')).text);
-  await until('the start is refused', isRefused, 1_000);
+  await eventually('the start is refused', isRefused, { pauseMs: 1_000 });
   await victim.stop();
   await net.isServed();
   await victim.shell.runWithVotes(pages.recover('synod repair --readmit'));

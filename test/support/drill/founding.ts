@@ -2,9 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { basename } from 'node:path';
+import { eventually } from '../eventually.ts';
 import { FoundingCommands } from '../hosts/founding-page.ts';
 import { type Consortium, everywhere, hexIn } from './consortium.ts';
-import { type Said, until } from './machines.ts';
+import type { Said } from './machines.ts';
 import { filled, pages } from './pages.ts';
 import { configOptions, ledgerCode, type Party, RETAINED_BLOCKS } from './party.ts';
 
@@ -99,7 +100,7 @@ async function saveAndLook({ members }: Consortium, page: FoundingCommands): Pro
       assert(stdout !== '', text);
       return ok;
     };
-    await until(`${party.name} hears that all is well`, isWell, 3_000);
+    await eventually(`${party.name} hears that all is well`, isWell, { pauseMs: 3_000 });
   });
 }
 
@@ -118,7 +119,7 @@ export async function age(net: Consortium): Promise<void> {
   await second.backUp(shop.height);
   if (net.random.chance(0.3)) await net.change(net.anyone(), set('blockBytesMax=786432'));
   for (const member of net.members)
-    await until(`${member.name} has pruned its log`, async () => (await member.isReady()).lowest > 1);
+    await eventually(`${member.name} has pruned its log`, async () => (await member.isReady()).lowest > 1);
 }
 
 /**

@@ -2,14 +2,14 @@
 // A laptop has a folder, and no network.
 
 import assert from 'node:assert/strict';
-import { type ChildProcess, execFile, execFileSync, spawn, spawnSync } from 'node:child_process';
-import { once } from 'node:events';
+import { execFile, execFileSync, spawnSync } from 'node:child_process';
 import * as fs from 'node:fs';
 import { basename, join, resolve } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { projectPath } from '../../../daemon/own-files.ts';
 import { NO_DEBUGGER } from '../../../daemon/signals.ts';
+import { eventually } from '../eventually.ts';
 import { ownControlGroup, whyNoRoot } from '../hosts/debian.ts';
+import { Program } from '../program.ts';
 
 /** Only a drill that has failed waits this long. */
 export const PATIENCE_MS = 240_000;
@@ -34,15 +34,6 @@ export function enterOwnNetwork(): void {
   process.exit(spawnSync('setpriv', [...ENDS_WITH_PARENT, ...again], { env, stdio: 'inherit' }).status ?? 1);
 }
 
-/** Returns the first answer of `look` that is not falsy. */
-export async function until<T>(what: string, look: () => T | Promise<T>, pauseMs = 300) {
-  for (const last = performance.now() + PATIENCE_MS; performance.now() < last; await sleep(pauseMs)) {
-    const found = await look();
-    if (found) return found;
-  }
-  throw new Error(`it never happened that ${what}`);
-}
-
 const ip = (lines: string[], ...through: string[]) =>
   execFileSync('env', [...through, 'ip', '-batch', '-'], { input: `${lines.join('\n')}\n` });
 
@@ -53,7 +44,7 @@ export class Site {
   readonly tell: (text: string) => void;
   readonly hosts = new Set<Host>();
   /** The process of each host, also of one that has failed to boot, and of each service. */
-  readonly machines: ChildProcess[] = [];
+  readonly machines: Program[] = [];
 
   constructor(folder: string, tell: (text: string) => void) {
     this.folder = folder;
@@ -72,8 +63,8 @@ export class Site {
   }
 
   async close(): Promise<void> {
-    for (const machine of this.machines) machine.kill('SIGKILL');
-    await until('all processes have ended', () =>
+    for (const { child } of this.machines) child.kill('SIGKILL');
+    await eventually('all processes have ended', () =>
       fs.readFileSync(join(this.group, 'cgroup.events'), 'utf8').includes('populated 0'),
     );
     execFileSync('find', [this.group, '-type', 'd', '-delete']);
@@ -130,7 +121,7 @@ export class Shell {
 
   /** Runs a line that asks the other members for their votes. If they answer too late, the remedy is to repeat it. */
   runWithVotes(line: string): Promise<Said> {
-    return until(`the members answer ${line}`, async () => {
+    return eventually(`the members answer ${line}`, async () => {
       const said = await this.attempt(line);
       assert(said.ok || said.text.includes('[votes-unknown]'), said.text);
       return said.ok ? said : null;
@@ -181,7 +172,7 @@ export class Host {
   /** The user `synod`, in the replica's folder. It exists after the installation. */
   readonly synod: Shell;
   readonly #site: Site;
-  readonly #machine: ChildProcess;
+  readonly #machine: Program;
   readonly #folder: string;
   readonly #cable: string;
 
@@ -192,13 +183,10 @@ export class Host {
     fs.mkdirSync(group);
     const unshare = 'unshare --net --mount --propagation private --pid --ipc --uts --kill-child'.split(' ');
     const script = ['sh', projectPath('test/support/drill/boot.sh'), folder, name, group, site.folder];
-    const machine = spawn('setpriv', [...ENDS_WITH_PARENT, ...unshare, ...script], {
-      stdio: ['ignore', 'pipe', 'inherit'],
-    });
+    const machine = new Program([...ENDS_WITH_PARENT, ...unshare, ...script], { executable: 'setpriv', name });
     site.machines.push(machine);
-    await once(machine.stdout, 'readable');
-    const pid = Number.parseInt(machine.stdout.read(), 10);
-    assert(pid > 0, `${name} did not boot`);
+    await machine.printed(/^\d+\n/);
+    const pid = Number.parseInt(machine.stdout, 10);
     // A fixed hardware address lets a new host take the place of an old one at once.
     const card = `name eth0 address 02:00:00:00:00:${number.toString(16).padStart(2, '0')} netns ${pid}`;
     ip([`link add name ${cable} type veth peer ${card}`, `link set ${cable} master hub up`]);
@@ -208,7 +196,9 @@ export class Host {
       '--net',
       `-t${pid}`,
     );
-    await until(`${name} has booted`, () => fs.existsSync(join(`/proc/${pid}/root`, 'run/systemd/journal/stdout')));
+    await eventually(`${name} has booted`, () =>
+      fs.existsSync(join(`/proc/${pid}/root`, 'run/systemd/journal/stdout')),
+    );
     return new Host({ site, name, number, passphrase, machine, pid, folder, cable });
   }
 
@@ -245,8 +235,7 @@ export class Host {
   /** Ends the host and its files. The cable goes first, so no peer learns that its connections have ended. */
   async burn(): Promise<void> {
     ip([`link delete ${this.#cable}`]);
-    this.#machine.kill('SIGKILL');
-    await once(this.#machine, 'exit');
+    await this.#machine.end();
     this.#site.hosts.delete(this);
     await fs.promises.rm(this.#folder, { recursive: true, maxRetries: 10 });
   }
@@ -257,7 +246,7 @@ interface Booted {
   readonly name: string;
   readonly number: number;
   readonly passphrase: string;
-  readonly machine: ChildProcess;
+  readonly machine: Program;
   /** Of its systemd, as this process sees it. */
   readonly pid: number;
   readonly folder: string;

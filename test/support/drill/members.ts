@@ -1,9 +1,9 @@
 // Days on which members, their keys or their addresses change.
 
 import assert from 'node:assert/strict';
+import { eventually } from '../eventually.ts';
 import { type Consortium, hexIn } from './consortium.ts';
 import { chainIdIn } from './founding.ts';
-import { until } from './machines.ts';
 import { pages } from './pages.ts';
 import { configOptions, Party } from './party.ts';
 
@@ -71,7 +71,9 @@ export async function memberRemoved(net: Consortium): Promise<void> {
   const remove = pages.change('synod member remove east --out remove.json', { east: leaver.name });
   await net.change(net.anyone(leaver), remove);
   const journal = `systemctl is-failed synod && journalctl -u synod -n 20 | grep ${pages.change('not-a-member')}`;
-  await until('the process has ended', async () => (await leaver.host.root.quietly(journal)).ok, 1_000);
+  await eventually('the process has ended', async () => (await leaver.host.root.quietly(journal)).ok, {
+    pauseMs: 1_000,
+  });
   await leaver.host.burn();
   net.members = net.members.filter((member) => member !== leaver);
   await net.enlist();

@@ -4,7 +4,8 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { basename } from 'node:path';
 import { projectPath } from '../../../daemon/own-files.ts';
-import { Host, laptop, type Shell, type Site, until } from './machines.ts';
+import { eventually } from '../eventually.ts';
+import { Host, laptop, type Shell, type Site } from './machines.ts';
 import { pages } from './pages.ts';
 import type { Release } from './releases.ts';
 
@@ -109,7 +110,7 @@ export class Party {
       return;
     }
     const enable = pages.change('sh /opt/synod/enable.sh --observe ledger.js', { '--observe': options });
-    await until(`${this.name} runs, and has a backup`, async () => {
+    await eventually(`${this.name} runs, and has a backup`, async () => {
       const { ok, text } = await root.attempt(`echo '${this.passphrase}' | ${enable}`);
       // A node that still fetches its state cannot be backed up. The remedy is to run the script again.
       assert(ok || text.includes(pages.install('enable-backup')), text);
@@ -160,6 +161,6 @@ export class Party {
       assert(!(await this.host.root.quietly('systemctl is-failed synod')).ok, `the replica of ${this.name} has failed`);
       return null;
     };
-    return until(`${this.name} is ready`, look, 1_000);
+    return eventually(`${this.name} is ready`, look, { pauseMs: 1_000 });
   }
 }

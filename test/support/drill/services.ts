@@ -1,12 +1,13 @@
 // The stock programs around the network: HAProxy in front of the HTTP APIs, and Prometheus with the release's rules.
 // Both run beside the drill, whose network is its own, so their ports are always free.
 
-import { type ChildProcess, spawn } from 'node:child_process';
 import { renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { eventually } from '../eventually.ts';
 import { environmentOf, folderOf } from '../ledgers/programs.ts';
+import { Program } from '../program.ts';
 import { SCRAPE_MS } from './judgement.ts';
-import { ENDS_WITH_PARENT, type Site, until } from './machines.ts';
+import { ENDS_WITH_PARENT, type Site } from './machines.ts';
 import { blockOf, pages } from './pages.ts';
 import type { Party } from './party.ts';
 import type { Release } from './releases.ts';
@@ -19,18 +20,18 @@ export function whyNoServices(): string | false {
   return missing !== undefined && `${missing} is not on the PATH`;
 }
 
-function launch(site: Site, program: string, args: readonly string[]): ChildProcess {
-  const env = environmentOf(program);
-  const child = spawn('setpriv', [...ENDS_WITH_PARENT, program, ...args], { cwd: site.folder, env });
-  child.stderr.on('data', (text) => site.tell(`${program}: ${`${text}`.trimEnd()}`));
-  site.machines.push(child);
-  return child;
+function launch(site: Site, program: string, args: readonly string[]): Program {
+  const options = { executable: program, through: ['setpriv', ...ENDS_WITH_PARENT], cwd: site.folder };
+  const service = new Program(args, { ...options, env: environmentOf(program) });
+  service.child.stderr!.on('data', (text: string) => site.tell(`${program}: ${text.trimEnd()}`));
+  site.machines.push(service);
+  return service;
 }
 
 export class Balancer {
   readonly url = `http://${pages.serve('127.0.0.1:8080')}`;
   readonly #site: Site;
-  #process: ChildProcess | undefined;
+  #process: Program | undefined;
   #config = '';
 
   constructor(site: Site) {
@@ -46,9 +47,9 @@ export class Balancer {
     if (config === this.#config) return;
     this.#config = config;
     writeFileSync(join(this.#site.folder, 'haproxy.cfg'), config);
-    const takeOver = this.#process === undefined ? [] : ['-sf', `${this.#process.pid}`];
+    const takeOver = this.#process === undefined ? [] : ['-sf', `${this.#process.child.pid}`];
     this.#process = launch(this.#site, 'haproxy', ['-db', '-f', 'haproxy.cfg', ...takeOver]);
-    await until('HAProxy answers', () => fetch(`${this.url}/healthz`, { method: 'HEAD' }).catch(() => null));
+    await eventually('HAProxy answers', () => fetch(`${this.url}/healthz`, { method: 'HEAD' }).catch(() => null));
   }
 }
 
@@ -97,7 +98,7 @@ export class Prometheus {
   async check(nodes: readonly Party[]): Promise<{ rules: number; failures: number }> {
     for (const node of nodes) {
       const isUp = async () => (await this.query(`up{instance="${targetOf(node)}"} == 1`))?.length;
-      await until(`Prometheus scrapes ${node.name}`, isUp);
+      await eventually(`Prometheus scrapes ${node.name}`, isUp);
     }
     const own = await (await fetch(`http://${PROMETHEUS}/metrics`)).text();
     const figure = (name: string) => Number(new RegExp(`^prometheus_rule_${name}\\{.* (\\d+)$`, 'm').exec(own)?.[1]);

@@ -12,7 +12,7 @@ import {
   UserKey,
   verifyValueProof,
 } from '../../../client/index.ts';
-import { until } from './machines.ts';
+import { eventually } from '../eventually.ts';
 import type { Witness } from './witness.ts';
 
 const PAUSE_MS = 4_000;
@@ -97,7 +97,7 @@ export class Shop {
   /** Waits for the acknowledgement of a payment that is not sent yet. Throws if the shop was ever refused. */
   async isServed(): Promise<void> {
     this.#wanted = this.heights.length + 2;
-    await until('the shop is served', () => {
+    await eventually('the shop is served', () => {
       if (this.#failure !== undefined) throw this.#failure;
       return this.heights.length >= this.#wanted;
     });

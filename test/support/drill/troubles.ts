@@ -1,8 +1,8 @@
 // Days on which disks and clocks go wrong.
 
 import assert from 'node:assert/strict';
+import { eventually } from '../eventually.ts';
 import { type Consortium, hexIn } from './consortium.ts';
-import { until } from './machines.ts';
 import { pages } from './pages.ts';
 
 const HOUR_MS = 3_600_000;
@@ -33,7 +33,7 @@ export async function wrongClocks(net: Consortium): Promise<void> {
   await net.hearsWhy(first, /clock-off/);
   await net.isServed();
   for (const { host } of net.members) host.setClockError(2 * HOUR_MS);
-  await until('a block has the wrong time', () => net.shop.time > Date.now() + HOUR_MS);
+  await eventually('a block has the wrong time', () => net.shop.time > Date.now() + HOUR_MS);
   // NTP puts the clocks right.
   for (const { host } of net.members) host.setClockError(0);
   await net.isServed();

@@ -1,8 +1,8 @@
 // Days on which synod or the application gets a new version, or is only restarted.
 
 import assert from 'node:assert/strict';
+import { eventually } from '../eventually.ts';
 import type { Consortium } from './consortium.ts';
-import { until } from './machines.ts';
 import { pages } from './pages.ts';
 import { ledgerCode, type Party } from './party.ts';
 import { laterRelease } from './releases.ts';
@@ -25,7 +25,7 @@ async function hearsOfOwnUnit({ name, shell }: Party): Promise<void> {
     const { text } = await shell.attempt(pages.recover('synod why'));
     return /users are served.*on this host: sudo systemctl start synod$/ms.test(text);
   };
-  await until(`${name} is told to start its unit`, look, 2_000);
+  await eventually(`${name} is told to start its unit`, look, { pauseMs: 2_000 });
 }
 
 export async function synodUpgraded(net: Consortium): Promise<void> {

@@ -9,8 +9,9 @@ import { randomBytes, randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LedgerClient, UserKey } from '../../../client/index.ts';
 import type { LedgerRequest } from '../../../client/ledger/ledger-client.ts';
+import { eventually } from '../eventually.ts';
 import { PAUSE_MS } from './judgement.ts';
-import { PATIENCE_MS, until } from './machines.ts';
+import { PATIENCE_MS } from './machines.ts';
 import { amountOf } from './shop.ts';
 import type { Witness } from './witness.ts';
 
@@ -86,7 +87,7 @@ export class User {
   /** Waits for the outcome of an order that is not sent yet. Throws if she ever got a wrong answer. */
   async isServed(): Promise<void> {
     this.#wanted = this.heights.length + 2;
-    await until(`${this.name} is served`, () => {
+    await eventually(`${this.name} is served`, () => {
       if (this.#failure !== undefined) throw this.#failure;
       return this.heights.length >= this.#wanted;
     });
@@ -105,12 +106,12 @@ export class User {
 
   /** Before `open`: places the first order, and waits for its timer. The reads are stale, so they make no block. */
   async awaitTimer(): Promise<void> {
-    await until(`${this.name} has ordered`, () => this.#attempt(this.#order));
+    await eventually(`${this.name} has ordered`, () => this.#attempt(this.#order), { pauseMs: 300 });
     const isReleased = async () => {
       const list = this.#ledger.list<Order>({ prefix: this.#prefix }, { consistency: 'stale' });
       return (await this.#witness.record(this.name, () => list).catch(() => null))?.entries[0]?.[1].releases === 1;
     };
-    await until('a timer has run on a quiet chain', isReleased, 1_000);
+    await eventually('a timer has run on a quiet chain', isReleased, { pauseMs: 1_000 });
   }
 
   /** Gets a proved refusal through this node alone. She takes a new key, so that her other calls can go on. */

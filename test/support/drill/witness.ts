@@ -5,8 +5,9 @@
 // operator would, and moves on after a few answers.
 
 import { setTimeout as sleep } from 'node:timers/promises';
+import { eventually } from '../eventually.ts';
 import { type Call, isInOutage, OVERDUE_MS, type Sighting, wrongSightings } from './judgement.ts';
-import { type Site, until } from './machines.ts';
+import type { Site } from './machines.ts';
 import type { Party } from './party.ts';
 import type { Prometheus } from './services.ts';
 
@@ -115,30 +116,30 @@ export class Witness {
   async seesOutage(): Promise<void> {
     const since = performance.now();
     const count = () => this.#statusesInOutages.filter(({ from }) => from > since).length;
-    await until('the witness sees an outage', () => count() >= 3, LOOK_MS);
+    await eventually('the witness sees an outage', () => count() >= 3, { pauseMs: LOOK_MS });
   }
 
   /** Waits until Prometheus pages. */
   async isPaged(): Promise<void> {
-    await until('Prometheus pages', () => this.#seen.alerts.at(-1)?.signal === 'page');
+    await eventually('Prometheus pages', () => this.#seen.alerts.at(-1)?.signal === 'page');
   }
 
   /** Waits until every node refuses `/readyz`, or is down. */
   async seesNoneReady(): Promise<void> {
-    await until('no node is ready', () => this.#seen.readyz.at(-1)?.signal === 'red');
+    await eventually('no node is ready', () => this.#seen.readyz.at(-1)?.signal === 'red');
   }
 
   /** Waits for this many further health statuses. */
   async looks(count: number): Promise<void> {
     const wanted = this.#seen.status.length + count;
-    await until('the witness gets health statuses', () => this.#seen.status.length >= wanted);
+    await eventually('the witness gets health statuses', () => this.#seen.status.length >= wanted);
   }
 
   /** Waits until each source has answered again, and without an alarm. */
   async seesCalm(): Promise<void> {
     const since = performance.now();
     const isCalm = ({ from, signal }: Sighting) => from > since && signal !== 'red' && signal !== 'page';
-    await until('all alarms have ended', () => Object.values(this.#seen).every((all) => all.some(isCalm)));
+    await eventually('all alarms have ended', () => Object.values(this.#seen).every((all) => all.some(isCalm)));
   }
 
   /** Returns a line for each wrong sighting so far. */
