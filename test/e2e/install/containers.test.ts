@@ -6,13 +6,12 @@ import { execFile, spawnSync } from 'node:child_process';
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { setTimeout as pause } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import t from 'tap';
 import { parseAllDocuments } from 'yaml';
 import { modulePath, projectPath } from '../../../daemon/own-files.ts';
 import { type Container, Runtime } from '../../support/hosts/containers.ts';
-import { whyNoRoot } from '../../support/hosts/debian.ts';
+import { succeeded, whyNoRoot } from '../../support/hosts/debian.ts';
 
 t.setTimeout(0);
 
@@ -79,18 +78,6 @@ t.test('Helm accepts the chart, and refuses wrong values by name', { skip: noHel
   t.match((await podOf('observe=true')).containers, { length: 1, 0: { args: ['start', 'config.json', '--observe'] } });
 });
 
-/** Repeats the attempt until it succeeds. Rejects at once if one of the containers ends. */
-async function retry<Value>(attempt: () => Promise<Value>, containers: readonly Promise<unknown>[]): Promise<Value> {
-  for (const last = Date.now() + 300_000; ; await pause(1_000)) {
-    if (await Promise.race([...containers, null])) throw new Error('a container has ended');
-    try {
-      return await attempt();
-    } catch (error) {
-      if (Date.now() > last) throw error;
-    }
-  }
-}
-
 interface Service {
   readonly entrypoint: string[] | null;
   readonly command: string[] | null;
@@ -111,15 +98,15 @@ t.test('in a Debian root', { skip: whyNoRoot() || noCompose, timeout: 0 }, async
     mounts: volumes.map(({ target, volume }) => `${join(net, volume.subpath ?? '')}:${target}`),
   });
 
-  await runtime.start(ofService(init!));
+  await succeeded(runtime.start(ofService(init!)));
   const genesis = read(net, 'net/genesis.json');
-  await runtime.start(ofService(init!));
+  await succeeded(runtime.start(ofService(init!)));
   t.equal(read(net, 'net/genesis.json'), genesis, 'a second `up` keeps the network');
   const replicas = Object.values(services).map(ofService);
   const [first, ...others] = replicas.map((each) => runtime.start(each));
   for (const [name, { ports }] of Object.entries(services))
     t.match(JSON.parse(read(net, 'net', name, 'config.json')).http, { host: '0.0.0.0', port: ports[0]!.target });
-  await retry(() => runtime.exec(replicas[0]!, 'synod', 'probe', '--ready'), [first!, ...others]);
+  await runtime.passes(replicas[0]!, ['synod', 'probe', '--ready'], [first!, ...others]);
   await t.resolves(runtime.exec(replicas[0]!, 'synod', 'submit', 'hello'), 'the four of Compose order a transaction');
 
   await t.test(
@@ -132,7 +119,7 @@ t.test('in a Debian root', { skip: whyNoRoot() || noCompose, timeout: 0 }, async
       // The pod is ready only if it can prove a state, so a quorum must run the application.
       await Promise.all(others.slice(0, 2).map((each) => runtime.stop(each)));
       for (const each of replicas.slice(1, 3))
-        void runtime.start({ ...each, args: ['start', 'config.json', '--app', '/opt/app.mjs'] });
+        runtime.start({ ...each, args: ['start', 'config.json', '--app', '/opt/app.mjs'] });
       const values = 'passphraseSecret=north,app.module=/opt/app.mjs';
       const [stopped, pod] = await Promise.all([podOf(`${values},maintenance=true`), podOf(values)]);
       const { runAsGroup, fsGroup } = pod.securityContext;
@@ -163,7 +150,11 @@ t.test('in a Debian root', { skip: whyNoRoot() || noCompose, timeout: 0 }, async
           folderOf('app'),
         );
 
-      await t.rejects(runtime.start(node), { code: 1, stderr: /config\.json/ }, 'an empty volume starts no replica');
+      await t.rejects(
+        succeeded(runtime.start(node)),
+        { code: 1, stderr: /config\.json/ },
+        'an empty volume starts no replica',
+      );
       const [idle] = containersOf(stopped) as [Container];
       const waiting = runtime.start(idle);
       await run('sh', '-ec', 'mv "$0"/* "$1"', join(net, 'net/node-0'), folderOf('node'));
@@ -175,9 +166,9 @@ t.test('in a Debian root', { skip: whyNoRoot() || noCompose, timeout: 0 }, async
         const running = [node, app].map((each) => runtime.start(each));
         const { startupProbe, livenessProbe, readinessProbe } = pod.containers[0]!;
         for (const { exec } of [startupProbe, readinessProbe, livenessProbe])
-          await retry(() => runtime.exec(node, ...exec.command), running);
+          await runtime.passes(node, exec.command, running);
         await runtime.exec(node, 'synod', 'submit', 'again');
-        await retry(() => runtime.exec(app, 'grep', '-r', `"count":${count}`, '.'), running);
+        await runtime.passes(app, ['grep', '-r', `"count":${count}`, '.'], running);
         await t.resolves(
           Promise.all(running.map((each) => runtime.stop(each))),
           `start ${count - 1} executes, and stops cleanly`,

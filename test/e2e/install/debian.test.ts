@@ -6,25 +6,24 @@ import { execFile } from 'node:child_process';
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
-import { setTimeout as pause } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import t from 'tap';
 import { inspectKeyFile } from '../../../cli/shared/key-files.ts';
 import { freePortRange } from '../../../cli/shared/ports.ts';
 import { modulePath, projectPath } from '../../../daemon/own-files.ts';
-import { ownControlGroup, plainDebian, whyNoRoot } from '../../support/hosts/debian.ts';
+import { eventually } from '../../support/eventually.ts';
+import { enterRoot, ownControlGroup, plainDebian, succeeded, whyNoRoot } from '../../support/hosts/debian.ts';
 
 t.setTimeout(0);
 
 const scratch = fs.mkdtempSync(join(tmpdir(), 'synod-install-'));
 t.teardown(() => fs.rmSync(scratch, { recursive: true }));
-const run = (command: string, args: string[], options: object = {}) =>
+const run = (command: string, args: string[]) =>
   promisify(execFile)(command, args, {
     cwd: scratch,
     timeout: 600_000,
     killSignal: 'SIGKILL',
     encoding: 'utf8',
-    ...options,
   });
 const read = (...path: string[]) => fs.readFileSync(join(...path), 'utf8');
 const build = (...args: string[]) => run(process.execPath, [projectPath('deploy/release.mjs'), scratch, ...args]);
@@ -99,20 +98,13 @@ const volume = join(scratch, 'volume');
 const steps = [...read(release, 'Dockerfile').matchAll(/^([A-Z]+) (.*)$/gm)];
 const step = (name: string) => steps.find((each) => each[1] === name)![2]!;
 const words = (name: string): string[] => JSON.parse(step(name).replace(/^[^[]*/, ''));
-const enter = (...args: string[]) =>
-  run('sh', [projectPath('test/support/hosts/enter-root.sh'), root, ...args], {
-    env: { PATH: '/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin' },
-  });
+const enter = (...args: string[]) => enterRoot([root, ...args]);
 const contained = (...command: string[]) =>
   enter('run', step('USER'), step('WORKDIR'), `${volume}:${step('VOLUME')}`, '--', step('ENV'), ...command);
-const shell = (script: string) => contained('sh', '-ec', script);
+const shell = (script: string) => succeeded(contained('sh', '-ec', script));
 const start = () => contained(...words('ENTRYPOINT'), ...words('CMD'));
+const probe = () => succeeded(contained(...words('HEALTHCHECK')));
 const childOf = async (pid: number | undefined) => (await run('pgrep', ['-P', `${pid}`])).stdout.trim();
-
-async function until(isDone: () => unknown): Promise<void> {
-  for (const last = Date.now() + 300_000; !(await isDone()); await pause(200))
-    if (Date.now() > last) throw new Error(`never true: ${isDone}`);
-}
 
 t.test('in a plain Debian root', { skip: whyNoRoot(), timeout: 0 }, async (t) => {
   t.equal(
@@ -122,7 +114,7 @@ t.test('in a plain Debian root', { skip: whyNoRoot(), timeout: 0 }, async (t) =>
   );
   await run('cp', ['-a', '--reflink=auto', plainDebian(/^debian:(\w+)/.exec(step('FROM'))![1]!), root]);
   const [, target, script] = /^--mount=type=bind,target=(\S+) (.*)/.exec(step('RUN'))!;
-  const install = () => enter('build', release, target!, 'sh', '-c', script!);
+  const install = () => succeeded(enter('build', release, target!, 'sh', '-c', script!));
   const license = read(release, 'lib/LICENSE');
   fs.writeFileSync(join(release, 'lib/LICENSE'), 'changed');
   await t.rejects(install(), { code: 2, stderr: /install-damaged/ });
@@ -137,20 +129,20 @@ t.test('in a plain Debian root', { skip: whyNoRoot(), timeout: 0 }, async (t) =>
     'the user is not root, and only listed files are installed',
   );
   t.strictSame(fs.readdirSync(volume), []);
-  await t.rejects(start(), { code: 1, stderr: /config\.json/ }, 'a start on an empty volume names what is missing');
+  await t.rejects(
+    succeeded(start()),
+    { code: 1, stderr: /config\.json/ },
+    'a start on an empty volume names what is missing',
+  );
 
   await shell(`
     synod init net --unencrypted --protocol raft --replicas 3 --param viewTimeoutMs=5000 --base-port ${await freePortRange('127.0.0.1', 6)}
     mv net/node-0/* .`);
-  await t.rejects(contained(...words('HEALTHCHECK')), { code: 1 }, 'the probe fails before the start');
+  await t.rejects(probe(), { code: 1 }, 'the probe fails before the start');
   const replica = start();
-  t.teardown(() => void replica.child.kill('SIGKILL'));
-  let log = '';
-  replica.child.stdout!.on('data', (text) => {
-    log += text;
-  });
-  await until(() => Promise.race([replica, log.includes('"msg":"started"')]));
-  await t.resolves(contained(...words('HEALTHCHECK')), 'the probe passes');
+  t.teardown(() => replica.end());
+  await replica.printed('"msg":"started"');
+  await t.resolves(probe(), 'the probe passes');
   await t.rejects(
     shell('synod probe config.json --ready'),
     { code: 1, stderr: /probe-failed/ },
@@ -189,15 +181,16 @@ t.test('in a plain Debian root', { skip: whyNoRoot(), timeout: 0 }, async (t) =>
       const group = join(ownControlGroup(), basename(scratch));
       fs.mkdirSync(group);
       const systemd = enter('boot', group);
-      const ended = systemd.catch((error) => error);
       t.teardown(async () => {
         systemd.child.kill('SIGKILL');
-        await until(() => read(group, 'cgroup.events').includes('populated 0'));
+        await eventually('all processes of systemd have ended', () =>
+          read(group, 'cgroup.events').includes('populated 0'),
+        );
         await run('find', [group, '-type', 'd', '-delete']);
       });
-      await until(async () => {
-        const said = `${read(root, 'console')}${read(root, 'output')}${await Promise.race([ended, ''])}`;
-        if (/the service ended|Freezing|Command failed/.test(said)) throw new Error(said);
+      await eventually('the service has started', () => {
+        const said = `${read(root, 'console')}${read(root, 'output')}`;
+        if (!systemd.isRunning || /the service ended|Freezing/.test(said)) throw new Error(said);
         return said.includes('"msg":"started"');
       });
       const inside = ['-t', await childOf(systemd.child.pid), '--mount', '--pid', '--root'];
@@ -215,15 +208,23 @@ t.test('in a plain Debian root', { skip: whyNoRoot(), timeout: 0 }, async (t) =>
 
       const api = `http://127.0.0.1:${JSON.parse(read(state, 'config.json')).http.port}`;
       // The node has a quorum and an application. It proves no state, because the other replica runs no application.
-      await until(async () => (await (await fetch(`${api}/readyz`)).text()).includes('"unproved"'));
-      await t.resolves(shell('synod probe config.json --ready'), 'the two replicas are a quorum');
+      await eventually('the node is unready only for its unproved state', async () =>
+        (await (await fetch(`${api}/readyz`)).text()).includes('"unproved"'),
+      );
+      await eventually(
+        'the two replicas are a quorum',
+        async () => (await contained('synod', 'probe', 'config.json', '--ready').ended).code === 0,
+      );
       await fetch(`${api}/v1/transactions`, {
         method: 'POST',
         headers: { 'content-type': 'application/octet-stream' },
         body: 'one',
       }).then(async (answer) => answer.ok || Promise.reject(new Error(await answer.text())));
       const ledger = join(root, 'var/lib/synod-app');
-      await until(() => fs.existsSync(join(ledger, 'state')) && read(ledger, 'state').includes('"count":1'));
+      await eventually(
+        'the application has saved the count',
+        () => fs.existsSync(join(ledger, 'state')) && read(ledger, 'state').includes('"count":1'),
+      );
       const pid = (await sh('systemctl show -P MainPID synod')).trim();
       const appCan = async (command: string) => {
         const answer = await fetch(`${api}/v1/query/run?data=${Buffer.from(command).toString('hex')}`);
@@ -259,5 +260,5 @@ t.test('in a plain Debian root', { skip: whyNoRoot(), timeout: 0 }, async (t) =>
   );
 
   process.kill(Number.parseInt(await childOf(replica.child.pid), 10), step('STOPSIGNAL'));
-  t.match((await replica).stdout, '"reason":"SIGTERM"', 'as process 1, the replica exits with 0');
+  t.match((await succeeded(replica)).stdout, '"reason":"SIGTERM"', 'as process 1, the replica exits with 0');
 });

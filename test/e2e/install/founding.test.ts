@@ -3,13 +3,11 @@
 // Suite: long, 55 s.
 
 import assert from 'node:assert/strict';
-import { execFile } from 'node:child_process';
 import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
-import { promisify } from 'node:util';
 import t from 'tap';
 import { freePortRange } from '../../../cli/shared/ports.ts';
+import { eventually } from '../../support/eventually.ts';
 import { FoundingCommands } from '../../support/hosts/founding-page.ts';
 import { namespaces } from '../../support/hosts/namespaces.ts';
 import { Program } from '../../support/program.ts';
@@ -51,7 +49,7 @@ function launch(host: Host, command: string): Program {
     .replaceAll('$NAME', host.name)
     .replace('$ADDRESS', host.address)
     .replace('$NEW_ADDRESS', newHost.address);
-  const program = new Program(line.split(' '), host);
+  const program = new Program(line.split(' '), { ...host, name: `${host.name}: ${line}` });
   programs.push(program);
   return program;
 }
@@ -62,37 +60,21 @@ async function ok(host: Host, command: string): Promise<string> {
   return stdout;
 }
 
-async function printed(program: Program, pattern: RegExp): Promise<string> {
-  for (; ; await sleep(50)) {
-    const found = pattern.exec(program.stdout);
-    if (found !== null) return found[0];
-    assert.equal(program.child.exitCode ?? program.child.signalCode, null, program.stdout + program.stderr);
-  }
-}
-
 /** Repeats a command until its output matches. */
-async function shows(host: Host, command: string, pattern: RegExp): Promise<void> {
-  for (let left = 15; ; left--) {
-    const { stdout, stderr } = await launch(host, command).ended;
-    if (pattern.test(stdout)) return;
-    assert(left > 0, `${command}: no ${pattern} in\n${stdout}${stderr}`);
-    await sleep(1_000);
-  }
+function shows(host: Host, command: string, pattern: RegExp): Promise<true> {
+  const look = async () => pattern.test((await launch(host, command).ended).stdout);
+  return eventually(`${command} at ${host.name} prints ${pattern}`, look);
 }
 
 const replicas = new Map<Host, Program>();
 async function start(host: Host, command: string): Promise<Program> {
   const replica = launch(host, command);
   replicas.set(host, replica);
-  await printed(replica, /"msg":"started"/);
+  await replica.printed(/"msg":"started"/);
   return replica;
 }
 
-function stop(program: Program | undefined, signal: NodeJS.Signals = 'SIGTERM') {
-  program?.child.kill(signal);
-  return program?.ended;
-}
-
+const stop = (host: Host) => replicas.get(host)!.end('SIGTERM');
 const send = (from: Host, file: string, to: Host, as = file) =>
   cpSync(join(from.cwd, file), join(to.cwd, as), { recursive: true });
 const everywhere = <T>(work: (host: Host) => Promise<T>) => Promise.all(parties.map(work));
@@ -100,7 +82,7 @@ const everywhere = <T>(work: (host: Host) => Promise<T>) => Promise.all(parties.
 t.test('[FND-4] [FND-5] [FND-6] four parties found a network, move a member, and recover a sign-state', async (t) => {
   t.setTimeout(900_000);
   t.teardown(async () => {
-    await Promise.all(programs.map((program) => stop(program, 'SIGKILL')));
+    await Promise.all(programs.map((program) => program.end()));
     spaces?.close();
   });
   const refuses = async (host: Host, command: string, code: string) =>
@@ -136,14 +118,16 @@ t.test('[FND-4] [FND-5] [FND-6] four parties found a network, move a member, and
   await shows(east, status, allAnswer);
   await shows(east, why, /healthy/);
   const page = launch(north, 'console --network $NAME');
-  const url = await printed(page, /http:\S+(?=#console)/);
+  await page.printed(/http:\S+#console/);
+  const [url] = /http:\S+(?=#console)/.exec(page.stdout)!;
   const watch = `let text = '';
     for await (const chunk of (await fetch('${url}v1/events')).body)
       if ((text += Buffer.from(chunk)).includes('4 of 4')) process.exit(0);
     process.exit(1);`;
-  const [command, ...args] = [...north.through, process.execPath, '--input-type=module', '-e', watch];
-  await t.resolves(promisify(execFile)(command!, args, { timeout: 60_000 }), 'the console hears all members');
-  await stop(page);
+  const watcher = new Program(['--input-type=module', '-e', watch], { ...north, executable: process.execPath });
+  programs.push(watcher);
+  t.match(await eventually('the console hears all members', () => watcher.ended), { code: 0 });
+  await page.end('SIGTERM');
   await shows(newHost, 'status --network genesis.json', allAnswer);
 
   await ok(west, 'member address west $NEW_ADDRESS --network west --out move.json');
@@ -156,7 +140,7 @@ t.test('[FND-4] [FND-5] [FND-6] four parties found a network, move a member, and
     await ok(signer, sign);
     send(signer, 'move.json', receiver);
   }
-  await stop(replicas.get(west));
+  await stop(west);
   send(west, 'west', newHost);
   rmSync(west.cwd, { recursive: true });
   await ok(north, 'control submit move.json --network $NAME');
@@ -164,7 +148,7 @@ t.test('[FND-4] [FND-5] [FND-6] four parties found a network, move a member, and
   await ok(newHost, 'repair west --moved');
   await start(newHost, run);
   await shows(north, status, new RegExp(`west +\\d.*${newHost.address}`));
-  await stop(replicas.get(east));
+  await stop(east);
   t.ok(await ok(newHost, submit), 'without east, a block needs the vote of the moved member');
 
   writeFileSync(signState, unbound);
@@ -179,8 +163,8 @@ t.test('[FND-4] [FND-5] [FND-6] four parties found a network, move a member, and
   };
   await refuses(east, variant({ nextKey: 'client.key' }), 'guard-missing');
   const joining = launch(east, `${variant({ member: 'fifth', key: 'client.key', dataDir: 'fifth' })} --observe`);
-  await printed(joining, /has no sign-state.*"msg":"observing"/s);
-  t.match(await stop(joining), { code: 0 }, 'an observer stops while it connects');
+  await joining.printed(/has no sign-state.*"msg":"observing"/s);
+  t.match(await joining.end('SIGTERM'), { code: 0 }, 'an observer stops while it connects');
   t.strictSame(
     readdirSync(east.cwd, { recursive: true, encoding: 'utf8' }).filter((file) => file.endsWith('sign-state')),
     [],
@@ -188,7 +172,7 @@ t.test('[FND-4] [FND-5] [FND-6] four parties found a network, move a member, and
   );
 
   await ok(east, 'repair east --readmit');
-  await printed(await start(east, run), /"readmitted"/);
-  await stop(replicas.get(north));
+  await (await start(east, run)).printed(/"readmitted"/);
+  await stop(north);
   t.ok(await ok(east, `${submit} --timeout 3m`), 'without north, a block needs the vote of the recovered member');
 });

@@ -2,7 +2,7 @@
 // It also runs the tools of tools/: the linters of packages, and TypeDoc.
 // Suite: release, 70 s.
 
-import { execFile, spawn } from 'node:child_process';
+import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { copyFileSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
@@ -19,8 +19,9 @@ import { SecretKey } from '../../../keys/keypair.ts';
 import { saveKey } from '../../../keys/keystore.ts';
 import { launchBrowser } from '../../support/browser.ts';
 import { editorOf } from '../../support/editor.ts';
+import { eventually } from '../../support/eventually.ts';
 import { deadReferences } from '../../support/links.ts';
-import { synod } from '../../support/program.ts';
+import { Program, synod } from '../../support/program.ts';
 
 t.setTimeout(0);
 
@@ -65,23 +66,18 @@ for (const [name, document] of Object.entries({ synod: 'README.md', 'synod-clien
   );
 }
 
-const dev = spawn(
-  join(root, 'synod/node_modules/.bin/synod'),
-  ['dev', '--network', 'net', '--app', modulePath('test/support/counter-app.ts')],
-  {
-    cwd: root,
-    stdio: ['ignore', 'ignore', 'inherit'],
-  },
-);
-const ended = once(dev, 'exit');
-process.on('exit', () => dev.kill('SIGINT'));
+const dev = new Program(['dev', '--network', 'net', '--app', modulePath('test/support/counter-app.ts')], {
+  executable: join(root, 'synod/node_modules/.bin/synod'),
+  cwd: root,
+});
 t.teardown(async () => {
-  dev.kill('SIGINT');
-  await ended;
+  await dev.end('SIGINT');
   rmSync(root, { recursive: true });
 });
-for (const last = Date.now() + 300_000; (await synod(['why', '--network', 'net'], { cwd: root })).code !== 0; )
-  if (dev.exitCode !== null || Date.now() > last) throw new Error('the installed command started no healthy network');
+await eventually('the network is healthy', async () => {
+  if (!dev.isRunning) throw new Error('synod dev has ended');
+  return (await synod(['why', '--network', 'net'], { cwd: root })).code === 0;
+});
 const genesis = readFileSync(join(root, 'net/genesis.json'));
 const key = readFileSync(join(root, 'net/client.key'), 'utf8');
 const members: { name: string; address: string }[] = JSON.parse(`${genesis}`).members;

@@ -1,12 +1,12 @@
 // Starts containers as a runtime would: each is process 1 in a read-only root, and all share one private network.
 
-import { execFile, spawn } from 'node:child_process';
-import { once } from 'node:events';
+import { execFile } from 'node:child_process';
 import { chmodSync, chownSync, mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { projectPath } from '../../../daemon/own-files.ts';
-import { plainDebian } from './debian.ts';
+import { eventually } from '../eventually.ts';
+import { Program } from '../program.ts';
+import { enterRoot, plainDebian, succeeded } from './debian.ts';
 
 /** What a Compose file or a pod sets. The image supplies the rest. */
 export interface Container {
@@ -19,29 +19,25 @@ export interface Container {
   readonly mounts: readonly string[];
 }
 
-const run = (command: string, args: readonly string[]) =>
-  promisify(execFile)(command, args, {
-    env: { PATH: '/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin' },
-    killSignal: 'SIGKILL',
-    timeout: 600_000,
-    maxBuffer: 1 << 28,
-  });
+const run = promisify(execFile);
 
 export class Runtime {
   readonly root: string;
   readonly #scratch: string;
   readonly #dockerfile: string;
-  readonly #network = spawn('unshare', ['--net', 'sh', '-ec', 'ip link set lo up; echo up; read -r _']);
-  readonly #isUp = once(this.#network.stdout, 'data');
-  readonly #running = new Set<ReturnType<typeof run>>();
+  readonly #network = new Program(['--net', 'sh', '-ec', 'ip link set lo up; echo ready; read -r _'], {
+    executable: 'unshare',
+    input: null,
+  });
+  readonly #started: Program[] = [];
 
   /** Builds the image of a release folder. The names lead to the private network. */
   static async build(release: string, scratch: string, names: readonly string[]): Promise<Runtime> {
     const runtime = new Runtime(release, scratch);
-    await runtime.#isUp;
+    await runtime.#network.printed(/^ready$/m);
     await run('cp', ['-a', '--reflink=auto', plainDebian(/:(\w+)/.exec(runtime.#step('FROM'))![1]!), runtime.root]);
     const [, target, script] = /^--mount=type=bind,target=(\S+) (.*)/.exec(runtime.#step('RUN'))!;
-    await runtime.#enter('build', release, target!, 'sh', '-c', script!);
+    await succeeded(runtime.#enter('build', release, target!, 'sh', '-c', script!));
     writeFileSync(join(runtime.root, 'etc/hosts'), `127.0.0.1 localhost ${names.join(' ')}\n`);
     return runtime;
   }
@@ -61,40 +57,45 @@ export class Runtime {
     return path;
   }
 
-  start({ user, workdir, entrypoint, args, mounts }: Container) {
+  start({ user, workdir, entrypoint, args, mounts }: Container): Program {
     const command = entrypoint ?? JSON.parse(this.#step('ENTRYPOINT'));
     const rest = args ?? (entrypoint ? [] : JSON.parse(this.#step('CMD')));
     const where = [user ?? this.#step('USER'), workdir ?? this.#step('WORKDIR'), ...mounts];
     return this.#enter('run', ...where, '--', this.#step('ENV'), ...command, ...rest);
   }
 
-  /** Runs a command with a container's user and mounts. */
+  /** Runs a command with a container's user and mounts. Rejects unless the exit code is 0. */
   exec(container: Container, ...entrypoint: string[]) {
-    return this.start({ ...container, entrypoint, args: [] });
+    return succeeded(this.start({ ...container, entrypoint, args: [] }));
+  }
+
+  /** Repeats a command until it succeeds, as a probe does. Rejects at once if one of the running containers ends. */
+  async passes(container: Container, command: readonly string[], running: readonly Program[]): Promise<void> {
+    const look = async () => {
+      if (!running.every(({ isRunning }) => isRunning)) throw new Error('a container has ended');
+      return (await this.start({ ...container, entrypoint: command, args: [] }).ended).code === 0;
+    };
+    await eventually(`${command.join(' ')} succeeds`, look, { pauseMs: 1_000 });
   }
 
   /** Sends the image's stop signal. Rejects unless the container ends with exit code 0. */
-  async stop(started: ReturnType<Runtime['start']>): Promise<void> {
+  async stop(started: Program): Promise<void> {
     const { stdout } = await run('pgrep', ['-P', `${started.child.pid}`]);
     process.kill(Number.parseInt(stdout, 10), this.#step('STOPSIGNAL'));
-    await started;
+    await succeeded(started);
   }
 
   async close(): Promise<void> {
-    for (const { child } of this.#running) child.kill('SIGKILL');
-    this.#network.stdin.end();
-    await Promise.allSettled(this.#running);
+    await Promise.all([...this.#started, this.#network].map((each) => each.end()));
   }
 
   #step(name: string): string {
     return new RegExp(`^${name} (.*)$`, 'm').exec(this.#dockerfile)![1]!;
   }
 
-  #enter(...args: string[]) {
-    const script = projectPath('test/support/hosts/enter-root.sh');
-    const started = run('nsenter', ['-t', `${this.#network.pid}`, '--net', 'sh', script, this.root, ...args]);
-    this.#running.add(started);
-    void started.catch(() => undefined).then(() => this.#running.delete(started));
+  #enter(...args: string[]): Program {
+    const started = enterRoot([this.root, ...args], ['nsenter', '-t', `${this.#network.child.pid}`, '--net']);
+    this.#started.push(started);
     return started;
   }
 }

@@ -4,6 +4,9 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { chmodSync, existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
+import { projectPath } from '../../../daemon/own-files.ts';
+import { eventually } from '../eventually.ts';
+import { Program, type Run } from '../program.ts';
 
 const privately = ['--mount', '--propagation=private', '--pid', '--kill-child', '--mount-proc'];
 
@@ -41,4 +44,21 @@ export function ownControlGroup(): string {
   const mount = /^\S+ (\S+) cgroup2 rw/m.exec(readFileSync('/proc/mounts', 'utf8'))?.[1];
   const path = /^0::(.*)$/m.exec(readFileSync('/proc/self/cgroup', 'utf8'))?.[1];
   return mount === undefined || path === undefined ? '' : join(mount, path);
+}
+
+/** Starts enter-root.sh with these arguments, and with nothing of the test's environment. */
+export function enterRoot(args: readonly string[], through: readonly string[] = []): Program {
+  return new Program([projectPath('test/support/hosts/enter-root.sh'), ...args], {
+    executable: 'sh',
+    through: ['env', '-i', 'PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin', ...through],
+    name: args.slice(args.lastIndexOf('--') + 1).join(' '),
+    input: null,
+  });
+}
+
+/** Waits for the program's end. Unless the exit code is 0, throws an error that has the fields of the run. */
+export async function succeeded(program: Program): Promise<Run> {
+  const run = await eventually(`${program.name} ends`, () => program.ended, 600_000);
+  if (run.code !== 0) throw Object.assign(new Error(program.report()), run);
+  return run;
 }

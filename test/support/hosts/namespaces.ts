@@ -1,7 +1,7 @@
 // Hosts in Linux network namespaces, joined by a bridge in one more. The machine's own network is not touched.
 
-import { type ChildProcess, execFileSync, spawn, spawnSync } from 'node:child_process';
-import { once } from 'node:events';
+import { type ChildProcess, execFileSync, spawnSync } from 'node:child_process';
+import { Program } from '../program.ts';
 
 export interface Namespaces {
   /** Returns the command that runs a program on the host 10.0.0.(index + 1). */
@@ -36,9 +36,8 @@ export async function namespaces(count: number): Promise<Namespaces | null> {
 }
 
 /** Starts a process that keeps a namespace alive. The process reads from the test, so both end together. */
-async function hold([command, ...args]: readonly string[]): Promise<ChildProcess> {
-  const child = spawn(command!, [...args, 'sh', '-c', 'echo; exec cat'], { stdio: ['pipe', 'pipe', 'inherit'] });
-  await once(child.stdout, 'readable');
-  if (child.stdout.read() === null) throw new Error(`${command} made no namespace`);
-  return child;
+async function hold(through: readonly string[]): Promise<ChildProcess> {
+  const holder = new Program(['-c', 'echo entered; exec cat'], { executable: 'sh', through, input: null });
+  await holder.printed('entered');
+  return holder.child;
 }
