@@ -4,12 +4,12 @@
 
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as pause } from 'node:timers/promises';
 import t from 'tap';
 import { findNetwork } from '../../cli/shared/network.ts';
 import { LedgerClient } from '../../client/index.ts';
 import { AppProcess } from '../../daemon/app/app-process.ts';
 import { modulePath } from '../../daemon/own-files.ts';
+import { eventually } from '../support/eventually.ts';
 import { Program, synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
 
@@ -128,20 +128,17 @@ t.test(
     const module = fileOf('set(1)');
     const network = join(module, '../net');
     const dev = new Program(['dev', '--network', network, '--app', module, '--watch'], { cwd: join(module, '..') });
-    t.teardown(() => (dev.child.kill('SIGTERM') ? dev.ended : undefined));
-    const says = async (text: string) => {
-      while (!dev.stderr.includes(text) && dev.child.exitCode === null) await pause(100);
-    };
-    await says('console:');
+    t.teardown(() => dev.end('SIGTERM'));
+    await dev.printed('console:');
     const { document, replicas } = findNetwork({ network });
     const read = () => ({ signer: 'a', nonce: 0, expires: 2 ** 52, body: {} });
     const client = new LedgerClient({ genesis: document, url: replicas[0]!.http!, read, timeoutMs: 240_000 });
     await client.submit(Buffer.from('{"nonce":0}'));
     writeFileSync(module, ledger('set('));
-    await says('not replayed');
+    await dev.printed('not replayed');
     t.equal((await client.value('the/key')).value, 1);
     writeFileSync(module, ledger('set(2)'));
-    await says('replaying');
-    while ((await client.value('the/key')).value !== 2) await pause(100);
+    await dev.printed('replaying');
+    await eventually('the edited code has set the value', async () => (await client.value('the/key')).value === 2);
   },
 );

@@ -2,7 +2,6 @@
 // keys forge a fork. Also, a real replica sees a member sign two votes.
 // Suite: long, 40 s.
 
-import { type ChildProcess, spawn } from 'node:child_process';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
@@ -27,7 +26,8 @@ import type { ReplicaMessage, SignedMessage, ViewChange, Vote } from '../../prot
 import { SimClient } from '../../sim/users/clients.ts';
 import { settingOf } from '../../sim/world/setting.ts';
 import { adding, EpochWorld, replicaKey } from '../support/core/epoch-world.ts';
-import { program, type Run, synod } from '../support/program.ts';
+import { eventually } from '../support/eventually.ts';
+import { Program, type Run, synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
 
 const epoch = asEpoch(0);
@@ -516,15 +516,6 @@ async function freePorts(count: number): Promise<number> {
   }
 }
 
-async function eventually(condition: () => Promise<boolean>, msMax = 30_000): Promise<boolean> {
-  const deadline = performance.now() + msMax;
-  while (!(await condition().catch(() => false))) {
-    if (performance.now() > deadline) return false;
-    await new Promise((resolve) => setTimeout(resolve, 50));
-  }
-  return true;
-}
-
 t.test('ACC-1, ACC-2: a replica stores and serves evidence of double signing, also after a kill', async (t) => {
   const net = join(testdir(t), 'net');
   const base = await freePorts(8);
@@ -536,23 +527,12 @@ t.test('ACC-1, ACC-2: a replica stores and serves evidence of double signing, al
     passphrase: null,
     passphraseFile: null,
   });
-  const children: ChildProcess[] = [];
   const start = async () => {
-    const child = spawn(process.execPath, [program, 'start', configs[1]!], { stdio: ['ignore', 'pipe', 'inherit'] });
-    children.push(child);
-    let log = '';
-    child.stdout?.setEncoding('utf8').on('data', (chunk: string) => {
-      log += chunk;
-    });
-    t.ok(await eventually(async () => /"msg":"started"/.test(log)), 'started');
-    return { child, log: () => log };
+    const replica = new Program(['start', configs[1]!]);
+    t.teardown(() => replica.end());
+    await replica.printed('"msg":"started"');
+    return replica;
   };
-  const stop = (child: ChildProcess, signal: NodeJS.Signals) =>
-    new Promise<void>((resolve) => {
-      child.once('close', () => resolve());
-      child.kill(signal);
-    });
-  t.teardown(() => children.forEach((child) => void child.kill('SIGKILL')));
   const first = await start();
 
   const { secret } = await loadKey({
@@ -579,7 +559,7 @@ t.test('ACC-1, ACC-2: a replica stores and serves evidence of double signing, al
     log: { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} },
   });
   t.teardown(() => puppet.close());
-  t.ok(await eventually(async () => puppet.connectedPeers().length === 1), 'node-1 takes node-3 for node-3');
+  await eventually('node-1 takes node-3 for node-3', () => puppet.connectedPeers().length === 1);
   for (const byte of [1, 2]) {
     const vote: Vote = {
       kind: 'commit',
@@ -602,7 +582,7 @@ t.test('ACC-1, ACC-2: a replica stores and serves evidence of double signing, al
   }
   // The cast is safe: every field that is read is checked.
   const list = async () => (await (await fetch(`${http}/v1/evidence`)).json()) as Listed;
-  t.ok(await eventually(async () => (await list()).evidence.length === 1), 'it is shown');
+  await eventually('the evidence is shown', async () => (await list()).evidence.length === 1);
   const [piece] = (await list()).evidence;
   t.match(piece, {
     offence: 'two-commits',
@@ -611,13 +591,13 @@ t.test('ACC-1, ACC-2: a replica stores and serves evidence of double signing, al
     height: 1,
     words: String,
   });
-  t.match(
-    first.log(),
+  await first.printed(
     /"level":"error".*"peer":"node-3".*a replica signed commits of two blocks for height 1 in view 0/,
   );
-  const metrics = await (await fetch(`${http}/metrics`)).text();
-  t.match(metrics, /synod_evidence_total\{peer="node-3"\} 1\n/);
-  t.match(metrics, /synod_evidence_kept\{peer="node-3"\} 1\n/);
+  for (const name of ['synod_evidence_total', 'synod_evidence_kept'])
+    await eventually(`${name} counts the piece`, async () =>
+      (await (await fetch(`${http}/metrics`)).text()).includes(`${name}{peer="node-3"} 1\n`),
+    );
   const file = new Uint8Array(await (await fetch(`${http}/v1/evidence/${piece?.id}`)).arrayBuffer());
   const witness = readEvidenceFile(file, genesis, native);
   t.ok(!('refused' in witness) && witness.pieces[0]?.proven.culprit.name === 'node-3');
@@ -636,7 +616,7 @@ t.test('ACC-1, ACC-2: a replica stores and serves evidence of double signing, al
   t.match(JSON.parse(verified.stdout), { valid: true, kind: 'witness', evidence: [{ culprit: { name: 'node-3' } }] });
 
   await puppet.close();
-  await stop(first.child, 'SIGKILL');
+  await first.end();
   const offline = await synod(['evidence', '--offline', '--network', configs[1]!, '--json']);
   t.match(
     JSON.parse(offline.stdout),
@@ -657,7 +637,7 @@ t.test('ACC-1, ACC-2: a replica stores and serves evidence of double signing, al
   );
   const running = await synod(['export', '--offline', '--network', configs[1]!, '--out', join(net, 'own.chain')]);
   t.match(running, { code: 1, stderr: /\[storage-locked\]/ }, 'a running replica keeps its log to itself');
-  await stop(second.child, 'SIGTERM');
+  await second.end('SIGTERM');
   const empty = await synod(['export', '--offline', '--network', configs[1]!, '--out', join(net, 'own.chain')]);
   t.match(empty, { code: 1, stderr: /\[chain-empty\]/ });
   const found = await synod(['audit', join(net, 'seen.witness'), ...genesisArgs]);

@@ -2,7 +2,6 @@
 // Also tests `synod verify` on later epochs.
 // Suite: long, 60 s.
 
-import { spawn } from 'node:child_process';
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -44,33 +43,16 @@ import type { ReplicaMessage, SignedMessage } from '../../protocol/wire/replica-
 import { openLogStore } from '../../storage/log-store.ts';
 import { adding, controlFor, EpochWorld, opened, replicaKey, sha256, signerOf } from '../support/core/epoch-world.ts';
 import { MemoryDisk } from '../support/memory-disk.ts';
-import { program } from '../support/program.ts';
+import { Program } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
 
 t.setTimeout(0);
-
-interface Run {
-  readonly code: number | null;
-  readonly stdout: string;
-  readonly stderr: string;
-}
 
 function synod(...given: readonly string[]) {
   // A plan that asks anybody also dials the members, whose own addresses are not on this host.
   const local = given.includes('--replica') ? ['a', 'b', 'c', 'd'] : [];
   const args = [...given, ...local.flatMap((name) => ['--replica', `${name}=ws://127.0.0.1:1`])];
-  return new Promise<Run>((resolve) => {
-    const child = spawn(process.execPath, [program, ...args], { stdio: ['ignore', 'pipe', 'pipe'] });
-    let stdout = '';
-    let stderr = '';
-    child.stdout.setEncoding('utf8').on('data', (chunk: string) => {
-      stdout += chunk;
-    });
-    child.stderr.setEncoding('utf8').on('data', (chunk: string) => {
-      stderr += chunk;
-    });
-    child.on('close', (code) => resolve({ code, stdout, stderr }));
-  });
+  return new Program(args).ended;
 }
 
 const abc = ['a', 'b', 'c'];

@@ -11,6 +11,7 @@ import type { Certificate } from '../../protocol/base/certificate.ts';
 import { asHash, asHeight, asReplicaId, asView } from '../../protocol/base/types.ts';
 import type { Block } from '../../protocol/chain/block.ts';
 import type * as api from '../../protocol/wire/client-messages.ts';
+import { eventually } from '../support/eventually.ts';
 import {
   cluster,
   codeOf,
@@ -26,7 +27,6 @@ import {
   range,
   take,
   textOf,
-  until,
 } from '../support/sockets/fake-replicas.ts';
 import { testdir } from '../support/testdir.ts';
 import { block, certificate, filled, keyOf, must, parameters, text } from '../support/wire/fixtures.ts';
@@ -53,7 +53,9 @@ t.test('connects, submits, and returns a self-contained receipt', async (t) => {
   t.hasProp(verifyReceiptFile(file.replace('"index":0', '"index":1'), { genesis, crypto: native }), 'refused');
   t.equal(client.head().height, 1);
   t.equal(client.head().primary, replicas[0]!.name);
-  await until(() => client.status().every(({ claimedHeight }) => claimedHeight === 1));
+  await eventually('every replica claims block 1', () =>
+    client.status().every(({ claimedHeight }) => claimedHeight === 1),
+  );
   for (const status of client.status()) t.match(status, { state: 'open', suspected: false, claimedView: 0 });
   t.ok(client.status().every(({ roundTripMs }) => roundTripMs !== null && roundTripMs >= 0));
   t.equal(replicas[1]!.submitted.length, 0, 'only the primary got it');
@@ -62,7 +64,9 @@ t.test('connects, submits, and returns a self-contained receipt', async (t) => {
 t.test('a replica that cannot prove its key is refused, and the others are enough', async (t) => {
   const { replicas, events, connect } = await cluster(t, { 3: keyOf(filled(0x33)) });
   const client = await connect();
-  await until(() => events.some((event) => event.startsWith(`refused ${replicas[3]!.name} handshake-unexpected-peer`)));
+  await eventually('the replica with another key is refused', () =>
+    events.some((event) => event.startsWith(`refused ${replicas[3]!.name} handshake-unexpected-peer`)),
+  );
   t.equal((await client.submit(text('a'))).height, 1);
   t.not(client.status()[3]?.state, 'open');
 });
@@ -126,12 +130,12 @@ t.test('the first transaction leaves at once, and later ones are batched while i
   log.automatic = false;
   const client = await connect({ bundleDelayMs: 60_000 });
   const first = client.submit(text('first'));
-  await until(() => log.pool.length === 1);
+  await eventually('the bundle is in the pool', () => log.pool.length === 1);
   const rest = [client.submit(text('second')), client.submit(text('third'))];
   t.same(client.pending, { transactions: 2, bundles: 1 });
   log.order();
   await first;
-  await until(() => log.pool.length === 1);
+  await eventually('the bundle is in the pool', () => log.pool.length === 1);
   log.order();
   await Promise.all(rest);
   t.equal(replicas[0]!.submitted.length, 2);
@@ -143,11 +147,11 @@ t.test('a batch is sent after a short delay, or at once if it is full', async (t
   log.automatic = false;
   const client = await connect({ bundleDelayMs: 5, bundleTransactionsMax: 2 });
   const all = [client.submit(text('a'))];
-  await until(() => replicas[0]!.submitted.length >= 1);
+  await eventually('the primary has the bundle', () => replicas[0]!.submitted.length >= 1);
   all.push(client.submit(text('b')));
-  await until(() => replicas[0]!.submitted.length >= 2);
+  await eventually('the primary gets a second submission', () => replicas[0]!.submitted.length >= 2);
   for (const name of ['c', 'd', 'e', 'f']) all.push(client.submit(text(name)));
-  await until(() => replicas[0]!.submitted.length >= 4);
+  await eventually('the primary gets a fourth submission', () => replicas[0]!.submitted.length >= 4);
   log.order();
   await Promise.all(all);
   t.same(mine(log), ['a', 'b', 'c', 'd', 'e', 'f']);
@@ -182,7 +186,7 @@ t.test('no replica is blamed for bytes that the caller changes too early', async
   const client = await connect();
   const bytes = text('before');
   const submitted = client.submit(bytes);
-  await until(() => replicas[0]!.submitted.length >= 1);
+  await eventually('the primary has the bundle', () => replicas[0]!.submitted.length >= 1);
   bytes.fill(0x78);
   log.order();
   const receipt = await submitted;
@@ -207,7 +211,7 @@ t.test('the queue is bounded, and signals when there is room again', async (t) =
   log.automatic = false;
   const client = await connect({ queueTransactionsMax: 4, bundlesInFlightMax: 1, bundleTransactionsMax: 2 });
   const all = [client.submit(text('0'))];
-  await until(() => log.pool.length === 1);
+  await eventually('the bundle is in the pool', () => log.pool.length === 1);
   for (const name of ['1', '2', '3', '4']) all.push(client.submit(text(name)));
   t.notOk(client.writable);
   t.equal(await codeOf(client.submit(text('5'))), 'client-queue-full');
@@ -261,7 +265,7 @@ t.test('a session that replicas will soon forget is not continued', async (t) =>
   const before = client.session;
   await client.submit(text('a'));
   log.grow(8);
-  await until(() => client.head().height === log.height);
+  await eventually('the client knows the head', () => client.head().height === log.height);
   await client.submit(text('b'));
   t.not(client.session, before);
   t.same(
@@ -296,13 +300,16 @@ t.test('if the connection to the primary breaks, the bundles in flight go to the
   t.equal(replicas[3]!.submitted.length, 0, 'f+1 others are enough');
   log.view = 1;
   for (const replica of replicas) for (const api of replica.apis) api.send(replica.head());
-  await until(() => events.includes('view 1'));
+  await eventually('the client learns view 1', () => events.includes('view 1'));
   t.equal(client.head().primary, replicas[1]!.name);
   const before = replicas[2]!.submitted.length;
   await client.submit(text('d'));
   t.equal(replicas[2]!.submitted.length, before, 'the new primary alone is asked');
   await replicas[0]!.start();
-  await until(() => events.filter((event) => event === `connected ${replicas[0]!.name}`).length >= 1);
+  await eventually(
+    'the client has connected to the first replica',
+    () => events.filter((event) => event === `connected ${replicas[0]!.name}`).length >= 1,
+  );
 });
 
 t.test('a silent primary is bypassed', async (t) => {
@@ -319,7 +326,10 @@ t.test('PACE-1: the oldest waiting bundle goes to f+1 others once, so that they 
   await client.submit(text('quick'));
   replicas[0]!.onSubmit = () => undefined;
   void client.submit(text('slow')).catch(() => undefined);
-  await until(() => replicas[1]!.submitted.length === 1 && replicas[2]!.submitted.length === 1);
+  await eventually(
+    'two backups have the bundle',
+    () => replicas[1]!.submitted.length === 1 && replicas[2]!.submitted.length === 1,
+  );
   t.equal(replicas[3]!.submitted.length, 0, 'f+1 are enough');
   t.equal(replicas[1]!.submitted[0]?.sequence, 2, 'and what is quick goes to nobody else');
   await client.close();
@@ -328,7 +338,7 @@ t.test('PACE-1: the oldest waiting bundle goes to f+1 others once, so that they 
 t.test('BUD-8: a retry spares the replicas that hold the bundle, and still repairs a silent loss', async (t) => {
   const { log, replicas, connect } = await cluster(t);
   const client = await connect({ retryMs: 60 });
-  await until(() => replicas.every(({ heard }) => heard.length > 0));
+  await eventually('every replica has heard the client', () => replicas.every(({ heard }) => heard.length > 0));
   for (const replica of replicas)
     replica.onSubmit = (api, bundle) => {
       // The last replica receives the bundle at the second and third retries. Until then every pool loses the bundle.
@@ -336,7 +346,9 @@ t.test('BUD-8: a retry spares the replicas that hold the bundle, and still repai
       else api.admission(bundle, 'pooled');
     };
   await client.submit(text('a'));
-  await until(() => replicas.every(({ submitted }) => submitted.length >= 2));
+  await eventually('every replica gets a second submission', () =>
+    replicas.every(({ submitted }) => submitted.length >= 2),
+  );
   t.same(
     replicas.map(({ submitted }) => submitted.length),
     [2, 2, 2, 2],
@@ -349,7 +361,7 @@ t.test('BUD-8: a bundle that the pool reports as dropped is sent again without a
   const { replicas, connect } = await cluster(t);
   const client = await connect();
   const primary = replicas[0]!;
-  await until(() => primary.heard.length > 0);
+  await eventually('the primary has heard the client', () => primary.heard.length > 0);
   primary.onSubmit = (api, bundle) => {
     if (primary.submitted.length > 1) return primary.admit(api, bundle);
     for (const code of ['pooled', 'sequence-gap'] as const) api.admission(bundle, code);
@@ -382,7 +394,7 @@ t.test('one replica cannot change the view that the client assumes', async (t) =
   const client = await connect();
   const honest = replicas[2]!.head();
   replicas[2]!.onHead = (api) => api.send({ ...honest, view: asView(6), primary: asReplicaId(2) });
-  await until(() => client.status()[2]?.claimedView === 6);
+  await eventually('the third replica claims view 6', () => client.status()[2]?.claimedView === 6);
   t.equal(client.head().view, 0);
   await client.submit(text('a'));
   t.equal(replicas[2]!.submitted.length, 0);
@@ -464,11 +476,15 @@ t.test('a forged head has no effect', async (t) => {
     certificate: signed,
   });
   replicas[2]!.onHead = (api) => api.send(head(only(certificate(forged), 2)));
-  await until(() => events.includes(`suspected ${replicas[2]!.name} head-certificate`));
+  await eventually('the false certificate is suspected', () =>
+    events.includes(`suspected ${replicas[2]!.name} head-certificate`),
+  );
   t.equal(client.head().height, 2);
   t.ok(client.status()[2]?.suspected);
   replicas[3]!.onHead = (api) => api.send({ ...replicas[3]!.head(), primary: asReplicaId(3) });
-  await until(() => events.includes(`suspected ${replicas[3]!.name} head-primary`));
+  await eventually('the false primary is suspected', () =>
+    events.includes(`suspected ${replicas[3]!.name} head-primary`),
+  );
   t.equal((await client.submit(text('a'))).height, 3);
 });
 
@@ -512,7 +528,7 @@ t.test('an expired bundle is rejected only when its expiry is certain', async (t
     };
   }
   const codes = Promise.all(['a', 'b'].map((name) => codeOf(client.submit(text(name)))));
-  await until(() => replicas[0]!.submitted.length >= 2);
+  await eventually('the primary gets a second submission', () => replicas[0]!.submitted.length >= 2);
   // One replica's false claim to have reached that height is not enough.
   log.grow(3);
   t.same(await codes, ['expired', 'session-ended']);
@@ -546,9 +562,9 @@ t.test('WIRE-28: old, foreign and early denials refuse nothing, and the receipt 
       };
     }
     const submitted = client.submit(text('a'));
-    await until(() => asked.size === 4);
+    await eventually('all four replicas are asked', () => asked.size === 4);
     log.grow(2);
-    await until(() => client.head().height === 3);
+    await eventually('the client knows block 3', () => client.head().height === 3);
     t.equal(client.pending.bundles, 1, `${what}: still open`);
     replicas[2]!.answers = true;
     for (const api of replicas[2]!.apis) {
@@ -564,7 +580,7 @@ t.test('the answer of a lagging replica about an earlier session of this number 
   const { log, replicas, connect } = await cluster(t);
   log.grow(5);
   const client = await connect({ validBlocks: 3 });
-  await until(() => client.head().height === 5);
+  await eventually('the client knows block 5', () => client.head().height === 5);
   const asked: string[] = [];
   for (const replica of replicas) {
     replica.onSubmit = (api, { digest }) => api.admissions({ digest, code: 'sequence-passed', height: asHeight(4) });
@@ -574,7 +590,9 @@ t.test('the answer of a lagging replica about an earlier session of this number 
     };
   }
   const code = codeOf(client.submit(text('a')));
-  await until(() => replicas.every(({ name }) => asked.filter((each) => each === name).length > 1));
+  await eventually('every replica is asked again', () =>
+    replicas.every(({ name }) => asked.filter((each) => each === name).length > 1),
+  );
   t.equal(client.pending.bundles, 1);
   log.grow(3);
   t.equal(await code, 'expired');
@@ -588,7 +606,7 @@ t.test('a replica that has pruned the blocks cannot deny that a bundle was order
     replica.onQuery = (api, query) => replica.deny(api, query, { lowest: asHeight(replica.id === 0 ? 1 : 3) });
   }
   const code = codeOf(client.submit(text('a')));
-  await until(() => replicas[0]!.submitted.length === 1);
+  await eventually('the primary has the bundle', () => replicas[0]!.submitted.length >= 1);
   log.grow(3);
   t.equal(await code, 'outcome-unknown', 'though one replica, which may lie, has shown more');
 });
@@ -609,7 +627,7 @@ t.test('a retry after the answer was lost gets the stored reply', async (t) => {
   const client = await connect();
   replicas[0]!.answers = false;
   const submitted = client.submit(text('once'));
-  await until(() => log.height === 1);
+  await eventually('block 1 is decided', () => log.height === 1);
   replicas[0]!.dropAll();
   replicas[0]!.answers = true;
   t.equal((await submitted).height, 1);
@@ -620,13 +638,19 @@ t.test('garbage closes its connection, and has no other effect', async (t) => {
   const { replicas, events, connect } = await cluster(t);
   const client = await connect();
   for (const api of replicas[1]!.apis) api.socket.send(Uint8Array.of(1, 2, 3));
-  await until(() => events.some((event) => event.startsWith(`disconnected ${replicas[1]!.name} frame-malformed`)));
+  await eventually('the sender of a malformed frame is disconnected', () =>
+    events.some((event) => event.startsWith(`disconnected ${replicas[1]!.name} frame-malformed`)),
+  );
   for (const api of replicas[2]!.apis) api.socket.send('text');
-  await until(() => events.some((event) => event.startsWith(`disconnected ${replicas[2]!.name}`)));
+  await eventually('the third replica is disconnected', () =>
+    events.some((event) => event.startsWith(`disconnected ${replicas[2]!.name}`)),
+  );
   for (const api of replicas[3]!.apis) api.send({ kind: 'follow-end', code: 'reached', lowest: asHeight(1) });
-  await until(() => events.includes(`suspected ${replicas[3]!.name} follow-unasked`));
+  await eventually('the sender of unasked blocks is suspected', () =>
+    events.includes(`suspected ${replicas[3]!.name} follow-unasked`),
+  );
   t.ok((await client.submit(text('a'))).verify());
-  await until(() => client.status().every(({ state }) => state === 'open'));
+  await eventually('all connections are open again', () => client.status().every(({ state }) => state === 'open'));
 });
 
 t.test('close() with work in progress', async (t) => {
@@ -634,7 +658,7 @@ t.test('close() with work in progress', async (t) => {
   log.automatic = false;
   const client = await connect({ bundlesInFlightMax: 1 });
   const codes = Promise.all(['a', 'b'].map((name) => codeOf(client.submit(text(name)))));
-  await until(() => log.pool.length === 1);
+  await eventually('the bundle is in the pool', () => log.pool.length === 1);
   const waiting = codeOf(client.submit(text('c')));
   const accepted = codeOf(client.submit(text('d'), { wait: 'accepted' }));
   const stream = client.follow({ from: 1 });
@@ -647,7 +671,7 @@ t.test('close() with work in progress', async (t) => {
   t.equal(await next, 'closed');
   t.equal(await codeOf(client.submit(text('e'))), 'closed');
   t.throws(() => client.follow({ from: 1 }), { code: 'closed' });
-  await until(() => replicas.every(({ apis }) => apis.size === 0));
+  await eventually('all connections have ended', () => replicas.every(({ apis }) => apis.size === 0));
 });
 
 // ---- following ------------------------------------------------------------------------------------------------------
@@ -672,7 +696,7 @@ t.test('follow covers any range of heights, and waits for future blocks', async 
     headers.map(({ hash }) => toHex(hash)),
     log.blocks.slice(1, 3).map(({ hash }) => toHex(hash)),
   );
-  await until(() => client.head().height === 10);
+  await eventually('the client knows block 10', () => client.head().height === 10);
   const live = client.follow({ from: 'newest' });
   const first = await live.next();
   t.equal(first.value?.header.height, 10);
@@ -700,9 +724,13 @@ t.test('a consumer that comes back gets the blocks that waited for a far certifi
   log.grow(20);
   const client = await connect({ followBlocksMax: 16 });
   const stream = client.follow({ from: 1, to: 20 });
-  await until(() => replicas.some(({ apis }) => [...apis].some(({ follow }) => follow?.sent === 16)));
+  await eventually('a replica has sent 16 blocks', () =>
+    replicas.some(({ apis }) => [...apis].some(({ follow }) => follow?.sent === 16)),
+  );
   const asked = replicas.map(({ heard }) => heard.length);
-  await until(() => replicas.every(({ heard }, i) => heard.length >= asked[i]! + 3));
+  await eventually('every replica is polled three more times', () =>
+    replicas.every(({ heard }, i) => heard.length >= asked[i]! + 3),
+  );
   t.same(heights(await take(stream)), range(1, 20));
 });
 
@@ -713,10 +741,12 @@ t.test('a consumer that stops is not sent more than it granted', async (t) => {
   const stream = client.follow({ from: 1, to: 100 });
   const sent = () =>
     replicas.flatMap(({ apis }) => [...apis].map(({ follow }) => follow?.sent ?? 0)).reduce((a, b) => a + b, 0);
-  await until(() => sent() === 16);
+  await eventually('16 blocks are sent', () => sent() === 16);
   const asked = replicas.map(({ heard }) => heard.length);
   // The client keeps asking for heads, also on the stream's connection, but receives no more blocks.
-  await until(() => replicas.every(({ heard }, i) => heard.length >= asked[i]! + 3));
+  await eventually('every replica is polled three more times', () =>
+    replicas.every(({ heard }, i) => heard.length >= asked[i]! + 3),
+  );
   t.equal(sent(), 16);
   t.notOk(replicas.some(({ heard }) => heard.some(({ kind }) => kind === 'credit')));
   t.same(heights(await take(stream)), range(1, 100));
@@ -759,7 +789,9 @@ t.test('if a replica does not answer the connection of a stream, the client trie
   const { log, replicas, events, connect } = await cluster(t);
   log.grow(20);
   const client = await connect({ withholdMs: 100 });
-  await until(() => client.status().every(({ claimedHeight }) => claimedHeight === 20));
+  await eventually('every replica claims block 20', () =>
+    client.status().every(({ claimedHeight }) => claimedHeight === 20),
+  );
   // Backups are asked first; the client's own connections to them stay.
   for (const replica of replicas.slice(1, 3)) replica.greets = false;
   const begun = performance.now();
@@ -779,7 +811,9 @@ t.test('a replica that falls silent in a stream is replaced, without a gap or a 
   log.uncertified = (height) => height % 4 !== 0;
   log.grow(20);
   const client = await connect({ silenceMsMax: 300 });
-  await until(() => client.status().every(({ claimedHeight }) => claimedHeight === 20));
+  await eventually('every replica claims block 20', () =>
+    client.status().every(({ claimedHeight }) => claimedHeight === 20),
+  );
   for (const [id, height] of [
     [1, 6],
     [2, 11],
@@ -851,13 +885,15 @@ t.test('pruned blocks are fetched from another replica; if all have pruned them,
   log.grow(12);
   for (const replica of replicas.slice(0, 3)) replica.lowest = 7;
   const client = await connect();
-  await until(() => client.status().every(({ claimedHeight }) => claimedHeight === 12));
+  await eventually('every replica claims block 12', () =>
+    client.status().every(({ claimedHeight }) => claimedHeight === 12),
+  );
   t.same(heights(await take(client.follow({ from: 3, to: 12 }))), range(3, 12));
   replicas[3]!.lowest = 5;
   const error = await take(client.follow({ from: 3 })).catch((error: unknown) => error);
   t.ok(error instanceof ClientError);
   t.match(error, { code: 'pruned', details: { height: 3, lowest: 5 } });
-  await until(() => client.status()[3]?.lowest === 5);
+  await eventually('the fourth replica says that its log begins at block 5', () => client.status()[3]?.lowest === 5);
   t.same(heights(await take(client.follow({ from: 'oldest', to: 12 }))), range(5, 12));
 });
 
@@ -869,7 +905,9 @@ t.test('one replica cannot move the start of a stream past the blocks that other
   liar.lowest = 11;
   liar.onHead = (api) => api.send({ ...liar.head(), lowest: asHeight(1) });
   const client = await connect();
-  await until(() => client.status().every(({ claimedHeight }) => claimedHeight === 12));
+  await eventually('every replica claims block 12', () =>
+    client.status().every(({ claimedHeight }) => claimedHeight === 12),
+  );
   t.same(heights(await take(client.follow({ from: 'oldest', to: 12 }))), range(3, 12));
   t.throws(() => client.follow({ from: 3, source: 'nobody' }), { code: 'option-invalid' });
 });
@@ -881,7 +919,7 @@ t.test('an outbox fails after f+1 refusals, and never signs the refused transact
   const liar = replicas[0]!;
   liar.onSubmit = (api, bundle) => api.admission(bundle, 'app-refused');
   const first = outbox.submit('a', text('a'));
-  await until(() => liar.submitted.length > 4);
+  await eventually('the liar gets a fifth submission', () => liar.submitted.length > 4);
   log.order([liar.submitted[0]!]);
   t.match(await first, { height: 1 }, 'one replica counts once');
   replicas[1]!.onSubmit = liar.onSubmit;
@@ -906,7 +944,7 @@ t.test('[SES-9] outbox, find and `after` never guess', async (t) => {
   await outbox.submit('b', text('b'));
   t.equal(await codeOf(outbox.submit('b', text('c'))), 'outbox-id-reused');
   log.grow(4);
-  await until(() => client.head().height === 6);
+  await eventually('the client knows block 6', () => client.head().height === 6);
   replicas[1]!.lowest = 6;
   t.same(await client.find(sent.digest, sent), { status: 'ordered', height: 1, index: 0 });
   t.same(await client.find(unsent.digest, unsent), { status: 'never' });

@@ -20,6 +20,7 @@ import type { Epochs } from '../../protocol/wire/client-messages.ts';
 import { EPOCH_PROOFS_MAX, encodePayload, frameSigningBytes } from '../../protocol/wire/codec.ts';
 import { Handshake } from '../../protocol/wire/handshake.ts';
 import { controlFor, EpochWorld, replicaKey } from '../support/core/epoch-world.ts';
+import { eventually } from '../support/eventually.ts';
 import { EpochNode } from '../support/sockets/epoch-nodes.ts';
 
 t.setTimeout(0);
@@ -240,7 +241,7 @@ t.test('[EPO-18] a client works across epoch changes: submissions, receipts and 
       `height ${receipt.height}`,
     );
   const open = () => client.status().filter(({ state }) => state === 'open').length;
-  while (open() < 4) await new Promise((resolve) => setTimeout(resolve, 5));
+  await eventually('four connections are open', () => open() >= 4);
 });
 
 t.test('[EPO-8] an epoch change gets its own bundle, even if other transactions are submitted with it', async (t) => {
@@ -304,11 +305,8 @@ function troubles(client: Client): { readonly lost: string[]; readonly suspected
   return { lost, suspected };
 }
 
-async function until(holds: () => boolean): Promise<void> {
-  while (!holds()) await new Promise((resolve) => setTimeout(resolve, 2));
-}
-
-const allOpen = (client: Client) => until(() => client.status().every(({ state }) => state === 'open'));
+const allOpen = (client: Client) =>
+  eventually('all connections are open', () => client.status().every(({ state }) => state === 'open'));
 
 t.test('[EPO-23] the replicas change their keys one by one, and every connection stays open', async (t) => {
   const names = ['a', 'b', 'c', 'd'];
@@ -328,7 +326,7 @@ t.test('[EPO-23] the replicas change their keys one by one, and every connection
       waiting = bundle;
     };
     const receipt = client.submit(text(`in flight when ${name} has another key`));
-    await until(() => waiting !== null);
+    await eventually('the bundle has arrived', () => waiting !== null);
     const bundle = waiting!;
     waiting = null;
     rekey(world, name);
@@ -367,18 +365,21 @@ t.test(
     const a = nodes.get('a')!;
     const b = nodes.get('b')!;
     b.tellLinks();
-    await until(() => client.epochs.last.epoch === 1);
+    await eventually('the client knows epoch 1', () => client.epochs.last.epoch === 1);
     const asked = a.heard.length;
     t.ok((await client.submit(text('without it'))).height > 0);
     t.notOk(a.heard.slice(asked).includes('submit'), 'nothing is sent to it');
     a.prove(replicaKey('a2'));
-    await until(() => client.status().find(({ name }) => name === 'a')?.claimedHeight === world.height);
+    await eventually(
+      'a claims the newest block',
+      () => client.status().find(({ name }) => name === 'a')?.claimedHeight === world.height,
+    );
     t.strictSame(lost, []);
 
     // Another member never proves its new key.
     rekey(world, 'b');
     nodes.get('c')!.tellLinks();
-    await until(() => lost.length > 0);
+    await eventually('a connection is lost', () => lost.length > 0);
     t.strictSame(lost, ['b rekey-missing']);
     b.key = replicaKey('b2');
     await allOpen(client);
@@ -396,7 +397,7 @@ t.test('[EPO-16] [EPO-23] a thief with a stolen key announces a new key', async 
   world.idle(3);
   nodes.get('a')!.prove(stranger, 'nothing');
   const claims = new Set<number | null | undefined>();
-  await until(() => {
+  await eventually('a is dropped for its missing proof', () => {
     claims.add(client.status().find(({ name }) => name === 'a')?.claimedHeight);
     return lost.includes('a rekey-missing');
   });
@@ -407,12 +408,12 @@ t.test('[EPO-16] [EPO-23] a thief with a stolen key announces a new key', async 
   c.prove(stranger, 'nothing');
   rekey(world, 'c');
   nodes.get('b')!.tellLinks();
-  await until(() => lost.includes('c rekey-missing'));
+  await eventually('c is dropped for its missing proof', () => lost.includes('c rekey-missing'));
   t.strictSame(suspected, []);
   // An invalid proof may also come from the thief: the connection ends, and the member is not blamed.
   const forged = nodes.get('d')!;
   forged.forge(stranger);
-  await until(() => lost.some((line) => line.startsWith('d ')));
+  await eventually('d is dropped', () => lost.some((line) => line.startsWith('d ')));
   t.strictSame(lost.slice(2), ['d rekey-transcript']);
   t.strictSame(suspected, []);
   t.ok((await client.submit(text('the others'))).height > 0);
@@ -438,7 +439,10 @@ t.test('[EPO-23] a connection may announce eight unconfirmed keys; the ninth clo
     }
     node.epoch = 0;
   }
-  await until(() => lost.some((line) => line.startsWith('c ')) && lost.some((line) => line.startsWith('d ')));
+  await eventually(
+    'c and d are dropped',
+    () => lost.some((line) => line.startsWith('c ')) && lost.some((line) => line.startsWith('d ')),
+  );
   t.strictSame(lost.toSorted(), ['c rekey-missing', 'd rekeys-max']);
   t.strictSame(suspected, []);
   for (const node of nodes.values()) node.epoch = null;

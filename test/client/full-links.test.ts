@@ -4,7 +4,8 @@
 import t from 'tap';
 import type { Client } from '../../client/index.ts';
 import { ByteWindow, Carriers } from '../../client/submit/flow.ts';
-import { cluster, mine, type Replica, range, until } from '../support/sockets/fake-replicas.ts';
+import { eventually } from '../support/eventually.ts';
+import { cluster, mine, type Replica, range } from '../support/sockets/fake-replicas.ts';
 import { text } from '../support/wire/fixtures.ts';
 
 t.setTimeout(0);
@@ -80,7 +81,7 @@ t.test('the shares of the members follow their links', async (t) => {
  * so that the client knows.
  */
 async function fill(replicas: readonly Replica[], client: Client, slowMs = 30): Promise<void> {
-  await until(() => client.status().every(({ state }) => state === 'open'));
+  await eventually('all connections are open', () => client.status().every(({ state }) => state === 'open'));
   let isFirst = true;
   for (const replica of replicas)
     replica.onSubmit = (api, bundle) => {
@@ -119,7 +120,7 @@ t.test('a client sends no more than its window', async (t) => {
   log.automatic = false;
   const client = await connect({ bundleTransactionsMax: 20 });
   const all = Promise.all(range(1, 4).map(() => submitAll(client)));
-  await until(() => replicas[0]!.submitted.length > 0);
+  await eventually('the primary has the bundle', () => replicas[0]!.submitted.length > 0);
   t.same(client.pending, { bundles: 4, transactions: 720 }, '64 KiB');
   log.automatic = true;
   log.order();
@@ -133,7 +134,7 @@ t.test('a bundle that waits for a full uplink is not copied', async (t) => {
   log.automatic = false;
   const waiting = client.submit(text('a'));
   const polls = replicas[0]!.heard.length;
-  await until(() => replicas[0]!.heard.length > polls + 30);
+  await eventually('the primary is polled 30 more times', () => replicas[0]!.heard.length > polls + 30);
   t.equal(replicas.flatMap(({ submitted }) => submitted).filter(({ sequence }) => sequence === 2).length, 1);
   log.order();
   await waiting;

@@ -3,7 +3,8 @@
 
 import t from 'tap';
 import { Nearest } from '../../client/submit/nearest.ts';
-import { cluster, mine, until } from '../support/sockets/fake-replicas.ts';
+import { eventually } from '../support/eventually.ts';
+import { cluster, mine } from '../support/sockets/fake-replicas.ts';
 import { text } from '../support/wire/fixtures.ts';
 
 t.setTimeout(0);
@@ -52,7 +53,9 @@ t.test('a client leaves a far primary, and returns if the near member drops bund
     if (replica !== near) replica.onHead = (api) => setTimeout(() => api.send(replica.head()), 200);
   near.onSubmit = (api, bundle) => api.admission(bundle, 'pooled');
   const client = await connect({ nearMs: 20, suspicionMs: 86_400_000 });
-  await until(() => replicas.every(({ heard }) => heard.length > 3));
+  await eventually('every replica has been polled several times', () =>
+    replicas.every(({ heard }) => heard.length > 3),
+  );
   const names: string[] = [];
   const submit = () => client.submit(text(String(names.push(String(names.length + 1)))));
   // Retries would take a minute, and go to other members too.
@@ -74,7 +77,9 @@ t.test('a near member that serves well gets the bundles, until the view changes'
   for (const replica of replicas)
     if (replica !== near) replica.onHead = (api) => setTimeout(() => api.send(replica.head()), 200);
   const client = await connect({ nearMs: 20 });
-  await until(() => replicas.every(({ heard }) => heard.length > 3));
+  await eventually('every replica has been polled several times', () =>
+    replicas.every(({ heard }) => heard.length > 3),
+  );
   // The clock jumps, so that no busy machine makes the near member as slow as this receipt.
   const now = performance.now.bind(performance);
   primary.onSubmit = (api, bundle) => {
@@ -83,7 +88,7 @@ t.test('a near member that serves well gets the bundles, until the view changes'
   };
   for (const name of ['a', 'b', 'c']) await client.submit(text(name));
   log.view = 1;
-  await until(() => events.includes('view 1'));
+  await eventually('the client learns view 1', () => events.includes('view 1'));
   await client.submit(text('d'));
   t.same(
     replicas.map(({ submitted }) => submitted.map(({ sequence }) => sequence)),

@@ -3,12 +3,12 @@
 
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as pause } from 'node:timers/promises';
 import t, { type Test } from 'tap';
 import { Agreement } from '../../daemon/app/agreement.ts';
 import { HighWaterMarks } from '../../daemon/app/certified.ts';
 import { ChildHost } from '../../daemon/app/host.ts';
 import { Recent } from '../../daemon/app/recent.ts';
+import { eventually } from '../support/eventually.ts';
 import { testdir } from '../support/testdir.ts';
 
 t.setTimeout(120_000);
@@ -69,26 +69,22 @@ function start(t: Test, others: Member[], dataDir = testdir(t, { app: {} })) {
   };
 }
 
-async function until(condition: () => unknown): Promise<void> {
-  while (!condition()) await pause(20);
-}
-
 t.test('a member that never answers delays nothing', async (t) => {
   const { agreement } = start(t, [() => new Promise(() => {}), agrees, agrees]);
-  await until(() => agreement.progress.certified !== null);
+  await eventually('a state is certified', () => agreement.progress.certified !== null);
   t.match(agreement.progress, { executed: 40, certified: 40, waitingMs: 0 });
 });
 
 t.test('if the others lag, the height that they have reached is certified', async (t) => {
   const lags: Member = (height) => (height > 30 ? null : 'own');
   const { agreement } = start(t, [lags, lags, lags]);
-  await until(() => agreement.progress.certified === 30);
+  await eventually('state 30 is certified', () => agreement.progress.certified === 30);
   t.ok(agreement.progress.waitingMs > 0);
 });
 
 t.test('APP-7: one liar makes nobody differ', async (t) => {
   const { agreement, highWaterMarks, errors } = start(t, [from(0, 'lie'), agrees, () => null]);
-  await until(() => agreement.progress.split);
+  await eventually('the split is noticed', () => agreement.progress.split);
   t.strictSame(highWaterMarks.all, [{ epoch: 0, height: 40, hash: 'own', lowest: 40 }], 'nor disputes a mark');
   t.strictSame([agreement.difference, errors, agreement.progress.split?.groups], [null, [], [[0, 2], [1]]]);
 });
@@ -99,7 +95,7 @@ for (const [name, others, groups] of [
 ] as const)
   t.test(`APP-7: ${name}, and nobody is known to be wrong`, async (t) => {
     const { agreement, highWaterMarks, errors, isMarked } = start(t, [...others]);
-    await until(() => agreement.progress.split);
+    await eventually('the split is noticed', () => agreement.progress.split);
     t.match(
       highWaterMarks.all,
       [{ height: 16 }, { height: 40, isDisputed: true }],
@@ -112,12 +108,12 @@ for (const [name, others, groups] of [
 
 t.test('APP-7: a diverged node stays so after a restart, until a quorum signs its hash', async (t) => {
   const first = start(t, Array(3).fill(from(17, 'x')));
-  await until(() => first.agreement.difference);
+  await eventually('the difference is noticed', () => first.agreement.difference);
   t.match(first.agreement.progress, { certified: 40, waitingMs: 0 }, 'the others certify without it');
   await first.stop();
   const { agreement, isMarked } = start(t, [agrees, agrees, () => null], first.dataDir);
   await agreement.readMark();
   t.strictSame(agreement.difference, { height: 17, isWrong: true });
-  await until(() => agreement.difference === null);
+  await eventually('the difference is gone', () => agreement.difference === null);
   t.notOk(isMarked());
 });

@@ -10,6 +10,7 @@ import { DamageRecord } from '../../daemon/damage.ts';
 import { LogReader } from '../../daemon/gateway/log-reader.ts';
 import { modulePath } from '../../daemon/own-files.ts';
 import { contentOf } from '../../storage/files.ts';
+import { eventually } from '../support/eventually.ts';
 import { testdir } from '../support/testdir.ts';
 
 t.setTimeout(0);
@@ -52,7 +53,7 @@ t.test('[HEAL-3] the executor waits for an unreadable block, and keeps a state t
   log.lowest = 2;
   writeFileSync(join(dataDir, 'app/witness'), '');
   await app.kill('state-damaged: an entry');
-  while (executor.process === app) await new Promise(setImmediate);
+  await eventually('the executor has a new process', () => executor.process !== app);
   await reach(1);
   t.same(
     [damage.has('state'), contentOf(join(dataDir, 'app')).includes('witness'), Math.max(...pins)],

@@ -1,10 +1,10 @@
 // The instruments of a replica must be cheap, and still see what they are there for.
 
-import { setTimeout as pause } from 'node:timers/promises';
 import t from 'tap';
 import { LoopDelays } from '../../daemon/loop-delay.ts';
 import { Clock } from '../../daemon/replica/clock.ts';
 import { stopwatch } from '../../daemon/replica/stopwatch.ts';
+import { eventually } from '../support/eventually.ts';
 
 function block(ms: number): void {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
@@ -14,13 +14,13 @@ t.test('STALL-1: each reader sees the whole of a long delay, also if it began wh
   const first = new LoopDelays();
   const second = new LoopDelays();
   t.teardown(() => first.close());
-  while (first.count === 0) await pause(1);
+  await eventually('a delay is measured', () => first.count > 0);
   first.reset();
   t.ok(second.count > 0, 'a reset concerns one reader');
   second.close();
   const counted = second.count;
   block(300);
-  while (first.count === 0) await pause(1);
+  await eventually('a delay is measured', () => first.count > 0);
   t.ok(first.maxMs >= 280, `${first.maxMs} ms`);
   t.equal(second.count, counted, 'a closed reader gets nothing');
 });

@@ -18,13 +18,12 @@ import { SecretKey } from '../../keys/keypair.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import { STATEMENTS_DUE_MAX } from '../../protocol/wire/client-messages.ts';
 import { encodeFrame, frameSigningBytes, type Kind } from '../../protocol/wire/codec.ts';
-import { FakeReplica, turn, Waits } from '../support/sockets/gateway-world.ts';
+import { eventually } from '../support/eventually.ts';
+import { FakeReplica, turn } from '../support/sockets/gateway-world.ts';
 import * as fx from '../support/wire/fixtures.ts';
 
 t.setTimeout(120_000);
 
-const waits = new Waits();
-const until = (what: string, holds: () => unknown) => waits.until(what, () => holds() || undefined);
 const stateAt = (height: number) => ({
   height,
   time: 5,
@@ -120,7 +119,7 @@ async function start(t: Test, pushMsMax = 600_000) {
   const certifier = new Certifier(peers, pushMsMax);
   peers.keepLines();
   peers.subscribe(1);
-  await until('subscriptions', () => members.every(({ watchers }) => watchers.size === 1));
+  await eventually('every member has a subscriber', () => members.every(({ watchers }) => watchers.size === 1));
   /** Returns the members whose statements make the proof. */
   const certify = async (height: number) => {
     const found = await certifier.certify(stateAt(height), fx.document, async () => statementOf(0, height));
@@ -143,7 +142,7 @@ t.test('200 proofs take no question, no new connection, and few subscriptions', 
   }
   t.same([...proofs], ['0,1,2'], 'a member that executes nothing delays nothing');
   t.same([counts(({ questions }) => questions), counts(({ sockets }) => sockets.length)], ['0 0 0', '1 1 1']);
-  await until('the last subscription', () => one.subscriptions >= 12);
+  await eventually('the last subscription has arrived', () => one.subscriptions >= 12);
   t.equal(one.subscriptions, 12);
 });
 
@@ -205,10 +204,10 @@ t.test('CON-18: a member that floods loses its line, and is dialled again', asyn
   for (let i = 0; i < 129; i++) one.sockets[0]!.send(frame);
   t.equal(await peers.pushed(one.url, 1), null);
   t.equal(await peers.pushed(one.url, 1_000), null);
-  await until('the subscription has ended', () => one.watchers.size === 0);
+  await eventually('the subscription has ended', () => one.watchers.size === 0);
   for (const member of [two, three]) member.execute(1);
   t.same(await certify(1), [0, 2, 3]);
-  await until('a new line', () => peers.keepLines() ?? one.sockets.length === 2);
+  await eventually('a new line is open', () => peers.keepLines() ?? one.sockets.length === 2);
 });
 
 t.test('the rest between dials doubles up to eight seconds', async (t) => {
@@ -233,14 +232,14 @@ t.test('lines follow addresses and epochs, and end with the node', async (t) => 
   const moved = await new Member(1).listen(t);
   addresses.set('replica-1', moved.url);
   peers.keepLines();
-  await until('the move', () => one.watchers.size === 0 && moved.sockets.length === 1);
+  await eventually('the line has moved', () => one.watchers.size === 0 && moved.sockets.length === 1);
   t.equal(two.sockets.length, 1);
   epochs.last = { ...fx.document, epoch: 1 as never };
   peers.keepLines();
   peers.subscribe(1);
-  await until('new lines', () => two.sockets.length === 2 && two.subscriptions === 2);
+  await eventually('a new line has subscribed', () => two.sockets.length === 2 && two.subscriptions === 2);
   ending.abort();
-  await until('the end', () => members.every(({ watchers }) => watchers.size === 0));
+  await eventually('all subscriptions have ended', () => members.every(({ watchers }) => watchers.size === 0));
   t.equal(await peers.asked(two.url, 0), null);
 });
 
@@ -263,7 +262,7 @@ t.test('a member owes a bounded range, and a subscriber in debt waits', async (t
   member.execute(1_000);
   await turn();
   t.equal(member.pushed.length, 0);
-  await until('the debt is paid', () => {
+  await eventually('the debt is paid', () => {
     clock.now += 1_000;
     return member.pushed.at(-1) === 499;
   });

@@ -21,7 +21,7 @@ import {
   freshGuard,
   newPath,
   rejection,
-  runChild,
+  Script,
   secret,
   seed,
   url,
@@ -179,7 +179,7 @@ t.test('KEY-1: a seed is not left in the heap once a key was loaded and used', a
   const plain = newPath();
   await saveKey({ path: plain, secret: other, protection: 'none' });
   const hex: string = JSON.parse(await readFile(plain, 'utf8')).unencrypted;
-  const child = runChild(`
+  const child = new Script(`
     const { loadKey } = await import(${url('keys/keystore.ts')});
     const { clientSigner } = await import(${url('keys/client-key.ts')});
     const { writeHeapSnapshot } = await import('node:v8');
@@ -189,7 +189,7 @@ t.test('KEY-1: a seed is not left in the heap once a key was loaded and used', a
     console.log('done');
   `);
   t.equal(await child.line(), 'done');
-  child.kill();
+  await child.end();
   const heap = await readFile(file, 'latin1');
   t.ok(heap.length > 1000);
   t.notOk(heap.includes(hex) || heap.includes(Buffer.from(hex, 'hex').toString('base64').slice(0, 40)));

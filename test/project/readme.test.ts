@@ -3,10 +3,10 @@
 import { execFile } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import t from 'tap';
 import { projectPath } from '../../daemon/own-files.ts';
+import { eventually } from '../support/eventually.ts';
 import { Program, synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
 
@@ -42,8 +42,7 @@ t.test("the demo prints the README's two commands, and they give the README's an
   const cwd = testdir(t);
   const demo = new Program(['demo', '--pace', '0ms', '--bundle', '100'], { cwd });
   try {
-    for (const last = Date.now() + 240_000; !demo.stdout.includes('Ctrl-C ends it'); await setTimeout(100))
-      if (demo.child.exitCode !== null || Date.now() > last) throw new Error(`the demo has failed: ${demo.stdout}`);
+    await demo.printed('Ctrl-C ends it');
     const url = /Its console is at (\S+)\//.exec(demo.stdout)![1]!;
     const folder = /--network (\S+)/.exec(demo.stdout)![1]!;
     t.match(demo.stdout, submit.replace(/http:\/\/[\d.:]+/, url));
@@ -68,8 +67,7 @@ t.test("the demo prints the README's two commands, and they give the README's an
       'a changed answer proves nothing',
     );
   } finally {
-    demo.child.kill('SIGINT');
-    await demo.ended;
+    await demo.end('SIGINT');
   }
 });
 
@@ -80,13 +78,13 @@ t.test('the ten lines get a receipt', async (t) => {
   const cwd = testdir(t, { [file]: example });
   const dev = new Program(/npx synod (dev .*)/.exec(readme)![1]!.split(' '), { cwd });
   try {
-    const isHealthy = async () => (await synod(['why', '--network', 'net'], { cwd })).code === 0;
-    for (const last = Date.now() + 120_000; !(await isHealthy()); )
-      if (dev.child.exitCode !== null || Date.now() > last) throw new Error(`no healthy network: ${dev.stderr}`);
+    await eventually('the network is healthy', async () => {
+      if (!dev.isRunning) throw new Error('synod dev has ended');
+      return (await synod(['why', '--network', 'net'], { cwd })).code === 0;
+    });
     const { stdout } = await promisify(execFile)(process.execPath, [file], { cwd, timeout: 120_000 });
     t.match(stdout, /^ordered in block \d+\n$/);
   } finally {
-    dev.child.kill('SIGINT');
-    await dev.ended;
+    await dev.end('SIGINT');
   }
 });

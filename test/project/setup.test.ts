@@ -1,12 +1,12 @@
 // Runs copies of setup.mjs and run.mjs in an empty project, with stand-ins for npm, the compiler and the bundler.
 
-import { spawn, spawnSync } from 'node:child_process';
-import { once } from 'node:events';
+import { spawnSync } from 'node:child_process';
 import { readFileSync, unlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { projectPath } from '../../daemon/own-files.ts';
 import { NO_DEBUGGER } from '../../daemon/signals.ts';
+import { Program } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
 
 t.test('setup installs nothing through a linked node_modules, but builds with it', async (t) => {
@@ -60,10 +60,9 @@ t.test('the launcher fails if a signal kills the program', async (t) => {
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
   t.test(`the launcher passes ${signal} on, and waits for the program`, async (t) => {
     const program = `process.on('${signal}', () => process.exit(5)); process.stdin.resume(); console.log('ready');`;
-    const launcher = spawn(process.execPath, ['run.mjs', 'program.js'], { cwd: launcherWith(t, '', program) });
-    await once(launcher.stdout, 'data');
-    launcher.kill(signal);
-    t.strictSame(await once(launcher, 'exit'), [5, null]);
+    const launcher = new Program(['program.js'], { main: 'run.mjs', cwd: launcherWith(t, '', program), input: null });
+    await launcher.printed('ready');
+    t.equal((await launcher.end(signal)).code, 5);
   });
 
 t.test('[KEY-6] every npm script that runs built code uses the launcher', async (t) => {

@@ -2,16 +2,12 @@
 // damaged files, killed processes, and the creation and deletion of files.
 // Suite: long, every Node, 30 s.
 
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { mkdtemp, open, readdir, rm, stat, truncate, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { createInterface } from 'node:readline';
 import t, { type Test } from 'tap';
-import { type Bytes, equalBytes, fromHex } from '../../crypto/bytes.ts';
+import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { deferred } from '../../daemon/deferred.ts';
-import { moduleUrl } from '../../daemon/own-files.ts';
 import { asHash, asHeight } from '../../protocol/base/types.ts';
 import type { LogPosition } from '../../protocol/chain/log-records.ts';
 import { BodyFile, type FileSpan, makeStage, readParts } from '../../storage/body-file.ts';
@@ -35,6 +31,7 @@ import {
   type Reopen,
   settle,
 } from '../support/storage-compliance.ts';
+import { killedWriter, positionIn, writerOnSmallDisk } from '../support/storage-writer.ts';
 
 t.setTimeout(0);
 
@@ -205,7 +202,7 @@ onDisk('A23 kill -9 loses no body that was acknowledged, and what it left unfini
   const path = await directory(t);
   let before = 0;
   for (let round = 0; round < 3; round++) {
-    const floor = await killedWriter(path, backend, { bytes: 1_000 + 50_000 * round, more: 15 });
+    const floor = await killedWriter(path, 1_000 + 50_000 * round, { backend, bulkBytesMin: always }, 15);
     t.ok(floor.sequence > before, `round ${round}: ${floor.sequence - before} writes acknowledged`);
     before = (await readThrough(path, backend, floor)).sequence;
     t.ok(before >= floor.sequence);
@@ -220,48 +217,13 @@ onDisk('A23 kill -9 loses no body that was acknowledged, and what it left unfini
   await log.close();
 });
 
-/** Arguments for a Node process that writes blocks until it is killed. */
-function writerCall(path: string, bytes: number, backend: Backend): readonly string[] {
-  const from = JSON.stringify(moduleUrl('test/support/storage-compliance.ts').href);
-  const store = JSON.stringify({ backend, bulkBytesMin: always });
-  const call = `writeUntilKilled(${JSON.stringify(path)}, ${bytes}, ${store})`;
-  return ['--input-type=module', '-e', `import { writeUntilKilled } from ${from}; await ${call};`];
-}
-
-/** Returns the last position that the process acknowledged, at least `more` after its first. */
-async function killedWriter(path: string, backend: Backend, of: { bytes: number; more: number }): Promise<LogPosition> {
-  const child = spawn(process.execPath, writerCall(path, of.bytes, backend), { stdio: ['ignore', 'pipe', 'inherit'] });
-  const exited = once(child, 'exit');
-  let last = '';
-  let lines = 0;
-  for await (const line of createInterface({ input: child.stdout })) {
-    last = line;
-    lines += 1;
-    if (lines === of.more) child.kill('SIGKILL');
-  }
-  await exited;
-  return positionIn(last);
-}
-
-function positionIn(line: string): LogPosition {
-  const [sequence, hash] = line.split(' ');
-  return { sequence: Number(sequence), hash: fromHex(hash ?? '') ?? genesis };
-}
-
 onDisk(
   'A22 LOG-12 a file of bodies that cannot grow ends the process, and it does not grow with the next',
   async (t, backend) => {
     const path = await directory(t);
-    // A file size limit simulates a full disk: 1000 KiB, then EFBIG instead of a signal.
     const limited = async (kib: number): Promise<string[]> => {
-      const shell = `trap '' XFSZ; ulimit -f ${kib}; exec "$0" "$@"`;
-      const child = spawn('bash', ['-c', shell, process.execPath, ...writerCall(path, 50_000, backend)], {
-        stdio: ['ignore', 'pipe', 'inherit'],
-      });
-      const exited = once(child, 'exit');
-      const lines: string[] = [];
-      for await (const line of createInterface({ input: child.stdout })) lines.push(line);
-      t.same((await exited)[0], 1);
+      const { code, lines } = await writerOnSmallDisk(path, { backend, bulkBytesMin: always }, kib);
+      t.equal(code, 1);
       return lines;
     };
     const lines = await limited(1_000);

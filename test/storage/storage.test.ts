@@ -3,16 +3,12 @@
 // If Node cannot load RocksDB, its tests are skipped.
 // Suite: long, every Node, no build, 45 s.
 
-import { type ChildProcess, spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { chmod, mkdir, mkdtemp, open, readdir, readFile, rm, stat, truncate, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { createInterface } from 'node:readline';
 import t, { type Test } from 'tap';
 import { ascii, type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { crc32, portableCrc32 } from '../../crypto/crc32.ts';
-import { moduleUrl } from '../../daemon/own-files.ts';
 import { asHash, asHeight, type Hash } from '../../protocol/base/types.ts';
 import type { LogPosition } from '../../protocol/chain/log-records.ts';
 import { StorageError } from '../../storage/errors.ts';
@@ -37,6 +33,7 @@ import {
   type Reopen,
 } from '../support/storage-compliance.ts';
 import { randomHistories } from '../support/storage-model.ts';
+import { killedWriter, positionIn, startWriter, writerOnSmallDisk } from '../support/storage-writer.ts';
 
 // Real disks and processes are slow on a loaded machine.
 t.setTimeout(0);
@@ -286,10 +283,10 @@ onDisk('opening: locked, not writable', async (t, backend) => {
   const kv = await openStore(path, { backend });
   await t.rejects(openStore(path, { backend }), { code: 'storage-locked' }, 'twice in one process');
   await kv.close();
-  const child = await writer(backend, path);
-  await child.acknowledged(1);
+  const writer = startWriter(path, 4000, { backend });
+  await writer.printed(/^\d+ [0-9a-f]{64}$/m);
   await t.rejects(openStore(path, { backend }), { code: 'storage-locked' }, 'by another process');
-  await child.kill();
+  await writer.end();
   await (await openStore(path, { backend })).close();
   const file = join(path, '..', 'file');
   await writeFile(file, 'not a directory');
@@ -307,66 +304,11 @@ onDisk('opening: locked, not writable', async (t, backend) => {
   t.match(refusal, { code: 'storage-not-writable' });
 });
 
-/**
- * A process that writes and syncs one block after another, and prints each position that was acknowledged as durable.
- */
-interface Writer {
-  /** Waits for `more` further lines, and returns the last position. */
-  acknowledged(more: number): Promise<LogPosition>;
-  /** SIGKILL, at once; resolves to the last position it had acknowledged. */
-  kill(): Promise<LogPosition>;
-}
-
-/** Returns the arguments for `node`. */
-function writerCall(path: string, bytes: number, backend: Backend): readonly string[] {
-  const from = JSON.stringify(moduleUrl('test/support/storage-compliance.ts').href);
-  const call = `writeUntilKilled(${JSON.stringify(path)}, ${bytes}, { backend: '${backend}' })`;
-  return ['--input-type=module', '-e', `import { writeUntilKilled } from ${from}; await ${call};`];
-}
-
-async function writer(backend: Backend, path: string, bytes = 4000): Promise<Writer> {
-  const child: ChildProcess = spawn(process.execPath, writerCall(path, bytes, backend), {
-    stdio: ['ignore', 'pipe', 'inherit'],
-  });
-  let last: LogPosition = { sequence: 0, hash: new Uint8Array(32) };
-  let lines = 0;
-  const exited = once(child, 'exit');
-  const waiters: { at: number; go: () => void }[] = [];
-  const input = createInterface({ input: child.stdout! });
-  const ended = once(input, 'close');
-  input.on('line', (line) => {
-    const [sequence, hash] = line.split(' ');
-    last = { sequence: Number(sequence), hash: Buffer.from(hash!, 'hex') };
-    lines += 1;
-    for (const waiter of waiters) if (lines >= waiter.at) waiter.go();
-  });
-  return {
-    async acknowledged(more) {
-      const at = lines + more;
-      const reached = new Promise<void>((go) => waiters.push({ at, go }));
-      await Promise.race([
-        reached,
-        exited.then(() => {
-          throw new Error('the writer ended by itself');
-        }),
-      ]);
-      return last;
-    },
-    async kill() {
-      child.kill('SIGKILL');
-      await Promise.all([exited, ended]);
-      return last;
-    },
-  };
-}
-
 onDisk('A23 kill -9 loses nothing that was acknowledged', async (t, backend) => {
   const path = await directory(t);
   let before = 0;
   for (let round = 0; round < 5; round++) {
-    const child = await writer(backend, path, 1000 + 20_000 * round);
-    await child.acknowledged(15 + 12 * round);
-    const floor = await child.kill();
+    const floor = await killedWriter(path, 1000 + 20_000 * round, { backend }, 15 + 12 * round);
     t.ok(floor.sequence > before, `round ${round}: ${floor.sequence - before} writes acknowledged`);
     const kv = await openStore(path, { backend });
     const { recovered, log } = await openLogStore(kv, options({ floor }));
@@ -381,19 +323,10 @@ onDisk(
   'A22 a write that the file system refuses ends the process, and nothing acknowledged is lost',
   async (t, backend) => {
     const path = await directory(t);
-    // A file size limit simulates a full disk: after 3000 KiB, writes fail with EFBIG instead of a signal.
-    const limited = `trap '' XFSZ; ulimit -f 3000; exec "$0" "$@"`;
-    const child = spawn('bash', ['-c', limited, process.execPath, ...writerCall(path, 50_000, backend)], {
-      stdio: ['ignore', 'pipe', 'inherit'],
-    });
-    const lines: string[] = [];
-    const input = createInterface({ input: child.stdout });
-    input.on('line', (line) => lines.push(line));
-    const [[code]] = await Promise.all([once(child, 'exit'), once(input, 'close')]);
+    const { code, lines } = await writerOnSmallDisk(path, { backend }, 3000);
     t.equal(code, 1);
     t.equal(lines.pop(), 'failed storage-write-failed');
-    const [sequence, hash] = (lines.at(-1) ?? '').split(' ');
-    const floor = { sequence: Number(sequence), hash: Buffer.from(hash ?? '', 'hex') };
+    const floor = positionIn(lines.at(-1)!);
     t.ok(floor.sequence > 20, `${floor.sequence} writes before it was full`);
     const found = await readThrough(backend, path, floor);
     t.ok(found.sequence >= floor.sequence && found.sequence <= floor.sequence + 1);
@@ -410,9 +343,7 @@ async function killed(
   count: number,
 ): Promise<{ readonly path: string; readonly floor: LogPosition }> {
   const path = await directory(t);
-  const child = await writer(backend, path);
-  await child.acknowledged(count);
-  return { path, floor: await child.kill() };
+  return { path, floor: await killedWriter(path, 4000, { backend }, count) };
 }
 
 async function files(path: string, ending: RegExp): Promise<readonly string[]> {
@@ -510,20 +441,14 @@ onDisk(
 onDisk('LOG-4 a restored backup is an older log', async (t, backend) => {
   const path = await directory(t);
   const copy = `${path}-backup`;
-  const child = await writer(backend, path);
-  await child.acknowledged(20);
-  await child.kill();
+  await killedWriter(path, 4000, { backend }, 20);
   await mkdir(copy);
   for (const name of await readdir(path)) await writeFile(join(copy, name), await readFile(join(path, name)));
-  const again = await writer(backend, path);
-  await again.acknowledged(20);
-  const floor = await again.kill();
+  const floor = await killedWriter(path, 4000, { backend }, 20);
   await readThrough(backend, path, floor);
   await t.rejects(readThrough(backend, copy, floor), { code: 'storage-lost-writes' });
   // If writing continued from the backup, the log reaches the sequence number with a different hash.
-  const other = await writer(backend, copy, 50);
-  await other.acknowledged(60);
-  await other.kill();
+  await killedWriter(copy, 50, { backend }, 60);
   await t.rejects(readThrough(backend, copy, floor), { code: 'storage-lost-writes' });
 });
 

@@ -1,6 +1,5 @@
 // Guards on real files, and pledges to give them.
 
-import { type ChildProcess, spawn } from 'node:child_process';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -15,6 +14,8 @@ import { SecretKey } from '../../keys/keypair.ts';
 import { asEpoch, asHash, asHeight, asView, type Hash } from '../../protocol/base/types.ts';
 import type { LogPosition } from '../../protocol/chain/log-records.ts';
 import type { CheckpointVote, NewView, ViewChange, Vote } from '../../protocol/wire/replica-messages.ts';
+import { eventually } from './eventually.ts';
+import { Program } from './program.ts';
 
 export const folder = await mkdtemp(join(tmpdir(), 'synod-keys-'));
 t.teardown(() => rm(folder, { recursive: true, force: true }));
@@ -118,31 +119,25 @@ export function url(path: string): string {
   return JSON.stringify(moduleUrl(path).href);
 }
 
-interface Child {
-  /** The next line of its output. */
-  line(): Promise<string>;
-  /** SIGKILL; resolves when it is gone. */
-  kill(): Promise<void>;
-}
+/** A process that runs this code as a module. */
+export class Script extends Program {
+  readonly #lines = createInterface({ input: this.child.stdout! })[Symbol.asyncIterator]();
 
-export function runChild(code: string): Child {
-  const child: ChildProcess = spawn(process.execPath, ['--input-type=module', '-e', code], {
-    stdio: ['ignore', 'pipe', 'inherit'],
-  });
-  const lines = createInterface({ input: child.stdout! })[Symbol.asyncIterator]();
-  const ended = new Promise<void>((resolve) => child.once('close', () => resolve()));
-  return {
-    line: async () => String((await lines.next()).value),
-    kill: () => {
-      child.kill('SIGKILL');
-      return ended;
-    },
-  };
+  constructor(code: string) {
+    super(['--input-type=module', '-e', code], { executable: process.execPath, name: 'a script' });
+  }
+
+  /** Returns the next line of its output. */
+  async line(): Promise<string> {
+    const { done, value } = await eventually('the script prints a line', () => this.#lines.next());
+    if (done) throw new Error(this.report());
+    return value;
+  }
 }
 
 /** A process that opens the guard of a path and does something with it, then stays until it is killed. */
-export function guardChild(path: string, code: string): Child {
-  return runChild(`
+export function guardChild(path: string, code: string): Script {
+  return new Script(`
     const { openGuard } = await import(${url('keys/guard/guard.ts')});
     const { SecretKey } = await import(${url('keys/keypair.ts')});
     const hash = (byte) => new Uint8Array(32).fill(byte);

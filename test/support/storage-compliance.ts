@@ -13,6 +13,7 @@ import type { KeyValueStore, KvEntry, KvRange } from '../../storage/kv.ts';
 import { addChecksum, type column, encodeMeta, keys } from '../../storage/layout.ts';
 import { type LogOptions, type LogStore, openLogStore } from '../../storage/log-store.ts';
 import { openStore, type StoreOptions } from '../../storage/open.ts';
+import { eventually } from './eventually.ts';
 
 export const { sha256 } = native;
 export const chainId = asHash(sha256(ascii('a chain')));
@@ -119,12 +120,13 @@ export async function fill(log: LogStore, blocks: number, bytes: number): Promis
  * Writes until the condition holds.
  * Each write prunes a few records found in the background, so the number of writes depends on the machine.
  */
-async function settleUntil(log: LogStore, isSo: () => boolean | Promise<boolean>): Promise<void> {
-  const deadline = performance.now() + 30_000;
-  while (!(await isSo())) {
-    if (performance.now() > deadline) throw new Error('the log does not settle');
+function writeUntil(log: LogStore, what: string, isSo: () => boolean | Promise<boolean>): Promise<true> {
+  const look = async () => {
+    if (await isSo()) return true;
     await settle(log);
-  }
+    return false;
+  };
+  return eventually(what, look, { pauseMs: 0 });
 }
 
 export async function collect(kv: KeyValueStore, range: KvRange): Promise<readonly KvEntry[]> {
@@ -138,7 +140,7 @@ export async function keysIn(kv: KeyValueStore, name: keyof typeof column): Prom
 }
 
 /**
- * Runs in a child process that storage.test.ts kills. Writes one synced batch for each block, and prints its position
+ * Runs in a child process of storage-writer.ts. Writes one synced batch for each block, and prints its position
  * (sequence and hash) once durable. If a write fails, prints `failed` with the code, and ends.
  */
 export async function writeUntilKilled(path: string, bytes: number, store: StoreOptions): Promise<never> {
@@ -563,10 +565,10 @@ async function retentionSuite(t: Test, fresh: (t: Test) => Promise<Reopen>): Pro
     await settle(log, 2);
     t.same([log.lowest, await keysIn(kv, 'body')], [1, 100], 'no stable checkpoint, nothing goes');
     await log.write([chunk(90, 0), checkpoint(90)]);
-    await settleUntil(log, () => log.lowest >= 80);
+    await writeUntil(log, 'the log begins at block 80', () => log.lowest >= 80);
     t.same([log.head, log.lowest], [100, 80]);
     for (const b of blocks.slice(100)) await log.write([b, decided(b)]);
-    await settleUntil(log, async () => (await keysIn(kv, 'bundle')) <= 333);
+    await writeUntil(log, 'old bundles are pruned', async () => (await keysIn(kv, 'bundle')) <= 333);
     t.equal(log.lowest, 90);
     for (const name of ['decided', 'body', 'bundles'] as const) t.equal(await keysIn(kv, name), 111, name);
     t.equal(await keysIn(kv, 'header'), 111 + 26, 'from 64 on');
@@ -587,7 +589,11 @@ async function retentionSuite(t: Test, fresh: (t: Test) => Promise<Reopen>): Pro
     t.equal(log.lowest, 140, 'no more than the chain itself allows');
     log.retainAtLeast(0);
     await log.write([checkpoint(190), checkpoint(200)]);
-    await settleUntil(log, async () => log.lowest >= 180 && (await keysIn(kv, 'checkpoint')) <= 2);
+    await writeUntil(
+      log,
+      'old blocks and checkpoints are pruned',
+      async () => log.lowest >= 180 && (await keysIn(kv, 'checkpoint')) <= 2,
+    );
     t.equal(log.lowest, 180);
     t.equal(await keysIn(kv, 'checkpoint'), 2, 'the last two stable checkpoints stay');
     await log.close();
@@ -613,7 +619,7 @@ async function retentionSuite(t: Test, fresh: (t: Test) => Promise<Reopen>): Pro
     t.equal((await log.readCheckpoint())?.height, 20);
     t.match(await log.readCheckpoint(asHeight(30)), { height: 30, certificate: null });
     await log.write([checkpoint(30)]);
-    await settleUntil(log, async () => (await keysIn(kv, 'chunk')) <= 4);
+    await writeUntil(log, 'old chunks are pruned', async () => (await keysIn(kv, 'chunk')) <= 4);
     t.equal((await log.readCheckpoint())?.height, 30);
     t.ok(equalBytes((await log.readCheckpoint())!.header!, blocks[29]!.bytes.header));
     t.equal(await text(30, 1), 'chunk 1 at 30');

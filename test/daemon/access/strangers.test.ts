@@ -24,6 +24,7 @@ import { SecretKey } from '../../../keys/keypair.ts';
 import { makeTlsIdentity } from '../../../keys/tls-identity.ts';
 import { asEpoch } from '../../../protocol/base/types.ts';
 import { settingOf } from '../../../sim/world/setting.ts';
+import { eventually } from '../../support/eventually.ts';
 import {
   alive,
   chainId,
@@ -230,7 +231,7 @@ t.test('NET-3, NET-6: a known key gets in while strangers at its address have sp
   void shake(stranger, { key: keyOf('stranger'), role: 'client' }).catch(nothing);
   const a = await Node.open(zero, [[one, b.port]]);
   t.teardown(() => Promise.all([a.close(), b.close()]));
-  await a.until('a member', () => a.seen('connected 1') > 0);
+  await eventually('member 1 is connected', () => a.seen('connected 1') > 0);
 
   const account = budget.ofClient('', known.publicKey);
   account.charge(BUDGET_LIMITS.creditMicros);
@@ -316,13 +317,13 @@ t.test('NET-1: the path between members can neither read nor write', async (t) =
       );
     }),
   );
-  await a.until('connected', () => a.seen('connected 1') > 0);
+  await eventually('member 1 is connected', () => a.seen('connected 1') > 0);
   a.transport.send(one, Buffer.from('a secret transaction'), 'vote');
   await alive(a, b);
   t.notOk(Buffer.concat(seen).includes('a secret transaction'));
   const frames = b.frames.length;
   for (const socket of sockets) socket.write(Buffer.from('828100000000c1', 'hex'));
-  await a.until('connected again', () => a.seen('connected 1') > 1);
+  await eventually('member 1 is connected again', () => a.seen('connected 1') > 1);
   t.equal(b.frames.length, frames, 'the frame that was put in never arrives');
 });
 
@@ -333,7 +334,10 @@ t.test('NET-1: a man in the middle who terminates TLS is detected', async (t) =>
   };
   for (const [code, onward] of Object.entries(ways)) {
     const { b } = await through(t, (port) => createTlsServer(makeTlsIdentity(), (near) => join(near, onward(port))));
-    await b.until(code, () => b.count(`synod_transport_handshakes_refused_total in ${code}`) > 0);
+    await eventually(
+      `a handshake is refused with ${code}`,
+      () => b.count(`synod_transport_handshakes_refused_total in ${code}`) > 0,
+    );
     t.same(b.events, [], code);
   }
 });

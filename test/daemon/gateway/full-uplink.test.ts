@@ -9,7 +9,8 @@ import { RequestQueue } from '../../../daemon/http/request-queue.ts';
 import { asEpoch } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { adding, controlFor, EpochWorld } from '../../support/core/epoch-world.ts';
-import { bundleOf, type FakeReplica, turn, Waits, type World, world } from '../../support/sockets/gateway-world.ts';
+import { eventually } from '../../support/eventually.ts';
+import { bundleOf, type FakeReplica, turn, type World, world } from '../../support/sockets/gateway-world.ts';
 import * as fixture from '../../support/wire/fixtures.ts';
 
 t.setTimeout(0);
@@ -36,7 +37,7 @@ function fill(replica: FakeReplica): () => void {
 }
 
 const submitted = (replica: FakeReplica, count: number) =>
-  replica.waits.until(`${count} bundles`, () => replica.submitted.length >= count || undefined);
+  eventually(`${count} bundles are submitted`, () => replica.submitted.length >= count);
 
 function post({ url }: World, query = '', body: Uint8Array = new Uint8Array(1_000)) {
   const headers = { 'content-type': 'application/octet-stream' };
@@ -52,7 +53,7 @@ async function queue(here: World, count: number) {
     add.call(this, request);
   };
   const answers = Array.from({ length: count }, () => post(here, '&timeout=60000'));
-  await here.replica.waits.until('the queue', () => added === count || undefined);
+  await eventually('all requests are queued', () => added === count);
   RequestQueue.prototype.add = add;
   return answers;
 }
@@ -78,7 +79,7 @@ async function settled({ replica }: World): Promise<number> {
     looks += 1;
     return uplink();
   };
-  await replica.waits.until('a look at the uplink', () => looks > 0 || undefined);
+  await eventually('the queue looks at the uplink', () => looks > 0);
   replica.uplink = uplink;
   return replica.submitted.length;
 }
@@ -98,19 +99,19 @@ t.test('HTTP: a full uplink gets a short backlog of small bundles', async (t) =>
   t.same(new Set(replica.submitted.map(({ transactions }) => transactions.length)), new Set([3]));
   now += 5_000;
   send();
-  await replica.waits.until('the submitter rests', () => settledAt(here));
+  await eventually('the submitter rests', () => settledAt(here));
   t.equal(replica.submitted.length, 12, 'no more while the oldest bundle is late');
   t.same(await finish(here, answers), [200]);
   t.equal(replica.submitted.flatMap(({ transactions }) => transactions).length, 60);
 });
 
 /** True once no sender waits for a turn. */
-function settledAt({ replica, gateway }: World): true | undefined {
+function settledAt({ replica, gateway }: World): boolean {
   const { uplink } = replica;
   replica.uplink = () => replica.load;
   const { isFree } = gateway.uplink;
   replica.uplink = uplink;
-  return isFree || undefined;
+  return isFree;
 }
 
 t.test('bundles are small if the uplink is full, or this replica sends them to all members', async (t) => {
@@ -137,7 +138,7 @@ t.test('[LINK-32] addresses get equal bytes of the queue, and senders of the upl
     };
     queue.join({ sendBundle });
   }
-  await new Waits().until('all bytes', () => left <= 0 || undefined);
+  await eventually('all bytes are sent', () => left <= 0);
   t.ok(Math.abs(sent.get(1_000)! - sent.get(50_000)!) <= 55_000, JSON.stringify([...sent]));
 });
 
@@ -191,7 +192,7 @@ t.test('[LINK-35] the gateway holds bundles in order, without a refusal, and cli
   await other.settled();
   t.equal(await settled(here), 0);
   t.same(new Set(busy.messages.map(({ kind }) => kind)), new Set(['head']), 'polls are answered, and no verdict comes');
-  await busy.until('the answers', () => busy.queued.length === many.length || undefined);
+  await eventually('every bundle is answered as queued', () => busy.queued.length === many.length);
   t.same(
     busy.queued.map(({ digest }) => [...digest]),
     many.map(({ digest }) => [...digest]),

@@ -17,6 +17,7 @@ import { verifyReceipt } from '../../../protocol/verify/verify.ts';
 import type { BundleAdmission } from '../../../protocol/wire/client-messages.ts';
 import { encodeBundlePayload, encodeFrame, type Message } from '../../../protocol/wire/codec.ts';
 import { adding, controlFor, type Draft, EpochWorld } from '../../support/core/epoch-world.ts';
+import { eventually } from '../../support/eventually.ts';
 import { fc } from '../../support/property.ts';
 import {
   apiKey,
@@ -154,9 +155,9 @@ t.test('500 bundles of one block: each receipt verifies', async (t) => {
   const mine = await client();
   const bundles = Array.from({ length: 500 }, () => bundleOf('m', { count: 1 }));
   for (const bundle of bundles) mine.submit(bundle);
-  await replica.waits.until('all of them', () => (replica.submitted.length === 500 ? true : undefined));
+  await eventually('all 500 bundles are submitted', () => replica.submitted.length === 500);
   void replica.decide([bundles]);
-  const all = await mine.until('all receipts', () => {
+  const all = await eventually('all receipts have arrived', () => {
     const receipts = mine.messages.flatMap((message) => (message.kind === 'receipts' ? message.receipts : []));
     return receipts.length === 500 ? receipts : undefined;
   });
@@ -239,8 +240,8 @@ t.test('verdicts that end a wait, and a full replica', async (t) => {
   await mine.settled();
   t.equal(gateway.tracker.size, 1);
   mine.ws.terminate();
-  const other = await client();
-  await other.until('the end of the first', () => (gateway.connections === 1 ? true : undefined));
+  await client();
+  await eventually('the first connection has ended', () => gateway.connections === 1);
   t.equal(gateway.tracker.size, 0, 'a connection that ends waits for nothing');
 });
 
@@ -347,7 +348,7 @@ t.test('BUD-2: a client that has spent its time waits, also on a new connection 
     const answered = second.next(answer).then(() => {
       answeredAt = now;
     });
-    while (account.waiting < 2 && answeredAt < 0) await new Promise(setImmediate);
+    await eventually('both requests wait, or the second is answered', () => account.waiting >= 2 || answeredAt >= 0);
     now = 5000;
     await answered;
     t.equal(answeredAt, now, `${answer}: only after time has paid the debt`);
@@ -500,8 +501,9 @@ t.test('follow from history into live: no gap, no duplicate, whatever happens me
           let worst = 0;
           while (mine.blocks.length < wanted) {
             const before = mine.blocks.length;
-            await mine.until(`${wanted} blocks from ${first}, have ${before}`, () =>
-              mine.blocks.length > before ? true : undefined,
+            await eventually(
+              `more than ${before} of ${wanted} blocks from ${first} have arrived`,
+              () => mine.blocks.length > before,
             );
             worst = Math.max(worst, mine.blocks.length - granted);
             const more = mine.blocks.length - granted + credit;
@@ -530,11 +532,11 @@ t.test('follow: credit, headers only, the end, and a second follow', async (t) =
   await replica.decide(Array.from({ length: 20 }, () => [bundleOf('c')]));
   const mine = await client();
   mine.send(follow(1, { credit: 3 }));
-  await mine.until('three blocks', () => (mine.blocks.length >= 3 ? true : undefined));
+  await eventually('three blocks have arrived', () => mine.blocks.length >= 3);
   await mine.settled();
   t.equal(mine.blocks.length, 3, 'no more than was granted');
   mine.send({ kind: 'credit', blocks: 2 });
-  await mine.until('five blocks', () => (mine.blocks.length >= 5 ? true : undefined));
+  await eventually('five blocks have arrived', () => mine.blocks.length >= 5);
   await mine.settled();
   t.equal(mine.blocks.length, 5);
   t.equal(checkStream(mine.blocks, replica.blocks, 1), null);
@@ -590,8 +592,8 @@ t.test('follow: an old height is pruned, a future height waits, and 0 means the 
   ahead.send(follow(103));
   await ahead.settled();
   await replica.decide(Array.from({ length: 4 }, () => [bundleOf('q')]));
-  await mine.until('four blocks', () => (mine.blocks.length === 4 ? true : undefined));
-  await ahead.until('two blocks', () => (ahead.blocks.length === 2 ? true : undefined));
+  await eventually('four blocks have arrived', () => mine.blocks.length === 4);
+  await eventually('two blocks have arrived', () => ahead.blocks.length === 2);
   t.equal(checkStream(mine.blocks, replica.blocks, 101), null);
   t.equal(checkStream(ahead.blocks, replica.blocks, 103), null);
 });
@@ -617,14 +619,14 @@ t.test('follow: a reader that stalls uses bounded memory, delays no other, and m
   const quick = await client(keyOf(filled(0x72)));
   quick.send(follow(1));
   let worst = 0;
-  await quick.until('all blocks', () => {
+  await eventually('the quick client has all blocks', () => {
     worst = Math.max(worst, ...sockets.map(({ bufferedBytes }) => bufferedBytes));
-    return quick.blocks.length === blocks ? true : undefined;
+    return quick.blocks.length === blocks;
   });
   t.ok(worst < 4 << 20, `at most ${worst} bytes were held, of ${blocks * 240_000}`);
   t.ok(sockets[0]!.bufferedBytes > 0, 'the slow one has stalled');
   slow.ws.resume();
-  await slow.until('all blocks', () => (slow.blocks.length === blocks ? true : undefined));
+  await eventually('the slow client has all blocks', () => slow.blocks.length === blocks);
   t.equal(checkStream(slow.blocks, replica.blocks, 1), null);
 });
 

@@ -1,6 +1,5 @@
 // The server side of the console: the page's files, the event feed, signed reports, and their health check.
 
-import { setTimeout as sleep } from 'node:timers/promises';
 import { gunzipSync } from 'node:zlib';
 import t from 'tap';
 import { agreedProgress, askMembers, progressSchema } from '../../../cli/diagnose/details.ts';
@@ -26,6 +25,7 @@ import { controlSigningBytes } from '../../../protocol/epoch/control.ts';
 import { EpochChain } from '../../../protocol/verify/verify.ts';
 import { decodeFrame, encodeCertificate, encodeFrame, frameSigningBytes } from '../../../protocol/wire/codec.ts';
 import { begin } from '../../support/core/why-cluster.ts';
+import { eventually } from '../../support/eventually.ts';
 import { context, world } from '../../support/sockets/gateway-world.ts';
 import { testdir } from '../../support/testdir.ts';
 import * as fx from '../../support/wire/fixtures.ts';
@@ -132,7 +132,7 @@ t.test('[CON-3] a report needs the key of the member and the nonce of the query'
     new Poller(names[1]!, { ...request, openSocket }),
     new Poller(names[2]!, { ...request, openSocket: openWebSocket }),
   ];
-  while (pollers.some(({ problem }) => problem === 'silent')) await sleep(10);
+  await eventually('both pollers have an answer', () => pollers.every(({ problem }) => problem !== 'silent'));
   t.same(
     pollers.map(({ problem, report }) => report ?? problem),
     ['report-stale', 'handshake-unexpected-peer'],
@@ -206,10 +206,10 @@ t.test('[CON-18] a member cannot keep its health checker busy with frames that n
     learnsEpochs: false,
   });
   t.teardown(() => poller.close());
-  while (!poller.isSettled) await sleep(10);
+  await eventually('the poller has settled', () => poller.isSettled);
   t.ok(poller.report);
   for (let i = 0; i < 128; i++) gateway.enter(asEpoch(1));
-  while (poller.problem === 'silent') await sleep(10);
+  await eventually('the poller names a problem', () => poller.problem !== 'silent');
   t.equal(poller.problem, 'frames-unasked');
 });
 

@@ -18,6 +18,7 @@ import { asEpoch, asHeight, asMillis, asReplicaId, asView } from '../../../proto
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { encodeControl, verifyTransactionReceipt } from '../../../protocol/verify/verify.ts';
 import { adding, controlFor, EpochWorld, opened } from '../../support/core/epoch-world.ts';
+import { eventually } from '../../support/eventually.ts';
 import { fc } from '../../support/property.ts';
 import {
   bundleOf,
@@ -26,7 +27,6 @@ import {
   Gate,
   genesisDocument,
   turn,
-  Waits,
   world,
 } from '../../support/sockets/gateway-world.ts';
 import { chainId, text } from '../../support/wire/fixtures.ts';
@@ -90,7 +90,7 @@ t.test('HTTP: each submitted transaction gets a verifiable receipt', async (t) =
   for (const [body, headers, expected] of bodies) {
     const before = replica.submitted.length;
     const answer = post(`${url}/v1/transactions`, body, headers);
-    await replica.waits.until('a bundle', () => (replica.submitted.length > before ? true : undefined));
+    await eventually('a bundle is submitted', () => replica.submitted.length > before);
     await replica.decide([[bundleOf(), ...replica.submitted.slice(before)], [bundleOf()]], () => false);
     const { status, body: result } = await answer;
     t.equal(status, 200);
@@ -131,9 +131,9 @@ t.test('HTTP: concurrent requests share bundles; accepted, pending, refused, wit
   const { replica, url, metrics } = await world(t);
   const many = Array.from({ length: 30 }, (_, i) => post(`${url}/v1/transactions?receipts=none`, hex(`m${i}`)));
   // Nothing is decided before every session has a bundle in flight: the other requests wait, and then go together.
-  await replica.waits.until('eight bundles', () => (replica.submitted.length >= 8 ? true : undefined));
+  await eventually('eight bundles are submitted', () => replica.submitted.length >= 8);
   const metricsSay = async () => /synod_http_connections (\d+)/.exec(await metrics.scrape())?.[1];
-  while ((await metricsSay()) !== '30') await turn();
+  await eventually('30 connections are open', async () => (await metricsSay()) === '30');
   const timer = setInterval(() => {
     const open = replica.submitted.filter(
       (bundle) => !replica.blocks.some(({ block }) => block.bundles.includes(bundle)),
@@ -177,7 +177,7 @@ t.test('HTTP: concurrent requests share bundles; accepted, pending, refused, wit
   replica.verdict = ({ sequence }) => (sequence > 1 && gaps++ < 2 ? 'sequence-gap' : 'pooled');
   const before = replica.submitted.length;
   const moved = post(`${url}/v1/transactions?receipts=none`, hex('moved'));
-  const fresh = await replica.waits.until('a bundle of a new session', () =>
+  const fresh = await eventually('a bundle of a new session is submitted', () =>
     replica.submitted.slice(before).find(({ sequence }) => sequence === 1),
   );
   await replica.decide([[fresh]]);
@@ -214,10 +214,10 @@ t.test('HTTP: a bundle ordered in blocks that this replica lacks is never sent a
   const posts: Promise<Answer>[] = [];
   for (const [i, name] of names.entries()) {
     posts.push(post(`${url}/v1/transactions?timeout=60000&wait=${i === 1 ? 'accepted' : 'committed'}`, hex(name)));
-    if (i < 8) await replica.waits.until(`bundle ${i}`, () => (replica.submitted.length === i + 1 ? true : undefined));
+    if (i < 8) await eventually(`bundle ${i} is submitted`, () => replica.submitted.length === i + 1);
   }
   const connections = async () => /synod_http_connections (\d+)/.exec(await metrics.scrape())?.[1];
-  while ((await connections()) !== '10') await turn();
+  await eventually('ten connections are open', async () => (await connections()) === '10');
   await ask(`${url}/healthz`);
   const first = replica.submitted.slice();
   t.equal(first.length, 8, 'two wait');
@@ -227,7 +227,7 @@ t.test('HTTP: a bundle ordered in blocks that this replica lacks is never sent a
     t.equal((answer.body as { bundle?: string }).bundle, toHex(first[i]!.digest), 'with where to ask for it');
   }
   // The sessions are free again, and the waiting requests are sent.
-  await replica.waits.until('the others', () => (textsOf(replica.submitted).length >= 10 ? true : undefined));
+  await eventually('all ten transactions are submitted', () => textsOf(replica.submitted).length >= 10);
   const more = replica.submitted.slice(8);
   t.notOk(
     more.some(({ session }) => first.some((before) => before.session === session)),
@@ -244,7 +244,7 @@ t.test('HTTP: a withdrawn request also releases its Idempotency-Key', async (t) 
   const open: Promise<Answer>[] = [];
   for (let i = 0; i < 8; i++) {
     open.push(post(`${url}/v1/transactions?timeout=60000`, hex(`w${i}`)));
-    await replica.waits.until(`bundle ${i}`, () => (replica.submitted.length === i + 1 ? true : undefined));
+    await eventually(`bundle ${i} is submitted`, () => replica.submitted.length === i + 1);
   }
   const headers = { ...jsonType, 'idempotency-key': 'late' };
   const taken = await Promise.all([
@@ -255,7 +255,7 @@ t.test('HTTP: a withdrawn request also releases its Idempotency-Key', async (t) 
   await replica.decide([replica.submitted]);
   for (const answer of await Promise.all(open)) t.strictSame(outcomeOf(answer), [200, 'committed']);
   const again = post(`${url}/v1/transactions?timeout=60000`, hex('late'), headers);
-  await replica.waits.until('the ninth', () => (replica.submitted.length === 9 ? true : undefined));
+  await eventually('the ninth bundle is submitted', () => replica.submitted.length === 9);
   await replica.decide([replica.submitted.slice(8)]);
   t.strictSame(outcomeOf(await again), [200, 'committed']);
   t.equal(textsOf(replica.submitted).filter((each) => each === 'late').length, 1);
@@ -274,9 +274,7 @@ t.test('HTTP: a bundle whose outcome is unknown is not refused, and its sequence
     log.findBundle = find;
     replica.verdict = () => 'pooled';
     const next = post(`${url}/v1/transactions`, hex(`after ${code}`));
-    await replica.waits.until('the next one', () =>
-      textsOf(replica.submitted).includes(`after ${code}`) ? true : undefined,
-    );
+    await eventually('the next bundle is submitted', () => textsOf(replica.submitted).includes(`after ${code}`));
     await replica.decide([replica.submitted.slice(-1)]);
     t.strictSame(outcomeOf(await next), [200, 'committed']);
   }
@@ -295,7 +293,7 @@ t.test('HTTP: an expired bundle is refused only if every block that could contai
   replica.verdict = () => undefined;
   const submitted = async (name: string) => {
     const answer = post(`${url}/v1/transactions?timeout=60000`, hex(name));
-    const bundle = await replica.waits.until(name, () =>
+    const bundle = await eventually(`${name} is submitted`, () =>
       replica.submitted.find((each) => textsOf([each]).includes(name)),
     );
     return { answer, bundle };
@@ -370,9 +368,7 @@ t.test('[EPO-8] HTTP: an epoch change gets its own bundle, and a refusal keeps i
     post(`${url}/v1/transactions`, control, body),
     post(`${url}/v1/transactions`, text('after'), body),
   ];
-  await replica.waits.until('three', () =>
-    replica.submitted.flatMap((b) => b.transactions).length === 3 ? true : undefined,
-  );
+  await eventually('three requests are submitted', () => replica.submitted.flatMap((b) => b.transactions).length === 3);
   const alone = replica.submitted.find(({ transactions }) =>
     transactions.some((each) => each.length === control.length),
   );
@@ -393,7 +389,7 @@ t.test('[EPO-8] HTTP: an epoch change gets its own bundle, and a refusal keeps i
 t.test('[EPO-15] HTTP: at the end of the epoch, the response tells where to query the bundle', async (t) => {
   const { replica, url } = await world(t);
   const answer = post(`${url}/v1/transactions`, text('in flight'), typed('application/octet-stream'));
-  await replica.waits.until('a bundle', () => (replica.submitted.length === 1 ? true : undefined));
+  await eventually('a bundle is submitted', () => replica.submitted.length === 1);
   const ending = new EpochWorld();
   const next = ending.end({ changes: [adding('e')], by: ['a', 'b', 'c'], joins: { e: 0 } });
   const { block, certificate } = ending.blocks[0]!;
@@ -664,7 +660,7 @@ t.test('[HTTP-3] HTTP: probes find room when every connection is taken, idle one
   const body = hex('x');
   const head = `POST /v1/transactions HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\ncontent-type: application/json\r\ncontent-length: ${body.length}\r\n\r\n`;
   const posts = Array.from({ length: 4 }, () => rawHttp(http.port, head + body));
-  const bundles = await replica.waits.until('four', () =>
+  const bundles = await eventually('four requests are submitted', () =>
     replica.submitted.flatMap(({ transactions }) => transactions).length === 4 ? replica.submitted : undefined,
   );
   idle(6);
@@ -769,7 +765,7 @@ t.test('BUD-6 HTTP: submissions are charged, and only an address in debt waits',
   const account = gateway.budget.ofAddress(flooder, 'http');
   account.charge(1e6);
   const held = [postFrom(flooder, http.port, hex('late')), postFrom(flooder, http.port, '', 'unknown=1')];
-  await replica.waits.until('both wait', () => account.waiting === 2 || undefined);
+  await eventually('both requests wait', () => account.waiting === 2);
   t.equal(await postFrom(neighbour, http.port, hex('other')), 202);
   t.same([replica.submitted.length, account.waiting], [3, 2]);
   now += 1e6;
@@ -790,7 +786,7 @@ t.test('BUD-7 HTTP: a flooding address leaves room for another', twoAddresses, a
     t.equal(await send(flooder), 503);
     charges();
     const other = send(neighbour);
-    await replica.waits.until('its turn', () => charges().length > 0 || undefined);
+    await eventually('the request is charged', () => charges().length > 0);
     // Only a request that has found room can get the verdict of the pool.
     replica.verdict = () => 'client-quota';
     for (const { digest } of replica.submitted) replica.admit(digest, 'client-quota');
@@ -817,7 +813,9 @@ t.test(
     const socket = connect(http.port, '127.0.0.1').resume();
     // The first answer never ends, so the second is never sent.
     socket.write(getting('/v1/events', '/v1/openapi.json'));
-    while (!(await metrics.scrape()).includes('route="/v1/openapi.json"')) await turn();
+    await eventually('the second request is handled', async () =>
+      (await metrics.scrape()).includes('route="/v1/openapi.json"'),
+    );
     t.same([await statusOf('/v1/genesis'), await statusOf('/v1/status')], [503, 200]);
     t.not(codeOf(await ask(`${url}/healthz`)), 'busy');
     await once(socket.end(), 'close');
@@ -830,7 +828,7 @@ t.test(
   '[HTTP-4] [HTTP-5] HTTP: scrapes are bounded for each connection, and wait only for their own debt',
   async (t) => {
     let now = 0;
-    const { url, http, gateway, metrics, replica } = await world(t, { http: { pipelinedMax: 2 }, now: () => now });
+    const { url, http, gateway, metrics } = await world(t, { http: { pipelinedMax: 2 }, now: () => now });
     const scrapes = t.capture(metrics, 'scrape', async () => '{}');
     await rawHttp(http.port, getting('/metrics').repeat(100));
     t.equal(scrapes().length, 2);
@@ -839,7 +837,7 @@ t.test(
     const account = gateway.budget.ofAddress(flooder, 'metrics');
     account.charge(1e6);
     const held = ask(`${url}/metrics`);
-    await replica.waits.until('the scrape waits', () => account.waiting === 1 || undefined);
+    await eventually('the scrape waits', () => account.waiting === 1);
     now += 1e6;
     t.equal((await held).status, 200);
   },
@@ -883,7 +881,7 @@ t.test('HTTP-4: pipelined requests are bounded for all connections together', as
   // The first answer never ends, so all five stay open.
   const socket = connect(http.port, '127.0.0.1').resume();
   socket.write(getting('/v1/events', '/v1/status', '/v1/status', '/v1/status', '/v1/genesis'));
-  while (!(await metrics.scrape()).includes('route="/v1/genesis"')) await turn();
+  await eventually('the last request is handled', async () => (await metrics.scrape()).includes('route="/v1/genesis"'));
   t.same([await answersTo(2), await answersTo(3)], [2, 0]);
   socket.destroy();
 });
@@ -892,7 +890,7 @@ t.test('HTTP: 600 users behind one address wait at the same time, and none is re
   const { http, replica } = await world(t);
   const heard = t.capture(Submitter.prototype, 'submit', Submitter.prototype.submit).calls;
   const users = Array.from({ length: 600 }, () => postFrom(flooder, http.port, hex('x'), 'receipts=none'));
-  await replica.waits.until('all are queued', () => heard.length === users.length || undefined);
+  await eventually('all requests are queued', () => heard.length === users.length);
   let decided = 0;
   const timer = setInterval(() => {
     if (replica.submitted.length > decided) void replica.decide([replica.submitted.slice(decided)]);
@@ -911,7 +909,7 @@ t.test('[HTTP-6] HTTP: a burst of connections is accepted in few turns, and the 
     for (let i = 0; i < count; i++) sockets.push(connect(port, '127.0.0.1').on('error', () => {}));
   };
   open(ACCEPTORS + 1);
-  await new Waits().until('the copies', () => listens.length === ACCEPTORS || undefined);
+  await eventually('all acceptors listen', () => listens.length === ACCEPTORS);
   t.equal((await ask(`${url}/healthz`)).status, 200);
   const accepted = t.capture(Socket.prototype, 'setTimeout', Socket.prototype.setTimeout).calls;
   open(100);
@@ -927,7 +925,7 @@ t.test('[HTTP-6] HTTP: a burst of connections is accepted in few turns, and the 
 t.test('[HTTP-7] HTTP: the answers of one block are written over several turns', async (t) => {
   const { http, replica } = await world(t, { http: { answersPerTurnMax: 3 } });
   const users = Array.from({ length: 7 }, () => postFrom(flooder, http.port, hex('x'), 'receipts=none'));
-  await replica.waits.until('all', () => textsOf(replica.submitted).length === 7 || undefined);
+  await eventually('all seven transactions are submitted', () => textsOf(replica.submitted).length === 7);
   const written = t.capture(ServerResponse.prototype, 'writeHead', ServerResponse.prototype.writeHead).calls;
   void replica.decide([replica.submitted]);
   const counts = new Set([0]);
@@ -949,7 +947,7 @@ t.test('HTTP: an internal error returns a code and hides its cause', async (t) =
 t.test('HTTP: the server answers open requests before it closes', async (t) => {
   const { url, http, replica } = await world(t, { http: { closeMsMax: 5_000 } });
   const open = post(`${url}/v1/transactions`, hex('last'));
-  const bundle = await replica.waits.until('the bundle', () => replica.submitted[0]);
+  const bundle = await eventually('a bundle is submitted', () => replica.submitted[0]);
   const closed = http.close();
   await replica.decide([[bundle]]);
   t.equal((await open).status, 200);

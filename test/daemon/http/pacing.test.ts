@@ -6,6 +6,7 @@ import { Submitter } from '../../../daemon/http/submitter.ts';
 import { clientSigner } from '../../../keys/client-key.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import type { UplinkLoad } from '../../../protocol/explanation.ts';
+import { eventually } from '../../support/eventually.ts';
 import { turn, world } from '../../support/sockets/gateway-world.ts';
 
 t.setTimeout(0);
@@ -68,7 +69,7 @@ t.test('a waiting request leaves after the gap, although nothing else happens', 
   for (let i = 0; i < 10; i++) await request();
   t.equal(replica.submitted.length, 8);
   clock.now += 10;
-  await replica.waits.until('the paced bundle', () => replica.submitted[8]);
+  await eventually('the paced bundle is submitted', () => replica.submitted[8]);
   t.equal(replica.submitted[8]?.transactions.length, 2);
 });
 

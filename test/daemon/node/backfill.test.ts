@@ -1,7 +1,6 @@
 // [LOG-18] A log with a gap gets its blocks from other nodes, over real sockets.
 // Suite: long, 15 s.
 
-import { setTimeout as pause } from 'node:timers/promises';
 import t, { type Test } from 'tap';
 import { native } from '../../../crypto/native.ts';
 import { Backfill } from '../../../daemon/node/backfill.ts';
@@ -12,6 +11,7 @@ import { isIncluded } from '../../../protocol/verify/inclusion.ts';
 import { EpochChain } from '../../../protocol/verify/verify.ts';
 import { openLogStore } from '../../../storage/log-store.ts';
 import { EpochWorld, replicaKey, sha256 } from '../../support/core/epoch-world.ts';
+import { eventually } from '../../support/eventually.ts';
 import { MemoryDisk } from '../../support/memory-disk.ts';
 import { EpochNode } from '../../support/sockets/epoch-nodes.ts';
 
@@ -45,10 +45,6 @@ async function serve(t: Test, world: EpochWorld): Promise<EpochNode> {
   return node;
 }
 
-async function until(condition: () => boolean): Promise<void> {
-  while (!condition()) await pause(20);
-}
-
 t.test('LOG-18: a gap is filled across the end of an epoch, and never with the history of old keys', async (t) => {
   const { world, log, epochs, genesis } = await logWithGap();
   t.same(log.gaps, [{ from: 4, to: 80 }]);
@@ -78,13 +74,13 @@ t.test('LOG-18: a gap is filled across the end of an epoch, and never with the h
     logger: { info: () => {}, warn: () => {}, debug: () => {} },
   });
   t.teardown(() => backfill.close());
-  await until(() => looks > 1);
+  await eventually('the free space is checked twice', () => looks > 1);
   t.same(liar.heard, [], 'nothing is fetched while space is short');
   isShort = false;
-  await until(() => liar.heard.filter((kind) => kind === 'follow').length > 1);
+  await eventually('the liar is asked again', () => liar.heard.filter((kind) => kind === 'follow').length > 1);
   t.equal(counted, 0);
   nodes.push({ name: 'archive', url: (await serve(t, world)).url });
-  await until(() => log.gaps.length === 0 && counted > 0);
+  await eventually('all gaps are filled', () => log.gaps.length === 0 && counted > 0);
   t.equal(counted, 77);
   const { blocks } = await log.readDecidedRange({ from: asHeight(1), to: log.head, bytesMax: 1 << 30 });
   t.same(
@@ -115,6 +111,9 @@ t.test('LOG-18: a node that prunes while each request travels still gives its bl
     logger: { info: () => {}, warn: () => {}, debug: () => {} },
   });
   t.teardown(() => backfill.close());
-  await until(() => log.gaps.at(-1)!.to < 80 || lowest > 80);
+  await eventually(
+    'the last gap shrinks, or the log is pruned above it',
+    () => log.gaps.at(-1)!.to < 80 || lowest > 80,
+  );
   t.same(log.gaps, [{ from: 4, to: 29 }]);
 });

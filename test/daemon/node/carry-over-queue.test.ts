@@ -9,6 +9,7 @@ import { SimClient } from '../../../sim/users/clients.ts';
 import { keyPair } from '../../../sim/world/signatures.ts';
 import { text } from '../../support/core/cluster-world.ts';
 import { EpochWorld } from '../../support/core/epoch-world.ts';
+import { eventually } from '../../support/eventually.ts';
 
 const { epoch: to, genesis } = new EpochWorld();
 const clientOf = (name: string) => new SimClient(genesis, name, 1, keyPair(name));
@@ -41,7 +42,7 @@ t.test(
     t.ok(carryOver.isOpen);
     // The next epoch ends, too, before all have been checked.
     carryOver.begin([], to.protocol, { to, crypto: slow, submit });
-    while (carryOver.isOpen) await turn();
+    await eventually('all bundles are checked', () => !carryOver.isOpen);
     t.strictSame(
       submitted,
       [0, 1, 3, 4, 5].map((i) => bundles[i]),

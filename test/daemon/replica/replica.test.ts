@@ -64,23 +64,16 @@ import { settingOf } from '../../../sim/world/setting.ts';
 import { StorageError } from '../../../storage/errors.ts';
 import { type LogStore, openLogStore } from '../../../storage/log-store.ts';
 import { altered, epoch, other, proposal, Solo, said, viewChange, vote } from '../../support/core/solo.ts';
+import { eventually } from '../../support/eventually.ts';
 import { MemoryDisk, type WriteFate } from '../../support/memory-disk.ts';
 
 // A busy machine is slow, not wrong.
 t.setTimeout(0);
-const deadlineMs = 30_000;
 
 const turn = () => new Promise<void>((resolve) => setImmediate(resolve));
 /** Long enough for everything that needs no disk and no timer. */
 async function turns(count = 10): Promise<void> {
   for (let i = 0; i < count; i++) await turn();
-}
-async function until(what: string, condition: () => boolean): Promise<void> {
-  const deadline = process.uptime() + deadlineMs / 1_000;
-  while (!condition()) {
-    if (process.uptime() > deadline) throw new Error(`not within ${deadlineMs} ms: ${what}`);
-    await turn();
-  }
 }
 
 // ---- the parts around the loop --------------------------------------------------------------------------------------
@@ -458,7 +451,7 @@ t.test('REC-4: the end of a quarantine is durable before the core is told', asyn
   const prepared = stage.solo.certificate('prepare', stage.solo.block());
   say({ readmit: { view: asView(9), height: asHeight(7), prepared } });
   t.strictSame(back, []);
-  await until('its answer', () => back.length > 0);
+  await eventually('the answer has arrived', () => back.length > 0);
   t.strictSame(back, [{ type: 'readmitted', view: 9, height: 7 }]);
   t.strictSame(stage.trace, [`readmitted with ${encodeCertificate(prepared).length} bytes`]);
 });
@@ -485,7 +478,7 @@ t.test('no peer exceeds its share of the queue, and drops are counted (A14)', as
     t.equal(replica.queueDepths().frameBytes, framesPerPeerMax * flood.length + 5 * honest.length);
     t.equal(dropped(), 7 * round, 'counted');
     t.notOk(replica.overloaded(asReplicaId(1), 'bulk'));
-    await until('an empty queue', () => replica.queueDepths().frames === 0);
+    await eventually('the queue of frames is empty', () => replica.queueDepths().frames === 0);
     t.strictSame(
       [looked.get(1), looked.get(2)],
       [framesPerPeerMax * round, 5 * round],
@@ -518,7 +511,7 @@ t.test('a turn takes no further frame when its time is up, and the next one take
   const between: number[] = [];
   const watch = setInterval(() => between.push(core.steps.length), 1);
   t.teardown(() => clearInterval(watch));
-  await until('all of them', () => core.heard.flat().length === order.length);
+  await eventually('the core has heard all messages', () => core.heard.flat().length === order.length);
   t.strictSame(
     core.heard,
     order.map((id) => [id]),
@@ -562,12 +555,12 @@ t.test('only the peer that breaks a rule is punished, with the code of that rule
     [2, stage.frame(0, proposal(stage.solo.block())), 'not-the-sender'],
   ];
   for (const [from, bytes] of honest) replica.frame(asReplicaId(from), bytes);
-  await until('the honest ones', () => core.heard.flat().length === honest.length);
+  await eventually('the core has heard the honest messages', () => core.heard.flat().length === honest.length);
   t.strictSame(core.heard.flat(), [1, 2, 2, 2], 'pledges prove themselves, whoever brings them');
   t.strictSame(stage.network.punished, []);
   for (const [i, [from, bytes, code]] of faulty.entries()) {
     replica.frame(asReplicaId(from), bytes);
-    await until(code, () => stage.network.punished.length > i);
+    await eventually(`the sender is punished for ${code}`, () => stage.network.punished.length > i);
     t.strictSame(stage.network.punished[i], { peer: from, code }, 'whoever brought it');
   }
   t.equal(core.heard.flat().length, honest.length, 'the core hears of none of them');
@@ -575,7 +568,10 @@ t.test('only the peer that breaks a rule is punished, with the code of that rule
 
   core.answer = () => ({ refusals: [{ from: asReplicaId(2), kind: 'commit', code: 'equivocation' }] });
   replica.frame(asReplicaId(1), stage.frame(2, commit));
-  await until('what the core refuses', () => stage.network.punished.length > faulty.length);
+  await eventually(
+    'the sender of a message that the core refuses is punished',
+    () => stage.network.punished.length > faulty.length,
+  );
   t.strictSame(stage.network.punished.at(-1), { peer: 2, code: 'equivocation' }, 'its signer, not its carrier');
 
   // A late message is not an offence, and is not worth checking.
@@ -583,7 +579,7 @@ t.test('only the peer that breaks a rule is punished, with the code of that rule
   core.wants = () => false;
   const { checked } = stage;
   for (const [from, bytes] of honest) replica.frame(asReplicaId(from), bytes);
-  await until('an empty queue', () => replica.queueDepths().frames === 0);
+  await eventually('the queue of frames is empty', () => replica.queueDepths().frames === 0);
   await turns();
   t.equal(stage.network.punished.length, faulty.length + 1);
   t.equal(stage.checked, checked);
@@ -604,7 +600,7 @@ t.test('[EPO-13] [EPO-22] messages of another epoch are skipped, and kept for th
   const others = [stage.frame(1, of(2)), carried(2)];
   for (const bytes of [...early.slice(0, 2), ...others]) replica.frame(asReplicaId(1), bytes);
   replica.frame(asReplicaId(2), early[2]!);
-  await until('an empty queue', () => replica.queueDepths().frames === 0);
+  await eventually('the queue of frames is empty', () => replica.queueDepths().frames === 0);
   await turns();
   t.strictSame(stage.network.punished, [], 'nobody is blamed');
   t.strictSame(core.heard.flat(), []);
@@ -630,20 +626,20 @@ t.test('[EPO-13] [EPO-22] messages of another epoch are skipped, and kept for th
     },
   ];
   for (const answer of answers) replica.frame(asReplicaId(1), stage.frame(1, answer));
-  await until('an empty queue', () => replica.queueDepths().frames === 0);
+  await eventually('the queue of frames is empty', () => replica.queueDepths().frames === 0);
   t.strictSame([stage.network.punished, core.heard.flat()], [[], []]);
   replica.frame(asReplicaId(1), carried(0));
-  await until('of this epoch it is a stranger', () => stage.network.punished.length === 1);
+  await eventually('a stranger to this epoch is punished', () => stage.network.punished.length === 1);
   // This exceeds the epoch's limits, but the sender may be in another epoch. A block names its epoch.
   const block = stage.solo.block();
   const { parameters } = stage.verify;
   Object.assign(stage.verify, { parameters: { ...parameters, blockBundlesMax: 0 } });
   replica.frame(asReplicaId(2), stage.frame(2, { kind: 'forward', bundles: block.bundles }));
   replica.frame(asReplicaId(0), stage.frame(0, proposal(block)));
-  await until('the block is refused, and the bundles are not', () => stage.network.punished.length === 2);
+  await eventually('the block is refused, and the bundles are not', () => stage.network.punished.length === 2);
   t.match(stage.network.punished[1], { peer: 0 });
   for (let i = 0; i < LOOP_LIMITS.earlyFramesPerPeerMax; i++) replica.frame(asReplicaId(2), early[2]!);
-  await until('an empty queue', () => replica.queueDepths().frames === 0);
+  await eventually('the queue of frames is empty', () => replica.queueDepths().frames === 0);
   const { frames } = replica.leave();
   t.strictSame(
     frames.filter(({ from }) => from === 1).map(({ frame }) => frame),
@@ -674,10 +670,10 @@ t.test('[EPO-23] any frame under the key of a later epoch is kept for that epoch
   ];
   const one = asReplicaId(1);
   for (const bytes of said) replica.frame(one, bytes, next.publicKey);
-  await until('an empty queue', () => replica.queueDepths().frames === 0);
+  await eventually('the queue of frames is empty', () => replica.queueDepths().frames === 0);
   // An answer to a request from this replica's own epoch.
   replica.frame(one, under({ kind: 'block-data', block }), next.publicKey);
-  await until('the answer', () => core.heard.flat().length > 0);
+  await eventually('the answer has arrived', () => core.heard.flat().length > 0);
   t.strictSame(core.heard.flat(), [1], 'and nothing else');
   t.strictSame(stage.network.sent, []);
   t.strictSame(stage.network.punished, []);
@@ -695,10 +691,10 @@ t.test('[EPO-23] any frame under the key of a later epoch is kept for that epoch
   const other = await Stage.open(t);
   const second = other.replica(t, new TestCore());
   second.frame(one, under({ kind: 'block-data', block }, simulationKey('nobody')), next.publicKey);
-  await until('a stranger’s answer is refused', () => other.network.punished.length === 1);
+  await eventually('a stranger’s answer is refused', () => other.network.punished.length === 1);
   const { earlyFramesPerPeerMax } = LOOP_LIMITS;
   for (let i = 0; i < earlyFramesPerPeerMax + 5; i++) second.frame(one, said[2]!, next.publicKey);
-  await until('an empty queue', () => second.queueDepths().frames === 0);
+  await eventually('the queue of frames is empty', () => second.queueDepths().frames === 0);
   t.equal(second.leave().frames.length, earlyFramesPerPeerMax);
 });
 
@@ -733,7 +729,7 @@ for (const when of ['in epoch 0', 'where headers name a document'] as const)
 
       replica.frame(one, answer(voteBy(0), voteBy(1), voteBy(2)), next.publicKey);
       replica.frame(one, answer(voteBy(0), voteBy(2), voteBy(3)), next.publicKey);
-      await until('both are read', () => taken() + refused() === 2);
+      await eventually('both are read', () => taken() + refused() === 2);
       t.strictSame(stage.network.punished, [], 'nobody is blamed');
       t.strictSame(core.heard.flat(), [1, 1]);
 
@@ -746,7 +742,7 @@ for (const when of ['in epoch 0', 'where headers name a document'] as const)
         const heard = taken();
         const before = refused();
         replica.frame(one, bad, next.publicKey);
-        await until(what, () => taken() + refused() > heard + before);
+        await eventually(what, () => taken() + refused() > heard + before);
         t.strictSame([taken(), refused()], [heard, before + 1], what);
       }
     },
@@ -800,7 +796,7 @@ t.test('one turn checks no more votes than a quorum needs (PBFT-P-2)', async (t)
   const checks = async (frames: readonly (readonly [number, Bytes])[]): Promise<number> => {
     const before = stage.checked;
     for (const [from, bytes] of frames) replica.frame(asReplicaId(from), bytes);
-    await until('an empty queue', () => replica.queueDepths().frames === 0);
+    await eventually('the queue of frames is empty', () => replica.queueDepths().frames === 0);
     await turns();
     return stage.checked - before;
   };
@@ -825,7 +821,7 @@ t.test('one turn checks no more votes than a quorum needs (PBFT-P-2)', async (t)
   const fresh = own.replica(t, core);
   for (const ids of [[0, 1], [2]]) {
     for (const id of ids) fresh.frame(asReplicaId(id), own.frame(id, vote('commit', first!)));
-    await until('an empty queue', () => fresh.queueDepths().frames === 0);
+    await eventually('the queue of frames is empty', () => fresh.queueDepths().frames === 0);
     await turns();
   }
   t.strictSame(told, [0, 1, 0]);
@@ -938,7 +934,7 @@ t.test('[LOOP-1] votes that complete no quorum wait unchecked until something el
   // This replica's own vote counts too.
   core.answer = () => pledged(vote('prepare', three));
   replica.connected(asReplicaId(1));
-  await until('its own', () => stage.trace.includes('signed prepare 0/3'));
+  await eventually('the replica signs its own prepare', () => stage.trace.includes('signed prepare 0/3'));
   core.answer = () => ({});
   await turns();
   t.strictSame([core.heard.slice(2), replica.queueDepths().inputs], [[['connected']], 1]);
@@ -982,7 +978,7 @@ t.test("[LIVE-1] the log answers a core's request to itself, and a failed read e
   const send = [stage.self, stage.self, 1].map((to) => ({ to: asReplicaId(to), message }));
   core.answer = () => ({ send: send.splice(0) });
   stage.replica(t, core);
-  await until('the answer', () => core.heard.flat().includes(stage.self));
+  await eventually('the answer has arrived', () => core.heard.flat().includes(stage.self));
   t.match(
     core.steps.flatMap(({ inputs }) => inputs.filter(({ type }) => type === 'message')),
     [{ signed: { kind: 'block-data', message: { block: { hash } } } }],
@@ -1012,7 +1008,7 @@ t.test('requests are bounded for each peer separately (PBFT-CU-1)', async (t) =>
   const ask = async (from: number, count: number) => {
     const bytes = stage.frame(from, { kind: 'fetch-block', height: header.height, hash });
     for (let i = 0; i < count; i++) replica.frame(asReplicaId(from), bytes);
-    await until('an empty queue', () => replica.queueDepths().frames === 0);
+    await eventually('the queue of frames is empty', () => replica.queueDepths().frames === 0);
     await turns();
   };
   const answered = (to: number) => stage.network.sent.filter((each) => each.to === to).length;
@@ -1021,9 +1017,9 @@ t.test('requests are bounded for each peer separately (PBFT-CU-1)', async (t) =>
   await ask(2, 3);
   t.equal(reads, requestsPerPeerMax + 3);
   open();
-  await until('their answers', () => answered(1) + answered(2) === requestsPerPeerMax + 3);
+  await eventually('both peers have their answers', () => answered(1) + answered(2) === requestsPerPeerMax + 3);
   await ask(1, 4);
-  await until('more answers', () => answered(1) === requestsPerPeerMax + 4);
+  await eventually('peer 1 has one more answer', () => answered(1) === requestsPerPeerMax + 4);
   t.equal(answered(2), 3, 'answered, it may ask again');
   t.strictSame(stage.network.punished, []);
 });
@@ -1037,13 +1033,13 @@ t.test('[SHARE-1] a peer pays for the blocks that it fetches, and for each new c
   const replica = stage.replica(t, stage.solo.connect().core, new Clock({ wall: () => stage.solo.now }));
   const block = stage.solo.block({ bundles: [stage.solo.client.bundle([new Uint8Array(60_000)])] });
   replica.frame(asReplicaId(0), stage.frame(0, proposal(block)));
-  await until('its vote', () => stage.network.names.includes('prepare 0/1'));
+  await eventually('the replica votes', () => stage.network.names.includes('prepare 0/1'));
   const request = stage.frame(1, { kind: 'fetch-block', height: block.header.height, hash: block.hash });
   const answers = () => stage.network.names.filter((name) => name === 'block-data').length;
   const most = SHARE_LIMITS.creditMs / (SHARE_PRICES.byteOut * 60_000);
   for (let asked = 1; asked < most && !replica.overloaded(asReplicaId(1), 'bulk'); asked++) {
     replica.frame(asReplicaId(1), request);
-    await until('the answer', () => answers() === asked);
+    await eventually('the answer has arrived', () => answers() === asked);
   }
   t.ok(replica.overloaded(asReplicaId(1), 'bulk') && answers() > most / 2, `after ${answers()} answers`);
   t.notOk(replica.overloaded(asReplicaId(1), 'vote'));
@@ -1054,7 +1050,9 @@ t.test('[SHARE-1] a peer pays for the blocks that it fetches, and for each new c
     stage.solo.now += 200;
     const next = stage.solo.block();
     replica.frame(asReplicaId(0), stage.frame(0, proposal(next)));
-    await until('its next vote', () => stage.network.names.includes(`prepare 0/${next.header.height}`));
+    await eventually('the replica votes for the next block', () =>
+      stage.network.names.includes(`prepare 0/${next.header.height}`),
+    );
     await turns();
     t.ok(replica.overloaded(asReplicaId(2), 'vote'));
   }
@@ -1191,7 +1189,7 @@ t.test('messages leave before the write begins; pledges leave once log and guard
       ...pledged(vote('prepare', block)),
     });
     t.strictSame(stage.trace, ['sent status'], 'before anything else');
-    await until('both writes', () => stage.trace.includes('guard begins') && stage.writing);
+    await eventually('the guard and the log both write', () => stage.trace.includes('guard begins') && stage.writing);
     t.strictSame(stage.trace.slice(0, 2), ['sent status', 'flushed'], 'and out of the process');
     await turns();
     if (last === 'log') stage.guard.release();
@@ -1202,7 +1200,7 @@ t.test('messages leave before the write begins; pledges leave once log and guard
     t.notOk(stage.trace.includes('signed prepare 0/1'));
     stage.finish();
     stage.guard.release();
-    await until('the vote', () => stage.network.sent.length === 2);
+    await eventually('the vote is sent', () => stage.network.sent.length === 2);
     t.strictSame(stage.network.names, ['status', 'prepare 0/1']);
     t.strictSame(
       back.map((input) => (input.type === 'own' ? nameOf(input.signed.message) : input.type)),
@@ -1233,7 +1231,7 @@ t.test('a vote that waited for the disk until it was of no use is not signed', a
     const batches = stage.guard.batches.length;
     stage.guard.slow = true;
     say({ pledges: first });
-    await until('the write', () => stage.guard.batches.length > batches);
+    await eventually('the guard writes', () => stage.guard.batches.length > batches);
     for (const ready of waiting) say(ready);
     stage.guard.slow = false;
     stage.guard.release();
@@ -1294,10 +1292,10 @@ t.test('flush writes and sends everything', async (t) => {
   const flushing = speaker.flush().then(() => {
     flushed = true;
   });
-  await until('the first write', () => stage.writing);
+  await eventually('the first write begins', () => stage.writing);
   say({ records: [stored(two)] });
   stage.finish();
-  await until('the second write', () => stage.writing);
+  await eventually('the second write begins', () => stage.writing);
   t.strictSame([flushed, speaker.waiting.records], [false, 0], 'it is not over before that');
   stage.finish();
   await flushing;
@@ -1340,7 +1338,7 @@ t.test(
         ...pledged(vote('prepare', block)),
       });
       replica.frame(asReplicaId(1), stage.frame(1, status()));
-      await until('both writes', () => stage.trace.includes('guard begins') && stage.writing);
+      await eventually('the guard and the log both write', () => stage.trace.includes('guard begins') && stage.writing);
       const sent = stage.network.sent.length;
       if (what.startsWith('the log')) stage.finish('fail');
       if (what.startsWith('the guard')) stage.guard.release(new Error('guard-poisoned'));
@@ -1350,7 +1348,7 @@ t.test(
         };
         replica.frame(asReplicaId(1), stage.frame(1, status()));
       }
-      await until('the end', () => replica.fatal !== null);
+      await eventually('the replica has failed', () => replica.fatal !== null);
       if (what.endsWith('after it')) {
         stage.guard.release();
         stage.finish();
@@ -1384,7 +1382,7 @@ t.test('REC-9, ACC-2: evidence that was found in the step that stops a replica i
     throw new InvariantViolation('guard-behind: as told');
   };
   replica.frame(asReplicaId(1), stage.frame(1, status()));
-  await until('the end', () => replica.fatal !== null);
+  await eventually('the replica has failed', () => replica.fatal !== null);
   t.strictSame(stage.evidence, core.found);
 });
 

@@ -4,6 +4,7 @@ import { connect, createServer, type Socket } from 'node:net';
 import t from 'tap';
 import { defaultOptions } from '../../../daemon/transport/options.ts';
 import { asHash } from '../../../protocol/base/types.ts';
+import { eventually } from '../../support/eventually.ts';
 import { frame, keyOf, Node, one, two, zero } from '../../support/sockets/transport-world.ts';
 
 t.setTimeout(0);
@@ -67,13 +68,13 @@ t.test(
         b.transport.send(zero, frame(2), 'bulk');
       }, 50);
       await Promise.all([
-        a.until('bulk of 1', () => a.frames.length > atA),
-        b.until('bulk of 0', () => b.frames.length > atB),
+        eventually('a bulk frame of 1 has arrived', () => a.frames.length > atA),
+        eventually('a bulk frame of 0 has arrived', () => b.frames.length > atB),
       ]).finally(() => clearInterval(again));
     };
     await bulkPasses();
     wall.forget();
-    await a.until('the vote lane is back', () => a.seen('connected 1') === 2);
+    await eventually('the vote lane is back', () => a.seen('connected 1') >= 2);
     await bulkPasses();
     t.pass('both lanes are back');
     await Promise.all([a.close(), b.close()]);
@@ -93,9 +94,9 @@ t.test('the reason of failed dials is reported, and logged once for each change'
   t.teardown(() => a.close());
   const said = (code: string) => lines(a).filter((line) => line.includes(`"peer":"r1","code":"${code}"`)).length;
   const fails = async (code: string) => {
-    await a.until(code, () => said(code) > 0);
+    await eventually(`the log names ${code}`, () => said(code) > 0);
     const before = a.logs.length;
-    await a.until('more dials', () => a.logs.length > before + 10);
+    await eventually('more dials are logged', () => a.logs.length > before + 10);
     t.strictSame([codeAt(a, one), said(code)], [code, 1]);
   };
   await fails('refused');
@@ -110,14 +111,17 @@ t.test('the reason of failed dials is reported, and logged once for each change'
   }
   const b = await Node.open(one, [], { port });
   t.teardown(() => b.close());
-  await a.until('no reason', () => a.seen('connected 1') > 0 && codeAt(a, one) === undefined);
+  await eventually(
+    'member 1 is connected, with no problem',
+    () => a.seen('connected 1') > 0 && codeAt(a, one) === undefined,
+  );
 
   for (const [code, more] of [
     ['certificate-invalid', { ca: '' }],
     ['key-refused', { key: keyOf('somebody') }],
   ] as const) {
     const c = await Node.open(two, [[one, port]], { options: quick, ...more });
-    await c.until(code, () => codeAt(c, one) === code).finally(() => c.close());
+    await eventually(`the problem is ${code}`, () => codeAt(c, one) === code).finally(() => c.close());
   }
 });
 
@@ -129,19 +133,19 @@ for (const way of ['out', 'back'] as const)
     const options = { ...quick, pingIntervalMs: 100, handshakeMsMax: 2000 };
     const a = await Node.open(zero, [[one, wall.port]], { options });
     t.teardown(() => Promise.all([a.close(), b.close()]).then(wall.close));
-    await a.until('1', () => a.seen('connected 1') > 0);
+    await eventually('member 1 is connected', () => a.seen('connected 1') > 0);
     a.transport.send(one, frame(0), 'bulk');
-    await b.until('a small frame passes', () => b.frames.length > 0);
+    await eventually('a small frame passes', () => b.frames.length > 0);
     if (way === 'out') a.transport.send(one, frame(1, 20_000), 'bulk');
     else b.transport.send(zero, frame(1, 20_000), 'bulk');
-    await a.until('the reason', () => codeAt(a, one) === 'small-frames');
+    await eventually('the problem is small-frames', () => codeAt(a, one) === 'small-frames');
     t.match(lines(a).join(), /warn connection fails {"peer":"r1","code":"small-frames"/);
 
     // The old bulk connection stays silent, as behind a full uplink, so the tests go on.
     limits[way] = Infinity;
-    await a.until('no reason', () => codeAt(a, one) === undefined);
+    await eventually('the problem is gone', () => codeAt(a, one) === undefined);
     const logged = lines(a).length;
     const tests = wall.connections();
-    await a.until('three more tests', () => wall.connections() >= tests + 3);
+    await eventually('the path is tested three more times', () => wall.connections() >= tests + 3);
     t.notMatch(lines(a).slice(logged).join(), 'small-frames', 'a silent lane alone is no such reason');
   });

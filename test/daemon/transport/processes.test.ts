@@ -7,6 +7,7 @@ import { checkSync } from '../../../cli/node/doctor/host.ts';
 import { checkClock, checkVersions } from '../../../cli/node/doctor/peers.ts';
 import { FORGET_MS, markOf, Processes } from '../../../daemon/transport/processes.ts';
 import { ownBuild } from '../../../daemon/version.ts';
+import { eventually } from '../../support/eventually.ts';
 import { Node, one, zero } from '../../support/sockets/transport-world.ts';
 
 t.test('only processes whose lives overlap are duplicates', async (t) => {
@@ -37,7 +38,8 @@ for (const [self, peer] of [
     const first = await open(peer);
     const { port } = first;
     const witness = await open(self, [[peer, port]]);
-    const connected = (times: number) => witness.until('connected', () => witness.seen(`connected ${peer}`) >= times);
+    const connected = (times: number) =>
+      eventually(`the peer has connected ${times} times`, () => witness.seen(`connected ${peer}`) >= times);
     await connected(1);
     witness.transport.punish(peer, 'cut', false);
     await connected(2);
@@ -46,10 +48,10 @@ for (const [self, peer] of [
     await connected(3);
     const gauge = `synod_peer_duplicate r${peer}`;
     witness.gauges.delete(gauge);
-    await witness.until('a sweep', () => witness.gauges.has(gauge));
+    await eventually('a sweep sets the gauge', () => witness.gauges.has(gauge));
     t.strictSame(witness.transport.duplicates(), []);
     await open(peer, [[self, witness.port]]);
-    await witness.until('the alarm', () => witness.gauges.get(gauge) === 1);
+    await eventually('the gauge shows a duplicate', () => witness.gauges.get(gauge) === 1);
     t.strictSame(witness.transport.duplicates(), [{ replica: peer, addresses: ['127.0.0.1'] }]);
   });
 

@@ -11,6 +11,7 @@ import { decodeFrame, type Frame } from '../../../protocol/wire/frame.ts';
 import { encodeHandshakePayload, Handshake, type HandshakeStep } from '../../../protocol/wire/handshake.ts';
 import { isClientKind, isGatewayKind, isReplicaKind } from '../../../protocol/wire/kinds.ts';
 import { ConnectionKeys } from '../../../protocol/wire/rekey.ts';
+import { eventually } from '../../support/eventually.ts';
 import { fc } from '../../support/property.ts';
 import {
   chainId,
@@ -236,8 +237,11 @@ async function pairOf(t: Test, rekeyMsMax = 10_000) {
   t.teardown(() => Promise.all([a.close(), b.close()]));
   const toA = marks(b, a);
   const toB = marks(a, b);
-  await a.until('1', () => a.seen('connected 1') > 0 && a.count('synod_transport_dials_total bulk') > 0);
-  await b.until('0', () => b.seen('connected 0') > 0);
+  await eventually(
+    'member 1 is connected, and the bulk lane is dialled',
+    () => a.seen('connected 1') > 0 && a.count('synod_transport_dials_total bulk') > 0,
+  );
+  await eventually('member 0 is connected', () => b.seen('connected 0') > 0);
   // On the bulk lane frames wait for the connection.
   for (const lane of ['vote', 'bulk'] as const) {
     await toB(lane);
@@ -255,7 +259,7 @@ const marks =
     const mark = marked;
     const found = () => to.frames.find(({ bytes }) => numberOf(bytes) === mark);
     from.transport.broadcast(frame(mark), lane);
-    await to.until(`frame ${mark}`, () => found() !== undefined);
+    await eventually(`frame ${mark} has arrived`, () => found() !== undefined);
     const { from: sender, key } = found()!;
     return { from: sender, key };
   };
@@ -305,9 +309,11 @@ t.test(
     b.transport.broadcast(waits, 'vote');
     b.transport.broadcast(comes, 'bulk');
     a.transport.enter(epochOf(zero, change));
-    await b.until('the proof', () => b.seen('connected 0') === 2);
+    await eventually('member 0 has proved its key', () => b.seen('connected 0') >= 2);
     for (const held of [waits, comes])
-      await a.until('what waited for it', () => a.frames.some(({ bytes }) => numberOf(bytes) === numberOf(held)));
+      await eventually('the held frame has arrived', () =>
+        a.frames.some(({ bytes }) => numberOf(bytes) === numberOf(held)),
+      );
     for (const lane of ['vote', 'bulk'] as const) {
       t.match(await toB(lane), { from: zero, key: undefined });
       t.match(await toA(lane), { from: one, key: undefined });
@@ -357,7 +363,7 @@ t.test('[EPO-23] two keys in a row while the other is behind, and both with anot
   a.transport.enter(epochOf(zero, both));
   t.strictSame(a.transport.connectedPeers(), []);
   b.transport.enter(epochOf(one, both));
-  await a.until('the other key', () => a.transport.connectedPeers().length === 1);
+  await eventually('the other key is proved', () => a.transport.connectedPeers().length === 1);
   t.match(await toA(), { from: one, key: undefined });
   t.match(await toB(), { from: zero, key: undefined });
   t.strictSame(figures(a, b), before);
@@ -382,7 +388,7 @@ t.test(
     for (const lane of ['vote', 'bulk'] as const) b.transport.broadcast(frame(waits[lane]), lane);
     b.transport.enter(epochOf(one, steps[1]!));
     t.strictSame(b.transport.connectedPeers(), [zero]);
-    await a.until('what waited', () =>
+    await eventually('the held frames have arrived', () =>
       Object.values(waits).every((mark) => a.frames.some(({ bytes }) => numberOf(bytes) === mark)),
     );
     for (const lane of ['vote', 'bulk'] as const) {
@@ -410,9 +416,9 @@ for (const [whose, id] of [
     const a = await Node.open(zero, [...ports], { options: { backoffMsMin: longMs, backoffMsMax: longMs } });
     t.teardown(() => Promise.all([a.close(), b.close()]));
     const refusals = () => a.logs.filter((line) => line.includes('handshake refused')).length;
-    await a.until('both lanes are refused', () => refusals() === 2);
+    await eventually('both lanes are refused', () => refusals() === 2);
     a.enter(epochOf(zero, change));
-    await a.until('1', () => a.seen('connected 1') > 0);
+    await eventually('member 1 is connected', () => a.seen('connected 1') > 0);
     // On the bulk lane frames wait for the connection.
     const toA = marks(b, a);
     const toB = marks(a, b);
@@ -429,16 +435,16 @@ t.test('[EPO-23] a penalty ends when its key is replaced, and the peer is dialle
   t.teardown(() => Promise.all([a.close(), b.close()]));
   const toA = marks(b, a);
   const toB = marks(a, b);
-  await a.until('1', () => a.seen('connected 1') > 0);
-  await b.until('0', () => b.seen('connected 0') > 0);
+  await eventually('member 1 is connected', () => a.seen('connected 1') > 0);
+  await eventually('member 0 is connected', () => b.seen('connected 0') > 0);
   await toB('bulk');
   // A thief of 1's key misbehaves, and 1 gets a new key.
   a.transport.punish(one, 'stolen');
-  await b.until('cut off', () => b.seen('disconnected 0') > 0);
+  await eventually('member 0 is cut off', () => b.seen('disconnected 0') > 0);
   const change = { epoch: 1, keys: new Map([[one, next]]), ports };
   b.enter(epochOf(one, change));
   a.enter(epochOf(zero, change));
-  await a.until('1 again', () => a.seen('connected 1') === 2);
+  await eventually('member 1 is connected again', () => a.seen('connected 1') >= 2);
   for (const lane of ['vote', 'bulk'] as const) {
     t.match(await toB(lane), { from: zero, key: undefined });
     t.match(await toA(lane), { from: one, key: undefined });
@@ -451,7 +457,7 @@ t.test('[EPO-23] at most eight proofs per epoch, even if they return to the curr
   t.teardown(() => b.close());
   const member = new Stranger(b.port, '/peer/vote');
   const session = await sessionOf(member, memberKey(zero));
-  await b.until('it', () => b.seen('connected 0') > 0);
+  await eventually('member 0 is connected', () => b.seen('connected 0') > 0);
   let said = 0;
   /** Changes the key and changes it back. */
   const say = (count: number) => {
@@ -466,14 +472,14 @@ t.test('[EPO-23] at most eight proofs per epoch, even if they return to the curr
   const cutOff = () => b.logs.some((line) => line.includes('rekeys-max'));
   for (const epoch of [1, 2]) {
     say(8);
-    await b.until('both keys, four times each', () => isHeard() || cutOff());
+    await eventually('the frame after eight proofs is heard, or its sender is cut off', () => isHeard() || cutOff());
     t.match(b.frames.at(-1), { from: zero, key: undefined });
     t.notOk(cutOff(), `before epoch ${epoch}`);
     b.enter(epochOf(one, { epoch }));
     t.strictSame(b.transport.connectedPeers(), [zero]);
   }
   say(9);
-  await b.until('too many', () => isHeard() || cutOff());
+  await eventually('the frame after too many proofs is heard, or its sender is cut off', () => isHeard() || cutOff());
   t.ok(cutOff(), 'the ninth');
   t.notOk(isHeard());
   t.strictSame(b.transport.connectedPeers(), []);
@@ -487,9 +493,9 @@ t.test(
     const thief = new Stranger(b.port, '/peer/vote');
     t.teardown(() => b.close());
     await shake(thief, { key: memberKey(zero) });
-    await b.until('the thief', () => b.seen('connected 0') > 0);
+    await eventually('the thief is connected', () => b.seen('connected 0') > 0);
     thief.send(frame(1));
-    await b.until('heard in its epoch', () => b.frames.length === 1);
+    await eventually('the thief is heard in its epoch', () => b.frames.length === 1);
     b.transport.enter(epochOf(one, { epoch: 1, keys: new Map([[zero, next]]) }));
     t.strictSame(b.transport.connectedPeers(), []);
     thief.send(frame(2));
@@ -513,7 +519,7 @@ t.test('[EPO-16] [EPO-23] a stolen key with a key of the thief’s own, before a
     const thief = new Stranger(b.port, '/peer/vote');
     const connected = b.seen('connected 0');
     const session = await sessionOf(thief, memberKey(zero));
-    await b.until('the thief', () => b.seen('connected 0') > connected);
+    await eventually('the thief is connected', () => b.seen('connected 0') > connected);
     return { thief, session };
   };
   const say = (thief: Stranger, session: ConnectionKeys, key: Key, epoch: number) =>
@@ -521,7 +527,7 @@ t.test('[EPO-16] [EPO-23] a stolen key with a key of the thief’s own, before a
   const { thief, session } = await steal();
   say(thief, session, other, 7);
   thief.send(frame(1));
-  await b.until('what is for another epoch', () => b.frames.length === 1);
+  await eventually('the frame for another epoch has arrived', () => b.frames.length === 1);
   t.strictSame(b.frames[0]?.key, other.publicKey, 'and whose it is, the epochs will say');
   b.transport.enter(epochOf(one, { epoch: 1, keys: new Map([[zero, next]]) }));
   t.strictSame(b.transport.connectedPeers(), []);
@@ -533,14 +539,14 @@ t.test('[EPO-16] [EPO-23] a stolen key with a key of the thief’s own, before a
     { id: zero, name: 'r0', publicKey: next.publicKey },
     ...members.slice(1),
   ]);
-  await b.until('the member', () => b.transport.connectedPeers().length === 1);
+  await eventually('the member is connected', () => b.transport.connectedPeers().length === 1);
   t.match(await thief.ended, { code: 4002, reason: 'replaced' });
   member.send(frame(3));
-  await b.until('its frame', () => b.frames.length === 2);
+  await eventually('the frame of the member has arrived', () => b.frames.length === 2);
   t.match(b.frames[1], { from: zero, key: undefined });
 
   b.enter(epochOf(one, { epoch: 2 }));
-  await b.until('nobody again', () => b.logs.some((line) => line.includes('rekey-missing')));
+  await eventually('the log names the missing proof', () => b.logs.some((line) => line.includes('rekey-missing')));
   for (const [said, epochs, reason] of [
     ['a key of the epoch at hand that is not the member’s', [2], 'rekey-unexpected'],
     ['more than anybody needs', [3, 4, 5, 6, 7, 8, 9, 10, 11], 'rekeys-max'],
@@ -548,7 +554,7 @@ t.test('[EPO-16] [EPO-23] a stolen key with a key of the thief’s own, before a
     const { thief, session } = await steal();
     for (const epoch of epochs) say(thief, session, keyOf(`key ${epoch}`), epoch);
     t.match(await thief.ended, { code: 4001, reason }, said);
-    await b.until('gone', () => b.transport.connectedPeers().length === 0);
+    await eventually('no peer is connected', () => b.transport.connectedPeers().length === 0);
   }
   const { thief: forger, session: forged } = await steal();
   const message = forged.renew({ key: next.publicKey, epoch: asEpoch(3) })!;
@@ -580,7 +586,7 @@ t.test('[EPO-23] clients learn the new key before it is used, on their existing 
   t.teardown(() => node.close());
   const stranger = new Stranger(node.port, '/client');
   const session = await sessionOf(stranger, keyOf('client'), 'client');
-  await node.until('a client', () => node.clients.length === 1);
+  await eventually('a client is connected', () => node.clients.length === 1);
   const [{ socket } = { socket: null }] = node.clients;
   node.transport.enter(epochOf(zero, { epoch: 1 }));
   socket?.send(frame(1));
@@ -595,7 +601,7 @@ t.test('[EPO-23] clients learn the new key before it is used, on their existing 
   // The gateway decides what clients may send; the transport does not check.
   const said = { kind: 'rekey', epoch: asEpoch(3), transcript: asHash(new Uint8Array(32)) } as const;
   stranger.send(signFrame(said, { key: other }));
-  await node.until('it', () => node.clients[0]?.frames.length === 1);
+  await eventually('the frame of the client has arrived', () => node.clients[0]?.frames.length === 1);
   t.equal(stranger.ws.readyState, stranger.ws.OPEN);
 });
 
@@ -613,8 +619,8 @@ t.test('[EPO-24] new members are connected, and removed ones disconnected, when 
     [one, b],
   ] as const)
     node.enter(known(id, first));
-  await a.until('1', () => a.transport.connectedPeers().length === 1);
-  await b.until('0', () => b.transport.connectedPeers().length === 1);
+  await eventually('member 1 is connected', () => a.transport.connectedPeers().length === 1);
+  await eventually('member 0 is connected', () => b.transport.connectedPeers().length === 1);
 
   // The third member joins, and the first leaves.
   const second = { epoch: 2, ids: [one, two], ports };
@@ -637,8 +643,8 @@ t.test('[EPO-24] new members are connected, and removed ones disconnected, when 
   t.equal(a.seen('disconnected 1'), 0, 'and not cut off yet');
   t.equal(c.logs.length >= refused, true);
   b.transport.meet();
-  await a.until('cut off', () => a.seen('disconnected 1') > 0);
-  await b.until('the newcomer', () => b.transport.connectedPeers().length === 1);
+  await eventually('member 1 is cut off', () => a.seen('disconnected 1') > 0);
+  await eventually('the newcomer is connected', () => b.transport.connectedPeers().length === 1);
   t.match(await caller.ended, { code: 4001, reason: 'handshake-not-a-member' });
 });
 
@@ -658,7 +664,7 @@ t.test('[EPO-24] [EPO-25] a member with a new address is connected at once', asy
   c.enter(epochOf(two, { epoch: 1, ids }));
   moved.enter(epochOf(one, { epoch: 2, ids }));
   a.enter(epochOf(zero, { epoch: 1, ids, ports }));
-  await a.until('both', () => a.transport.connectedPeers().length === 2);
+  await eventually('both peers are connected', () => a.transport.connectedPeers().length === 2);
   const toB = marks(a, b);
   // On the bulk lane frames wait for the connection.
   for (const lane of ['vote', 'bulk'] as const) await toB(lane);
@@ -667,9 +673,9 @@ t.test('[EPO-24] [EPO-25] a member with a new address is connected at once', asy
   a.transport.enter(epochOf(zero, { epoch: 2, ids, ports: new Map([...ports, [one, moved.port]]) }));
   t.strictSame(a.transport.connectedPeers(), [two]);
   for (const lane of ['vote', 'bulk'] as const) a.transport.broadcast(frame(1 << 25), lane);
-  await a.until('the one that has moved', () => a.transport.connectedPeers().length === 2);
+  await eventually('the member that has moved is connected', () => a.transport.connectedPeers().length === 2);
   for (const lane of ['vote', 'bulk'] as const) t.match(await marks(a, moved)(lane), { from: zero, key: undefined });
-  await b.until('cut off', () => b.seen('disconnected 0') > 0);
+  await eventually('member 0 is cut off', () => b.seen('disconnected 0') > 0);
   t.ok(
     b.logs.some((line) => line.includes('peer disconnected') && line.includes('not-a-peer')),
     'who is at the old address hears why',
@@ -685,7 +691,7 @@ t.test('[EPO-24] nobody waits for ever', async (t) => {
   node.transport.enter(epochOf(zero, { epoch: 1 }));
   const caller = new Stranger(node.port, '/peer/vote');
   await shake(caller, { key: memberKey(one) });
-  await node.until('it', () => node.transport.connectedPeers().length === 1);
+  await eventually('the peer is connected', () => node.transport.connectedPeers().length === 1);
   t.strictSame(node.transport.connectedPeers(), [one]);
 });
 
@@ -707,6 +713,6 @@ t.test('[EPO-22] a handshake from the previous epoch belongs to the current hold
   second.end();
   third.end();
   t.match(await third.caller.ended, { code: 4001, reason: 'not-a-peer' });
-  await b.until('under its number', () => b.transport.connectedPeers().length === 1);
+  await eventually('the peer is connected under its number', () => b.transport.connectedPeers().length === 1);
   t.strictSame(b.transport.connectedPeers(), [one]);
 });

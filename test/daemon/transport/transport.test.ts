@@ -1,8 +1,8 @@
 // Tests daemon/transport/ over real sockets: admission, ordering, and the harm that one peer or stranger can do
-// (docs/explain/adversary.md, A14, A25, A27). No fixed sleeps: every wait is for an event, with a deadline.
+// (docs/explain/adversary.md, A14, A25, A27).
 // Suite: long, every Node, no build, 20 s.
 
-import { fork, spawnSync } from 'node:child_process';
+import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { request } from 'node:http';
 import { createServer as createHttpsServer } from 'node:https';
@@ -22,6 +22,8 @@ import { makeTlsIdentity } from '../../../keys/tls-identity.ts';
 import { printable } from '../../../protocol/base/printable.ts';
 import { asEpoch, asHash, asReplicaId, type ReplicaId } from '../../../protocol/base/types.ts';
 import { decodeFrame } from '../../../protocol/wire/frame.ts';
+import { eventually } from '../../support/eventually.ts';
+import { Program } from '../../support/program.ts';
 import { fc } from '../../support/property.ts';
 import {
   alive,
@@ -54,30 +56,18 @@ if (childPort !== undefined) {
   // Replica 1 runs in its own process and echoes every frame. Only replica 0 dials.
   const node = await Node.open(one, [], { port: Number(childPort) });
   node.onFrame = (from, bytes) => node.transport.send(from, bytes, 'vote');
-  process.send?.({ port: node.port });
-  process.on('disconnect', () => process.exit(0));
+  console.log(`port ${node.port}`);
+  process.stdin.resume().on('end', () => process.exit(0));
 } else {
   tests();
 }
 
-async function spawn(port: number): Promise<{ readonly port: number; kill(): void; stop(): void; go(): void }> {
-  const child = fork(fileURLToPath(import.meta.url), {
-    env: { ...process.env, SYNOD_TRANSPORT_TEST_PORT: String(port) },
-    stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
-    execArgv: process.execArgv,
-  });
-  // The test runner may write to the same channel.
-  const found = await new Promise<number>((resolve) => {
-    child.on('message', (message: unknown) => {
-      if (typeof message === 'object' && message !== null && 'port' in message) resolve(Number(message.port));
-    });
-  });
-  return {
-    port: found,
-    kill: () => child.kill('SIGKILL'),
-    stop: () => child.kill('SIGSTOP'),
-    go: () => child.kill('SIGCONT'),
-  };
+async function startEcho(port: number): Promise<{ readonly port: number; readonly program: Program }> {
+  const env = { SYNOD_TRANSPORT_TEST_PORT: String(port) };
+  const program = new Program([], { main: fileURLToPath(import.meta.url), env, input: null });
+  const portLine = /^port (\d+)\n/m;
+  await program.printed(portLine);
+  return { port: Number(portLine.exec(program.stdout)![1]), program };
 }
 
 // ---- the tests ------------------------------------------------------------------------------------------------------
@@ -96,8 +86,8 @@ function tests(): void {
       b.transport.send(zero, frame(i), 'vote');
       if (i % 10 === 0) a.transport.send(one, frame(1_000_000 + i, 20_000), 'bulk');
     }
-    await a.until('all votes', () => a.frames.length === count);
-    await b.until('all frames', () => b.frames.length === count + count / 10);
+    await eventually('all votes have arrived', () => a.frames.length === count);
+    await eventually('all frames have arrived', () => b.frames.length === count + count / 10);
     const votes = b.frames.map(({ bytes }) => numberOf(bytes)).filter((n) => n < 1_000_000);
     const bulk = b.frames.map(({ bytes }) => numberOf(bytes)).filter((n) => n >= 1_000_000);
     t.same(
@@ -114,9 +104,9 @@ function tests(): void {
       'no small frame pins a read buffer',
     );
     a.transport.send(one, new Uint8Array(1 << 20), 'bulk');
-    await b.until('the largest frame', () => b.frames.at(-1)?.bytes.length === 1 << 20);
+    await eventually('the largest frame has arrived', () => b.frames.at(-1)?.bytes.length === 1 << 20);
     a.transport.send(three, frame(1), 'vote');
-    await a.until('the drop counted', () => a.count('synod_transport_frames_dropped_total vote') === 1);
+    await eventually('the dropped frame is counted', () => a.count('synod_transport_frames_dropped_total vote') === 1);
     await Promise.all([a.close(), b.close()]);
     t.same(a.events, ['connected 1', 'disconnected 1']);
   });
@@ -135,15 +125,15 @@ function tests(): void {
       }),
     );
     const settled = (node: Node): boolean => node.transport.connectedPeers().length === 3;
-    await Promise.all(nodes.map((node) => node.until('three peers', () => settled(node))));
+    await Promise.all(nodes.map((node) => eventually('a node has three peers', () => settled(node))));
     // A redundant connection may still be closing. Expect 2 lanes to 3 peers, each counted at the accepting side.
     const incoming = (): number =>
       nodes.reduce((sum, node) => sum + (node.gauges.get('synod_transport_connections') ?? 0), 0);
-    await nodes[0]!.until('12 connections in all', () => incoming() === 12 && nodes.every(settled));
+    await eventually('there are 12 connections in all', () => incoming() === 12 && nodes.every(settled));
     const sent = frame(42);
     const before = new Uint8Array(sent);
     for (const lane of ['vote', 'bulk'] as const) nodes[0]!.transport.broadcast(sent, lane);
-    for (const node of nodes.slice(1)) await node.until('a broadcast', () => node.frames.length === 2);
+    for (const node of nodes.slice(1)) await eventually('the broadcast has arrived', () => node.frames.length === 2);
     t.ok(nodes.slice(1).every((node) => node.frames.every(({ bytes }) => equalBytes(bytes, before))));
     t.ok(equalBytes(sent, before), 'masking left the shared buffer as it was');
     await Promise.all(nodes.map((node) => node.close()));
@@ -177,7 +167,7 @@ function tests(): void {
     // Replay every frame of a successful handshake.
     const good = new Stranger(node.port, '/peer/vote');
     await shake(good, { key });
-    await node.until('1 up', () => node.seen('connected 1') === 1);
+    await eventually('member 1 is connected', () => node.seen('connected 1') >= 1);
     const replay = new Stranger(node.port, '/peer/vote');
     await replay.open();
     for (const bytes of good.sent) replay.send(bytes);
@@ -191,8 +181,8 @@ function tests(): void {
     t.equal((await mirror.ended).reason, 'handshake-order');
     t.equal(node.seen('connected 1'), 1, 'none of them came in');
     t.ok(node.count('synod_transport_handshakes_refused_total in handshake-chain') >= 0);
-    await node.until(
-      'counted',
+    await eventually(
+      'both refusals are counted',
       () => node.count('synod_transport_handshakes_refused_total in handshake-signature') === 2,
     );
     await node.close();
@@ -224,8 +214,8 @@ function tests(): void {
       ws.on('error', () => {});
     });
     const caller = await Node.open(zero, [[two, port]]);
-    await caller.until(
-      'refused',
+    await eventually(
+      'the unexpected peer is refused',
       () => caller.count('synod_transport_handshakes_refused_total out handshake-unexpected-peer') > 0,
     );
     await caller.close();
@@ -265,8 +255,8 @@ function tests(): void {
     // (c) The attacker reflects 0's own hello.
     middle.on('connection', (ws) => ws.on('message', (data: Buffer) => ws.send(data)));
     const caller3 = await Node.open(zero, [[one, port]]);
-    await caller3.until(
-      'refused',
+    await eventually(
+      'the reflected hello is refused',
       () => caller3.count('synod_transport_handshakes_refused_total out handshake-self') > 0,
     );
     t.equal(caller3.events.length, 0);
@@ -318,27 +308,31 @@ function tests(): void {
       const all = [zero, one, two];
       // The nodes learn each other's addresses, and dial the new peers.
       for (const [i, node] of nodes.entries()) node.enter(epochOf(all[i]!, all));
-      for (const node of nodes) await node.until('both others', () => node.transport.connectedPeers().length === 2);
-      await third.until('settled', () => third.seen('connected 1') > 0);
+      for (const node of nodes)
+        await eventually('both others are connected', () => node.transport.connectedPeers().length === 2);
+      await eventually('the third has seen member 1 connect', () => third.seen('connected 1') > 0);
       const before = third.seen('connected 1');
       third.transport.broadcast(frame(1), 'vote');
-      await second.until('it', () => second.frames.some(({ from }) => from === two));
+      await eventually('the frame of member 2 has arrived', () => second.frames.some(({ from }) => from === two));
 
       // The first member leaves, so the ids of the others decrease. One node enters the epoch late.
       third.enter(epochOf(two, [one, two]));
-      await first.until('cut off', () => first.seen('disconnected 2') > 0);
+      await eventually('member 2 is cut off', () => first.seen('disconnected 2') > 0);
       third.transport.broadcast(frame(2), 'vote');
-      await second.until('in its own epoch', () => second.frames.filter(({ from }) => from === two).length === 2);
+      await eventually(
+        'member 2 is heard in its own epoch',
+        () => second.frames.filter(({ from }) => from === two).length === 2,
+      );
       second.enter(epochOf(one, [one, two]));
       third.transport.broadcast(frame(3), 'vote');
       second.transport.broadcast(frame(4), 'bulk');
-      await second.until('under its new number', () => second.frames.some(({ from }) => from === one));
-      await third.until('under its new number', () => third.frames.some(({ from }) => from === zero));
+      await eventually('the peer is heard under its new number', () => second.frames.some(({ from }) => from === one));
+      await eventually('the peer is heard under its new number', () => third.frames.some(({ from }) => from === zero));
       t.strictSame(second.transport.connectedPeers(), [one]);
       t.strictSame(third.transport.connectedPeers(), [zero]);
       t.equal(third.seen('connected 1'), before);
       t.equal(third.seen('disconnected 0') + third.seen('disconnected 1'), 0);
-      await first.until('refused from then on', () =>
+      await eventually('the retired key is refused', () =>
         first.logs.some((line) => line.includes('handshake-key-retired')),
       );
     },
@@ -350,7 +344,7 @@ function tests(): void {
     b.overloaded = true;
     const block = new Uint8Array(512 << 10);
     for (let i = 0; i < 256; i++) a.transport.send(one, block, 'bulk');
-    await a.until('drops', () => a.count('synod_transport_frames_dropped_total bulk') > 100);
+    await eventually('bulk frames are dropped', () => a.count('synod_transport_frames_dropped_total bulk') > 100);
     const started = performance.now();
     for (let i = 0; i < 100; i++) await alive(a, b);
     t.comment(`100 round trips beside a stalled bulk lane: ${(performance.now() - started).toFixed(0)} ms`);
@@ -359,8 +353,8 @@ function tests(): void {
     const before = b.frames.filter(({ bytes }) => bytes.length === block.length).length;
     t.ok(before < 100, `${before} blocks arrived while it was overloaded`);
     b.overloaded = false;
-    await b.until(
-      'the rest',
+    await eventually(
+      'the remaining frames have arrived',
       () => b.frames.filter(({ bytes }) => bytes.length === block.length).length >= before + 10,
     );
     t.same(a.events, ['connected 1']);
@@ -368,34 +362,34 @@ function tests(): void {
   });
 
   t.test('a killed replica is noticed at once, and found again when it is back', async (t) => {
-    const first = await spawn(0);
+    const first = await startEcho(0);
     const a = await Node.open(zero, [[one, first.port]], { options: { pingIntervalMs: 100 } });
-    await a.until('up', () => a.seen('connected 1') === 1);
+    await eventually('member 1 is connected', () => a.seen('connected 1') >= 1);
     a.transport.send(one, frame(1), 'vote');
-    await a.until('echo', () => a.frames.length === 1);
-    first.kill();
-    await a.until('down', () => a.seen('disconnected 1') === 1);
-    const second = await spawn(first.port);
+    await eventually('the echo has arrived', () => a.frames.length === 1);
+    await first.program.end();
+    await eventually('member 1 is disconnected', () => a.seen('disconnected 1') >= 1);
+    const second = await startEcho(first.port);
     const back = performance.now();
-    await a.until('up again', () => a.seen('connected 1') === 2);
+    await eventually('member 1 is connected again', () => a.seen('connected 1') >= 2);
     t.comment(`connected ${(performance.now() - back).toFixed(0)} ms after the other was back`);
     a.transport.send(one, frame(2), 'vote');
-    await a.until('echo', () => a.frames.length === 2);
+    await eventually('the echo has arrived', () => a.frames.length === 2);
 
     // A process that hangs is silent: it does not close anything.
-    second.stop();
+    second.program.child.kill('SIGSTOP');
     a.transport.send(one, frame(3), 'vote');
     const impatient = await Node.open(two, [[one, first.port]], {
       options: { pingIntervalMs: 100, vote: { ...defaultOptions.vote, silenceMsMax: 400 } },
     });
-    second.go();
-    await impatient.until('up', () => impatient.seen('connected 1') === 1);
-    second.stop();
-    await impatient.until('down', () => impatient.seen('disconnected 1') === 1);
+    second.program.child.kill('SIGCONT');
+    await eventually('member 1 is connected', () => impatient.seen('connected 1') >= 1);
+    second.program.child.kill('SIGSTOP');
+    await eventually('member 1 is disconnected', () => impatient.seen('disconnected 1') >= 1);
     t.ok(impatient.logs.some((line) => line.includes('silent')));
-    second.go();
-    await impatient.until('up again', () => impatient.seen('connected 1') === 2);
-    second.kill();
+    second.program.child.kill('SIGCONT');
+    await eventually('member 1 is connected again', () => impatient.seen('connected 1') >= 2);
+    await second.program.end();
     await Promise.all([a.close(), impatient.close()]);
   });
 
@@ -404,7 +398,6 @@ function tests(): void {
     const until = performance.now() + 1000;
     while (performance.now() < until);
     await alive(a, b);
-    await a.until('swept', () => true);
     t.same(a.events, ['connected 1']);
     await Promise.all([a.close(), b.close()]);
   });
@@ -413,12 +406,12 @@ function tests(): void {
     // Only the higher id knows an address.
     const a = await Node.open(zero, [], { options: { connectionMsMin: 0 } });
     const b = await Node.open(one, [[zero, a.port]]);
-    await a.until('up', () => a.seen('connected 1') === 1);
-    await b.until('up', () => b.seen('connected 0') === 1);
+    await eventually('member 1 is connected', () => a.seen('connected 1') >= 1);
+    await eventually('member 0 is connected', () => b.seen('connected 0') >= 1);
     // 1 dials again, which implies that its first connection is dead.
     const again = new Stranger(a.port, '/peer/vote');
     await shake(again, { key: memberKey(one) });
-    await a.until('replaced', () => a.seen('connected 1') === 2);
+    await eventually('the connection is replaced', () => a.seen('connected 1') >= 2);
     t.same(a.events.slice(0, 3), ['connected 1', 'disconnected 1', 'connected 1']);
     await Promise.all([a.close(), b.close()]);
 
@@ -426,7 +419,7 @@ function tests(): void {
     const e = await Node.open(zero, [], { options: { connectionMsMin: 60_000 } });
     const first = new Stranger(e.port, '/peer/vote');
     await shake(first, { key: memberKey(one) });
-    await e.until('up', () => e.seen('connected 1') === 1);
+    await eventually('member 1 is connected', () => e.seen('connected 1') >= 1);
     const second = new Stranger(e.port, '/peer/vote');
     await shake(second, { key: memberKey(one) });
     t.equal((await second.ended).reason, 'too-soon');
@@ -444,20 +437,20 @@ function tests(): void {
   });
 
   t.test('an undetected dead connection is replaced when its peer comes back', async (t) => {
-    const child = await spawn(0);
-    const a = await Node.open(zero, [[one, child.port]], { options: { probeMsMax: 200 } });
-    await a.until('up', () => a.seen('connected 1') === 1);
+    const echo = await startEcho(0);
+    const a = await Node.open(zero, [[one, echo.port]], { options: { probeMsMax: 200 } });
+    await eventually('member 1 is connected', () => a.seen('connected 1') >= 1);
     // Frozen, as if its host had lost power: no FIN, no answer.
-    child.stop();
+    echo.program.child.kill('SIGSTOP');
     const back = new Stranger(a.port, '/peer/vote');
     await shake(back, { key: memberKey(one) });
     t.equal((await back.ended).reason, 'duplicate');
-    await a.until('the old one gone', () => a.seen('disconnected 1') === 1);
+    await eventually('the old connection is gone', () => a.seen('disconnected 1') >= 1);
     t.ok(a.logs.some((line) => line.includes('probe-unanswered')));
     const next = new Stranger(a.port, '/peer/vote');
     await shake(next, { key: memberKey(one) });
-    await a.until('up', () => a.seen('connected 1') === 2);
-    child.kill();
+    await eventually('member 1 is connected again', () => a.seen('connected 1') >= 2);
+    await echo.program.end();
     await a.close();
   });
 
@@ -466,16 +459,16 @@ function tests(): void {
     let since = performance.now();
     a.transport.punish(one, 'bad-signature\n\u001b[31m');
     a.transport.punish(one, 'once more, in the same breath');
-    await a.until('down', () => a.seen('disconnected 1') === 1);
+    await eventually('member 1 is disconnected', () => a.seen('disconnected 1') >= 1);
     const keyHint = new Stranger(a.port, '/peer/vote');
     await shake(keyHint, { key: memberKey(one) });
     t.equal((await keyHint.ended).reason, 'peer-punished');
-    await a.until('back', () => a.seen('connected 1') === 2);
+    await eventually('member 1 is connected again', () => a.seen('connected 1') >= 2);
     const first = performance.now() - since;
     t.ok(first >= 295, `refused for ${first} ms`);
     since = performance.now();
     a.transport.punish(one, 'bad-signature');
-    await a.until('back', () => a.seen('connected 1') === 3);
+    await eventually('member 1 is connected again', () => a.seen('connected 1') >= 3);
     const second = performance.now() - since;
     t.ok(second >= 595, `refused for ${second} ms`);
     t.ok(
@@ -496,7 +489,7 @@ function tests(): void {
     const api = node.clients[0]!;
     t.ok(equalBytes(api.socket.clientKey, keyOf('client').publicKey));
     for (let i = 0; i < 100; i++) stranger.send(frame(i));
-    await node.until('frames', () => api.frames.length === 100);
+    await eventually('100 frames have arrived', () => api.frames.length === 100);
     t.same(
       api.frames.map(numberOf),
       Array.from({ length: 100 }, (_, i) => i),
@@ -507,10 +500,9 @@ function tests(): void {
     // A paused socket is not read: only frames that were already read arrive.
     api.socket.pause();
     for (let i = 0; i < 200; i++) stranger.send(new Uint8Array(100_000));
-    await node.until('nothing more', () => true);
     t.ok(api.frames.length < 150);
     api.socket.resume();
-    await node.until('the rest', () => api.frames.length === 300);
+    await eventually('the remaining frames have arrived', () => api.frames.length === 300);
 
     // A stalled reader uses memory up to the bound, and then loses its connection.
     stranger.ws.pause();
@@ -520,7 +512,7 @@ function tests(): void {
       sent += 1;
       if (sent % 16 === 0) await new Promise((resolve) => setImmediate(resolve));
     }
-    await node.until('ended', () => api.closed);
+    await eventually('the connection has ended', () => api.closed);
     t.ok(api.socket.bufferedBytes <= (4 << 20) + (1 << 20));
     stranger.ws.terminate();
 
@@ -538,7 +530,7 @@ function tests(): void {
     stranger.ws.pause();
     // More than the kernel buffers, less than the bound.
     for (let i = 0; i < 128; i++) api.socket.send(new Uint8Array(64 << 10));
-    await node.until('ended', () => api.closed);
+    await eventually('the connection has ended', () => api.closed);
     t.ok(api.closed);
     stranger.ws.terminate();
     await node.close();
@@ -598,7 +590,10 @@ function tests(): void {
     const mute = new Stranger(a.port, '/client');
     await mute.open();
     t.match(await mute.ended, { code: 1006 }, 'no handshake in time');
-    await a.until('counted', () => a.count('synod_transport_connections_refused_total handshake-timeout') > 0);
+    await eventually(
+      'the handshake timeout is counted',
+      () => a.count('synod_transport_connections_refused_total handshake-timeout') > 0,
+    );
 
     // A flood of sockets that send nothing, or half a request, from one other address.
     const flood: Socket[] = [];
@@ -611,8 +606,8 @@ function tests(): void {
       if (i % 2 === 0) socket.write('GET /peer/vote HTTP/1.1\r\nHost: x\r\nUpgr');
     }
     await alive(a, b);
-    await a.until(
-      'most of them gone',
+    await eventually(
+      'most of the connections are refused',
       () => a.count('synod_transport_connections_refused_total address-unauthenticated-max') >= 384,
     );
     t.ok((a.gauges.get('synod_transport_connections_unauthenticated') ?? 0) <= 32);
@@ -638,7 +633,7 @@ function tests(): void {
     }
     const ended = strangers.map(({ ended }, i) => ended.then(() => sizes[i]!));
     t.equal(await Promise.race(ended), 500_000, 'the largest goes');
-    await node.until('ended', () => node.clients[3]!.closed);
+    await eventually('the connection has ended', () => node.clients[3]!.closed);
     t.equal(node.clients.filter(({ closed }) => closed).length, 1, 'and it alone');
     for (const stranger of strangers) stranger.ws.terminate();
     await node.close();
@@ -648,13 +643,13 @@ function tests(): void {
     const patient = { ...defaultOptions.client, silenceMsMax: 600_000 };
     const node = await Node.open(zero, [], { options: { clientWaitingBytesMax: 8 << 20, client: patient } });
     const strangers = [await client(node, 'less'), await client(node, 'more')];
-    await node.until('both', () => node.clients.length === 2);
+    await eventually('both clients are connected', () => node.clients.length === 2);
     for (const [i, { ws }] of strangers.entries()) {
       ws.pause();
       const { socket } = node.clients[i]!;
       while (socket.bufferedBytes < (1 + 23 * i) << 20) socket.send(new Uint8Array(1 << 18));
     }
-    await node.until('ended', () => node.clients.some(({ closed }) => closed));
+    await eventually('the connection has ended', () => node.clients.some(({ closed }) => closed));
     t.same(
       node.clients.map(({ closed }) => closed),
       [false, true],
@@ -678,7 +673,7 @@ function tests(): void {
     const a = await Node.open(zero, [[one, b.port]], { ca: certText });
     await connectedAlive(a, b);
     const distrustful = await Node.open(two, [[one, b.port]], { ca: '' });
-    await distrustful.until('refused', () => distrustful.logs.some((line) => line.includes('self-signed')));
+    await eventually('the certificate is refused', () => distrustful.logs.some((line) => line.includes('self-signed')));
     t.same(b.events, ['connected 0']);
     await Promise.all([a.close(), b.close(), distrustful.close()]);
   });
@@ -688,13 +683,17 @@ function tests(): void {
     const a = await Node.open(zero, [], { options: { vote } });
     const flooder = await Node.open(one, [[zero, a.port]]);
     const honest = await Node.open(two, [[zero, a.port]]);
-    for (const node of [flooder, honest]) await node.until('up', () => node.seen('connected 0') === 1);
+    for (const node of [flooder, honest])
+      await eventually('member 0 is connected', () => node.seen('connected 0') >= 1);
     for (let i = 0; i < 8000; i++) flooder.transport.send(zero, frame(i), 'vote');
     honest.transport.send(zero, frame(77), 'vote');
-    await a.until('the honest one', () => a.frames.some(({ from }) => from === two));
+    await eventually('the honest peer is heard', () => a.frames.some(({ from }) => from === two));
     t.ok(a.frames.filter(({ from }) => from === one).length < 8000, 'before the flood is through');
-    await a.until('all of it, later', () => a.frames.filter(({ from }) => from === one).length === 8000);
-    await a.until('counted', () => a.count('synod_transport_throttled_total vote') > 0);
+    await eventually(
+      'all frames of the flood have arrived',
+      () => a.frames.filter(({ from }) => from === one).length === 8000,
+    );
+    await eventually('the throttling is counted', () => a.count('synod_transport_throttled_total vote') > 0);
     t.same(
       a.events.filter((event) => event.startsWith('disconnected')),
       [],
@@ -802,7 +801,7 @@ function tests(): void {
 }
 
 async function connectedAlive(a: Node, b: Node): Promise<void> {
-  await a.until('1 up', () => a.seen('connected 1') > 0);
+  await eventually('member 1 is connected', () => a.seen('connected 1') > 0);
   await alive(a, b);
 }
 

@@ -129,7 +129,7 @@ t.test('GRD-1 and GRD-7: a process killed after its promise, before or after it 
      console.log(Buffer.from(guard.sign(prepare(4, 7, 0xaa), payload)).toString('hex'));`,
   );
   const signature = await voter.line();
-  await voter.kill();
+  await voter.end();
   let guard = await openGuard(optionsFor(path));
   await t.rejects(promise(guard, prepare(3, 7, B)), { code: 'guard-view-passed' });
   await t.rejects(promise(guard, prepare(4, 7, B)), { code: 'guard-conflict' });
@@ -143,7 +143,7 @@ t.test('GRD-1 and GRD-7: a process killed after its promise, before or after it 
      console.log(Buffer.from(guard.signProposal(prepare(5, 8, 0xaa))).toString('hex'));`,
   );
   t.ok(verifies(voteSigningBytes(chainId, { phase: 'prepare', ...proposal(5, 8, A) }), fromHex(await primary.line())!));
-  await primary.kill();
+  await primary.end();
   guard = await openGuard(optionsFor(path));
   await t.rejects(promise(guard, prepare(5, 8, B)), { code: 'guard-view-burned' });
   await t.rejects(guard.lead(asView(5)), { code: 'guard-view-burned' });
@@ -169,7 +169,7 @@ t.test('GRD-1: a process killed at any moment of a stream of promises is bound b
       signed.set(Number(height), signature);
       next = Number(height) + 1;
     }
-    await voter.kill();
+    await voter.end();
     let guard = await openGuard(optionsFor(path));
     // The child may have continued after the last line that was read.
     next = Math.max(next, (guard.state.marks.at(-1)?.height ?? 0) + 1);

@@ -33,7 +33,7 @@ import {
   prepare,
   promise,
   promiseAndSign,
-  runChild,
+  Script,
   seed,
   url,
   viewChange,
@@ -263,7 +263,7 @@ t.test('GRD-16: one process per file, and a killed one leaves no lock behind', a
   const holder = guardChild(path, `console.log('open');`);
   t.equal(await holder.line(), 'open');
   await t.rejects(openGuard(optionsFor(path)), { code: 'guard-locked' });
-  const rival = runChild(`
+  const rival = new Script(`
     const { openGuard } = await import(${url('keys/guard/guard.ts')});
     const { SecretKey } = await import(${url('keys/keypair.ts')});
     const secret = SecretKey.fromSeed(Buffer.from('${toHex(seed)}', 'hex'));
@@ -272,8 +272,8 @@ t.test('GRD-16: one process per file, and a killed one leaves no lock behind', a
     try { await openGuard(options); console.log('open'); } catch (error) { console.log(error.code); }
   `);
   t.equal(await rival.line(), 'guard-locked');
-  await rival.kill();
-  await holder.kill();
+  await rival.end();
+  await holder.end();
   const guard = await openGuard(optionsFor(path));
   await promiseAndSign(guard, prepare(0, 1, A));
   await guard.close();
@@ -282,7 +282,7 @@ t.test('GRD-16: one process per file, and a killed one leaves no lock behind', a
 t.test('GRD-16: without a lock there is no guard', async (t) => {
   const path = newPath();
   await (await freshGuard(path)).close();
-  const child = runChild(`
+  const child = new Script(`
     const { openGuard } = await import(${url('keys/guard/guard.ts')});
     const { SecretKey } = await import(${url('keys/keypair.ts')});
     const secret = SecretKey.fromSeed(Buffer.from('${toHex(seed)}', 'hex'));
@@ -292,7 +292,7 @@ t.test('GRD-16: without a lock there is no guard', async (t) => {
     try { await openGuard(options); console.log('open'); } catch (error) { console.log(error.code); }
   `);
   t.equal(await child.line(), 'guard-lock-unavailable');
-  await child.kill();
+  await child.end();
 });
 
 t.test('GRD-16: an existing file is opened once, because its own lock would refuse a second attempt', async (t) => {

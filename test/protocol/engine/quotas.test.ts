@@ -33,6 +33,7 @@ import { openLogStore } from '../../../storage/log-store.ts';
 import { begin, boundsOf, clientOf, everywhere, orders, started, text } from '../../support/core/cluster-world.ts';
 import { fillOtherBuckets } from '../../support/core/full-table.ts';
 import { codesOf, network, own } from '../../support/core/why-cluster.ts';
+import { eventually } from '../../support/eventually.ts';
 import { MemoryDisk } from '../../support/memory-disk.ts';
 import { chain, checkpoint, decided, options } from '../../support/storage-compliance.ts';
 import { testdir } from '../../support/testdir.ts';
@@ -234,7 +235,7 @@ t.test('a log that is too large shrinks after a start, although no block is deci
     logger: { warn: () => {}, info: () => {} },
   });
   t.teardown(() => watch.close());
-  while (log.lowest === 1 || reclaims().length === 0) await new Promise((resolve) => setImmediate(resolve));
+  await eventually('the log is pruned, and its space is reclaimed', () => log.lowest > 1 && reclaims().length > 0);
   t.ok(log.lowest > 40 && log.lowest < 60, `from block ${log.lowest} on`);
 });
 

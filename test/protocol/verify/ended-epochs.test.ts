@@ -2,7 +2,6 @@
 // signatures. Here an attacker holds all keys of every ended epoch, and attacks each verifier.
 // Suite: long, 15 s.
 
-import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
@@ -52,7 +51,7 @@ import {
   sha256,
 } from '../../support/core/epoch-world.ts';
 import { MemoryDisk } from '../../support/memory-disk.ts';
-import { program } from '../../support/program.ts';
+import { Program } from '../../support/program.ts';
 import { EpochNode } from '../../support/sockets/epoch-nodes.ts';
 import { testdir } from '../../support/testdir.ts';
 
@@ -671,16 +670,9 @@ t.test('[EPO-30] a new observer asks everybody for the epochs first, and keeps n
   t.equal(connections, 1, '[DNS-1] an observer that is stopped while it waits for a node dials no other');
 });
 
-function synod(...args: readonly string[]) {
-  return new Promise<{ readonly code: number | null; readonly said: string }>((resolve) => {
-    const child = spawn(process.execPath, [program, ...args], { stdio: ['ignore', 'pipe', 'pipe'] });
-    let said = '';
-    for (const stream of [child.stdout, child.stderr])
-      stream.setEncoding('utf8').on('data', (chunk: string) => {
-        said += chunk;
-      });
-    child.on('close', (code) => resolve({ code, said }));
-  });
+async function synod(...args: readonly string[]) {
+  const { code, stdout, stderr } = await new Program(args).ended;
+  return { code, said: stdout + stderr };
 }
 
 t.test(

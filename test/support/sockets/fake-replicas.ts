@@ -401,11 +401,6 @@ export async function cluster(
   };
 }
 
-/** Waits until the condition is true. Only the runner's timeout limits the wait. */
-export async function until(condition: () => boolean): Promise<void> {
-  while (!condition()) await new Promise<void>((resolve) => setTimeout(resolve, 1));
-}
-
 export async function codeOf(promise: Promise<unknown>): Promise<string> {
   try {
     await promise;

@@ -52,6 +52,7 @@ import {
 } from '../../../protocol/wire/codec.ts';
 import { Handshake } from '../../../protocol/wire/handshake.ts';
 import { type LogStore, openLogStore } from '../../../storage/log-store.ts';
+import { eventually } from '../eventually.ts';
 import { MemoryDisk } from '../memory-disk.ts';
 import * as fixture from '../wire/fixtures.ts';
 import { genesisWith } from '../wire/fixtures.ts';
@@ -65,41 +66,6 @@ const genesis: Genesis = { ...genesisWith(), name: 'apis' };
 export const genesisDocument = text('{"synod":1,"name":"apis"}\n');
 export const apiKey = keyOf(filled(0x77));
 export const context = { genesis, crypto: native };
-
-/** Resolves with the first defined result of `look`. Checks on each `wake`, and periodically. */
-export class Waits {
-  readonly #waits = new Set<() => void>();
-
-  wake(): void {
-    for (const wait of [...this.#waits]) wait();
-  }
-
-  until<T>(what: string, look: () => T | undefined): Promise<T> {
-    return new Promise((resolve, reject) => {
-      const deadline = performance.now() + deadlineMs;
-      // Poll, because some conditions have no event.
-      const timer = setInterval(() => check(), 5);
-      const done = () => {
-        clearInterval(timer);
-        this.#waits.delete(check);
-      };
-      const check = () => {
-        try {
-          const found = look();
-          if (found === undefined && performance.now() < deadline) return;
-          done();
-          if (found === undefined) reject(new Error(`not within ${deadlineMs} ms: ${what}`));
-          else resolve(found);
-        } catch (error) {
-          done();
-          reject(error);
-        }
-      };
-      this.#waits.add(check);
-      check();
-    });
-  }
-}
 
 /** Blocks its waiters until it is opened. */
 export class Gate {
@@ -119,7 +85,6 @@ export class FakeReplica implements ReplicaPort {
   readonly self = asReplicaId(1);
   readonly crypto = native;
   readonly log: LogStore;
-  readonly waits = new Waits();
   readonly submitted: SignedBundle[] = [];
   readonly blocks: Decided[] = [];
   /** The result of submit, and the verdict; undefined: no verdict comes. */
@@ -162,7 +127,6 @@ export class FakeReplica implements ReplicaPort {
       const code = this.verdict(bundle);
       if (code !== undefined) this.admit(bundle.digest, code);
     });
-    this.waits.wake();
     return true;
   }
 
@@ -284,7 +248,6 @@ export class GatewayClient {
   /** The answers `queued`, which are not in `messages`. */
   readonly queued: BundleAdmission[] = [];
   closedWith: string | null = null;
-  readonly #waits = new Waits();
   #taken = 0;
   #verdicts: BundleAdmission[] = [];
 
@@ -316,10 +279,9 @@ export class GatewayClient {
         if ('refused' in step) throw new Error(step.refused);
         say(step.send);
         up = step.peer !== null;
-        client.#waits.wake();
       }
     });
-    await client.#waits.until('the handshake', () => (up ? true : undefined));
+    await eventually('the handshake is done', () => up);
     return client;
   }
 
@@ -329,7 +291,6 @@ export class GatewayClient {
     ws.on('error', () => undefined);
     ws.on('close', (_code, reason) => {
       this.closedWith = reason.toString();
-      this.#waits.wake();
     });
   }
 
@@ -349,7 +310,7 @@ export class GatewayClient {
   /** Returns the next message of this kind, and skips others. */
   async next<K extends GatewayMessage['kind']>(kind: K): Promise<Extract<GatewayMessage, { kind: K }>> {
     const isIt = (message: GatewayMessage): message is Extract<GatewayMessage, { kind: K }> => message.kind === kind;
-    return this.#waits.until(`a message ${kind}`, () => {
+    return eventually(`a message ${kind} has arrived`, () => {
       while (this.#taken < this.messages.length) {
         const message = this.messages[this.#taken++]!;
         if (isIt(message)) return message;
@@ -364,12 +325,9 @@ export class GatewayClient {
     return this.#verdicts.shift()!;
   }
 
-  until<T>(what: string, look: () => T | undefined): Promise<T> {
-    return this.#waits.until(what, look);
-  }
-
-  closed(): Promise<string> {
-    return this.#waits.until('the end of the connection', () => this.closedWith ?? undefined);
+  async closed(): Promise<string> {
+    await eventually('the connection has ended', () => this.closedWith !== null);
+    return this.closedWith!;
   }
 
   /** Blocks of streams so far, in order. */
@@ -399,7 +357,6 @@ export class GatewayClient {
       const admissions = said.admissions.filter(({ code }) => code !== 'queued');
       if (admissions.length > 0) this.messages.push({ ...said, admissions });
     } else this.messages.push(said);
-    this.#waits.wake();
   }
 }
 

@@ -1,5 +1,4 @@
-// Transports on real sockets that record all they receive, and strangers that send them raw frames. No fixed sleeps:
-// every wait is for an event, with a deadline.
+// Transports on real sockets that record all they receive, and strangers that send them raw frames.
 
 import { createHash, createPrivateKey, createPublicKey, type KeyObject, randomBytes, sign } from 'node:crypto';
 import type { Socket } from 'node:net';
@@ -19,6 +18,7 @@ import {
   type PeerRole,
   type RemoteEnd,
 } from '../../../protocol/wire/handshake.ts';
+import { addWitness, eventually } from '../eventually.ts';
 
 // ---- a world of four members ----------------------------------------------------------------------------------------
 
@@ -54,9 +54,7 @@ export const signer =
     // Cast: only handshake kinds get here.
     new Uint8Array(sign(null, frameSigningBytes(chain, kind as 'hello', payload), secret));
 
-export const deadlineMs = 20_000;
-
-/** Records all that a node receives, and lets tests wait for it. */
+/** Records all that a node receives, and reports it if a wait fails. */
 export class Node {
   readonly frames: { readonly from: ReplicaId; readonly bytes: Bytes; readonly key?: Bytes | undefined }[] = [];
   readonly events: string[] = [];
@@ -64,7 +62,9 @@ export class Node {
   readonly counts = new Map<string, number>();
   readonly gauges = new Map<string, number>();
   readonly clients: { readonly socket: ClientSocket; readonly frames: Bytes[]; closed: boolean }[] = [];
-  readonly #waits = new Set<() => void>();
+  readonly #removeWitness = addWitness({
+    report: () => [`heard: ${this.events.join(', ')}`, ...this.logs.slice(-5)].join('\n  '),
+  });
   onFrame: (from: ReplicaId, bytes: Bytes) => void = () => {};
   overloaded = false;
   transport!: Transport;
@@ -93,7 +93,6 @@ export class Node {
     const { options = {}, port = 0, epoch = 0, chain = chainId, key = memberKey(self), tls, ca } = more;
     const log = (level: string) => (fields: Readonly<Record<string, unknown>>, message: string) => {
       node.logs.push(`${level} ${message} ${JSON.stringify(fields)}`);
-      node.#changed();
     };
     node.transport = await Transport.open({
       self,
@@ -113,10 +112,9 @@ export class Node {
         frame: (from, bytes, key) => {
           node.frames.push({ from, bytes, key });
           node.onFrame(from, bytes);
-          node.#changed();
         },
-        connected: (peer) => node.#event(`connected ${peer}`),
-        disconnected: (peer) => node.#event(`disconnected ${peer}`),
+        connected: (peer) => void node.events.push(`connected ${peer}`),
+        disconnected: (peer) => void node.events.push(`disconnected ${peer}`),
       },
       onClient: (socket) => node.#client(socket),
       overloaded: (_, lane) => lane === 'bulk' && node.overloaded,
@@ -124,11 +122,9 @@ export class Node {
         count: (name, labels = {}, by = 1) => {
           const id = [name, ...Object.values(labels)].join(' ');
           node.counts.set(id, (node.counts.get(id) ?? 0) + by);
-          node.#changed();
         },
         gauge: (name, value, labels = {}) => {
           node.gauges.set([name, ...Object.values(labels)].join(' '), value);
-          node.#changed();
         },
         observe: () => {},
       },
@@ -150,30 +146,8 @@ export class Node {
     return this.events.filter((each) => each === event).length;
   }
 
-  /** Resolves as soon as `holds` is true; checks after every event. */
-  until(what: string, holds: () => boolean): Promise<void> {
-    return new Promise((resolve, reject) => {
-      if (holds()) {
-        resolve();
-        return;
-      }
-      const timer = setTimeout(() => {
-        this.#waits.delete(look);
-        reject(
-          new Error(`waited in vain for: ${what}; heard ${this.events.join(', ')}; ${this.logs.slice(-5).join(' | ')}`),
-        );
-      }, deadlineMs);
-      const look = (): void => {
-        if (!holds()) return;
-        clearTimeout(timer);
-        this.#waits.delete(look);
-        resolve();
-      };
-      this.#waits.add(look);
-    });
-  }
-
   close(): Promise<void> {
+    this.#removeWitness();
     return this.transport.close();
   }
 
@@ -183,30 +157,18 @@ export class Node {
     this.transport.meet();
   }
 
-  #event(event: string): void {
-    this.events.push(event);
-    this.#changed();
-  }
-
   #client(socket: ClientSocket): ClientSocketEvents {
     const client = { socket, frames: [] as Bytes[], closed: false };
     this.clients.push(client);
-    this.#changed();
     return {
       frame: (bytes) => {
         client.frames.push(bytes);
-        this.#changed();
       },
-      drained: () => this.#changed(),
+      drained: () => {},
       closed: () => {
         client.closed = true;
-        this.#changed();
       },
     };
-  }
-
-  #changed(): void {
-    for (const look of [...this.#waits]) look();
   }
 }
 
@@ -215,8 +177,8 @@ export async function pair(options: Partial<TransportOptions> = {}): Promise<rea
   const b = await Node.open(one, [], { options });
   const a = await Node.open(zero, [[one, b.port]], { options });
   await Promise.all([
-    a.until('1 up', () => a.seen('connected 1') > 0),
-    b.until('0 up', () => b.seen('connected 0') > 0),
+    eventually('member 1 is connected', () => a.seen('connected 1') > 0),
+    eventually('member 0 is connected', () => b.seen('connected 0') > 0),
   ]);
   return [a, b];
 }
@@ -234,7 +196,7 @@ export async function alive(a: Node, b: Node): Promise<void> {
   const mark = Math.floor(Math.random() * 2 ** 32);
   b.onFrame = (from, bytes) => b.transport.send(from, bytes, 'vote');
   a.transport.send(one, frame(mark), 'vote');
-  await a.until('an echo', () => a.frames.some(({ bytes }) => numberOf(bytes) === mark));
+  await eventually('the echo has arrived', () => a.frames.some(({ bytes }) => numberOf(bytes) === mark));
   b.onFrame = () => {};
 }
 
@@ -361,6 +323,6 @@ export async function client(
   const stranger = new Stranger(node.port, '/client', options);
   const before = node.clients.length;
   await shake(stranger, { key: keyOf(name), role: 'client' });
-  await node.until('a client', () => node.clients.length > before);
+  await eventually('the client is connected', () => node.clients.length > before);
   return stranger;
 }
