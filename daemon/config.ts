@@ -104,7 +104,6 @@ const httpSchema = z.strictObject({
     'The HTTP API listens on this port. It speaks plain HTTP, so put a TLS proxy in front of it if tokens ' +
       'cross an untrusted network.',
   ),
-  // [HTTP-1]
   names: z
     .array(hostName)
     .max(64)
@@ -457,7 +456,7 @@ export function loadGenesis(crypto: Crypto, file: string): LoadedGenesis | Confi
   if ('problem' in read) return { refused: 'genesis-unreadable', file: where, field: '(file)', problem: read.problem };
   const genesis = parseGenesis(crypto, read.bytes, read.text);
   if ('refused' in genesis) return { ...genesis, file: where };
-  const problem = foundingProblem(genesis); // FND-7
+  const problem = foundingProblem(genesis);
   if (problem !== null) return { ...problem, file: where };
   const recoveries = readRecoveries(recoveriesFile(where));
   if ('refused' in recoveries) return recoveries;

@@ -45,7 +45,7 @@ const held: ProcessEvent[] = [];
 
 /**
  * [KEY-6] From now on no signal opens a debugger or writes this process's memory to a file, whatever options Node was
- * given. [KEY-7] With `hold`, no signal ends this process by itself either: each one waits for `onSignals`.
+ * given. With `hold`, no signal ends this process by itself either: each one waits for `onSignals`.
  */
 export function takeSignals({ hold }: { readonly hold: boolean }): void {
   if (hold) tell = (event) => void held.push(event);

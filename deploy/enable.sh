@@ -1,5 +1,5 @@
 #!/bin/sh
-# [FND-9] Puts the node in /var/lib/synod into service: its application, its passphrase, its units, and a checked backup.
+# Puts the node in /var/lib/synod into service: its application, its passphrase, its units, and a checked backup.
 # Usage, as root: sh enable.sh [--observe] [APPLICATION]. APPLICATION is a module, or a folder with main.js.
 #
 # The script is the same for a founder, a new member and a restored node. It never touches the node's own files, and

@@ -46,5 +46,5 @@ export class SecretKey {
   }
 }
 
-/** [KEY-1] Signs any bytes, and returns 64 bytes. Only for keys/, whose signers control the input. */
+/** Signs any bytes, and returns 64 bytes. Only for keys/, whose signers control the input. */
 export const signBytes = (secret: SecretKey, bytes: Bytes): Bytes => sign(bytes, seedOf(secret));

@@ -2,7 +2,7 @@
 // first in keys/.
 //
 // The problem. A signature on the wrong bytes can make an honest replica guilty, and a secret in a log line is lost for
-// good. So code outside keys/ can neither read a secret nor sign bytes of its own choice (KEY-1):
+// good. So code outside keys/ can neither read a secret nor sign bytes of its own choice:
 //   - The secret lives in a KeyObject, outside the JavaScript heap, behind a private field. Printing, cloning or
 //     serialising a SecretKey shows only the public half.
 //   - Only files of keys/ may import `signBytes` and `exportSeed`. A test checks that.
@@ -91,7 +91,7 @@ export class SecretKey {
 }
 
 /**
- * [KEY-1] The only function that signs. Returns 64 bytes. Only for keys/:
+ * The only function that signs. Returns 64 bytes. Only for keys/:
  * the guard and the client's signer control its input.
  */
 export function signBytes(secret: SecretKey, bytes: Bytes): Bytes {

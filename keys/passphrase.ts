@@ -60,7 +60,7 @@ async function read(source: PassphraseSource): Promise<string> {
 }
 
 /**
- * [KEY-8] Overwrites the variable in the initial environment, which /proc/PID/environ shows even after a deletion.
+ * Overwrites the variable in the initial environment, which /proc/PID/environ shows even after a deletion.
  * These bytes are in the process's own memory, and nothing refers to a deleted variable.
  */
 function eraseInitial(name: string): void {

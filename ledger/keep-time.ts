@@ -12,7 +12,7 @@ const LOOK_MS = 50;
 export const IDLE_LAG_MS = 700 * Math.random();
 
 /**
- * [DRV-13] Submits a tick whenever the time `dueAt`, in ms, has passed. The primary's clock may be behind, so one tick
+ * Submits a tick whenever the time `dueAt`, in ms, has passed. The primary's clock may be behind, so one tick
  * may not be enough.
  * The next tick waits until `height` shows that the last one is executed. Otherwise an application that lags would make
  * more work for all members.

@@ -416,7 +416,7 @@ const formatsOf = (database: Database): number[] =>
   ['user_version', 'application_id'].map((name) => Number(database.prepare(`PRAGMA ${name}`).all()[0]?.[name]));
 
 /**
- * [VER-5] Marks an empty database with this build's format.
+ * Marks an empty database with this build's format.
  * Refuses a database of another format before anything is written.
  */
 function claimFormat(database: Database, path: string): void {

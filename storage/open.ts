@@ -113,7 +113,7 @@ export async function findEngine(directory: string): Promise<EngineLocation | un
 }
 
 /**
- * [VER-5] Refuses a log of another format before any file is changed.
+ * Refuses a log of another format before any file is changed.
  * The number stands twice, so that a flipped bit does not pass for another format. If the file is damaged, the log's
  * meta record decides.
  */

@@ -92,7 +92,7 @@ export async function foundedApp(
 export const parametersFor = ({ app }: AppChoice) => setupOf(app && appModule(app))?.parameters;
 
 /**
- * [DRV-11] Throws if a driver is chosen for a chain without issuers. A driver limits the work for each client key,
+ * Throws if a driver is chosen for a chain without issuers. A driver limits the work for each client key,
  * which is useless if anybody can make keys.
  */
 export function demandIssuer({ app }: AppChoice, issuers: readonly string[] | undefined): void {

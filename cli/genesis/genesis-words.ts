@@ -15,7 +15,7 @@ import { settingWarnings } from '../shared/setting-warnings.ts';
 
 const WORDS_PER_LINE = 4;
 
-/** [FND-3] Returns lines that show every field of the document. */
+/** Returns lines that show every field of the document. */
 export function describeGenesis(genesis: Genesis, now: number): string[] {
   const { name, createdAt, chainId, initial, recoveries: _, ...restOfGenesis } = genesis;
   const { protocol, members, parameters, policy, issuers = [], app, ...rest } = initial;
@@ -95,7 +95,7 @@ valley vanilla velvet village vinegar violin volcano wagon walnut water wedding 
 yacht yellow yoga zebra zigzag zipper`.split(/\s/);
 
 /**
- * [FND-3] Returns a word for every byte.
+ * Returns a word for every byte.
  * An assembler could find two documents that share a prefix of b bits in 2^(b/2) tries.
  */
 export const chainWords = (chainId: Bytes): string[] => Array.from(chainId, (byte) => wordList[byte]!);

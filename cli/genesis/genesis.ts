@@ -10,7 +10,7 @@
 //   4. Each party runs `genesis accept`, which writes the document and a config into the party's directory.
 //
 // A node that comes later runs `genesis join` instead of all four steps. The chain exists by then, so one command can
-// write the key, its sign-state and the config. Either way, deploy/enable.sh then starts the node [FND-9].
+// write the key, its sign-state and the config. Either way, deploy/enable.sh then starts the node.
 //
 // Nobody needs to trust the assembler:
 //   - `show` and `accept` fail unless the document has the party's own name, keys and address unchanged (FND-2).
@@ -293,7 +293,7 @@ const defineJoin = () =>
     .addOption(passphraseFileOption())
     .addOption(new Option('--unencrypted', 'store the key without a passphrase').conflicts('passphraseFile'));
 
-/** [FND-8] Fills an empty directory, completely or not at all. The key is new, so its empty sign-state is safe. */
+/** Fills an empty directory, completely or not at all. The key is new, so its empty sign-state is safe. */
 async function joinNetwork(file: string, options: OptionsOf<typeof defineJoin>): Promise<void> {
   const { genesis, document } = loadCompared(file, options.chain);
   checkNameAndAddress(options.name, options.address);
@@ -323,7 +323,7 @@ async function adviseStart({ initial: { app } }: Genesis, directory: string, fla
   await writeLine(`next: ${enable}, or without systemd: synod start ${directory}${flags}`);
 }
 
-/** [FND-8] Returns the content of a node's config file. @throws Complaint if the config is invalid */
+/** Returns the content of a node's config file. @throws Complaint if the config is invalid */
 function configOf({ initial }: Genesis, own: Pick<Party, 'name' | 'address'>, options: ConfigOptions): Bytes {
   const { members, app } = initial;
   const url = new URL(own.address);

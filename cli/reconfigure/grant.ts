@@ -154,7 +154,7 @@ function submitFile(file: string, options: SubmitOptions): Promise<void> {
 }
 
 /**
- * Submits the transaction, and waits for its receipt. [NET-6] If `key` is the issuer's, the connection need not wait
+ * Submits the transaction, and waits for its receipt. If `key` is the issuer's, the connection need not wait
  * behind unauthenticated clients.
  */
 async function submit(

@@ -1,4 +1,4 @@
-// [GRANT-12] Lists what the holder of a removed or replaced replica key keeps.
+// Lists what the holder of a removed or replaced replica key keeps.
 //
 // The epoch ends the rights of that key. But the same people, or a thief on their host, may hold other keys, and the
 // chain does not know who holds a key. So the list goes by the names of the grants, and also names the other grants.

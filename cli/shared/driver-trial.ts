@@ -1,4 +1,4 @@
-// [DRV-22] Tries a driver's settings on the real program, before anybody signs them.
+// Tries a driver's settings on the real program, before anybody signs them.
 //
 // The driver's own check knows only the form of the settings. So the commands also start the program on an empty state
 // in a temporary folder, and have it execute one block that is later than any fork. geth then measures the worst block.

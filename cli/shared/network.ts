@@ -240,7 +240,7 @@ export interface Endpoint {
 export interface Network extends LoadedGenesis {
   /** The epochs that `epochsFile` proves, or only the first. */
   readonly epochs: EpochChain;
-  /** [FND-6] The given file of epoch proofs, or else the one in a node's directory. */
+  /** The given file of epoch proofs, or else the one in a node's directory. */
   readonly epochsFile: string | undefined;
   readonly replicas: readonly KnownReplica[];
   /** Empty for a genesis file alone, because an operator's machine may be offline. */
@@ -303,7 +303,7 @@ export function isByAddress(where: Where): boolean {
   return givenEndpoints(where).length > 0 && source !== null && namesNoTarget(path);
 }
 
-/** [FND-6] Returns the known HTTP APIs. One node's directory names only that node's own API. */
+/** Returns the known HTTP APIs. One node's directory names only that node's own API. */
 function endpointsOf(where: Where, { config, directory }: Location, genesis: Genesis): Endpoint[] {
   const given = givenEndpoints(where);
   const all = config === null && directory !== null ? replicasOf(directory, genesis) : [];
@@ -336,7 +336,7 @@ function membersOf(epochs: EpochChain, peers: NodeConfig['peers']): KnownReplica
   });
 }
 
-/** [FND-6] Returns this replica and its peers. */
+/** Returns this replica and its peers. */
 function seenFrom(config: NodeConfig, epochs: EpochChain): KnownReplica[] {
   const others = membersOf(epochs, config.peers).filter(({ name }) => name !== config.member);
   return [{ name: config.member, url: localUrl(config), http: httpOf(config), isGiven: true }, ...others];

@@ -3,7 +3,7 @@
 // The server may be a hostile member, or no synod at all. So every call has a time limit and a size limit, and control
 // characters in JSON strings are replaced before they can reach a terminal. A missing or malformed answer is a return
 // value and no exception, because callers usually ask several replicas. The token is chosen by the URL alone, and never
-// by a name that a server claims (AUTH-8).
+// by a name that a server claims.
 
 import { accessSync, constants, statSync } from 'node:fs';
 import { join } from 'node:path';
@@ -125,7 +125,7 @@ let ownTokenFor = (_url: string): string | null => null;
 
 /**
  * Takes the tokens from the file `tokens` in this directory, unless SYNOD_TOKEN_FILE names another file.
- * [AUTH-13] For a URL without a line there, `own` gives the token of the directory's node, or null.
+ * For a URL without a line there, `own` gives the token of the directory's node, or null.
  */
 export function useTokensIn(directory: string, own: typeof ownTokenFor): void {
   ownTokenFor = own;
@@ -139,7 +139,7 @@ export function useTokensIn(directory: string, own: typeof ownTokenFor): void {
 }
 
 /**
- * [AUTH-8] Returns the header with the token for this URL, if there is one.
+ * Returns the header with the token for this URL, if there is one.
  * Only the URL counts, because a server can claim any name.
  */
 export function authorizationFor(

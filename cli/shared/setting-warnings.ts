@@ -49,7 +49,7 @@ const ranges: Record<keyof Parameters, Range> = {
   },
 };
 
-/** [FND-7] Returns one sentence for each harmful parameter, and for each address that two members share. */
+/** Returns one sentence for each harmful parameter, and for each address that two members share. */
 export function settingWarnings({ parameters, members }: Pick<EpochSettings, 'parameters' | 'members'>): string[] {
   const warnings: string[] = [];
   for (const [name, { min, max }] of Object.entries(ranges)) {

@@ -293,7 +293,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     this.#source.start();
   }
 
-  /** [AUTH-7] True if f+1 replicas refuse this key, and the other nodes have had time to connect. */
+  /** True if f+1 replicas refuse this key, and the other nodes have had time to connect. */
   #isRefused(now: number): boolean {
     const { connections, sources, chain, settings } = this.#world;
     const refuses = ({ name }: ReplicaConnection) => this.#refusals.has(name);

@@ -33,7 +33,7 @@ import { bytesOf, hexSchema, parseAs } from './state-statement.ts';
 export interface NodeAddress {
   /** A node's HTTP API, or the `ws://` or `wss://` address of a member. */
   readonly url: string;
-  /** For the HTTP API. [AUTH-8] It is sent only to this URL. */
+  /** For the HTTP API. It is sent only to this URL. */
   readonly token?: string | undefined;
   /** For a member's address, if reading is closed: a client key, or its seed of 32 bytes. */
   readonly key?: SecretKey | Bytes | undefined;

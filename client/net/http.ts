@@ -1,4 +1,4 @@
-// [DNS-1] Sends the HTTP requests of fetch-bounded.ts under Node; a browser gets http-web.ts instead.
+// Sends the HTTP requests of fetch-bounded.ts under Node; a browser gets http-web.ts instead.
 // Node's `fetch` takes no `lookup`, and goes on connecting after its signal has aborted. A dead host or name server
 // would then keep a command from ending. This file uses `node:http` with the lookup of lookup.ts.
 

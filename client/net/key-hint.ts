@@ -2,6 +2,8 @@
 // never waits behind strangers (unauthenticated clients), even from the same address.
 // The hint is the caller's key, a nonce, and a signature that covers the called node's key. It is therefore useless at
 // any other node. A hint only gives admission: the handshake still follows, and only the handshake authenticates.
+// Members send a hint, and so do Node's SDK when it dials a node again, and a node that wants statements.
+// An attacker on the path sees the key in a hint, and can use the hint up. A browser cannot send one.
 
 import { toBase64 } from '../../crypto/base64.ts';
 import { type Bytes, concat } from '../../crypto/bytes.ts';

@@ -1,4 +1,4 @@
-// [DNS-1] Finds the addresses of host names. Node's own lookup cannot be cancelled, and all names share two threads for
+// Finds the addresses of host names. Node's own lookup cannot be cancelled, and all names share two threads for
 // it. So one dead name server would hold up every other name, and the exit of the process.
 // This file asks the name servers itself, without a thread.
 

@@ -1,6 +1,6 @@
 // Tells a connection that failed for a wrong setup from one that may succeed at the next attempt.
 
-/** [AUTH-7] A socket takes no other reason for a close from the node, or the node could pass one off as a finding. */
+/** A socket takes no other reason for a close from the node, or the node could pass one off as a finding. */
 export const NODE_REASONS: readonly string[] = ['read-refused', 'handshake-chain'];
 
 /** Returns the error code for the reason why a connection has ended. Null if another attempt may help. */

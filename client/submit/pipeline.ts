@@ -308,7 +308,7 @@ export class Pipeline {
 
   /**
    * Returns the open connections to backups, in the order in which they would lead. Suspected ones come last.
-   * [RLY-7] If fewer than f+1 members are connected, the sources count as backups.
+   * If fewer than f+1 members are connected, the sources count as backups.
    */
   #others(): ReplicaConnection[] {
     const { chain, connections } = this.#world;
@@ -437,7 +437,7 @@ export class Pipeline {
   }
 
   /**
-   * [BUD-8] Sends the oldest bundles to replicas that lack them.
+   * Sends the oldest bundles to replicas that lack them.
    * A replica that drops a bundle reports that (REQ-3), or loses its connection.
    */
   #retry(now: number): void {
@@ -515,7 +515,7 @@ export class Pipeline {
         return;
       case 'not-granted':
       case 'grant-refused':
-        // [GRANT-9] A replica that is behind may not know the grant yet.
+        // A replica that is behind may not know the grant yet.
         if (height < bundle.signedAt) this.#pause(connection, bundle, false);
         else this.#doubt(connection, bundle, { code, height });
         return;
@@ -616,7 +616,7 @@ export class Pipeline {
       ? []
       : [...this.#flight.values()].filter((other) => other.session === session && other.sequence > sequence);
     this.#settle(bundle);
-    // [RLY-7] Sources cannot show that a bundle will never be ordered.
+    // Sources cannot show that a bundle will never be ordered.
     const isProved = !mayReturn && this.#world.judges().areMembers;
     const error = new ClientError(isProved || mayReturn ? code : 'outcome-unknown', { session, sequence, validUntil });
     for (const waiter of bundle.batch.waiters) waiter.failed(error);

@@ -29,7 +29,7 @@ export type NoRoom = (typeof NO_ROOM)[number];
 export const lacksRoom = (code: string): code is NoRoom => NO_ROOM.some((each) => each === code);
 
 /**
- * [GRANT-9] True if the grants forbid the bundle.
+ * True if the grants forbid the bundle.
  * Only a replica that has reached the height of signing knows the client's grant.
  */
 export const isForbidden = (code: string) => code === 'not-granted' || code === 'grant-refused';

@@ -119,7 +119,7 @@ export class Budget {
   }
 
   /**
-   * Returns the account for what an address does without a known key. [NET-6] `handshakes` is for the steps before a
+   * Returns the account for what an address does without a known key. `handshakes` is for the steps before a
    * caller can name its key. That account never waits, because a known key may be behind the address. Its debt only
    * slows the address's other accounts.
    */
@@ -135,7 +135,7 @@ export class Budget {
     const name = toHex(key);
     const ownFrom = this.#now() + BUDGET_LIMITS.keyAgeMs;
     return this.#account(() => {
-      // [GRANT-10] A grant may begin or end while the connection lasts.
+      // A grant may begin or end while the connection lasts.
       const weight = this.#weightOf(key) ?? (hasToken ? 1 : null);
       if (weight === null) return this.#debt(address, this.#now() < ownFrom ? '' : name);
       return Object.assign(this.#debt(name, name, Number.POSITIVE_INFINITY), { weight, isKnown: true });
@@ -297,7 +297,7 @@ function evenly(amount: number, debtors: Debtor[]): [Debtor, number][] {
 
 let lastTurn = Promise.resolve();
 
-/** [BUD-4] Resolves in a turn of the event loop that no other caller gets. Votes are read between two long steps. */
+/** Resolves in a turn of the event loop that no other caller gets. Votes are read between two long steps. */
 export function ownTurn(): Promise<void> {
   lastTurn = lastTurn.then(() => new Promise((resolve) => setImmediate(resolve)));
   return lastTurn;

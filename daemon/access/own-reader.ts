@@ -1,4 +1,4 @@
-// [AUTH-12] [AUTH-13] Gives the commands in a node's folder the node's right to read.
+// [AUTH-12] Gives the commands in a node's folder the node's right to read.
 //
 // The epoch names the replica key, but on an installed host that key is encrypted, and only root can read its
 // passphrase. So at each start the node writes one file into its data directory, for its own user alone:

@@ -34,7 +34,7 @@ export interface Prices {
 const TRIES = 24;
 const HASHES = 32;
 
-/** [BUD-1] Takes about ten milliseconds. */
+/** Takes about ten milliseconds. */
 export function calibrate(): Prices {
   const digest = asHash(new Uint8Array(32));
   const signer = clientSigner(SecretKey.generate(), digest);

@@ -40,7 +40,7 @@ export interface HttpListener {
   readonly serves: Set<AccessRole | 'public'>;
 }
 
-/** [AUTH-2] Returns the addresses to listen on, the main one first. */
+/** Returns the addresses to listen on, the main one first. */
 export function listenersOf(http: Listening): HttpListener[] {
   const listeners: HttpListener[] = [{ host: http.host, port: http.port, serves: new Set(['public']) }];
   for (const role of roles) {

@@ -47,7 +47,7 @@ const hashOf = (token: string, { salt, clientKey }: Pick<TokenRecord, 'salt' | '
   createHash('sha256').update(`${token} ${salt} ${clientKey}`).digest();
 
 /**
- * [AUTH-4] Returns a token's client key.
+ * Returns a token's client key.
  * The holder lacks the salt and the disk lacks the token, so neither can sign alone.
  */
 const keyOf = (token: string, salt: string): SecretKey =>
@@ -62,7 +62,7 @@ function recordOf(token: string, given: readonly AccessRole[]): TokenRecord {
 
 export class Tokens {
   readonly #directory: string;
-  /** [AUTH-13] The running node's token for the commands in its folder. It has no file here. */
+  /** The running node's token for the commands in its folder. It has no file here. */
   readonly #own: TokenRecord | null;
 
   constructor(dataDir: string, ownToken?: string) {

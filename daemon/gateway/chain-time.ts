@@ -1,4 +1,4 @@
-// [HTTP-10] Moves the time of a quiet chain on when a user's question depends on it.
+// Moves the time of a quiet chain on when a user's question depends on it.
 //
 // Transactions and bundles expire by the time of blocks, and a quiet chain makes none. Three questions need a new one:
 //   synod/fate    The expiry has passed by this node's clock, but not by the last block.

@@ -459,7 +459,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     this.#gateway.shares.reserve(this.#shareOwner, -roomOf(bundle));
   }
 
-  /** [GRANT-9] Looks a bundle up. Even a revoked client may ask for its own bundles, to learn which were ordered. */
+  /** Looks a bundle up. Even a revoked client may ask for its own bundles, to learn which were ordered. */
   #query({ question, digest }: QueryBundle): void {
     const { limits, tracker } = this.#gateway;
     if (this.#queriesOpen >= limits.queriesMax) return this.#end('queries-too-many');

@@ -126,7 +126,7 @@ export class LogReader {
   }
 }
 
-/** [BUD-4] Runs the steps in short turns of the event loop, so that votes are read in between. */
+/** Runs the steps in short turns of the event loop, so that votes are read in between. */
 async function inTurns<Result>(steps: Steps<Result>): Promise<Result> {
   for (;;) {
     await ownTurn();

@@ -16,7 +16,7 @@ const BUNDLE_COST_MIN = POOL_LIMITS.poolCostMax / POOL_LIMITS.poolBundlesMax;
 export const roomOf = (bundle: SignedBundle): number => Math.max(BUNDLE_COST_MIN, costOf(bundle));
 
 /**
- * [BUD-5] An address may hold as much as is still free.
+ * An address may hold as much as is still free.
  * So one address gets half of the room, three get a quarter each, and a newcomer finds some.
  */
 export class PoolShares {

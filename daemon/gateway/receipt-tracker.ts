@@ -182,7 +182,7 @@ export class ReceiptTracker {
   }
 
   /**
-   * [HTTP-9] Returns the receipt of a bundle, or what this node's blocks show without one. It needs no memory of the
+   * Returns the receipt of a bundle, or what this node's blocks show without one. It needs no memory of the
    * bundle, so every node gives a true answer, also after a restart. Rejects if the log cannot be read.
    */
   async fate(digest: Hash, life: Lifetime, account?: Account): Promise<Delivered | 'never' | 'pruned' | 'open'> {

@@ -91,7 +91,7 @@ export class Relay {
   use(client: Client): void {
     this.#client = client;
     client.onAdmission((connection, answer) => this.#answered(connection, answer));
-    // [BUD-8] An answer may be lost at the end of an epoch.
+    // An answer may be lost at the end of an epoch.
     client.on('epoch', () => {
       for (const { answers } of this.#relayed.values()) answers.clear();
     });
@@ -143,7 +143,7 @@ export class Relay {
     for (const { digest, code } of this.pool.settle(bundles, this.#parts.now())) this.#end(digest, code);
   }
 
-  /** [RLY-5] Reports the unanswered bytes as a backlog, so that the APIs queue further bundles fairly. */
+  /** Reports the unanswered bytes as a backlog, so that the APIs queue further bundles fairly. */
   uplink(): UplinkLoad {
     return { ...UPLINK, waitingBytes: this.#unanswered, isFull: this.#unanswered >= UNANSWERED_BYTES_MAX };
   }
@@ -163,7 +163,7 @@ export class Relay {
     return quorumsOf(this.#parts.chainState().document).oneHonest;
   }
 
-  /** [RLY-5] Sends the bundle to those of these carriers that have refused it, or have never got it. */
+  /** Sends the bundle to those of these carriers that have refused it, or have never got it. */
   #send({ bundle, answers }: Relayed, carriers: readonly ReplicaConnection[], attempt: 'first' | 'later'): void {
     const { payload, client: sender, signature } = bundle;
     for (const carrier of carriers) {
@@ -187,7 +187,7 @@ export class Relay {
     if (!wasHeld) this.#report(relayed);
   }
 
-  /** [RLY-3] Tells the bundle's users if it is held. */
+  /** Tells the bundle's users if it is held. */
   #report(relayed: Relayed): void {
     if (this.#isAgreed(relayed, isHolding)) this.#parts.admission(relayed.bundle.digest, 'pooled');
   }

@@ -12,7 +12,7 @@ import { grantIn, isGrant, isGrantValid } from '../../protocol/chain/grant.ts';
 import { type AccessProblem, mayWrite } from '../../protocol/engine/grants.ts';
 import type { ReplicaPort } from '../ports.ts';
 
-/** [GRANT-9] Returns the refusal, or null. Checks the issuer's signature, which the core relies on (GRANT-2). */
+/** Returns the refusal, or null. Checks the issuer's signature, which the core relies on (GRANT-2). */
 export function writeProblem(
   replica: ReplicaPort,
   bundle: Pick<Bundle, 'client' | 'transactions'>,

@@ -94,7 +94,7 @@ export interface HttpListen {
   readonly host: string;
   /** 0: any free one, see HttpApi.port. */
   readonly port: number;
-  /** Other host names of this node (HTTP-1). */
+  /** Other host names of this node. */
   readonly names?: readonly string[];
   /** How long a connection may wait for its next request. */
   readonly keepAliveSeconds?: number;
@@ -151,7 +151,7 @@ export class HttpApi {
   /** Requests being answered, by address. */
   readonly #requests: PoolShares;
   /**
-   * [HTTP-5] The memory of unsent answers.
+   * The memory of unsent answers.
    * Strangers may reach the first three, which must not take the room of the chain's users.
    */
   readonly #answersBytes = { public: 0, probe: 0, metrics: 0, chain: 0 };
@@ -294,7 +294,7 @@ export class HttpApi {
     };
     const open = new Set<() => void>();
     this.#connections.set(socket, open);
-    // [HTTP-3] Close an idle connection to make room.
+    // Close an idle connection to make room.
     const [longest] = this.#idle;
     if (this.#isFull && longest !== undefined) {
       left(longest);
@@ -310,7 +310,7 @@ export class HttpApi {
   }
 
   /**
-   * [HTTP-4] Returns a promise for the end of this response or of its connection.
+   * Returns a promise for the end of this response or of its connection.
    * Null if the connection takes no more requests.
    */
   #track(socket: Socket, response: ServerResponse): Promise<void> | null {
@@ -429,7 +429,7 @@ export class HttpApi {
 
   async #serve(route: Route, rest: Omit<Exchange, 'query'>, search: string): Promise<Reply | Problem> {
     const payer = rest.bearer ? this.#payerOf(rest.bearer.clientKey) : rest;
-    // [HTTP-3] Probes are answered whatever else is going on.
+    // Probes are answered whatever else is going on.
     const isProbe = route.role === 'probe' || route.role === 'metrics';
     if ((this.#isFull || !this.#requests.hasRoom(payer.address)) && !isProbe)
       return problem('busy', 'too many requests at once', { retryAfterSeconds: 1 });
@@ -437,7 +437,7 @@ export class HttpApi {
     if (isFault(query)) return query;
     const exchange = { ...rest, ...payer, query };
     if (route.role === 'probe') return await route.answer(exchange);
-    // [HTTP-5] A scrape is expensive. Its own account keeps it from waiting for the other debts of its address.
+    // A scrape is expensive. Its own account keeps it from waiting for the other debts of its address.
     if (route.role === 'metrics')
       return await this.#read(route, {
         ...exchange,
@@ -451,14 +451,14 @@ export class HttpApi {
     }
   }
 
-  /** [BUD-3] [GRANT-10] Returns the account of a token's key, which counts as an address of its own. */
+  /** [BUD-3] Returns the account of a token's key, which counts as an address of its own. */
   #payerOf(clientKey: string): Pick<Exchange, 'address' | 'account'> {
     const account = this.#options.gateway.budget.ofClient(clientKey, Buffer.from(clientKey, 'hex'), true);
     return { address: clientKey, account };
   }
 
   /**
-   * [BUD-6] Holds a refusal back until its address can pay for it. Meanwhile a new connection may displace this one.
+   * Holds a refusal back until its address can pay for it. Meanwhile a new connection may displace this one.
    */
   async #payRefusal(request: IncomingMessage, account: Account): Promise<void> {
     const { socket } = request.resume();
@@ -504,7 +504,7 @@ export class HttpApi {
   }
 
   /**
-   * [HTTP-7] Writes some of the due answers in each turn.
+   * Writes some of the due answers in each turn.
    * One block can answer thousands of submissions, and votes must not wait for them all.
    */
   #writeDue(): void {

@@ -51,7 +51,7 @@ export class IdempotencyKeys {
   }
 
   /**
-   * [AUTH-4] If the table is full, the owner with the most keys loses one.
+   * If the table is full, the owner with the most keys loses one.
    * So a flood cannot make another token's retry run twice.
    */
   #set(owner: string, key: string, entry: Entry): void {

@@ -33,7 +33,7 @@ export interface HttpLimits {
   readonly bodiesBytesMax: number;
   /** Memory of the requests that wait for a bundle. */
   readonly queuedBytesMax: number;
-  /** Memory of the answers that are being sent, for each group of routes (HTTP-5). */
+  /** Memory of the answers that are being sent, for each group of routes. */
   readonly answersBytesMax: number;
   /**
    * Answers to submissions that are written in one turn of the event loop.
@@ -45,7 +45,7 @@ export interface HttpLimits {
 }
 
 /**
- * [BUD-7] An address may hold this many times the free room. A load balancer is one address, and gets seven eighths.
+ * An address may hold this many times the free room. A load balancer is one address, and gets seven eighths.
  */
 export const SHARE_FACTOR = 7;
 

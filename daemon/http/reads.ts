@@ -104,7 +104,7 @@ export class BlockRoutes {
     return plainProblem(refused, refused === 'reads-unsupported' ? {} : { retryAfterSeconds: 1 });
   }
 
-  /** [HTTP-10] If only the chain's time keeps the bundle pending, asks for a block, and looks again. */
+  /** If only the chain's time keeps the bundle pending, asks for a block, and looks again. */
   async bundle(exchange: Exchange) {
     const answer = await this.#bundle(exchange);
     if (!isFault(answer) || answer.code !== 'bundle-pending') return answer;

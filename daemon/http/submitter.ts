@@ -98,7 +98,7 @@ export interface Job {
   readonly committed: Promise<OrRefused<CommittedJob>>;
   /** Set when the job's bundle is signed. Null until then. */
   readonly position: CarryingBundle | null;
-  /** [HTTP-8] Set this before a user learns `position`. The job then never moves to another bundle. */
+  /** Set this before a user learns `position`. The job then never moves to another bundle. */
   isNamed: boolean;
 }
 
@@ -262,7 +262,7 @@ export class Submitter implements ReceiptWaiter, BundleSender {
       case 'busy':
         // Passed: only this process has the key, and it abandons a session if it does not know whether a bundle was
         // ordered. So this same bundle was ordered, in blocks that a state transfer skipped. Busy: the tracker could
-        // not check whether the bundle was ordered, or an observer has given it up, which is no acceptance (RLY-3).
+        // not check whether the bundle was ordered, or an observer has given it up, which is no acceptance.
         if (code === 'busy') for (const job of landed.jobs) job.accept(null);
         return this.#elsewhere(landed);
       case 'not-granted':

@@ -20,7 +20,7 @@ export class Submitters {
   }
 
   /**
-   * [AUTH-4] Returns the submitter that signs with this token's key. For null, returns the one for requests without a
+   * Returns the submitter that signs with this token's key. For null, returns the one for requests without a
    * token.
    */
   of(bearer: Bearer | null): Submitter {

@@ -104,7 +104,7 @@ export class Transactions {
     }
   }
 
-  /** [BUD-6] Parses and queues a body, and charges for it. A body that orders nothing new pays the surcharge. */
+  /** Parses and queues a body, and charges for it. A body that orders nothing new pays the surcharge. */
   async #submit(
     submitter: Submitter,
     body: Bytes,
@@ -205,7 +205,7 @@ interface Following {
 }
 
 /**
- * [HTTP-8] Returns the reply for a request that is not known to be decided, with the URL of its fate.
+ * Returns the reply for a request that is not known to be decided, with the URL of its fate.
  * If the request is in no bundle, withdraws and refuses it.
  */
 function underWay(status: 'accepted' | 'pending', { submitter, job }: Following) {

@@ -186,7 +186,7 @@ export async function askBeforeStart(config: NodeConfig, genesis: Genesis, logge
 }
 
 /**
- * [DNS-1] Returns the configured addresses, then the last one of each present or former member.
+ * Returns the configured addresses, then the last one of each present or former member.
  * A member that often moves counts once.
  */
 export function knownAddresses(epochs: EpochChain, peers: Iterable<string>): string[] {

@@ -28,7 +28,7 @@ export interface OwnKey {
   readonly secret: SecretKey;
 }
 
-/** [KEY-8] Loads the key and the next key. Call it once per process, because the passphrase may be gone later. */
+/** Loads the key and the next key. Call it once per process, because the passphrase may be gone later. */
 export async function loadKeys({ key, nextKey, passphraseFile }: NodeConfig, logger: Logger): Promise<OwnKey[]> {
   const keys: OwnKey[] = [];
   const passphrase = readOnce(passphraseSource(passphraseFile));
@@ -92,7 +92,7 @@ async function openGuardOf(config: NodeConfig, { path: keyPath, secret }: OwnKey
 }
 
 /**
- * [KEY-8] False if this key has no sign-state.
+ * False if this key has no sign-state.
  * If the guard cannot be opened, throws now, before the key becomes a member's key.
  */
 export async function hasGuard(config: NodeConfig, key: OwnKey, chainId: Hash): Promise<boolean> {
@@ -166,7 +166,7 @@ export const listingIn = (document: EpochDocument, config: NodeConfig, keys: rea
 });
 
 /**
- * [AUTH-6] Returns the key with which this node reads from others:
+ * Returns the key with which this node reads from others:
  * its member's key in this epoch, or else its newest key.
  */
 export function readingKey(keys: readonly OwnKey[], { members }: EpochDocument): SecretKey {
@@ -187,7 +187,7 @@ export async function guardOf(
 
 /**
  * [EPO-23] Opens the guard of the next key early; null if there is none. Otherwise all members would wait for this disk
- * at the switch. [KEY-8] Also, a guard that cannot be opened would stop this replica at the switch.
+ * at the switch. Also, a guard that cannot be opened would stop this replica at the switch.
  */
 export async function openSpare(
   guard: Guard,

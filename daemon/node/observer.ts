@@ -307,7 +307,7 @@ async function learnAll({ observer, learnt, config, epochs, logger }: Following)
 }
 
 /**
- * [DNS-1] Returns null at once if the observer is stopped, because dead nodes use up every timeout.
+ * Returns null at once if the observer is stopped, because dead nodes use up every timeout.
  * A client that comes later is closed.
  */
 function reachUnlessStopped(following: Following): Promise<Client | null> {

@@ -25,7 +25,7 @@ const CLIENTS_FIRST = 1024;
 const HTTP_FIRST = 512;
 
 /**
- * [NET-5] Returns the limits of the transport, the client API and the HTTP API,
+ * Returns the limits of the transport, the client API and the HTTP API,
  * and the limit of open files that all settings need.
  */
 export function socketLimits(

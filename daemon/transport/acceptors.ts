@@ -13,7 +13,7 @@
 //
 // The child must get the bare handle, `server._handle`: given the server itself, the child would accept connections
 // too. No version of Node documents that field, but Node's own cluster module sends it in the same way, and it works in
-// the three versions above. The test of HTTP-6 fails if a later Node breaks it. If copying fails with an error, the
+// the three versions above. A test of bursts fails if a later Node breaks it. If copying fails with an error, the
 // node logs that error, and goes on accepting one connection in a turn.
 
 import { spawn } from 'node:child_process';
@@ -28,7 +28,7 @@ export class Acceptors {
   readonly #copies: Server[] = [];
   #stop: (() => void) | null = null;
 
-  /** [HTTP-6] Adds the handles in the background, once. After an error, the server accepts as before. */
+  /** Adds the handles in the background, once. After an error, the server accepts as before. */
   start(server: Server, backlog: number, onError: (error: unknown) => void): void {
     if (this.#stop !== null) return;
     this.#stop = () => {};

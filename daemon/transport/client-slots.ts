@@ -30,7 +30,7 @@ export interface SlotClient {
   merit(): number;
 }
 
-/** [GRANT-10] Connections of one granted key that count as named. Without a limit, one client could take all slots. */
+/** Connections of one granted key that count as named. Without a limit, one client could take all slots. */
 const GRANTED_CONNECTIONS_MAX = 4;
 /** Regulars may take half of the slots. Some must stay for strangers, since an issuer needs one to revoke. */
 const GRANTED_PART_MAX = 0.4;

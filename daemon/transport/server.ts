@@ -197,7 +197,7 @@ export class SocketServer {
     clearTimeout(timer);
   }
 
-  /** [NET-7] Closes the clients that use most memory, until the sum of all clients is within the limit. */
+  /** Closes the clients that use most memory, until the sum of all clients is within the limit. */
   #bound(bytesOf: (client: Client) => number, bytesMax: number, code: string): void {
     const clients = [...this.#slots.all];
     let bytes = clients.reduce((sum, client) => sum + bytesOf(client), 0);
@@ -288,7 +288,7 @@ export class SocketServer {
       side: 'responder',
       expected: null,
       isBound,
-      // [NET-6] Anybody can claim a known key, so that key pays only once it is proved.
+      // Anybody can claim a known key, so that key pays only once it is proved.
       admit: (key, goOn) => {
         if (budget.hasOwnShare(key)) return this.#paid(socket, budget.ofClient(connection.host, key), 0, goOn);
         this.#paid(socket, this.#accountOf(socket, 'strangers'), budget.prices.handshake, goOn);

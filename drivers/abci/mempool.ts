@@ -48,7 +48,7 @@ export class Mempool {
     this.#parts = parts;
   }
 
-  /** [DRV-30] [DRV-31] Checks a transaction, and has it ordered if the code is 0. Throws if it is a repeat. */
+  /** [DRV-31] Checks a transaction, and has it ordered if the code is 0. Throws if it is a repeat. */
   add(tx: Uint8Array, node: AppNode): Promise<Added> {
     const { abci, prepare, problemOf } = this.#parts;
     const demandNew = (bytes: Uint8Array, isPrepared: boolean) => {

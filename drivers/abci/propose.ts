@@ -45,7 +45,7 @@ export async function acceptedOf(
 }
 
 /**
- * [DRV-30] Returns the bytes to order for a transaction: the program's answer to PrepareProposal if that is a rewrite,
+ * Returns the bytes to order for a transaction: the program's answer to PrepareProposal if that is a rewrite,
  * and otherwise the transaction itself. A program may drop a transaction because it sees none of the earlier ones.
  * It may also answer with transactions of its own, or from a pool of its own; it then does so for an empty list too.
  */

@@ -64,7 +64,7 @@ export class ResultStore {
         this.#database.prepare(`DELETE FROM ${table} WHERE height > ?`).run(height);
   }
 
-  /** [DRV-10] Call this before Commit, so that no committed block lacks its results. */
+  /** Call this before Commit, so that no committed block lacks its results. */
   put(block: AbciBlock, txs: readonly Uint8Array[], results: readonly ExecTxResult[]): void {
     const { height } = block;
     const insert = (table: string) => this.#database.prepare(`INSERT OR REPLACE INTO ${table}`);
@@ -92,7 +92,7 @@ export class ResultStore {
     return this.#select('txs', 'height = ? ORDER BY place', [height]);
   }
 
-  /** [DRV-10] A transaction that has failed may be ordered again. So a success stands, or else the first failure. */
+  /** A transaction that has failed may be ordered again. So a success stands, or else the first failure. */
   tx(hash: string): StoredTx | undefined {
     return this.#select<StoredTx>('txs', 'hash = ? ORDER BY failed, height, place LIMIT 1', [hash])[0];
   }

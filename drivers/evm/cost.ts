@@ -1,4 +1,4 @@
-// [DRV-22] Measures how long this host's geth needs for the worst block.
+// Measures how long this host's geth needs for the worst block.
 //
 // Gas only estimates time. Of all precompiles and the slow opcodes, two cost the most for their gas: the check of a KZG
 // proof (EIP-4844), and ecrecover in a geth that was built without C. Each runs here in a loop until its gas is gone.

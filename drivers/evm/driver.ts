@@ -140,7 +140,7 @@ export default class EvmDriver implements Application {
     return { value: data, proof: RLP.encode(parts.map((nodes) => nodes.map(bytesOf))) };
   }
 
-  /** [DRV-7] The file has all EVM blocks. The backlog is left out, since no hash covers it. */
+  /** The file has all EVM blocks. The backlog is left out, since no hash covers it. */
   async export(file: string): Promise<Position> {
     await this.#patiently(this.#geth.call('admin_exportChain', file), async () => (await stat(file)).size);
     return this.#sealed;
@@ -211,7 +211,7 @@ export default class EvmDriver implements Application {
     return 1_000 * this.#backlog.dueAt(this.#settings.idleSeconds) + (this.#backlog.isBusy ? 0 : IDLE_LAG_MS);
   }
 
-  /** [DRV-19] True until this node has executed a block from after its start, and whenever the next one is overdue. */
+  /** True until this node has executed a block from after its start, and whenever the next one is overdue. */
   #isBehind(): boolean {
     const { time } = this.#executed;
     const dueAt = Math.max(time + this.#sealMs(), 1_000 * this.#backlog.dueAt(this.#settings.idleSeconds));
@@ -242,7 +242,7 @@ export default class EvmDriver implements Application {
     this.#backlog = new Backlog(head, this.#settings.chainId, this.#senders);
   }
 
-  /** [DRV-14] Runs beside the blocks. If it fails, the log only keeps more. */
+  /** Runs beside the blocks. If it fails, the log only keeps more. */
   async #sync(): Promise<void> {
     const safe = await this.#block(quantity(Math.max(0, Number(this.#head.number) - UNSAFE_BLOCKS)));
     await this.#geth.sync();

@@ -1,4 +1,4 @@
-// [DRV-19] The users' RPC: JSON-RPC over HTTP and WebSocket, as geth serves it. Most calls go to geth unchanged.
+// The users' RPC: JSON-RPC over HTTP and WebSocket, as geth serves it. Most calls go to geth unchanged.
 //
 // geth alone cannot stand behind a load balancer, because it knows neither the other nodes nor whether it is behind.
 // So this front makes five changes:

@@ -12,7 +12,7 @@ import type { AppContext } from '../../ledger/index.ts';
 import { connectTo, withSocketPath } from '../shared/program.ts';
 import type { LocalOptions } from '../shared/setup.ts';
 
-/** [DRV-3] The versions that the tests have run, the newest first. */
+/** The versions that the tests have run, the newest first. */
 export const GETH_VERSIONS = ['1.17.11'];
 /** Flags that the driver sets, or that would change the chain. */
 const OWN_FLAG =
@@ -70,7 +70,7 @@ export function flagOf({ command }: LocalOptions, name: string): string | undefi
 
 export const isArchive = (options: LocalOptions): boolean => flagOf(options, 'gcmode') === 'archive';
 
-/** [DRV-3] Throws unless the options name a geth that can serve. */
+/** Throws unless the options name a geth that can serve. */
 export async function checkGeth({ command: [program = 'geth', ...flags], anyVersion }: LocalOptions): Promise<void> {
   const own = flags.find((flag) => OWN_FLAG.test(flag));
   if (own !== undefined) throw new Error(`geth's ${own} is the driver's to set; for the address, give --rpc HOST:PORT`);
@@ -85,7 +85,7 @@ export async function checkGeth({ command: [program = 'geth', ...flags], anyVers
     );
 }
 
-/** [DRV-20] Returns geth's flags. Of two values the later one counts, so an operator can replace only the defaults. */
+/** Returns geth's flags. Of two values the later one counts, so an operator can replace only the defaults. */
 function flagsOf(directory: string, options: LocalOptions, socket: string): string[] {
   const defaults = {
     ...{ config: join(directory, 'geth.toml'), verbosity: 2, cache: 512, 'miner.gasprice': 1 },

@@ -24,7 +24,7 @@ interface Feed {
 }
 
 /**
- * [AUTH-8] Kept only in memory.
+ * Kept only in memory.
  * Nodes behind one proxy share the browser's storage, and nodes on one host share cookies.
  */
 let token = '';

@@ -449,7 +449,7 @@ function replace(draft: Draft, name: string, at: string, by: (member: Member) =>
   return null;
 }
 
-/** [FND-7] Returns a problem if a genesis document breaks a rule that every later epoch must meet. Otherwise null. */
+/** Returns a problem if a genesis document breaks a rule that every later epoch must meet. Otherwise null. */
 export function foundingProblem({ initial }: Genesis): GenesisProblem | null {
   const refusal = illFormed(initial);
   if (refusal === null) return null;

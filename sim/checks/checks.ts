@@ -445,7 +445,7 @@ export class Checks {
         fail('session-order', `sequence ${bundle.sequence} of a session follows ${last} at height ${height}`);
       if (bundle.validUntil < height)
         fail('session-order', `a bundle valid until ${bundle.validUntil} is ordered at ${height}`);
-      // [SES-12] [HTTP-9] A node that has any earlier block from after the expiry has said "never".
+      // [SES-12] A node that has any earlier block from after the expiry has said "never".
       if ((bundle.expiresAt ?? latest) < latest)
         fail('session-order', `a bundle that expired at ${bundle.expiresAt} follows a block of the time ${latest}`);
       const expires = Math.max(last === 0 ? 0 : (session?.expires ?? 0), bundle.validUntil);

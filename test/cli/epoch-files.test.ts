@@ -73,7 +73,7 @@ async function fakeApi(t: Test, answers: { epochs: () => Uint8Array; posted?: ()
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 
-t.test('[KEY-5] operators and joining replicas sign layouts of their own, and nothing else', async (t) => {
+t.test('operators and joining replicas sign layouts of their own, and nothing else', async (t) => {
   const secret = SecretKey.fromSeed(new Uint8Array(32).fill(7));
   const chainId = asHash(new Uint8Array(32).fill(1));
   const digest = asHash(new Uint8Array(32).fill(2));
@@ -153,7 +153,7 @@ t.test('a plan shows the result of a change before anybody signs', async (t) => 
   t.strictSame(ready.parameters, [{ name: 'window', before: 8, after: 4 }]);
   t.strictSame(ready.warnings, []);
   const slow = plan({ changes: [{ change: 'set-parameter', parameter: 'viewTimeoutMs', value: 600_000 }], by: abc });
-  t.match(slow.warnings, [/viewTimeoutMs is 600000, above/], '[FND-7]');
+  t.match(slow.warnings, [/viewTimeoutMs is 600000, above/]);
 });
 
 t.test('a plan shows how fast a newcomer catches up, from two rounds of statuses', async (t) => {
@@ -738,6 +738,6 @@ t.test('a plan is for the last epoch that any HTTP API of the network can prove'
   mkdirSync(`${own}/d`);
   writeFileSync(`${own}/d/epochs`, readFileSync(at('net.epochs')));
   writeFileSync(`${own}/genesis.json`, readFileSync(at('net/genesis.json')));
-  t.match(await planned('--network', own), { plan: present }, "FND-6: a silent replica's own proofs");
+  t.match(await planned('--network', own), { plan: present }, "a silent replica's own proofs");
   t.match(await synod('changes', '--network', own), { code: 0, stdout: /^epoch 2,/m });
 });

@@ -83,7 +83,7 @@ t.test('[FND-2] a party refuses a changed entry, and a document that it has not 
   await t.rejects(run('show', honest, '--party', at('west')), { code: 'party-invalid' });
 });
 
-t.test("[FND-3] a party sees the assembler's choices, and every bit of the chain id", async (t) => {
+t.test("a party sees the assembler's choices, and every bit of the chain id", async (t) => {
   const shown = (file: string) => describeGenesis(load(file), Date.now()).join('\n');
   for (const part of [issuer, /window +4 +\(default: 8\)/, 'tolerates 1 faulty', '3 of 4 operators'])
     t.match(shown(honest), part);
@@ -116,7 +116,7 @@ t.test('[VER-7] the assembler can neither delete nor lower the rules', async (t)
   }
 });
 
-t.test('[FND-7] no network is founded that its operators could never change', async (t) => {
+t.test('no network is founded that its operators could never change', async (t) => {
   const keyless = others.map(({ operatorKey: _, ...member }: typeof own) => member);
   for (const [fields, message] of [
     [{ parameters: { transactionBytesMax: 300 } }, /parameters.transactionBytesMax.*at least 1408/],
@@ -136,7 +136,7 @@ t.test('[FND-7] no network is founded that its operators could never change', as
   await t.rejects(initCommand().parseAsync([at('b'), '--unencrypted', ...small], { from: 'user' }), refusal);
 });
 
-t.test('[FND-7] a party is warned of harmful parameters, and of a shared address', async (t) => {
+t.test('a party is warned of harmful parameters, and of a shared address', async (t) => {
   const genesis = load(honest);
   const warnings = (fields: object) =>
     describeGenesis({ ...genesis, initial: { ...genesis.initial, ...fields } }, Date.now()).filter((line) =>
@@ -234,7 +234,7 @@ const joinAs = (name: string, file: string, ...more: string[]) =>
     ...['--address', 'ws://10.0.0.5:7000', '--unencrypted', ...more],
   );
 
-t.test('[FND-8] a later node gets all its files, or none', async (t) => {
+t.test('a later node gets all its files, or none', async (t) => {
   await t.rejects(joinAs('fifth', honest, '--chain', thiefKey), { code: 'genesis-differs' });
   await t.rejects(joinAs('fifth', honest, '--address', 'host'), { message: /not an address/ });
   for (const setting of ['retainBlocks', 'retainBlocks=few', 'retainBloks=5000', 'key.a=1', '__proto__.a=1'])
@@ -258,7 +258,7 @@ t.test('[REC-7] a member that has joined later is backed up while it holds its s
   t.ok(existsSync(at('backup-sixth/data/sign-state')));
 });
 
-t.test("[FND-8] the config names the socket of the application's unit, except at an auxiliary", async (t) => {
+t.test("the config names the socket of the application's unit, except at an auxiliary", async (t) => {
   const app = { name: 'bank', version: 1, code: thiefKey, settings: '{}' };
   const file = changed(honest, { app, protocol: 'cheap-paxos', members: [own, ...others.slice(0, 2)] });
   for (const name of ['south', 'east']) await joinAs(name, file);

@@ -25,7 +25,7 @@ t.test('a backup without its list of hashes is not restored', async (t) => {
   t.match(await run('restore', 'copy', '--to', 'back'), { stderr: /backup\.json is missing.*\[backup-damaged\]/ });
 });
 
-t.test('[VER-5] a node does not start on an earlier log', async (t) => {
+t.test('a node does not start on an earlier log', async (t) => {
   const log = 'net/node-1/data/log';
   await (await openStore(join(cwd, log))).close();
   writeFileSync(join(cwd, log, 'FORMAT'), `${FORMAT_VERSION - 1}\n`);

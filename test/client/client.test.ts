@@ -335,7 +335,7 @@ t.test('PACE-1: the oldest waiting bundle goes to f+1 others once, so that they 
   await client.close();
 });
 
-t.test('BUD-8: a retry spares the replicas that hold the bundle, and still repairs a silent loss', async (t) => {
+t.test('a retry spares the replicas that hold the bundle, and still repairs a silent loss', async (t) => {
   const { log, replicas, connect } = await cluster(t);
   const client = await connect({ retryMs: 60 });
   await eventually('every replica has heard the client', () => replicas.every(({ heard }) => heard.length > 0));
@@ -357,7 +357,7 @@ t.test('BUD-8: a retry spares the replicas that hold the bundle, and still repai
   t.same(mine(log), ['a']);
 });
 
-t.test('BUD-8: a bundle that the pool reports as dropped is sent again without a retry', async (t) => {
+t.test('a bundle that the pool reports as dropped is sent again without a retry', async (t) => {
   const { replicas, connect } = await cluster(t);
   const client = await connect();
   const primary = replicas[0]!;

@@ -372,7 +372,7 @@ t.test('[MAP-6] a passed limit is a refusal that names it, even if the ledger ca
   t.throws(() => chain.block(), { code: 'limit-passed', details: { limit: 'scanEntries' } }, 'begin stops');
 });
 
-t.test('[VER-5] a state of another format is refused, and its file does not change', async (t) => {
+t.test('a state of another format is refused, and its file does not change', async (t) => {
   const { open, newChain } = opener(t);
   for (const [found, table] of [
     [0, 'position'],

@@ -29,7 +29,7 @@ function byHand() {
   return { names, asked };
 }
 
-t.test('[DNS-1] callers share a lookup, which ends when the last of them has gone', async (t) => {
+t.test('callers share a lookup, which ends when the last of them has gone', async (t) => {
   const { names, asked } = byHand();
   const callers = [new AbortController(), new AbortController()];
   const answers = callers.map(({ signal }) => names.addressesOf('a', signal));
@@ -42,7 +42,7 @@ t.test('[DNS-1] callers share a lookup, which ends when the last of them has gon
   for (const answer of answers) await t.rejects(answer);
 });
 
-t.test('[DNS-1] the last good address serves until a lookup finds another', async (t) => {
+t.test('the last good address serves until a lookup finds another', async (t) => {
   const { names, asked } = byHand();
   const ask = (answer: (lookup: (typeof asked)[number]) => void) => {
     const found = names.addressesOf('a');
@@ -56,7 +56,7 @@ t.test('[DNS-1] the last good address serves until a lookup finds another', asyn
   t.equal(asked.length, 3, 'the slow lookup went on');
 });
 
-t.test('[DNS-1] a member that keeps moving has one address among those that are asked for epochs', async (t) => {
+t.test('a member that keeps moving has one address among those that are asked for epochs', async (t) => {
   const documents = Array.from({ length: 100 }, (_, i) => ({
     members: [{ name: 'mover', address: `dead-${i}` }, ...(i === 0 ? [{ name: 'former', address: 'former' }] : [])],
   }));
@@ -82,7 +82,7 @@ t.test('a request follows no redirect, and closes its connection when its time i
   await closed.promise;
 });
 
-t.test('[DNS-1] dead names delay no other, and hosts, search domains and IPv6 work', async (t) => {
+t.test('dead names delay no other, and hosts, search domains and IPv6 work', async (t) => {
   const dir = testdir(t);
   const files = ['hosts', 'resolv.conf'];
   for (const file of files) writeFileSync(join(dir, file), '');

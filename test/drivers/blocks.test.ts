@@ -7,7 +7,7 @@ import { keepTime } from '../../ledger/index.ts';
 
 const keyOf = (submitter: number) => new Uint8Array(32).fill(submitter);
 
-t.test('DRV-13: a driver that lags ticks once', async (t) => {
+t.test('a driver that lags ticks once', async (t) => {
   const looks = new EventEmitter();
   let height = 0;
   let ticks = 0;

@@ -3,7 +3,7 @@
 import t from 'tap';
 import { preparedOf } from '../../drivers/abci/propose.ts';
 
-t.test('DRV-30: only a rewrite changes what is ordered', async (t) => {
+t.test('only a rewrite changes what is ordered', async (t) => {
   const ordered = async (program: (txs: string[]) => string[]) =>
     String(await preparedOf(Buffer.from('tx'), async (txs) => program(txs.map(String)).map((tx) => Buffer.from(tx))));
   t.equal(await ordered((txs) => txs.map((tx) => `${tx}!`)), 'tx!', 'it rewrites');

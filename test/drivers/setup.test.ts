@@ -29,7 +29,7 @@ t.test("the driver's options end where the program begins", async (t) => {
   t.throws(() => readOptions(['--rpc', '8545'], 1), /--rpc 8545 is no address/);
 });
 
-t.test('DRV-1: a genesis file must have its hash, and a wrong switch brings no earlier settings back', async (t) => {
+t.test('a genesis file must have its hash, and a wrong switch brings no earlier settings back', async (t) => {
   const text = JSON.stringify({ chain_id: 'large', alloc: { ['CD'.repeat(20)]: { balance: '0x2' } } });
   const file = join(testdir(t, { 'genesis.json': text }), 'genesis.json');
   const genesisSha256 = sha256(text).toString('hex');
@@ -58,7 +58,7 @@ t.test('wrong settings are named by their field', async (t) => {
   t.throws(() => abciGenesis('{"initial_height":"100"}', undefined), /initial_height/);
 });
 
-t.test('DRV-3: only a tested geth starts, and no flag opens another namespace', async (t) => {
+t.test('only a tested geth starts, and no flag opens another namespace', async (t) => {
   const geth = join(testdir(t), 'geth');
   const check = (version: string, ...args: string[]) => {
     writeFileSync(geth, `#!/bin/sh\necho Geth; echo Version: ${version}\n`);
@@ -89,7 +89,7 @@ t.test('a command says what is missing before it writes anything', async (t) => 
       ['app', 'serve', 'abci', '--state', 'net', '--socket', 's', '--', 'nothing', '{socket}'],
       /nothing is not installed/,
     ],
-    [['init', 'net', ...hosts, '--app-settings', 'evm.json'], /needs a closed chain/], // DRV-11
+    [['init', 'net', ...hosts, '--app-settings', 'evm.json'], /needs a closed chain/],
     [['init', 'net', ...hosts, ...issuer], /settings.chainId/],
   ];
   for (const [args, stderr] of refusals) t.match(await run(...args), { code: 2, stderr }, args.join(' '));

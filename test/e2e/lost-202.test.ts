@@ -11,7 +11,7 @@ import { testdir } from '../support/testdir.ts';
 
 t.setTimeout(0);
 
-t.test('[HTTP-9] [HTTP-10] every 202 gets a final answer, the same at each node, on a quiet chain', async (t) => {
+t.test('every 202 gets a final answer, the same at each node, on a quiet chain', async (t) => {
   const net = new EpochNet(t, testdir(t));
   await net.ok('init', 'net', '--unencrypted');
   const names = [0, 1, 2, 3].map((id) => `node-${id}`);

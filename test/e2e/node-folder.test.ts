@@ -10,63 +10,60 @@ import { testdir } from '../support/testdir.ts';
 
 t.setTimeout(0);
 
-t.test(
-  "[FND-6] [AUTH-12] [AUTH-13] the main commands work in a node's folder, without the folders of the others",
-  async (t) => {
-    const root = testdir(t);
-    const issuer = join(root, 'issuer.key');
-    await synod(['keys', 'generate', issuer, '--unencrypted']);
-    await synod(['init', 'net', '--unencrypted', '--issuer', issuer, '--param', 'viewTimeoutMs=10000'], { cwd: root });
-    const nodes = [0, 1, 2, 3].map((id) => {
-      renameSync(join(root, `net/node-${id}`), join(root, `host-${id}`));
-      return new Program(['start'], { cwd: join(root, `host-${id}`) });
-    });
-    const stop = () => Promise.all(nodes.map(({ child, ended }) => child.kill() && ended));
-    t.teardown(stop);
-    const cwd = join(root, 'host-0');
-    renameSync(join(root, 'net/client.key'), join(cwd, 'client.key'));
-    const run = (...args: string[]) => synod(args, { cwd });
-    const ok = async (stdout: RegExp, ...args: string[]) =>
-      t.match(await run(...args), { code: 0, stdout }, args.join(' '));
-    const until = async (...args: string[]) => {
-      for (let tries = 0; tries < 30 && (await run(...args)).code !== 0; tries++) await sleep(500);
-    };
+t.test("[AUTH-12] the main commands work in a node's folder, without the folders of the others", async (t) => {
+  const root = testdir(t);
+  const issuer = join(root, 'issuer.key');
+  await synod(['keys', 'generate', issuer, '--unencrypted']);
+  await synod(['init', 'net', '--unencrypted', '--issuer', issuer, '--param', 'viewTimeoutMs=10000'], { cwd: root });
+  const nodes = [0, 1, 2, 3].map((id) => {
+    renameSync(join(root, `net/node-${id}`), join(root, `host-${id}`));
+    return new Program(['start'], { cwd: join(root, `host-${id}`) });
+  });
+  const stop = () => Promise.all(nodes.map(({ child, ended }) => child.kill() && ended));
+  t.teardown(stop);
+  const cwd = join(root, 'host-0');
+  renameSync(join(root, 'net/client.key'), join(cwd, 'client.key'));
+  const run = (...args: string[]) => synod(args, { cwd });
+  const ok = async (stdout: RegExp, ...args: string[]) =>
+    t.match(await run(...args), { code: 0, stdout }, args.join(' '));
+  const until = async (...args: string[]) => {
+    for (let tries = 0; tries < 30 && (await run(...args)).code !== 0; tries++) await sleep(500);
+  };
 
-    await until('probe', '--ready');
-    await ok(/^$/, 'probe', '--ready');
-    await until('why');
-    await ok(/^healthy: 4 of 4 vote(?!.*computed this health status)/s, 'why');
-    await ok(/^decided at height/, 'grant', 'add', 'client.key', '--key', issuer, '--name', 'node-1-shop');
-    await ok(/^height \d+ {2}index 0/, 'submit', 'hello', '--receipt', 'hello.receipt');
-    await ok(/^proved: this transaction of 5 bytes/, 'verify', 'hello.receipt', '--network', '.');
-    await ok(/ {2}0 {2}hello\n/, 'follow', '--from', 'oldest', '--to', '2');
-    await ok(/^node-0 +0 +node-0 .*\nnode-1 .*\nnode-2 .*\nnode-3 /m, 'status');
-    await ok(/decided/, 'explain', '1');
-    await ok(/the chain is closed.* node-1-shop /s, 'grant', 'list');
-    await ok(/^no changes/, 'changes');
-    await ok(/^no evidence against anybody, says node-0/, 'evidence');
-    t.match((await run('param', 'set', 'window=5', '--plan')).stdout, /window: \d+ now, 5 then/);
-    t.match((await run('doctor')).stdout, /^ports +ok +the replica runs.*\npeers +ok +3 of 3 answer/m);
-    await ok(/blocks 1 to/, 'export', '--out', 'net.chain');
-    await ok(/nothing is proved against anybody/, 'audit', 'net.chain', '--network', '.');
-    await ok(/node-0, without its log/, 'backup', '--out', join(root, 'backup'));
-    const { stdout: plan } = await run('member', 'rotate', 'node-1', '--key', issuer, '--plan');
-    t.match(plan, /node-1 keeps:.*its operator key.*the grant node-1-shop \(`synod grant revoke/s, 'GRANT-12');
+  await until('probe', '--ready');
+  await ok(/^$/, 'probe', '--ready');
+  await until('why');
+  await ok(/^healthy: 4 of 4 vote(?!.*computed this health status)/s, 'why');
+  await ok(/^decided at height/, 'grant', 'add', 'client.key', '--key', issuer, '--name', 'node-1-shop');
+  await ok(/^height \d+ {2}index 0/, 'submit', 'hello', '--receipt', 'hello.receipt');
+  await ok(/^proved: this transaction of 5 bytes/, 'verify', 'hello.receipt', '--network', '.');
+  await ok(/ {2}0 {2}hello\n/, 'follow', '--from', 'oldest', '--to', '2');
+  await ok(/^node-0 +0 +node-0 .*\nnode-1 .*\nnode-2 .*\nnode-3 /m, 'status');
+  await ok(/decided/, 'explain', '1');
+  await ok(/the chain is closed.* node-1-shop /s, 'grant', 'list');
+  await ok(/^no changes/, 'changes');
+  await ok(/^no evidence against anybody, says node-0/, 'evidence');
+  t.match((await run('param', 'set', 'window=5', '--plan')).stdout, /window: \d+ now, 5 then/);
+  t.match((await run('doctor')).stdout, /^ports +ok +the replica runs.*\npeers +ok +3 of 3 answer/m);
+  await ok(/blocks 1 to/, 'export', '--out', 'net.chain');
+  await ok(/nothing is proved against anybody/, 'audit', 'net.chain', '--network', '.');
+  await ok(/node-0, without its log/, 'backup', '--out', join(root, 'backup'));
+  const { stdout: plan } = await run('member', 'rotate', 'node-1', '--key', issuer, '--plan');
+  t.match(plan, /node-1 keeps:.*its operator key.*the grant node-1-shop \(`synod grant revoke/s);
 
-    // As on an installed host, the commands cannot open the replica key.
-    nodes[0]!.child.kill();
-    await nodes[0]!.ended;
-    const key = readFileSync(join(cwd, 'replica.key'));
-    writeFileSync(join(cwd, 'replica.key'), '');
-    const othersAnswer = /^node-1 +\d+ .*\nnode-2 +\d+ .*\nnode-3 +\d+ /m;
-    t.match((await run('status')).stdout, othersAnswer, 'while the own node is down');
-    writeFileSync(join(cwd, 'replica.key'), key);
-    rmSync(join(cwd, 'data/reader.json'));
-    t.match((await run('status')).stdout, othersAnswer, 'without the file, the replica key signs a pass');
-    await stop();
-    await ok(/blocks 1 to/, 'export', '--offline', '--out', 'own.chain');
-    await ok(/^no evidence against anybody, says node-0/, 'evidence', '--offline');
-    await ok(/\nidentical\n$/, 'replay', '--quiet');
-    await ok(/nothing to repair; next: synod start\n$/, 'repair');
-  },
-);
+  // As on an installed host, the commands cannot open the replica key.
+  nodes[0]!.child.kill();
+  await nodes[0]!.ended;
+  const key = readFileSync(join(cwd, 'replica.key'));
+  writeFileSync(join(cwd, 'replica.key'), '');
+  const othersAnswer = /^node-1 +\d+ .*\nnode-2 +\d+ .*\nnode-3 +\d+ /m;
+  t.match((await run('status')).stdout, othersAnswer, 'while the own node is down');
+  writeFileSync(join(cwd, 'replica.key'), key);
+  rmSync(join(cwd, 'data/reader.json'));
+  t.match((await run('status')).stdout, othersAnswer, 'without the file, the replica key signs a pass');
+  await stop();
+  await ok(/blocks 1 to/, 'export', '--offline', '--out', 'own.chain');
+  await ok(/^no evidence against anybody, says node-0/, 'evidence', '--offline');
+  await ok(/\nidentical\n$/, 'replay', '--quiet');
+  await ok(/nothing to repair; next: synod start\n$/, 'repair');
+});

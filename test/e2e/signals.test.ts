@@ -103,7 +103,7 @@ t.test('[KEY-6] a debugger is closed even if pending signals reopen it at once',
   t.equal(output, 'closed\n');
 });
 
-t.test('[KEY-7] a signal does not end the process while its listener is replaced', async (t) => {
+t.test('a signal does not end the process while its listener is replaced', async (t) => {
   const output = withDebugger(`
     process.on('removeListener', (name) => String(name).startsWith('SIG') && process.kill(process.pid, name));
     takeSignals({ hold: true });
@@ -187,7 +187,7 @@ t.test('[KEY-6] no child can open a debugger, even before its first line', async
   t.strictSame([...found].sort(), ['app/child undefined', 'main undefined', 'sim/worker undefined']);
 });
 
-t.test('[KEY-7] no signal ends a replica without a line in its log', async (t) => {
+t.test('no signal ends a replica without a line in its log', async (t) => {
   const replica = start(t, 0);
   // A supervisor that reloads too early.
   await until('it listens to SIGHUP', () => catches(replica, 'SIGHUP'));
@@ -207,7 +207,7 @@ t.test('[KEY-7] no signal ends a replica without a line in its log', async (t) =
   t.match(await observer.ended, { code: 0, stdout: /"reason":"SIGABRT"/ });
 });
 
-t.test('[KEY-7] a network of `synod dev` shuts down cleanly when its terminal closes', async (t) => {
+t.test('a network of `synod dev` shuts down cleanly when its terminal closes', async (t) => {
   const network = new Program(['dev']);
   t.teardown(() => network.child.kill('SIGKILL'));
   await until('all have started', () => network.stdout.match(/ info {2}started /g)?.length === 4);
@@ -218,7 +218,7 @@ t.test('[KEY-7] a network of `synod dev` shuts down cleanly when its terminal cl
   t.equal(stdout.match(/ info {2}stopped /g)?.length, 4);
 });
 
-t.test('[KEY-7] a replica outlives those who read its log, and its terminal', async (t) => {
+t.test('a replica outlives those who read its log, and its terminal', async (t) => {
   const replica = start(t, 0);
   await until('started', () => hasStarted(replica));
   replica.child.stdout?.destroy();
@@ -265,7 +265,7 @@ t.test('A40 nobody reads the log: the buffer is bounded, and the last lines do n
   t.equal(readSync(file, read) % 4096, 0, 'the pipe is full, and the process goes on');
 });
 
-t.test('[KEY-8] an unusable next key fails at startup, not at the epoch change', async (t) => {
+t.test('an unusable next key fails at startup, not at the epoch change', async (t) => {
   const run = async (...args: string[]) => t.equal((await synod(args, { cwd: dir })).code, 0, args.join(' '));
   await run('keys', 'generate', 'net/node-3/bare.key', '--unencrypted');
   writeFileSync(config(3), JSON.stringify({ ...JSON.parse(readFileSync(config(3), 'utf8')), nextKey: 'bare.key' }));

@@ -31,7 +31,7 @@ import {
 // Real syncs and real processes: on a busy machine they take several times as long as on an idle one.
 t.setTimeout(0);
 
-t.test('KEY-1: a secret key signs as RFC 8032 specifies, and exposes only its public half', async (t) => {
+t.test('a secret key signs as RFC 8032 specifies, and exposes only its public half', async (t) => {
   t.equal(toHex(secret.publicKey), 'd75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a');
   t.throws(() => SecretKey.fromSeed(new Uint8Array(31)), { code: 'key-seed-invalid' });
   t.notOk(equalBytes(SecretKey.generate().publicKey, SecretKey.generate().publicKey));
@@ -49,7 +49,7 @@ t.test('KEY-1: a secret key signs as RFC 8032 specifies, and exposes only its pu
   await guard.close();
 });
 
-t.test('KEY-2: a key file is private, durable, and never overwritten', async (t) => {
+t.test('a key file is private, durable, and never overwritten', async (t) => {
   const path = newPath();
   await saveKey({ path, secret, protection: 'none' });
   t.equal((await stat(path)).mode & 0o777, 0o600);
@@ -68,7 +68,7 @@ t.test('KEY-2: a key file is private, durable, and never overwritten', async (t)
   );
 });
 
-t.test('KEY-2: without hard links a file is still never overwritten', async (t) => {
+t.test('without hard links a file is still never overwritten', async (t) => {
   for (const code of ['EPERM', 'ENOTSUP']) {
     const noLinks = () => Promise.reject(Object.assign(new Error('no links here'), { code }));
     const first = newPath();
@@ -82,7 +82,7 @@ t.test('KEY-2: without hard links a file is still never overwritten', async (t) 
   }
 });
 
-t.test('KEY-2: an encrypted file holds no plain secret and opens with its passphrase alone', async (t) => {
+t.test('an encrypted file holds no plain secret and opens with its passphrase alone', async (t) => {
   const path = newPath();
   const ask = (passphrase: string) => ({ from: 'ask', ask: async () => passphrase }) as const;
   const cost = { n: 2 ** 15, r: 8, p: 1 };
@@ -117,7 +117,7 @@ t.test('KEY-2: an encrypted file holds no plain secret and opens with its passph
   await t.rejects(loadKey({ path: moved, passphrase: ask('correct horse') }), { code: 'key-file-invalid' });
 });
 
-t.test('KEY-3: a file that others can read, or whose halves differ, is refused without quoting it', async (t) => {
+t.test('a file that others can read, or whose halves differ, is refused without quoting it', async (t) => {
   const path = newPath();
   await t.rejects(loadKey({ path }), { code: 'key-file-missing' });
   await saveKey({ path, secret, protection: 'none' });
@@ -164,7 +164,7 @@ t.test('KEY-3: a file that others can read, or whose halves differ, is refused w
   await t.rejects(loadKey({ path: folder }), { code: 'key-file-invalid' });
 });
 
-t.test('KEY-1: a seed is not left in the heap once a key was loaded and used', async (t) => {
+t.test('a seed is not left in the heap once a key was loaded and used', async (t) => {
   // Uses a separate process, which gets the seed only from the key file.
   const path = newPath();
   const file = newPath();

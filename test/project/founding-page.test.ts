@@ -5,7 +5,7 @@ import { FoundingCommands, foundingPage } from '../support/hosts/founding-page.t
 
 const steps = foundingPage.slice(0, foundingPage.indexOf('\n## Afterwards'));
 
-t.test('[FND-9] a party types at most ten commands, even if it is also the issuer and the assembler', async (t) => {
+t.test('a party types at most ten commands, even if it is also the issuer and the assembler', async (t) => {
   const commands = new FoundingCommands().left;
   t.match(commands[0], /install\.sh$/, 'the count begins at the release folder');
   t.ok(commands.length <= 10, `${commands.length} commands`);
@@ -15,7 +15,7 @@ t.test('[FND-9] a party types at most ten commands, even if it is also the issue
   t.notMatch(steps, /\bedit|config\.json/i, 'no sentence asks for an edit');
 });
 
-t.test('[FND-9] a party meets four kinds of key, and no token', async (t) => {
+t.test('a party meets four kinds of key, and no token', async (t) => {
   t.strictSame([...new Set(steps.match(/\w+(?=\.key\b)/g))].sort(), ['client', 'issuer', 'operator', 'replica']);
   t.notMatch(steps, /token/i);
 });

@@ -74,7 +74,7 @@ function budgetWorld(named?: Uint8Array, more: Partial<BudgetOptions> = {}) {
   return { clock, budget, percents, stays };
 }
 
-t.test('BUD-1, BUD-2: addresses share a part of a busy event loop evenly', async (t) => {
+t.test('BUD-2: addresses share a part of a busy event loop evenly', async (t) => {
   t.ok(Object.values(prices).every((micros) => micros > 0 && Number.isFinite(micros)));
   const { clock, percents, stays } = budgetWorld();
   t.same(percents([stays('a')]), [60]);
@@ -96,7 +96,7 @@ t.test('BUD-3: new keys earn no time', async (t) => {
   t.equal(percents([stays('b'), ...crowd])[0], 30, 'many old keys are one address');
 });
 
-t.test('GRANT-10: strangers together get one share of a closed chain', async (t) => {
+t.test('strangers together get one share of a closed chain', async (t) => {
   const granted = randomBytes(32);
   const percentAgainst = (addresses: number, isClosed: boolean) => {
     const shareOf = (key: Uint8Array) => (key === granted ? 9 : undefined);
@@ -106,7 +106,7 @@ t.test('GRANT-10: strangers together get one share of a closed chain', async (t)
   t.same([percentAgainst(1, true), percentAgainst(51, true), percentAgainst(51, false)], [54, 54, 9]);
 });
 
-t.test('BUD-4: expensive jobs of an account run one by one, and wait until its debt is paid', async (t) => {
+t.test('expensive jobs of an account run one by one, and wait until its debt is paid', async (t) => {
   const { clock, stays } = budgetWorld();
   const keepsAlive = setInterval(nothing, 1_000);
   t.teardown(() => clearInterval(keepsAlive));
@@ -134,7 +134,7 @@ t.test('BUD-4: expensive jobs of an account run one by one, and wait until its d
   t.ok(order.indexOf('votes') < order.lastIndexOf('long step') && order.includes('votes'));
 });
 
-t.test('BUD-5: addresses that take all they can leave room in the pool', async (t) => {
+t.test('addresses that take all they can leave room in the pool', async (t) => {
   const shares = new PoolShares(1_000);
   const takes = (address: string) => {
     let held = 0;
@@ -172,7 +172,7 @@ t.test('NET-4: a newcomer displaces the idlest stranger of the fullest address',
   t.ok(await squatters[0]!.ended, 'on real sockets');
 });
 
-t.test('NET-5: connection slots follow the limit of open files', async (t) => {
+t.test('connection slots follow the limit of open files', async (t) => {
   const config = {
     limits: {
       clientsMax: 4096,
@@ -222,7 +222,7 @@ t.test('NET-3: a key hint counts once, at the member that it is for', async (t) 
   t.equal(Array.from({ length: 30 }, () => heard(keyHintFor(here.key, caller), 1_000)).filter(Boolean).length, 16);
 });
 
-t.test('NET-3, NET-6: a known key gets in while strangers at its address have spent the budget', async (t) => {
+t.test('NET-3: a known key gets in while strangers at its address have spent the budget', async (t) => {
   const known = keyOf('known');
   const { budget } = budgetWorld(known.publicKey);
   for (const purpose of ['handshakes', 'strangers'] as const) budget.ofAddress('127.0.0.1', purpose).charge(1e9);

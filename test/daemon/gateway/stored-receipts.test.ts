@@ -10,7 +10,7 @@ import { text, wire } from '../../support/wire/fixtures.ts';
 
 t.setTimeout(0);
 
-t.test('BUD-4: a large stored block is hashed once, in short turns, and checked against its header', async (t) => {
+t.test('a large stored block is hashed once, in short turns, and checked against its header', async (t) => {
   const replica = await FakeReplica.open();
   const { log } = replica;
   t.teardown(() => log.close());

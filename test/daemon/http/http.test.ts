@@ -335,7 +335,7 @@ t.test('HTTP: an expired bundle is refused only if every block that could contai
   t.strictSame(textsOf(replica.submitted), ['never', 'late', 'ahead', 'away'], 'each was sent once');
 });
 
-t.test('[HTTP-8] [HTTP-9] the location of a 202 says "never" only after a search of the whole lifetime', async (t) => {
+t.test('the location of a 202 says "never" only after a search of the whole lifetime', async (t) => {
   const { replica, url } = await world(t);
   const { body } = await post(`${url}/v1/transactions?wait=accepted`, hex('lost'));
   const [bundle] = replica.submitted;
@@ -609,7 +609,7 @@ t.test('HTTP: hostile bodies get a code, and nothing is submitted (A26)', async 
   t.strictSame(errors, []);
 });
 
-t.test('[HTTP-1] [HTTP-2] HTTP: a page of another site is refused, under any host name (A41)', async (t) => {
+t.test('HTTP: a page of another site is refused, under any host name (A41)', async (t) => {
   const { http, replica } = await world(t, { listen: { names: ['node-0', 'synod.example'] } });
   const say = async (headers: string, method = 'GET /v1/status') => {
     const answer = await rawHttp(http.port, `${method} HTTP/1.1\r\n${headers}connection: close\r\n\r\n`);
@@ -646,7 +646,7 @@ t.test('[HTTP-1] [HTTP-2] HTTP: a page of another site is refused, under any hos
   t.equal((await fetch(`http://${own}/v1/status`, { signal: AbortSignal.timeout(deadlineMs) })).status, 200);
 });
 
-t.test('[HTTP-3] HTTP: probes find room when every connection is taken, idle ones make room', async (t) => {
+t.test('HTTP: probes find room when every connection is taken, idle ones make room', async (t) => {
   const { http, replica } = await world(t, { http: { connectionsMax: 4, probeConnectionsMax: 2 } });
   const ended: Promise<string>[] = [];
   const idle = (count: number) => {
@@ -746,7 +746,7 @@ function postFrom(host: string, port: number, body: string | Uint8Array, query =
   );
 }
 
-t.test('BUD-6 HTTP: submissions are charged, and only an address in debt waits', twoAddresses, async (t) => {
+t.test('HTTP: submissions are charged, and only an address in debt waits', twoAddresses, async (t) => {
   let now = 0;
   const { http, gateway, replica } = await world(t, { now: () => now });
   const charges = t.capture(Account.prototype, 'charge', Account.prototype.charge);
@@ -772,7 +772,7 @@ t.test('BUD-6 HTTP: submissions are charged, and only an address in debt waits',
   t.same(await Promise.all(held), [202, 400]);
 });
 
-t.test('BUD-7 HTTP: a flooding address leaves room for another', twoAddresses, async (t) => {
+t.test('HTTP: a flooding address leaves room for another', twoAddresses, async (t) => {
   for (const [room, limits, count, bytes] of [
     ['requests', { requestsMax: 16 }, 17, 1],
     ['queue', { queuedBytesMax: 1 << 20 }, 20, 128 << 10],
@@ -804,46 +804,40 @@ t.test('HTTP: unread answers are bounded', async (t) => {
 
 const getting = (...paths: string[]) => paths.map((path) => `GET ${path} HTTP/1.1\r\nhost: localhost\r\n\r\n`).join('');
 
-t.test(
-  '[HTTP-4] [HTTP-5] HTTP: a pipelined public answer holds only public memory, until its connection closes',
-  async (t) => {
-    const answersBytesMax = Buffer.byteLength(openapiText());
-    const { url, http, metrics } = await world(t, { http: { answersBytesMax } });
-    const statusOf = async (path: string) => (await ask(url + path)).status;
-    const socket = connect(http.port, '127.0.0.1').resume();
-    // The first answer never ends, so the second is never sent.
-    socket.write(getting('/v1/events', '/v1/openapi.json'));
-    await eventually('the second request is handled', async () =>
-      (await metrics.scrape()).includes('route="/v1/openapi.json"'),
-    );
-    t.same([await statusOf('/v1/genesis'), await statusOf('/v1/status')], [503, 200]);
-    t.not(codeOf(await ask(`${url}/healthz`)), 'busy');
-    await once(socket.end(), 'close');
-    await turn();
-    t.equal(await statusOf('/v1/genesis'), 200);
-  },
-);
+t.test('HTTP: a pipelined public answer holds only public memory, until its connection closes', async (t) => {
+  const answersBytesMax = Buffer.byteLength(openapiText());
+  const { url, http, metrics } = await world(t, { http: { answersBytesMax } });
+  const statusOf = async (path: string) => (await ask(url + path)).status;
+  const socket = connect(http.port, '127.0.0.1').resume();
+  // The first answer never ends, so the second is never sent.
+  socket.write(getting('/v1/events', '/v1/openapi.json'));
+  await eventually('the second request is handled', async () =>
+    (await metrics.scrape()).includes('route="/v1/openapi.json"'),
+  );
+  t.same([await statusOf('/v1/genesis'), await statusOf('/v1/status')], [503, 200]);
+  t.not(codeOf(await ask(`${url}/healthz`)), 'busy');
+  await once(socket.end(), 'close');
+  await turn();
+  t.equal(await statusOf('/v1/genesis'), 200);
+});
 
-t.test(
-  '[HTTP-4] [HTTP-5] HTTP: scrapes are bounded for each connection, and wait only for their own debt',
-  async (t) => {
-    let now = 0;
-    const { url, http, gateway, metrics } = await world(t, { http: { pipelinedMax: 2 }, now: () => now });
-    const scrapes = t.capture(metrics, 'scrape', async () => '{}');
-    await rawHttp(http.port, getting('/metrics').repeat(100));
-    t.equal(scrapes().length, 2);
-    gateway.budget.ofAddress(flooder, 'http').charge(1e6);
-    t.equal((await ask(`${url}/metrics`)).status, 200);
-    const account = gateway.budget.ofAddress(flooder, 'metrics');
-    account.charge(1e6);
-    const held = ask(`${url}/metrics`);
-    await eventually('the scrape waits', () => account.waiting === 1);
-    now += 1e6;
-    t.equal((await held).status, 200);
-  },
-);
+t.test('HTTP: scrapes are bounded for each connection, and wait only for their own debt', async (t) => {
+  let now = 0;
+  const { url, http, gateway, metrics } = await world(t, { http: { pipelinedMax: 2 }, now: () => now });
+  const scrapes = t.capture(metrics, 'scrape', async () => '{}');
+  await rawHttp(http.port, getting('/metrics').repeat(100));
+  t.equal(scrapes().length, 2);
+  gateway.budget.ofAddress(flooder, 'http').charge(1e6);
+  t.equal((await ask(`${url}/metrics`)).status, 200);
+  const account = gateway.budget.ofAddress(flooder, 'metrics');
+  account.charge(1e6);
+  const held = ask(`${url}/metrics`);
+  await eventually('the scrape waits', () => account.waiting === 1);
+  now += 1e6;
+  t.equal((await held).status, 200);
+});
 
-t.test('[AUTH-4] HTTP: a flood of idempotency keys displaces only those of its own token', async (t) => {
+t.test('HTTP: a flood of idempotency keys displaces only those of its own token', async (t) => {
   const keys = new IdempotencyKeys();
   const jobOf = (end: Job['committed']): Job => ({
     transactions: [],
@@ -872,7 +866,7 @@ t.test('[AUTH-4] HTTP: a flood of idempotency keys displaces only those of its o
   t.equal(keys.find('flood', 'waits', digest), waiting, 'the key of a waiting request stays');
 });
 
-t.test('HTTP-4: pipelined requests are bounded for all connections together', async (t) => {
+t.test('pipelined requests are bounded for all connections together', async (t) => {
   const { http, metrics } = await world(t, { http: { pipelinedTotalMax: 3 } });
   const last = 'GET /healthz HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n';
   const answersTo = async (count: number) =>
@@ -900,7 +894,7 @@ t.test('HTTP: 600 users behind one address wait at the same time, and none is re
   clearInterval(timer);
 });
 
-t.test('[HTTP-6] HTTP: a burst of connections is accepted in few turns, and the port closes', async (t) => {
+t.test('HTTP: a burst of connections is accepted in few turns, and the port closes', async (t) => {
   const { http, url, errors } = await world(t);
   const { port } = http;
   const listens = t.capture(Server.prototype, 'listen', Server.prototype.listen).calls;
@@ -922,7 +916,7 @@ t.test('[HTTP-6] HTTP: a burst of connections is accepted in few turns, and the 
   t.same(errors, []);
 });
 
-t.test('[HTTP-7] HTTP: the answers of one block are written over several turns', async (t) => {
+t.test('HTTP: the answers of one block are written over several turns', async (t) => {
   const { http, replica } = await world(t, { http: { answersPerTurnMax: 3 } });
   const users = Array.from({ length: 7 }, () => postFrom(flooder, http.port, hex('x'), 'receipts=none'));
   await eventually('all seven transactions are submitted', () => textsOf(replica.submitted).length === 7);

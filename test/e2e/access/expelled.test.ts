@@ -188,7 +188,7 @@ t.test('AUTH-12: a pass lets one key read one chain, and nothing more', async (t
   await client.close();
 });
 
-t.test("AUTH-13: a node's own token reads at that node alone, and cannot write", async (t) => {
+t.test("a node's own token reads at that node alone, and cannot write", async (t) => {
   const headers = {
     authorization: `Bearer ${ownToken(readNode(at(gone.name)))}`,
     'content-type': 'application/octet-stream',

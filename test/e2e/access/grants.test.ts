@@ -15,7 +15,7 @@ import { testdir } from '../../support/testdir.ts';
 
 t.setTimeout(0);
 
-t.test('GRANT-1 GRANT-6 GRANT-9: grant, revoke offline, end a quarantine, and open the chain', async (t) => {
+t.test('GRANT-1 GRANT-6: grant, revoke offline, end a quarantine, and open the chain', async (t) => {
   const cwd = testdir(t);
   const issuer = SecretKey.generate();
   await writeKeyFile(join(cwd, 'issuer.key'), issuer, null);

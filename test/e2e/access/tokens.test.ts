@@ -120,7 +120,7 @@ t.test('[AUTH-1] every route wants the role that openapi.json names', async (t) 
   t.equal((await fetch(`${base}/v1/blocks/1`, { method: 'HEAD' })).status, 401);
 });
 
-t.test('[AUTH-2] a role has its own port, or is off', async (t) => {
+t.test('a role has its own port, or is off', async (t) => {
   const { url, token } = urls[1]!;
   t.equal(await codeOf(`http://127.0.0.1:${metricsPort}/metrics`), 'ok');
   for (const path of ['', 'v1/genesis', 'v1/status', 'healthz'])
@@ -193,7 +193,7 @@ t.test('[AUTH-5] a stranger gets only heads and epoch proofs from the client API
   await t.rejects(stranger.submit(Buffer.from('x')), { code: 'not-granted' });
 });
 
-t.test('[AUTH-7] a stream needs a grant, and ends with it', async (t) => {
+t.test('a stream needs a grant, and ends with it', async (t) => {
   await t.rejects(stranger.follow({ from: 1 }).next(), { code: 'read-refused' });
   const { height } = await grant(stranger.publicKey);
   const stream = stranger.follow({ from: height });
@@ -202,7 +202,7 @@ t.test('[AUTH-7] a stream needs a grant, and ends with it', async (t) => {
   await t.rejects(stream.next(), { code: 'read-refused' });
 });
 
-t.test('[AUTH-3] [AUTH-4] a token submits under its printed key until it is revoked', async (t) => {
+t.test('[AUTH-3] a token submits under its printed key until it is revoked', async (t) => {
   const shop = JSON.parse((await command('create', 'shop', '--role', 'submit,read', '--json')).stdout);
   t.notMatch(readFileSync(at('node-0', 'data/tokens/shop'), 'utf8'), shop.token.slice(-64));
   t.match((await command('list')).stdout, new RegExp(`shop +read,submit .* ${shop.clientKey}`));
@@ -217,7 +217,7 @@ t.test('[AUTH-3] [AUTH-4] a token submits under its printed key until it is revo
   t.equal(await codeOf(`${base}/v1/status`, shop.token), 'token-unknown');
 });
 
-t.test('[AUTH-8] commands, certifiedQuery and the page give each node its own token', async (t) => {
+t.test('commands, certifiedQuery and the page give each node its own token', async (t) => {
   t.match((await net.synod('why', '--replica', base)).stdout, /SYNOD_TOKEN_FILE/);
   writeFileSync(
     at('tokens'),
@@ -257,7 +257,7 @@ t.test('[AUTH-8] commands, certifiedQuery and the page give each node its own to
   }
 });
 
-t.test('[AUTH-6] applications, observers, the console and a member that is behind still read', async (t) => {
+t.test('applications, observers, the console and a member that is behind still read', async (t) => {
   const keys = [await keyAt('node-3', 'replica.key'), SecretKey.generate()].map((secret) => ({ path: '', secret }));
   const peers = new Peers(
     orComplain(loadConfig(at('node-3', 'config.json'))),

@@ -58,11 +58,7 @@ async function underKills(
   const verdicts = (await resultsOf(net, receipt)).map((each) => each === 'applied');
   t.same(verdicts, [false, true, false, false], 'DRV-9: only the malformed transactions fail');
   t.same(await resultsOf(net, await liar.submitBundle([good])), [{ refused: 'repeated' }], 'DRV-31');
-  t.match(
-    await find(rpc('node-1'), good),
-    { height: String(height), tx_result: { code: 0 } },
-    'DRV-10: the first stands',
-  );
+  t.match(await find(rpc('node-1'), good), { height: String(height), tx_result: { code: 0 } }, 'the first stands');
 
   const executed = new Map([[good, String(height)]]);
   let isOver = false;
@@ -120,7 +116,7 @@ async function keysAndValues(t: Test, command: string[], more?: Story): Promise<
 /** kvstore panics in Commit at a colon, which only PrepareProposal removes. */
 async function colons(t: Test, net: LedgerNet): Promise<void> {
   const { hash, height } = await broadcast(net.rpc('node-1'), 'a:b');
-  t.equal(hash, hashOf(Buffer.from('a=b')), 'DRV-30: the user gets the hash of the rewritten bytes');
+  t.equal(hash, hashOf(Buffer.from('a=b')), 'the user gets the hash of the rewritten bytes');
   await net.get('node-2', `results/${height}`);
   t.match(await find(net.rpc('node-2'), Buffer.from('a=b')), { height });
   await t.rejects(broadcast(net.rpc('node-2'), 'a:b', 'sync'), /Internal error tx already exists in cache$/);

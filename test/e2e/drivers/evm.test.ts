@@ -203,7 +203,7 @@ async function theSwitch(t: Test, net: EvmNet): Promise<void> {
       stderr.test((await net.synod(...args)).stderr),
     );
   }
-  t.notOk(existsSync(net.path('wrong.json')), 'DRV-22: nothing wrong is written');
+  t.notOk(existsSync(net.path('wrong.json')), 'nothing wrong is written');
   writeFileSync(net.path('settings.json'), JSON.stringify(next));
   await net.decide('app', 'switch', '2', '--settings', 'settings.json');
   t.match((await net.synod('doctor', 'net/node-1')).stdout, /^worst-block +\w+ +the worst block takes [\d.]+ s/m);
@@ -233,7 +233,7 @@ async function behindABalancer(t: Test, net: EvmNet): Promise<void> {
   await net.crash('node-5');
   await callRpc(url, 'eth_sendRawTransaction', [gap]);
   for (const raw of [...raws, gap, ...later]) await net.hasReceipt('node-4', raw);
-  t.pass('DRV-12, DRV-19: every hash has its receipt, and nothing was sent twice');
+  t.pass('DRV-12: every hash has its receipt, and nothing was sent twice');
 }
 
 t.test('an EVM network in production', needs('geth'), async (t) => {
@@ -282,7 +282,7 @@ t.test('an EVM network in production', needs('geth'), async (t) => {
   );
 
   const { stdout } = await net.ok('backup', 'net/node-1', '--out', 'new', '--check');
-  t.match(stdout, /'s certified state.* would restore/, 'DRV-7');
+  t.match(stdout, /'s certified state.* would restore/);
   await net.crash('node-2');
   for (const folder of ['net/node-2', 'node-2.state']) rmSync(net.path(folder), { recursive: true, maxRetries: 20 });
   await net.ok('restore', 'old', '--to', 'net/node-2');
@@ -304,7 +304,7 @@ t.test('an EVM network in production', needs('geth'), async (t) => {
     const { lowest } = await eventually(`${name} answers`, () => net.status(name));
     const { number } = await net.block(name);
     const safe = await net.block(name, quantity(Number(number) - 160));
-    t.ok(lowest <= Number(safe.extraData) + 1, 'DRV-14: it keeps the blocks that a killed geth needs');
+    t.ok(lowest <= Number(safe.extraData) + 1, 'it keeps the blocks that a killed geth needs');
   }
   await net.join('node-4');
   await net.join('node-5');
@@ -324,9 +324,9 @@ t.test('an EVM network in production', needs('geth'), async (t) => {
   geth('fresh', 'import', '--nocompaction', 'chain.rlp');
   geth('fresh', 'export', 'again.rlp');
   await t.resolves(checkHeaders(net.path('again.rlp'), bytesOf(last.hash)), 'a fresh geth imports the chain');
-  await t.rejects(checkHeaders(net.path('chain.rlp'), bytesOf(first.hash)), /certified/, 'DRV-7: another head');
+  await t.rejects(checkHeaders(net.path('chain.rlp'), bytesOf(first.hash)), /certified/, 'another head');
   const chain = readFileSync(net.path('chain.rlp'));
   chain[100]! ^= 1;
   writeFileSync(net.path('chain.rlp'), chain);
-  await t.rejects(checkHeaders(net.path('chain.rlp'), bytesOf(last.hash)), /no chain/, 'DRV-7: another header');
+  await t.rejects(checkHeaders(net.path('chain.rlp'), bytesOf(last.hash)), /no chain/, 'another header');
 });

@@ -159,7 +159,7 @@ async function theFront(t: Test, lone: LoneGeth): Promise<void> {
     'eth_sendTransaction',
     'debug_traceBlockFromFile',
   ])
-    await t.rejects(call(method, '0x0'), /not available/, `DRV-3: ${method}`);
+    await t.rejects(call(method, '0x0'), /not available/, `${method}`);
   const post = (body: string, headers = {}) => fetch(url, { method: 'POST', body, headers });
   const deep = `{"id":1,"method":"eth_call","params":${'['.repeat(20_000)}${']'.repeat(20_000)}}`;
   for (const body of ['{', '[]', 'null', '[1]', deep, '{"id":1,"method":"eth_call","params":{}}'])
@@ -207,7 +207,7 @@ async function theFront(t: Test, lone: LoneGeth): Promise<void> {
   const keyless = dave.sign({ type: 0, chainId: 0, nonce: 4, to: alice.address });
   const noTip = dave.sign({ nonce: 3, tip: 0n, to: alice.address });
   for (const raw of [keyless, noTip]) t.equal(await call('eth_sendRawTransaction', raw), transactionHash(raw));
-  t.equal(await call('eth_getTransactionCount', dave.address, 'pending'), '0x5', 'DRV-19');
+  t.equal(await call('eth_getTransactionCount', dave.address, 'pending'), '0x5');
   const announced = once(socket, 'message');
   const first = await lone.seal();
   t.equal(await call('eth_sendRawTransaction', noTip), transactionHash(noTip), 'a balancer may repeat a call');
@@ -243,7 +243,7 @@ t.test('one geth through its life', options, async (t) => {
   // A flag of the driver must outrank this, as it outranks geth's default.
   process.env.GETH_HISTORY_TRANSACTIONS = '10';
   const lone = await open('first', '--http.corsdomain', 'https://app.example');
-  t.equal((await fetch(lone.url)).status, 503, 'DRV-19: behind, until a block from after its start');
+  t.equal((await fetch(lone.url)).status, 503, 'behind, until a block from after its start');
   await t.rejects(lone.call('eth_blockNumber'), /behind/);
   await lone.seal();
   t.equal((await fetch(lone.url)).status, 200);
@@ -252,7 +252,7 @@ t.test('one geth through its life', options, async (t) => {
   t.equal((await lone.seal()).hash, OSAKA_HASH, 'the blocks of Osaka');
   await t.test('[DRV-21] the fork', { timeout: 0 }, (t) => theFork(t, lone));
   t.equal((await lone.seal()).hash, AMSTERDAM_HASH, 'the blocks of Amsterdam');
-  await t.test('[DRV-19] the front', { timeout: 0 }, (t) => theFront(t, lone));
+  await t.test('the front', { timeout: 0 }, (t) => theFront(t, lone));
 
   await t.test('[DRV-18] a skipped transaction leaves the backlog', { timeout: 0 }, async (t) => {
     const poison = bytesOf(alice.sign({ nonce: 3, to: alice.address }));
@@ -261,38 +261,34 @@ t.test('one geth through its life', options, async (t) => {
     t.same((await lone.seal()).transactions, []);
   });
 
-  await t.test(
-    '[DRV-7] [DRV-20] an archive node begins with a snapshot from after the fork',
-    { timeout: 0 },
-    async (t) => {
-      for (let count = 0; count < 130; count++) await lone.seal();
-      const stored = transactionHash(dave.sign({ nonce: 1, gas: 60_000, to: STORE }));
-      t.match(await lone.call('eth_getTransactionReceipt', stored), { status: '0x1' }, 'an old receipt');
-      await t.rejects(lone.call('eth_getStorageAt', STORE, '0x0', '0x3'), /state|trie/);
-      await t.rejects(lone.call('debug_traceTransaction', stored), /ask an archive node/);
-      const snapshot = await lone.app.take();
-      const chunks = [];
-      for (let index = 0; index < snapshot.chunks; index++) chunks.push(await lone.app.chunk(snapshot, index));
-      const archive = await open('archive', '--gcmode', 'archive');
-      await archive.app.restore(snapshot, chunks);
-      await archive.app.close();
-      archive.second = lone.second;
-      archive.block = lone.block;
-      await archive.open();
-      // geth indexes in the background.
-      const ask = (method: string, ...params: unknown[]) =>
-        eventually(`the archive node answers ${method}`, async () => {
-          await archive.seal();
-          return archive.call(method, ...params).catch(() => null);
-        });
-      t.equal(Number(await ask('eth_getStorageAt', STORE, '0x0', '0x3')), 3, 'old state');
-      t.match(await ask('debug_traceTransaction', stored, { tracer: 'callTracer' }), { to: STORE }, 'an old trace');
-      t.match(await ask('eth_getProof', STORE, [], '0x3'), { accountProof: Array }, 'an old proof');
-      await t.rejects(archive.call('debug_setHead', '0x0'), /not available/);
-    },
-  );
+  await t.test('an archive node begins with a snapshot from after the fork', { timeout: 0 }, async (t) => {
+    for (let count = 0; count < 130; count++) await lone.seal();
+    const stored = transactionHash(dave.sign({ nonce: 1, gas: 60_000, to: STORE }));
+    t.match(await lone.call('eth_getTransactionReceipt', stored), { status: '0x1' }, 'an old receipt');
+    await t.rejects(lone.call('eth_getStorageAt', STORE, '0x0', '0x3'), /state|trie/);
+    await t.rejects(lone.call('debug_traceTransaction', stored), /ask an archive node/);
+    const snapshot = await lone.app.take();
+    const chunks = [];
+    for (let index = 0; index < snapshot.chunks; index++) chunks.push(await lone.app.chunk(snapshot, index));
+    const archive = await open('archive', '--gcmode', 'archive');
+    await archive.app.restore(snapshot, chunks);
+    await archive.app.close();
+    archive.second = lone.second;
+    archive.block = lone.block;
+    await archive.open();
+    // geth indexes in the background.
+    const ask = (method: string, ...params: unknown[]) =>
+      eventually(`the archive node answers ${method}`, async () => {
+        await archive.seal();
+        return archive.call(method, ...params).catch(() => null);
+      });
+    t.equal(Number(await ask('eth_getStorageAt', STORE, '0x0', '0x3')), 3, 'old state');
+    t.match(await ask('debug_traceTransaction', stored, { tracer: 'callTracer' }), { to: STORE }, 'an old trace');
+    t.match(await ask('eth_getProof', STORE, [], '0x3'), { accountProof: Array }, 'an old proof');
+    await t.rejects(archive.call('debug_setHead', '0x0'), /not available/);
+  });
 
-  await t.test('[DRV-1] wrong settings stop the driver', { timeout: 0 }, async (t) => {
+  await t.test('wrong settings stop the driver', { timeout: 0 }, async (t) => {
     lone.block = { version: 2, settings: JSON.stringify({ ...settings, gasLimit: '1' }) };
     await t.rejects(lone.seal(), /wrong settings.*--repair.*gasLimit/);
   });
@@ -307,7 +303,7 @@ t.test('[DRV-21] a fork waits for a gas limit that is high enough', options, asy
   t.same([await hasFork(), await hasFork(), await hasFork()], [false, false, true]);
 });
 
-t.test('[DRV-22] a founding warns of a gas limit that this host cannot bear', options, async (t) => {
+t.test('a founding warns of a gas limit that this host cannot bear', options, async (t) => {
   const cwd = shortFolder(t, () => {});
   writeFileSync(join(cwd, 'evm.json'), JSON.stringify({ ...settings, gasLimit: 1e9 }));
   const trial = ['--app-option=--any-version', `--app-option=${GETH}`];

@@ -15,7 +15,7 @@ const four = [0, 1, 2, 3].map((i) => `node-${i}`);
 const PASSPHRASE = 'correct horse';
 const encrypted = ['--passphrase-file', 'passphrase'];
 
-t.test('[KEY-8] [REC-7] [REC-10] passphrases are read once, and restored members start as they are told', async (t) => {
+t.test('[REC-7] [REC-10] passphrases are read once, and restored members start as they are told', async (t) => {
   const dir = testdir(t);
   const net = new EpochNet(t, dir);
   const { ok, start, stop, config, api, status, inEpoch, nodes, change, submit } = net;

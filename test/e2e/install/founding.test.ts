@@ -79,7 +79,7 @@ const send = (from: Host, file: string, to: Host, as = file) =>
   cpSync(join(from.cwd, file), join(to.cwd, as), { recursive: true });
 const everywhere = <T>(work: (host: Host) => Promise<T>) => Promise.all(parties.map(work));
 
-t.test('[FND-4] [FND-5] [FND-6] four parties found a network, move a member, and recover a sign-state', async (t) => {
+t.test('[FND-4] [FND-5] four parties found a network, move a member, and recover a sign-state', async (t) => {
   t.setTimeout(900_000);
   t.teardown(async () => {
     await Promise.all(programs.map((program) => program.end()));

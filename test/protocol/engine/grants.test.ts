@@ -368,7 +368,7 @@ for (const protocol of protocols)
     );
   });
 
-t.test('GRANT-9: both APIs refuse strangers, ended grants and forged grants', async (t) => {
+t.test('both APIs refuse strangers, ended grants and forged grants', async (t) => {
   const { replica, url, client, gateway } = await world(t);
   replica.document = { ...replica.document, issuers: [north.publicKey] };
   const connection = await client();
@@ -408,7 +408,7 @@ t.test('AUTH-5: a forged bundle does not show whether its key has a grant', asyn
   await t.rejects(connection.admission(), /bundle-signature/);
 });
 
-t.test('GRANT-10: a client keeps its share while others flood from the same address', async (t) => {
+t.test('a client keeps its share while others flood from the same address', async (t) => {
   let now = 0;
   const shares = new Map([
     [north.publicKey, 20],
@@ -429,7 +429,7 @@ t.test('GRANT-10: a client keeps its share while others flood from the same addr
   t.equal(percents()[1], 54, 'a revoked key is a stranger at once');
 });
 
-t.test('GRANT-10: a granted key has a few protected connections, while its grant lasts', async (t) => {
+t.test('a granted key has a few protected connections, while its grant lasts', async (t) => {
   const slots = new ClientSlots({ clientsMax: 20, connectionsPerAddressMax: 2, regularAfterMs: 10 });
   let isRevoked = false;
   const from = (key: string) => ({
@@ -448,7 +448,7 @@ t.test('GRANT-10: a granted key has a few protected connections, while its grant
   t.ok(flood().includes(calm));
 });
 
-t.test('GRANT-10: both APIs serve a granted key while its address has no time left', async (t) => {
+t.test('both APIs serve a granted key while its address has no time left', async (t) => {
   const secret = SecretKey.generate();
   const admit = () => ({ name: 'shop', roles: [], clientKey: toHex(secret.publicKey), secret: () => secret });
   // The clock stands still, so no debt is ever paid.

@@ -197,7 +197,7 @@ t.test('VER-7 GRANT-1 APP-28: rules, issuers and the application survive a recov
   });
 });
 
-t.test('VER-5: a log of another format is refused, and no file changes', async (t) => {
+t.test('a log of another format is refused, and no file changes', async (t) => {
   const path = join(testdir(t), 'log');
   await (await openStore(path)).close();
   t.equal(readFileSync(join(path, 'FORMAT'), 'utf8'), `${FORMAT_VERSION} ${FORMAT_VERSION}\n`);

@@ -667,7 +667,7 @@ t.test('[EPO-30] a new observer asks everybody for the epochs first, and keeps n
     logger,
     signal: stopping.signal,
   });
-  t.equal(connections, 1, '[DNS-1] an observer that is stopped while it waits for a node dials no other');
+  t.equal(connections, 1, 'an observer that is stopped while it waits for a node dials no other');
 });
 
 async function synod(...args: readonly string[]) {

@@ -19,7 +19,7 @@ const $ELSEWHERE = '/mnt/elsewhere';
 
 export const chainIdIn = ({ stdout }: Said): string => /^chain id (\w+)/m.exec(stdout)![1]!;
 
-/** [FND-9] Runs every command of the founding's page, in its order. */
+/** Runs every command of the founding's page, in its order. */
 export async function found(net: Consortium): Promise<void> {
   const { members, software } = net;
   const page = new FoundingCommands();
