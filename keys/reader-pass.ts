@@ -4,6 +4,10 @@
 // hello, and proves the reader's key in the handshake, so a copied pass is useless. A pass states no right: the node
 // looks up the sponsor's rights at every read. So the pass ends with those rights, and needs no revocation.
 //
+// Commands read with a pass, because a diagnosis should not open the key that votes, and asking through the own node
+// fails just when that node is down. A pass has no expiry, because it must work after a long outage and with a wrong
+// clock.
+//
 // Example: during a rotation, a reader has passes from a member's old and new key. Before the change only the first
 // sponsor is known, and afterwards only the second.
 

@@ -114,6 +114,7 @@ export async function findEngine(directory: string): Promise<EngineLocation | un
 
 /**
  * Refuses a log of another format before any file is changed.
+ * Opening a database replays and rewrites its files, so the format is also in a plain file.
  * The number stands twice, so that a flipped bit does not pass for another format. If the file is damaged, the log's
  * meta record decides.
  */

@@ -4,7 +4,8 @@
 // Every field is shown, including fields that are added to the format later, and dangerous settings get a warning. The
 // chain id is the hash of the document. It is also shown as 32 English words, one for each byte, which members can read
 // to each other on the telephone. They must compare all words: the author could find two documents whose ids begin
-// alike.
+// alike. Eight words would cost the author 2^32 hashes, and all 32 cost 2^128. A longer list of words would shorten the
+// call, but its words would be rarer and easier to confuse.
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';

@@ -19,6 +19,26 @@
 //   - `accept` refuses once the key has started on a chain, and writes the config last. An interrupted call leaves
 //     nothing that could start.
 //
+// The reasons for this design:
+//   - The sign-state is made with the key, in its final folder, because only then is it certain that the key has signed
+//     nothing. A first start could not tell a new directory from a wiped one. The chain id depends on the key, so the
+//     file begins with a chain id of zeros (FND-4).
+//   - The parties' signatures stay out of the document. They cannot show who a party is, because a dishonest assembler
+//     can sign a false party with new keys.
+//   - `show` writes nothing, so it is safe on any file. `accept` must refuse a document that lacks the party, so `join`
+//     is another command and no option. With `join`, the operator key never comes to the new host.
+//   - A step that needs a person is a command, and all other steps are enable.sh. That is a shell script, so that an
+//     administrator can read what root will do. `accept` gives up root, and can be repeated until the first start.
+//
+// A shorter recipe must also keep these safeguards:
+//   - Only checked files of the release are installed, and the services run without privileges.
+//   - Keys are encrypted, and no passphrase is an argument. Operator and issuer keys have their own passphrases, and
+//     stay offline.
+//   - The application's code never runs where it can read a key. Only root can change that code, or read the stored
+//     passphrase.
+//   - The HTTP API listens on loopback, and no token exists unless somebody makes one.
+//   - Backups are daily and checked, hold neither a passphrase nor the real sign-state, and leave the host.
+//
 // Example: the assembler replaces the key of south with a key of its own. If south gets that document, `show` fails
 // there. If south gets the correct document and the others get the false one, their chain ids differ in step 3.
 

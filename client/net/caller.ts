@@ -2,6 +2,18 @@
 // (docs/reference/wire.md, "Binding"). It has no socket and no timer; its two users add those.
 // A signed query is bound to its connection, so a node cannot replay the query elsewhere. The client's real key is used
 // only if the connection has a TLS binding or an expected node key. Otherwise a temporary key takes its place.
+//
+// The problem: readers keep dialling the hosts of former members, and such a host must not read a closed chain by
+// passing a handshake on (AUTH-9 to AUTH-11).
+//   - Under Node, a client uses the members' TLS on every chain, because it cannot know that a chain is still open. The
+//     price is a costlier handshake, and that a proxy for plain WebSockets cannot serve these clients.
+//   - A browser cannot read its TLS exporter, so it signs the session and a number into each query. The number is
+//     needed because a relay can keep a connection open after the reader has left. Answers are not encrypted a second
+//     time: that would be a transport protocol of our own, and `wss://` does the job.
+//   - Without bound TLS a client must know its node's key. Otherwise a source could pass everything on to a member, and
+//     read the answers.
+//   - The hello names the binding, and the transcript covers the hello, so nobody can downgrade a connection. A small
+//     client may still bind nothing, and submit or read an open chain.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';

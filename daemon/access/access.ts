@@ -5,6 +5,11 @@
 // closed chain (permissioned network): every HTTP role except `probe` needs a token, and only known keys may read. The
 // config file can override both defaults.
 //
+// Each node decides for itself, because agreement cannot stop a member from publishing its copy. The defaults follow
+// the issuers, so that nobody publishes by forgetting a setting. A former member's key reads nothing, because a key is
+// often replaced after a theft. Nodes can read with their replica keys, because the handshake signs the role: a
+// client's handshake cannot be replayed as a member's.
+//
 // No decision is cached. Callers ask again for each request and for each frame of a stream, so a revocation applies at
 // once.
 

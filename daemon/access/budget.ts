@@ -1,6 +1,6 @@
 // The time budget: each client's share of the event loop. This file also shows how a node divides its other resources.
 //
-// One thread votes and serves clients. Keys cost nothing, and a request of 150 bytes can cost 35 ms (ADR 15). So limits
+// One thread votes and serves clients. Keys cost nothing, and a request of 150 bytes can cost 35 ms. So limits
 // on bytes or counts cannot protect the votes from a stranger (an unauthenticated client). Instead, each piece of work
 // is charged to an account, in microseconds (prices.ts). Passing time pays the debts, and an account that owes more
 // than 50 ms waits.
@@ -12,6 +12,10 @@
 //     address. No debtor gets more than it owes, and the other debtors share the rest (max-min fairness).
 //   - A known key counts as an address of its own, weighted by the share in its grant (allowlist entry). On a closed
 //     chain (permissioned network), all strangers together count as one address.
+//
+// Debts are used instead of one queue, so that an expensive request delays only its sender. Time is divided by address
+// first, because an address is the only thing that costs a stranger something. docs/reference/node.md, "Under load",
+// lists what a flood can still do.
 //
 // Invariants: a debt outlives its connection, so reconnecting does not help. An account saves nothing while it is idle.
 // Charges only delay work, and never decide whether a bundle or a block is valid.

@@ -5,6 +5,10 @@
 //
 // The file holds a hash of the token and a salt, never the token. The key that signs the holder's bundles is derived
 // from the token and the salt together. So neither a stolen disk nor the token alone gives that key.
+//
+// Without the salt, the holder could use that key at the client API, and so escape roles and revocation. A token has
+// 256 random bits, so one SHA-256 protects it on disk. A token belongs to one node, because with a shared token one
+// member could act as its holder at the others.
 
 import { createHash, createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';

@@ -20,6 +20,11 @@
 //     promises nothing.
 //   - A source counts only if it reaches the members directly. So observers cannot keep each other ready in a circle.
 //
+// A proxy for HTTP requests would need tokens at the members, and would believe one member's answer. The SDK sends to
+// the primary alone at first, but a 202 should mean that an honest member holds the bundle, and a dead or lying member
+// should cost no timeout. The price is that f+1 members check each bundle, and each backup among them forwards it. A
+// bundle passes at most two observers.
+//
 // Example with four members: the primary says `pooled` and drops the bundle, and the second carrier is frozen. After a
 // pause the other two members get the bundle and pool it. They forward it, and replace a primary that ignores it.
 

@@ -18,6 +18,9 @@
 // A key hint only gives priority; the handshake alone authenticates. The nonces of recent hints are remembered, so a
 // copied hint gives nothing.
 //
+// Checking a key hint costs about as much as accepting the socket. A false claim of a known key in step 5 costs the
+// node at most two signature operations, which is less than the socket has cost.
+//
 // Example: a stranger floods the port with TLS handshakes. Its address soon owes too much, and its sockets wait at step
 // 3 until they are displaced or time out. A restarted member at the same address sends its key hint, and connects
 // without waiting.

@@ -13,6 +13,11 @@
 //   4. Commit makes the state durable, and the pending transactions are checked again (mempool.ts).
 // connection.ts speaks the socket protocol, rpc.ts serves CometBFT's RPC to users, and setup.ts reads the settings.
 //
+// Repeats are left out here, because members share no pool, and two of them can order one transaction at the same time.
+// A success counts forever, and not for CometBFT's 10,000 transactions, because the stored results have every hash
+// anyway. The settings can refuse by a pattern, because even `kvstore` panics at some transactions that all its checks
+// accept, and a skip covers only the same bytes.
+//
 // The program's own height, from Info, says where to continue. Results are stored before Commit, so a committed block
 // never lacks them. Example: the host crashes between steps 3 and 4 of block 8. Info then reports height 7, so block 8
 // is executed again, and its results replace the stored ones.

@@ -4,6 +4,15 @@
 // Every member must choose alike, so a change here needs a new version of the driver.
 //
 // PrepareProposal need not be deterministic, so only the member that takes a transaction calls it, before the order.
+//
+// Programs rely on its rewrites: CometBFT's `kvstore` accepts `a:b`, and panics unless that has become `a=b`. The user
+// gets the hash of the rewritten bytes, because every member can find that one. Under CometBFT the user gets the hash
+// of the original, which no block ever has.
+//
+// Only a rewrite counts. A block has the transactions of several members, so one that the program adds would stand
+// anywhere, and many times. A program that drops a transaction may only miss the sender's earlier ones, so
+// ProcessProposal decides that after the order. A program with a pool of its own, as the Cosmos SDK offers, answers
+// with that pool, which is no rewrite either.
 
 import type { OrderedBlock } from '../../ledger/index.ts';
 

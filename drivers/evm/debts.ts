@@ -6,6 +6,9 @@
 // All members must agree on the debts, also after a restart or a snapshot, and geth's chain is the only stored state.
 // So each block lists the open debts as withdrawals (EIP-4895) of the amount zero, which change no account. The address
 // is a hash of the kind and the queue, and `validatorIndex` has the remaining seconds.
+//
+// `extraData` has too few bytes for the debts. A debt forbids a risk, and not a queue: a budget that silenced a queue
+// would let any user silence an honest member.
 
 import { sha256 } from '../shared/setup.ts';
 import { type EvmHead, hex, quantity, type Withdrawal } from './geth.ts';

@@ -1,4 +1,4 @@
-// `--app evm`: runs a stock geth as the application (ADR 34, ADR 51). synod orders raw transactions, and every node's
+// `--app evm`: runs a stock geth as the application (ADR 34). synod orders raw transactions, and every node's
 // geth builds the same block from them. Users get geth's RPC, so wallets and tools work unchanged.
 //
 // The path of a transaction:
@@ -18,6 +18,14 @@
 //     blocks again rebuilds the same backlog.
 //   - An error of the local geth must not look like an invalid transaction, or members would build different blocks.
 //     The driver throws for every error that is no verdict, and is restarted with its geth.
+//
+// The chain rests after a heavy block (DRV-16). Ethereum's prices assume twelve seconds for a block, and this chain has
+// one. A fixed rate of gas would have to assume the worst code, which is twenty times slower than usual code. So each
+// member submits a done message, and the chain rests for as long as a quorum has worked. A liar cannot hurry a quorum,
+// and silence only brings the fixed rate of one block's gas in 30 seconds.
+//
+// Timestamps never run ahead of the clock, also in `synod dev`. Scripts then wait up to a second for each transaction,
+// but development and production behave alike.
 //
 // Example: the head has the timestamp 10. Blocks 41 and 42 of synod have the times 10.3 and 10.8, and only fill the
 // backlog. Block 43 has the time 11.05, and seals an EVM block with the timestamp 11 from the transactions of all

@@ -1,6 +1,7 @@
 // The users' RPC: JSON-RPC over HTTP and WebSocket, as geth serves it. Most calls go to geth unchanged.
 //
 // geth alone cannot stand behind a load balancer, because it knows neither the other nodes nor whether it is behind.
+// geth also opens a namespace only as a whole, and `debug` can move the head.
 // So this front makes five changes:
 //   - A node that is behind answers every call with status 503, and so does `GET /`, for the balancer's check.
 //   - `eth_sendRawTransaction` returns when every node can know the transaction (pool.ts).

@@ -1,6 +1,9 @@
 // The settings of an EVM network, and the genesis file for geth that follows from them (docs/reference/drivers.md).
 // Every member derives the file from the signed settings, so all have the same genesis block. All forks up to Osaka
 // are active from the start, and a setting schedules Amsterdam. The first state has the system contracts of them all.
+//
+// The file is not taken from `geth dumpgenesis`, which differs between versions, and for which the founders would need
+// geth.
 
 import { z } from 'zod';
 import { parseExact, parsePortable } from '../../ledger/index.ts';

@@ -8,6 +8,10 @@
 //   3. Only then does the user get the hash. From now on the transaction outlives this node.
 //   4. If the next block leaves the transaction out, this node proposes it again. If this node falls silent, all do.
 //
+// geth's own gossip would need a second network between the hosts, with its own keys and limits. The log is already
+// authenticated and ordered, so all nodes also agree on which of two rivals came first. The price is one round of
+// consensus for each hash, and a no-op for each question about a pending nonce.
+//
 // Nothing is executed here. A trial would cost geth unpaid work, and a contract can tell a trial from a block.
 //
 // Example: a balancer gives nonce 8 to node B, and a moment later nonce 7 to node A. B announces 8, and A proposes 7.

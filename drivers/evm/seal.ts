@@ -25,6 +25,28 @@
 // Example: queue A has four transactions that each burn half a block, and queue B has a transfer. The transfer ranks
 // first, and one of A's fits beside it. A adds its other three, and geth refuses the list. A now owes a block's gas,
 // and the second build has the transfer and one burner. For 25 minutes A's transactions count by their declared gas.
+//
+// geth does not say which of many delegated accounts are spent, so each of them costs one build.
+//
+// No ordered bytes cause an unknown error. In geth 1.17.11, `testing_buildBlockV1` can fail in these places:
+//   - `prepareWork` (the parent, the timestamp, the state), and "state read failed". These are faults of this geth.
+//   - Decoding, the signature, the chain id, the type, intrinsic and floor gas, the cap on gas, and the size of init
+//     code. transaction.ts repeats those checks, so each fork needs new code there.
+//   - `preCheck` and `buyGas` (the nonce, the sender's code, the fees, the balance). Admission checks them, and the
+//     first state is too poor for a balance to wrap around. For a delegated account, the nonce and the balance are a
+//     verdict.
+//   - The block's gas pool. The declared gas fits, or the overflow is a verdict.
+//   - A blob transaction without blobs, which panics. It is never admitted.
+//   - `PostExecution`. The deposit contract is set to one that writes no logs. The first state has the system
+//     contracts, and each takes a bounded number of requests.
+//   - `settleGas`, where geth checks its own sums. Only a bug of geth fails there, and the operators then skip the
+//     transaction.
+// geth reports a failed read only at the end of a build, and until then takes the account for empty. So "insufficient
+// funds" for an account that is not delegated is no verdict either.
+//
+// `engine_newPayload` also limits a block's bytes, which the driver keeps lower, and under Amsterdam its access list.
+// Each entry of that list costs more gas than the limit assumes, which leaves room for the system contracts from 30
+// million gas on. So the fork waits for that gas limit, and keeps it.
 
 import { sha256 } from '../shared/setup.ts';
 import { type Backlog, type Entry, QUEUE, slotOf } from './backlog.ts';

@@ -4,8 +4,9 @@
 // The problem. A replica that signs two different votes at one position (epoch, view, height and phase) is Byzantine,
 // whether the cause is a crash, a restored backup or a bug in a core. So the guard holds the key, and checks every
 // pledge (a message that binds the replica) against a durable record of what the key may have signed. That record is
-// the sign-state file. It is separate from the log, which is large and may be lost
-// (docs/explain/adr/0004-vote-guard.md).
+// the sign-state file. It is separate from the log, which is large, and is pruned, repaired and sometimes deleted.
+// Losing the log should cost a transfer, and not the vote. The file also checks the log: it holds the floor, a position
+// that the log must reach (GRD-13). The price under PBFT is a second synced write for each vote.
 //
 // There are three ways to sign:
 //   a pledge     Call `remember`, which checks the pledge and makes its mark durable. Then call `sign`.
@@ -20,6 +21,20 @@
 //   - Writes never overlap. Calls that arrive during a write share the next one.
 //   - After a failed write the durable state is unknown, so the guard signs nothing until a restart (GRD-14).
 //   - A file lock allows only one process to use the file. A missing or damaged file is never replaced by guessing.
+//
+// The file and the log are written in parallel, so a vote waits for the longer sync, and not for their sum. Either
+// write may survive a crash alone, but the vote was not sent. If only the marks survive, the core has forgotten its
+// vote, and three rules keep that safe:
+//   - The floor is the last position that was confirmed before the batch. So a log that has lost only the concurrent
+//     batch still reaches the floor.
+//   - The highest prepared certificate is in the same write as the mark of the commit. So no lost log can hide that
+//     certificate from a view change.
+//   - A contradiction ends voting in its view (GRD-17). A vote also counts for its block's ancestors, so refusing one
+//     height would not be enough.
+//
+// In crash-fault mode the floor is written once in 64 batches, so a loss of synced writes is detected only if it
+// reaches below the floor. Checksums and the lock detect neither a whole file that is valid but old, nor a copy on a
+// second host (ADR 6, "Copies").
 //
 // Example: the core commits block A in view 3 at height 7. `remember` writes the mark, `sign` signs, and the host
 // crashes. After the restart, a core that has lost the end of its log asks to commit block B at that position. The

@@ -11,7 +11,8 @@
 //   torn     Every sector is valid, but they come from different writes. The write was interrupted and never reported
 //            as durable, so none of its pledges was signed. The older slot is correct.
 //   damaged  A sector is invalid: the disk lost data. The write may have been durable, and its pledges signed. A
-//            replica that used the older slot could vote twice, so the file is refused.
+//            replica that used the older slot could vote twice, so the file is refused. A write that
+//            tears inside a sector counts as damage too, and needs a repair.
 //
 // Example: slot 1 holds generation 7, and the power fails while generation 8 overwrites slot 0. The sectors of slot 0
 // then say 8, 8, 6, so the slot is torn, and generation 7 counts. If one of those sectors has a wrong CRC, the file is

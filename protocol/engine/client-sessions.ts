@@ -14,6 +14,15 @@
 // of rows of fixed size, sorted by the session's name. So its bytes do not depend on the order of insertion, and a
 // checkpoint encodes only the rows that have changed.
 //
+// Two rules keep an attacker from filling the table cheaply:
+//   - A block opens at most 64 sessions (SES-7). If all its 1,024 bundles could, a first bundle could be valid for only
+//     256 blocks, which pass in seconds on a busy chain. With 64, first bundles last 4,096 blocks, and still fill only
+//     a quarter of the table.
+//   - A full bucket overflows into the emptiest one (SES-5), because an attacker can choose numbers that hash to one
+//     bucket.
+// Renewals can still fill the table. The chain cannot tell them from those of a million quiet clients, so only the time
+// budget slows them.
+//
 // Example: bundle 1 of a session is valid until height 500, and is decided at height 100. Up to height 500 a copy is
 // refused, because the session expects number 2. Above that height a copy is refused because it has expired, so the
 // checkpoint at 512 can forget the session.

@@ -8,6 +8,20 @@
 // A member needs no grant: its replica key may write because the epoch names it. The node signs its application's
 // transactions with that key, so the right ends in the block that removes the member or replaces the key.
 //
+// The reasons for this design:
+//   - Grants are replicated state. A list in a config file binds only that node, so any member could admit anybody.
+//   - With one shared list, an issuer could revoke the clients of another, or use up all entries.
+//   - With rising serials, a revocation needs no lasting record. Gaps are allowed, so an offline issuer can use its
+//     clock. Such an issuer hears of no epoch change, so its signatures count for as long as it stays. Only a recovery
+//     can lose serials, and so only a recovery voids those signatures.
+//   - The parent block decides, because the pool knows the parent. So a primary and its backups agree on what is owed.
+//   - The lists are in chunk 0, because a new chunk would change the state digest of every open chain. Every checkpoint
+//     writes all lists, at most 585 KiB.
+//   - A grant for a member would need an issuer to begin, and would outlast the membership. A second key in the epoch
+//     would need a place in every founding, rotation and recovery, and the same process would hold both keys.
+//   - A suspension belongs to the member, because one operator alone can replace its key. A suspended member keeps its
+//     fillers, because its quarantine must still end.
+//
 // The grants are an immutable value. Blocks that change no grant share one value, and discarding a block needs no undo.
 
 import { type Bytes, concat, equalBytes, toHex } from '../../crypto/bytes.ts';

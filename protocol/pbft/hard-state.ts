@@ -1,6 +1,6 @@
 // The part of a PBFT replica's view that must survive a crash, and its encoding. The record goes to the log whenever
 // the replica asks for a view or enters one, and recover.ts reads it. The highest prepared certificate is in the vote
-// guard's file instead (ADR 4), and the chain is in the log's `accepted` records.
+// guard's file instead (keys/guard/guard.ts), and the chain is in the log's `accepted` records.
 //
 // The record holds the exact bytes of the replica's view-change. After a restart the replica may know later
 // certificates, but two different view-changes for one view would be evidence against it.
