@@ -89,7 +89,7 @@ export async function checkGeth({ command: [program = 'geth', ...flags], anyVers
 function flagsOf(directory: string, options: LocalOptions, socket: string): string[] {
   const defaults = {
     ...{ config: join(directory, 'geth.toml'), verbosity: 2, cache: 512, 'miner.gasprice': 1 },
-    // geth counts these in blocks, and assumes twelve seconds for each.
+    // geth counts these in blocks, and assumes twelve seconds for each. Its year of history would be 27 days here.
     ...{ 'history.transactions': 0, 'history.logs': 0, 'gpo.blocks': 100 },
     ...(isArchive(options) && { 'history.state': 0, 'history.trienode': 0 }),
     // A balancer brings one sender's transactions out of order. Each that waits may take four slots of the pool.
