@@ -11,7 +11,6 @@ import { connect as connectSocket } from 'node:net';
 import { join } from 'node:path';
 import tap from 'tap';
 import WebSocket from 'ws';
-import { LocalCluster } from '../../cli/shared/cluster.ts';
 import { CONFIG_FILE } from '../../cli/shared/network-files.ts';
 import { freePortRange } from '../../cli/shared/ports.ts';
 import { connect } from '../../client/index.ts';
@@ -25,10 +24,10 @@ import { randomFrom } from '../../sim/random.ts';
 import { Flood } from '../support/chaos/flood.ts';
 import { Submitter } from '../support/chaos/load.ts';
 import { type Settling, settle } from '../support/chaos/settle.ts';
-import { ChaosStage, settleMsMax, within } from '../support/chaos/stage.ts';
+import { ChaosStage } from '../support/chaos/stage.ts';
+import { eventually } from '../support/eventually.ts';
 import type { LieName } from '../support/liars.ts';
 import { synod } from '../support/program.ts';
-import { testdir } from '../support/testdir.ts';
 
 tap.setTimeout(0);
 
@@ -49,9 +48,9 @@ interface Attack {
   readonly lies?: Readonly<Record<string, LieName>>;
   readonly config?: Readonly<Record<string, unknown>>;
   readonly faulty?: readonly string[];
-  /** Runs before the clients start. Returns its cleanup. */
-  begin?(play: Play): Promise<() => Promise<void>>;
-  act?(play: Play): Promise<void>;
+  /** Runs before the clients start. */
+  begin?(play: Play): Promise<void>;
+  act?(play: Play): Promise<unknown>;
   /** Runs afterwards. `verified` is the output of `synod verify` for the result of `synod evidence`. */
   readonly evidence?: { readonly of: string; readonly words: RegExp };
 }
@@ -60,9 +59,7 @@ function attack(name: string, title: string, { lies = {}, faulty = [], config, b
   if (only !== undefined && only !== name) return;
   tap.test(title, async (t) => {
     t.saveFixture = process.env.REAL_KEEP !== undefined;
-    const directory = join(testdir(t), 'net');
-    const stage = await ChaosStage.create({
-      directory,
+    const stage = await ChaosStage.create(t, {
       parameters,
       lies,
       faulty,
@@ -78,17 +75,17 @@ function attack(name: string, title: string, { lies = {}, faulty = [], config, b
       submitters,
       async more(what, count = ENOUGH) {
         const goals = submitters.map(({ acknowledged }) => acknowledged.length + count);
-        await stage.until(what, () => submitters.every(({ acknowledged }, i) => acknowledged.length >= goals[i]!));
+        await eventually(what, () => submitters.every(({ acknowledged }, i) => acknowledged.length >= goals[i]!));
       },
       async logged(what, is) {
-        await stage.until(what, () => stage.honest.some((each) => stage.said(each).some(is)));
+        await eventually(what, () => stage.honest.some((each) => stage.said(each).some(is)));
       },
     };
-    let endWhatBegan: (() => Promise<void>) | undefined;
+    t.teardown(() => Promise.all(submitters.map((submitter) => submitter.close())));
     try {
       for (const each of stage.names) stage.start(each);
-      endWhatBegan = await begin?.(play);
-      await stage.until('the honest ones answer', async () => !(await stage.statuses()).includes(null));
+      await begin?.(play);
+      await stage.allAnswer();
       await Promise.all(submitters.map((submitter) => submitter.start()));
       await play.more('progress from the start');
       await act?.(play);
@@ -97,14 +94,7 @@ function attack(name: string, title: string, { lies = {}, faulty = [], config, b
       if (evidence !== undefined) await checkEvidence(play, evidence);
       await stage.end();
       t.strictSame(stage.troubles, [], 'no honest replica ended by itself, reported an error or accused an honest one');
-    } catch (error) {
-      t.comment(await stage.describe());
-      t.comment(stage.troubles.join('\n'));
-      throw error;
     } finally {
-      await Promise.all(submitters.map((submitter) => submitter.close()));
-      await endWhatBegan?.();
-      await stage.end();
       t.comment([...stage.counts].map(([what, count]) => `${what}: ${count}`).join(', '));
     }
   });
@@ -118,10 +108,8 @@ async function checkEvidence({ t, stage }: Play, { of, words }: NonNullable<Atta
   for (const [index, name] of stage.honest.entries()) {
     const out = join(stage.directory, `${name}-${index}.witness`);
     const config = join(stage.directory, name, CONFIG_FILE);
-    const given = await within(
-      settleMsMax,
+    const given = await eventually('synod evidence ends', () =>
       synod(['evidence', '--offline', '--network', config, '--out', out, '--json']),
-      'synod evidence',
     );
     t.equal(given.code, 0, `${name}: ${given.stderr}`);
     const culprits = (JSON.parse(given.stdout).evidence ?? []).map(
@@ -132,10 +120,8 @@ async function checkEvidence({ t, stage }: Play, { of, words }: NonNullable<Atta
       `${name} accuses ${culprits}`,
     );
     if (!culprits.includes(of)) continue;
-    const verified = await within(
-      settleMsMax,
+    const verified = await eventually('synod verify ends', () =>
       synod(['verify', out, '--network', join(stage.directory, 'genesis.json')]),
-      'synod verify',
     );
     t.equal(verified.code, 0, verified.stderr);
     t.match(verified.stdout, words, 'and anybody can check it');
@@ -155,12 +141,12 @@ attack('equivocates', 'A1 a primary tells two halves two chains', {
       stage.honest.some((each) => stage.said(each).some(({ msg }) => /signed two/.test(String(msg))));
     // The liar may have lost its view before it was found out. Then the others are restarted until it leads again.
     for (let round = 0; round < 12 && !isProven(); round++) {
-      const primary = (await stage.primary()) ?? 'node-0';
+      const primary = await stage.leader();
       if (primary !== 'node-0') {
-        await stage.kill(primary);
-        await stage.until('another primary', async () => ![primary, undefined].includes(await stage.primary()));
+        await stage.kill([primary]);
+        await stage.leader(primary);
         stage.start(primary);
-        await stage.until('everybody again', async () => !(await stage.statuses()).includes(null));
+        await stage.allAnswer();
       }
       await more('under the next primary');
     }
@@ -175,10 +161,10 @@ attack('new-views', 'A8 a primary opens its view with forgeries', {
   lies: { 'node-1': 'forges-new-views' },
   async act({ stage, logged }) {
     // Its turn comes when the first primary is gone.
-    await stage.kill('node-0');
+    await stage.kill(['node-0']);
     await logged('a forgery is refused', ({ kind, code }) => kind === 'new-view' && typeof code === 'string');
     stage.start('node-0');
-    await stage.until('everybody again', async () => !(await stage.statuses()).includes(null));
+    await stage.allAnswer();
   },
 });
 
@@ -193,7 +179,7 @@ attack('mutates', 'A10 a primary whose fields are off by one, and older ones aga
 attack('checkpoints', 'A17 wrong votes for every checkpoint', {
   lies: { 'node-3': 'wrong-checkpoints' },
   act: ({ stage }) =>
-    stage.until('stable without it', async () =>
+    eventually('stable without it', async () =>
       (await stage.statuses()).every((status) => (status?.stable ?? 0) >= 32),
     ),
 });
@@ -202,12 +188,12 @@ for (const lie of ['lies-in-transfer', 'withholds-transfer'] as const)
   attack(lie, `A16 a replica that was away asks one that ${lie === 'lies-in-transfer' ? 'lies' : 'withholds'}`, {
     lies: { 'node-3': lie },
     async act({ stage, more }) {
-      await stage.kill('node-1');
+      await stage.kill(['node-1']);
       await more('without node-1', 60);
       stage.start('node-1');
-      await stage.until('node-1 is back', async () => (await stage.status('node-1')) !== null);
-      const { height } = (await stage.status('node-0'))!; // it runs
-      await stage.until('node-1 has caught up', async () => ((await stage.status('node-1'))?.height ?? 0) >= height);
+      await eventually('node-1 is back', async () => (await stage.status('node-1')) !== null);
+      const { height } = await eventually('node-0 answers', () => stage.status('node-0'));
+      await eventually('node-1 has caught up', async () => ((await stage.status('node-1'))?.height ?? 0) >= height);
     },
   });
 
@@ -216,22 +202,16 @@ for (const lie of ['lies-in-transfer', 'withholds-transfer'] as const)
 attack('twins', 'A20 the key of a primary runs twice', {
   // Both processes run plain `synod start`. Together they are faulty.
   faulty: ['node-0'],
-  async begin({ t, stage }) {
-    const port = await freePortRange('127.0.0.1', 2);
-    const twin = await makeTwin(stage, 'node-0', port);
-    const log = { connected: 0 };
-    const cluster = new LocalCluster([twin], {
-      line: (_, entry) => {
-        if (String(entry?.msg).startsWith('peer connected')) log.connected += 1;
-      },
-    });
-    cluster.start(twin.name);
-    return async () => {
-      await cluster.stopAll();
-      t.ok(log.connected > 0, `the second process was heard: ${log.connected} connections`);
-    };
+  async begin({ stage }) {
+    await makeTwin(stage, 'node-0', await freePortRange('127.0.0.1', 2));
+    stage.start('node-0-twin');
   },
-  act: ({ more }) => more('beside the twins', 60),
+  async act({ stage, more }) {
+    await eventually('the second process is heard', () =>
+      stage.said('node-0-twin').some(({ msg }) => msg?.startsWith('peer connected')),
+    );
+    await more('beside the twins', 60);
+  },
 });
 
 /** The same member and key, with its own empty disk and guard. */
@@ -266,7 +246,6 @@ async function makeTwin({ directory, network }: ChaosStage, name: string, port: 
     },
   });
   await guard.close();
-  return { name: `${name}-twin`, config: file, logFile: join(twin, 'replica.log') };
 }
 
 /** A client whose genesis document differs in the name alone: another chain id, and all else the same. */
@@ -296,7 +275,7 @@ attack('flood', 'A14 clients that flood every gateway with tiny transactions: bo
     const flood = new Flood(stage.network, 1);
     try {
       await more('beside the flood');
-      await stage.until('a flood', () => flood.sent > 1_000 && flood.ended > 0);
+      await eventually('a flood', () => flood.sent > 1_000 && flood.ended > 0);
       t.comment(`${flood.sent} bundles of a thousand, ${flood.ended} connections ended`);
     } finally {
       await flood.close();
@@ -326,22 +305,9 @@ attack('connections', 'A25 A27 hostile strangers: half frames, floods, stalled r
       const ws = new WebSocket(`${url}${path}`, { handshakeTimeout: 20_000 });
       ws.on('error', () => undefined);
       sockets.push({ destroy: () => ws.terminate() });
-      await within(
-        settleMsMax,
-        new Promise((resolve) => ws.once('open', resolve).once('close', resolve)),
-        'a connection',
-      );
+      await eventually(`the connection to ${path} opens or fails`, () => ws.readyState !== WebSocket.CONNECTING);
       return ws;
     };
-    const ended = (ws: WebSocket) =>
-      within(
-        settleMsMax,
-        new Promise((resolve) => {
-          if (ws.readyState === WebSocket.CLOSED) resolve(null);
-          else ws.once('close', resolve);
-        }),
-        'the connection to be ended',
-      );
     try {
       for (let i = 0; i < 100; i++)
         raw(i % 2 === 0 ? 'GET /peer/vote HTTP/1.1\r\nHost: x\r\nUpgr' : Uint8Array.of(0x16, 3, 1));
@@ -355,15 +321,13 @@ attack('connections', 'A25 A27 hostile strangers: half frames, floods, stalled r
       garbage!.send(native.sha256(Uint8Array.of(1)));
       foreign!.send(Uint8Array.of(1, 128, 0, 0));
       await more('with strangers at the API', 60);
-      for (const ws of [half, flood, garbage, foreign]) await ended(ws!);
+      for (const [name, ws] of Object.entries({ half, flood, garbage, foreign }))
+        await eventually(`the replica ends the connection "${name}"`, () => ws!.readyState === WebSocket.CLOSED);
       await t.rejects(connectToAnotherChain(stage), 'whoever proves himself on another chain is sent away');
       t.pass('each of them was sent away');
     } finally {
       for (const socket of sockets) socket.destroy();
     }
-    t.notOk(
-      (await stage.statuses()).some((status) => status === null),
-      'all replicas answer',
-    );
+    await stage.allAnswer();
   },
 });

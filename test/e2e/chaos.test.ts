@@ -6,7 +6,6 @@
 // or memory, one of them; CHAOS_KEEP=1 keeps files and logs.
 // Suite: long, 230 s.
 
-import { execFile } from 'node:child_process';
 import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tap, { type Test } from 'tap';
@@ -17,8 +16,8 @@ import { type Habit, type Pace, Submitter } from '../support/chaos/load.ts';
 import { Schedule } from '../support/chaos/schedule.ts';
 import { type Settling, settle } from '../support/chaos/settle.ts';
 import { ChaosStage, type StageOptions } from '../support/chaos/stage.ts';
-import { FEW_BLOCKS, program } from '../support/program.ts';
-import { testdir } from '../support/testdir.ts';
+import { eventually } from '../support/eventually.ts';
+import { FEW_BLOCKS, synod } from '../support/program.ts';
 
 const seeds = process.env.CHAOS_SEED === undefined ? [1] : [Number(process.env.CHAOS_SEED)];
 const seconds = Number(process.env.CHAOS_SECONDS ?? 25);
@@ -37,21 +36,20 @@ interface Load {
   readonly random: () => number;
 }
 
-/** Runs a network under client load, and removes it before resolving. */
+/** Runs a network under client load, and stops it before resolving. */
 async function play(
   t: Test,
-  { habits, pace, random, ...options }: Omit<StageOptions, 'directory'> & Load,
+  { habits, pace, random, ...options }: StageOptions & Load,
   act: (play: Settling) => Promise<void>,
 ): Promise<void> {
   t.saveFixture = keep;
-  const directory = join(testdir(t), 'net');
-  const stage = await ChaosStage.create({ ...options, parameters, directory });
+  const stage = await ChaosStage.create(t, { ...options, parameters });
   const submitters = habits.map(
     (habit, index) => new Submitter(stage.network, { name: `c${index}`, habit, random, ...pace }),
   );
+  t.teardown(() => Promise.all(submitters.map((submitter) => submitter.close())));
   try {
-    for (const name of stage.names) stage.start(name);
-    await stage.allUp();
+    await stage.up();
     await Promise.all(submitters.map((submitter) => submitter.start()));
     await act({ t, stage, submitters });
     await Promise.all(submitters.map((submitter) => submitter.close()));
@@ -62,13 +60,7 @@ async function play(
       'SIGTERM ends every replica well',
     );
     t.strictSame(stage.troubles, [], 'no replica ended by itself or reported an error');
-  } catch (error) {
-    t.comment(await stage.describe());
-    t.comment(stage.troubles.join('\n'));
-    throw error;
   } finally {
-    await Promise.all(submitters.map((submitter) => submitter.close()));
-    await stage.end();
     tellCounts(t, stage);
   }
 }
@@ -106,17 +98,17 @@ tap.test('damaged files, a long absence, a full disk', { skip: part !== undefine
   await play(t, { ...options, random: randomFrom(2) }, async (play) => {
     const { stage } = play;
     const files = filesOf(stage);
-    await signed(stage, files, 20);
-    await stage.kill(patient);
+    await eventually(`${patient} has signed on 20 batches`, () => signedFor(files.data) >= 20);
+    await stage.kill([patient]);
     cpSync(files.data, files.whole, { recursive: true });
-    const leftAt = await heightOf(stage, 'node-0');
+    const leftAt = (await eventually('node-0 answers', () => stage.status('node-0'))).height;
 
     for (const damage of damages) await checkRefused(play, files, damage);
 
-    await stage.until('pruned above the absent one', async () => (await lowestOfOthers(stage)) > leftAt + 16, 180_000);
+    await eventually('pruned above the absent one', async () => (await lowestOfOthers(stage)) > leftAt + 16);
     restore(files);
     stage.start(patient);
-    await stage.until('a checkpoint taken', () =>
+    await eventually('a checkpoint taken', () =>
       stage.said(patient).some(({ type }) => type === 'checkpoint-installed'),
     );
     await stage.allUp();
@@ -124,7 +116,7 @@ tap.test('damaged files, a long absence, a full disk', { skip: part !== undefine
     await checkFullDisk(play, 'node-2');
 
     // Without node-0, nothing is decided unless the returning replica votes again.
-    await stage.kill('node-0');
+    await stage.kill(['node-0']);
     await progress(play, 'with the vote of the one that was away');
     stage.start('node-0');
     await settle(play);
@@ -160,14 +152,14 @@ tap.test(
       t.match(await synod(['backup', join(home, 'config.json'), '--out', backup]), { code: 0 }, 'of a running replica');
       const live = await synod(['backup', join(home, 'config.json'), '--out', `${backup}-live`, '--check']);
       t.match(live, { code: 0, stdout: /would restore/ }, 'also with a log that is being written');
-      await stage.kill(patient);
+      await stage.kill([patient]);
       rmSync(data, { recursive: true });
       cpSync(join(backup, 'data'), data, { recursive: true });
       stage.start(patient);
       await readmitted(play, async () => (await stage.status(patient))?.phase === 'quarantine');
 
       // A21: the log is lost, the marks are there.
-      await stage.kill(patient);
+      await stage.kill([patient]);
       const whole = join(stage.directory, 'backup-with-log');
       t.match(await synod(['backup', join(home, 'config.json'), '--out', whole, '--with-log']), { code: 0 });
       // Opening a log changes its files, and `restore` refuses a changed backup.
@@ -177,18 +169,18 @@ tap.test(
       rmSync(join(data, 'log'), { recursive: true });
       t.match(await synod(['repair', join(home, 'config.json'), '--log']), { code: 0, stdout: /nothing to repair/ });
       stage.start(patient);
-      await stage.until('it votes', () => isReady(stage));
+      await eventually('it votes', () => isReady(stage));
       await votes(play, 'without a log');
 
       // The sign-state is lost, the log is there.
-      await stage.kill(patient);
+      await stage.kill([patient]);
       rmSync(join(data, 'sign-state'));
       t.match(await synod(['repair', join(home, 'config.json'), '--readmit']), { code: 0 });
       stage.start(patient);
       await readmitted(play, () => true);
 
       // A19: the whole directory is that of an earlier backup, with its log.
-      await stage.kill(patient);
+      await stage.kill([patient]);
       rmSync(home, { recursive: true });
       t.match(await synod(['restore', whole, '--to', home]), { code: 0 });
       stage.start(patient);
@@ -201,9 +193,9 @@ tap.test(
 /** The replica must end its quarantine by itself, and then cast a vote that the quorum needs. */
 async function readmitted(play: Settling, seen: () => boolean | Promise<boolean>): Promise<void> {
   const { t, stage } = play;
-  await stage.until('in quarantine', seen);
-  await stage.until('readmitted', () => stage.said(patient).some(({ type }) => type === 'readmitted'));
-  await stage.until('in a view that it may vote in', () => isReady(stage), 180_000);
+  await eventually('in quarantine', seen);
+  await eventually('readmitted', () => stage.said(patient).some(({ type }) => type === 'readmitted'));
+  await eventually('in a view that it may vote in', () => isReady(stage));
   t.pass('readmitted by itself');
   await votes(play, 'with the vote of the one that was readmitted');
 }
@@ -213,19 +205,10 @@ const isReady = async (stage: ChaosStage) => (await stage.status(patient))?.read
 /** A quorum is three of four, so the repaired replica must vote if another one is down. */
 async function votes(play: Settling, what: string): Promise<void> {
   const { stage } = play;
-  await stage.kill('node-0');
+  await stage.kill(['node-0']);
   await progress(play, what);
   stage.start('node-0');
   await stage.allUp();
-}
-
-function synod(args: readonly string[]): Promise<{ code: number | null; stdout: string; stderr: string }> {
-  return new Promise((resolve) => {
-    execFile(process.execPath, [program, ...args], (error, stdout, stderr) => {
-      const code = error === null ? 0 : error.code;
-      resolve({ code: typeof code === 'number' ? code : null, stdout, stderr });
-    });
-  });
 }
 
 interface Files {
@@ -254,9 +237,8 @@ async function checkRefused(play: Settling, files: Files, damage: Damage): Promi
   const { t, stage } = play;
   restore(files);
   damage.do(files.data);
-  const ended = stage.ended(patient);
   stage.start(patient);
-  const { code, stderr } = await ended;
+  const { code, stderr } = await stage.ended(patient);
   t.equal(code, damage.exit, `${damage.name}: refused`);
   t.match(stderr, damage.code, `${damage.name}: says why`);
   t.notOk(
@@ -275,25 +257,19 @@ async function checkFullDisk(play: Settling, name: string): Promise<void> {
   const ended = stage.ended(name);
   // 0, and nothing between: at a limit inside a sector the kernel writes a part of the sector, which no full disk does.
   await stage.limit(name, '--fsize=0');
-  const { code, signal, stderr, lastError } = await ended;
-  t.comment(`no space: ${code} ${signal} ${stderr} ${lastError}`);
+  const { code, stderr } = await ended;
+  t.comment(`no space: ${code} ${stderr} ${stage.lastError(name)}`);
   t.not(code, 0, 'a replica that cannot write ends');
   await progress(play, `without ${name}`);
   stage.start(name);
   await stage.allUp();
 }
 
-async function progress({ stage, submitters }: Settling, what: string): Promise<void> {
+async function progress({ submitters }: Settling, what: string): Promise<void> {
   const before = submitters.map(({ acknowledged }) => acknowledged.length);
-  await stage.until(`acknowledgements: ${what}`, () =>
+  await eventually(`acknowledgements: ${what}`, () =>
     submitters.every(({ acknowledged }, index) => acknowledged.length > (before[index] ?? 0) + 1),
   );
-}
-
-const heightOf = async (stage: ChaosStage, name: string) => (await stage.status(name))?.height ?? 0;
-
-async function signed(stage: ChaosStage, { data }: Files, sequence: number): Promise<void> {
-  await stage.until(`${patient} has signed on ${sequence} batches`, () => signedFor(data) >= sequence);
 }
 
 async function lowestOfOthers(stage: ChaosStage): Promise<number> {

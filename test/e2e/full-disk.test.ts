@@ -20,7 +20,7 @@ import { openStore } from '../../storage/open.ts';
 import { Submitter } from '../support/chaos/load.ts';
 import { settle } from '../support/chaos/settle.ts';
 import { ChaosStage } from '../support/chaos/stage.ts';
-import { testdir } from '../support/testdir.ts';
+import { eventually } from '../support/eventually.ts';
 
 tap.setTimeout(0);
 
@@ -46,69 +46,55 @@ const cases: readonly Case[] = [
 
 for (const each of cases)
   tap.test(`A22 GRD-14 LOG-12: no space for a vote: ${each.name}`, { skip }, async (t) => {
-    const directory = join(testdir(t), 'net');
     const parameters = { viewTimeoutMs: 1_000, heartbeatMs: 200 };
-    const stage = await ChaosStage.create({ directory, parameters });
+    const stage = await ChaosStage.create(t, { parameters });
     const submitters = [0, 1].map(
       (i) => new Submitter(stage.network, { name: `c${i}`, habit: 'bundles', random: randomFrom(i), paceMs: 5 }),
     );
-    try {
-      for (const name of stage.names) stage.start(name);
-      await stage.allUp();
-      // The other three decide nothing without the one whose disk is full.
-      await stage.kill('node-3');
-      const ended = stage.ended(full);
-      await stage.limit(full, `--fsize=${each.limitBytes}`);
-      await Promise.all(submitters.map((submitter) => submitter.start()));
-      const { code, signal, lastError } = await ended;
-      t.strictSame([code, signal], [1, null], 'ends by itself');
-      t.match(lastError, each.says);
-      await checkSilence(t, stage);
-      stage.start(full);
-      stage.start('node-3');
-      await settle({ t, stage, submitters });
-      t.strictSame(stage.troubles, []);
-    } finally {
-      await Promise.all(submitters.map((submitter) => submitter.close()));
-      await stage.end();
-    }
+    t.teardown(() => Promise.all(submitters.map((submitter) => submitter.close())));
+    await stage.up();
+    // The other three decide nothing without the one whose disk is full.
+    await stage.kill(['node-3']);
+    const ended = stage.ended(full);
+    await stage.limit(full, `--fsize=${each.limitBytes}`);
+    await Promise.all(submitters.map((submitter) => submitter.start()));
+    t.equal((await ended).code, 1, 'ends by itself');
+    t.match(stage.lastError(full), each.says);
+    await checkSilence(t, stage);
+    stage.start(full);
+    stage.start('node-3');
+    await settle({ t, stage, submitters });
+    t.strictSame(stage.troubles, []);
   });
 
 for (const protocol of ['raft', 'multi-paxos', 'basic-paxos', 'fast-paxos'] as const)
   tap.test(`A22 LOG-12: no space for what is accepted: ${protocol}`, { skip }, async (t) => {
-    const directory = join(testdir(t), 'net');
     const parameters = { viewTimeoutMs: 1_000, heartbeatMs: 200 };
-    const stage = await ChaosStage.create({ directory, protocol, parameters });
+    const stage = await ChaosStage.create(t, { protocol, parameters });
     const submitters = [0, 1].map(
       (i) => new Submitter(stage.network, { name: `c${i}`, habit: 'bundles', random: randomFrom(i), paceMs: 5 }),
     );
     const [other, away] = ['node-0', 'node-1'] as const;
-    try {
-      for (const name of stage.names) stage.start(name);
-      await stage.allUp();
-      // A quorum is two of three, so this replica has accepted every block that the other decides.
-      await stage.kill(away);
-      const ended = stage.ended(full);
-      await Promise.all(submitters.map((submitter) => submitter.start()));
-      // On a busy machine, ballots that fail could fill the log before the first decision.
-      await stage.until('a decision', async () => ((await stage.status(other))?.height ?? 0) > 0);
-      await stage.limit(full, `--fsize=${2 * FILE_BYTES}`);
-      const { code, signal, lastError } = await ended;
-      t.strictSame([code, signal], [1, null], 'ends by itself');
-      t.match(lastError, /storage-write-failed/);
-      const { accepted, head } = await durableAt(join(stage.directory, full, CONFIG_FILE));
-      const { height } = (await stage.status(other))!; // it runs
-      t.ok(height > 0);
-      for (let at = head + 1; at <= height; at++)
-        t.ok(accepted.has(at), `${other} has decided ${at}: it is in the log of ${full}`);
-      stage.start(full);
-      stage.start(away);
-      await settle({ t, stage, submitters });
-      t.strictSame(stage.troubles, []);
-    } finally {
-      await Promise.all(submitters.map((submitter) => submitter.close()));
-      await stage.end();
-    }
+    t.teardown(() => Promise.all(submitters.map((submitter) => submitter.close())));
+    await stage.up();
+    // A quorum is two of three, so this replica has accepted every block that the other decides.
+    await stage.kill([away]);
+    const ended = stage.ended(full);
+    await Promise.all(submitters.map((submitter) => submitter.start()));
+    // On a busy machine, ballots that fail could fill the log before the first decision.
+    await eventually('a decision', async () => ((await stage.status(other))?.height ?? 0) > 0);
+    await stage.limit(full, `--fsize=${2 * FILE_BYTES}`);
+    t.equal((await ended).code, 1, 'ends by itself');
+    t.match(stage.lastError(full), /storage-write-failed/);
+    const { accepted, head } = await durableAt(join(stage.directory, full, CONFIG_FILE));
+    const { height } = await eventually(`${other} answers`, () => stage.status(other));
+    t.ok(height > 0);
+    for (let at = head + 1; at <= height; at++)
+      t.ok(accepted.has(at), `${other} has decided ${at}: it is in the log of ${full}`);
+    stage.start(full);
+    stage.start(away);
+    await settle({ t, stage, submitters });
+    t.strictSame(stage.troubles, []);
   });
 
 /**
@@ -120,9 +106,9 @@ async function checkSilence(t: Test, stage: ChaosStage): Promise<void> {
   let heard = 0;
   for (const name of others) {
     const { http } = stage.network.replicas.find((replica) => replica.name === name)!;
-    const height = (await stage.status(name))!.height;
+    const { height } = await eventually(`${name} answers`, () => stage.status(name));
     for (let at = Math.max(1, height - 4); at <= height + heightsAsked; at++) {
-      const answer = await fetchAnswer(`${http}/v1/explain/${at}`, 5_000);
+      const answer = await fetchAnswer(`${http}/v1/explain/${at}`, 60_000);
       if ('problem' in answer) throw new Error(answer.problem);
       const { candidates } = answer.json as { candidates: { hash: string; prepares: unknown; commits: unknown }[] };
       for (const { hash, prepares, commits } of candidates)

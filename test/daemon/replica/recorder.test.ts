@@ -40,8 +40,9 @@ import { SNAPSHOT_VERSION } from '../../../protocol/recording/snapshot-writer.ts
 import { randomFrom } from '../../../sim/random.ts';
 import { settingOf } from '../../../sim/world/setting.ts';
 import { Submitter } from '../../support/chaos/load.ts';
-import { ChaosStage, pause } from '../../support/chaos/stage.ts';
+import { ChaosStage } from '../../support/chaos/stage.ts';
 import { type Out, Solo, type Step, said, text } from '../../support/core/solo.ts';
+import { eventually } from '../../support/eventually.ts';
 import { type Run, synod } from '../../support/program.ts';
 import { testdir } from '../../support/testdir.ts';
 
@@ -110,7 +111,7 @@ class Flight {
 
   /** Resolves when the disk has taken everything, or has failed. */
   async settle(): Promise<void> {
-    for (let i = 0; i < 3_000 && this.recorder.waitingBytes > 0; i++) await pause(10);
+    await eventually('no bytes wait for the disk', () => this.recorder.waitingBytes === 0);
   }
 
   close(): Promise<void> {
@@ -766,9 +767,9 @@ t.test('recorderMiB: 0, or at least 16; 256 by default', async (t) => {
 // ---- a real replica -------------------------------------------------------------------------------------------------
 
 t.test('FLR-6: replicas under load, one killed, one without a recorder', async (t) => {
-  const directory = join(testdir(t), 'net');
   const parameters = { viewTimeoutMs: 1_000, heartbeatMs: 200, checkpointInterval: 16 };
-  const stage = await ChaosStage.create({ directory, parameters, config: { recorderMiB: 16 } });
+  const stage = await ChaosStage.create(t, { parameters, config: { recorderMiB: 16 } });
+  const { directory } = stage;
   const [first = '', second = '', third = ''] = stage.names;
   const without = join(directory, third, 'config.json');
   writeFileSync(without, JSON.stringify({ ...JSON.parse(readFileSync(without, 'utf8')), recorderMiB: 0 }));
@@ -777,33 +778,30 @@ t.test('FLR-6: replicas under load, one killed, one without a recorder', async (
     (habit, i) => new Submitter(stage.network, { name: `c${i}`, habit, random, paceMs: 5 }),
   );
   const folder = (name: string) => join(directory, name, 'data', 'recorder');
-  try {
-    for (const name of stage.names) stage.start(name);
-    await stage.allUp();
-    await Promise.all(submitters.map((submitter) => submitter.start()));
-    for (const last = Date.now() + 180_000; Date.now() < last; await pause(1_000)) {
-      const { code, stdout } = await replay(folder(first), '--quiet', '--json');
-      const { steps, height } = code === 0 ? JSON.parse(stdout).summary : { steps: 0, height: [] };
-      if (steps > 100 && height[1] > 0) break;
-    }
-    await stage.kill(first);
-    const killed = await replay(folder(first), '--quiet', '--json');
-    t.equal(killed.code, 0, killed.stderr);
-    const { summary } = JSON.parse(killed.stdout);
-    t.match(summary, { verdict: 'identical', member: first, missed: 0, threw: null });
-    t.ok(summary.steps > 100 && summary.height[1] > 0, `${summary.steps} steps to height ${summary.height[1]}`);
-    t.match(summary.remarks.at(-1), /the process was killed/);
-    // While it runs.
-    const running = await replay(join(directory, second, 'data'), '--quiet');
-    t.match(running, { code: 0, stdout: /identical\n$/ });
-    stage.start(first);
-    await stage.allUp();
-    await pause(2_000);
-    await Promise.all(submitters.map((submitter) => submitter.close()));
-  } finally {
-    await Promise.all(submitters.map((submitter) => submitter.close()));
-    await stage.end();
-  }
+  t.teardown(() => Promise.all(submitters.map((submitter) => submitter.close())));
+  await stage.up();
+  await Promise.all(submitters.map((submitter) => submitter.start()));
+  await eventually(`${first} has recorded 100 steps and a block`, async () => {
+    const { code, stdout } = await replay(folder(first), '--quiet', '--json');
+    const { steps, height } = code === 0 ? JSON.parse(stdout).summary : { steps: 0, height: [] };
+    return steps > 100 && height[1] > 0;
+  });
+  await stage.kill([first]);
+  const killed = await replay(folder(first), '--quiet', '--json');
+  t.equal(killed.code, 0, killed.stderr);
+  const { summary } = JSON.parse(killed.stdout);
+  t.match(summary, { verdict: 'identical', member: first, missed: 0, threw: null });
+  t.ok(summary.steps > 100 && summary.height[1] > 0, `${summary.steps} steps to height ${summary.height[1]}`);
+  t.match(summary.remarks.at(-1), /the process was killed/);
+  // While it runs.
+  const running = await replay(join(directory, second, 'data'), '--quiet');
+  t.match(running, { code: 0, stdout: /identical\n$/ });
+  stage.start(first);
+  await stage.allUp();
+  const { height } = await eventually(`${second} answers`, () => stage.status(second));
+  await eventually(`${first} decides new blocks`, async () => ((await stage.status(first))?.height ?? 0) > height + 16);
+  await Promise.all(submitters.map((submitter) => submitter.close()));
+  await stage.end();
   for (const name of [first, second]) {
     const run = await replay(folder(name), '--json');
     t.equal(run.code, 0, run.stderr);

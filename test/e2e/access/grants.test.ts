@@ -10,20 +10,19 @@ import { Tokens } from '../../../daemon/access/tokens.ts';
 import { dataPaths } from '../../../daemon/config.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { ChaosStage } from '../../support/chaos/stage.ts';
+import { eventually, reportOfWitnesses } from '../../support/eventually.ts';
 import { synod } from '../../support/program.ts';
-import { testdir } from '../../support/testdir.ts';
 
 t.setTimeout(0);
 
 t.test('GRANT-1 GRANT-6: grant, revoke offline, end a quarantine, and open the chain', async (t) => {
-  const cwd = testdir(t);
   const issuer = SecretKey.generate();
-  await writeKeyFile(join(cwd, 'issuer.key'), issuer, null);
-  const stage = await ChaosStage.create({
-    directory: join(cwd, 'net'),
+  const stage = await ChaosStage.create(t, {
     issuers: [toHex(issuer.publicKey)],
     parameters: { viewTimeoutMs: 5_000, checkpointInterval: 4, window: 2 },
   });
+  const cwd = stage.dir;
+  await writeKeyFile(join(cwd, 'issuer.key'), issuer, null);
   process.env.SYNOD_TOKEN_FILE = join(cwd, 'tokens');
   for (const { name, http } of stage.network.replicas) {
     const { token } = await new Tokens(join(cwd, 'net', name, 'data')).create('ops', ['read', 'submit']);
@@ -31,70 +30,66 @@ t.test('GRANT-1 GRANT-6: grant, revoke offline, end a quarantine, and open the c
   }
   const says = async (line: string, words: RegExp, where = '--network net', env = {}) => {
     const { stdout, stderr } = await synod(`${line} ${where}`.trim().split(' '), { cwd, env });
-    if (!t.match(stdout + stderr, words, line)) throw new Error(await stage.describe());
+    if (!t.match(stdout + stderr, words, line)) throw new Error(await reportOfWitnesses());
   };
-  try {
-    for (const name of stage.names) stage.start(name);
-    await stage.allUp();
-    await says('submit x', /not-granted/);
-    await says('grant add net/client.key --key issuer.key --share 7 --until 2999-01-01', /decided at height 1/);
+  await stage.up();
+  await says('submit x', /not-granted/);
+  await says('grant add net/client.key --key issuer.key --share 7 --until 2999-01-01', /decided at height 1/);
+  await stage.allEqual();
+  await says('submit x', /height 2/);
+  // For a command whose clock is two hours slow, the chain is ahead.
+  const slow = { NODE_OPTIONS: '--import=data:text/javascript,Date.now=((now)=>()=>now()-7.2e6)(Date.now)' };
+  const dead = `grant add net/client.key --key issuer.key --until ${new Date(Date.now() - 3.6e6).toISOString()}`;
+  await says(dead, /ahead of this clock: nothing was submitted \[grant-ended\]/, undefined, slow);
+  await says('grant list', /closed\n.*\n.*share 7 +until 2999/);
+  await says(
+    'grant revoke net/client.key --key issuer.key --out r.json',
+    /before any later file/,
+    '--network net/genesis.json',
+  );
+  await says('grant submit r.json', /decided at height 3: revoke/);
+  await stage.allEqual();
+  await says('grant submit r.json', /grant-refused/);
+  await says('submit x', /not-granted/);
+
+  // [CON-7] One replica does not answer for another.
+  const other = `--network net --replica node-1=${stage.network.replicas[0]!.http}`;
+  await says('explain 1 --json', /"name":"node-1","http":"[^"]+","problem":"other-replica"/, other);
+  await says('evidence', /node-1: another replica answers/, other);
+
+  const unseen = `${dead} --serial ${Date.now()}`;
+  await says(unseen, /decided at height 4, and the client cannot write/, '--network net/genesis.json', slow);
+
+  await stage.kill(['node-3']);
+  rmSync(dataPaths(join(cwd, 'net/node-3/data')).signState);
+  await says('repair net/node-3/config.json --readmit --force', /quarantine/, '');
+  stage.start('node-3');
+  await eventually('node-3 is readmitted', () => stage.counts.has('readmitted'));
+
+  const decide = async (draft: string, epoch: number) => {
+    await says(`${draft} --out ${epoch}.json`, /ends epoch/);
+    for (const name of stage.names.slice(1))
+      await says(`control sign ${epoch}.json --key net/operators/${name}.key`, /signed for/);
+    await says(`control submit ${epoch}.json`, new RegExp(`epoch ${epoch} began`), '--network net/node-1', {
+      SYNOD_TOKEN_FILE: '',
+    });
     await stage.allEqual();
-    await says('submit x', /height 2/);
-    // For a command whose clock is two hours slow, the chain is ahead.
-    const slow = { NODE_OPTIONS: '--import=data:text/javascript,Date.now=((now)=>()=>now()-7.2e6)(Date.now)' };
-    const dead = `grant add net/client.key --key issuer.key --until ${new Date(Date.now() - 3.6e6).toISOString()}`;
-    await says(dead, /ahead of this clock: nothing was submitted \[grant-ended\]/, undefined, slow);
-    await says('grant list', /closed\n.*\n.*share 7 +until 2999/);
-    await says(
-      'grant revoke net/client.key --key issuer.key --out r.json',
-      /before any later file/,
-      '--network net/genesis.json',
-    );
-    await says('grant submit r.json', /decided at height 3: revoke/);
-    await says('grant submit r.json', /grant-refused/);
-    await says('submit x', /not-granted/);
+  };
+  await decide('member suspend node-2', 1);
+  await says('grant list', /member node-2 is suspended/);
+  await says('grant add issuer.key --key issuer.key', /decided at height/, '--network net/genesis.json');
+  await decide('param issuers none', 2);
+  await says('submit x', /height \d+/);
+  await says('status', /the chain is open/);
 
-    // [CON-7] One replica does not answer for another.
-    const other = `--network net --replica node-1=${stage.network.replicas[0]!.http}`;
-    await says('explain 1 --json', /"name":"node-1","http":"[^"]+","problem":"other-replica"/, other);
-    await says('evidence', /node-1: another replica answers/, other);
+  // The file has room for the first block and a half.
+  const follow = 'follow --network net --from oldest --to 3 --json --state place'.split(' ');
+  const appending = (limit = '') => ({ cwd, through: ['sh', '-c', `${limit}exec "$@" >>ledger`, 'sh'] });
+  t.match(await synod(follow, appending('ulimit -f 2;')), { code: 1, stderr: /EFBIG.*\[output\]/ });
+  t.match(readFileSync(join(cwd, 'ledger'), 'utf8'), /^\{"height":1,.*\}\n$/, 'no half line stays');
+  appendFileSync(join(cwd, 'ledger'), '{"height":2,"left by a power loss');
+  t.match(await synod(follow, appending()), { code: 0 });
+  t.match(readFileSync(join(cwd, 'ledger'), 'utf8'), /loss\n\{"height":2,.*\}\n\{"height":3,.*\}\n$/);
 
-    const unseen = `${dead} --serial ${Date.now()}`;
-    await says(unseen, /decided at height 4, and the client cannot write/, '--network net/genesis.json', slow);
-
-    await stage.kill('node-3');
-    rmSync(dataPaths(join(cwd, 'net/node-3/data')).signState);
-    await says('repair net/node-3/config.json --readmit --force', /quarantine/, '');
-    stage.start('node-3');
-    await stage.until('readmitted', () => stage.counts.has('readmitted'));
-
-    const decide = async (draft: string, epoch: number) => {
-      await says(`${draft} --out ${epoch}.json`, /ends epoch/);
-      for (const name of stage.names.slice(1))
-        await says(`control sign ${epoch}.json --key net/operators/${name}.key`, /signed for/);
-      await says(`control submit ${epoch}.json`, new RegExp(`epoch ${epoch} began`), '--network net/node-1', {
-        SYNOD_TOKEN_FILE: '',
-      });
-      await stage.allEqual();
-    };
-    await decide('member suspend node-2', 1);
-    await says('grant list', /member node-2 is suspended/);
-    await says('grant add issuer.key --key issuer.key', /decided at height/, '--network net/genesis.json');
-    await decide('param issuers none', 2);
-    await says('submit x', /height \d+/);
-    await says('status', /the chain is open/);
-
-    // The file has room for the first block and a half.
-    const follow = 'follow --network net --from oldest --to 3 --json --state place'.split(' ');
-    const appending = (limit = '') => ({ cwd, through: ['sh', '-c', `${limit}exec "$@" >>ledger`, 'sh'] });
-    t.match(await synod(follow, appending('ulimit -f 2;')), { code: 1, stderr: /EFBIG.*\[output\]/ });
-    t.match(readFileSync(join(cwd, 'ledger'), 'utf8'), /^\{"height":1,.*\}\n$/, 'no half line stays');
-    appendFileSync(join(cwd, 'ledger'), '{"height":2,"left by a power loss');
-    t.match(await synod(follow, appending()), { code: 0 });
-    t.match(readFileSync(join(cwd, 'ledger'), 'utf8'), /loss\n\{"height":2,.*\}\n\{"height":3,.*\}\n$/);
-
-    t.same(stage.troubles, []);
-  } finally {
-    await stage.end();
-  }
+  t.same(stage.troubles, []);
 });

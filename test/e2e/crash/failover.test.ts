@@ -2,104 +2,76 @@
 // SIGKILL, continues, and lets it rejoin. Receipts state that they rely on trust.
 // Suite: long, 120 s.
 
-import { execFile } from 'node:child_process';
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
 import t from 'tap';
 import { protocols } from '../../../protocol/base/modes.ts';
 import { ChaosStage } from '../../support/chaos/stage.ts';
-import { program } from '../../support/program.ts';
-import { testdir } from '../../support/testdir.ts';
+import { eventually } from '../../support/eventually.ts';
+import type { Run } from '../../support/program.ts';
 
 // Real processes are slow on a busy machine.
 t.setTimeout(0);
 
-const run = promisify(execFile);
-
-interface Ran {
-  readonly code: number;
-  readonly stdout: string;
-  readonly stderr: string;
-}
-
-const synod = (...args: readonly string[]): Promise<Ran> =>
-  run(process.execPath, [program, ...args], { maxBuffer: 64 << 20, timeout: 120_000 }).then(
-    ({ stdout, stderr }) => ({ code: 0, stdout, stderr }),
-    (error) => ({ code: Number(error.code), stdout: String(error.stdout), stderr: String(error.stderr) }),
-  );
-
 for (const protocol of protocols.filter((name) => name !== 'pbft'))
   t.test(`${protocol}: order, SIGKILL, take-over, proof`, async (t) => {
-    const folder = testdir(t, { 'lines.txt': Array.from({ length: 500 }, (_, i) => `line ${i}`).join('\n') });
-    const directory = join(folder, 'net');
-    const stage = await ChaosStage.create({ directory, protocol });
-    try {
-      t.equal(stage.names.length, 3, 'three are enough');
-      for (const name of stage.names) stage.start(name);
-      await stage.allUp();
-      const receipt = join(folder, 'first.receipt');
-      const submit = (...args: readonly string[]) => synod('submit', '--network', directory, ...args);
-      t.equal((await submit('first', '--receipt', receipt)).code, 0);
-      const leader = (await stage.primary()) ?? '';
-      await stage.kill(leader);
-      const lines = await submit('--lines', '--file', join(folder, 'lines.txt'));
-      t.equal(lines.code, 0, lines.stderr);
-      t.equal(lines.stdout.trim().split('\n').length, 500, 'two of three order everything');
-      // Basic Paxos has no leader, so the test uses member 0.
-      if (protocol !== 'basic-paxos') t.not(await stage.primary(), leader, 'under another leader');
-      stage.start(leader);
-      await stage.allUp();
-      t.equal((await submit('last')).code, 0);
-      t.ok((await stage.allEqual()) >= 3);
+    const stage = await ChaosStage.create(t, { protocol });
+    const { dir: folder, directory, synod } = stage;
+    writeFileSync(join(folder, 'lines.txt'), Array.from({ length: 500 }, (_, i) => `line ${i}`).join('\n'));
+    t.equal(stage.names.length, 3, 'three are enough');
+    await stage.up();
+    const receipt = join(folder, 'first.receipt');
+    const submit = (...args: readonly string[]) => synod('submit', '--network', directory, ...args);
+    t.equal((await submit('first', '--receipt', receipt)).code, 0);
+    const leader = await stage.leader();
+    await stage.kill([leader]);
+    const lines = await submit('--lines', '--file', join(folder, 'lines.txt'));
+    t.equal(lines.code, 0, lines.stderr);
+    t.equal(lines.stdout.trim().split('\n').length, 500, 'two of three order everything');
+    // Basic Paxos has no leader, so the test uses member 0.
+    if (protocol !== 'basic-paxos') await stage.leader(leader);
+    stage.start(leader);
+    await stage.allUp();
+    t.equal((await submit('last')).code, 0);
+    t.ok((await stage.allEqual()) >= 3);
 
-      // CFT-PR-1: the proof states that it relies on trust, and is not valid elsewhere.
-      const genesis = join(directory, 'genesis.json');
-      const verified = await synod('verify', receipt, '--network', genesis);
-      t.equal(verified.code, 0, verified.stderr);
-      t.match(verified.stdout, /decided by a majority, says node-\d: no proof against a member that lies/);
-      const json = JSON.parse((await synod('verify', receipt, '--network', genesis, '--json')).stdout);
-      t.equal(json.trust, 'crash-fault');
-      t.equal(json.signers.length, 1);
-      const claims = join(folder, 'claims.receipt');
-      const { trust, ...rest } = JSON.parse(readFileSync(receipt, 'utf8'));
-      t.equal(trust, 'crash-fault');
-      writeFileSync(claims, JSON.stringify(rest));
-      const refused = await synod('verify', claims, '--network', genesis);
-      t.equal(refused.code, 3, 'not without its word');
-      t.match(refused.stderr, /receipt-trust/);
-      const chain = join(folder, 'net.chain');
-      t.equal((await synod('export', '--network', directory, '--out', chain)).code, 0);
-      t.match((await synod('verify', chain, '--network', genesis)).stdout, /decided by a majority, say node-\d/);
-      t.match((await synod('audit', chain, '--network', genesis)).stderr, /members of a [a-z-]+ chain are trusted/);
-      let why = await synod('why', '--network', directory);
-      // The status remembers for a while that a user has failed.
-      for (const last = Date.now() + 60_000; why.code !== 0 && Date.now() < last; )
-        why = await synod('why', '--network', directory);
-      t.match(why.stdout, /healthy: 3 of 3 answer; 1 more may fail/);
-      const exits = await stage.end();
-      t.ok(exits.every(({ code }) => code === 0));
-      t.same(stage.troubles, []);
-    } finally {
-      await stage.end();
-    }
+    // CFT-PR-1: the proof states that it relies on trust, and is not valid elsewhere.
+    const genesis = join(directory, 'genesis.json');
+    const verified = await synod('verify', receipt, '--network', genesis);
+    t.equal(verified.code, 0, verified.stderr);
+    t.match(verified.stdout, /decided by a majority, says node-\d: no proof against a member that lies/);
+    const json = JSON.parse((await synod('verify', receipt, '--network', genesis, '--json')).stdout);
+    t.equal(json.trust, 'crash-fault');
+    t.equal(json.signers.length, 1);
+    const claims = join(folder, 'claims.receipt');
+    const { trust, ...rest } = JSON.parse(readFileSync(receipt, 'utf8'));
+    t.equal(trust, 'crash-fault');
+    writeFileSync(claims, JSON.stringify(rest));
+    const refused = await synod('verify', claims, '--network', genesis);
+    t.equal(refused.code, 3, 'not without its word');
+    t.match(refused.stderr, /receipt-trust/);
+    const chain = join(folder, 'net.chain');
+    t.equal((await synod('export', '--network', directory, '--out', chain)).code, 0);
+    t.match((await synod('verify', chain, '--network', genesis)).stdout, /decided by a majority, say node-\d/);
+    t.match((await synod('audit', chain, '--network', genesis)).stderr, /members of a [a-z-]+ chain are trusted/);
+    // The status remembers for a while that a user has failed.
+    await eventually('the network is healthy', async () =>
+      /healthy: 3 of 3 answer; 1 more may fail/.test((await synod('why', '--network', directory)).stdout),
+    );
+    const exits = await stage.end();
+    t.ok(exits.every(({ code }) => code === 0));
+    t.same(stage.troubles, []);
   });
 
 t.test('CFT-R-1: a replica that lost its memory does not start under its key, and says what to do', async (t) => {
-  const folder = testdir(t);
-  const directory = join(folder, 'net');
-  const stage = await ChaosStage.create({ directory, protocol: 'raft' });
-  try {
-    for (const name of stage.names) stage.start(name);
-    await stage.allUp();
-    t.equal((await synod('submit', '--network', directory, 'first')).code, 0);
-    t.ok((await stage.end()).every(({ code }) => code === 0));
-  } finally {
-    await stage.end();
-  }
+  const stage = await ChaosStage.create(t, { protocol: 'raft' });
+  const { dir: folder, directory, synod } = stage;
+  await stage.up();
+  t.equal((await synod('submit', '--network', directory, 'first')).code, 0);
+  t.ok((await stage.end()).every(({ code }) => code === 0));
   const node = join(directory, stage.names[0] ?? '');
   const config = join(node, 'config.json');
-  const refused = (ran: Ran, code: string, what: string) => {
+  const refused = (ran: Run, code: string, what: string) => {
     t.equal(ran.code, code === 'guard-missing' ? 1 : 2, what);
     t.match(ran.stderr, new RegExp(`\\[${code}\\]`), what);
   };

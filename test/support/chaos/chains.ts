@@ -1,12 +1,13 @@
 // Reads each replica's chain through its own gateway, and checks it. The SDK verifies every certificate.
 
+import { setTimeout as pause } from 'node:timers/promises';
 import type { Network } from '../../../cli/shared/network.ts';
 import { type Client, connect, type FollowedBlock, openWebSocket, verifyReceiptFile } from '../../../client/index.ts';
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
+import { eventually } from '../eventually.ts';
 import { isOfFlood } from './flood.ts';
-import { type Acknowledged, readText, type Submitter, textOf } from './load.ts';
-import { settleMsMax, within } from './stage.ts';
+import { type Acknowledged, connectTimeoutMs, readText, type Submitter, textOf } from './load.ts';
 
 export interface ReadChain {
   /** The first block's height; 0 if there is none. */
@@ -23,39 +24,29 @@ export interface ReadChain {
 /** A stream that has begun and then brings no block for this long has lost its next block to pruning. */
 const stuckMs = 10_000;
 
-function isStuck(error: unknown): null {
-  if (error instanceof Error && error.message.startsWith('not in ')) return null;
-  throw error;
-}
-
 /**
  * Reads from the oldest stored block. Begins again if the node prunes meanwhile, as it does when a hold has ended
- * (LOG-20). A node may still fill a gap (LOG-18), so only a reading that gets no further fails.
+ * (LOG-20), or if the node still fills a gap (LOG-18).
  */
 export async function readChain(network: Network, name: string, to: number): Promise<ReadChain> {
   const client = await connectTo(network, name);
-  let reached = { height: 0, at: performance.now() };
-  try {
-    while (performance.now() - reached.at < settleMsMax) {
-      const chain: ReadChain = { from: 0, digests: [], positions: new Map(), twice: [], gaps: [] };
-      const sequences = new Map<string, number>();
-      const stream = client.follow({ from: 'oldest', to });
-      for (;;) {
-        const step = await within(chain.from === 0 ? settleMsMax : stuckMs, stream.next(), 'a block').catch(isStuck);
-        if (step === null) break;
-        if (step.done) return chain;
-        const { height } = step.value.header;
-        if (height > reached.height) reached = { height, at: performance.now() };
-        if (chain.from === 0) chain.from = height;
-        addBlock(chain, step.value, sequences);
-      }
-      await stream.return?.();
-    }
-    const status = JSON.stringify(client.status().find((each) => each.name === name));
-    throw new Error(`${name} serves no block above ${reached.height} of ${to}: ${status}`);
-  } finally {
-    await client.close();
+  return eventually(`${name} serves its blocks up to ${to}`, () => readOnce(client, to)).finally(() => client.close());
+}
+
+/** Returns null if the stream gets stuck. */
+async function readOnce(client: Client, to: number): Promise<ReadChain | null> {
+  const chain: ReadChain = { from: 0, digests: [], positions: new Map(), twice: [], gaps: [] };
+  const sequences = new Map<string, number>();
+  const stream = client.follow({ from: 'oldest', to });
+  let step: IteratorResult<FollowedBlock> | null = await stream.next();
+  while (step !== null) {
+    if (step.done) return chain;
+    if (chain.from === 0) chain.from = step.value.header.height;
+    addBlock(chain, step.value, sequences);
+    step = await Promise.race([stream.next(), pause(stuckMs, null, { ref: false })]);
   }
+  await stream.return?.();
+  return null;
 }
 
 function addBlock(chain: ReadChain, { header, headerBytes, bundles }: FollowedBlock, sequences: Map<string, number>) {
@@ -88,7 +79,7 @@ async function connectTo(network: Network, name: string): Promise<Client> {
     genesis,
     replicas: replicas.map((replica) => ({ name: replica.name, url: replica.url })),
     options: {
-      connectTimeoutMs: settleMsMax,
+      connectTimeoutMs,
       openSocket: (url, events) => {
         const others = open.get(url) ?? 0;
         if (others > 0 && url !== target) {

@@ -2,6 +2,7 @@
 // transactions, each in its own session, and also oversized frames.
 
 import { randomBytes } from 'node:crypto';
+import { setTimeout as pause } from 'node:timers/promises';
 import WebSocket from 'ws';
 import type { KnownReplica, Network } from '../../../cli/shared/network.ts';
 import type { Bytes } from '../../../crypto/bytes.ts';
@@ -16,7 +17,7 @@ import {
 } from '../../../protocol/wire/codec.ts';
 import { Handshake } from '../../../protocol/wire/handshake.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
-import { pause, settleMsMax, within } from './stage.ts';
+import { eventually } from '../eventually.ts';
 
 const bufferedBytesMax = 256 << 10;
 
@@ -46,7 +47,7 @@ export class Flood {
   async close(): Promise<void> {
     this.#stopping = true;
     for (const ws of this.#sockets) ws.terminate();
-    await within(settleMsMax, this.#work, 'the floods to end');
+    await eventually('the floods end', () => this.#work);
   }
 
   async #pour(replica: KnownReplica, name: string): Promise<void> {

@@ -1,10 +1,11 @@
 // Clients that submit continuously. Each transaction is `client.session.number` plus padding, so tests can find it in
 // the chain and check the order of its session.
 
+import { setTimeout as pause } from 'node:timers/promises';
 import type { Network } from '../../../cli/shared/network.ts';
 import { type Client, ClientError, type ClientOptions, connect, type Receipt } from '../../../client/index.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
-import { pause, settleMsMax, within } from './stage.ts';
+import { eventually } from '../eventually.ts';
 
 export interface Acknowledged {
   /** As `textOf` gives it. */
@@ -13,6 +14,8 @@ export interface Acknowledged {
   readonly index: number;
 }
 
+/** The replicas may still be starting, on a machine that has other things to do. */
+export const connectTimeoutMs = 90_000;
 const receiptsKeptMax = 400;
 const bytesMax = 3_000;
 
@@ -78,10 +81,7 @@ export class Submitter {
   async finish(): Promise<void> {
     this.#stopping = true;
     await this.#work;
-    const all = async () => {
-      while (this.#outstanding.size > 0) await pause(20);
-    };
-    await within(settleMsMax, all(), `${this.name}: ${this.#outstanding.size} answers missing`);
+    await eventually(`${this.name} has all its answers`, () => this.#outstanding.size === 0);
     await this.close();
   }
 
@@ -94,7 +94,7 @@ export class Submitter {
     this.#session += 1;
     this.#number = 0;
     const options: ClientOptions = {
-      connectTimeoutMs: settleMsMax,
+      connectTimeoutMs,
       // Reconnect quickly, so that the test measures the delays of replicas and not of clients.
       reconnectMsMax: 500,
       ...(this.habit === 'stream' ? {} : { session: { id: this.#session, firstSequence: 1 } }),

@@ -1,8 +1,10 @@
 // A seeded series of faults against replicas under load. After some faults the schedule waits a bounded time for client
 // progress, sometimes while the replica is still down. After the others the next fault follows at once.
 
+import { setTimeout as pause } from 'node:timers/promises';
+import { eventually } from '../eventually.ts';
 import type { Submitter } from './load.ts';
-import { type ChaosStage, pause } from './stage.ts';
+import type { ChaosStage } from './stage.ts';
 
 /**
  * View changes, restarts and catching up, on a machine with two busy cores. Idle, all of it takes about two seconds.
@@ -88,10 +90,10 @@ export class Schedule {
   async #terminate(): Promise<void> {
     const name = this.#one();
     // The signal would kill a replica that has not yet installed its handler.
-    await this.#stage.until(`${name} started`, () => this.#stage.said(name).some(({ msg }) => msg === 'started'));
+    await eventually(`${name} started`, () => this.#stage.said(name).some(({ msg }) => msg === 'started'));
     this.tally.terms += 1;
-    const { code, signal, stderr } = await this.#stage.ended(name, 'SIGTERM');
-    if (code !== 0) this.#stage.troubles.push(`${name} ended with ${code ?? signal} on SIGTERM: ${stderr}`);
+    const { code, stderr } = await this.#stage.ended(name, 'SIGTERM');
+    if (code !== 0) this.#stage.troubles.push(`${name} ended with ${code ?? 'no code'} on SIGTERM: ${stderr}`);
     await pause(this.#upTo(1_000));
     this.#stage.start(name);
   }
@@ -107,7 +109,7 @@ export class Schedule {
   async #kill(names: readonly string[]): Promise<void> {
     const up = [...new Set(names)].filter((name) => this.#stage.isUp(name));
     this.tally.kills += up.length;
-    await Promise.all(up.map((name) => this.#stage.kill(name)));
+    await this.#stage.kill(up);
   }
 
   /** Waits until each transaction submitted so far is acknowledged, or its client has left. */
@@ -116,7 +118,7 @@ export class Schedule {
     const waiting = new Map(this.#submitters.map((submitter) => [submitter, new Set(submitter.outstanding)]));
     const isDone = () =>
       [...waiting].every(([{ outstanding }, texts]) => [...texts].every((text) => !outstanding.has(text)));
-    await this.#stage.until(`acknowledgements ${when}`, isDone, progressMsMax);
+    await eventually(`acknowledgements ${when}`, isDone, progressMsMax);
     this.tally.waits += 1;
     this.tally.longestWaitMs = Math.max(this.tally.longestWaitMs, Math.round(performance.now() - startedAt));
   }
