@@ -22,6 +22,7 @@ t.setTimeout(0);
 
 const dir = testdir(t);
 const net = new EpochNet(t, dir);
+net.forbidExits();
 /** These remain after node-0 has left, so their numbers differ from their names. */
 const names = ['node-1', 'node-2', 'node-3', 'node-4'];
 const port = await freePortRange('127.0.0.1', 12);
@@ -59,27 +60,13 @@ async function doctor() {
   };
 }
 
-/** Scrapes all replicas until each has its pattern. */
-async function scrapeUntil(...patterns: RegExp[]): Promise<Scrapes> {
-  let texts: string[] = [];
-  await eventually(patterns.join(), async () => {
-    texts = await Promise.all(
-      names.map((name) =>
-        fetch(`${net.api(name)}/metrics`).then(
-          (response) => response.text(),
-          () => '',
-        ),
-      ),
-    );
-    return patterns.every((pattern, i) => pattern.test(texts[i]!));
+/** Waits until the metrics of each replica have its pattern, and returns them all. */
+const scraped = (...patterns: RegExp[]): Promise<Scrapes> =>
+  eventually(`the metrics have ${patterns.join(', ')}`, async () => {
+    const scrape = async (name: string) => (await fetch(`${net.api(name)}/metrics`)).text();
+    const texts = await Promise.all(names.map((name) => scrape(name).catch(() => '')));
+    return patterns.every((pattern, i) => pattern.test(texts[i]!)) && texts;
   });
-  return texts;
-}
-
-async function kill(name: string) {
-  net.nodes.get(name)?.child.kill('SIGKILL');
-  await net.nodes.get(name)?.ended;
-}
 
 t.test('the doctor before a start', async (t) => {
   const squatter = createServer((socket) => socket.destroy()).listen(config.listen);
@@ -105,7 +92,7 @@ t.test('a member is removed: its signature stays in the history, and its gauges 
   const began = Date.now();
   for (const name of names) net.start(name);
   await net.inEpoch(0, names);
-  await scrapeUntil(/synod_peer_up\{peer="node-0"\} 0/);
+  await scraped(/synod_peer_up\{peer="node-0"\} 0/);
   const signed = ['node-0', 'node-1', 'node-3', 'node-4'];
   await net.submit(
     'node-1',
@@ -124,11 +111,11 @@ t.test('a member is removed: its signature stays in the history, and its gauges 
     (await net.ok('changes', ...GENESIS, '--epochs', config.epochsFile)).stdout,
     /^epoch 1, height \d+, 20.*Z\n.*\n.*node-4; not by node-2\n$/,
   );
-  states.healthy = await scrapeUntil(
+  states.healthy = await scraped(
     ...names.map(() => /^(?=.*^synod_service\{code="(idle|served)"\} 1$).*(^synod_peer_up\S+ 1\n){3}/ms),
   );
   t.notMatch(states.healthy.join(), /peer="(node-0|\d+)"/);
-  t.match(net.nodes.get('node-1')?.stdout, '"peer":"node-2","msg":"peer connected"');
+  await net.nodes.get('node-1')!.printed('"peer":"node-2","msg":"peer connected"');
   t.notMatch(net.nodes.get('node-1')?.stdout, /"(peer|primary)":\d/);
 });
 
@@ -150,7 +137,6 @@ t.test('the doctor beside a running replica', async (t) => {
 
 t.test('SIGHUP sets the log level, and then a member dies', async (t) => {
   const node = net.nodes.get('node-1')!;
-  const logs = (text: string) => eventually(text, async () => node.stdout.includes(text));
   for (const [level, text] of [
     ['loud', 'the log level stays'],
     ['debug', '"from":"info","to":"debug"'],
@@ -158,37 +144,33 @@ t.test('SIGHUP sets the log level, and then a member dies', async (t) => {
     t.notMatch(node.stdout, '"level":"debug"');
     edit('node-1', { log: { level } });
     node.child.kill('SIGHUP');
-    await logs(text);
+    await node.printed(text);
   }
-  await kill('node-3');
-  await logs('dial failed');
+  await net.kill(['node-3']);
+  await node.printed('dial failed');
   const served = /^(?=.*^synod_service\{code="(idle|served)"\} 1$).*synod_peer_up\{peer="node-3"\} 0/ms;
-  states.away = await scrapeUntil(served, served, /^$/, served);
+  states.away = await scraped(served, served, /^$/, served);
 });
 
 t.test('a backup is started beside its original, and then the quorum is lost', async (t) => {
   edit('copy', { listen: { host: '127.0.0.1', port: port + 10 }, http: null });
   net.start('copy');
   const duplicate = /synod_peer_duplicate\{peer="node-4"\} 1/;
-  states.duplicate = await Promise.race([
-    scrapeUntil(duplicate, duplicate),
-    net.nodes.get('copy')!.ended.then(({ stderr }) => Promise.reject(new Error(stderr))),
-  ]);
+  states.duplicate = await scraped(duplicate, duplicate);
   // A node makes its verdict from the reports of its last poll, which may be older than the metrics.
   const replicas = names.flatMap((name) => ['--replica', net.api(name)]);
-  let healthStatus = '';
-  await eventually('a verdict with the duplicate', async () => {
-    healthStatus = (await net.synod('why', '--timeout', '60s', ...replicas)).stdout;
-    return healthStatus.includes('[duplicate-process]');
+  const healthStatus = await eventually('a verdict with the duplicate', async () => {
+    const { stdout } = await net.synod('why', '--timeout', '60s', ...replicas);
+    return stdout.includes('[duplicate-process]') && stdout;
   });
   t.match(healthStatus, /two processes use the key of node-4, at 127.0.0.1/);
-  await kill('copy');
-  await kill('node-4');
+  await net.kill(['copy']);
+  await net.kill(['node-4']);
   await postTransaction(net.api('node-1'), Uint8Array.of(1), 30_000);
   const stopped = /synod_service\{code="stopped"\} 1/;
-  states.stopped = await scrapeUntil(stopped, stopped);
+  states.stopped = await scraped(stopped, stopped);
   t.match(await doctor(), { running: false, ports: /^ok: free/, peers: /^warn: 2 of 3.*node-3/ });
-  await Promise.all(names.map(kill));
+  await net.kill();
 });
 
 t.test('the alerts fire with the name, and only then', needsPromtool, async (t) => {

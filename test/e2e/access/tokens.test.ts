@@ -38,6 +38,7 @@ import { testdir } from '../../support/testdir.ts';
 t.setTimeout(0);
 
 const net = new EpochNet(t, testdir(t));
+net.forbidExits();
 const at = (...path: string[]) => join(net.dir, 'net', ...path);
 const keyAt = (...path: string[]) => openKeyFile(at(...path), undefined);
 const issuer = SecretKey.generate();
@@ -71,14 +72,9 @@ async function codeOf(url: string, token?: string, method = 'GET'): Promise<stri
   return 'ok';
 }
 
-const outputOf = (name: string) => `${net.nodes.get(name)?.stdout}${net.nodes.get(name)?.stderr}`;
-const until = (name: string, condition: () => Promise<boolean>) =>
-  eventually(`${name}: ${condition}`, () => {
-    if (net.nodes.get(name)?.child.exitCode !== null) throw new Error(outputOf(name));
-    return condition().catch(() => false);
-  });
-const says = (name: string, words: RegExp) => until(name, async () => words.test(outputOf(name)));
-for (const name of running) await until(name, async () => (await codeOf(`${net.api(name)}/readyz`)) === 'ok');
+const serves = (url: string, token?: string) =>
+  eventually(`${url} is served`, async () => (await codeOf(url, token).catch(String)) === 'ok');
+for (const name of running) await serves(`${net.api(name)}/readyz`);
 
 const stranger = await connect({ genesis, replicas, key: SecretKey.generate() });
 t.teardown(() => stranger.close());
@@ -94,7 +90,7 @@ const urls = await Promise.all(
 const ops = urls[0]!.token;
 const blockAt = async (height: number) =>
   JSON.parse(await (await fetch(`${base}/v1/blocks/${height}`, { headers: bearing(ops) })).text());
-const reaches = (height: number) => until('node-0', async () => 'bundles' in (await blockAt(height)));
+const reaches = (height: number) => serves(`${base}/v1/blocks/${height}`, ops);
 await reaches(1);
 
 t.test('[AUTH-1] every route wants the role that openapi.json names', async (t) => {
@@ -189,7 +185,10 @@ t.test('[AUTH-5] a stranger gets only heads and epoch proofs from the client API
     t.equal(await ask(SecretKey.generate(), { kind, ...fields }), refused, kind);
     if (served !== null) t.equal(await ask(named, { kind, ...fields }), served, kind);
   }
-  t.equal(stranger.status().filter(({ claimedHeight }) => claimedHeight !== null).length, running.length);
+  await eventually(
+    'each node has told the stranger its head',
+    () => stranger.status().filter(({ claimedHeight }) => claimedHeight !== null).length === running.length,
+  );
   await t.rejects(stranger.submit(Buffer.from('x')), { code: 'not-granted' });
 });
 
@@ -268,11 +267,11 @@ t.test('applications, observers, the console and a member that is behind still r
   t.match(await peers.stateAt(1), { height: 1 });
 
   await net.observer('watch', { peers: net.config('node-3').peers });
-  await says('watch', /read-refused/);
+  await net.nodes.get('watch')!.printed(/read-refused/);
   await grant((await keyAt('watch', 'replica.key')).publicKey);
   const block = `${net.api('watch')}/v1/blocks/1`;
   const token = await tokenAt('watch', 'ops', 'read');
-  await until('watch', async () => (await codeOf(block, token)) === 'ok');
+  await serves(block, token);
   t.equal(await codeOf(block), 'token-missing');
   await net.stop('watch');
 
@@ -281,14 +280,17 @@ t.test('applications, observers, the console and a member that is behind still r
     [[], /^degraded/],
     [['--key', operators[0]!], /^nothing is known of the network: reading is closed/],
   ] as const) {
-    net.nodes.set('console', new Program(['console', '--network', at(), ...key]));
-    await says('console', /#console/);
-    const url = `${/http:[^#]+/.exec(outputOf('console'))}v1/events`;
-    await until('console', async () => words.test((await described(url)).body.snapshot.headline));
+    const program = new Program(['console', '--network', at(), ...key]);
+    net.nodes.set('console', program);
+    await program.printed('#console');
+    const url = `${/http:[^#]+/.exec(program.stdout)}v1/events`;
+    await eventually(`the headline is ${words}`, async () =>
+      words.test((await described(url)).body.snapshot?.headline),
+    );
     await net.stop('console');
   }
 
   await net.submit('node-0', await net.change('node-0', operators, ['param', 'set', 'blockBundlesMax=512']));
   net.start('node-3');
-  await says('node-3', /"observing".*"started"/s);
+  await net.nodes.get('node-3')!.printed(/"observing".*"started"/s);
 });

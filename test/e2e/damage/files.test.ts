@@ -7,6 +7,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import t from 'tap';
 import { projectPath } from '../../../daemon/own-files.ts';
 import { DamageNet, filesIn, harms } from '../../support/chaos/damage-net.ts';
+import { eventually } from '../../support/eventually.ts';
 
 t.setTimeout(0);
 
@@ -140,7 +141,7 @@ t.test("[DMG-8] the operator's files are named while the node runs, and a copy r
       else harm(file, way);
       // Each wait takes a pass, so the running node sees each file and each way once.
       if (way === losses[index])
-        await net.waitAt(patient, `${way} ${file}`, async () =>
+        await eventually(`${patient} names the damage: ${way} ${file}`, async () =>
           (await net.damage(patient))?.some(({ what, isHealed }) => what === file && !isHealed),
         );
       t.match(await start(), { stderr: /\[(config|key|genesis)-[\w-]+\]/ }, `${way} ${file}`);

@@ -10,6 +10,7 @@ import { asidesOf } from '../../../storage/damage/aside.ts';
 import { journalEntriesMin } from '../../../storage/retention.ts';
 import { signedFor } from '../../support/chaos/damage.ts';
 import { DamageNet, filesIn, harms } from '../../support/chaos/damage-net.ts';
+import { eventually } from '../../support/eventually.ts';
 
 t.setTimeout(0);
 
@@ -22,9 +23,12 @@ function harm(net: DamageNet, name: string, mark: string, how: keyof typeof harm
   for (const { path, at } of found) harms[how](path, at);
 }
 
+const whySays = (net: DamageNet, words: RegExp) =>
+  eventually(`synod why says ${words}`, async () => words.test((await net.synod('why', '--network', 'net')).stdout));
+
 async function stored(net: DamageNet, names: readonly string[], height: number): Promise<void> {
   for (const name of names)
-    await net.waitAt(name, `block ${height}`, async () => {
+    await eventually(`${name} stores block ${height}`, async () => {
       const { status, text } = await net.get(name, '/v1/blocks?limit=1');
       return status === 200 && JSON.parse(text).head >= height;
     });
@@ -32,11 +36,11 @@ async function stored(net: DamageNet, names: readonly string[], height: number):
 
 /** [EPO-21] Without this, a damaged peer that follows a node with no blocks would never turn to this node. */
 async function announcesItsHead(net: DamageNet, name: string): Promise<void> {
-  await net.waitAt(name, 'an answer', () => net.status(name));
+  await eventually(`${name} answers`, () => net.status(name));
   const { host, port } = net.config(name).listen;
   const genesis = readFileSync(net.path('genesis.json'));
   const client = await connect({ genesis, replicas: [], sources: [{ name, url: `ws://${host}:${port}` }] });
-  await net.waitAt(name, 'a certified head', async () => client.head().height > 0).finally(() => client.close());
+  await eventually(`${name} announces a certified head`, () => client.head().height > 0).finally(() => client.close());
 }
 
 t.test('[DMG-3] three disks have one damaged block each, and the fourth member catches up', async (t) => {
@@ -61,10 +65,7 @@ t.test('[DMG-3] three disks have one damaged block each, and the fourth member c
   await net.scrubbed();
   for (const name of three) t.match(await net.damage(name), [{ part: 'log', isHealed: true }], `${name} says so`);
   t.same(await net.damage('node-3'), []);
-  t.match(
-    (await net.synod('why', '--network', 'net')).stdout,
-    /the log of node-1 was damaged \(.+\), and is whole again/,
-  );
+  await whySays(net, /the log of node-1 was damaged \(.+\), and is whole again/);
 
   await t.test('[DMG-8] the commands read every byte of a stopped node', async (t) => {
     await net.stop('node-2');
@@ -105,9 +106,9 @@ for (const protocol of protocols)
     await net.up();
     await stored(net, mains, await net.order('node-1', 'after'));
     for (const name of mains) {
-      t.match(net.nodes.get(name)?.stdout, /damage was found[\s\S]*the damage is healed/, `${name} says so`);
+      await net.nodes.get(name)!.printed(/damage was found[\s\S]*the damage is healed/);
       t.match((await net.get(name, `/v1/blocks/${head}?encoding=hex`)).text, Buffer.from('last').toString('hex'));
-      t.same(asidesOf(net.path(name, 'data/log')), [], 'the old files are gone');
+      await eventually(`the old files of ${name} are gone`, () => asidesOf(net.path(name, 'data/log')).length === 0);
     }
   });
 
@@ -122,10 +123,11 @@ t.test('[DMG-7] a member of Raft that has lost its last writes only observes, un
     net.start('node-2');
     if (start === 'second') await announcesItsHead(net, 'node-2');
     await stored(net, ['node-2'], await net.order('node-0', start));
-    t.match(await net.status('node-2'), { ready: false, node: { observer: true }, reason: { code: 'damaged' } });
+    const status = await eventually('node-2 answers', () => net.status('node-2'));
+    t.match(status, { ready: false, node: { observer: true }, reason: { code: 'damaged' } });
     if (start === 'first') await net.kill(['node-2']);
   }
-  t.match((await net.synod('why', '--network', 'net')).stdout, /undecided part of the log of node-2[\s\S]*new key/);
+  await whySays(net, /undecided part of the log of node-2[\s\S]*new key/);
   const operators = ['node-0', 'node-1'].map((name) => `net/operators/${name}.key`);
   await net.submit('node-0', await net.change('node-0', operators, ['param', 'set', 'viewTimeoutMs=1100']));
   await net.whole();

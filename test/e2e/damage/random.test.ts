@@ -5,6 +5,7 @@
 import { statSync } from 'node:fs';
 import t from 'tap';
 import { DamageNet, filesIn, harms } from '../../support/chaos/damage-net.ts';
+import { eventually } from '../../support/eventually.ts';
 
 t.setTimeout(0);
 
@@ -14,7 +15,7 @@ t.test('[DMG-3] [DMG-8] no user sees more than a retry, and no operator acts', a
   const net = new DamageNet(t);
   const { random } = net;
   await net.found('pbft');
-  const harm = (name: string, folder: string, ways: readonly (keyof typeof harms)[]) => {
+  const harmOnce = (name: string, folder: string, ways: readonly (keyof typeof harms)[]) => {
     const root = net.path(name, folder);
     const isData = (file: string) => !/^(LOCK|LOG)|partial|\//.test(file) && statSync(`${root}/${file}`).size > 0;
     const file = random.pick(filesIn(root).filter(isData));
@@ -22,6 +23,17 @@ t.test('[DMG-3] [DMG-8] no user sees more than a retry, and no operator acts', a
     t.comment(`${name}: ${way} ${folder}/${file}`);
     harms[way](`${root}/${file}`, random.next());
   };
+  // A running engine may delete a file between the listing and the harm.
+  const harm = (name: string, folder: string, ways: readonly (keyof typeof harms)[]) =>
+    eventually(`a file in ${folder} of ${name} is harmed`, () => {
+      try {
+        harmOnce(name, folder, ways);
+        return true;
+      } catch (error) {
+        if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return false;
+        throw error;
+      }
+    });
   const paid = await net.whileBusy(async () => {
     for (let round = 0; round < rounds; round++) {
       await net.pay(random.pick(net.names));
@@ -33,8 +45,8 @@ t.test('[DMG-3] [DMG-8] no user sees more than a retry, and no operator acts', a
         // A running LevelDB does not survive the truncation of a table (SECURITY.md).
         const all = ['flip', 'sector', 'delete', ...(isStopped ? (['truncate'] as const) : [])] as const;
         // Three members store each block before it is decided, so one of them keeps it.
-        harm(name, 'data/log', index < 2 ? all : ['flip']);
-        harm(name, 'data/app', all);
+        await harm(name, 'data/log', index < 2 ? all : ['flip']);
+        await harm(name, 'data/app', all);
         if (isStopped) net.start(name);
       }
       await net.scrubbed();

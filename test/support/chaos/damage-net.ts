@@ -62,6 +62,7 @@ export class DamageNet extends EpochNet {
 
   constructor(t: Test) {
     super(t, testdir(t));
+    this.forbidExits();
     const seed = Number(process.env.SYNOD_SEED ?? 1);
     t.comment(`SYNOD_SEED=${seed}`);
     this.random = new Random(seedOf(seed));
@@ -115,18 +116,10 @@ export class DamageNet extends EpochNet {
     return status === 200 ? JSON.parse(text).damage : undefined;
   }
 
-  /** Waits for a condition of one node, and fails at once if that node has ended. */
-  waitAt<T>(name: string, what: string, look: () => Promise<T>) {
-    return eventually(`${name}: ${what}`, () => {
-      if (!this.nodes.get(name)!.isRunning) throw new Error(`${name} has ended`);
-      return look();
-    });
-  }
-
   /** Waits until these nodes are ready members, and know of no gap and no damage. */
   async whole(names = this.names): Promise<void> {
     for (const name of names)
-      await this.waitAt(name, 'whole', async () => {
+      await eventually(`${name} is whole`, async () => {
         const status = await this.status(name);
         const isServing = status?.ready && !status.node.observer && status.gaps.length === 0;
         return isServing && (await this.damage(name))?.every(({ isHealed }) => isHealed);
@@ -140,7 +133,7 @@ export class DamageNet extends EpochNet {
     const one = async (name: string) => {
       // The counter begins again with each role.
       let lowest = haveJustStarted ? -1 : Number.POSITIVE_INFINITY;
-      await this.waitAt(name, 'a pass of the scrubber', async () => {
+      await eventually(`the scrubber of ${name} completes a pass`, async () => {
         const now = await passes(name);
         lowest = Math.min(lowest, now);
         return now >= lowest + 2;
@@ -153,10 +146,9 @@ export class DamageNet extends EpochNet {
   /** Has a text ordered in a network without an application, and returns its height. */
   async order(name: string, text: string): Promise<number> {
     const init = { method: 'POST', body: text, headers: { 'content-type': 'application/octet-stream' } };
-    let answer = { status: 0, text: '' };
-    await this.waitAt(name, 'an ordered text', async () => {
-      answer = await this.get(name, '/v1/transactions', init);
-      return answer.status === 200;
+    const answer = await eventually(`${name} has a text ordered`, async () => {
+      const answer = await this.get(name, '/v1/transactions', init);
+      return answer.status === 200 && answer;
     });
     return JSON.parse(answer.text).height;
   }

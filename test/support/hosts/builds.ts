@@ -62,8 +62,7 @@ export class MixedNet extends EpochNet {
     return eventually(`${names} at height ${height}`, async () => {
       if (this.penalties.length > 0) throw new Error(this.penalties[0]);
       for (const name of names) {
-        const { child, stdout, stderr } = this.nodes.get(name)!;
-        if ((child.exitCode ?? child.signalCode) !== null) throw new Error(`${name}: ${stdout.slice(-999)}${stderr}`);
+        if (!this.nodes.get(name)!.isRunning) throw new Error(`${name} has ended`);
         const status = await this.status(name);
         if (status?.ready !== true || status.height < height) return false;
         if (status.peers.some((peer) => names.includes(peer.name) && !peer.connected)) return false;

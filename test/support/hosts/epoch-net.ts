@@ -42,10 +42,11 @@ export class EpochNet {
   readonly dir: string;
   readonly nodes = new Map<string, Program>();
   #changes = 0;
+  #forbidsExits = false;
 
   constructor(t: Test, dir: string) {
     this.dir = dir;
-    t.teardown(addWitness({ report: () => this.#states() }));
+    t.teardown(addWitness({ report: () => this.#states(), check: () => this.#checkExits() }));
     t.teardown(() => this.kill());
   }
 
@@ -69,6 +70,16 @@ export class EpochNet {
   kill = async (names: readonly string[] = [...this.nodes.keys()]): Promise<void> => {
     await Promise.all(names.map((name) => this.nodes.get(name)?.end()));
   };
+
+  /** From now on, every wait fails at once if a node has ended without a signal from the test. */
+  forbidExits(): void {
+    this.#forbidsExits = true;
+  }
+
+  #checkExits(): void {
+    for (const [name, { isRunning, child }] of this.nodes)
+      if (this.#forbidsExits && !isRunning && !child.killed) throw new Error(`${name} has ended by itself`);
+  }
 
   config = (name: string) =>
     configSchema.parse(JSON.parse(readFileSync(join(this.dir, 'net', name, 'config.json'), 'utf8')));
