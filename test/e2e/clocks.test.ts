@@ -62,7 +62,10 @@ t.test('[BLK-4] clocks that were an hour ahead are corrected, then a rolling res
     const { stdout } = await net.synod('why', '--network', 'net');
     return /the chain is \d+ min ahead of the clocks, and goes on/.test(stdout) && !/clock-off/.test(stdout);
   });
-  const metrics = await (await fetch(`${net.api('node-0')}/metrics`)).text();
-  t.match(metrics, /^synod_chain_ahead_seconds 3\d\d\d/m);
-  t.match(metrics, /^synod_clock_offset_seconds -?[01](\.|$)/m);
+  await eventually('the metrics show a chain that is an hour ahead, and a right clock', async () => {
+    const metrics = await (await fetch(`${net.api('node-0')}/metrics`)).text();
+    return (
+      /^synod_chain_ahead_seconds 3\d\d\d/m.test(metrics) && /^synod_clock_offset_seconds -?[01](\.|$)/m.test(metrics)
+    );
+  });
 });

@@ -26,8 +26,8 @@ t.test('[CON-3] the headline names each outage, and no honest member is accused'
   );
   const program = new Program(['console', '--network', 'net', '--change', `${file}.1`], { cwd: net.dir });
   net.nodes.set('console', program);
-  await eventually('a URL', async () => program.stdout + program.stderr !== '');
-  const url = /http:[^#]+(?=\/#)/.exec(program.stdout)?.[0] ?? program.stderr;
+  await program.printed('/#');
+  const url = /http:[^#]+(?=\/#)/.exec(program.stdout)![0];
   const read = async (base = url): Promise<Update> => (await described(`${base}/v1/events`)).body;
   const shows = async (words: RegExp, also = (_: NetworkSnapshot) => true) => {
     let snapshot!: NetworkSnapshot;
@@ -58,7 +58,7 @@ t.test('[CON-3] the headline names each outage, and no honest member is accused'
   for (const name of names.slice(2)) signal(name, 'SIGSTOP');
   await shows(/^nothing is ordered.*node-2.*node-3/);
   const submitted = net.submit('node-1', file);
-  const stuck = await shows(/^nothing is ordered/, ({ changes }) => changes.length === 2);
+  const stuck = await shows(/^nothing is ordered/, ({ changes, waiting }) => changes.length === 2 && Boolean(waiting));
   t.match(stuck, { waiting: { oldestMs: Number }, changes: [{ from: 'pool', signed, unsigned: ['node-3'] }] });
   const metrics = async () => (await fetch(`${net.api('node-0')}/metrics`)).text();
   await eventually('a node judges without a reader', async () =>
@@ -66,8 +66,7 @@ t.test('[CON-3] the headline names each outage, and no honest member is accused'
   );
   for (const name of names.slice(2)) signal(name, 'SIGCONT');
   await submitted;
-  const { changes, primary } = await shows(/^healthy/, ({ epoch }) => epoch === 1);
-  t.same(changes, []);
+  const { primary } = await shows(/^healthy/, ({ epoch, changes }) => epoch === 1 && changes.length === 0);
 
   signal(primary!, 'SIGKILL');
   await shows(new RegExp(`^degraded.*${primary}`), (snapshot) => snapshot.primary !== primary);
@@ -79,10 +78,12 @@ t.test('[CON-3] the headline names each outage, and no honest member is accused'
     (await described(`${url}/v1/incidents`)).body.incidents.some(isConfirmed),
   );
   const why = async (...args: string[]) => (await synod(['why', '--since', '8h', ...args], { cwd: net.dir })).stdout;
-  t.match(await why('--network', 'net'), new RegExp(`\\n  \\S+Z, [^,:]+: .*; .*${primary}`));
+  const incident = new RegExp(`\\n  \\S+Z, [^,:]+: .*; .*${primary}`);
+  await eventually('synod why tells the incident', async () => incident.test(await why('--network', 'net')));
   const api = net.api(names.find((name) => name !== primary)!);
-  t.match(JSON.parse(await why('--replica', api, '--json')), {
-    incidentsFrom: [api],
-    incidents: [{ accordingTo: [api] }],
+  const told = await eventually(`${api} tells an incident`, async () => {
+    const told = JSON.parse(await why('--replica', api, '--json'));
+    return told.incidents?.length > 0 && told;
   });
+  t.match(told, { incidentsFrom: [api], incidents: [{ accordingTo: [api] }] });
 });

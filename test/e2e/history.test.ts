@@ -66,12 +66,17 @@ t.test('[LOG-10] [LOG-18] an archive returns after the others have pruned', asyn
   start('node-3');
   await net.isClose('node-3', 'node-0');
   const gaps = async () => (await status('node-3'))?.gaps;
-  await eventually('the checkpoint is stored', async () => ((await gaps())?.length ?? 0) > 0);
-  const [gap] = (await gaps())!;
-  t.equal((await status('node-3'))?.lowest, 1);
+  const stored = await eventually('the checkpoint is stored', async () => {
+    const now = await status('node-3');
+    return now !== null && now.gaps.length > 0 && now;
+  });
+  const [gap] = stored.gaps;
+  t.equal(stored.lowest, 1);
   t.equal((await fetch(`${api('node-3')}/v1/blocks/2`)).status, 200);
   t.match(await (await fetch(`${api('node-3')}/v1/blocks/${gap!.from}`)).text(), /block-pruned/);
-  t.match((await ok('status', '--network', 'net')).stdout, `node-3: blocks ${gap!.from} to `);
+  await eventually('synod status names the gap', async () =>
+    (await ok('status', '--network', 'net')).stdout.includes(`node-3: blocks ${gap!.from} to `),
+  );
   t.match(await exported('--network', 'net', '--from', '1', '--to', '3'), { code: 0, stdout: /blocks 1 to 3/ });
   t.match(await exported('--network', 'net', '--from', '1'), { stderr: /\[pruned\]/ });
   await stop('node-3');

@@ -34,13 +34,13 @@ t.test('every 202 gets a final answer, the same at each node, on a quiet chain',
     const { status, error } = JSON.parse(await (await fetch(net.api(name) + location)).text());
     return status ?? error.code;
   };
-  const finalAt = async (name: string, location: string) => {
-    await eventually('a final answer', async () => (await fateAt(name, location)) !== 'bundle-pending');
-    return fateAt(name, location);
-  };
+  const finalAt = (name: string, location: string) =>
+    eventually(`${name} has a final answer`, async () => {
+      const fate = await fateAt(name, location);
+      return fate !== 'bundle-pending' && fate;
+    });
   const crash = async () => {
-    net.nodes.get('node-3')!.child.kill('SIGKILL');
-    await net.nodes.get('node-3')!.ended;
+    await net.kill(['node-3']);
     await start('node-3');
   };
 

@@ -5,8 +5,9 @@
 import { createHash } from 'node:crypto';
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import tap from 'tap';
+import tap, { type Test } from 'tap';
 import { z } from 'zod';
+import { eventually } from '../support/eventually.ts';
 import { Program, type Run, synod as run } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
 
@@ -15,20 +16,12 @@ tap.setTimeout(0);
 
 /** All of them in one directory, so that files have short names. */
 const synod = (args: readonly string[], cwd: string, input = ''): Promise<Run> => run(args, { cwd, input });
-const begun = (args: readonly string[], cwd: string): Program => new Program(args, { cwd });
 
-/** Resolves when standard output or error holds this. */
-async function says(run: Program, pattern: RegExp, msMax = 60_000): Promise<void> {
-  await eventually(() => pattern.test(run.stdout + run.stderr) || run.child.exitCode !== null, msMax);
-  if (!pattern.test(run.stdout + run.stderr)) throw new Error(`never said ${pattern}:\n${run.stdout}${run.stderr}`);
-}
-
-async function eventually(condition: () => boolean | Promise<boolean>, msMax: number): Promise<void> {
-  const deadline = performance.now() + msMax;
-  while (!(await condition())) {
-    if (performance.now() > deadline) return;
-    await new Promise((resolve) => setTimeout(resolve, 50));
-  }
+/** Starts a command that ends with the test at the latest. */
+function begun(t: Test, args: readonly string[], cwd: string): Program {
+  const program = new Program(args, { cwd });
+  t.teardown(() => program.end('SIGTERM'));
+  return program;
 }
 
 function isAlive(pid: number): boolean {
@@ -74,13 +67,12 @@ tap.test('the demo: a real block, a crash, a proof', async (t) => {
 
 tap.test('the demo: Ctrl-C in the middle leaves nothing', async (t) => {
   const dir = testdir(t);
-  const demo = begun(['demo', '--once', '--keep', '--dir', 'kept'], dir);
-  await says(demo, /a client submits them/);
+  const demo = begun(t, ['demo', '--once', '--keep', '--dir', 'kept'], dir);
+  await demo.printed(/a client submits them/);
   const pids = pidsIn(demo.stdout);
   t.equal(pids.length, 4);
   t.strictSame(pids.filter(isAlive), pids);
-  demo.child.kill('SIGINT');
-  const { code, stderr } = await demo.ended;
+  const { code, stderr } = await demo.end('SIGINT');
   t.equal(code, 130);
   t.match(stderr, /^synod: interrupted \[interrupted\]\n$/);
   t.strictSame(pids.filter(isAlive), [], 'no process is left');
@@ -93,17 +85,20 @@ tap.test('a network under every command', async (t) => {
   t.equal(made.code, 0, made.stderr);
   const net = ['--network', 'net'];
   const genesisFlag = ['--network', 'net/genesis.json'];
-  const first = begun(['dev', '--network', 'net'], dir);
+  const first = begun(t, ['dev', '--network', 'net'], dir);
   const statusSchema = z.object({
     replicas: z.array(z.object({ answers: z.boolean(), ready: z.boolean().optional(), height: z.int().optional() })),
   });
   const replicas = async () =>
     statusSchema.parse(JSON.parse((await synod(['status', ...net, '--json'], dir)).stdout)).replicas;
-  await eventually(async () => (await replicas()).every(({ ready }) => ready === true), 60_000);
-  t.strictSame(
-    (await replicas()).map(({ ready }) => ready),
-    [true, true, true, true],
-  );
+  /** Waits until all four are ready at one height, and returns their heights. */
+  const settled = () =>
+    eventually('four replicas are ready at one height', async () => {
+      const all = await replicas();
+      const isSettled = all.length === 4 && all.every(({ ready, height }) => ready && height === all[0]!.height);
+      return isSettled && all.map(({ height }) => height ?? 0);
+    });
+  await settled();
 
   const hello = await synod(['submit', ...net, '--receipt', 'hello.receipt'], dir, 'hello\n');
   t.match(hello, { code: 0, stdout: /^height 1 {2}index 0 {2}[0-9a-f]{64}\n$/ });
@@ -142,7 +137,7 @@ tap.test('a network under every command', async (t) => {
       t.equal(code, 0);
       return stdout.split('\n').flatMap((line) => (line === '' ? [] : [blockSchema.parse(JSON.parse(line))]));
     };
-    const head = Math.max(...(await replicas()).map(({ height }) => height ?? 0));
+    const head = Math.max(...(await settled()));
     const blocks = [...(await follow(1)), ...(await follow(head))];
     t.strictSame(
       blocks.map(({ height }) => height),
@@ -159,14 +154,15 @@ tap.test('a network under every command', async (t) => {
       '',
     );
     // The reader leaves at once; whether a block was written by then or not, that is no failure.
-    const cut = begun(['follow', ...net, '--from', 'oldest', '--json'], dir);
-    await says(cut, /height/);
+    const cut = begun(t, ['follow', ...net, '--from', 'oldest', '--json'], dir);
+    await cut.printed(/height/);
     cut.child.stdout?.destroy();
     await synod(['submit', ...net, 'one more'], dir);
     t.equal((await cut.ended).code, 0, 'a broken pipe is no failure');
   });
 
   await t.test('export and verify', async (t) => {
+    await settled();
     const done = await synod(['export', ...net, '--out', 'net.chain'], dir);
     t.match(done, { code: 0, stdout: /^net\.chain: blocks 1 to \d+, 302 transactions/ });
     t.match(await synod(['verify', 'net.chain', ...genesisFlag], dir), {
@@ -183,9 +179,8 @@ tap.test('a network under every command', async (t) => {
     t.match(await synod(['verify', 'cut.chain', ...genesisFlag], dir), { code: 3, stdout: '' }, 'one byte less');
   });
 
-  const before = await replicas();
-  first.child.kill('SIGTERM');
-  t.equal((await first.ended).code, 0, 'SIGTERM stops all of them in order');
+  const before = await settled();
+  t.equal((await first.end('SIGTERM')).code, 0, 'SIGTERM stops all of them in order');
   t.equal((first.stdout.match(/\| .*info +stopped/g) ?? []).length, 4, 'every replica has drained');
   // With the replicas stopped, export each chain from its log. All must be equal.
   for (const name of ['node-0', 'node-1']) {
@@ -202,59 +197,48 @@ tap.test('a network under every command', async (t) => {
   const away = await synod(['status', ...net], dir);
   t.match(away, { code: 4, stderr: /\[no-replica-answers\]/ });
 
-  const second = begun(['dev', '--network', 'net'], dir);
-  await eventually(async () => (await replicas()).every(({ ready }) => ready === true), 60_000);
-  t.strictSame(
-    (await replicas()).map(({ height }) => height),
-    before.map(({ height }) => height),
-    'nothing was lost',
-  );
+  const second = begun(t, ['dev', '--network', 'net'], dir);
+  t.strictSame(await settled(), before, 'nothing was lost');
   t.match(await synod(['submit', ...net, 'after the restart'], dir), { code: 0 });
-  second.child.kill('SIGINT');
-  t.equal((await second.ended).code, 0);
+  t.equal((await second.end('SIGINT')).code, 0);
 });
 
 tap.test('why: two of four are stopped, and it says which; nothing is ordered, and it says why not', async (t) => {
   const dir = testdir(t);
   await synod(['init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=2000'], dir);
   const net = ['--network', 'net'];
-  const start = (id: number) => begun(['start', `net/node-${id}/config.json`], dir);
+  const start = (id: number) => begun(t, ['start', `net/node-${id}/config.json`], dir);
   const replicas = [0, 1, 2, 3].map(start);
-  t.teardown(() => {
-    for (const { child } of replicas) child.kill('SIGKILL');
-  });
   const patient = ['--timeout', '60s'];
-  const until = async (pattern: RegExp) => {
-    let told = await synod(['why', ...net, ...patient], dir);
-    await eventually(async () => {
-      if (!pattern.test(told.stdout)) told = await synod(['why', ...net, ...patient], dir);
-      return pattern.test(told.stdout);
-    }, 60_000);
-    return told;
-  };
-  t.match(await until(/^healthy: 4 of 4 vote; 1 more may fail; (idle|ordering) at height 0 .*\n$/), {
+  /** Waits until a command that only reads prints these words, and returns that run. */
+  const told = (words: RegExp, args = ['why', ...net]) =>
+    eventually(`synod ${args.join(' ')} prints ${words}`, async () => {
+      const run = await synod([...args, ...patient], dir);
+      return words.test(run.stdout) && run;
+    });
+  t.match(await told(/^healthy: 4 of 4 vote; 1 more may fail; (idle|ordering) at height 0 .*\n$/), {
     code: 0,
     stderr: '',
   });
   t.match(await synod(['submit', ...net], dir, 'hello\n'), { code: 0 });
-  t.match(await synod(['explain', '1', ...net, ...patient], dir), { code: 0, stdout: /^block 1 is decided: node-/ });
+  t.match(await told(/^block 1 is decided: node-/, ['explain', '1', ...net]), { code: 0 });
   const sha256 = '5891b5b522d5df086d0ff0b110fbd9d21bb4fc7163af34d08286a2e846f6be03';
-  t.match(await synod(['explain', sha256, ...net, ...patient], dir), {
+  t.match(await told(/is decided/, ['explain', sha256, ...net]), {
     code: 0,
     stdout: /^this transaction, number 0 of its bundle, is decided: block 1, index 0\n$/,
   });
 
   for (const id of [1, 3]) replicas[id]?.child.kill('SIGTERM');
   for (const id of [1, 3]) t.equal((await replicas[id]?.ended)?.code, 0);
-  const stopped = await until(/^nothing is ordered: 2 of 4 replicas answer/);
+  const stopped = await told(/^nothing is ordered: 2 of 4 replicas answer/);
   t.equal(stopped.code, 1);
   const lines = stopped.stdout.split('\n');
   t.match(lines[0], /3 are needed; node-1 was last heard [\d.]+ m?s ago, node-3 was last heard .* \[no-quorum\]$/);
   t.match(lines[1], /^ {2}do: start node-1 or node-3\b/);
   t.match(lines.slice(2).join('\n'), /^ {2}node-1 gives no report: .*\n {2}node-3 gives no report: .*\n$/);
-  const one = await synod(['why', '--network', 'net/node-2/config.json', ...patient], dir);
-  t.match(one, { code: 1, stdout: /^nothing is ordered: 2 of 4 .*\n[\s\S]*\n {2}heard: node-0: \w+ \d+/ });
-  const fromDead = await synod(['status', '--network', 'net/node-1', ...patient], dir);
+  const heard = /^nothing is ordered: 2 of 4 .*\n[\s\S]*\n {2}heard: node-0: \w+ \d+/;
+  t.match(await told(heard, ['why', '--network', 'net/node-2/config.json']), { code: 1 });
+  const fromDead = await told(/nothing is ordered: 2 of 4/, ['status', '--network', 'net/node-1']);
   t.match(fromDead.stdout, /\nnode-0 +\d.*\nnode-1 .*no report.*\n.*\n.*\nnothing is ordered: 2 of 4/, '[CON-7]');
   const plan = await synod(['param', 'set', 'window=2', '--plan', '--network', 'net/node-0'], dir);
   t.match(plan.stdout, 'node-0, node-2 answer; node-1, node-3 do not', '[CON-7] from one seat');
@@ -267,23 +251,21 @@ tap.test('why: two of four are stopped, and it says which; nothing is ordered, a
   });
   t.equal(json.causes.length, 1, 'and no other');
 
-  const stuck = begun(['submit', ...net, 'stuck'], dir);
+  const stuck = begun(t, ['submit', ...net, 'stuck'], dir);
   const position = createHash('sha256').update('stuck').digest('hex');
-  const explain = () => synod(['explain', position, ...net, ...patient], dir);
+  const explain = ['explain', position, ...net];
   const waits = /is in a block that is not decided yet: block 2 is proposed, .*2 of 4 prepares|waits in the pool/;
-  await eventually(async () => waits.test((await explain()).stdout), 30_000);
-  t.match((await explain()).stdout, /Why not yet: 2 of 4 replicas answer, 3 are needed/);
+  await told(waits, explain);
+  await told(/Why not yet: 2 of 4 replicas answer, 3 are needed/, explain);
 
   replicas[3] = start(3);
   t.match(await stuck.ended, { code: 0 }, 'the action that was proposed is enough');
-  const less = await until(/^degraded.*\[member-away\]/);
+  const less = await told(/^degraded: users are served, but not at node-1: .*\[member-away\]/);
   t.match(less, {
     code: 1,
     stdout: /^degraded: users are served, but not at node-1: node-1 was last heard .*; no further replica may fail/,
   });
-  t.match((await explain()).stdout, /is decided: block 2, index 0/);
-  for (const { child } of replicas) child.kill('SIGTERM');
-  await Promise.all(replicas.map(({ ended }) => ended));
+  await told(/is decided: block 2, index 0/, explain);
 });
 
 tap.test('start: alone, with an encrypted key', async (t) => {
@@ -295,7 +277,7 @@ tap.test('start: alone, with an encrypted key', async (t) => {
   const text = readFileSync(config, 'utf8');
   const start = (passphraseFile: string) => {
     writeFileSync(config, JSON.stringify({ ...JSON.parse(text), passphraseFile: `../../${passphraseFile}` }));
-    return begun(['start', config], dir);
+    return begun(t, ['start', config], dir);
   };
   const refused = await start('wrong').ended;
   t.match(refused, {
@@ -303,11 +285,10 @@ tap.test('start: alone, with an encrypted key', async (t) => {
     stderr: /^synod: the passphrase is wrong, or the key file is damaged .*\[key-passphrase\]/,
   });
   const alone = start('right');
-  await says(alone, /"msg":"started"/);
+  await alone.printed(/"msg":"started"/);
   const twice = await start('right').ended;
   t.match(twice, { code: 1, stderr: /\[guard-locked\]/ }, 'one key never runs twice');
-  alone.child.kill('SIGTERM');
-  const { code, stdout, stderr } = await alone.ended;
+  const { code, stdout, stderr } = await alone.end('SIGTERM');
   t.equal(code, 0, 'SIGTERM drains and ends well');
   t.match(stdout, /"msg":"stopped"/, 'the last lines of the log are written');
   t.equal(stderr, '');

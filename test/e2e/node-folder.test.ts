@@ -3,8 +3,8 @@
 
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
+import { eventually } from '../support/eventually.ts';
 import { Program, synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
 
@@ -19,22 +19,31 @@ t.test("[AUTH-12] the main commands work in a node's folder, without the folders
     renameSync(join(root, `net/node-${id}`), join(root, `host-${id}`));
     return new Program(['start'], { cwd: join(root, `host-${id}`) });
   });
-  const stop = () => Promise.all(nodes.map(({ child, ended }) => child.kill() && ended));
+  const stop = () => Promise.all(nodes.map((node) => node.end('SIGTERM')));
   t.teardown(stop);
   const cwd = join(root, 'host-0');
   renameSync(join(root, 'net/client.key'), join(cwd, 'client.key'));
   const run = (...args: string[]) => synod(args, { cwd });
   const ok = async (stdout: RegExp, ...args: string[]) =>
     t.match(await run(...args), { code: 0, stdout }, args.join(' '));
-  const until = async (...args: string[]) => {
-    for (let tries = 0; tries < 30 && (await run(...args)).code !== 0; tries++) await sleep(500);
-  };
+  /** Waits until a command that only reads prints these words. */
+  const prints = (words: RegExp, ...args: string[]) =>
+    eventually(`synod ${args.join(' ')} prints ${words}`, async () => {
+      const ended = await run(...args);
+      return words.test(ended.stdout) && ended;
+    });
 
-  await until('probe', '--ready');
-  await ok(/^$/, 'probe', '--ready');
-  await until('why');
-  await ok(/^healthy: 4 of 4 vote(?!.*computed this health status)/s, 'why');
+  const probe = await eventually('node-0 is ready', async () => {
+    const ended = await run('probe', '--ready');
+    return ended.code === 0 && ended;
+  });
+  t.equal(probe.stdout, '');
+  t.match(await prints(/^healthy: 4 of 4 vote(?!.*computed this health status)/s, 'why'), { code: 0 });
   await ok(/^decided at height/, 'grant', 'add', 'client.key', '--key', issuer, '--name', 'node-1-shop');
+  await eventually('every node has the grant', async () => {
+    const { replicas } = JSON.parse((await run('status', '--json')).stdout);
+    return replicas.every(({ height = 0 }) => height >= 1);
+  });
   await ok(/^height \d+ {2}index 0/, 'submit', 'hello', '--receipt', 'hello.receipt');
   await ok(/^proved: this transaction of 5 bytes/, 'verify', 'hello.receipt', '--network', '.');
   await ok(/ {2}0 {2}hello\n/, 'follow', '--from', 'oldest', '--to', '2');
@@ -44,7 +53,7 @@ t.test("[AUTH-12] the main commands work in a node's folder, without the folders
   await ok(/^no changes/, 'changes');
   await ok(/^no evidence against anybody, says node-0/, 'evidence');
   t.match((await run('param', 'set', 'window=5', '--plan')).stdout, /window: \d+ now, 5 then/);
-  t.match((await run('doctor')).stdout, /^ports +ok +the replica runs.*\npeers +ok +3 of 3 answer/m);
+  await prints(/^ports +ok +the replica runs.*\npeers +ok +3 of 3 answer/m, 'doctor');
   await ok(/blocks 1 to/, 'export', '--out', 'net.chain');
   await ok(/nothing is proved against anybody/, 'audit', 'net.chain', '--network', '.');
   await ok(/node-0, without its log/, 'backup', '--out', join(root, 'backup'));
@@ -52,15 +61,14 @@ t.test("[AUTH-12] the main commands work in a node's folder, without the folders
   t.match(plan, /node-1 keeps:.*its operator key.*the grant node-1-shop \(`synod grant revoke/s);
 
   // As on an installed host, the commands cannot open the replica key.
-  nodes[0]!.child.kill();
-  await nodes[0]!.ended;
+  await nodes[0]!.end('SIGTERM');
   const key = readFileSync(join(cwd, 'replica.key'));
   writeFileSync(join(cwd, 'replica.key'), '');
   const othersAnswer = /^node-1 +\d+ .*\nnode-2 +\d+ .*\nnode-3 +\d+ /m;
-  t.match((await run('status')).stdout, othersAnswer, 'while the own node is down');
+  t.ok(await prints(othersAnswer, 'status'), 'while the own node is down');
   writeFileSync(join(cwd, 'replica.key'), key);
   rmSync(join(cwd, 'data/reader.json'));
-  t.match((await run('status')).stdout, othersAnswer, 'without the file, the replica key signs a pass');
+  t.ok(await prints(othersAnswer, 'status'), 'without the file, the replica key signs a pass');
   await stop();
   await ok(/blocks 1 to/, 'export', '--offline', '--out', 'own.chain');
   await ok(/^no evidence against anybody, says node-0/, 'evidence', '--offline');

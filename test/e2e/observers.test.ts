@@ -92,6 +92,7 @@ t.test('[RLY-1] [RLY-2] [RLY-4] [EPO-36] users of hidden members submit at obser
   step(t, 'an observer without the application, behind another observer, passes on what the members admit');
   await net.observer('inner', { peers: {}, sources: { left: sources[0]!.url }, reading: 'open' });
   await isReady('inner');
+  await net.isClose('inner', 'left');
   cpSync(path('left/data/tokens'), path('inner/data/tokens'), { recursive: true });
   t.match(await post('bad', '', 'inner'), { code: 422, error: { code: 'app-refused' } });
   t.match(await post('third', '', 'inner'), { code: 200 });

@@ -88,6 +88,8 @@ t.test('a network through two epochs', async (t) => {
   const { bundle } = await order({ encoding: 'hex', transactions: ['01', Buffer.from('void').toString('hex')] });
   for (let i = 0; i < 3; i++) await order();
   for (const path of ['/v1/log/checkpoint', '/v1/log/tile/0/000.p/4', '/healthz', '/readyz']) await served(path);
+  // The application follows the log at its own pace.
+  for (const path of ['/v1/results/1', '/v1/statements/latest']) await served(path);
 
   await t.test('[WIRE-50] the note and its tiles verify without code of synod', async (t) => {
     const [text = '', lines = ''] = String((await ask('/v1/log/checkpoint')).bytes).split(/(?<=\n)\n/);
@@ -122,8 +124,9 @@ t.test('a network through two epochs', async (t) => {
   await net.submit('node-0', await net.change('node-0', operators, ['param', 'set', 'blockBundlesMax=512']));
   await net.inEpoch(1, names);
   t.equal((await order()).receipts[0].epochs.length, 1);
-  await served('/v1/log/checkpoint');
-  t.match((await ask('/v1/log/checkpoint')).body, /^epoch 1$/m);
+  await eventually('the checkpoint is of epoch 1', async () =>
+    /^epoch 1$/m.test(String((await ask('/v1/log/checkpoint')).bytes)),
+  );
 
   await net.stop('node-2');
   await eventually('no quorum', async () => (await ask('/readyz')).status === 503);

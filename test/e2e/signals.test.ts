@@ -2,8 +2,7 @@
 // and which keys it refuses at startup.
 // Suite: long, every Node, no build, 30 s.
 
-import { execFileSync, spawn } from 'node:child_process';
-import { once } from 'node:events';
+import { execFileSync } from 'node:child_process';
 import { closeSync, constants as FILE, openSync, readdirSync, readFileSync, readSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { constants } from 'node:os';
@@ -13,8 +12,9 @@ import t, { type Test } from 'tap';
 import { modulePath, projectPath } from '../../daemon/own-files.ts';
 import { NO_DEBUGGER } from '../../daemon/signals.ts';
 import { LogOutput } from '../../daemon/telemetry/log-output.ts';
+import { eventually } from '../support/eventually.ts';
 import { freePort } from '../support/hosts/epoch-net.ts';
-import { Program, program, synod } from '../support/program.ts';
+import { Program, synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
 
 t.setTimeout(0);
@@ -26,24 +26,14 @@ t.before(async () => {
   if (made.code !== 0) throw new Error(made.stderr);
 });
 
-const pause = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms));
-
-async function until(what: string, condition: () => boolean): Promise<void> {
-  for (const deadline = performance.now() + 60_000; !condition(); await pause(5))
-    if (performance.now() > deadline) throw new Error(`never: ${what}`);
-}
-
 /** Starts one replica, which runs but cannot decide alone. The process ends with the test. */
 function start(t: Test, i: number, { env = {}, args = [] }: { env?: Record<string, string>; args?: string[] } = {}) {
   const replica = new Program(['start', config(i), ...args], { env });
-  t.teardown(async () => {
-    replica.child.kill('SIGKILL');
-    await replica.ended;
-  });
+  t.teardown(() => replica.end());
   return replica;
 }
 
-const hasStarted = ({ stdout }: Program) => /"msg":"(started|observing)"/.test(stdout);
+const STARTED = /"msg":"(started|observing)"/;
 
 /** True if the process has a handler for this signal. Until then, the signal ends the process. */
 function catches({ child }: Program, signal: NodeJS.Signals): boolean {
@@ -64,19 +54,16 @@ const isOpen = (port: number) =>
 t.test('[KEY-6] SIGUSR1 opens no debugger, from the first moment on', async (t) => {
   const port = await freePort();
   const replica = start(t, 0, { env: { NODE_OPTIONS: `--inspect-port=${port} --heapsnapshot-signal=SIGUSR2` } });
-  await until('Node listens to SIGUSR1', () => catches(replica, 'SIGUSR1'));
-  await until('started', () => {
-    if (!replica.child.kill('SIGUSR1')) throw new Error(`the replica has ended: ${replica.stderr}`);
-    return hasStarted(replica);
-  });
+  await eventually('Node listens to SIGUSR1', () => catches(replica, 'SIGUSR1'));
+  const signals = setInterval(() => replica.child.kill('SIGUSR1'), 5);
+  await replica.printed(STARTED).finally(() => clearInterval(signals));
   t.notOk(await isOpen(port), 'no debugger after a whole start full of signals');
   replica.child.kill('SIGUSR1');
   replica.child.kill('SIGUSR2');
-  await until('SIGUSR2 is in the log', () => replica.stdout.includes('SIGUSR2 is ignored'));
-  t.match(replica.stdout, /SIGUSR1 is ignored/);
+  await replica.printed('SIGUSR2 is ignored');
+  await replica.printed(/SIGUSR1 is ignored/);
   t.notOk(await isOpen(port));
-  replica.child.kill('SIGTERM');
-  const { code, stderr } = await replica.ended;
+  const { code, stderr } = await replica.end('SIGTERM');
   t.equal(code, 0);
   t.notMatch(stderr, /heapsnapshot/i, 'no heap is written either');
 });
@@ -114,8 +101,8 @@ t.test('a signal does not end the process while its listener is replaced', async
 t.test('[KEY-6] a debugger that an option opens is closed, and the log says so', async (t) => {
   const port = await freePort();
   const replica = start(t, 0, { env: { NODE_OPTIONS: `--inspect=${port}` } });
-  await until('started', () => hasStarted(replica));
-  t.match(replica.stdout, /"level":"warn".*a debugger was open/);
+  await replica.printed(STARTED);
+  await replica.printed(/"level":"warn".*a debugger was open/);
   t.notOk(await isOpen(port));
   const shown = await synod(['keys', 'show', join(dir, 'net', 'client.key')], {
     env: { NODE_OPTIONS: `--inspect=${port}` },
@@ -178,10 +165,9 @@ t.test('[KEY-6] no child can open a debugger, even before its first line', async
   const env = { NODE_OPTIONS: `--inspect-port=0 --require ${JSON.stringify(probe)}` };
   const lines = () => readFileSync(report, 'utf8').split('\n').slice(0, -1);
   const network = new Program(['dev', '--app', app], { env });
-  t.teardown(() => network.child.kill('SIGKILL'));
-  await until('four replicas and their applications', () => lines().length >= 8);
-  network.child.kill('SIGTERM');
-  await network.ended;
+  t.teardown(() => network.end());
+  await eventually('four replicas and their applications', () => lines().length >= 8);
+  await network.end('SIGTERM');
   await synod(['sim', '--seeds', '1..2', '--ms', '1000', '--jobs', '2'], { env, cwd: dir });
   const found = new Set(lines().map((line) => line.replace(/.*\/(?:cli|daemon)\/(.*)\.[jt]s /, '$1 ')));
   t.strictSame([...found].sort(), ['app/child undefined', 'main undefined', 'sim/worker undefined']);
@@ -190,29 +176,25 @@ t.test('[KEY-6] no child can open a debugger, even before its first line', async
 t.test('no signal ends a replica without a line in its log', async (t) => {
   const replica = start(t, 0);
   // A supervisor that reloads too early.
-  await until('it listens to SIGHUP', () => catches(replica, 'SIGHUP'));
+  await eventually('it listens to SIGHUP', () => catches(replica, 'SIGHUP'));
   replica.child.kill('SIGHUP');
-  await until('started', () => hasStarted(replica));
-  t.match(replica.stdout, /SIGHUP: the log level is set/);
+  await replica.printed(STARTED);
+  await replica.printed(/SIGHUP: the log level is set/);
   const harmless: NodeJS.Signals[] = ['SIGALRM', 'SIGVTALRM', 'SIGXFSZ', 'SIGIO', 'SIGPROF', 'SIGTTOU', 'SIGTSTP'];
   for (const signal of harmless) replica.child.kill(signal);
-  for (const signal of harmless)
-    await until(`${signal} is in the log`, () => replica.stdout.includes(`${signal} is ignored`));
-  replica.child.kill('SIGQUIT');
-  t.match(await replica.ended, { code: 0, stdout: /"reason":"SIGQUIT"/ });
+  for (const signal of harmless) await replica.printed(`${signal} is ignored`);
+  t.match(await replica.end('SIGQUIT'), { code: 0, stdout: /"reason":"SIGQUIT"/ });
 
   const observer = start(t, 1, { args: ['--observe'] });
-  await until('Node listens to SIGABRT', () => catches(observer, 'SIGABRT'));
-  observer.child.kill('SIGABRT');
-  t.match(await observer.ended, { code: 0, stdout: /"reason":"SIGABRT"/ });
+  await eventually('Node listens to SIGABRT', () => catches(observer, 'SIGABRT'));
+  t.match(await observer.end('SIGABRT'), { code: 0, stdout: /"reason":"SIGABRT"/ });
 });
 
 t.test('a network of `synod dev` shuts down cleanly when its terminal closes', async (t) => {
   const network = new Program(['dev']);
-  t.teardown(() => network.child.kill('SIGKILL'));
-  await until('all have started', () => network.stdout.match(/ info {2}started /g)?.length === 4);
-  network.child.kill('SIGHUP');
-  const { code, stdout, stderr } = await network.ended;
+  t.teardown(() => network.end());
+  await eventually('all have started', () => network.stdout.match(/ info {2}started /g)?.length === 4);
+  const { code, stdout, stderr } = await network.end('SIGHUP');
   t.equal(code, 0);
   t.match(stderr, /stopping all replicas/);
   t.equal(stdout.match(/ info {2}stopped /g)?.length, 4);
@@ -220,7 +202,7 @@ t.test('a network of `synod dev` shuts down cleanly when its terminal closes', a
 
 t.test('a replica outlives those who read its log, and its terminal', async (t) => {
   const replica = start(t, 0);
-  await until('started', () => hasStarted(replica));
+  await replica.printed(STARTED);
   replica.child.stdout?.destroy();
   replica.child.stderr?.destroy();
   replica.child.kill('SIGHUP');
@@ -230,25 +212,20 @@ t.test('a replica outlives those who read its log, and its terminal', async (t) 
     const response = await fetch(`http://${http.host}:${http.port}/v1/status`);
     t.equal(response.status, 200);
   }
-  replica.child.kill('SIGTERM');
-  t.equal((await replica.ended).code, 0);
+  t.equal((await replica.end('SIGTERM')).code, 0);
 });
 
 t.test('A40 a replica whose log lies on a full disk works, and ends when it is asked', async (t) => {
   const { http } = JSON.parse(readFileSync(config(0), 'utf8'));
-  const full = openSync('/dev/full', 'w');
-  t.teardown(() => closeSync(full));
-  const child = spawn(process.execPath, [program, 'start', config(0)], { stdio: ['ignore', full, full] });
-  t.teardown(() => child.kill('SIGKILL'));
-  const ended = once(child, 'exit');
+  const replica = new Program(['start', config(0)], { through: ['sh', '-c', 'exec "$@" >/dev/full 2>&1', 'sh'] });
+  t.teardown(() => replica.end());
   const answers = () =>
     fetch(`http://${http.host}:${http.port}/v1/status`).then(
       ({ status }) => status === 200,
       () => false,
     );
-  while (!(await answers())) await pause(20);
-  child.kill('SIGTERM');
-  t.strictSame(await ended, [0, null]);
+  await eventually('the replica answers', answers);
+  t.equal((await replica.end('SIGTERM')).code, 0);
 });
 
 t.test('A40 nobody reads the log: the buffer is bounded, and the last lines do not delay shutdown', async (t) => {

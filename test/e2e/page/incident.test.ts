@@ -1,11 +1,11 @@
 // The incident page in Chromium, as `synod playground` serves it.
 // Suite: long, 15 s.
 
-import { once } from 'node:events';
 import { join } from 'node:path';
 import axe from 'axe-core';
 import t from 'tap';
 import { launchBrowser } from '../../support/browser.ts';
+import { eventually } from '../../support/eventually.ts';
 import { Program } from '../../support/program.ts';
 import { recordOutage } from '../../support/recordings.ts';
 import { testdir } from '../../support/testdir.ts';
@@ -17,10 +17,9 @@ t.test('open recordings, step through the outage, and drop a bad file', async (t
   const directory = join(testdir(t), 'night');
   recordOutage(directory);
   const server = new Program(['playground']);
-  t.teardown(() => void server.child.kill());
-  await Promise.race([once(server.child.stdout!, 'data'), server.ended]);
-  const url = /http:\S+/.exec(server.stdout)?.[0];
-  if (url === undefined) throw new Error(`no URL: ${server.stdout}${server.stderr}`);
+  t.teardown(() => server.end('SIGTERM'));
+  await server.printed(/http:\S+\s/);
+  const url = /http:\S+/.exec(server.stdout)![0];
   const browser = await launchBrowser();
   t.teardown(() => browser.close());
   const page = await browser.newPage();
@@ -40,13 +39,13 @@ t.test('open recordings, step through the outage, and drop a bad file', async (t
   t.match(await page.locator('h1').textContent(), /node-0/);
   t.strictSame(await violations(), []);
   await click('Next step');
-  t.not(await step(), first);
+  await eventually('the page shows another step', async () => (await step()) !== first);
   await click('Previous step');
-  t.equal(await step(), first);
+  await eventually('the page shows the first step', async () => (await step()) === first);
   await page.getByRole('slider').press('End');
-  t.not(await step(), first);
+  await eventually('the page shows another step', async () => (await step()) !== first);
   await click('Jump to the outage');
-  t.equal(await step(), first);
+  await eventually('the page shows the first step', async () => (await step()) === first);
 
   await page.emulateMedia({ colorScheme: 'dark' });
   await page.setViewportSize({ width: 375, height: 700 });

@@ -16,6 +16,7 @@ import { play } from '../../../sim/play/play.ts';
 import { sceneOf } from '../../../sim/play/scenes.ts';
 import { scriptText } from '../../../sim/play/script.ts';
 import { launchBrowser } from '../../support/browser.ts';
+import { eventually } from '../../support/eventually.ts';
 import { synod } from '../../support/program.ts';
 import { testdir } from '../../support/testdir.ts';
 
@@ -134,7 +135,7 @@ t.test('the course, the race, the game and a scene', { timeout: 600_000 }, async
   await page.getByLabel('Fast Paxos').getByText('Decided after 110 ms').waitFor();
   await link('A liar').click();
   await page.getByLabel('PBFT').getByText('Only Bob is paid').waitFor();
-  t.equal(await page.getByText('Forked').count(), 5);
+  await eventually('five protocols have forked', async () => (await page.getByText('Forked').count()) === 5);
   await inspect('race');
   t.strictSame(await page.evaluate(`(${OVERLAPS})(1)`), [], 'no labels of the race overlap');
 
@@ -171,7 +172,7 @@ t.test('the course, the race, the game and a scene', { timeout: 600_000 }, async
   await button('node-0, down').waitFor();
   await page.getByRole('slider').fill('1940');
   await button('Cut node-1 to node-2').press('Enter');
-  t.match(page.url(), /raft.*acts=1100.join_1940.cut.1.2&/, 'an earlier act replaces the future');
+  await eventually('an earlier act replaces the future', () => /raft.*acts=1100.join_1940.cut.1.2&/.test(page.url()));
   await button(/^node-3/).press('Enter');
   await button('Make it lie').waitFor();
   await inspect('scene');
