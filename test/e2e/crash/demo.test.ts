@@ -1,11 +1,10 @@
-// Runs the demo (`npm start -- --protocol X`) for every crash-fault protocol, with real processes.
-// e2e/network.test.ts covers PBFT.
+// Runs the demo (`npm start -- --protocol X`) in crash-fault mode, with real processes.
+// e2e/network.test.ts covers PBFT, and failover.test.ts tries each crash-fault protocol.
 // Suite: long, 60 s.
 
 import { readdirSync } from 'node:fs';
 import t from 'tap';
 import { z } from 'zod';
-import { protocols } from '../../../protocol/base/modes.ts';
 import { synod } from '../../support/program.ts';
 import { testdir } from '../../support/testdir.ts';
 
@@ -16,19 +15,18 @@ const resultSchema = z.object({
   checks: z.array(z.object({ name: z.string(), passed: z.boolean(), detail: z.string() })),
 });
 
-for (const protocol of protocols.filter((name) => name !== 'pbft'))
-  t.test(`the demo in ${protocol}: a real block, a crash, a proof`, async (t) => {
-    const cwd = testdir(t);
-    const args = ['demo', '--protocol', protocol, '--once', '--json', '--pace', '15ms'];
-    const { code, stdout, stderr } = await synod(args, { cwd });
-    if (stdout === '') return t.fail(`no result: ${stderr}`);
-    const { checks } = resultSchema.parse(JSON.parse(stdout));
-    for (const { passed, name, detail } of checks) t.ok(passed, name, { detail });
-    t.equal(checks.length, 7);
-    t.equal(code, 0);
-    t.equal(new Set([...stderr.matchAll(/pid (\d+)/g)].map(([, pid]) => pid)).size, 4, 'one of three is started twice');
-    t.strictSame(readdirSync(cwd), [], 'no file is left');
-  });
+t.test('the demo in raft: a real block, a crash, a proof', async (t) => {
+  const cwd = testdir(t);
+  const args = ['demo', '--protocol', 'raft', '--once', '--json', '--pace', '15ms'];
+  const { code, stdout, stderr } = await synod(args, { cwd });
+  if (stdout === '') return t.fail(`no result: ${stderr}`);
+  const { checks } = resultSchema.parse(JSON.parse(stdout));
+  for (const { passed, name, detail } of checks) t.ok(passed, name, { detail });
+  t.equal(checks.length, 7);
+  t.equal(code, 0);
+  t.equal(new Set([...stderr.matchAll(/pid (\d+)/g)].map(([, pid]) => pid)).size, 4, 'one of three is started twice');
+  t.strictSame(readdirSync(cwd), [], 'no file is left');
+});
 
 t.test('as many replicas as the protocol needs', async (t) => {
   const few = await synod(['demo', '--replicas', '3', '--once']);
