@@ -4,7 +4,7 @@
 // bounds are asserted in virtual time (adversary.test.ts).
 //
 // REAL_ONLY=silent one of them; REAL_KEEP=1 keeps files and logs.
-// Suite: long, 210 s.
+// Suite: long, split, 210 s.
 
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { connect as connectSocket } from 'node:net';
@@ -28,10 +28,12 @@ import { ChaosStage } from '../support/chaos/stage.ts';
 import { eventually } from '../support/eventually.ts';
 import type { LieName } from '../support/liars.ts';
 import { synod } from '../support/program.ts';
+import { runsIn } from '../support/suite.ts';
 
 tap.setTimeout(0);
 
 const only = process.env.REAL_ONLY;
+const IN_EACH_LANDING = ['equivocates', 'lies-in-transfer', 'flood', 'connections'];
 /** Four replicas and their clients share the processors with other work, so the view timeout is longer than usual. */
 const parameters = { viewTimeoutMs: 1_000, heartbeatMs: 200, checkpointInterval: 16 };
 /** Acknowledgements per client before and after the attack: enough for a few views and checkpoints. */
@@ -57,6 +59,7 @@ interface Attack {
 
 function attack(name: string, title: string, { lies = {}, faulty = [], config, begin, act, evidence }: Attack): void {
   if (only !== undefined && only !== name) return;
+  if (!runsIn(IN_EACH_LANDING.includes(name) ? 'long' : 'release')) return;
   tap.test(title, async (t) => {
     t.saveFixture = process.env.REAL_KEEP !== undefined;
     const stage = await ChaosStage.create(t, {

@@ -4,7 +4,7 @@
 //
 // CHAOS_SEED=7 one seed instead of the fixed ones; CHAOS_SECONDS=300 of faults for each seed; CHAOS_PART=faults, damage
 // or memory, one of them; CHAOS_KEEP=1 keeps files and logs.
-// Suite: long, 230 s.
+// Suite: long, split, 230 s.
 
 import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -18,10 +18,11 @@ import { type Settling, settle } from '../support/chaos/settle.ts';
 import { ChaosStage, type StageOptions } from '../support/chaos/stage.ts';
 import { eventually } from '../support/eventually.ts';
 import { FEW_BLOCKS, synod } from '../support/program.ts';
+import { casesOf } from '../support/suite.ts';
 
 const seeds = process.env.CHAOS_SEED === undefined ? [1] : [Number(process.env.CHAOS_SEED)];
 const seconds = Number(process.env.CHAOS_SECONDS ?? 25);
-const part = process.env.CHAOS_PART;
+const parts = process.env.CHAOS_PART?.split(',') ?? casesOf(['faults', 'damage', 'memory'], ['faults']);
 const keep = process.env.CHAOS_KEEP !== undefined;
 
 /** Extra time for starting, for reading the chains, and for a slow machine. */
@@ -69,7 +70,7 @@ function tellCounts(t: Test, { counts }: ChaosStage): void {
   t.comment([...counts].map(([what, count]) => `${what}: ${count}`).join(', '));
 }
 
-for (const seed of part !== undefined && part !== 'faults' ? [] : seeds) {
+for (const seed of parts.includes('faults') ? seeds : []) {
   tap.test(`killed again and again under load, seed ${seed}`, async (t) => {
     const random = randomFrom(seed);
     const habits: Habit[] = ['bundles', 'bundles', 'stream', 'restless'];
@@ -89,7 +90,10 @@ for (const seed of part !== undefined && part !== 'faults' ? [] : seeds) {
 
 const patient = 'node-3';
 
-tap.test('damaged files, a long absence, a full disk', { skip: part !== undefined && part !== 'damage' }, async (t) => {
+/** Returns null if this part does not run now. */
+const part = (name: string) => (parts.includes(name) ? tap : null);
+
+part('damage')?.test('damaged files, a long absence, a full disk', async (t) => {
   // Few clients that wait for their answers, so that there are many small blocks.
   const habits: Habit[] = ['bundles', 'stream'];
   const pace = { paceMs: 40, outstandingMax: 1 };
@@ -123,9 +127,8 @@ tap.test('damaged files, a long absence, a full disk', { skip: part !== undefine
   });
 });
 
-tap.test(
+part('memory')?.test(
   'REC-1 REC-5 REC-6 REC-7 REC-8: memory lost, a copy started, a log lost, a backup restored; each comes back and votes',
-  { skip: part !== undefined && part !== 'memory' },
   async (t) => {
     const habits: Habit[] = ['bundles', 'stream'];
     // A readmission needs only a few dozen blocks.

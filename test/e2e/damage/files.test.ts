@@ -1,15 +1,19 @@
 // Every file in the folder of a busy node gets a flipped bit, is truncated, is deleted, and is replaced by an older
 // copy. A file that no line of `kinds` matches fails the test. Files of different groups do not depend on each other,
 // so one restart tries a file of each group.
-// Suite: long, 240 s.
+// Suite: long, split, 240 s.
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import t from 'tap';
 import { projectPath } from '../../../daemon/own-files.ts';
 import { DamageNet, filesIn, harms } from '../../support/chaos/damage-net.ts';
 import { eventually } from '../../support/eventually.ts';
+import { casesOf, runsIn } from '../../support/suite.ts';
 
 t.setTimeout(0);
+
+/** The tests that each landing runs. */
+const landing = runsIn('long') ? t : null;
 
 const ways = ['flip', 'truncate', 'delete', 'older'] as const;
 type Way = (typeof ways)[number];
@@ -89,7 +93,7 @@ function harm(file: string, way: Way, kind?: Kind): void {
   else harms[way](path(file), kind === undefined ? 0.5 : net.random.next());
 }
 
-t.test('every file has its line, here and in the reference', async (t) => {
+landing?.test('every file has its line, here and in the reference', async (t) => {
   t.same(
     listed().filter((file) => !kinds.some(({ files }) => files.test(file))),
     [],
@@ -101,7 +105,7 @@ t.test('every file has its line, here and in the reference', async (t) => {
   }
 });
 
-for (const way of ways)
+for (const way of casesOf(ways, ['flip']))
   t.test(`${way}: the node heals`, async (t) => {
     // Only a command writes this file, and an earlier way may have deleted it.
     writeFileSync(path('data/last-backup'), old.get('data/last-backup')!);
@@ -130,7 +134,7 @@ for (const way of ways)
 const losses = ['flip', 'truncate', 'delete'] as const;
 const start = () => net.synod('start', `net/${patient}/config.json`);
 
-t.test("[DMG-8] the operator's files are named while the node runs, and a copy repairs them", async (t) => {
+landing?.test("[DMG-8] the operator's files are named while the node runs, and a copy repairs them", async (t) => {
   t.match(await repair(), { code: 0, stdout: /log: valid, blocks 1 to \d+, in epoch 2\napplication: sound/ });
   await net.up([patient]);
   for (const [index, file] of ['replica.key', 'config.json', 'genesis.json'].entries())
@@ -150,7 +154,7 @@ t.test("[DMG-8] the operator's files are named while the node runs, and a copy r
     }
 });
 
-t.test('a damaged token is refused, and a new one works', async (t) => {
+landing?.test('a damaged token is refused, and a new one works', async (t) => {
   // The token is checked before the body, which is empty.
   const headers = () => ({ authorization: `Bearer ${token}`, 'content-type': 'application/octet-stream' });
   const ask = () => net.get(patient, '/v1/transactions', { method: 'POST', body: '', headers: headers() });
@@ -165,7 +169,7 @@ t.test('a damaged token is refused, and a new one works', async (t) => {
   await net.stop(patient);
 });
 
-t.test('the records of what was signed need the operator, whose repair works', async (t) => {
+landing?.test('the records of what was signed need the operator, whose repair works', async (t) => {
   for (const way of ['flip', 'truncate'] as const) {
     harm('data/sign-state.home', way);
     t.match(await start(), { stderr: /\[guard-copied\]/ }, way);
