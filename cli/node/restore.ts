@@ -149,7 +149,7 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, hist
   const secret = newKey === true ? SecretKey.generate() : null;
   await fillFolder(directory, async (draft) => {
     copyBackup(from, config, data, draft);
-    // What another member claims to have signed binds nobody here.
+    // [REC-29] What another member claims to have signed binds nobody here.
     const known = readCertified(data);
     const epochs = epochsOf(files);
     const dataDir = join(draft, relative(from, config.dataDir));
@@ -191,7 +191,7 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, hist
   await writeLine(`next: ${startAdvice(file, start)}, once no other process with this key runs, anywhere`);
 }
 
-/** Returns the folder `data` whose log reaches further: the backup's own, or that of `--history`. */
+/** [REC-29] Returns the folder `data` whose log reaches further: the backup's own, or that of `--history`. */
 async function newerOf(own: OwnFiles, history: string, doubt: (problem: Error) => void): Promise<string> {
   const { genesis, config } = own;
   const other = await openHistory(history, genesis);

@@ -143,7 +143,7 @@ export class EvidenceBook implements EvidenceSource {
     return keys.size === 0 ? [] : members.flatMap(({ id, publicKey }) => (keys.has(toHex(publicKey)) ? [id] : []));
   }
 
-  /** Returns one piece against each guilty member, the smallest first, as far as they fit into a report. */
+  /** [CON-10] Returns one piece against each guilty member, the smallest first, as far as they fit into a report. */
   against(members: EpochDocument['members']): Bytes[] {
     const pieces = members.flatMap(({ publicKey }) => this.#smallest.get(toHex(publicKey)) ?? []);
     let bytes = 0;

@@ -26,7 +26,7 @@ export class Convictions {
   }
 
   /**
-   * Verifies the new evidence in these reports,
+   * [CON-10] Verifies the new evidence in these reports,
    * and returns the members whose current keys are guilty.
    */
   among(members: readonly Member[], reports: ReadonlyMap<ReplicaId, SelfReport>, now: number): ReplicaId[] {

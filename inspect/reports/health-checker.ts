@@ -150,7 +150,7 @@ export class HealthChecker {
   }
 
   /**
-   * Records a lie if the report has the wrong members or quorum, or another block than the proven one. After a
+   * [CON-4] Records a lie if the report has the wrong members or quorum, or another block than the proven one. After a
    * fork, honest replicas have different blocks too.
    */
   #check(id: ReplicaId, { self, peers, quorum, primary, height, hash }: Explanation): void {
@@ -164,7 +164,7 @@ export class HealthChecker {
   }
 
   /**
-   * Returns the claim that more than f others contradict, or null.
+   * [CON-5] Returns the claim that more than f others contradict, or null.
    * A lower epoch, height or view is never disputed.
    */
   #dispute(claim: Explanation, others: readonly Explanation[]): string | null {
@@ -185,7 +185,7 @@ export class HealthChecker {
       : null;
   }
 
-  /** Removes the claims about other members that may come from liars alone. */
+  /** [CON-5] Removes the claims about other members that may come from liars alone. */
   #corroborated(
     report: SelfReport,
     reports: readonly SelfReport[],

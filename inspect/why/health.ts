@@ -231,7 +231,7 @@ class Reports {
     return this.#leaveNoQuorum(failing) ? outage('uncertified', 'no result can be proved') : null;
   }
 
-  /** Returns the status if users fail, for the kind of request that is worst off. Otherwise null. */
+  /** [WHY-23] Returns the status if users fail, for the kind of request that is worst off. Otherwise null. */
   unserved(): ServiceStatus | null {
     const all = this.#users.flatMap(({ kind, failing, served, answer }) => {
       const names = distinct(failing, 'name');

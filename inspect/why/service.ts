@@ -76,7 +76,7 @@ export function byName(seen: readonly SeenUser[]): SeenUser[][] {
 }
 
 /**
- * Sorts the users of one kind of request. A failure ends if other members have served the user since.
+ * [WHY-23] Sorts the users of one kind of request. A failure ends if other members have served the user since.
  * If those members may all be liars, the user still counts as `retrying`, or as failing if that is better attested.
  * `served` has only the answers since the failures began, because earlier ones say nothing about an outage.
  */

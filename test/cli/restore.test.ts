@@ -58,7 +58,7 @@ t.test('with `pruneWithoutSnapshots`, the check accepts a pruned log without a s
   t.match(await checkHistory({ ...found, app: 'unused', pruneWithoutSnapshots: true }), /NOT the application's state/);
 });
 
-t.test("neither blocks nor a state are taken on another member's word", async (t) => {
+t.test("[REC-29] neither blocks nor a state are taken on another member's word", async (t) => {
   const cwd = testdir(t);
   const write = (name: string, value: object) => writeFileSync(join(cwd, name), JSON.stringify(value));
   mkdirSync(join(cwd, 'own/data'), { recursive: true });
@@ -90,6 +90,10 @@ t.test("neither blocks nor a state are taken on another member's word", async (t
   await synod(['restore', 'own', '--to', 'second', '--new-key'], { cwd });
   const { doubted } = JSON.parse(readFileSync(join(cwd, 'second/data', CERTIFIED_FILE), 'utf8'));
   t.same(doubted, [toHex(secret.publicKey)], "SIGN-5: a backup's damaged record stops only the old key");
+
+  await history(join(cwd, 'own/data'));
+  const third = await synod(['restore', 'own', '--to', 'third', '--new-key', '--history', 'other'], { cwd });
+  t.match(third.stderr, /--history is not used/, 'the own log reaches as far');
 });
 
 t.test('a node without a log also keeps its state if nobody can supply one', async (t) => {

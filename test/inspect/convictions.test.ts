@@ -4,7 +4,7 @@ import t from 'tap';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { Convictions, EVIDENCE_PAUSE_MS } from '../../inspect/reports/convictions.ts';
-import { HealthChecker } from '../../inspect/reports/health-checker.ts';
+import { DISPUTE_MS, HealthChecker } from '../../inspect/reports/health-checker.ts';
 import { decodeReport, encodeReport, REPORTED_EVIDENCE_BYTES_MAX } from '../../inspect/reports/self-report.ts';
 import { asHeight, asReplicaId, asView, type ReplicaId } from '../../protocol/base/types.ts';
 import { encodeEvidence, evidenceOf } from '../../protocol/verify/verify.ts';
@@ -46,7 +46,20 @@ function examining() {
   return { checks, checkHealth };
 }
 
-t.test('one valid piece convicts a key, and stays on record without its reporter', async (t) => {
+const checkerOf = (document: typeof fx.document) =>
+  new HealthChecker(document, new Convictions({ genesis: fx.genesisWith(), crypto: native }), native);
+
+/** Returns the number of credible reports and the codes of the findings, if the last member makes this claim. */
+function judged(checker: HealthChecker, claim: object, now: number) {
+  const all = fx.members.map(({ id }) => {
+    const honest = report(id)!;
+    return [id, { ...honest, explanation: { ...honest.explanation, ...(id === 3 ? claim : {}) } }] as const;
+  });
+  const { reports, findings } = checker.checkHealth(new Map(all), now);
+  return [reports.length, ...findings.map(({ code }) => code)];
+}
+
+t.test('[CON-10] one valid piece convicts a key, and stays on record without its reporter', async (t) => {
   const { checkHealth } = examining();
   t.strictSame(checkHealth({}), ['']);
   t.strictSame(checkHealth({ 3: [[0], [piece(0)]] }), ['0']);
@@ -73,4 +86,18 @@ t.test('new garbage and new copies in every report cost few checks', async (t) =
   t.ok(report(asReplicaId(0), [], [half, half]));
   t.equal(report(asReplicaId(0), [], [half, half, Uint8Array.of(1)]), null);
   t.ok(42 * (piece(0).length + 32) <= REPORTED_EVIDENCE_BYTES_MAX, 'f of 128 members fit, at any height and view');
+});
+
+t.test('[CON-4] a false report stays on record after its signer tells the truth again', async (t) => {
+  const checker = checkerOf(fx.document);
+  for (const [now, claim] of [{ quorum: 1 }, {}].entries())
+    t.strictSame(judged(checker, claim, now), [3, 'false-snapshot']);
+});
+
+t.test('[CON-5] in crash-fault mode, no report is disputed', async (t) => {
+  const after = (protocol: 'pbft' | 'raft') => {
+    const checker = checkerOf({ ...fx.document, protocol });
+    return [0, DISPUTE_MS].map((now) => judged(checker, { height: 900 }, now))[1];
+  };
+  t.strictSame([after('pbft'), after('raft')], [[3, 'disputed-snapshot'], [4]]);
 });

@@ -4,7 +4,7 @@ import t from 'tap';
 import { ANONYMOUS, resultOfApp, SERVED, ServiceMeter, WITHDRAWN } from '../../daemon/telemetry/service-meter.ts';
 import { type AppProgress, diagnose, type Report } from '../../inspect/why/diagnosis.ts';
 import { healthStatusOf, judge } from '../../inspect/why/health.ts';
-import { overdueMs, type RequestKind, serviceSchema } from '../../inspect/why/service.ts';
+import { isSlow, overdueMs, type RequestKind, serviceSchema } from '../../inspect/why/service.ts';
 import { asMillis, asReplicaId } from '../../protocol/base/types.ts';
 import { calm } from '../support/wire/fixtures.ts';
 
@@ -65,7 +65,7 @@ t.test('three failing users are an outage, which leaves all nodes ready and ends
   t.equal(net.wait(120_000).status().level, 'well');
 });
 
-t.test('one user, one member, or a few users among many cause amber, by name', async (t) => {
+t.test('[WHY-23] one user, one member, or a few users among many cause amber, by name', async (t) => {
   const told = (net: Network, headline: RegExp) => t.match(net.wait().status(), { level: 'warning', headline });
   told(new Network().answer(ALL, Array(999).fill('ann'), 'app-threw'), /^1 of 1 user \(ann\) got no outcome/);
   told(new Network().answer([3], many('invented'), 'app-threw'), /at d \(by its own report\)/);
@@ -138,6 +138,8 @@ t.test('a meter knows the usual time, and a trouble does not soon become usual',
     [10_000, 1].map((ms) => net.wait(ms) && meter.read(0, 0).writeMs),
     [700, 0],
   );
+  const slowAt = (kind: RequestKind, ...times: number[]) => times.map((ms) => isSlow({ kind, ms, usualMs: 1 }));
+  t.same([...slowAt('receipt', 250, 251), ...slowAt('value', 1_500, 1_501)], [false, true, false, true]);
 });
 
 t.test('without users, the trials give the status and the margin', async (t) => {
@@ -171,6 +173,8 @@ t.test('without users, the trials give the status and the margin', async (t) => 
       ready: [true, true, true, true],
     },
   );
+  const alone = { ...state({ lagMs: 12_000 }), isLagging: true };
+  t.same(net.status((id) => (id === 0 ? alone : state())).ready, [false, true, true, true], 'the others are in time');
 });
 
 t.test("[WHY-15] the local node's application shows that the others lack theirs, but a peer's does not", async (t) => {

@@ -58,7 +58,7 @@ function snapshotOf(claim: object, certificate: Certificate = proof(), ms = DISP
 }
 const blame = ({ accusations }: NetworkSnapshot) => accusations.map(({ code, who }) => `${code} ${who}`);
 
-t.test('proofs name a liar at once, and a fork names nobody', async (t) => {
+t.test('[CON-4] proofs name a liar at once, and a fork names nobody', async (t) => {
   t.match(snapshotOf({}), { level: 'well', mayFail: 1, head: { height: 2 } });
   const lies = [{ hash: fx.hashOf(1) }, { quorum: 1 }, { self: 0 }].map((claim) => snapshotOf(claim, proof(), 0));
   for (const snapshot of [...lies, snapshotOf({}, { ...proof(), hash: fx.hashOf(1) }, 0)]) {
@@ -69,7 +69,7 @@ t.test('proofs name a liar at once, and a fork names nobody', async (t) => {
   t.same(blame(snapshotOf(at(rival), proof(rival))), ['fork ']);
 });
 
-t.test('the others contradict a lasting claim, but not a member that is behind or ahead', async (t) => {
+t.test('[CON-5] the others contradict a lasting claim, but not a member that is behind or ahead', async (t) => {
   for (const claim of [{ height: 900 }, { view: 4 }, { primary: 3 }, { epoch: 1 }]) {
     t.same(blame(snapshotOf(claim, proof(), DISPUTE_MS - 1)), []);
     t.same(blame(snapshotOf(claim)), [`disputed-snapshot ${names[3]}`]);
