@@ -595,7 +595,7 @@ export class Client {
     return this.#given.size === 0;
   }
 
-  /** Returns the nodes whose refusals count, and how many of them must agree. */
+  /** [RLY-7] Returns the nodes whose refusals count, and how many of them must agree. */
   readonly #judges = (): Judges => {
     if (!this.#isFollower) return { nodes: this.#connections, needed: this.#chain.quorums.oneHonest, areMembers: true };
     const nodes = this.#sources.filter(({ open }) => open);

@@ -28,7 +28,7 @@ export interface LoadedKey {
 
 export type AskPassphrase = () => Promise<string>;
 
-/** Returns the key if its halves match. Otherwise throws a KeyError that names `path`. */
+/** [KEY-3] Returns the key if its halves match. Otherwise throws a KeyError that names `path`. */
 export async function openKeyFile(text: string, path: string, passphrase?: AskPassphrase): Promise<LoadedKey> {
   const file = parseKeyFile(text, path);
   const seed = 'unencrypted' in file ? fromHex(file.unencrypted) : await decrypt(file, path, passphrase);

@@ -35,7 +35,7 @@ export type SaveKeyOptions = {
 );
 
 /**
- * Writes a key file atomically with mode 0600, and syncs the file and its directory.
+ * [KEY-2] Writes a key file atomically with mode 0600, and syncs the file and its directory.
  * @throws KeyError key-file-exists, key-file-io, key-passphrase-missing
  */
 export async function saveKey(options: SaveKeyOptions): Promise<void> {
@@ -56,7 +56,7 @@ export interface LoadKeyOptions {
 }
 
 /**
- * Loads a key and checks that its halves match.
+ * [KEY-3] Loads a key and checks that its halves match.
  * The file must be readable only by its owner, or be a container's secret.
  * @throws KeyError key-file-missing, key-file-mode, key-file-owner, key-file-invalid, key-file-io, key-passphrase,
  * key-passphrase-missing, key-mismatch

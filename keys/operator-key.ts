@@ -17,7 +17,7 @@ export interface OperatorSigner {
 }
 
 /**
- * An operator's key signs changes of one chain's epochs, and nothing in the layout of a vote,
+ * [KEY-5] An operator's key signs changes of one chain's epochs, and nothing in the layout of a vote,
  * a bundle or a frame.
  */
 export function operatorSigner(secret: SecretKey, chainId: Hash): OperatorSigner {
@@ -27,7 +27,7 @@ export function operatorSigner(secret: SecretKey, chainId: Hash): OperatorSigner
   };
 }
 
-/** Signs, with a replica's key, that the replica exists and has reached `height`. Returns 64 bytes. */
+/** [KEY-5] Signs, with a replica's key, that the replica exists and has reached `height`. Returns 64 bytes. */
 export function signJoin(secret: SecretKey, { chainId, digest, height }: JoinStatement): Bytes {
   return signBytes(secret, joinSigningBytes(chainId, digest, height));
 }

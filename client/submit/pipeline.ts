@@ -308,7 +308,7 @@ export class Pipeline {
 
   /**
    * Returns the open connections to backups, in the order in which they would lead. Suspected ones come last.
-   * If fewer than f+1 members are connected, the sources count as backups.
+   * [RLY-7] If fewer than f+1 members are connected, the sources count as backups.
    */
   #others(): ReplicaConnection[] {
     const { chain, connections } = this.#world;
@@ -616,7 +616,7 @@ export class Pipeline {
       ? []
       : [...this.#flight.values()].filter((other) => other.session === session && other.sequence > sequence);
     this.#settle(bundle);
-    // Sources cannot show that a bundle will never be ordered.
+    // [RLY-7] Sources cannot show that a bundle will never be ordered.
     const isProved = !mayReturn && this.#world.judges().areMembers;
     const error = new ClientError(isProved || mayReturn ? code : 'outcome-unknown', { session, sequence, validUntil });
     for (const waiter of bundle.batch.waiters) waiter.failed(error);

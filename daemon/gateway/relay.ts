@@ -168,7 +168,7 @@ export class Relay {
     return quorumsOf(this.#parts.chainState().document).oneHonest;
   }
 
-  /** Sends the bundle to those of these carriers that have refused it, or have never got it. */
+  /** [RLY-5] Sends the bundle to those of these carriers that have refused it, or have never got it. */
   #send({ bundle, answers }: Relayed, carriers: readonly ReplicaConnection[], attempt: 'first' | 'later'): void {
     const { payload, client: sender, signature } = bundle;
     for (const carrier of carriers) {
@@ -192,7 +192,7 @@ export class Relay {
     if (!wasHeld) this.#report(relayed);
   }
 
-  /** Tells the bundle's users if it is held. */
+  /** [RLY-3] Tells the bundle's users if it is held. */
   #report(relayed: Relayed): void {
     if (this.#isAgreed(relayed, isHolding)) this.#parts.admission(relayed.bundle.digest, 'pooled');
   }

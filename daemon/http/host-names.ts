@@ -21,7 +21,7 @@ export class HostNames {
   }
 
   /**
-   * Returns why these headers are refused, or null. A program that sends neither header is not a
+   * [HTTP-1] [HTTP-2] Returns why these headers are refused, or null. A program that sends neither header is not a
    * browser. An IP address needs no check, because a page can rebind only a name to this host.
    */
   refuse({ host = '', origin }: IncomingHttpHeaders): Problem | null {
@@ -41,7 +41,7 @@ export class HostNames {
   }
 
   /**
-   * Returns the headers that let a page of a named site read the answer.
+   * [HTTP-2] Returns the headers that let a page of a named site read the answer.
    * No cookie counts here, so none is allowed.
    * Any other page may read only its refusal at /v1/genesis.
    * Without that, the page cannot tell a refusal from an outage.

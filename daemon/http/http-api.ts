@@ -94,7 +94,7 @@ export interface HttpListen {
   readonly host: string;
   /** 0: any free one, see HttpApi.port. */
   readonly port: number;
-  /** Other host names of this node. */
+  /** Other host names of this node (HTTP-1). */
   readonly names?: readonly string[];
   /** How long a connection may wait for its next request. */
   readonly keepAliveSeconds?: number;
@@ -310,7 +310,7 @@ export class HttpApi {
   }
 
   /**
-   * Returns a promise for the end of this response or of its connection.
+   * [HTTP-4] Returns a promise for the end of this response or of its connection.
    * Null if the connection takes no more requests.
    */
   #track(socket: Socket, response: ServerResponse): Promise<void> | null {
@@ -458,7 +458,7 @@ export class HttpApi {
   }
 
   /**
-   * Holds a refusal back until its address can pay for it. Meanwhile a new connection may displace this one.
+   * [BUD-6] Holds a refusal back until its address can pay for it. Meanwhile a new connection may displace this one.
    */
   async #payRefusal(request: IncomingMessage, account: Account): Promise<void> {
     const { socket } = request.resume();

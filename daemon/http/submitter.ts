@@ -262,7 +262,7 @@ export class Submitter implements ReceiptWaiter, BundleSender {
       case 'busy':
         // Passed: only this process has the key, and it abandons a session if it does not know whether a bundle was
         // ordered. So this same bundle was ordered, in blocks that a state transfer skipped. Busy: the tracker could
-        // not check whether the bundle was ordered, or an observer has given it up, which is no acceptance.
+        // not check whether the bundle was ordered, or an observer has given it up, which is no acceptance (RLY-3).
         if (code === 'busy') for (const job of landed.jobs) job.accept(null);
         return this.#elsewhere(landed);
       case 'not-granted':

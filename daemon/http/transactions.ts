@@ -104,7 +104,7 @@ export class Transactions {
     }
   }
 
-  /** Parses and queues a body, and charges for it. A body that orders nothing new pays the surcharge. */
+  /** [BUD-6] Parses and queues a body, and charges for it. A body that orders nothing new pays the surcharge. */
   async #submit(
     submitter: Submitter,
     body: Bytes,

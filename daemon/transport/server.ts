@@ -200,7 +200,7 @@ export class SocketServer {
     clearTimeout(timer);
   }
 
-  /** Closes the clients that use most memory, until the sum of all clients is within the limit. */
+  /** [NET-7] Closes the clients that use most memory, until the sum of all clients is within the limit. */
   #bound(bytesOf: (client: Client) => number, bytesMax: number, code: string): void {
     const clients = [...this.#slots.all];
     let bytes = clients.reduce((sum, client) => sum + bytesOf(client), 0);

@@ -55,7 +55,7 @@ export type AbciGenesis = z.output<typeof genesisSchema>;
 
 export const readSettings = (text: string) => parse(settingsSchema, parsePortable(text), 'settings');
 
-/** The fields in the settings outrank those in the file. */
+/** [DRV-1] The fields in the settings outrank those in the file. */
 export function genesisOf(settings: string, file: string | undefined): AbciGenesis {
   const stored = readGenesisFile(readSettings(settings).genesisSha256, file);
   return parse(genesisSchema, { ...stored, ...JSON.parse(settings) }, 'genesis');

@@ -148,7 +148,7 @@ export default class EvmDriver implements Application {
     return { value: data, proof: RLP.encode(parts.map((nodes) => nodes.map(bytesOf))) };
   }
 
-  /** The file has all EVM blocks. The backlog is left out, since no hash covers it. */
+  /** [DRV-7] The file has all EVM blocks. The backlog is left out, since no hash covers it. */
   async export(file: string): Promise<Position> {
     await this.#patiently(this.#geth.call('admin_exportChain', file), async () => (await stat(file)).size);
     return this.#sealed;

@@ -1,4 +1,4 @@
-// Checks an untrusted file of `geth export`, which is a sequence of blocks in RLP, before geth executes any.
+// [DRV-7] Checks an untrusted file of `geth export`, which is a sequence of blocks in RLP, before geth executes any.
 // Only the headers are read, so the check costs far less than the import.
 
 import { open } from 'node:fs/promises';

@@ -76,7 +76,7 @@ export function parse<Value>(schema: z.ZodType<Value>, value: unknown, what: str
 export const sha256 = (...parts: readonly (Uint8Array | string)[]): Buffer =>
   parts.reduce((hash, part) => hash.update(part), createHash('sha256')).digest();
 
-/** Returns the JSON of the file that the settings name, or an empty object if they name none. */
+/** [DRV-1] Returns the JSON of the file that the settings name, or an empty object if they name none. */
 export function readGenesisFile(
   genesisSha256: string | undefined,
   file: string | undefined,
@@ -97,7 +97,7 @@ export function readGenesisFile(
 }
 
 /**
- * Returns a reader of `block.settings`. The reader throws for wrong settings, which stops the application until
+ * [DRV-1] Returns a reader of `block.settings`. The reader throws for wrong settings, which stops the application until
  * a repair. Any other settings in their place could undo an earlier switch, or differ between two releases.
  */
 export function settingsReader<Settings>(first: string, read: (text: string) => Settings): (text: string) => Settings {

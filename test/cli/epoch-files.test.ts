@@ -73,7 +73,7 @@ async function fakeApi(t: Test, answers: { epochs: () => Uint8Array; posted?: ()
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 
-t.test('operators and joining replicas sign layouts of their own, and nothing else', async (t) => {
+t.test('[KEY-5] operators and joining replicas sign layouts of their own, and nothing else', async (t) => {
   const secret = SecretKey.fromSeed(new Uint8Array(32).fill(7));
   const chainId = asHash(new Uint8Array(32).fill(1));
   const digest = asHash(new Uint8Array(32).fill(2));

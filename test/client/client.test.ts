@@ -912,6 +912,18 @@ t.test('one replica cannot move the start of a stream past the blocks that other
   t.throws(() => client.follow({ from: 3, source: 'nobody' }), { code: 'option-invalid' });
 });
 
+t.test('after f+1 refusals by the application, the client goes on in a new session', async (t) => {
+  const { replicas, connect } = await cluster(t);
+  const client = await connect({ retryMs: 20 });
+  const { session } = client;
+  for (const replica of replicas)
+    replica.onSubmit = (api, bundle) =>
+      bundle.session === session ? api.admission(bundle, 'app-refused') : replica.admit(api, bundle);
+  t.equal(await codeOf(client.submit(text('a'))), 'app-refused');
+  t.match(await client.submit(text('b')), { height: 1 });
+  t.not(client.session, session);
+});
+
 t.test('an outbox fails after f+1 refusals, and never signs the refused transaction again', async (t) => {
   const { log, replicas, connect } = await cluster(t);
   const outbox = new Outbox(await connect({ retryMs: 20 }), new FileStorage(`${testdir(t)}/outbox`));

@@ -7,6 +7,7 @@ import { writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
+import { mock } from 'node:test';
 import t from 'tap';
 import { fetchAnswer } from '../../cli/shared/replica-http.ts';
 import { Names } from '../../client/net/lookup.ts';
@@ -40,6 +41,18 @@ t.test('callers share a lookup, which ends when the last of them has gone', asyn
   t.ok(asked[0]!.signal.aborted);
   asked[0]!.reject(new Error('cancelled'));
   for (const answer of answers) await t.rejects(answer);
+});
+
+t.test('a lookup ends after five seconds', async (t) => {
+  const { names, asked } = byHand();
+  mock.timers.enable({ apis: ['setTimeout'] });
+  void names.addressesOf('a');
+  const ended = [4_999, 1].map((ms) => {
+    mock.timers.tick(ms);
+    return asked[0]!.signal.aborted;
+  });
+  mock.timers.reset();
+  t.same(ended, [false, true]);
 });
 
 t.test('the last good address serves until a lookup finds another', async (t) => {

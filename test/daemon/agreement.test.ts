@@ -22,7 +22,7 @@ const from =
 const agrees: Member = () => 'own';
 
 /** Node 0 has executed 40 blocks. The caller may replace the other members. */
-function start(t: Test, others: Member[], dataDir = testdir(t, { app: {} })) {
+function start(t: Test, others: Member[], dataDir = testdir(t, { app: {} }), isLate = false) {
   const ending = new AbortController();
   const states = new Recent<object>(100);
   const errors: object[] = [];
@@ -48,7 +48,7 @@ function start(t: Test, others: Member[], dataDir = testdir(t, { app: {} })) {
     executor: { height: 40, states },
     logger: { info: () => {}, warn: t.fail, error: (fields: object) => errors.push(fields) },
     signal: ending.signal,
-    isLate: () => false,
+    isLate: () => isLate,
   } as never);
   for (let height = 0; height <= 40; height++) {
     states.set(height, { blockHash: 'block', hash: 'own' });
@@ -80,6 +80,18 @@ t.test('if the others lag, the height that they have reached is certified', asyn
   const { agreement } = start(t, [lags, lags, lags]);
   await eventually('state 30 is certified', () => agreement.progress.certified === 30);
   t.ok(agreement.progress.waitingMs > 0);
+});
+
+t.test('the wait for signatures does not count while the node catches up', async (t) => {
+  const { agreement } = start(
+    t,
+    Array(3).fill(() => null),
+    undefined,
+    true,
+  );
+  const later = performance.now() + 2;
+  await eventually('the wait is forgotten', () => performance.now() > later && agreement.progress.waitingMs === 0);
+  t.equal(agreement.progress.certified, null);
 });
 
 t.test('APP-7: one liar makes nobody differ', async (t) => {

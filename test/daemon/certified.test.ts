@@ -57,6 +57,9 @@ t.test("a backup's snapshot is not restored if a recovery has dropped its block"
     adoptPending(host as never, {} as never, dataDir, { documents: [{}, { start: { height } }] } as never);
   await t.rejects(adoptAfter(9), /the restore begins/);
   t.equal(await adoptAfter(8), null);
+  const asHigh = { start: async () => ({ position: { height: 9 }, close: async () => null }) };
+  const adopted = await adoptPending(asHigh as never, {} as never, dataDir, { documents: [{}] } as never);
+  t.equal(adopted, null, 'nor if the state is as high');
 });
 
 t.test('APP-33: a write that has failed is repeated', async (t) => {

@@ -29,7 +29,7 @@ t.test("the driver's options end where the program begins", async (t) => {
   t.throws(() => readOptions(['--rpc', '8545'], 1), /--rpc 8545 is no address/);
 });
 
-t.test('a genesis file must have its hash, and a wrong switch brings no earlier settings back', async (t) => {
+t.test('DRV-1: a genesis file must have its hash, and a wrong switch brings no earlier settings back', async (t) => {
   const text = JSON.stringify({ chain_id: 'large', alloc: { ['CD'.repeat(20)]: { balance: '0x2' } } });
   const file = join(testdir(t, { 'genesis.json': text }), 'genesis.json');
   const genesisSha256 = sha256(text).toString('hex');

@@ -24,7 +24,7 @@ t.setTimeout(0);
 const app = modulePath('test/support/ledgers/submitting-ledger.ts');
 const MEMBERS = ['node-0', 'node-1', 'node-2', 'node-3'];
 
-t.test('[RLY-1] [RLY-2] [RLY-4] [EPO-36] users of hidden members submit at observers', async (t) => {
+t.test('[RLY-1] [RLY-2] [RLY-4] [RLY-7] [EPO-36] users of hidden members submit at observers', async (t) => {
   const net = new EpochNet(t, testdir(t));
   const path = (...parts: string[]) => join(net.dir, 'net', ...parts);
   const keyOf = async (...parts: string[]) =>

@@ -67,6 +67,13 @@ t.test('members without an application', async (t) => {
   });
 });
 
+t.test('members with other code are named, unless the chain names the application', async (t) => {
+  const causes = (isNamed: boolean) =>
+    network(...[...'aaab'].map((hash) => runs('x', { isNamed, code: { name: 'till', versions: [1], hash } }))).causes;
+  t.match(causes(false), [{ cause: { code: 'app-code', who: [3] } }]);
+  t.strictSame(causes(true), []);
+});
+
 t.test('a liar frames nobody, and hides nothing', async (t) => {
   const blamed = (...members: Partial<Report>[]) => network(...members).causes.map(({ cause }) => cause.who.join());
   const onlyAt = (height: number) => differs('', { differsAt: 0, hashes: [{ height, hash: 'lie' }] });

@@ -49,7 +49,7 @@ t.test('a secret key signs as RFC 8032 specifies, and exposes only its public ha
   await guard.close();
 });
 
-t.test('a key file is private, durable, and never overwritten', async (t) => {
+t.test('KEY-2: a key file is private, durable, and never overwritten', async (t) => {
   const path = newPath();
   await saveKey({ path, secret, protection: 'none' });
   t.equal((await stat(path)).mode & 0o777, 0o600);
@@ -68,7 +68,7 @@ t.test('a key file is private, durable, and never overwritten', async (t) => {
   );
 });
 
-t.test('without hard links a file is still never overwritten', async (t) => {
+t.test('KEY-2: without hard links a file is still never overwritten', async (t) => {
   for (const code of ['EPERM', 'ENOTSUP']) {
     const noLinks = () => Promise.reject(Object.assign(new Error('no links here'), { code }));
     const first = newPath();
@@ -82,7 +82,7 @@ t.test('without hard links a file is still never overwritten', async (t) => {
   }
 });
 
-t.test('an encrypted file holds no plain secret and opens with its passphrase alone', async (t) => {
+t.test('KEY-2: an encrypted file holds no plain secret and opens with its passphrase alone', async (t) => {
   const path = newPath();
   const ask = (passphrase: string) => ({ from: 'ask', ask: async () => passphrase }) as const;
   const cost = { n: 2 ** 15, r: 8, p: 1 };
@@ -117,7 +117,7 @@ t.test('an encrypted file holds no plain secret and opens with its passphrase al
   await t.rejects(loadKey({ path: moved, passphrase: ask('correct horse') }), { code: 'key-file-invalid' });
 });
 
-t.test('a file that others can read, or whose halves differ, is refused without quoting it', async (t) => {
+t.test('KEY-3: a file that others can read, or whose halves differ, is refused without quoting it', async (t) => {
   const path = newPath();
   await t.rejects(loadKey({ path }), { code: 'key-file-missing' });
   await saveKey({ path, secret, protection: 'none' });

@@ -61,7 +61,7 @@ function relayed(t: Test) {
   };
 }
 
-t.test('one member cannot make a bundle look held, and a held one is not sent again', async (t) => {
+t.test('[RLY-3] [RLY-5] one member cannot make a bundle look held, and a held one is not sent again', async (t) => {
   const { relay, nodes, heard, copies, say, pass } = relayed(t);
   const bundle = bundleOf(1);
   relay.submit(bundle);

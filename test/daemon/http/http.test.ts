@@ -609,7 +609,7 @@ t.test('HTTP: hostile bodies get a code, and nothing is submitted (A26)', async 
   t.strictSame(errors, []);
 });
 
-t.test('HTTP: a page of another site is refused, under any host name (A41)', async (t) => {
+t.test('[HTTP-1] [HTTP-2] HTTP: a page of another site is refused, under any host name (A41)', async (t) => {
   const { http, replica } = await world(t, { listen: { names: ['node-0', 'synod.example'] } });
   const say = async (headers: string, method = 'GET /v1/status') => {
     const answer = await rawHttp(http.port, `${method} HTTP/1.1\r\n${headers}connection: close\r\n\r\n`);
@@ -746,7 +746,7 @@ function postFrom(host: string, port: number, body: string | Uint8Array, query =
   );
 }
 
-t.test('HTTP: submissions are charged, and only an address in debt waits', twoAddresses, async (t) => {
+t.test('BUD-6 HTTP: submissions are charged, and only an address in debt waits', twoAddresses, async (t) => {
   let now = 0;
   const { http, gateway, replica } = await world(t, { now: () => now });
   const charges = t.capture(Account.prototype, 'charge', Account.prototype.charge);
@@ -804,7 +804,7 @@ t.test('HTTP: unread answers are bounded', async (t) => {
 
 const getting = (...paths: string[]) => paths.map((path) => `GET ${path} HTTP/1.1\r\nhost: localhost\r\n\r\n`).join('');
 
-t.test('HTTP: a pipelined public answer holds only public memory, until its connection closes', async (t) => {
+t.test('[HTTP-4] HTTP: a pipelined public answer holds only public memory, until its connection closes', async (t) => {
   const answersBytesMax = Buffer.byteLength(openapiText());
   const { url, http, metrics } = await world(t, { http: { answersBytesMax } });
   const statusOf = async (path: string) => (await ask(url + path)).status;
@@ -821,7 +821,7 @@ t.test('HTTP: a pipelined public answer holds only public memory, until its conn
   t.equal(await statusOf('/v1/genesis'), 200);
 });
 
-t.test('HTTP: scrapes are bounded for each connection, and wait only for their own debt', async (t) => {
+t.test('[HTTP-4] HTTP: scrapes are bounded for each connection, and wait only for their own debt', async (t) => {
   let now = 0;
   const { url, http, gateway, metrics } = await world(t, { http: { pipelinedMax: 2 }, now: () => now });
   const scrapes = t.capture(metrics, 'scrape', async () => '{}');
@@ -866,7 +866,7 @@ t.test('HTTP: a flood of idempotency keys displaces only those of its own token'
   t.equal(keys.find('flood', 'waits', digest), waiting, 'the key of a waiting request stays');
 });
 
-t.test('pipelined requests are bounded for all connections together', async (t) => {
+t.test('HTTP-4: pipelined requests are bounded for all connections together', async (t) => {
   const { http, metrics } = await world(t, { http: { pipelinedTotalMax: 3 } });
   const last = 'GET /healthz HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n';
   const answersTo = async (count: number) =>

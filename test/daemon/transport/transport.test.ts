@@ -639,7 +639,7 @@ function tests(): void {
     await node.close();
   });
 
-  t.test('clients that do not read do not fill the memory together', async (t) => {
+  t.test('[NET-7] clients that do not read do not fill the memory together', async (t) => {
     const patient = { ...defaultOptions.client, silenceMsMax: 600_000 };
     const node = await Node.open(zero, [], { options: { clientWaitingBytesMax: 8 << 20, client: patient } });
     const strangers = [await client(node, 'less'), await client(node, 'more')];

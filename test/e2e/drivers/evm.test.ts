@@ -282,7 +282,7 @@ t.test('an EVM network in production', needs('geth'), async (t) => {
   );
 
   const { stdout } = await net.ok('backup', 'net/node-1', '--out', 'new', '--check');
-  t.match(stdout, /'s certified state.* would restore/);
+  t.match(stdout, /'s certified state.* would restore/, 'DRV-7');
   await net.crash('node-2');
   for (const folder of ['net/node-2', 'node-2.state']) rmSync(net.path(folder), { recursive: true, maxRetries: 20 });
   await net.ok('restore', 'old', '--to', 'net/node-2');
@@ -324,9 +324,9 @@ t.test('an EVM network in production', needs('geth'), async (t) => {
   geth('fresh', 'import', '--nocompaction', 'chain.rlp');
   geth('fresh', 'export', 'again.rlp');
   await t.resolves(checkHeaders(net.path('again.rlp'), bytesOf(last.hash)), 'a fresh geth imports the chain');
-  await t.rejects(checkHeaders(net.path('chain.rlp'), bytesOf(first.hash)), /certified/, 'another head');
+  await t.rejects(checkHeaders(net.path('chain.rlp'), bytesOf(first.hash)), /certified/, 'DRV-7: another head');
   const chain = readFileSync(net.path('chain.rlp'));
   chain[100]! ^= 1;
   writeFileSync(net.path('chain.rlp'), chain);
-  await t.rejects(checkHeaders(net.path('chain.rlp'), bytesOf(last.hash)), /no chain/, 'another header');
+  await t.rejects(checkHeaders(net.path('chain.rlp'), bytesOf(last.hash)), /no chain/, 'DRV-7: another header');
 });

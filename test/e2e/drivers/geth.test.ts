@@ -261,7 +261,7 @@ t.test('one geth through its life', options, async (t) => {
     t.same((await lone.seal()).transactions, []);
   });
 
-  await t.test('an archive node begins with a snapshot from after the fork', { timeout: 0 }, async (t) => {
+  await t.test('[DRV-7] an archive node begins with a snapshot from after the fork', { timeout: 0 }, async (t) => {
     for (let count = 0; count < 130; count++) await lone.seal();
     const stored = transactionHash(dave.sign({ nonce: 1, gas: 60_000, to: STORE }));
     t.match(await lone.call('eth_getTransactionReceipt', stored), { status: '0x1' }, 'an old receipt');
@@ -288,7 +288,7 @@ t.test('one geth through its life', options, async (t) => {
     await t.rejects(archive.call('debug_setHead', '0x0'), /not available/);
   });
 
-  await t.test('wrong settings stop the driver', { timeout: 0 }, async (t) => {
+  await t.test('[DRV-1] wrong settings stop the driver', { timeout: 0 }, async (t) => {
     lone.block = { version: 2, settings: JSON.stringify({ ...settings, gasLimit: '1' }) };
     await t.rejects(lone.seal(), /wrong settings.*--repair.*gasLimit/);
   });

@@ -78,7 +78,7 @@ t.test('outcomes', async (t) => {
     ledger.as(seller).send({ op: 'open', lot, endsAt: Date.now() + ms });
   await openLot('vase', 1e9);
 
-  await t.test('a page of a named site submits and proves through one node', async (t) => {
+  await t.test('[HTTP-2] a page of a named site submits and proves through one node', async (t) => {
     const sdk = buildSync({
       entryPoints: [modulePath('client/index.ts')],
       bundle: true,

@@ -446,6 +446,9 @@ t.test('a granted key has a few protected connections, while its grant lasts', a
   isRevoked = true;
   slots.promote(0);
   t.ok(flood().includes(calm));
+  const crowded = new ClientSlots({ clientsMax: 20, connectionsPerAddressMax: 2, regularAfterMs: 10 });
+  for (let key = 0; key < 30; key++) crowded.add(from(`${key}`));
+  t.equal(crowded.all.size, 8 + 2, 'all granted keys together get 40 % of the slots');
 });
 
 t.test('both APIs serve a granted key while its address has no time left', async (t) => {
