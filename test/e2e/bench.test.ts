@@ -1,6 +1,6 @@
 // Runs the benchmarks `links`, `users` and `distance` at tiny sizes, and draws their results. A slow machine cannot
 // break the bounds that are asserted.
-// Suite: long, 30 s.
+// Suite: release, 30 s.
 
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,7 +1,7 @@
 // Every file in the folder of a busy node gets a flipped bit, is truncated, is deleted, and is replaced by an older
 // copy. A file that no line of `kinds` matches fails the test. Files of different groups do not depend on each other,
 // so one restart tries a file of each group.
-// Suite: long, split, 240 s.
+// Suite: long, split, 110 s.
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import t from 'tap';

@@ -1,5 +1,5 @@
 // Damage to the logs of real nodes, at all members at once, and under every protocol.
-// Suite: long, split, 150 s.
+// Suite: long, split, 80 s.
 
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import t from 'tap';
