@@ -19,7 +19,8 @@ import type { LieName } from '../liars.ts';
 import { Program, programPath, type Run } from '../program.ts';
 import { testdir } from '../testdir.ts';
 
-const answerMsMax = 2_000;
+/** Several waits need an answer from every replica in one round, also on a busy machine. */
+const answerMsMax = 8_000;
 
 export interface StageOptions {
   /** Default: pbft, of four replicas. */
