@@ -1,3 +1,6 @@
+// Kills processes that share an outbox, before and after each of their writes.
+// Suite: long, 15 s.
+
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { serialize } from 'node:v8';
 import t from 'tap';
