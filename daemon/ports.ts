@@ -102,12 +102,14 @@ export interface ReplicaPort {
   /** Returns the grants after the last decided block, by issuer. Empty on an open chain. */
   grants(): Grants;
   /**
-   * Returns the key's grant, unless it has ended by this host's clock.
+   * Returns the key's grant, unless it has ended by the time of the next block.
    * Always null on an open chain, which has no `document.issuers`.
    */
   grantOf(key: Bytes): Grant | null;
   /** Returns the time of the last decided block, in ms. */
-  chainTime?(): number;
+  chainTime(): number;
+  /** Returns the quorum's clock in ms since 1970, or null until this node has learnt it (quorum-clock.ts). */
+  quorumTime(): number | null;
   /** Absent at an observer. */
   explainPool?(): PoolExplanation;
   /** [LINK-5] At an observer, describes the bundles that no member has answered yet. */

@@ -194,6 +194,8 @@ export interface AppNode {
    * Records about earlier blocks may be dropped.
    */
   lowest?(): number;
+  /** The source of `quorumTime`. A stand-in for a node in a test may leave this out, and then has the host's clock. */
+  time?(): number | null;
 }
 
 export interface Position {

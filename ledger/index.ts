@@ -27,7 +27,7 @@
 export { parseExact, parsePortable } from '../crypto/exact-json.ts';
 export { decodeUtf8 } from '../crypto/exact-text.ts';
 export type * from './application.ts';
-export { IDLE_LAG_MS, keepTime } from './keep-time.ts';
+export { IDLE_LAG_MS, keepTime, quorumTime } from './keep-time.ts';
 export { type Effect, Ledger } from './ledger.ts';
 export { transactionHash } from './skips.ts';
 export { type Database, openSqlite } from './sqlite.ts';

@@ -70,7 +70,7 @@ export interface Core {
    */
   readonly successor: ChainState | null;
   /**
-   * [EPO-15] [PBFT-VC-8] Takes over waiting times and suspicions from the core of the previous epoch.
+   * [EPO-15] [PBFT-VC-8] Takes over waiting times, suspicions and clocks from the core of the previous epoch.
    * Call it before the first step.
    */
   takeOver(before: Core): void;
@@ -80,6 +80,8 @@ export interface Core {
   readonly fillerHeight: Height | null;
   /** The time of the last decided block, in ms. */
   readonly chainTime: number;
+  /** [BLK-9] The quorum's clock minus `now`, in ms. Null if fewer than a quorum of clocks are known. */
+  readonly quorumAheadMs: number | null;
   /**
    * True if the message is worth the cost of verifying its signatures. A late vote often is not.
    * `others` are the senders of equal messages that are already verified and queued for the next step.

@@ -36,6 +36,7 @@ import { CoreOutbox } from './engine/outbox.ts';
 import { resumeProposing } from './engine/pacing.ts';
 import { stalledMs, withStall } from './engine/stalls.ts';
 import type { SharedPeer, SharedState } from './engine/state.ts';
+import { quorumClock } from './engine/wall-clock.ts';
 import type { PoolExplanation, UplinkLoad } from './explanation.ts';
 import type { SnapshotRefusal } from './recording/snapshot.ts';
 import { loadSnapshot, type SnapshotPart, snapshotOf } from './recording/state-snapshot.ts';
@@ -110,6 +111,10 @@ export abstract class Shell {
     return this.s.chainState.head.header.time;
   }
 
+  get quorumAheadMs(): number | null {
+    return quorumClock(this.s);
+  }
+
   get fillerHeight(): Height | null {
     const { chainState } = this.s;
     return this.keepsLog && !this.isOver && chainState.needsFillers ? chainState.height : null;
@@ -160,10 +165,18 @@ export abstract class Shell {
    * [EPO-15] Takes over the pool and the transfers of bundles from the previous core, if the epoch began with an own
    * change (a change by one member's operator). Members and limits are then the same, so all bundles stay where they
    * are, with their clocks. Otherwise one operator could restart every transfer and every clock as often as it liked.
+   * [BLK-9] Always takes over the peers' wall clocks, because the first proposal may precede their first statuses.
    */
   takeOver(before: Core): void {
-    if (!(before instanceof Shell) || this.s.chainState.document.ownChanges === undefined) return;
-    const { pool, bodies, forwarder, uplink } = before.s;
+    if (!(before instanceof Shell)) return;
+    const earlier = before.s;
+    const { members, ownChanges } = this.s.chainState.document;
+    for (const [id, peer] of this.s.peers) {
+      const same = earlier.chainState.document.members.find(({ name }) => name === members[id]?.name);
+      peer.wallAheadMs = (same && earlier.peers.get(same.id)?.wallAheadMs) ?? null;
+    }
+    if (ownChanges === undefined) return;
+    const { pool, bodies, forwarder, uplink } = earlier;
     Object.assign(this.s, { pool, bodies, forwarder, uplink });
   }
 

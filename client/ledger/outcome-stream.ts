@@ -60,6 +60,7 @@ export async function* streamOutcomes<Outcome extends ProvenOutcome>(
   let heartbeatAt = 0;
   let failingSince: number | null = null;
   while (!signal?.aborted) {
+    // biome-ignore lint/plugin: the caller compares this time with its own clock, and never with a block
     const asOf = Date.now();
     const askedAt = performance.now();
     const wait = askedAt < heartbeatAt ? { height: height + 1, ms: heartbeatAt - askedAt } : null;

@@ -129,6 +129,7 @@ export class ReplicaConnection {
   #attempts = 0;
   #suspectedUntil = Number.NEGATIVE_INFINITY;
   #claim: Head | null = null;
+  #claimedAt = 0;
   #askedAt: number | null = null;
   #lastAskedAt = Number.NEGATIVE_INFINITY;
   #roundTripMs: number | null = null;
@@ -191,6 +192,11 @@ export class ReplicaConnection {
   /** The head that the replica last reported on the current connection. Only its certificate can be verified. */
   get claim(): Head | null {
     return this.#claim;
+  }
+  /** The time in that head, plus the head's age, in ms since 1970. Null if the replica has told no time. */
+  get claimedTime(): number | null {
+    const time = this.#claim?.time ?? null;
+    return time === null ? null : time + performance.now() - this.#claimedAt;
   }
   get roundTripMs(): number | null {
     return this.#roundTripMs;
@@ -367,6 +373,7 @@ export class ReplicaConnection {
       if (this.#askedAt !== null) this.#noteTrip(performance.now() - this.#askedAt);
       this.#askedAt = null;
       this.#claim = message;
+      this.#claimedAt = performance.now();
       if (message.epoch > epoch().epoch) this.#options.events.outdated(this);
     }
     this.#options.events.message(this, message);

@@ -19,7 +19,7 @@ import type {
   Result,
   Snapshot,
 } from '../../ledger/application.ts';
-import { type Call, type OpenFacts, pack, packKeys, type Submitted, unpack } from './calls.ts';
+import { type Call, type OpenFacts, pack, packKeys, type Submitted, type ToApp, unpack } from './calls.ts';
 import { type AppRun, LAST_SEEN, launchChild, WATCHED } from './launch.ts';
 import { areCodes, returnSchema, returns, words } from './returns.ts';
 
@@ -33,6 +33,8 @@ export interface AppProcessOptions {
    * [APP-40] Takes the first few of the application's own transactions, and never rejects. Absent: it cannot submit.
    */
   readonly submit?: (transactions: readonly Bytes[]) => Promise<Submitted>;
+  /** Returns the quorum's clock, or null while it is unknown. */
+  readonly quorumTime?: () => number | null;
   /** Code with another hash is not loaded. */
   readonly pinned?: string | undefined;
   /** A call that takes longer counts as a hang. Default: 30 seconds. */
@@ -78,6 +80,8 @@ interface Pending {
 const CHUNK_PAUSE_MS = 20;
 /** The timeout of a call is counted in ticks of a timer, so that a stall of the node itself uses up only one tick. */
 const TICKS_PER_TIMEOUT = 10;
+/** The application gets a reading of the quorum's clock this often. */
+const CLOCK_MS = 250;
 const CLOSED = 'the application was closed';
 /** Anybody can choose the input of these calls, so no progress extends their time. */
 const isUrgent = (method: Call['method']): boolean => method === 'admit' || method === 'query';
@@ -137,11 +141,16 @@ export class AppProcess {
       const remedy = `raise limits.appCallMsMax${isUrgent(method) ? '' : ', or call chain.progress()'}`;
       this.#fail(`${method}: no answer within ${callMsMax} ms; if it is only slow, ${remedy}`, 'app-hung');
     }, callMsMax / TICKS_PER_TIMEOUT);
+    const clock = setInterval(() => {
+      const quorumTime = options.quorumTime?.() ?? null;
+      if (quorumTime !== null) this.#tell({ quorumTime });
+    }, CLOCK_MS);
     // An application that has not opened has nothing to close.
     const abort = () => void (this.position === undefined ? this.kill() : this.close());
     signal?.addEventListener('abort', abort);
     this.ended = this.#run.ended.then((reason) => {
       clearInterval(timer);
+      clearInterval(clock);
       signal?.removeEventListener('abort', abort);
       const failure = this.#reject(new AppError('app-failed', words.parse(reason?.replace(WATCHED, '') ?? CLOSED)));
       const named = WATCHED.exec(reason ?? '')?.[1];
@@ -275,8 +284,12 @@ export class AppProcess {
     this.#isSubmitting = true;
     void submit(unpack(packed)).then((submitted) => {
       this.#isSubmitting = false;
-      if (this.#failure === null && !this.#isClosing) this.#run.send({ submitted });
+      this.#tell({ submitted });
     });
+  }
+
+  #tell(message: Exclude<ToApp, Call>): void {
+    if (this.#failure === null && !this.#isClosing) this.#run.send(message);
   }
 
   #fail(reason: string, code: AppError['code'] = 'app-failed'): AppError {

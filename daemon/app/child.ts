@@ -45,6 +45,8 @@ let indexes: readonly number[] | undefined;
 /** The transactions of the present block, if the node watches that block. */
 let watched: readonly Uint8Array[] | undefined;
 let lowest = 0;
+/** The quorum's clock minus the monotonic one. */
+let aheadMs: number | null = null;
 let restoring: { readonly chunks: PassThrough; readonly done: Promise<Position> } | undefined;
 
 function demand(condition: unknown, rule: string): asserts condition {
@@ -86,7 +88,8 @@ async function open({ module, chain, pinned, options, maySubmit }: CallOf<'open'
   demand(typeof Ledger === 'function', 'make the class of the application the default export');
   app = new Ledger();
   const { start, fail } = programs;
-  const node = maySubmit ? { submit: own.submit, tick: own.tick, lowest: () => lowest } : undefined;
+  const time = () => (aheadMs === null ? null : Math.floor(performance.now() + aheadMs));
+  const node = maySubmit ? { submit: own.submit, tick: own.tick, lowest: () => lowest, time } : undefined;
   const opened = await app.open({ settings: '{}', ...chain, options, progress, executing, start, fail, node });
   const code = { name: app.name ?? 'app', versions: app.versions ?? [1], hash };
   demand(
@@ -247,6 +250,10 @@ function progress(): void {
 readFrames(channel, CALL_JSON_MAX, (message) => {
   const call = message as ToApp; // the application trusts its node
   if ('submitted' in call) return own.answered(call.submitted);
+  if ('quorumTime' in call) {
+    aheadMs = call.quorumTime - performance.now();
+    return;
+  }
   enqueue(call.method, async () => {
     const began = performance.now();
     send({ value: await answer(call), micros: 1_000 * (performance.now() - began) });

@@ -343,7 +343,8 @@ export class Executor {
     this.#isDamaged = false;
     const saved = await adoptPending(host, options, config.dataDir, this.#parts.epochs);
     if (saved !== null) logger.info({ height: saved.height }, 'the application was restored from a backup');
-    const app = await host.start('state', { ...options, submit: this.#parts.submitter.submit });
+    const quorumTime = () => this.#parts.replica.quorumTime();
+    const app = await host.start('state', { ...options, quorumTime, submit: this.#parts.submitter.submit });
     this.#needsWholeLog = !app.has.snapshots && config.pruneWithoutSnapshots !== true;
     try {
       const lost = await lostBlocks(host, app);

@@ -1,7 +1,7 @@
 // Moves the time of a quiet chain on when a user's question depends on it.
 //
 // Transactions and bundles expire by the time of blocks, and a quiet chain makes none. Three questions need a new one:
-//   synod/fate    The expiry has passed by this node's clock, but not by the last block.
+//   synod/fate    The expiry has passed by the quorum's clock, but not by the last block.
 //   a 202's URL   The same holds for the expiry of a bundle.
 //   synod/nonce   The user is about to sign, and counts the expiry from the time of the answer.
 // A fresh read that has found no quorum also asks for a block (challenges.ts).
@@ -10,9 +10,9 @@
 //
 // Anybody who may read can ask, so there is a bound: no node acts unless its last block is five seconds old.
 // The block that a node has asked for also counts as recent for five seconds from its arrival, whatever its time.
-// Otherwise a slow network, or a clock that is ahead, would make every new block look old.
+// Otherwise a slow network would make every new block look old.
 // Strangers can thus add a block every five seconds to a quiet chain, and none to a busy one.
-// The node's clock only causes a block. The proof rests on the block's agreed time.
+// The clock only causes a block. The proof rests on the block's agreed time.
 //
 // Regular empty blocks would fill the log of a chain that nobody uses. Expiry by height alone would need thousands of
 // fillers. A node that only forgets a bundle cannot say "never", because other members may still hold it.
@@ -20,6 +20,7 @@
 import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { ReplicaPort } from '../ports.ts';
+import { nextBlockTime } from '../quorum-clock.ts';
 
 /** A block of this age or less has a recent time. */
 const RECENT_MS = 5_000;
@@ -28,7 +29,7 @@ const BLOCK_MS_MAX = 2_000;
 /** A block that arrives within this time still counts as the one that was asked for. */
 const LATE_MS_MAX = 30_000;
 
-type Chain = Pick<ReplicaPort, 'head' | 'chainTime' | 'subscribe'>;
+type Chain = Pick<ReplicaPort, 'head' | 'chainTime' | 'quorumTime' | 'subscribe'>;
 
 export class ChainTime {
   readonly #chain: Chain;
@@ -53,8 +54,8 @@ export class ChainTime {
    * @param expires in milliseconds since 1970. Default: the time of the last block.
    */
   async pass(expires?: number): Promise<number> {
-    const time = this.#chain.chainTime?.() ?? 0;
-    const isDue = time <= (expires ?? time) && Math.max(expires ?? 0, time + RECENT_MS) < Date.now();
+    const time = this.#chain.chainTime();
+    const isDue = time <= (expires ?? time) && Math.max(expires ?? 0, time + RECENT_MS) < nextBlockTime(this.#chain);
     if (!isDue || performance.now() < this.#movedAt + RECENT_MS) return 0;
     const height = this.#chain.head().height + 1;
     this.#moving ??= this.#move().finally(() => {

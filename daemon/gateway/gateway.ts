@@ -27,7 +27,7 @@
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { FetchServer } from '../../loop/server.ts';
-import { asHeight, type Epoch } from '../../protocol/base/types.ts';
+import { asHeight, asWallTime, type Epoch } from '../../protocol/base/types.ts';
 import { storedParameters } from '../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type {
@@ -82,6 +82,8 @@ export interface GatewayOptions {
 
 /** A replica counts as busy for this long after a decision, or after the start of a view change. */
 const BUSY_MS = 2_000;
+/** The time in a head is rounded down to this step, so that a quiet chain needs few signatures. */
+const HEAD_TIME_MS = 250;
 
 export class Gateway {
   /** Shared with the transport and the HTTP API. */
@@ -267,7 +269,7 @@ export class Gateway {
     return { kind: 'state-here', height, chunk, found: found?.kind === 'state-chunk' ? found : null };
   }
 
-  /** Returns the signed head of this replica. One signature serves all clients until the head moves. */
+  /** Returns the signed head of this replica. One signature serves all clients until the head or its time moves. */
   #headFrame(): Bytes {
     const { epoch, view, primary, phase } = this.#replica.explain();
     const { height, certificate: known } = this.#replica.head();
@@ -277,7 +279,9 @@ export class Gateway {
     // [RLY-2] With this flag, an observer says that it cannot pass bundles straight on to the members.
     const reach = this.#replica.reach?.();
     const quarantined = reach ? reach.have < reach.need || phase === 'catching-up' : phase === 'quarantine';
-    const head = { kind: 'head', epoch, view, primary, height, lowest, quarantined } as const;
+    const now = this.#replica.quorumTime();
+    const time = now === null ? null : asWallTime(now - (now % HEAD_TIME_MS));
+    const head = { kind: 'head', epoch, view, primary, height, lowest, quarantined, time } as const;
     const facts = [...Object.values(head), certificate === null, toHex(this.#publicKey())].join();
     if (this.#signedHead?.facts !== facts)
       this.#signedHead = { facts, frame: this.#signer.signFrame({ ...head, certificate }) };

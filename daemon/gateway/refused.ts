@@ -6,6 +6,7 @@
 import { asMillis, type Hash, type Millis } from '../../protocol/base/types.ts';
 import type { AdmissionCode } from '../../protocol/chain/bundle.ts';
 import type { ReplicaPort } from '../ports.ts';
+import { hostTime } from '../quorum-clock.ts';
 
 /** The newest ones are kept. */
 const REFUSED_MAX = 4_096;
@@ -24,7 +25,7 @@ export class RecentRefusals {
       admission: (digest, code) => {
         // An observer has given the bundle up, which is no refusal by a replica.
         if (code === 'busy' || code === 'app-refused') return;
-        if (code !== 'pooled' && code !== 'known') this.#keep(digest, { code, at: asMillis(Date.now()) });
+        if (code !== 'pooled' && code !== 'known') this.#keep(digest, { code, at: asMillis(hostTime()) });
         // The bundle may have been refused earlier, but is accepted now.
         else if (this.#refusals.size > 0) this.#refusals.delete(keyOf(digest));
       },

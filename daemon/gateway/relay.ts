@@ -126,6 +126,18 @@ export class Relay {
     return { have, need, of, isCutOff: have < need && usable.length === have };
   }
 
+  /**
+   * [BLK-11] Returns the median of the times in a quorum's signed heads, which lies between those of honest members.
+   * Without a quorum, returns the median of the sources' times. Null if no source knows the time either.
+   */
+  signedTime(): number | null {
+    const nodes = this.#client?.nodes.filter(({ claimedTime }) => claimedTime !== null) ?? [];
+    const members = nodes.filter(({ member }) => member !== null);
+    const counted = members.length >= this.reach().need ? members : nodes.filter(({ member }) => member === null);
+    const times = counted.flatMap(({ claimedTime }) => claimedTime ?? []).sort((a, b) => a - b);
+    return times[(times.length - 1) >> 1] ?? null;
+  }
+
   /** [RLY-1] Admits the bundle and sends it, or reports why the observer's own state refuses it. */
   submit(bundle: SignedBundle): void {
     const { digest, payload } = bundle;

@@ -16,6 +16,7 @@ import { epochNeeded } from '../../protocol/verify/verify-receipt.ts';
 import type { CertifiedChain, Delivered } from '../gateway/block-source.ts';
 import { inclusionField } from '../gateway/inclusions.ts';
 import type { ReplicaPort } from '../ports.ts';
+import { nextBlockTime } from '../quorum-clock.ts';
 import type { EvidenceSource } from '../replica/evidence-book.ts';
 
 export type Encoding = 'hex' | 'base64';
@@ -152,7 +153,7 @@ export function transactionReceipts(
 export const grantsForm = (replica: ReplicaPort) => ({
   epoch: replica.document.epoch,
   height: replica.explain().height,
-  time: asMillis(Date.now() + (replica.explain().clock?.chainAheadMs ?? 0)),
+  time: asMillis(nextBlockTime(replica)),
   issuers: replica.grants().map(({ issuer, serial, grants }) => ({
     issuer: toHex(issuer),
     serial,

@@ -16,6 +16,7 @@ import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { AppService } from '../app/app-service.ts';
 import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
 import type { ReplicaPort } from '../ports.ts';
+import { hostTime } from '../quorum-clock.ts';
 import type { EvidenceSource } from '../replica/evidence-book.ts';
 import type { Reporter } from '../telemetry/reporter.ts';
 import { appFate, appList, appOutcomes, appProof, appQuery, appResults, appStatement } from './app-routes.ts';
@@ -285,7 +286,7 @@ const replica = [
   route('getIncidents', 'read', '/v1/incidents', {
     summary: 'The troubles that this node has seen in the last days: when, what users got, and the cause.',
     answer: toldIncidentsSchema,
-    handle: ({ reporter }) => json(200, tellIncidents(new Map([['', reporter.incidents]]), 1, Date.now())),
+    handle: ({ reporter }) => json(200, tellIncidents(new Map([['', reporter.incidents]]), 1, hostTime())),
   }),
   route('getExplanation', 'read', '/v1/explain/{subject}', {
     summary: 'The progress of a block, a bundle or a transaction at this replica, and what delays it.',

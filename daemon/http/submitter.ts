@@ -34,6 +34,7 @@ import type { Lifetime, ReceiptTracker, ReceiptWaiter, TrackerCode } from '../ga
 import type { BundleSender, UplinkQueue } from '../gateway/uplink-queue.ts';
 import { writeProblem } from '../gateway/write-access.ts';
 import type { ReplicaPort } from '../ports.ts';
+import { nextBlockTime } from '../quorum-clock.ts';
 import { type Queued, RequestQueue } from './request-queue.ts';
 import type { Submission } from './submission.ts';
 
@@ -374,9 +375,7 @@ export class Submitter implements ReceiptWaiter, BundleSender {
     if (session.sequence > 1 && isSoonForgotten(session.validUntil - height, validBlocks(session.sequence - 1)))
       renew(session);
     const validUntil = height + validBlocks(session.sequence);
-    // The chain's time can be ahead of this clock, and a bundle must not be born expired.
-    const signedAt = Math.max(Date.now(), this.#replica.chainTime?.() ?? 0);
-    const expiresAt = signedAt + 1_000 * (this.#parts.expirySeconds ?? EXPIRY_SECONDS);
+    const expiresAt = nextBlockTime(this.#replica) + 1_000 * (this.#parts.expirySeconds ?? EXPIRY_SECONDS);
     const life = { above: height, validUntil, expiresAt };
     const payload = encodeBundlePayload({
       client: this.#signer.publicKey,

@@ -24,6 +24,7 @@ import type {
 } from '../../protocol/explanation.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import type { Lane, PeerEvents, PeerTransport, ReplicaEvents, ReplicaPort } from '../ports.ts';
+import { nextBlockTime, QuorumClock } from '../quorum-clock.ts';
 import type { EvidenceBook } from '../replica/evidence-book.ts';
 import type { Replica } from '../replica/replica.ts';
 import { CarryOverQueue } from './carry-over-queue.ts';
@@ -40,6 +41,11 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
   });
 
   readonly #evidence: EvidenceBook | undefined;
+  readonly #clock = new QuorumClock(() => {
+    const { core, clock } = this.#now.view;
+    const aheadMs = core.quorumAheadMs;
+    return aheadMs === null ? null : clock.now() + aheadMs;
+  });
 
   constructor(first: Replica, evidence?: EvidenceBook) {
     ({ genesis: this.genesis, crypto: this.crypto, log: this.log } = first.view);
@@ -139,7 +145,7 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
   }
 
   grantOf(key: Uint8Array): Grant | null {
-    return grantAt(this.grants(), key, Date.now());
+    return grantAt(this.grants(), key, nextBlockTime(this));
   }
 
   explainHeight(height: Height): HeightExplanation {
@@ -147,6 +153,10 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
   }
   chainTime(): number {
     return this.#now.view.core.chainTime;
+  }
+
+  quorumTime(): number | null {
+    return this.#clock.now();
   }
 
   explainPool(): PoolExplanation {

@@ -27,6 +27,7 @@ import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { SeenSignatures, type VerifyContext } from '../../protocol/verify/verify.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import type { PeerTransport } from '../ports.ts';
+import { hostTime } from '../quorum-clock.ts';
 import type { Clock } from '../replica/clock.ts';
 import type { EvidenceBook } from '../replica/evidence-book.ts';
 import { Recorder } from '../replica/recorder.ts';
@@ -165,7 +166,7 @@ export function recorderOf(context: NodeContext, own: EpochDocument, self: Repli
     self,
     member,
     software: version(),
-    startedAt: Date.now(),
+    startedAt: hostTime(),
     sha256: native.sha256,
     meter: metrics,
     logger,

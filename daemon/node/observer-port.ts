@@ -23,6 +23,7 @@ import { decodeCertificate } from '../../protocol/wire/codec.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import { Relay } from '../gateway/relay.ts';
 import type { Meter, Reach, ReplicaEvents, ReplicaPort } from '../ports.ts';
+import { nextBlockTime, QuorumClock } from '../quorum-clock.ts';
 
 export interface ObserverPortParts {
   readonly observer: Observer;
@@ -39,6 +40,7 @@ export class ObserverPort implements ReplicaPort {
   readonly relay: Relay;
   readonly #parts: ObserverPortParts;
   readonly #subscribers = new Set<ReplicaEvents>();
+  readonly #clock = new QuorumClock(() => this.relay.signedTime());
   #head: { readonly height: Height; readonly hash: Hash; readonly certificate: Certificate | null };
   #seen: Height = asHeight(0);
   /** The first height that the observer has heard of since its start. */
@@ -187,12 +189,16 @@ export class ObserverPort implements ReplicaPort {
     return this.#parts.observer.chainState.head.header.time;
   }
 
+  quorumTime(): number | null {
+    return this.#clock.now();
+  }
+
   grants(): Grants {
     return this.#parts.observer.grants();
   }
 
   grantOf(key: Uint8Array): Grant | null {
-    return grantAt(this.grants(), key, Date.now());
+    return grantAt(this.grants(), key, nextBlockTime(this));
   }
 
   explainHeight(height: Height): HeightExplanation {

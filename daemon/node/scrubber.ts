@@ -18,6 +18,7 @@ import { damagePartNames } from '../../inspect/why/damage.ts';
 import { releaseFiles } from '../../storage/damage/aside.ts';
 import { reasonOf } from '../../storage/errors.ts';
 import type { LogStore } from '../../storage/log-store.ts';
+import { hostTime } from '../quorum-clock.ts';
 import type { NodeContext } from './services.ts';
 
 const LOOK_MS = 1_000;
@@ -76,7 +77,7 @@ export class Scrubber {
     damage.reload();
     for (const part of damagePartNames) metrics.gauge('synod_damaged', Number(damage.has(part)), { part });
     const lastAt = Math.max(Number.NEGATIVE_INFINITY, ...damage.all.map(({ at }) => at));
-    metrics.gauge('synod_damage_age_ms', Date.now() - lastAt);
+    metrics.gauge('synod_damage_age_ms', hostTime() - lastAt);
     metrics.gauge('synod_scrub_age_ms', performance.now() - this.#passedAt);
     this.#isUrgent = (await healer.look(log)) && damage.has('log');
     if (performance.now() - this.#releasedAt < STABLE_MS) return;

@@ -35,6 +35,7 @@ import { HttpApi, type HttpApiOptions } from '../http/http-api.ts';
 import type { RulesStatus } from '../http/status.ts';
 import { Why } from '../http/why.ts';
 import type { Logger, ReplicaPort } from '../ports.ts';
+import { hostTime } from '../quorum-clock.ts';
 import { openIncidents } from '../telemetry/incident-file.ts';
 import { Metrics } from '../telemetry/metrics.ts';
 import { Reporter } from '../telemetry/reporter.ts';
@@ -48,6 +49,8 @@ import { LogHealer } from './log-healer.ts';
 import { type OwnKey, readingKey } from './node-keys.ts';
 import { Scrubber } from './scrubber.ts';
 import { socketLimits } from './sockets.ts';
+
+const CLOCK_READING_MS = 1_000;
 
 /** The things that a node has opened. They are closed in reverse order, after a stop and after a failed start. */
 class Resources {
@@ -141,7 +144,7 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
     if (role.transport.self === null) return 0;
     const noted = readNote(config);
     const counts = noted !== null && (noted.withLog === true || !hasApp(config));
-    return counts ? Math.abs(Date.now() - noted.at) : Number.POSITIVE_INFINITY;
+    return counts ? Math.abs(hostTime() - noted.at) : Number.POSITIVE_INFINITY;
   };
   metrics.gauge('synod_build_info', 1, {
     version: version(),
@@ -151,6 +154,9 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
     rules: String(formats.rules),
   });
   replica.subscribe({ decided: (blocks) => disk.decided(blocks) });
+  // Without regular readings, an idle node would not know the quorum's clock when an outage begins.
+  const readings = setInterval(() => replica.quorumTime(), CLOCK_READING_MS).unref();
+  resources.defer(() => clearInterval(readings));
   const limits = socketLimits(config, replica.document.members.length, logger);
   const host = appHostOf(config);
   const opened = deferred<Gateway>();
@@ -256,7 +262,7 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
         epochs,
         node: {
           version: version(),
-          startedAt: Date.now(),
+          startedAt: hostTime(),
           ...observer,
           rules: rulesStatus(role),
         },

@@ -86,10 +86,18 @@ export interface ReplicaParts {
 }
 
 /** The parts that others may read. daemon/node/current-replica.ts presents them to the APIs. */
-interface ReplicaView extends Pick<ReplicaParts, 'genesis' | 'self' | 'crypto' | 'log'> {
+interface ReplicaView extends Pick<ReplicaParts, 'genesis' | 'self' | 'crypto' | 'log' | 'clock'> {
   readonly core: Pick<
     Core,
-    'explain' | 'explainHeight' | 'explainBundle' | 'explainPool' | 'uplink' | 'grants' | 'fillerHeight' | 'chainTime'
+    | 'explain'
+    | 'explainHeight'
+    | 'explainBundle'
+    | 'explainPool'
+    | 'uplink'
+    | 'grants'
+    | 'fillerHeight'
+    | 'chainTime'
+    | 'quorumAheadMs'
   >;
 }
 

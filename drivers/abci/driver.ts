@@ -24,7 +24,7 @@
 
 import { ResponseProcessProposal_ProposalStatus as Status } from 'cosmjs-types/tendermint/abci/types';
 import type { AppContext, Application, OrderedBlock, Result } from '../../ledger/index.ts';
-import { IDLE_LAG_MS, keepTime } from '../../ledger/index.ts';
+import { IDLE_LAG_MS, keepTime, quorumTime } from '../../ledger/index.ts';
 import { readOptions, settingsReader, sha256 } from '../shared/setup.ts';
 import { type Abci, startProgram } from './connection.ts';
 import { Mempool, REPEATED } from './mempool.ts';
@@ -69,7 +69,7 @@ export default class AbciDriver implements Application {
     const { maxBytes } = initChainOf(genesis, chainId).consensusParams.block;
     this.#mempool = new Mempool({
       abci: mempool,
-      prepare: (tx) => preparedOf(tx, (txs) => this.#prepare(txs, maxBytes > 0n ? maxBytes : BLOCK_BYTES_MAX)),
+      prepare: (tx) => preparedOf(tx, (txs) => this.#prepare(chain, txs, maxBytes > 0n ? maxBytes : BLOCK_BYTES_MAX)),
       problemOf: (tx, isPrepared) => this.#problemOf(tx, isPrepared),
     });
     this.#store = new ResultStore(chain.directory, height);
@@ -85,8 +85,9 @@ export default class AbciDriver implements Application {
     return { height, hash: sha256(appHash), blockHash: last && Buffer.from(last.orderedHash, 'hex') };
   }
 
-  async #prepare(txs: Uint8Array[], maxTxBytes: bigint): Promise<Uint8Array[]> {
-    const next = { ...NO_VALIDATORS, height: BigInt(this.#store.height + 1), time: timestampOf(Date.now()) };
+  async #prepare({ node }: AppContext, txs: Uint8Array[], maxTxBytes: bigint): Promise<Uint8Array[]> {
+    const time = (node && quorumTime(node)) ?? this.#store.block(this.#store.height)?.time ?? 0;
+    const next = { ...NO_VALIDATORS, height: BigInt(this.#store.height + 1), time: timestampOf(time) };
     return (await this.#consensus('prepareProposal', { ...next, txs, maxTxBytes, localLastCommit: {} })).txs;
   }
 

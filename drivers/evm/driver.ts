@@ -36,7 +36,7 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { RLP } from '@ethereumjs/rlp';
 import type { AppContext, Application, AppNode, OrderedBlock, Position } from '../../ledger/index.ts';
-import { IDLE_LAG_MS, keepTime, transactionHash } from '../../ledger/index.ts';
+import { IDLE_LAG_MS, keepTime, quorumTime, transactionHash } from '../../ledger/index.ts';
 import { type LocalOptions, readOptions, settingsReader } from '../shared/setup.ts';
 import { Backlog, doneMessageOf } from './backlog.ts';
 import { worstBlockSeconds } from './cost.ts';
@@ -81,8 +81,8 @@ export default class EvmDriver implements Application {
   #durable = 0;
   /** The height and the time of the last block of synod. */
   #executed = { height: 0, time: 0 };
-  /** Blocks from this time on are newer than any that this node has shown before its start. */
-  readonly #freshFrom = Date.now() + BEHIND_MS.drift;
+  readonly #startedAt = performance.now();
+  #isFresh = false;
   #isSealing = false;
   /** How long the last seal took, or the present one so far. */
   #sealMs = () => 0;
@@ -213,9 +213,22 @@ export default class EvmDriver implements Application {
     return { height: heightOf(this.#head), hash: bytesOf(this.#head.hash) };
   }
 
+  /** The quorum's clock. While that is unknown, every block counts as old. */
+  get #now(): number {
+    return (this.#chain.node && quorumTime(this.#chain.node)) ?? Number.POSITIVE_INFINITY;
+  }
+
+  /** Blocks from this time on are newer than any that this node has shown before its start. 0 after such a block. */
+  #freshFrom(): number {
+    const time = this.#now - (performance.now() - this.#startedAt) + BEHIND_MS.drift;
+    this.#isFresh ||= this.#executed.time >= time;
+    return this.#isFresh ? 0 : time;
+  }
+
   get #tickAt(): number {
     if (this.#isSealing) return Number.POSITIVE_INFINITY;
-    if (this.#executed.time < this.#freshFrom) return this.#freshFrom;
+    const freshFrom = this.#freshFrom();
+    if (this.#executed.time < freshFrom) return freshFrom;
     return 1_000 * this.#backlog.dueAt(this.#settings.idleSeconds) + (this.#backlog.isBusy ? 0 : IDLE_LAG_MS);
   }
 
@@ -223,7 +236,7 @@ export default class EvmDriver implements Application {
   #isBehind(): boolean {
     const { time } = this.#executed;
     const dueAt = Math.max(time + this.#sealMs(), 1_000 * this.#backlog.dueAt(this.#settings.idleSeconds));
-    return time < this.#freshFrom || Date.now() > dueAt + BEHIND_MS.late;
+    return time < this.#freshFrom() || this.#now > dueAt + BEHIND_MS.late;
   }
 
   /** A tick is ordered after all that any node has already executed. A node that cannot tick answers as it is. */
@@ -271,7 +284,7 @@ export default class EvmDriver implements Application {
       console.error(`the key ${key} submits invalid transactions`);
       this.#blamed.add(key);
     }
-    const isAwaited = this.#backlog.headSeconds > 1 && Date.now() < 1_000 * this.#backlog.dueAt(1);
+    const isAwaited = this.#backlog.headSeconds > 1 && this.#now < 1_000 * this.#backlog.dueAt(1);
     if (isAwaited) this.#chain.node?.submit(doneMessageOf(this.#head)).catch(() => undefined);
     this.#pool?.sealed(backlog);
   }

@@ -54,7 +54,7 @@ export function blockClock(clocks: Clocks): WallTime {
 }
 
 /** Returns the highest offset that the clocks of a quorum have reached. Null without a quorum of clocks. */
-const quorumClock = (clocks: Clocks): number | null => knownClocks(clocks)?.at(-clocks.quorums.quorum) ?? null;
+export const quorumClock = (clocks: Clocks): number | null => knownClocks(clocks)?.at(-clocks.quorums.quorum) ?? null;
 
 /**
  * Returns how far this replica's wall clock is ahead of the others, in ms, or a negative number if behind. Returns 0

@@ -181,6 +181,8 @@ export interface Head {
   readonly quarantined: boolean;
   /** Null at height 0, and briefly while the head has no certificate of its own. */
   readonly certificate: Certificate | null;
+  /** [BLK-11] The quorum's clock at this node. Null if the node has not learnt that clock yet. */
+  readonly time: WallTime | null;
 }
 
 /**

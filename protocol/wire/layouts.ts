@@ -286,6 +286,7 @@ const layouts: { readonly [K in FlatKind]: Layout<AnyMessage & { kind: K }> } = 
     lowest: height(),
     quarantined: flag,
     certificate: nullable(certificate),
+    time: nullable(time),
   },
   // [WIRE-35] The proofs stay encoded. Verifying them needs the epoch before the first one.
   epochs: { from: epoch(1), proofs: list(bytes(1, limit.EPOCH_PROOF_BYTES_MAX), { max: limit.EPOCH_PROOFS_MAX }) },

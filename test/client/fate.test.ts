@@ -298,7 +298,7 @@ t.test('a node makes a block only if a question needs it, and one serves many qu
     let height = 0;
     let decided = () => {};
     const subscribe = (events: { decided(): void }) => ({ decided } = events);
-    const chain = { head: () => ({ height }), chainTime: () => now - ageMs, subscribe };
+    const chain = { head: () => ({ height }), chainTime: () => now - ageMs, quorumTime: () => Date.now(), subscribe };
     const time = new ChainTime(chain as never, () => void turn().then(() => ++height && decided()));
     const ask = () => time.passFor(path, Buffer.from(`${now + expiresInMs} 0 a`));
     assert.deepEqual([...(await Promise.all([ask(), ask()])), await ask()], [height, height, 0]);

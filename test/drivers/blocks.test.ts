@@ -23,6 +23,20 @@ t.test('a driver that lags ticks once', async (t) => {
   await t.rejects(ended, /enough/);
 });
 
+t.test("a driver ticks by the quorum's clock, and never while that is unknown", async (t) => {
+  const times = [null, 999, 1_001];
+  let time: number | null | undefined;
+  const ticks: unknown[] = [];
+  const node = { submit: async () => 0, tick: async () => ticks.push(time), time: () => time ?? null };
+  const ended = keepTime(node, () => {
+    time = times.shift();
+    if (time === undefined) throw new Error('enough');
+    return { height: 9, dueAt: 1_000 };
+  });
+  await t.rejects(ended, /enough/);
+  t.same(ticks, [1_001]);
+});
+
 t.test('DRV-9: an ABCI liar loses only its own transactions, and buys few calls', async (t) => {
   const choose = async (submitters: number[], isBad: (position: number) => boolean) => {
     const calls: (readonly number[])[] = [];

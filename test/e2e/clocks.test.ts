@@ -1,12 +1,13 @@
-// The clocks of real replicas are an hour ahead and are then corrected. A rolling restart follows, and ordering must
-// never stop. A preload shifts `Date.now` in each process by the offset in a file. No assertion depends on timing.
-// Suite: long, 15 s.
+// Real nodes whose clocks are wrong by an hour: first all of them, and then one member and an observer.
+// A preload shifts `Date.now` in each process by the offset in a file. No assertion depends on timing.
+// Suite: long, 30 s.
 
-import { renameSync, writeFileSync } from 'node:fs';
+import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import t from 'tap';
 import { freePortRange } from '../../cli/shared/ports.ts';
+import { LedgerClient, UserKey } from '../../client/index.ts';
 import { eventually } from '../support/eventually.ts';
 import { EpochNet } from '../support/hosts/epoch-net.ts';
 import { Program } from '../support/program.ts';
@@ -68,4 +69,53 @@ t.test('[BLK-4] clocks that were an hour ahead are corrected, then a rolling res
       /^synod_chain_ahead_seconds 3\d\d\d/m.test(metrics) && /^synod_clock_offset_seconds -?[01](\.|$)/m.test(metrics)
     );
   });
+});
+
+const ALARMS = `
+import { Ledger } from 'synod/ledger';
+export default class extends Ledger {
+  apply({ body }, { time }) {
+    this.schedule(body.name, time + body.ms);
+  }
+  timer() {
+    console.error('a timer has fired');
+  }
+}`;
+
+t.test('[BLK-9] [BLK-11] a wrong clock at a member or an observer fails no user, and makes no block', async (t) => {
+  const dir = testdir(t, { 'ahead.mjs': PRELOAD, 'alarms.mjs': ALARMS, fast: '3600000', slow: '-3600000' });
+  const net = new EpochNet(t, dir);
+  const names = ['node-0', 'node-1', 'node-2', 'node-3'];
+  await net.ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000', '--app', 'alarms.mjs');
+  for (const name of names.slice(1)) net.start(name);
+  await net.observer('watcher', { peers: { ...net.config('node-0').peers, ...net.config('node-1').peers } });
+  const genesis = readFileSync(join(dir, 'net/genesis.json'));
+  const user = new UserKey(new Uint8Array(32).fill(1));
+  const wrong = { 'node-0': [], watcher: ['--observe', '--app', 'alarms.mjs'] };
+  const heightOf = async () => (await eventually('a status', () => net.status('node-1'))).height;
+
+  for (const clock of ['slow', 'fast']) {
+    await net.kill(Object.keys(wrong));
+    const env = { NODE_OPTIONS: `--import ${pathToFileURL(join(dir, 'ahead.mjs'))}`, AHEAD_FILE: join(dir, clock) };
+    for (const [name, more] of Object.entries(wrong))
+      net.nodes.set(name, new Program(['start', join('net', name, 'config.json'), ...more], { cwd: dir, env }));
+    await net.inEpoch(0, names);
+    await net.isClose('watcher', 'node-1');
+    for (const name of Object.keys(wrong)) {
+      await eventually(`${name} has the quorum's time`, async () => {
+        const { time } = Object(await (await fetch(`${net.api(name)}/v1/grants`)).json());
+        return Math.abs(time - Date.now()) < 600_000;
+      });
+      const sender = new LedgerClient({ genesis, url: net.api(name), timeoutMs: 180_000 }).as(user);
+      t.match(await sender.send({ name, ms: 1_800_000 }), { status: 'applied' }, `${name} is ${clock}`);
+    }
+  }
+
+  // By the fast clocks, all timers are overdue. The blocks before the next timer's time would be their ticks.
+  const ledger = new LedgerClient({ genesis, url: net.api('node-1'), timeoutMs: 180_000 });
+  await ledger.as(user).send({ name: 'soon', ms: 5_000 });
+  const before = await heightOf();
+  await net.nodes.get('node-1')!.printed('a timer has fired');
+  const blocks = (await heightOf()) - before;
+  t.ok(blocks <= 2 * net.nodes.size, `only the timer that is due has made blocks: ${blocks}`);
 });

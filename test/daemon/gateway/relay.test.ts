@@ -26,7 +26,12 @@ function relayed(t: Test) {
   const heard: string[] = [];
   const nodes = [...members, null].map((member, serial) => {
     const node = { member, serial, name: member?.name, open: true, claim: { quarantined: false }, unsentBytes: 0 };
-    const counted = { ...node, copies: 0, sendFrame: (): number => (counted.copies += 1) };
+    const counted = {
+      ...node,
+      claimedTime: null as number | null,
+      copies: 0,
+      sendFrame: (): number => (counted.copies += 1),
+    };
     return counted;
   });
   const chainState = new ChainState({ sha256, genesis: fixture.genesisWith() });
@@ -148,4 +153,16 @@ t.test("[RLY-6] a known key pays no surcharge for its users' new sessions", asyn
   };
   t.equal(await surchargesWith(true), 0);
   t.ok((await surchargesWith(false)) > members.length);
+});
+
+t.test("[BLK-11] an observer takes the median of a quorum's times, or else its source's time", async (t) => {
+  const { relay, nodes } = relayed(t);
+  const timeOf = (...times: (number | null)[]) => {
+    for (const [index, node] of nodes.entries()) node.claimedTime = times[index] ?? null;
+    return relay.signedTime();
+  };
+  t.equal(timeOf(9_000, 500, 501, 502, 9_000), 501, 'a fast member and a source move nothing');
+  t.equal(timeOf(1, 500, 501), 500, 'nor does a slow member, while another one is away');
+  t.equal(timeOf(9_000, 500), null, 'two members are too few');
+  t.equal(timeOf(9_000, null, null, null, 500), 500);
 });

@@ -227,6 +227,7 @@ class TestGuard implements Guard {
 class TestCore implements Core {
   readonly fillerHeight = null;
   readonly chainTime = 0;
+  readonly quorumAheadMs = null;
   readonly grants = () => [];
   readonly steps: { readonly inputs: readonly Input[]; readonly now: Millis }[] = [];
   answer: (inputs: readonly Input[], now: Millis) => Partial<Ready> = () => ({});

@@ -3,7 +3,7 @@
 
 import t from 'tap';
 import { native } from '../../../crypto/native.ts';
-import { asEpoch, asHeight, asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
+import { asEpoch, asHeight, asMillis, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
 import type { Change } from '../../../protocol/epoch/control.ts';
 import { decodeEpoch, encodeEpoch, primaryIn } from '../../../protocol/epoch/document.ts';
@@ -112,4 +112,13 @@ t.test('[EPO-13] an offer of an earlier epoch counts, and one of a later epoch d
     return holdingsIn(out)[0]?.held.length === 1;
   };
   t.strictSame([0, 1, 2].map(isHeld), [true, true, false]);
+});
+
+t.test("[BLK-9] the next epoch knows the quorum's clock before any status, also under other numbers", async (t) => {
+  for (const change of [move, agreed, remove('a')]) {
+    const solo = backup();
+    solo.all(...solo.others.map((id) => heard(id, solo.status({ time: asWallTime(solo.now - 70) }))));
+    solo.decide(ending(solo, change));
+    t.equal(goOn(solo).core.quorumAheadMs, -70);
+  }
 });

@@ -15,7 +15,7 @@ import {
   protocols,
   quorumsAmong,
 } from '../../../protocol/base/modes.ts';
-import { asEpoch, asHeight, asReplicaId, asView, hexOf } from '../../../protocol/base/types.ts';
+import { asEpoch, asHeight, asReplicaId, asView, asWallTime, hexOf } from '../../../protocol/base/types.ts';
 import { encodeHeader } from '../../../protocol/chain/block.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { FRAME_BYTES_MAX, storedParameters } from '../../../protocol/chain/genesis.ts';
@@ -91,6 +91,7 @@ function largestOf(n: number, protocol: Protocol): Message[] {
       height,
       lowest: height,
       quarantined: true,
+      time: asWallTime(1_700_000_000_000),
       certificate: commit,
     },
     { kind: 'checkpoint-here', proof: { checkpoint, headerBytes } },

@@ -775,6 +775,7 @@ const bounds: readonly Bound[] = [
   ['follow-end', 1, [0, max], [true]],
   ...[0, 1, 3, 4].map((field): Bound => ['head', field, [0, max], [null]]),
   ['head', 2, [0, 127], [128]],
+  ['head', 7, [null, 0, max], [true]],
   ['head', 5, [true, false], [0, null]],
   [
     'head',

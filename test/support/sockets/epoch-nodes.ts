@@ -243,6 +243,7 @@ class Api {
       height: asHeight(tip?.block.header.height ?? 0),
       lowest: asHeight(1),
       quarantined: false,
+      time: null,
       certificate: tip?.certificate ?? null,
     };
   }

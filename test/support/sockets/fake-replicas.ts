@@ -292,6 +292,7 @@ export class Replica {
       height: asHeight(log.height),
       lowest: asHeight(this.lowest),
       quarantined: false,
+      time: null,
       certificate: tip === undefined || log.uncertified(log.height) ? null : certificate(tip, 'commit', log.view),
     };
   }

@@ -112,6 +112,9 @@ export class FakeReplica implements ReplicaPort {
     this.explanation = fixture.calm(this.self);
   }
 
+  chainTime = () => 0;
+  quorumTime = (): number | null => Date.now();
+
   grants(): Grants {
     return this.lists;
   }

@@ -222,6 +222,7 @@ export const samples: readonly Message[] = [
     height: asHeight(1),
     lowest: asHeight(1),
     quarantined: true,
+    time: asWallTime(1_700_000_000_000),
     certificate: fx.certificate(first),
   },
   {
@@ -232,6 +233,7 @@ export const samples: readonly Message[] = [
     height: asHeight(0),
     lowest: asHeight(1),
     quarantined: false,
+    time: null,
     certificate: null,
   },
   { kind: 'epochs', from: asEpoch(2 ** 40), proofs: [] },
