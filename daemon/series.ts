@@ -447,6 +447,10 @@ export const seriesTable = {
     help: 'Counts the frames from clients of the SDK, by kind.',
     labels: ['kind'],
   },
+  synod_answer_bugs_total: {
+    type: 'counter',
+    help: 'Counts the answers to clients that a bug has prevented. The node goes on, and logs `answer-bug`.',
+  },
   synod_client_refusals_total: {
     type: 'counter',
     help:

@@ -50,6 +50,7 @@ import type { AppGate, AppVerdict } from '../gateway/app-gate.ts';
 import type { Delivered } from '../gateway/block-source.ts';
 import type { ChainTime } from '../gateway/chain-time.ts';
 import { Challenges } from '../gateway/challenges.ts';
+import { failureReporter } from '../gateway/failures.ts';
 import type { GatewayOptions } from '../gateway/gateway.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { APP_FAILURES, type OpenRequest, resultOfApp, SERVED, WITHDRAWN } from '../telemetry/service-meter.ts';
@@ -130,7 +131,12 @@ export class AppService implements AppGate {
     const { peers } = parts;
     this.#peers = peers;
     this.#certifier = new Certifier(peers);
-    this.#challenges = new Challenges({ ...parts, peers, reach: (height, late) => this.executor.reach(height, late) });
+    this.#challenges = new Challenges({
+      onError: failureReporter(parts),
+      ...parts,
+      peers,
+      reach: (height, late) => this.executor.reach(height, late),
+    });
     const highWaterMarks = new HighWaterMarks(parts.config.dataDir, parts.epochs);
     const pauses = new AppPauses({
       ...parts,

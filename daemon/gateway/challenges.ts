@@ -32,6 +32,7 @@ import type { Account } from '../access/budget.ts';
 import { deferred } from '../deferred.ts';
 import type { ReplicaPort } from '../ports.ts';
 import type { ChainTime } from './chain-time.ts';
+import type { OnFailure } from './failures.ts';
 
 /** The next round waits at most this long for the last one, so distant members cost a reader only one round trip. */
 const GATHER_MS_MAX = 25;
@@ -55,6 +56,7 @@ export interface ChallengeParts {
   /** Resolves when the application has reached the height, or when `late` resolves. */
   reach(height: number, late: Promise<unknown>): Promise<void>;
   readonly time: Pick<ChainTime, 'pass'>;
+  readonly onError?: OnFailure;
   publicKey(): Bytes;
   signStatement(kind: string, payload: Bytes): Bytes;
 }
@@ -104,7 +106,7 @@ export class Challenges {
 
   /** Returns as soon as enough members of the latest epoch have confirmed, so slow members delay nothing. */
   async #collect(root: Bytes): Promise<SignedConfirmation[] | null> {
-    const { epochs, peers, reach } = this.#parts;
+    const { epochs, peers, reach, onError } = this.#parts;
     const end = deferred<SignedConfirmation[] | null>();
     let isOver = false;
     /** By address. This node has the empty one. */
@@ -120,14 +122,21 @@ export class Challenges {
     const isDue = (url: string) => counted.get(url)?.epoch !== epochs.last.epoch;
     const ask = async (time: number) => {
       const own = isDue('') ? this.#own(root) : Promise.resolve(null);
-      void own.then((found) => take('', found));
+      own.then((found) => take('', found)).catch(onError);
       // In crash-fault mode a member's own confirmation is enough.
       if (time === 0 && confirmationsNeeded(epochs.last) === 1 && (await own) !== null) return;
-      for (const url of peers.urls.filter(isDue)) void peers.challenge(url, root).then((found) => take(url, found));
+      for (const url of peers.urls.filter(isDue))
+        peers
+          .challenge(url, root)
+          .then((found) => take(url, found))
+          .catch(onError);
     };
     let time = 0;
-    const timer = setInterval(() => (++time < ASK.timesMax ? ask(time) : end.resolve(null)), ASK.everyMs).unref();
-    void ask(time);
+    const timer = setInterval(
+      () => (++time < ASK.timesMax ? ask(time).catch(onError) : end.resolve(null)),
+      ASK.everyMs,
+    ).unref();
+    ask(time).catch(onError);
     const confirmations = await end.promise;
     isOver = true;
     clearInterval(timer);

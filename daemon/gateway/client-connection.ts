@@ -12,6 +12,7 @@
 //
 // Invariants:
 //   - No input causes a throw. A frame that no honest client sends closes the connection with a code.
+//     A bug also closes only this connection (failures.ts).
 //   - The replica gets only bundles with a verified signature. Its peers would punish it for a forged one.
 //   - Anybody may relay a bundle, but every other frame must be signed by the key that this connection has proved.
 //   - A fault of the frame never causes a signed refusal of the bundle. Otherwise a relay could damage the signature,
@@ -48,6 +49,7 @@ import {
   isRefusal,
   type WireContext,
 } from '../../protocol/wire/codec.ts';
+import { StorageError } from '../../storage/errors.ts';
 import { needsReader, type Reader } from '../access/access.ts';
 import { type Account, type Budget, ownTurn } from '../access/budget.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
@@ -65,6 +67,7 @@ import type { AppGate, AppVerdict } from './app-gate.ts';
 import type { Delivered } from './block-source.ts';
 import type { ChainTime } from './chain-time.ts';
 import { confirm } from './challenges.ts';
+import { contain, type OnFailure } from './failures.ts';
 import type { FollowSource } from './follow-source.ts';
 import { ServedStream } from './follow-stream.ts';
 import type { FrameSigner } from './frame-signer.ts';
@@ -84,6 +87,7 @@ export interface GatewayParts {
   readonly app: AppGate | undefined;
   readonly time?: ChainTime | undefined;
   readonly meter: Meter;
+  readonly onError: OnFailure;
   readonly service: ServiceMeter | undefined;
   readonly wire: WireContext;
   readonly tracker: ReceiptTracker;
@@ -165,9 +169,20 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     this.#gateway = gateway;
     this.account = gateway.budget.ofClient(socket.host, socket.readsAs);
     this.#shareOwner = gateway.budget.hasOwnShare(socket.clientKey) ? keyOf(socket.clientKey) : socket.host;
-    this.#outbox = new AnswerQueue({ signer: gateway.signer, send: (frame) => this.send(frame) });
-    this.#statements = gateway.app && new StatementStream(gateway.app, this.account, (frame) => this.#push(frame));
+    this.#outbox = new AnswerQueue({ signer: gateway.signer, send: (frame) => this.send(frame), failed: this.#failed });
+    this.#statements =
+      gateway.app && new StatementStream(gateway.app, this.account, (frame) => this.#push(frame), this.#failed);
   }
+
+  /** Runs work for this client. If the work throws or rejects, ends the connection. */
+  contain<Result>(work: () => Result): Result | undefined {
+    return contain(work, this.#failed);
+  }
+
+  readonly #failed = (error: unknown): void => {
+    this.#gateway.onError(error);
+    this.#end(error instanceof StorageError ? 'log-read-failed' : 'internal');
+  };
 
   // ---- from the transport ----
 
@@ -229,7 +244,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     const bytes = this.#frames.shift();
     if (bytes === undefined) return false;
     this.#framesBytes -= bytes.length;
-    this.#take(bytes);
+    this.contain(() => this.#take(bytes));
     if (!this.#open) return false;
     if (this.#frames.length === 0) this.#resume();
     return this.#frames.length > 0;
@@ -264,7 +279,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
       case 'follow-app':
         return this.#statements?.follow(message);
       case 'challenge':
-        return void this.#confirm(message.root).catch(() => this.#end('draining'));
+        return void this.#confirm(message.root).catch(this.#failed);
       case 'query-head':
         this.send(this.#gateway.headFrame());
         return;
@@ -350,11 +365,11 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     if (!(verdict instanceof Promise)) return this.#judged(bundle, key, verdict);
     this.#judging += 1;
     this.#gateway.shares.reserve(this.#shareOwner, roomOf(bundle));
-    void verdict.then((found) => {
+    const judged = verdict.finally(() => {
       this.#judging -= 1;
       this.#gateway.shares.reserve(this.#shareOwner, -roomOf(bundle));
-      if (this.#open) this.#judged(bundle, key, found);
     });
+    judged.then((found) => this.#open && this.#judged(bundle, key, found)).catch(this.#failed);
   }
 
   /** Passes the bundle on if the application has admitted it. Otherwise tells the client why not. */
@@ -439,7 +454,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     const { bundle, epoch } = oldest;
     this.#queued.delete(keyOf(bundle.digest));
     // A later epoch may have lower limits, and its members would blame this replica for the bundle.
-    if (epoch !== replica.document.epoch || !replica.submit(bundle)) this.#giveBack(bundle);
+    if (epoch !== replica.document.epoch || !replica.submit(bundle)) this.contain(() => this.#giveBack(bundle));
     return bundle.payload.length;
   }
 
@@ -464,18 +479,17 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     const { limits, tracker } = this.#gateway;
     if (this.#queriesOpen >= limits.queriesMax) return this.#end('queries-too-many');
     this.#queriesOpen += 1;
-    this.#queries = this.#queries.then(async () => {
-      const looked = this.#open ? await tracker.look(digest, this.account).catch(() => null) : null;
+    const run = async () => {
+      if (!this.#open) return;
+      const { found, lowest, height } = await tracker.look(digest, this.account);
       this.#queriesOpen -= 1;
       if (!this.#open) return;
-      // The lookup failed. An empty answer would claim that the bundle is not there.
-      if (looked === null) return this.#end('log-read-failed');
-      const { found, lowest, height } = looked;
       if (found !== null && !equalBytes(found.bundle.client, this.#socket.clientKey) && !this.#mayRead())
         return this.#outbox.unsearched({ kind: 'query-bundle', question, digest }, height);
       this.#outbox.answer({ question, digest, lowest, height }, found?.receipt ?? null);
       if (found !== null) this.#gateway.meter.count('synod_receipts_sent_total', { source: 'query' });
-    });
+    };
+    this.#queries = this.#queries.then(run).catch(this.#failed);
   }
 
   /**
@@ -505,10 +519,10 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     this.#queriesOpen += 1;
     const job = async () => {
       await ownTurn();
-      const answer = this.#open ? await read().catch(() => null) : null;
+      if (!this.#open) return;
+      const answer = await read();
       this.#queriesOpen -= 1;
       if (!this.#open) return;
-      if (answer === null) return this.#end('log-read-failed');
       if (!this.#mayRead()) return this.#end('read-refused');
       this.#sendAsked(answer);
     };
@@ -516,7 +530,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     const isBatch = question.kind === 'query-app' && question.what === 'outcomes';
     const hasJobs = isBatch || question.kind === 'query-detail' || question.kind === 'query-proof';
     const run = () => (hasJobs ? this.account.run(ownTurn).then(job) : this.account.run(job));
-    this.#queries = this.#queries.then(run);
+    this.#queries = this.#queries.then(run).catch(this.#failed);
   }
 
   /** Sends an answer that was read and signed for this client alone, and charges for it. */
@@ -562,7 +576,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
         this.#stopStream();
         this.#streamEnded(code, lowest);
       },
-      failed: () => this.#end('log-read-failed'),
+      failed: this.#failed,
     });
     this.#stream.wake();
   }

@@ -46,6 +46,7 @@ import type { ClientSocket, ClientSocketEvents } from '../transport/client.ts';
 import type { AppGate } from './app-gate.ts';
 import type { ChainTime } from './chain-time.ts';
 import { ClientConnection, type GatewayParts } from './client-connection.ts';
+import type { OnFailure } from './failures.ts';
 import { FollowSource } from './follow-source.ts';
 import { type FrameSigner, frameSigner, type SignStatement } from './frame-signer.ts';
 import { defaultGatewayLimits, type GatewayLimits } from './limits.ts';
@@ -61,6 +62,8 @@ export interface GatewayOptions {
   readonly app?: AppGate | undefined;
   readonly time?: ChainTime;
   readonly meter: Meter;
+  /** Called if an answer has failed (failures.ts). */
+  readonly onError: OnFailure;
   readonly service?: ServiceMeter;
   /** This replica's own key and the guard's function for statements (keys/). */
   readonly publicKey: () => Bytes;
@@ -110,7 +113,7 @@ export class Gateway {
   readonly #publicKey: () => Bytes;
 
   constructor(options: GatewayOptions) {
-    const { replica, meter, publicKey, signStatement, now = () => performance.now() } = options;
+    const { replica, meter, onError, publicKey, signStatement, now = () => performance.now() } = options;
     const limits = { ...defaultGatewayLimits, ...options.limits };
     const { sha256 } = replica.crypto;
     const stored: WireContext = { sha256, parameters: storedParameters };
@@ -141,6 +144,7 @@ export class Gateway {
       replica,
       reader: this.reader,
       meter,
+      onError,
       waitingBundlesMax: limits.waitingBundlesMax,
     });
     this.refusals = new RecentRefusals(replica);
@@ -159,6 +163,7 @@ export class Gateway {
       replica,
       limits,
       meter,
+      onError,
       // Uses the parameters of the current epoch.
       get wire() {
         return { sha256, parameters: replica.document.parameters };
@@ -214,8 +219,7 @@ export class Gateway {
   enter(epoch: Epoch): void {
     this.#parts.source.enter();
     // [WIRE-35] Send the epoch proof before anything that the new members sign, so that no client has to ask for it.
-    const frame = this.#parts.epochsFrame(epoch);
-    for (const connection of [...this.#connections]) connection.send(frame);
+    this.#sendToAll(() => this.#parts.epochsFrame(epoch));
     this.#announceHead();
     for (const connection of this.#connections) connection.wake();
   }
@@ -235,7 +239,7 @@ export class Gateway {
   /** Refuses new bundles and ends the streams. Bundles in flight still get their receipts. */
   drain(): void {
     this.#draining = true;
-    for (const connection of this.#connections) connection.drain();
+    for (const connection of this.#connections) connection.contain(() => connection.drain());
   }
 
   /** Call this after the replica has drained. */
@@ -253,9 +257,17 @@ export class Gateway {
     this.#headDue = true;
     setImmediate(() => {
       this.#headDue = false;
-      const frame = this.#headFrame();
-      for (const connection of [...this.#connections]) connection.send(frame);
+      this.#sendToAll(() => this.#headFrame());
     });
+  }
+
+  #sendToAll(make: () => Bytes): void {
+    let frame: Bytes | undefined;
+    for (const connection of [...this.#connections])
+      connection.contain(() => {
+        frame ??= make();
+        connection.send(frame);
+      });
   }
 
   /** [EPO-20] Gives the same answers as peers get (loop/server.ts). */

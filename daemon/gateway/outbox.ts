@@ -9,6 +9,7 @@ import { asHeight, type Height } from '../../protocol/base/types.ts';
 import { HEADER_BYTES } from '../../protocol/chain/block.ts';
 import type { BundleAdmission, QueryAnswer, QueryBundle, WireReceipt } from '../../protocol/wire/client-messages.ts';
 import { ADMISSIONS_MAX, certificateBytesMax, RECEIPTS_MAX } from '../../protocol/wire/codec.ts';
+import { contain, type OnFailure } from './failures.ts';
 import type { FrameSigner } from './frame-signer.ts';
 
 /** The receipts of one message fill at most half a frame, so that the first one arrives early. */
@@ -17,11 +18,17 @@ const receiptsBytesMax = 512 << 10;
 export class AnswerQueue {
   readonly #signer: FrameSigner;
   readonly #send: (frame: Bytes) => void;
+  readonly #failed: OnFailure;
   #admissions: BundleAdmission[] = [];
   #receipts: WireReceipt[] = [];
   #scheduled: NodeJS.Immediate | null = null;
 
-  constructor(options: { readonly signer: FrameSigner; readonly send: (frame: Bytes) => void }) {
+  constructor(options: {
+    readonly signer: FrameSigner;
+    readonly send: (frame: Bytes) => void;
+    readonly failed: OnFailure;
+  }) {
+    this.#failed = options.failed;
     this.#signer = options.signer;
     this.#send = options.send;
   }
@@ -51,6 +58,10 @@ export class AnswerQueue {
   }
 
   flush(): void {
+    contain(() => this.#sendAll(), this.#failed);
+  }
+
+  #sendAll(): void {
     if (this.#scheduled !== null) clearImmediate(this.#scheduled);
     this.#scheduled = null;
     const admissions = this.#admissions;

@@ -26,6 +26,7 @@ import type { Decided } from '../../protocol/core.ts';
 import type { Account } from '../access/budget.ts';
 import type { AdmissionResult, Meter, ReplicaPort } from '../ports.ts';
 import { type CertifiedChain, type Delivered, ReceiptMaker } from './block-source.ts';
+import { contain, type OnFailure } from './failures.ts';
 import type { LogReader } from './log-reader.ts';
 
 /** A waiter: a connection, or the HTTP API. The tracker never calls it from inside `wait`. */
@@ -38,6 +39,8 @@ export interface ReceiptWaiter {
   admission(digest: Hash, code: TrackerCode, final: boolean): void;
   /** Sends the delivered receipts at once. */
   hurry?(): void;
+  /** Ends the waiter's connection, because an answer has failed. */
+  close?(code: 'internal'): void;
 }
 
 /** `busy` also means that the replica refuses the bundle, and the tracker could not check whether it was decided. */
@@ -86,6 +89,7 @@ export class ReceiptTracker {
   readonly #replica: ReplicaPort;
   readonly #reader: LogReader;
   readonly #meter: Meter;
+  readonly #onError: OnFailure;
   readonly #bundlesMax: number;
   readonly #entries = new Map<string, Entry>();
   #uncertified: Decided[] = [];
@@ -100,11 +104,13 @@ export class ReceiptTracker {
     readonly replica: ReplicaPort;
     readonly reader: LogReader;
     readonly meter: Meter;
+    readonly onError: OnFailure;
     readonly waitingBundlesMax: number;
   }) {
     this.#replica = options.replica;
     this.#reader = options.reader;
     this.#meter = options.meter;
+    this.#onError = options.onError;
     this.#bundlesMax = options.waitingBundlesMax;
     this.#unsubscribe = options.replica.subscribe({
       decided: (blocks) => this.#decided(blocks),
@@ -258,8 +264,11 @@ export class ReceiptTracker {
         const entry = this.#entries.get(key);
         if (entry === undefined) continue;
         this.#entries.delete(key);
-        const delivered = maker.deliver(index);
-        if (delivered === null) continue;
+        const delivered = contain(
+          () => maker.deliver(index),
+          (error) => this.#failed(entry, error),
+        );
+        if (!delivered) continue;
         for (const waiting of entry.waiting) {
           const list = deliveries.get(waiting);
           if (list === undefined) deliveries.set(waiting, [delivered]);
@@ -267,7 +276,7 @@ export class ReceiptTracker {
         }
       }
     }
-    for (const [waiting, bundles] of deliveries) waiting.delivered(bundles, 'live');
+    for (const [waiting, bundles] of deliveries) this.#call(waiting, () => waiting.delivered(bundles, 'live'));
     // Each flush costs a signature. Many of them would delay the other replicas.
     if (deliveries.size <= promptMax) for (const waiting of deliveries.keys()) waiting.hurry?.();
     this.#meter.gauge('synod_bundles_waiting', this.#entries.size);
@@ -276,7 +285,7 @@ export class ReceiptTracker {
   #admission(digest: Hash, code: AdmissionResult): void {
     const entry = this.#entries.get(keyOf(digest));
     if (entry === undefined) return;
-    if (code === 'pooled') tell(entry, code, false);
+    if (code === 'pooled') this.#tell(entry, code, false);
     else if (code === 'known' || code === 'sequence-passed' || code === 'expired') void this.#settle(entry, code);
     else this.#refuse(entry, code);
   }
@@ -284,7 +293,7 @@ export class ReceiptTracker {
   /** [SES-6] Answers a decided bundle with its receipt. Refuses only a bundle that is neither decided nor pooled. */
   async #settle(entry: Entry, code: AdmissionCode): Promise<void> {
     const key = keyOf(entry.digest);
-    if (code === 'known') tell(entry, code, false);
+    if (code === 'known') this.#tell(entry, code, false);
     let stored = await this.#findQuietly(entry);
     if (stored === null && code !== 'known' && this.#entries.get(key) === entry) {
       // The verdict may come just before the delivery of the block that caused it.
@@ -295,34 +304,46 @@ export class ReceiptTracker {
     if (this.#entries.get(key) !== entry) return;
     if (stored) {
       this.#entries.delete(key);
-      if (code !== 'known') tell(entry, 'known', false);
-      for (const waiting of entry.waiting) waiting.delivered([stored], 'stored');
+      if (code !== 'known') this.#tell(entry, 'known', false);
+      for (const waiting of entry.waiting) this.#call(waiting, () => waiting.delivered([stored], 'stored'));
       return;
     }
     if (code !== 'known') this.#refuse(entry, stored === null ? code : 'busy');
   }
 
-  /**
-   * Returns undefined if the lookup was skipped or failed.
-   * The store reports read errors, and the replica stops for them.
-   */
+  /** Returns undefined if the lookup was skipped or failed. */
   async #findQuietly({ digest, waiting: [first] }: Entry): Promise<Delivered | null | undefined> {
     if (this.#lookupQueue.length >= lookupsWaitingMax) return undefined;
-    return await this.find(digest, first?.account).catch(() => undefined);
+    return await this.find(digest, first?.account).catch((error) => void this.#onError(error));
   }
 
   #refuse(entry: Entry, code: TrackerCode): void {
     this.#entries.delete(keyOf(entry.digest));
-    tell(entry, code, true);
+    this.#tell(entry, code, true);
+  }
+
+  #tell({ digest, waiting }: Entry, code: TrackerCode, final: boolean): void {
+    for (const each of waiting) this.#call(each, () => each.admission(digest, code, final));
+  }
+
+  /** Runs one waiter's part. The tracker works inside the replica's turn, which an exception would end for good. */
+  #call(waiter: ReceiptWaiter, work: () => void): void {
+    contain(work, (error) => {
+      this.#onError(error);
+      waiter.close?.('internal');
+    });
+  }
+
+  /** The bundle is decided, but its receipt has failed. `busy` promises nothing, so the waiters ask elsewhere. */
+  #failed(entry: Entry, error: unknown): void {
+    this.#onError(error);
+    this.#refuse(entry, 'busy');
+    for (const each of entry.waiting) each.close?.('internal');
   }
 }
 
 const runFor = <Result>(account: Account | undefined, job: () => Promise<Result>): Promise<Result> =>
   account === undefined ? job() : account.run(job);
-
-function tell(entry: Entry, code: TrackerCode, final: boolean): void {
-  for (const waiting of entry.waiting) waiting.admission(entry.digest, code, final);
-}
 
 /**
  * Splits rising blocks into those that a certificate covers, their own or a later one's,

@@ -10,6 +10,7 @@ import { type FollowApp, STATEMENTS_DUE_MAX } from '../../protocol/wire/client-m
 import { encodeFrame } from '../../protocol/wire/codec.ts';
 import type { Account } from '../access/budget.ts';
 import type { AppGate } from './app-gate.ts';
+import type { OnFailure } from './failures.ts';
 
 type Source = Pick<AppGate, 'height' | 'watchers' | 'statement'>;
 
@@ -17,11 +18,13 @@ export class StatementStream {
   readonly #app: Source;
   readonly #account: Account;
   readonly #send: (frame: Bytes) => void;
+  readonly #failed: OnFailure;
   /** The statements from `#next` on and below `#end` are due. */
   #next = 0;
   #end = 0;
 
-  constructor(app: Source, account: Account, send: (frame: Bytes) => void) {
+  constructor(app: Source, account: Account, send: (frame: Bytes) => void, failed: OnFailure) {
+    this.#failed = failed;
     this.#app = app;
     this.#account = account;
     this.#send = send;
@@ -46,9 +49,14 @@ export class StatementStream {
     const account = this.#account;
     while (this.#next < this.#end && this.#next <= this.#app.height && !account.defers(this.#wake)) {
       account.charge(account.prices.frame);
-      void this.#app.statement(this.#next++, account).then((found) => found && this.#send(frameOf(found)));
+      this.#push(this.#next++).catch(this.#failed);
     }
   };
+
+  async #push(height: number): Promise<void> {
+    const found = await this.#app.statement(height, this.#account);
+    if (found) this.#send(frameOf(found));
+  }
 }
 
 function frameOf(statement: StateStatement): Bytes {

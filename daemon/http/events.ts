@@ -12,6 +12,7 @@ import type { ServerResponse } from 'node:http';
 import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';
 import type { Ring } from '../../inspect/reports/ring.ts';
 import { UPDATE_MS } from '../../inspect/reports/ring.ts';
+import { contain } from '../gateway/failures.ts';
 import type { Exchange, Reply } from './exchange.ts';
 import { ANSWER_PASSES } from './limits.ts';
 import { type Problem, problem } from './problem.ts';
@@ -88,24 +89,25 @@ export class Events {
     reader.exchange.request.socket.destroy();
   }
 
-  /** Writes nothing while an earlier update is unsent, so a reader holds at most one in memory. */
   #update(reader: Reader): void {
+    const failed = (error: unknown) => {
+      this.#onError(error);
+      this.#end(reader);
+    };
+    contain(() => this.#write(reader), failed);
+  }
+
+  /** Writes nothing while an earlier update is unsent, so a reader holds at most one in memory. */
+  #write(reader: Reader): void {
     const {
       response,
       position,
       exchange: { account },
     } = reader;
     if (response === null || !this.#readers.has(reader) || (position !== null && response.writableLength > 0)) return;
-    try {
-      // [AUTH-3]
-      if (reader.exchange.isRevoked?.()) return this.#end(reader);
-      this.#snapshot ??= JSON.stringify(this.#feed.snapshot());
-    } catch (error) {
-      // A bug in the console must not stop a replica.
-      this.#onError(error);
-      this.#end(reader);
-      return;
-    }
+    // [AUTH-3]
+    if (reader.exchange.isRevoked?.()) return this.#end(reader);
+    this.#snapshot ??= JSON.stringify(this.#feed.snapshot());
     const entries = JSON.stringify(this.#feed.ring.since(position ?? 0));
     const text = `data: {"first":${position === null},"snapshot":${this.#snapshot},"entries":${entries}}\n\n`;
     reader.position = this.#feed.ring.end;

@@ -42,6 +42,7 @@ import type { Bearer } from '../access/tokens.ts';
 import type { AppService } from '../app/app-service.ts';
 import { bindingOf } from '../config.ts';
 import type { ChainTime } from '../gateway/chain-time.ts';
+import { contain } from '../gateway/failures.ts';
 import type { Gateway } from '../gateway/gateway.ts';
 import { PoolShares } from '../gateway/pool-shares.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
@@ -230,7 +231,7 @@ export class HttpApi {
         insecureHTTPParser: false,
         noDelay: true,
       },
-      (request, response) => void this.#answer(listener, request, response),
+      (request, response) => this.#contain(response, () => this.#answer(listener, request, response)),
     );
     server.setTimeout(limits.idleMsMax);
     server.on('connection', (socket: Socket) => {
@@ -334,7 +335,15 @@ export class HttpApi {
     return this.#connections.size > this.#limits.connectionsMax;
   }
 
-  /** Answers one request, and counts it in the metrics. Never rejects. */
+  /** If the work fails, ends the connection, because a part of the answer may have left. */
+  #contain({ req }: ServerResponse, work: () => unknown): void {
+    contain(work, (error) => {
+      this.#options.onError?.(error, 'none');
+      req.socket.destroy();
+    });
+  }
+
+  /** Answers one request, and counts it in the metrics. */
   async #answer(listener: HttpListener, request: IncomingMessage, response: ServerResponse): Promise<void> {
     const startedAt = performance.now();
     const { socket } = request;
@@ -494,10 +503,11 @@ export class HttpApi {
     void gone.then(() => {
       this.#answersBytes[room] -= bytes;
     });
-    const write = () => {
-      if (this.#closing !== null) response.setHeader('connection', 'close');
-      writeReply(response, reply);
-    };
+    const write = () =>
+      this.#contain(response, () => {
+        if (this.#closing !== null) response.setHeader('connection', 'close');
+        writeReply(response, reply);
+      });
     if (role !== 'submit') write();
     else if (this.#due.push(write) === 1) setImmediate(() => this.#writeDue());
     return reply.status;

@@ -30,6 +30,7 @@ import { type LoadedGenesis, loadGenesis, type NodeConfig } from '../config.ts';
 import type { DamageRecord } from '../damage.ts';
 import { deferred } from '../deferred.ts';
 import { ChainTime } from '../gateway/chain-time.ts';
+import { failureReporter } from '../gateway/failures.ts';
 import { Gateway, type GatewayOptions } from '../gateway/gateway.ts';
 import { HttpApi, type HttpApiOptions } from '../http/http-api.ts';
 import type { RulesStatus } from '../http/status.ts';
@@ -208,6 +209,7 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
       logger,
     }),
   );
+  const onError = failureReporter({ meter: metrics, logger });
   const gateway: Gateway = resources.use(
     new Gateway({
       ...role.gateway,
@@ -222,6 +224,7 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
       mayRead: (reader) => access.mayRead(reader),
       named: new Set(Object.values(config.clients)),
       limits: limits.gateway,
+      onError,
     }),
   );
   const { tracker, refusals } = gateway;
@@ -266,7 +269,7 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
           ...observer,
           rules: rulesStatus(role),
         },
-        onError: (error, route) => logger.error({ route, error: String(error) }, 'the HTTP API failed to answer'),
+        onError,
       }),
     );
   const checks = [setupCheck(context, epochs, role.signStates), ...(app ? [() => app.scrub()] : [])];

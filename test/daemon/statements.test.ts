@@ -67,7 +67,15 @@ class Member implements AppGate {
     };
     const meter = { count, gauge: nothing, observe: nothing };
     const mayRead = () => this.mayRead;
-    const gateway = new Gateway({ replica, app: this, meter, publicKey: () => key, signStatement, mayRead });
+    const gateway = new Gateway({
+      replica,
+      app: this,
+      meter,
+      publicKey: () => key,
+      signStatement,
+      mayRead,
+      onError: t.error,
+    });
     const { chainId, epoch, members } = fx;
     const transport = await Transport.open({
       self: null,
@@ -255,7 +263,7 @@ t.test('a member owes a bounded range, and a subscriber in debt waits', async (t
   const clock = { now: 0 };
   const budget = new Budget({ isBusy: () => false, now: () => clock.now });
   const account = budget.ofAddress('a', 'strangers');
-  const stream = new StatementStream(member, account, () => {});
+  const stream = new StatementStream(member, account, () => {}, t.error);
   for (let from = 0; from < 500; from += 50) stream.follow({ kind: 'follow-app', from: asHeight(from), count: 50 });
   member.pushed = [];
   account.charge(1e6);

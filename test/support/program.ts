@@ -1,11 +1,12 @@
 // The one way in which a test starts a process that runs beside it: `synod`, or any other program.
 //
 // A `Program` keeps its output, and a wait that fails shows the end of that output (eventually.ts). A program that
-// still runs when the test's process exits is killed.
+// still runs when the test's process exits is killed. If a node logs a bug that it has survived, the test fails.
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { basename, join } from 'node:path';
 import { createInterface } from 'node:readline';
+import { ANSWER_BUG } from '../../daemon/gateway/failures.ts';
 import { modulePath } from '../../daemon/own-files.ts';
 import { addWitness, eventually } from './eventually.ts';
 
@@ -94,7 +95,10 @@ export class Program {
     child.stderr.setEncoding('utf8').on('data', (chunk: string) => {
       this.stderr += chunk;
     });
-    if (onLine !== undefined) createInterface({ input: child.stdout }).on('line', onLine);
+    createInterface({ input: child.stdout }).on('line', (line) => {
+      if (line.includes(ANSWER_BUG)) throw new Error(`${this.name}: ${line}`);
+      onLine?.(line);
+    });
     // It may end without reading.
     child.stdin.on('error', () => undefined);
     if (input !== null) child.stdin.end(input);

@@ -16,6 +16,7 @@ import type { Block } from '../../../protocol/chain/block.ts';
 import { verifyReceipt } from '../../../protocol/verify/verify.ts';
 import type { BundleAdmission } from '../../../protocol/wire/client-messages.ts';
 import { encodeBundlePayload, encodeFrame, type Message } from '../../../protocol/wire/codec.ts';
+import { StorageError } from '../../../storage/errors.ts';
 import { adding, controlFor, type Draft, EpochWorld } from '../../support/core/epoch-world.ts';
 import { eventually } from '../../support/eventually.ts';
 import { fc } from '../../support/property.ts';
@@ -318,7 +319,7 @@ t.test('queries under overload: each is answered, or the connection is closed (A
   lookups.held.open();
   t.equal((await others[0]!.next('receipts')).receipts.length, 1, 'the others do not feel it');
 
-  log.findBundle = () => Promise.reject(new Error('damaged'));
+  log.findBundle = () => Promise.reject(new StorageError('storage-damaged'));
   const before = answers(others[1]!);
   ask(others[1]!, 2);
   t.equal(await others[1]!.closed(), 'log-read-failed');

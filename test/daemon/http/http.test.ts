@@ -17,6 +17,7 @@ import { ACCEPTORS } from '../../../daemon/transport/acceptors.ts';
 import { asEpoch, asHeight, asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { encodeControl, verifyTransactionReceipt } from '../../../protocol/verify/verify.ts';
+import { StorageError } from '../../../storage/errors.ts';
 import { adding, controlFor, EpochWorld, opened } from '../../support/core/epoch-world.ts';
 import { eventually } from '../../support/eventually.ts';
 import { fc } from '../../support/property.ts';
@@ -266,7 +267,7 @@ t.test('HTTP: a bundle whose outcome is unknown is not refused, and its sequence
   const { log } = replica;
   const find = log.findBundle.bind(log);
   for (const code of ['sequence-passed', 'expired'] as const) {
-    log.findBundle = () => Promise.reject(new Error('no look-ups'));
+    log.findBundle = () => Promise.reject(new StorageError('storage-read-failed'));
     replica.verdict = () => code;
     const headers = { ...jsonType, 'idempotency-key': code };
     t.strictSame(outcomeOf(await post(`${url}/v1/transactions?timeout=60000`, hex(code), headers)), [202, 'pending']);

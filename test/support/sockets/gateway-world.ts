@@ -6,6 +6,7 @@ import { WebSocket } from 'ws';
 import { type Bytes, equalBytes } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import type { Access } from '../../../daemon/access/access.ts';
+import { isBug } from '../../../daemon/gateway/failures.ts';
 import { Gateway, type GatewayOptions } from '../../../daemon/gateway/gateway.ts';
 import type { GatewayLimits } from '../../../daemon/gateway/limits.ts';
 import { HttpApi, type HttpListen } from '../../../daemon/http/http-api.ts';
@@ -372,6 +373,7 @@ export interface World {
   readonly transport: Transport;
   readonly http: HttpApi;
   readonly url: string;
+  /** The failed answers. A bug that is still here at the end fails the test. */
   readonly errors: unknown[];
   /** The server's end of each client connection, in order. */
   readonly sockets: ClientSocket[];
@@ -419,7 +421,9 @@ export async function world(test: { teardown(done: () => unknown): void }, optio
     key: SecretKey.generate,
     urlOf: () => undefined,
   });
+  const errors: unknown[] = [];
   const gateway = new Gateway({
+    onError: (error) => errors.push(error),
     report: () => feed.encoded(),
     replica,
     meter: metrics,
@@ -453,7 +457,6 @@ export async function world(test: { teardown(done: () => unknown): void }, optio
     meter: metrics,
     log: silent,
   });
-  const errors: unknown[] = [];
   const http = await HttpApi.listen({
     ...(options.access && { access: options.access as Access }),
     listen: { host: '127.0.0.1', port: 0, ...options.listen },
@@ -478,6 +481,7 @@ export async function world(test: { teardown(done: () => unknown): void }, optio
     await replica.drain();
     await replica.log.close();
     metrics.close();
+    if (errors.some(isBug)) throw errors.find(isBug);
   });
   return {
     replica,
