@@ -2,9 +2,13 @@
 // state"). This file has the JSON forms of statements and answers, and the check of the signatures, for nodes and
 // clients. A signature covers the chain id, the epoch, the block's height, time and hash, and the application hash. So
 // it cannot be reused for another chain, epoch or history. `confirming` counts each member once.
+//
+// A number does not identify an epoch. A thief of retired keys can forge another epoch with the same number and keys,
+// which hides a repair or a recovery. So a statement names the hash of the epoch's document. It also names the block
+// that the epoch starts from, for verifiers that read only handovers and cannot compute that document.
 
 import * as z from 'zod';
-import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
+import { type Bytes, equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { parseExact } from '../../crypto/exact-json.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import { asEpoch, asHash, asHeight, asWallTime } from '../../protocol/base/types.ts';
@@ -24,6 +28,9 @@ export const stateSchema = z.object({
 });
 export const statementSchema = stateSchema.extend({
   epoch: z.int().min(0),
+  epochHash: hexSchema.length(64),
+  /** The hash of the block that the epoch starts from. */
+  epochStart: hexSchema.length(64),
   key: hexSchema.length(64),
   signature: hexSchema.length(128),
 });
@@ -56,14 +63,27 @@ export function parseAs<Value>(schema: z.ZodType<Value>, text: string): Value | 
   }
 }
 
-export const statementPayload = (epoch: number, { height, time, blockHash, hash }: StateAtHeight): Bytes =>
+/** Returns the fields that a member of this epoch signs about a state. */
+export const statedIn = (document: EpochDocument, { height, time, blockHash, hash }: StateAtHeight) => ({
+  height,
+  time,
+  blockHash,
+  hash,
+  epoch: document.epoch,
+  epochHash: toHex(document.hash),
+  epochStart: toHex(document.start.hash),
+});
+
+export const statementPayload = (stated: Omit<StateStatement, 'key' | 'signature'>): Bytes =>
   encodePayload({
     kind: 'app-statement',
-    epoch: asEpoch(epoch),
-    height: asHeight(height),
-    time: asWallTime(time),
-    blockHash: asHash(bytesOf(blockHash)),
-    hash: asHash(bytesOf(hash)),
+    epoch: asEpoch(stated.epoch),
+    epochHash: asHash(bytesOf(stated.epochHash)),
+    epochStart: asHash(bytesOf(stated.epochStart)),
+    height: asHeight(stated.height),
+    time: asWallTime(stated.time),
+    blockHash: asHash(bytesOf(stated.blockHash)),
+    hash: asHash(bytesOf(stated.hash)),
   });
 
 /** [APP-6] Returns the statements by which members of this epoch confirm the state, one for each member. */
@@ -73,13 +93,15 @@ export function confirming(
   state: StateAtHeight,
   statements: readonly StateStatement[],
 ): StateStatement[] {
-  const { chainId, epoch, members, start } = document;
+  const { chainId, members, start } = document;
   if (state.height < start.height) return [];
-  const signed = frameSigningBytes(chainId, 'app-statement', statementPayload(epoch, state));
+  const payload = statementPayload(statedIn(document, state));
+  const signed = frameSigningBytes(chainId, 'app-statement', payload);
+  const equal = statements.filter((each) => equalBytes(statementPayload(each), payload));
   return members.flatMap(({ publicKey }) => {
     const own = toHex(publicKey);
     return (
-      statements.find(({ key, signature }) => key === own && crypto.verify(publicKey, signed, bytesOf(signature))) ?? []
+      equal.find(({ key, signature }) => key === own && crypto.verify(publicKey, signed, bytesOf(signature))) ?? []
     );
   });
 }

@@ -32,7 +32,12 @@ import { setTimeout as pause } from 'node:timers/promises';
 import type { Question } from '../../client/ledger/ask-node.ts';
 import type { FreshAnswer } from '../../client/ledger/freshness.ts';
 import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
-import { type StateAtHeight, type StateStatement, statementPayload } from '../../client/ledger/state-statement.ts';
+import {
+  type StateAtHeight,
+  type StateStatement,
+  statedIn,
+  statementPayload,
+} from '../../client/ledger/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
@@ -632,8 +637,8 @@ export class Statements {
     const key = toHex(publicKey());
     if (known?.key === key) return known;
     account?.surcharge(account.prices.frame);
-    const signature = toHex(signStatement('app-statement', statementPayload(epoch, state)));
-    const statement = { ...state, epoch, key, signature };
+    const stated = statedIn(replica.document, state);
+    const statement = { ...stated, key, signature: toHex(signStatement('app-statement', statementPayload(stated))) };
     this.#signed.set(name, statement);
     return statement;
   }

@@ -141,7 +141,8 @@ class Line {
     const signed = { epoch: message.epoch, height: message.height, key: toHex(sender), signature: toHex(signature) };
     if (message.kind === 'confirmation') return this.#challenges.get(toHex(message.root))?.(signed);
     const state = { time: message.time, blockHash: toHex(message.blockHash), hash: toHex(message.hash) };
-    this.pushes.get(message.height)?.resolve({ ...signed, ...state });
+    const epoch = { epochHash: toHex(message.epochHash), epochStart: toHex(message.epochStart) };
+    this.pushes.get(message.height)?.resolve({ ...signed, ...state, ...epoch });
   }
 
   #inTime<Result>(promise: Promise<Result>): Promise<Result> {
@@ -337,11 +338,11 @@ export class Certifier {
     const take = (statement: StateStatement | null, isOwn = false): boolean => {
       if (found.size === quorum) return true;
       if (statement?.hash !== state.hash || statement.blockHash !== state.blockHash) return false;
-      const { epoch, key, signature } = statement;
+      const { epoch, key } = statement;
       if (epoch !== document.epoch) return false;
       if (found.has(key)) return true;
       if (!isOwn && confirming(native, document, state, [statement]).length === 0) return false;
-      found.set(key, { ...state, epoch, key, signature });
+      found.set(key, statement);
       if (found.size === quorum) resolve([...found.values()]);
       return true;
     };

@@ -60,7 +60,7 @@ export class StatementStream {
 }
 
 function frameOf(statement: StateStatement): Bytes {
-  const { epoch, key, signature } = statement;
-  const payload = statementPayload(epoch, statement);
+  const { key, signature } = statement;
+  const payload = statementPayload(statement);
   return encodeFrame({ kind: 'app-statement', payload, sender: bytesOf(key), signature: bytesOf(signature) });
 }

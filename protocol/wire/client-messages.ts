@@ -304,6 +304,9 @@ export interface AppHere {
 export interface AppStatement {
   readonly kind: 'app-statement';
   readonly epoch: Epoch;
+  /** The hashes of the epoch's document, and of the block that the epoch starts from. */
+  readonly epochHash: Hash;
+  readonly epochStart: Hash;
   readonly height: Height;
   readonly time: WallTime;
   readonly blockHash: Hash;

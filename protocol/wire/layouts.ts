@@ -294,7 +294,7 @@ const layouts: { readonly [K in FlatKind]: Layout<AnyMessage & { kind: K }> } = 
   'state-here': { ...chunkAt, found: nullable(new Tuple(chunk)) },
   'explain-here': { nonce, report: bytes(0, REPORT_BYTES_MAX) },
   'app-here': { found: nullable(bytes(0, APP_PART_BYTES)) },
-  'app-statement': { epoch: epoch(), height: height(), time, blockHash: hash, hash },
+  'app-statement': { epoch: epoch(), epochHash: hash, epochStart: hash, height: height(), time, blockHash: hash, hash },
   confirmation: { epoch: epoch(), height: height(), root: hash },
 };
 
@@ -349,7 +349,7 @@ function limitsOf(kind: FlatKind): ScanLimits {
     case 'follow-end':
       return { bytesMax: 128, depthMax: 1, valuesMax: 5 };
     case 'app-statement':
-      return { bytesMax: 128, depthMax: 1, valuesMax: 6 };
+      return { bytesMax: 192, depthMax: 1, valuesMax: 8 };
     case 'query-proof':
       return { bytesMax: 8704, depthMax: 1, valuesMax: 5 };
     case 'admissions':

@@ -2,7 +2,7 @@
 // questions and signature checks.
 
 import t, { type Test } from 'tap';
-import { type StateStatement, statementPayload } from '../../client/ledger/state-statement.ts';
+import { type StateStatement, statedIn, statementPayload } from '../../client/ledger/state-statement.ts';
 import { Conversation } from '../../client/net/conversation.ts';
 import type { SocketEvents } from '../../client/net/socket.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
@@ -34,8 +34,9 @@ const signAs = (id: number) => (kind: string, payload: Bytes) =>
   fx.replicas[id]!.sign(frameSigningBytes(fx.chainId, kind as Kind, payload));
 
 function statementOf(id: number, height: number): StateStatement {
-  const signature = toHex(signAs(id)('app-statement', statementPayload(0, stateAt(height))));
-  return { ...stateAt(height), epoch: 0, key: toHex(fx.replicas[id]!.publicKey), signature };
+  const stated = statedIn(fx.document, stateAt(height));
+  const signature = toHex(signAs(id)('app-statement', statementPayload(stated)));
+  return { ...stated, key: toHex(fx.replicas[id]!.publicKey), signature };
 }
 
 /** A member's client API, with an application that executes when it is told. */
@@ -207,7 +208,7 @@ t.test('if pushes are lost, the members are asked', async (t) => {
 
 t.test('CON-18: a member that floods loses its line, and is dialled again', async (t) => {
   const { one, two, three, peers, certify } = await start(t);
-  const payload = statementPayload(0, stateAt(1_000));
+  const payload = statementPayload(statementOf(1, 1_000));
   const frame = encodeFrame({ kind: 'app-statement', payload, sender: fx.filled(1), signature: fx.filled(1, 64) });
   for (let i = 0; i < 129; i++) one.sockets[0]!.send(frame);
   t.equal(await peers.pushed(one.url, 1), null);

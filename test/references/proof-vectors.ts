@@ -7,8 +7,9 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { chainOf } from '../../client/ledger/certified-state.ts';
 import { verifyOutcomes } from '../../client/ledger/outcome-log.ts';
-import { bytesOf, statementPayload } from '../../client/ledger/state-statement.ts';
+import { bytesOf, statedIn, statementPayload } from '../../client/ledger/state-statement.ts';
 import type { Signed } from '../../client/ledger/user-transaction.ts';
 import { toBase64 } from '../../crypto/base64.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
@@ -152,10 +153,15 @@ export class History {
     const found = await ledger.query(path, data);
     rmSync(directory, { recursive: true });
     if ('refused' in found) throw new Error(`${path}: ${found.refused}`);
-    const signed = frameSigningBytes(chainId, 'app-statement', statementPayload(epoch, state));
+    const chain = chainOf(this.world.document, {
+      epochs: this.epochs.map(bytesOf),
+      recoveries: this.recoveries.map(bytesOf),
+    });
+    const stated = { ...statedIn(chain.documents[epoch] ?? chain.last, state), epoch };
+    const signed = frameSigningBytes(chainId, 'app-statement', statementPayload(stated));
     const statements = by
       .map(replicaKey)
-      .map((key) => ({ ...state, epoch, key: toHex(key.publicKey), signature: toHex(key.sign(signed)) }));
+      .map((key) => ({ ...stated, key: toHex(key.publicKey), signature: toHex(key.sign(signed)) }));
     const value = found.value === null ? null : toHex(found.value);
     return { path, data: toHex(data), ...state, value, proof: toHex(found.proof!), statements, epochs: [] as string[] };
   }

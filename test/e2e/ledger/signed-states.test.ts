@@ -65,7 +65,7 @@ t.test('what a member has signed stays true', async (t) => {
     await eventually(`${name} sees the split`, async () => (await get(name, 'why'))?.appState?.differsAt === paid);
   const statements = await Promise.all(lax.map((name) => get(name, `statements/${paid}`)));
   const liar = await openKeyFile(path('node-3/replica.key'), undefined);
-  const lie = frameSigningBytes(client.epochs.last.chainId, 'app-statement', statementPayload(0, statements[0]));
+  const lie = frameSigningBytes(client.epochs.last.chainId, 'app-statement', statementPayload(statements[0]));
   statements.push({ ...statements[0], key: toHex(liar.publicKey), signature: toHex(signBytes(liar, lie)) });
   const applied = JSON.stringify({ ...statements[0], path: '', data: '', value: null, proof: null, statements });
   t.equal(verifyState(applied, genesis).hash[0], 1);

@@ -183,6 +183,8 @@ export const samples: readonly Message[] = [
   {
     kind: 'app-statement',
     epoch: asEpoch(1),
+    epochHash: fx.hashOf(3),
+    epochStart: fx.hashOf(4),
     height: asHeight(64),
     time: asWallTime(5),
     blockHash: fx.hashOf(1),
