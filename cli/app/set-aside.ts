@@ -17,6 +17,7 @@ import { Peers } from '../../daemon/app/peers.ts';
 import { dropPending, pendingFolder, readUsable } from '../../daemon/app/saved-state.ts';
 import { confirmedOffer } from '../../daemon/app/snapshots.ts';
 import { hasRun } from '../../daemon/node/node-keys.ts';
+import { Nodes } from '../../daemon/nodes/nodes.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { contiguousFrom } from '../../protocol/chain/gaps.ts';
 import { reasonOf } from '../../storage/errors.ts';
@@ -128,7 +129,7 @@ async function peersOf(files: OwnFiles, { passphraseFile }: Options): Promise<Pe
     hasIssuers(epochs.last) || config.reading === 'closed'
       ? await openKeyFile(current?.path ?? config.key, passphraseFile ?? config.passphraseFile ?? undefined)
       : SecretKey.generate();
-  return new Peers(config, epochs, () => key, new AbortController().signal);
+  return new Peers(Nodes.of(config, epochs, () => key));
 }
 
 const noSource = (problem: string): Complaint =>

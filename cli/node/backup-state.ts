@@ -26,6 +26,7 @@ import { type Ask, decodeAs, Peers } from '../../daemon/app/peers.ts';
 import { batchesOf, chunksOf, type OwnOffer, ownOfferSchema, type ReadBatch } from '../../daemon/app/saved-state.ts';
 import { download } from '../../daemon/app/snapshots.ts';
 import { DamageRecord } from '../../daemon/damage.ts';
+import { Nodes } from '../../daemon/nodes/nodes.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { reasonOf, StorageError } from '../../storage/errors.ts';
 import type { LogStore } from '../../storage/log-store.ts';
@@ -75,7 +76,7 @@ async function ofRunning<Result>(files: OwnFiles, use: UseState<Result>, isLate:
     if (offer === null || !(isCertified(offer, epochsOf(files)) || isLate())) return null;
     return { result: await use(offer, download(ask, offer), (end) => ask('outcomes', end)) };
   };
-  return new Peers(asked, epochsOf(files), () => key, new AbortController().signal).talk(url, ANSWER_MS_MAX, talk);
+  return new Peers(Nodes.of(asked, epochsOf(files), () => key)).talk(url, ANSWER_MS_MAX, talk);
 }
 
 /** Returns null if the node runs. The lock of the log keeps it from starting meanwhile. */

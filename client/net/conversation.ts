@@ -114,11 +114,14 @@ export class Conversation {
     }
   }
 
-  /** Signs and sends a query without waiting for its answer, and restarts the timeout. Await `ready` first. */
-  send(question: Query): void {
+  /**
+   * Signs and sends a query without waiting for its answer, and restarts the timeout. Await `ready` first.
+   * `due` is the number of frames that the node owes now, for this query and for earlier ones.
+   */
+  send(question: Query, due = 1): void {
     if (!this.isOpen) return;
     this.#restartTimer();
-    this.#allowance = ALLOWANCE_BYTES;
+    this.#allowance = ALLOWANCE_BYTES + Math.max(0, due - 1) * FRAME_BYTES_MAX;
     this.#caller?.send(question);
   }
 

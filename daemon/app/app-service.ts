@@ -569,7 +569,7 @@ export class AppService implements AppGate {
   }
 
   #tick(): void {
-    this.#peers.keepLines();
+    this.#peers.nodes.keepLines();
     void this.#try();
     const { meter, logger } = this.#parts;
     const { pauseReason, code } = this.#pauses;

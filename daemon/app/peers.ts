@@ -14,9 +14,7 @@
 // A line holds only the first statement for each height that it has subscribed to.
 // A signature is checked only when a proof needs it.
 
-import { randomBytes } from 'node:crypto';
 import type { z } from 'zod';
-import type { ReplicaAddress } from '../../client/connect.ts';
 import type { SignedConfirmation } from '../../client/ledger/freshness.ts';
 import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
 import {
@@ -26,158 +24,30 @@ import {
   type StateStatement,
   statementSchema,
 } from '../../client/ledger/state-statement.ts';
-import type { Query } from '../../client/net/caller.ts';
-import { Conversation, type ConversationRequest } from '../../client/net/conversation.ts';
-import { keyHintFor } from '../../client/net/key-hint.ts';
-import { type OpenSocket, openWebSocket } from '../../client/net/socket.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { clientSigner } from '../../keys/client-key.ts';
-import type { SecretKey } from '../../keys/keypair.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
-import { asHash, asHeight } from '../../protocol/base/types.ts';
-import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
+import { asHeight } from '../../protocol/base/types.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
-import type { EpochChain } from '../../protocol/verify/verify.ts';
-import type { GatewayMessage, QueryApp } from '../../protocol/wire/client-messages.ts';
-import type { Frame } from '../../protocol/wire/codec.ts';
-import { expectedKey, type NodeConfig } from '../config.ts';
-import { type Deferred, deferred } from '../deferred.ts';
+import { deferred } from '../deferred.ts';
+import type { Ask } from '../nodes/line.ts';
+import type { Nodes } from '../nodes/nodes.ts';
 
-const STATEMENT_MS_MAX = 3_000;
-/** A node pings its clients every two seconds. A line that gets no ping for this long is dead. */
-const SILENCE_MS_MAX = 10_000;
-/**
- * The time between two dials of one address.
- * It doubles while lines end early, but a question waits only for the minimum.
- */
-const REDIAL_MS = { min: 250, max: 8_000 };
-/** A subscription reaches at least `ahead` blocks beyond this node's state, and grows by at least `step`. */
-const SUBSCRIPTION = { ahead: 64, step: 16 };
-/** The heights for which one line holds or awaits a statement. */
-const PUSHES_MAX = 256;
-/** The latest challenges for which one line takes an answer. */
-const CHALLENGES_MAX = 256;
-
-/** Returns null if the node has no answer. */
-export type Ask = (what: QueryApp['what'], height: number, part?: number) => Promise<Bytes | null>;
+export type { Ask };
 
 export const decodeAs = <Value>(schema: z.ZodType<Value>, bytes: Bytes | null): Value | null =>
   bytes && parseAs(schema, Buffer.from(bytes).toString());
 
-/** One connection. The node answers its questions in order, and pushes statements in between. */
-class Line {
-  readonly request: ConversationRequest;
-  /** The unanswered questions, oldest first. */
-  readonly questions: Deferred<Bytes | null>[] = [];
-  /** By height, in rising order. The statements are not verified. */
-  readonly pushes = new Map<number, Deferred<StateStatement | null>>();
-  /** By root in hex, oldest first. */
-  readonly #challenges = new Map<string, (found: SignedConfirmation) => void>();
-  readonly #talk: Conversation;
-  /** The first height above the subscription. */
-  #subscribedTo = 0;
-
-  /** The line ends if the handshake or an answer takes longer than `request.timeoutMs`. */
-  constructor(request: ConversationRequest, signal: AbortSignal) {
-    this.request = request;
-    const timeoutMs = Math.max(request.timeoutMs, SILENCE_MS_MAX);
-    this.#talk = new Conversation({ ...request, timeoutMs, staysOpen: true });
-    void this.#inTime(this.#talk.ready);
-    void this.#read(signal);
-  }
-
-  get isOpen(): boolean {
-    return this.#talk.isOpen;
-  }
-
-  readonly end = (): void => this.#talk.end();
-
-  readonly ask: Ask = (what, height, part = 0) =>
-    this.query({ kind: 'query-app', what, height: asHeight(height), part });
-
-  async query(query: Query): Promise<Bytes | null> {
-    if (!this.isOpen) return null;
-    const answer = deferred<Bytes | null>();
-    this.questions.push(answer);
-    await this.#send(query);
-    return await this.#inTime(answer.promise);
-  }
-
-  /** Sends nothing if the subscription reaches far enough. */
-  subscribe(height: number): void {
-    const { ahead, step } = SUBSCRIPTION;
-    if (!this.isOpen || height + ahead <= this.#subscribedTo) return;
-    const from = Math.max(height, this.#subscribedTo);
-    this.#subscribedTo = height + ahead + step;
-    for (let each = from; each < this.#subscribedTo; each++) this.pushes.set(each, deferred());
-    while (this.pushes.size > PUSHES_MAX) this.pushes.delete(this.pushes.keys().next().value!);
-    void this.#send({ kind: 'follow-app', from: asHeight(from), count: this.#subscribedTo - from });
-  }
-
-  /** Returns the node's confirmation, unverified. Never resolves if the node sends none. */
-  challenge(root: Bytes): Promise<SignedConfirmation> {
-    if (this.#challenges.size >= CHALLENGES_MAX) this.#challenges.delete(this.#challenges.keys().next().value!);
-    void this.#send({ kind: 'challenge', root: asHash(root) });
-    return new Promise((resolve) => this.#challenges.set(toHex(root), resolve));
-  }
-
-  async #send(query: Query): Promise<void> {
-    await this.#talk.ready;
-    this.#talk.send(query);
-  }
-
-  /** Takes the node's messages until the line ends. Then every open question and awaited statement gets null. */
-  async #read(signal: AbortSignal): Promise<void> {
-    signal.addEventListener('abort', this.end);
-    for await (const { message, frame } of this.#talk.messages()) this.#take(message, frame);
-    signal.removeEventListener('abort', this.end);
-    for (const { resolve } of [...this.questions.splice(0), ...this.pushes.values()]) resolve(null);
-  }
-
-  #take(message: GatewayMessage, { sender, signature }: Frame): void {
-    if (message.kind === 'app-here') this.questions.shift()?.resolve(message.found);
-    if (message.kind !== 'app-statement' && message.kind !== 'confirmation') return;
-    const signed = { epoch: message.epoch, height: message.height, key: toHex(sender), signature: toHex(signature) };
-    if (message.kind === 'confirmation') return this.#challenges.get(toHex(message.root))?.(signed);
-    const state = { time: message.time, blockHash: toHex(message.blockHash), hash: toHex(message.hash) };
-    const epoch = { epochHash: toHex(message.epochHash), epochStart: toHex(message.epochStart) };
-    this.pushes.get(message.height)?.resolve({ ...signed, ...state, ...epoch });
-  }
-
-  #inTime<Result>(promise: Promise<Result>): Promise<Result> {
-    const timer = setTimeout(this.end, this.request.timeoutMs);
-    return promise.finally(() => clearTimeout(timer));
-  }
-}
-
 export class Peers {
-  /** By address: the last line, the epoch and the time of its dial, and the time until the next dial. */
-  readonly #lines = new Map<string, { line: Line; epoch: number; at: number; restMs: number }>();
-  readonly #config: NodeConfig;
-  readonly #epochs: EpochChain;
-  readonly #signal: AbortSignal;
-  readonly #key: () => SecretKey;
+  readonly nodes: Nodes;
 
-  constructor(config: NodeConfig, epochs: EpochChain, key: () => SecretKey, signal: AbortSignal) {
-    this.#config = config;
-    this.#epochs = epochs;
-    this.#signal = signal;
-    this.#key = key;
+  constructor(nodes: Nodes) {
+    this.nodes = nodes;
   }
 
   /** The addresses of the other members and of the sources. */
   get urls(): string[] {
-    return [...new Set(this.#nodes.map(({ url }) => url))];
-  }
-
-  get #nodes(): ReplicaAddress[] {
-    const { member, peers, sources } = this.#config;
-    const others = this.#epochs.last.members.flatMap(({ name, address }) => {
-      const url = addressOf(address, givenByConfig(this.#epochs, name, peers.get(name)));
-      return name === member || url === undefined ? [] : [{ name, url }];
-    });
-    return [...others, ...sources];
+    return this.nodes.all.map(({ url }) => url);
   }
 
   /**
@@ -185,9 +55,9 @@ export class Peers {
    */
   async stateAt(height: number): Promise<StateAtHeight | null> {
     const answers = await Promise.all(
-      this.urls.map((url) => this.talk(url, STATEMENT_MS_MAX, (ask) => ask('statement', height))),
+      this.nodes.all.map((node) => this.nodes.visit(node, (line) => line.askApp('statement', height))),
     );
-    const { last } = this.#epochs;
+    const { last } = this.nodes.epochs;
     const { n, quorum, oneHonest } = quorumsOf(last);
     const statements = answers.flatMap((bytes) => decodeAs(statementSchema, bytes) ?? []);
     const isConfirmed = (state: StateAtHeight) => {
@@ -195,17 +65,6 @@ export class Peers {
       return confirming(native, last, state, equal).length >= Math.max(oneHonest, n - quorum + 1);
     };
     return statements.find((state) => state.height === height && isConfirmed(state)) ?? null;
-  }
-
-  /** Dials the nodes that have no line, and ends the lines to former addresses. Call this every second. */
-  keepLines(): void {
-    const { urls } = this;
-    for (const url of urls) this.#line(url, this.#lines.get(url)?.restMs);
-    for (const [url, { line }] of this.#lines) {
-      if (urls.includes(url)) continue;
-      line.end();
-      this.#lines.delete(url);
-    }
   }
 
   /** Asks every node a question that needs a recent block, and ignores the answers. */
@@ -216,12 +75,12 @@ export class Peers {
       height: asHeight(0),
       challenge: null,
     };
-    for (const url of this.urls) void this.#line(url)?.query({ kind: 'query-proof', ...question });
+    for (const url of this.urls) void this.nodes.line(url)?.ask({ kind: 'query-proof', ...question }, 'app-here');
   }
 
   /** Subscribes to the statements of all nodes, from this height on. */
   subscribe(height: number): void {
-    for (const { line } of this.#lines.values()) line.subscribe(height);
+    for (const line of this.nodes.lines) line.subscribe(height);
   }
 
   /**
@@ -229,16 +88,16 @@ export class Peers {
    * Null if the height is not subscribed, or the line ends. May never resolve.
    */
   async pushed(url: string, height: number): Promise<StateStatement | null> {
-    return (await this.#lines.get(url)?.line.pushes.get(height)?.promise) ?? null;
+    return (await this.nodes.lines.find(({ request }) => request.url === url)?.pushes.get(height)?.promise) ?? null;
   }
 
   /**
    * Asks for a statement, and returns it unverified. Returns null at once if `openMax` questions to that node are open.
    */
   async asked(url: string, height: number, openMax = Number.POSITIVE_INFINITY): Promise<StateStatement | null> {
-    const line = this.#line(url);
+    const line = this.nodes.line(url);
     if (line === undefined || line.questions.length >= openMax) return null;
-    const found = decodeAs(statementSchema, await line.ask('statement', height));
+    const found = decodeAs(statementSchema, await line.askApp('statement', height));
     // A liar could pass on a statement that another member signed before its repair.
     const { expected } = line.request;
     return found?.height === height && (expected === undefined || found.key === toHex(expected)) ? found : null;
@@ -246,7 +105,7 @@ export class Peers {
 
   /** Returns this node's confirmation of a root, unverified. May never resolve. */
   async challenge(url: string, root: Bytes): Promise<SignedConfirmation | null> {
-    return (await this.#line(url)?.challenge(root)) ?? null;
+    return (await this.nodes.line(url)?.challenge(root)) ?? null;
   }
 
   /** Returns the verified statement of the member at this address. */
@@ -259,37 +118,8 @@ export class Peers {
 
   /** Holds a connection of its own while `use` runs. */
   async talk<Result>(url: string, timeoutMs: number, use: (ask: Ask) => Promise<Result>): Promise<Result> {
-    const line = this.#dial(url, timeoutMs, false);
-    return await use(line?.ask ?? (async () => null)).finally(line?.end);
-  }
-
-  /** Returns the line to this address. Dials if that has ended, and the last dial was at least `restMs` ago. */
-  #line(url: string, restMs = REDIAL_MS.min): Line | undefined {
-    const last = this.#lines.get(url);
-    const { epoch } = this.#epochs.last;
-    const now = performance.now();
-    if (last?.epoch === epoch && (last.line.isOpen || now < last.at + restMs)) return last.line;
-    // A new epoch may change the key of either end.
-    last?.line.end();
-    const line = this.#dial(url, STATEMENT_MS_MAX, last !== undefined);
-    const isFailing = last?.epoch === epoch && now < last.at + 2 * REDIAL_MS.max;
-    const next = isFailing ? Math.min(2 * last.restMs, REDIAL_MS.max) : REDIAL_MS.min;
-    if (line !== undefined) this.#lines.set(url, { line, epoch, at: now, restMs: next });
-    return line;
-  }
-
-  /** [NET-3] Like the SDK, sends a key hint only when it dials again. */
-  #dial(url: string, timeoutMs: number, keyHints: boolean): Line | undefined {
-    const node = this.#nodes.find((each) => each.url === url);
-    // A member may have been removed since the caller got its address.
-    if (node === undefined || this.#signal.aborted) return undefined;
-    const epochs = this.#epochs;
-    const expected = expectedKey(node, this.#config, epochs.last);
-    const signer = clientSigner(this.#key(), epochs.last.chainId);
-    const hintSigner = { key: signer.publicKey, nonce: () => randomBytes(32), signStatement: signer.signStatement };
-    const keyHint = keyHints && expected !== undefined ? keyHintFor(expected, hintSigner) : undefined;
-    const openSocket: OpenSocket = (url, events) => openWebSocket(url, events, keyHint);
-    return new Line({ url, expected, timeoutMs, epochs, crypto: native, signer, openSocket }, this.#signal);
+    const node = this.nodes.all.find((each) => each.url === url);
+    return await (node ? this.nodes.visit(node, (line) => use(line.askApp), timeoutMs) : use(async () => null));
   }
 }
 

@@ -35,6 +35,7 @@ import { Gateway, type GatewayOptions } from '../gateway/gateway.ts';
 import { HttpApi, type HttpApiOptions } from '../http/http-api.ts';
 import type { RulesStatus } from '../http/status.ts';
 import { Why } from '../http/why.ts';
+import { Nodes } from '../nodes/nodes.ts';
 import type { Logger, ReplicaPort } from '../ports.ts';
 import { hostTime } from '../quorum-clock.ts';
 import { openIncidents } from '../telemetry/incident-file.ts';
@@ -164,7 +165,7 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
   const submitter = new AppSubmitter({ replica, gateway: opened.promise, nodeKey, service: () => reporter.service });
   const closing = new AbortController();
   setMaxListeners(0, closing.signal);
-  const peers = new Peers(config, epochs, nodeKey, closing.signal);
+  const peers = new Peers(Nodes.of(config, epochs, nodeKey, closing.signal));
   const time = new ChainTime(replica, role.fill ?? (() => peers.askForTime()));
   const app =
     host === null

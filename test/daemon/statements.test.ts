@@ -12,6 +12,7 @@ import { Certifier, Peers } from '../../daemon/app/peers.ts';
 import type { AppGate } from '../../daemon/gateway/app-gate.ts';
 import { Gateway } from '../../daemon/gateway/gateway.ts';
 import { StatementStream } from '../../daemon/gateway/statement-stream.ts';
+import { Nodes } from '../../daemon/nodes/nodes.ts';
 import type { ClientSocket } from '../../daemon/transport/client.ts';
 import { Transport } from '../../daemon/transport/peers.ts';
 import { SecretKey } from '../../keys/keypair.ts';
@@ -124,9 +125,11 @@ async function start(t: Test, pushMsMax = 600_000) {
   const epochs = { last: fx.document, documents: [fx.document] };
   const ending = new AbortController();
   t.teardown(() => ending.abort());
-  const peers = new Peers(config as never, epochs as never, () => SecretKey.fromSeed(fx.filled(1)), ending.signal);
+  const peers = new Peers(
+    Nodes.of(config as never, epochs as never, () => SecretKey.fromSeed(fx.filled(1)), ending.signal),
+  );
   const certifier = new Certifier(peers, pushMsMax);
-  peers.keepLines();
+  peers.nodes.keepLines();
   peers.subscribe(1);
   await eventually('every member has a subscriber', () => members.every(({ watchers }) => watchers.size === 1));
   /** Returns the members whose statements make the proof. */
@@ -144,7 +147,7 @@ t.test('200 proofs take no question, no new connection, and few subscriptions', 
   const proofs = new Set<string>();
   for (let height = 1; height <= 200; height++) {
     peers.subscribe(height);
-    peers.keepLines();
+    peers.nodes.keepLines();
     const proof = certify(height);
     for (const member of [one, two]) member.execute(height);
     proofs.add(String(await proof));
@@ -216,7 +219,7 @@ t.test('CON-18: a member that floods loses its line, and is dialled again', asyn
   await eventually('the subscription has ended', () => one.watchers.size === 0);
   for (const member of [two, three]) member.execute(1);
   t.same(await certify(1), [0, 2, 3]);
-  await eventually('a new line is open', () => peers.keepLines() ?? one.sockets.length === 2);
+  await eventually('a new line is open', () => peers.nodes.keepLines() ?? one.sockets.length === 2);
 });
 
 t.test('the rest between dials doubles up to eight seconds', async (t) => {
@@ -230,7 +233,7 @@ t.test('the rest between dials doubles up to eight seconds', async (t) => {
   for (let second = 0; second < 25; second++, now += 1_001) {
     peers.subscribe(100 * (second + 1));
     await peers.pushed(one.url, 100 * (second + 1));
-    if (second > 0) peers.keepLines();
+    if (second > 0) peers.nodes.keepLines();
     if (dials().length > 0) seconds.push(second);
   }
   t.same(seconds, [1, 2, 3, 5, 9, 17]);
@@ -240,11 +243,11 @@ t.test('lines follow addresses and epochs, and end with the node', async (t) => 
   const { members, one, two, peers, addresses, epochs, ending } = await start(t);
   const moved = await new Member(1).listen(t);
   addresses.set('replica-1', moved.url);
-  peers.keepLines();
+  peers.nodes.keepLines();
   await eventually('the line has moved', () => one.watchers.size === 0 && moved.sockets.length === 1);
   t.equal(two.sockets.length, 1);
   epochs.last = { ...fx.document, epoch: 1 as never };
-  peers.keepLines();
+  peers.nodes.keepLines();
   peers.subscribe(1);
   await eventually('a new line has subscribed', () => two.sockets.length === 2 && two.subscriptions === 2);
   ending.abort();

@@ -31,7 +31,7 @@ const parts: Readonly<Record<string, string>> = {
   inspect: 'why reports replay',
   client: 'net submit follow ledger proofs',
   sim: 'checks world users faults trials search play',
-  daemon: 'access replica telemetry transport gateway app http node',
+  daemon: 'access nodes replica telemetry transport gateway app http node',
   drivers: 'shared evm abci',
   page: 'views console explorer playground incident',
   cli: 'shared audit node reconfigure genesis log diagnose app sim dev',

@@ -23,6 +23,7 @@ import { Peers } from '../../../daemon/app/peers.ts';
 import { loadConfig } from '../../../daemon/config.ts';
 import { openapiText } from '../../../daemon/http/routes.ts';
 import { readingKey } from '../../../daemon/node/node-keys.ts';
+import { Nodes } from '../../../daemon/nodes/nodes.ts';
 import { modulePath } from '../../../daemon/own-files.ts';
 import { clientSigner } from '../../../keys/client-key.ts';
 import { SecretKey, signBytes } from '../../../keys/keypair.ts';
@@ -259,10 +260,12 @@ t.test('commands, certifiedQuery and the page give each node its own token', asy
 t.test('applications, observers, the console and a member that is behind still read', async (t) => {
   const keys = [await keyAt('node-3', 'replica.key'), SecretKey.generate()].map((secret) => ({ path: '', secret }));
   const peers = new Peers(
-    orComplain(loadConfig(at('node-3', 'config.json'))),
-    epochs,
-    () => readingKey(keys, epochs.last),
-    new AbortController().signal,
+    Nodes.of(
+      orComplain(loadConfig(at('node-3', 'config.json'))),
+      epochs,
+      () => readingKey(keys, epochs.last),
+      new AbortController().signal,
+    ),
   );
   t.match(await peers.stateAt(1), { height: 1 });
 

@@ -18,6 +18,7 @@ import { native } from '../../../crypto/native.ts';
 import { HighWaterMarks } from '../../../daemon/app/certified.ts';
 import { Peers } from '../../../daemon/app/peers.ts';
 import { loadConfig } from '../../../daemon/config.ts';
+import { Nodes } from '../../../daemon/nodes/nodes.ts';
 import { modulePath } from '../../../daemon/own-files.ts';
 import { demoUsers } from '../../../examples/auction/ledger.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
@@ -146,7 +147,7 @@ t.test('outcomes', async (t) => {
     t.teardown(() => ending.abort());
     const config = orComplain(loadConfig(at('net/node-2/config.json')));
     const { epochs } = findNetwork({ network: at('net') });
-    const peers = new Peers(config, epochs, SecretKey.generate, ending.signal);
+    const peers = new Peers(Nodes.of(config, epochs, SecretKey.generate, ending.signal));
     const member = config.peers.get('node-0')!;
     await eventually('node-0 answers over a connection', async () => (await peers.asked(member, height)) !== null);
     peers.subscribe(height);

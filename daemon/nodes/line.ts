@@ -1,0 +1,130 @@
+// One connection to another node, which several callers may use at once. Only nodes.ts dials.
+//
+// The node answers the questions of one kind in order, and pushes statements and confirmations in between. Nothing is
+// verified here. If an answer is late, the line ends, and every open question gets null. No method rejects.
+// daemon/app/peers.ts explains the subscription to statements.
+
+import type { SignedConfirmation } from '../../client/ledger/freshness.ts';
+import type { StateStatement } from '../../client/ledger/state-statement.ts';
+import type { Query } from '../../client/net/caller.ts';
+import { Conversation, type ConversationRequest, type Received } from '../../client/net/conversation.ts';
+import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { asHash, asHeight } from '../../protocol/base/types.ts';
+import type { GatewayMessage, QueryApp } from '../../protocol/wire/client-messages.ts';
+import { type Deferred, deferred } from '../deferred.ts';
+
+/** A node pings its clients every two seconds. A line that gets no ping for this long is dead. */
+const SILENCE_MS_MAX = 10_000;
+/** A subscription reaches at least `ahead` blocks beyond this node's state, and grows by at least `step`. */
+const SUBSCRIPTION = { ahead: 64, step: 16 };
+/** The heights for which one line holds or awaits a statement. */
+const PUSHES_MAX = 256;
+/** The latest challenges for which one line takes an answer. */
+const CHALLENGES_MAX = 256;
+
+/** Returns null if the node has no answer. */
+export type Ask = (what: QueryApp['what'], height: number, part?: number) => Promise<Bytes | null>;
+
+type Kind = GatewayMessage['kind'];
+
+export class Line {
+  readonly request: ConversationRequest;
+  /** The unanswered questions, oldest first, each with the kind of its answer. */
+  readonly questions: { readonly kind: Kind; readonly answer: Deferred<Received | null> }[] = [];
+  /** By height, in rising order. The statements are not verified. */
+  readonly pushes = new Map<number, Deferred<StateStatement | null>>();
+  /** By root in hex, oldest first. */
+  readonly #challenges = new Map<string, (found: SignedConfirmation) => void>();
+  readonly #talk: Conversation;
+  /** The first height above the subscription. */
+  #subscribedTo = 0;
+
+  /** The line ends if the handshake or an answer takes longer than `request.timeoutMs`. */
+  constructor(request: ConversationRequest, signal?: AbortSignal) {
+    this.request = request;
+    const timeoutMs = Math.max(request.timeoutMs, SILENCE_MS_MAX);
+    this.#talk = new Conversation({ ...request, timeoutMs, staysOpen: true });
+    void this.#inTime(this.#talk.ready);
+    void this.#read(signal);
+  }
+
+  get isOpen(): boolean {
+    return this.#talk.isOpen;
+  }
+
+  /** Why the line has ended. */
+  get code(): string {
+    return this.#talk.code;
+  }
+
+  end(code?: string): void {
+    this.#talk.end(code);
+  }
+
+  /** Returns the answer, which is of this kind. Null if the line ends first. */
+  async ask<Wanted extends Kind>(query: Query, kind: Wanted): Promise<Received<Wanted> | null> {
+    if (!this.isOpen) return null;
+    const answer = deferred<Received | null>();
+    const before = this.questions.findLast((question) => question.kind === kind);
+    this.questions.push({ kind, answer });
+    await this.#send(query);
+    // The time for an answer begins when it is the next one.
+    await before?.answer.promise;
+    // The cast is safe: #take compares the kinds.
+    return (await this.#inTime(answer.promise)) as Received<Wanted> | null;
+  }
+
+  readonly askApp: Ask = async (what, height, part = 0) =>
+    (await this.ask({ kind: 'query-app', what, height: asHeight(height), part }, 'app-here'))?.message.found ?? null;
+
+  /** Sends nothing if the subscription reaches far enough. */
+  subscribe(height: number): void {
+    const { ahead, step } = SUBSCRIPTION;
+    if (!this.isOpen || height + ahead <= this.#subscribedTo) return;
+    const from = Math.max(height, this.#subscribedTo);
+    this.#subscribedTo = height + ahead + step;
+    for (let each = from; each < this.#subscribedTo; each++) this.pushes.set(each, deferred());
+    while (this.pushes.size > PUSHES_MAX) this.pushes.delete(this.pushes.keys().next().value!);
+    void this.#send({ kind: 'follow-app', from: asHeight(from), count: this.#subscribedTo - from });
+  }
+
+  /** Returns the node's confirmation, unverified. Never resolves if the node sends none. */
+  challenge(root: Bytes): Promise<SignedConfirmation> {
+    if (this.#challenges.size >= CHALLENGES_MAX) this.#challenges.delete(this.#challenges.keys().next().value!);
+    void this.#send({ kind: 'challenge', root: asHash(root) });
+    return new Promise((resolve) => this.#challenges.set(toHex(root), resolve));
+  }
+
+  async #send(query: Query): Promise<void> {
+    await this.#talk.ready;
+    this.#talk.send(query, this.questions.length);
+  }
+
+  /** Takes the node's messages until the line ends. Then every open question and awaited statement gets null. */
+  async #read(signal?: AbortSignal): Promise<void> {
+    const end = () => this.end();
+    if (signal?.aborted) end();
+    signal?.addEventListener('abort', end);
+    for await (const received of this.#talk.messages()) this.#take(received);
+    signal?.removeEventListener('abort', end);
+    for (const { answer } of this.questions.splice(0)) answer.resolve(null);
+    for (const { resolve } of this.pushes.values()) resolve(null);
+  }
+
+  #take({ message, frame }: Received): void {
+    const { sender, signature } = frame;
+    const asked = this.questions.findIndex(({ kind }) => kind === message.kind);
+    if (asked >= 0) this.questions.splice(asked, 1)[0]?.answer.resolve({ message, frame });
+    if (message.kind !== 'app-statement' && message.kind !== 'confirmation') return;
+    const signed = { epoch: message.epoch, height: message.height, key: toHex(sender), signature: toHex(signature) };
+    if (message.kind === 'confirmation') return this.#challenges.get(toHex(message.root))?.(signed);
+    const state = { time: message.time, blockHash: toHex(message.blockHash), hash: toHex(message.hash) };
+    const epoch = { epochHash: toHex(message.epochHash), epochStart: toHex(message.epochStart) };
+    this.pushes.get(message.height)?.resolve({ ...signed, ...state, ...epoch });
+  }
+
+  #inTime<Result>(promise: Promise<Result>): Promise<Result> {
+    const timer = setTimeout(() => this.end('silent'), this.request.timeoutMs);
+    return promise.finally(() => clearTimeout(timer));
+  }
+}

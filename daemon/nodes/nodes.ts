@@ -1,0 +1,147 @@
+// The one way in which a node asks other nodes, as a client of theirs. `Nodes` knows their addresses and keys, and owns
+// the connections (line.ts). No node is trusted, so the caller verifies every answer.
+//
+//   line       One lasting connection to each node, for small questions, such as statements and reports.
+//   visit      A connection that lasts for one piece of work.
+//   transfer   Long work that any node can serve. The nodes take turns, and each turn is a visit (transfer.ts).
+//
+// A transfer does not use the lasting connection. A node answers in order, so a user's proof would wait behind the
+// megabytes. Also, closing the connection is the only way to take back the open questions to a slow node.
+//
+// A member's catch-up does not come through here: it is part of the pure core (protocol/engine/catch-up.ts).
+
+import { randomBytes } from 'node:crypto';
+import { keyHintFor } from '../../client/net/key-hint.ts';
+import { type OpenSocket, openWebSocket } from '../../client/net/socket.ts';
+import { type Bytes, fromHex } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { clientSigner } from '../../keys/client-key.ts';
+import type { SecretKey } from '../../keys/keypair.ts';
+import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
+import type { EpochChain } from '../../protocol/verify/verify.ts';
+import type { NodeConfig } from '../config.ts';
+import { Line } from './line.ts';
+import { Transfer, type TransferOptions } from './transfer.ts';
+
+const ANSWER_MS = 3_000;
+/**
+ * The time between two dials of one address.
+ * It doubles while lines end early, but a question waits only for the minimum.
+ */
+const REDIAL_MS = { min: 250, max: 8_000 };
+
+export interface NodeAddress {
+  readonly name: string;
+  readonly url: string;
+  /** [AUTH-10] The key that must answer. Default: any. */
+  readonly expected?: Bytes | undefined;
+}
+
+export interface NodesParts {
+  /** Returns the nodes that can be asked now. */
+  readonly list: () => readonly NodeAddress[];
+  readonly epochs: EpochChain;
+  /** Returns the key with which to read. Default: a temporary key, which is enough for epoch proofs. */
+  readonly key?: () => SecretKey;
+  /** Ends all connections and transfers. */
+  readonly signal?: AbortSignal | undefined;
+  /** The time for a handshake, and for each answer. Default: 3 s. */
+  readonly answerMs?: number;
+  readonly openSocket?: OpenSocket;
+}
+
+type Addresses = Pick<NodeConfig, 'member' | 'peers' | 'sources'>;
+
+/** Returns the other members of the last known epoch, and the configured sources. */
+function membersAndSources({ member, peers, sources }: Addresses, epochs: EpochChain): NodeAddress[] {
+  const members = epochs.last.members.flatMap(({ name, address, publicKey }) => {
+    const url = addressOf(address, givenByConfig(epochs, name, peers.get(name)));
+    return name === member || url === undefined ? [] : [{ name, url, expected: publicKey }];
+  });
+  const keyOf = (hex?: string) => (hex === undefined ? undefined : fromHex(hex));
+  return [...members, ...sources.map(({ name, url, publicKey }) => ({ name, url, expected: keyOf(publicKey) }))];
+}
+
+export class Nodes {
+  readonly epochs: EpochChain;
+  readonly signal: AbortSignal | undefined;
+  readonly #parts: NodesParts;
+  /** By address: the last line, the epoch and the time of its dial, and the time until the next dial. */
+  readonly #lines = new Map<string, { line: Line; epoch: number; at: number; restMs: number }>();
+
+  constructor(parts: NodesParts) {
+    this.#parts = parts;
+    this.epochs = parts.epochs;
+    this.signal = parts.signal;
+  }
+
+  /** Returns the other members and the sources of the node with this config. */
+  static of(config: Addresses, epochs: EpochChain, key: () => SecretKey, signal?: AbortSignal): Nodes {
+    return new Nodes({ list: () => membersAndSources(config, epochs), epochs, key, signal });
+  }
+
+  /** Each address counts once. */
+  get all(): NodeAddress[] {
+    return this.#parts.list().filter((node, index, all) => all.findIndex(({ url }) => url === node.url) === index);
+  }
+
+  /** The lasting connections, of which some may have ended. */
+  get lines(): Line[] {
+    return [...this.#lines.values()].map(({ line }) => line);
+  }
+
+  /**
+   * Returns the lasting connection to this address. Dials if that has ended, and the last dial was at least `restMs`
+   * ago. Undefined if the address is no longer listed.
+   */
+  line(url: string, restMs = REDIAL_MS.min): Line | undefined {
+    const last = this.#lines.get(url);
+    const { epoch } = this.epochs.last;
+    const now = performance.now();
+    if (last?.epoch === epoch && (last.line.isOpen || now < last.at + restMs)) return last.line;
+    // A new epoch may change the key of either end.
+    last?.line.end();
+    const node = this.all.find((each) => each.url === url);
+    if (node === undefined || this.signal?.aborted) return undefined;
+    const line = this.#dial(node, { isRedial: last !== undefined });
+    const isFailing = last?.epoch === epoch && now < last.at + 2 * REDIAL_MS.max;
+    const next = isFailing ? Math.min(2 * last.restMs, REDIAL_MS.max) : REDIAL_MS.min;
+    this.#lines.set(url, { line, epoch, at: now, restMs: next });
+    return line;
+  }
+
+  /** Dials the nodes that have no line, and ends the lines to former addresses. Call this every second. */
+  keepLines(): void {
+    const urls = this.all.map(({ url }) => url);
+    for (const url of urls) this.line(url, this.#lines.get(url)?.restMs);
+    for (const [url, { line }] of this.#lines) {
+      if (urls.includes(url)) continue;
+      line.end();
+      this.#lines.delete(url);
+    }
+  }
+
+  /** Holds a connection of its own while `use` runs. */
+  async visit<Result>(node: NodeAddress, use: (line: Line) => Promise<Result>, answerMs?: number): Promise<Result> {
+    const line = this.#dial(node, { answerMs });
+    return await use(line).finally(() => line.end());
+  }
+
+  /** Begins long work that any node can serve. Keep the result while the work lasts: it remembers each node's speed. */
+  transfer(options: TransferOptions): Transfer {
+    return new Transfer(this, options);
+  }
+
+  /** [NET-3] Like the SDK, sends a key hint only when it dials again. */
+  #dial({ url, expected }: NodeAddress, how: { answerMs?: number | undefined; isRedial?: boolean }): Line {
+    const { epochs, key, answerMs = ANSWER_MS, openSocket: open = openWebSocket } = this.#parts;
+    const signer = key && clientSigner(key(), epochs.last.chainId);
+    const keyHint =
+      how.isRedial && expected && signer
+        ? keyHintFor(expected, { ...signer, key: signer.publicKey, nonce: () => randomBytes(32) })
+        : undefined;
+    const openSocket: OpenSocket = (url, events) => open(url, events, keyHint);
+    const timeoutMs = how.answerMs ?? answerMs;
+    return new Line({ url, expected, timeoutMs, epochs, crypto: native, signer, openSocket }, this.signal);
+  }
+}

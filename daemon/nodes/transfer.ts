@@ -1,0 +1,138 @@
+// Long work that any node can serve: a snapshot, a checkpoint's state, the blocks of a gap, old outcomes.
+//
+// The rule: a long transfer is checked piece by piece, keeps what it has across connections and restarts, changes its
+// source if that is slow, and says how far it is. The caller checks and keeps the pieces. This file chooses the source.
+//
+// A liar can send only true pieces, and stay just above any fixed least speed. So there is no such speed. The nodes
+// take turns instead, and a turn ends early if another node has been much faster.
+//
+// Invariants:
+//   - In a round, each node has one turn. So f slow nodes delay the work by a bounded factor, and cannot stop it.
+//   - A turn ends between two pieces, so no piece is fetched twice. Only if the node takes another `answerMs` is its
+//     connection cut.
+//   - The pause between rounds doubles while they bring nothing, so trouble makes no traffic.
+//
+//   await nodes.transfer({ what: 'the snapshot', logger }).untilDone(async (turn) => {
+//     do turn.gained(await store(await turn.line.askApp('part', height, next++)));
+//     while (next < count && !turn.isOver());
+//     return next === count;
+//   });
+
+import { randomInt } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { reasonOf } from '../../storage/errors.ts';
+import type { Logger } from '../ports.ts';
+import type { Line } from './line.ts';
+import type { NodeAddress, Nodes } from './nodes.ts';
+
+const TURN_MS = 10_000;
+const ANSWER_MS = 10_000;
+/** A node that is this many times slower than another one gets only this fraction of a turn. */
+const SLOW_FACTOR = 4;
+const PAUSE_MS = { min: 1_000, max: 30_000 };
+
+export interface TransferOptions {
+  /** Names the work in the log. */
+  readonly what: string;
+  readonly logger: Pick<Logger, 'info' | 'debug'>;
+  /** Returns how far the work is. It is logged after each turn that has brought something. */
+  readonly progress?: () => Record<string, unknown>;
+  /** The length of a turn. Default: 10 s. */
+  readonly turnMs?: number;
+  /** The time for each answer. Default: 10 s. */
+  readonly answerMs?: number;
+  readonly signal?: AbortSignal | undefined;
+}
+
+export interface Turn {
+  readonly node: NodeAddress;
+  /** A new connection to the node, which ends with the turn. */
+  readonly line: Line;
+  /** Reports new pieces that were checked and kept, in any one unit. */
+  gained(amount: number): void;
+  /** True if the attempt should return, because the time is up, the node is slow, or the connection has ended. */
+  isOver(): boolean;
+}
+
+/** Takes pieces from one node. Returns true if the whole work is done. A rejection only ends the turn, and is logged. */
+export type Attempt = (turn: Turn) => Promise<boolean>;
+
+export class Transfer {
+  /** The number of rounds in a row that have brought nothing. */
+  futileRounds = 0;
+  readonly #nodes: Pick<Nodes, 'all' | 'visit' | 'signal'>;
+  readonly #options: TransferOptions;
+  /** By address: the gain for each millisecond of the node's last turn. */
+  readonly #speeds = new Map<string, number>();
+  #endedAt = 0;
+
+  constructor(nodes: Pick<Nodes, 'all' | 'visit' | 'signal'>, options: TransferOptions) {
+    this.#nodes = nodes;
+    this.#options = { ...options, signal: options.signal ?? nodes.signal };
+  }
+
+  /** The time until the next round is due. A caller of `round` waits for this long. */
+  get pauseMs(): number {
+    if (this.futileRounds === 0) return 0;
+    const pauseMs = Math.min(PAUSE_MS.min * 2 ** (this.futileRounds - 1), PAUSE_MS.max);
+    return Math.max(0, this.#endedAt + pauseMs - performance.now());
+  }
+
+  get #isStopped(): boolean {
+    return Boolean(this.#options.signal?.aborted || this.#nodes.signal?.aborted);
+  }
+
+  /** Runs rounds, with their pauses. Returns false if it is stopped, or after this many futile rounds in a row. */
+  async untilDone(attempt: Attempt, futileRoundsMax = Number.POSITIVE_INFINITY): Promise<boolean> {
+    do {
+      await sleep(this.pauseMs, null, { signal: this.#options.signal }).catch(() => {});
+      if (await this.round(attempt)) return true;
+    } while (!this.#isStopped && this.futileRounds < futileRoundsMax);
+    return false;
+  }
+
+  /** Gives each node one turn, in a random order. Returns true as soon as the work is done. Never rejects. */
+  async round(attempt: Attempt): Promise<boolean> {
+    const { what, logger, answerMs = ANSWER_MS } = this.#options;
+    const left = [...this.#nodes.all];
+    for (const url of this.#speeds.keys()) if (!left.some((node) => node.url === url)) this.#speeds.delete(url);
+    this.futileRounds += 1;
+    while (left.length > 0 && !this.#isStopped) {
+      const node = left.splice(randomInt(left.length), 1)[0]!; // not empty
+      try {
+        if (!(await this.#nodes.visit(node, (line) => this.#turn(node, line, attempt), answerMs))) continue;
+        this.futileRounds = 0;
+        return true;
+      } catch (error) {
+        logger.debug({ what, name: node.name, error: reasonOf(error) }, 'nothing more from this node');
+      }
+    }
+    this.#endedAt = performance.now();
+    return false;
+  }
+
+  async #turn(node: NodeAddress, line: Line, attempt: Attempt): Promise<boolean> {
+    const { what, logger, progress, signal, turnMs = TURN_MS, answerMs = ANSWER_MS } = this.#options;
+    this.#speeds.delete(node.url);
+    const fastest = Math.max(0, ...this.#speeds.values());
+    const began = performance.now();
+    let gain = 0;
+    const elapsedMs = () => Math.max(1, performance.now() - began);
+    const isSlow = () => SLOW_FACTOR * (gain / elapsedMs()) < fastest;
+    const isOver = () => !line.isOpen || elapsedMs() > (isSlow() ? turnMs / SLOW_FACTOR : turnMs);
+    const cut = () => line.end();
+    const timer = setTimeout(cut, turnMs + answerMs);
+    signal?.addEventListener('abort', cut);
+    try {
+      return await attempt({ node, line, isOver, gained: (amount) => (gain += amount) });
+    } finally {
+      clearTimeout(timer);
+      signal?.removeEventListener('abort', cut);
+      this.#speeds.set(node.url, gain / elapsedMs());
+      if (gain > 0) {
+        this.futileRounds = 0;
+        logger.info({ what, name: node.name, ...progress?.() }, 'fetching from other nodes');
+      }
+    }
+  }
+}
