@@ -264,7 +264,7 @@ export interface Outgoing<Message> {
 export interface Decided {
   readonly block: Block;
   /**
-   * Null if the certificate of a later block, nearly always in the same Ready, covers this one.
+   * Null if the certificate of a later block in the same Ready covers this one (LOG-22).
    * Also null in crash-fault mode (duty 4).
    */
   readonly certificate: Certificate | null;

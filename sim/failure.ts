@@ -37,6 +37,7 @@ export const CHECKS = [
   'real-log-agrees',
   'damage-heals',
   'retention-is-kept',
+  'blocks-are-served',
   'member-returns',
   'newcomer-is-served',
   'signed-is-ordered',

@@ -10,6 +10,8 @@
 // contradicts this is a bug in the caller, so it throws InvariantViolation, and the process stops before a fork reaches
 // the disk. Only a checkpoint from peers moves the head further. That leaves a gap, which `addFilled` fills later.
 //
+// Every decided block enters the log through this file, and only with its proof (protocol/chain/provable.ts).
+//
 // The writer's state (state.ts) changes here, before the batch is durable. It needs no rollback, because a failed write
 // ends the log for good (LOG-12), and readers have their own view.
 //
@@ -23,7 +25,9 @@ import { asHeight } from '../protocol/base/types.ts';
 import { type BlockHeader, blockHash, decodeHeader } from '../protocol/chain/block.ts';
 import { type Gap, gapAt, lacks, withGap, without } from '../protocol/chain/gaps.ts';
 import type { LogRecord, StoredBlock } from '../protocol/chain/log-records.ts';
+import { SEGMENT_MAX, unprovable } from '../protocol/chain/provable.ts';
 import { Batch } from './batch.ts';
+import { isDamage } from './errors.ts';
 import type { KeyValueStore } from './kv.ts';
 import {
   bodyHashIn,
@@ -112,7 +116,14 @@ class Run {
     }
   }
 
+  /** [LOG-22] Throws unless the blocks that this batch has decided so far are whole segments. */
+  #assertProvable(): void {
+    const [first] = unprovable([...this.#decided.values()]);
+    assert(first === undefined, () => `a decided block is written with its proof: ${first?.height}`);
+  }
+
   finish(): Applied {
+    this.#assertProvable();
     const { accepted, head, pending } = this.#state;
     for (const height of accepted) {
       if (height > head) continue;
@@ -173,7 +184,7 @@ class Run {
   /** Handles a repeated decision, which may now bring its own certificate. A different block would be a fork. */
   async #decidedAgain({ height, hash, certificate }: Of<'decided'>): Promise<void> {
     if (lacks(this.#state.bounds, height)) return;
-    const known = this.#decided.get(height) ?? (await this.#readDecided(height));
+    const known = this.#decided.get(height) ?? (await readDecision(this.#context.kv, height));
     assert(known !== undefined && equalBytes(known.hash, hash), `a decided block never changes: ${height}`);
     if (certificate === null || known.certificate !== null) return;
     this.#batch.put(keys.decided(height), ...decidedParts(hash, certificate));
@@ -229,6 +240,7 @@ class Run {
     const state = this.#state;
     assert(this.#header(header, height) !== undefined, 'a checkpoint of this chain and of its height');
     assert(height > state.head, `a checkpoint from peers lies above the head: ${height}`);
+    this.#assertProvable();
     this.#forgetAccepted(height);
     const gaps = withGap(state.bounds.gaps, { from: state.head + 1, to: height });
     state.bounds = { ...state.bounds, gaps, chunkFloor: height };
@@ -255,16 +267,11 @@ class Run {
     if (kept === null || !equalBytes(bodyHash, kept)) this.#batch.del(keys.body(height, bodyHash));
   }
 
-  async #readDecided(height: number): Promise<DecidedRecord | undefined> {
-    const value = await this.#context.kv.get(keys.decided(height));
-    return value === undefined ? undefined : decodeDecided(keys.decided(height), value);
-  }
-
   async #decidedHeader(height: number): Promise<Bytes | null> {
     const inBatch = this.#decided.get(height);
     if (inBatch !== undefined) return inBatch.header;
     if (height > this.#state.head || lacks(this.#state.bounds, height)) return null;
-    const record = await this.#readDecided(height);
+    const record = await readDecision(this.#context.kv, height);
     if (record === undefined) return null;
     const key = keys.header(height, record.hash);
     const value = await this.#context.kv.get(key);
@@ -278,40 +285,70 @@ class Run {
   }
 }
 
-/** True if the blocks form a chain with each other, and with their stored neighbours. */
-export async function isLinked(context: ReaderContext, blocks: readonly StoredBlock[]): Promise<boolean> {
-  const stored = async (at: number) => {
-    const height = asHeight(at);
-    return (await readDecidedRange(context, { from: height, to: height, bytesMax: 0, headersOnly: true })).blocks;
+/**
+ * [LOG-18] [LOG-22] Returns the first of these blocks, as far as the log could prove them after a fill.
+ * Null if the blocks do not form a chain with each other, and with the stored ones.
+ */
+export async function admit(context: ReaderContext, offered: readonly FilledBlock[]): Promise<FilledBlock[] | null> {
+  const stored = async (from: number, to: number) => {
+    const query = { from: asHeight(from), to: asHeight(to), bytesMax: Number.POSITIVE_INFINITY, headersOnly: true };
+    return (await readDecidedRange(context, query)).blocks;
   };
-  const first = blocks[0];
-  const last = blocks.at(-1);
-  assert(first !== undefined && last !== undefined, 'there is a block to fill in');
-  const chain = [...(await stored(first.height - 1)), ...blocks, ...(await stored(last.height + 1))];
-  return chain.slice(1).every(({ height, bytes }, i) => {
+  const blocks = offered.filter(({ height }) => height <= context.view.head);
+  const first = blocks[0]?.height;
+  if (first === undefined) return [];
+  const next = first + blocks.length;
+  const above = await stored(next, next + SEGMENT_MAX);
+  const chain = [...(await stored(first - 1, first - 1)), ...blocks, ...above];
+  const isLinked = chain.slice(1).every(({ height, bytes }, i) => {
     const before = chain[i]!;
     const header = decodeHeader(bytes.header); // `i` is one behind
     return height === before.height + 1 && header !== undefined && equalBytes(header.parent, before.hash);
   });
+  if (!isLinked) return null;
+  // A sound decision stays, even that of a damaged block, because the blocks below may need its certificate.
+  const decisions = await Promise.all(
+    blocks.map(({ height }) =>
+      readDecision(context.kv, height).catch((error) => (isDamage(error) ? undefined : Promise.reject(error))),
+    ),
+  );
+  if (blocks.some(({ hash }, i) => !equalBytes(hash, decisions[i]?.hash ?? hash))) return null;
+  const merged = blocks.map((block, i) => ({ ...block, certificate: decisions[i]?.certificate ?? block.certificate }));
+  return merged.slice(0, (unprovable(merged, above)[0]?.height ?? next) - first);
+}
+
+async function readDecision(kv: KeyValueStore, height: number): Promise<DecidedRecord | undefined> {
+  const value = await kv.get(keys.decided(height));
+  return value === undefined ? undefined : decodeDecided(keys.decided(height), value);
 }
 
 /**
- * [LOG-18] Adds the verified blocks that are still `wanted`, because they are missing or damaged.
- * Retention may have passed the others meanwhile.
+ * [LOG-18] Adds the admitted blocks that are still `wanted`, because they are missing or damaged.
+ * A stored block only gets its certificate. Retention may have passed the others meanwhile.
  */
-export function addFilled(batch: Batch, state: LogState, blocks: readonly FilledBlock[], wanted: readonly Gap[]): void {
+export function addFilled(
+  batch: Batch,
+  state: LogState,
+  blocks: readonly FilledBlock[],
+  wanted: readonly Gap[],
+): Applied {
   let { gaps } = state.bounds;
+  const certified = new Map<number, Bytes>();
   for (const { height, hash, bytes, certificate, bundles } of blocks) {
-    if (gapAt(wanted, height) === undefined) continue;
+    const isWanted = gapAt(wanted, height) !== undefined;
+    if (!isWanted && (certificate === null || lacks(state.bounds, height))) continue;
+    batch.put(keys.decided(height), ...decidedParts(hash, certificate));
+    if (certificate !== null) certified.set(height, certificate);
+    if (!isWanted) continue;
     const { header, body } = bytes;
     // A damaged body in the engine would hide a new one in a file (bulk.ts).
     if (gapAt(gaps, height) === undefined) batch.delUnlisted(keys.body(height, bodyHashIn(header)));
     const bodyCrc = batch.putBody(height, bodyHashIn(header), body);
     batch.putHeader(height, hash, { header, bodyBytes: body.length, bodyCrc });
-    batch.put(keys.decided(height), ...decidedParts(hash, certificate));
     batch.putBundles(height, bundles);
     gaps = without(gaps, { from: height, to: height });
   }
   state.bounds = { ...state.bounds, gaps };
   batch.putBounds(state.bounds);
+  return { batch, decided: [], certified };
 }

@@ -27,6 +27,7 @@
 //   - Batches never overlap. The first failure is final, because nobody knows what is durable after it (LOG-12).
 //   - Readers see only durable blocks. They stop seeing old blocks before the deletion of those blocks begins.
 //   - A decided block never changes, and names the decided block below it as its parent (LOG-7).
+//   - Every decided block can be proved (LOG-22). If damage takes a block's proof, that block is damaged too.
 //   - Every value that is read is checked against a CRC-32 over its key and bytes (LOG-2).
 //   - The journal is never trimmed past the floor, so a start can always compare the two (LOG-3, LOG-4).
 //
@@ -64,7 +65,8 @@ import { asHeight, type Hash, type Height } from '../protocol/base/types.ts';
 import type { EpochInclusion } from '../protocol/chain/block.ts';
 import { type Gap, gapAt, lacks, nextHeld, withGap, without } from '../protocol/chain/gaps.ts';
 import type { BlockBytes, LogPosition, LogRecord, RecoveredLog, StoredBlock } from '../protocol/chain/log-records.ts';
-import { type Applied, addFilled, applyRecords, isLinked } from './apply.ts';
+import { SEGMENT_MAX } from '../protocol/chain/provable.ts';
+import { type Applied, addFilled, admit, applyRecords } from './apply.ts';
 import { Batch } from './batch.ts';
 import { checkBlocks, checkRecords } from './damage/check-records.ts';
 import { isDamage, StorageError } from './errors.ts';
@@ -72,7 +74,7 @@ import { encodeEntry, entryHash, notePromises } from './journal.ts';
 import type { KeyValueStore, KvOp } from './kv.ts';
 import { addChecksum, damaged, decodeCheckpoint, decodeHeight, keys, verifyChecksum } from './layout.ts';
 import { frontiersWith, readInclusionProof, readTile, type Tile, type TileRead } from './log-tree.ts';
-import type { CheckpointRead, FilledBlock, LogOptions, LogStore } from './port.ts';
+import type { CheckpointRead, FilledBlock, FillResult, LogOptions, LogStore } from './port.ts';
 import {
   type DecidedRange,
   type DecidedRangeQuery,
@@ -120,11 +122,12 @@ export async function openLogStore(
 const blockColumns = ['body', 'decided', 'header'] as const;
 
 /**
- * Returns the height of the block whose bytes are damaged, or null for other damage. A missing header or decision
- * means that a key has changed, and no write removes such a key.
+ * Returns the height of the block whose bytes or proof are damaged, or null for other damage. A missing header or
+ * decision means that a key has changed, and no write removes such a key.
  */
 function damagedBlockOf({ fields: { kind, why, height } }: StorageError): number | null {
-  const isOfBlock = kind === 'body' || (why === 'checksum' && blockColumns.some((name) => name === kind));
+  const isOfBlock =
+    kind === 'body' || why === 'unprovable' || (why === 'checksum' && blockColumns.some((name) => name === kind));
   return isOfBlock ? Number(height) : null;
 }
 
@@ -225,9 +228,11 @@ class Log implements LogStore {
     }
   }
 
-  async fill(blocks: readonly FilledBlock[]): Promise<boolean> {
-    if (!(await this.#read((reader) => isLinked(reader, blocks)))) return false;
-    const heights = { from: blocks[0]!.height, to: blocks.at(-1)!.height }; // `isLinked` demands a block
+  async fill(offered: readonly FilledBlock[]): Promise<FillResult> {
+    const blocks = await this.#read((reader) => admit(reader, offered));
+    if (blocks === null) return 'unlinked';
+    if (blocks.length === 0) return 'unprovable';
+    const heights = { from: blocks[0]!.height, to: blocks.at(-1)!.height }; // not empty
     const repairs = this.#damaged.filter(({ from, to }) => from <= heights.to && to >= heights.from);
     // Damaged blocks have their frontiers already.
     const isNew = blocks.some(({ height }) => lacks(this.#state.bounds, height));
@@ -237,14 +242,19 @@ class Log implements LogStore {
       const batch = new Batch();
       this.#addPurge(batch);
       for (const { size, hashes } of frontiers) batch.put(keys.tree(size), ...hashes);
-      addFilled(batch, this.#state, blocks, this.#wanted);
-      await this.#commit(batch);
+      await this.#commit(batch, addFilled(batch, this.#state, blocks, this.#wanted));
       this.#fills += 1;
       this.#purge = undefined;
       this.#keepHouse();
     });
     for (const { from, to } of repairs) await this.#endRepair(Math.max(from, heights.from), Math.min(to, heights.to));
-    return true;
+    // The damaged blocks right below may have lacked only their proof. If not, the check finds them again.
+    if (gapAt(this.#damaged, heights.from - 1) !== undefined) {
+      let next = heights.from - SEGMENT_MAX;
+      await this.#forgetDamage({ from: next, to: heights.from - 1 });
+      while (next < heights.from) next = await this.#read((reader) => checkBlocks(reader, next));
+    }
+    return blocks.length === offered.length ? 'stored' : 'unprovable';
   }
 
   /** [DMG-3] Has the engine drop the damaged bytes of these blocks, and shows the new ones if they can be read. */
@@ -252,14 +262,18 @@ class Log implements LogStore {
     for (const name of blockColumns) await this.#kv.reclaim(keys.at(name, from), keys.at(name, to + 1));
     const view = { ...this.#state.bounds, head: to };
     try {
-      for (let next = from; next <= to; ) next = await checkBlocks({ ...this.#reader(), view }, next);
+      for (let next = from; next <= to; ) next = await checkBlocks({ ...this.#reader(), view }, next, false);
     } catch (error) {
       // Retention may have deleted the blocks during the read.
       if (isDamage(error) && from >= this.#view.lowest) this.#options.onDamage?.(error, false);
       throw error;
     }
-    await this.#enqueue(async () => {
-      this.#damaged = without(this.#damaged, { from, to });
+    await this.#forgetDamage({ from, to });
+  }
+
+  #forgetDamage(heights: Gap): Promise<void> {
+    return this.#enqueue(async () => {
+      this.#damaged = without(this.#damaged, heights);
       this.#view.gaps = this.#wanted;
     });
   }
@@ -309,6 +323,9 @@ class Log implements LogStore {
         if (!isGap || gapAt(known, height) !== undefined) throw error;
         this.#damaged = withGap(this.#damaged, { from: height, to: height });
         this.#view.gaps = withGap(this.#view.gaps, { from: height, to: height });
+        // [LOG-22] If the block below has now lost its proof, this read adds it to the gap, and so on downwards.
+        const below = asHeight(height - 1);
+        await this.readDecidedRange({ from: below, to: below, bytesMax: 0, headersOnly: true, toCertificate: true });
       }
     }
   }
@@ -485,7 +502,7 @@ class Log implements LogStore {
   }
 
   /** Writes the batch with its journal entry, and shows it to readers once it is durable. */
-  async #commit(batch: Batch, applied?: Applied): Promise<void> {
+  async #commit(batch: Batch, applied: Applied): Promise<void> {
     this.#addChunkDeletes(batch);
     const { entry, position } = this.#makeEntry(batch);
     this.#state.position = position;
@@ -495,7 +512,7 @@ class Log implements LogStore {
     this.#view.previousStable = this.#state.previousStable;
     // The entry comes first: should an engine ever keep only the front of a batch, the entry names what is missing.
     await this.#kv.write([entry, ...batch.ops]);
-    if (applied !== undefined) this.#remember(applied);
+    this.#remember(applied);
     this.#view.gaps = this.#wanted;
     this.#view.head = this.#state.head;
     this.#view.stable = this.#state.stable;

@@ -28,6 +28,12 @@ export interface FilledBlock extends StoredBlock {
   readonly bundles: readonly Hash[];
 }
 
+/**
+ * `unprovable`: the log has refused the blocks from the first one that it could not prove, so ask another node.
+ * `unlinked`: the log has refused all blocks, because they are not of its chain.
+ */
+export type FillResult = 'stored' | 'unprovable' | 'unlinked';
+
 export interface LogOptions {
   readonly sha256: Sha256;
   /** 32 bytes; the directory belongs to this chain from its first write on. */
@@ -63,7 +69,8 @@ export interface LogStore {
   /**
    * One synced batch; resolves to its position when it is durable. One at a time. The first failure is final: every
    * later call of any method rejects with the same error, since nobody knows what is durable, and the process must end.
-   * Rejects with StorageError, or with InvariantViolation if the records contradict the log.
+   * Rejects with StorageError, or with InvariantViolation if the records contradict the log, or decide a block without
+   * its proof (LOG-22).
    */
   write(records: readonly LogRecord[]): Promise<LogPosition>;
   /**
@@ -85,10 +92,10 @@ export interface LogStore {
    */
   pin(owner: PinOwner, height: Height): void;
   /**
-   * [LOG-18] Stores consecutive blocks of a gap, between two calls of `write`. Resolves to false, and stores nothing,
-   * if they do not link to their stored neighbours.
+   * [LOG-18] Stores consecutive blocks of a gap, between two calls of `write`. Continue beyond the gap up to
+   * a certified block, because the log's own next certificate may be too far away (LOG-22).
    */
-  fill(blocks: readonly FilledBlock[]): Promise<boolean>;
+  fill(blocks: readonly FilledBlock[]): Promise<FillResult>;
   /** [LOG-8] Deletes all that the retention allows, in batches of its own. Without this call, only `write` deletes. */
   prune(): Promise<void>;
   /** Gives the space of deleted blocks back to the file system now, however little it is. May take seconds. */
@@ -120,7 +127,7 @@ export interface LogStore {
   readStateChunk(checkpointHeight: Height, chunk: number): Promise<Bytes | undefined>;
   /** [DMG-3] The gaps that stand for damaged blocks. */
   readonly damaged: readonly Gap[];
-  /** [DMG-8] Checks all files and records, and yields after each short step. Treats damage as any read does. */
+  /** [DMG-8] Checks all files, records and proofs, and yields after each short step. Treats damage as a read does. */
   scrub(): AsyncGenerator<void>;
   /** Bytes on disk. */
   sizeBytes(): Promise<number>;

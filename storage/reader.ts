@@ -11,6 +11,7 @@ import { asHeight, type Hash, type Height } from '../protocol/base/types.ts';
 import { blockHash, decodeHeader } from '../protocol/chain/block.ts';
 import { type Extent, lacks } from '../protocol/chain/gaps.ts';
 import type { BlockBytes, StoredBlock } from '../protocol/chain/log-records.ts';
+import { SEGMENT_MAX, unprovable } from '../protocol/chain/provable.ts';
 import type { KeyValueStore } from './kv.ts';
 import { bodyHashIn, checksum, damaged, decodeDecided, decodeHeaderRecord, type HeaderRecord, keys } from './layout.ts';
 import type { RecentBlocks } from './recent.ts';
@@ -30,7 +31,7 @@ export interface DecidedRangeQuery {
   readonly bytesMax: number;
   /** Bodies stay empty and do not count. */
   readonly headersOnly?: boolean;
-  /** End at a block with a certificate, or carry headers up to one. */
+  /** End at a block with a certificate, or carry headers up to one. A block without a proof is damage. */
   readonly toCertificate?: boolean;
 }
 
@@ -42,12 +43,8 @@ export interface DecidedRange {
    * the following headers, up to the first certified one.
    */
   readonly proof: readonly StoredHeader[];
-  /** The last of `blocks`, or of `proof`, has a certificate. */
-  readonly proven: boolean;
 }
 
-/** How far a range is extended by headers to reach a certificate. */
-export const proofHeadersMax = 64;
 /** Headers looked up at once: few at first, since a few large blocks fill an answer, then twice as many each time. */
 const windowHeightsMin = 4;
 const windowHeightsMax = 64;
@@ -81,12 +78,14 @@ export async function readDecidedRange(context: ReaderContext, query: DecidedRan
     const last = within.findLastIndex((found) => found.certificate !== null);
     if (last >= 0) within.length = last + 1;
     else proof = await findProof(context, within.at(-1)!);
+    const lost = unprovable(within, proof).at(-1);
+    if (lost !== undefined && lacks(context.view, lost.height)) return { blocks: [], proof: [] };
+    if (lost !== undefined) throw damaged(keys.decided(lost.height), 'unprovable'); // LOG-22
   }
   const blocks = headersOnly ? within.map(headerOnly) : await withBodies(context, within);
   // If a block was pruned during the read, the answer ends before it.
   const cut = blocks.length < within.length;
-  const proven = !cut && (proof.at(-1) ?? within.at(-1))?.certificate != null;
-  return { blocks, proof: cut ? [] : proof.map(plain), proven };
+  return { blocks, proof: cut ? [] : proof.map(plain) };
 }
 
 /** A block's bytes by height and hash, decided or not. */
@@ -128,7 +127,7 @@ async function findWithin(context: ReaderContext, query: DecidedRangeQuery, head
 }
 
 async function findProof(context: ReaderContext, after: Found): Promise<readonly Found[]> {
-  const to = Math.min(endFrom(context, after.height), after.height + proofHeadersMax);
+  const to = Math.min(endFrom(context, after.height), after.height + SEGMENT_MAX - 1);
   const headers = await find(context, after.height + 1, to);
   const end = headers.findIndex((found) => found.certificate !== null);
   if (end < 0) return [];

@@ -1,8 +1,9 @@
 // `synod backup --check`: proves that a backup would restore, by doing what a restored node would do.
 //
-// The check opens a copy of the log as a start does. Each block must extend the one before, and a quorum must have
-// signed the last certificate, which then vouches for all blocks below it. If there is an application, the check
-// restores its snapshot, executes the later blocks, and compares the state with every certified hash in the backup.
+// The check opens a copy of the log as a start does. Each block must extend the one before, and have a proof
+// (LOG-22). A quorum must have signed every certificate, or else clients would refuse it.
+// If there is an application, the check restores its snapshot, executes the later blocks, and compares the state
+// with every certified hash in the backup.
 //
 // Opening a log changes its files, so the check works on a copy in a temporary folder. The application runs on a trial
 // state. Neither the backup nor a running node is changed.
@@ -155,7 +156,7 @@ async function inTrial<Result>(
 }
 
 /**
- * Checks that each block extends the one before, and that the last certificate is valid.
+ * Checks that each block extends the one before, and that every certificate is valid.
  * Returns the last height at which the application has a certified hash.
  */
 async function readBlocks({ dataDir, epochs, log }: Opened, app: AppProcess | null): Promise<number | null> {
@@ -163,7 +164,6 @@ async function readBlocks({ dataDir, epochs, log }: Opened, app: AppProcess | nu
     each !== null && isCertified(each, epochs) ? each : [],
   );
   let certified: number | null = null;
-  let last: { readonly certificate: Bytes; readonly block: Block } | undefined;
   let parent = await blockHashIn(log, contiguousFrom(log) - 1);
   for (let height = contiguousFrom(log) - 1; height <= log.head; height++) {
     if (height >= contiguousFrom(log)) {
@@ -172,7 +172,8 @@ async function readBlocks({ dataDir, epochs, log }: Opened, app: AppProcess | nu
       if (!block || isRefusal(block) || !parent || !equalBytes(block.header.parent, parent))
         throw unproven(`block ${height} is damaged`);
       parent = block.hash;
-      if (stored.certificate !== null) last = { certificate: stored.certificate, block };
+      if (stored.certificate !== null && !decides(stored.certificate, block, epochs))
+        throw unproven(`no quorum has certified block ${height}`, 'Take the backup of another member.');
       if (app?.position.height === height - 1) await app.executeCompact(orderedBlock(block, epochs.documents));
     }
     if (app?.position.height !== height || parent === undefined) continue;
@@ -187,8 +188,6 @@ async function readBlocks({ dataDir, epochs, log }: Opened, app: AppProcess | nu
       certified = height;
     }
   }
-  if (last !== undefined && !decides(last.certificate, last.block, epochs))
-    throw unproven(`no quorum has certified block ${last.block.header.height}`, 'Take the backup of another member.');
   return certified;
 }
 

@@ -60,7 +60,7 @@ export async function certifiedIn(own: LogAtHand, lock: Bytes | null, start?: Ce
   const { log } = own;
   const certificates = lock === null ? [] : [certificateIn(lock)];
   if (start !== undefined) certificates.push(start);
-  // The last of the blocks may be covered by a certificate that was still to come.
+  // If the head is a checkpoint from peers, the log lacks the last blocks.
   for (let { head } = log; head >= log.lowest && head > 0; head = asHeight(head - 1)) {
     const bytes = (await log.readDecided(head))?.certificate ?? null;
     if (bytes === null) continue;

@@ -36,7 +36,7 @@ import { contiguousFrom } from '../../protocol/chain/gaps.ts';
 import { isGrant } from '../../protocol/chain/grant.ts';
 import { isFiller } from '../../protocol/engine/filler.ts';
 import { type EpochChain, type EpochDocument, isControl } from '../../protocol/verify/verify.ts';
-import { reasonOf } from '../../storage/errors.ts';
+import { isDamage, reasonOf } from '../../storage/errors.ts';
 import type { NodeConfig } from '../config.ts';
 import type { DamageRecord } from '../damage.ts';
 import { LogReader } from '../gateway/log-reader.ts';
@@ -130,8 +130,8 @@ export async function blockHashIn(
   return above && decodeHeader(above.bytes.header)?.parent;
 }
 
-/** A block that cannot be read counts as one that has not arrived. The log heals its own damage. */
-const unread = () => undefined;
+/** A damaged block counts as one that has not arrived, because the log reports and heals it. Other errors end the run. */
+const unread = (error: unknown) => (isDamage(error) ? undefined : Promise.reject(error));
 
 export interface ExecutorParts {
   readonly host: AppHost;

@@ -82,7 +82,8 @@ export class FollowSource {
     const range = { from, to, bytesMax, blocksMax };
     const recent = this.#recent.range(range);
     const found =
-      recent?.map((each) => followed(each, headersOnly)) ?? (await reader.followed({ ...range, headersOnly }));
+      recent?.map((each) => followed(each, headersOnly)) ??
+      (await reader.followed({ ...range, headersOnly, toCertificate: true }));
     if (found.length === 0) return undefined;
     const proved = found.findLastIndex(({ certificate }) => certificate !== null) + 1;
     const blocks = proved > 0 ? found.slice(0, proved) : found;

@@ -41,8 +41,8 @@ export class Inclusions {
   }
 
   /**
-   * Adds to consecutive blocks the inclusion proofs that a follower needs: on the last certified block, and at least
-   * every LINKS_MAX blocks. The last block of an epoch needs none.
+   * Adds to consecutive blocks the inclusion proofs that a follower needs: on the first and last certified block, and
+   * at least every LINKS_MAX blocks. The last block of an epoch needs none.
    * Returns synchronously if none of their epochs has ended.
    */
   put(blocks: readonly StreamedBlock[]): readonly StreamedBlock[] | Promise<readonly StreamedBlock[]> {
@@ -71,7 +71,8 @@ export function inclusionField(inclusion: EpochInclusion | null | undefined) {
 function provingIn(blocks: readonly StreamedBlock[]): ReadonlySet<number> {
   const proving = new Set<number>();
   const certified = blocks.flatMap(({ certificate }, index) => (certificate === null ? [] : [index]));
-  let last = -1;
+  // Blocks of an earlier message may wait already, so the first certified block gets a proof.
+  let last = -LINKS_MAX;
   for (const [i, index] of certified.entries()) {
     const next = certified[i + 1];
     if (next !== undefined && next - last <= LINKS_MAX) continue;

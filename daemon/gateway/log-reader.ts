@@ -26,7 +26,7 @@ import {
   type WireContext,
 } from '../../protocol/wire/codec.ts';
 import { splitBody } from '../../protocol/wire/encode-block.ts';
-import type { LogStore } from '../../storage/log-store.ts';
+import type { DecidedRangeQuery, LogStore } from '../../storage/log-store.ts';
 import { ownTurn } from '../access/budget.ts';
 import type { CertifiedChain } from './block-source.ts';
 import { Inclusions } from './inclusions.ts';
@@ -66,7 +66,7 @@ export class LogReader {
     return this.#log.findBundle(digest);
   }
 
-  /** Returns a block with its proof. Undefined if it is missing or not yet certified. */
+  /** Returns a block with its proof. Undefined if it is missing. */
   async certifiedChain(height: Height): Promise<CertifiedChain | undefined> {
     // The log returns one block even if that exceeds bytesMax.
     const { blocks, proof } = await this.#log.readDecidedRange({
@@ -82,10 +82,10 @@ export class LogReader {
   }
 
   /** Returns blocks for a stream, starting at `from`. Empty if that block is missing. */
-  async followed(wanted: RangeWanted & { readonly headersOnly: boolean }): Promise<readonly StreamedBlock[]> {
-    const { from, bytesMax, headersOnly } = wanted;
+  async followed(wanted: RangeWanted & DecidedRangeQuery): Promise<readonly StreamedBlock[]> {
+    const { from, headersOnly } = wanted;
     const to = asHeight(Math.min(wanted.to, from + wanted.blocksMax - 1));
-    const { blocks } = await this.#log.readDecidedRange({ from, to, bytesMax, headersOnly });
+    const { blocks } = await this.#log.readDecidedRange({ ...wanted, to });
     return blocks.map((stored) => ({
       headerBytes: stored.bytes.header,
       bundles: headersOnly ? null : bundlesOf(stored),

@@ -6,10 +6,9 @@
 // the transactions anew, and they would be ordered twice. So the tracker searches for the bundle before it passes on
 // such a refusal, and sends the stored receipt if there is one. If the search fails, the answer is `busy`.
 //
-// A decided block passes three stages here, and a receipt is possible from the second on:
-//   1. Uncertified: the block waits for the certificate of a later block.
-//   2. Fresh: a certificate covers the block, but the log does not show it yet. The tracker keeps it in memory.
-//   3. Stored: the block is found through the log's index of bundles, and read again at the asker's expense.
+// A decided block arrives with its proof (LOG-22), and passes two stages here:
+//   1. Fresh: the log does not show the block yet. The tracker keeps it in memory.
+//   2. Stored: the block is found through the log's index of bundles, and read again at the asker's expense.
 //
 // Invariants: a waiter gets at most one final answer for each `wait`, either a receipt or a refusal. A search that
 // finds nothing names the heights that it has covered, and leaves out pruned blocks and gaps.
@@ -64,8 +63,6 @@ export interface Lifetime {
   readonly expiresAt: number;
 }
 
-/** Decided blocks that wait for a later block's certificate. A certificate comes at least once per window. */
-const uncertifiedBlocksMax = 256;
 /** Decided blocks that the log has not made durable yet; the loop writes them within milliseconds. */
 const freshBlocksMax = 512;
 /** Blocks whose tree is kept for the retries of many bundles at once. */
@@ -92,7 +89,6 @@ export class ReceiptTracker {
   readonly #onError: OnFailure;
   readonly #bundlesMax: number;
   readonly #entries = new Map<string, Entry>();
-  #uncertified: Decided[] = [];
   /** Decided blocks that the log does not show yet, by rising height. */
   #fresh: ReceiptMaker[] = [];
   readonly #stored = new Map<number, ReceiptMaker>();
@@ -242,17 +238,13 @@ export class ReceiptTracker {
   close(): void {
     this.#unsubscribe();
     this.#entries.clear();
-    this.#uncertified = [];
     this.#fresh = [];
     this.#stored.clear();
   }
 
   #decided(blocks: readonly Decided[]): void {
-    const all = this.#uncertified.length === 0 ? blocks : [...this.#uncertified, ...blocks];
-    const { chains, rest } = certify(all);
-    this.#uncertified = rest.slice(-uncertifiedBlocksMax);
     const head = this.#reader.head();
-    const makers = chains.map((chain) => new ReceiptMaker(this.#replica.crypto.sha256, chain));
+    const makers = certify(blocks).map((chain) => new ReceiptMaker(this.#replica.crypto.sha256, chain));
     this.#fresh = [...this.#fresh.filter((maker) => maker.chain.block.header.height > head), ...makers].slice(
       -freshBlocksMax,
     );
@@ -345,11 +337,8 @@ export class ReceiptTracker {
 const runFor = <Result>(account: Account | undefined, job: () => Promise<Result>): Promise<Result> =>
   account === undefined ? job() : account.run(job);
 
-/**
- * Splits rising blocks into those that a certificate covers, their own or a later one's,
- * and those that still lack one (BLK-7).
- */
-export function certify(blocks: readonly Decided[]): { readonly chains: CertifiedChain[]; readonly rest: Decided[] } {
+/** Returns each block of these whole segments with its proof (BLK-7). */
+export function certify(blocks: readonly Decided[]): CertifiedChain[] {
   const chains: CertifiedChain[] = [];
   let open: Decided[] = [];
   for (const decided of blocks) {
@@ -361,7 +350,7 @@ export function certify(blocks: readonly Decided[]): { readonly chains: Certifie
       chains.push({ block: each.block, links: headers.slice(i + 1), certificate });
     open = [];
   }
-  return { chains, rest: open };
+  return chains;
 }
 
 /** A digest as a map key; a latin-1 string costs a tenth of hex. */

@@ -9,11 +9,15 @@ import { native } from '../../crypto/native.ts';
 import type { Block } from '../../protocol/chain/block.ts';
 import { storedParameters } from '../../protocol/chain/genesis.ts';
 import type { RecoveredLog } from '../../protocol/chain/log-records.ts';
+import { SEGMENT_MAX } from '../../protocol/chain/provable.ts';
 import type { EndBlock } from '../../protocol/verify/inclusion.ts';
 import { decodeStoredBlock, isRefusal } from '../../protocol/wire/codec.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 
-/** Returns the accepted blocks from the decided head up to `end`, in order. Null if one is missing. */
+/**
+ * Returns the accepted blocks from the decided head up to `end`, in order.
+ * Null if one is missing, or if one certificate cannot prove so many (LOG-22).
+ */
 export function blocksUpTo(
   end: Pick<EndBlock, 'height' | 'hash'>,
   { log, recovered }: { readonly log: Pick<LogStore, 'head'>; readonly recovered: Pick<RecoveredLog, 'accepted'> },
@@ -23,7 +27,7 @@ export function blocksUpTo(
   let wanted = { height: end.height as number, hash: end.hash };
   while (wanted.height > log.head) {
     const accepted = recovered.accepted.find(({ hash }) => equalBytes(hash, wanted.hash));
-    if (accepted === undefined) return null;
+    if (accepted === undefined || blocks.length === SEGMENT_MAX) return null;
     const block = decodeStoredBlock(accepted.bytes, context);
     if (isRefusal(block)) return null;
     blocks.unshift(block);

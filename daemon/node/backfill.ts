@@ -9,7 +9,7 @@
 //
 // Invariants:
 //   - No node is trusted. This file follows one node at a time with the client SDK, so every block is verified against
-//     the members of its epoch. The log also checks that the blocks link to their stored neighbours.
+//     the members of its epoch. The log also checks that the blocks link to its own, and that it can prove them.
 //   - No vote waits for this file. After each write it rests three times as long as those blocks took, up to a second.
 //   - Nothing is fetched while disk space is short, or after the retention has passed the gap.
 //
@@ -25,6 +25,7 @@ import type { SecretKey } from '../../keys/keypair.ts';
 import type { BlockHeader } from '../../protocol/chain/block.ts';
 import { gapAt } from '../../protocol/chain/gaps.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
+import { SEGMENT_MAX } from '../../protocol/chain/provable.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import { bodyOf, encodeCertificate } from '../../protocol/wire/codec.ts';
 import { reasonOf } from '../../storage/errors.ts';
@@ -123,7 +124,8 @@ export class Backfill {
       const gap = log.gaps.find(({ from: first, to }) => (log.gaps.length < SPLIT_GAPS_MAX ? to : first) >= from);
       if (gap === undefined) return;
       from = Math.max(from, gap.from);
-      const stream = client.follow({ from, to: gap.to, source });
+      // [LOG-22] The certificate that proves the gap's last blocks may lie above the gap.
+      const stream = client.follow({ from, to: gap.to + SEGMENT_MAX, source });
       const end = () => stream.fail(new ClientError('closed'));
       const timer = setTimeout(end, endsAt - performance.now());
       signal.addEventListener('abort', end);
@@ -154,14 +156,14 @@ export class Backfill {
         unwritten.push(block);
         last = block.header.height;
         bytes += block.header.payloadBytes;
-        // Stored blocks must end with a certificate, or else they could not be served.
-        if (block.certificate === null || (bytes < WRITE_BYTES && unwritten.length < WRITE_BLOCKS)) continue;
+        if (block.certificate === null) continue;
+        // The gap ends here, or retention has passed this height meanwhile.
+        if (!this.#isWanted || gapAt(this.#parts.log.gaps, last + 1) === undefined) break;
+        if (bytes < WRITE_BYTES && unwritten.length < WRITE_BLOCKS) continue;
         await this.#store(unwritten.splice(0));
         const restMs = Math.min(REST_FACTOR * (performance.now() - began), ROUND_MS.min);
         await pause(restMs, null, { signal: this.#closing.signal });
         [bytes, began] = [0, performance.now()];
-        // Retention may have passed this height meanwhile.
-        if (!this.#isWanted || gapAt(this.#parts.log.gaps, last + 1) === undefined) break;
       }
       return last;
     } finally {
@@ -172,7 +174,9 @@ export class Backfill {
   async #store(blocks: readonly FollowedBlock[]): Promise<void> {
     const { log, disk, logger } = this.#parts;
     if (blocks.length === 0) return;
-    if (!(await log.fill(blocks.map(filledOf)))) {
+    const { gaps } = log;
+    const result = await log.fill(blocks.map(filledOf));
+    if (result === 'unlinked') {
       logger.warn(
         { code: 'history-fork', height: blocks[0]?.header.height },
         'certified blocks do not link to this log',
@@ -180,7 +184,9 @@ export class Backfill {
       await this.#parts.damage?.found('fork', `a fork: the certified block ${blocks[0]?.header.height} does not fit`);
       throw new ClientError('history-fork');
     }
-    disk.filled(blocks.map(({ header }) => header));
+    const isNew = ({ height }: BlockHeader) => gapAt(gaps, height) && !gapAt(log.gaps, height);
+    disk.filled(blocks.map(({ header }) => header).filter(isNew));
+    if (result === 'unprovable') throw new Error('the log cannot prove the last blocks from this node');
     this.#roundMs = ROUND_MS.min;
   }
 }

@@ -76,8 +76,10 @@ export class LogHealer {
   #cause: StorageError | null = null;
   #hasFailed = false;
   #interruption = new AbortController();
-  /** The log's head after the last `prepare`, and its head and last missing block at the last `look`. */
-  readonly #heads = { prepared: 0, seen: 0, gapEnd: 0 };
+  /** The log's head after the last `prepare`, and at the last `look`. */
+  readonly #heads = { prepared: 0, seen: 0 };
+  /** The last height of each gap at the last `look`. */
+  #gapEnds: readonly number[] = [];
 
   constructor(config: NodeConfig, logger: Logger) {
     this.#config = config;
@@ -111,9 +113,9 @@ export class LogHealer {
     if (this.#cause !== null && (await this.#hasRoom())) this.#interruption.abort();
     const isStuck = log.head === this.#heads.seen && log.head > this.#heads.prepared;
     this.#heads.seen = log.head;
-    const gapEnd = log.gaps.at(-1)?.to ?? 0;
-    const hasJumped = gapEnd > this.#heads.gapEnd;
-    this.#heads.gapEnd = gapEnd;
+    const ends = this.#gapEnds;
+    this.#gapEnds = log.gaps.map(({ to }) => to);
+    const hasMoved = this.#gapEnds.some((to) => !ends.includes(to));
     let isComplete = this.#cause === null && this.awaited === null && log.damaged.length === 0;
     for (const [folder, salvage] of this.#salvages) {
       // By deleting the folder, the operator gives up the blocks that no node has.
@@ -121,8 +123,9 @@ export class LogHealer {
       if (isStuck && (await salvage.decided(log.head + 1)) !== undefined) this.#interruption.abort();
       const { lowest, gaps, head } = await salvage.extent();
       const owed = [{ from: 0, to: lowest - 1 }, ...gaps].reduce(without, log.gaps);
-      // A checkpoint from peers has skipped blocks, which only the old files may have.
-      if (hasJumped) for (const gap of owed) await fillGap(log, salvage, gap.from, Math.min(gap.to, head));
+      // A checkpoint from peers has skipped blocks, which only the old files may have. Or a peer has supplied a block
+      // that proves the blocks below it.
+      if (hasMoved) for (const gap of owed) await fillGap(log, salvage, gap.from, Math.min(gap.to, head));
       isComplete &&= log.head >= head && owed.length === 0;
     }
     return isComplete;

@@ -33,9 +33,9 @@ import { clientSigner } from '../../keys/client-key.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import { type Goal, hasArrived, mayGiveUp } from '../../loop/role.ts';
 import { asHeight, type Height } from '../../protocol/base/types.ts';
-import type { Block } from '../../protocol/chain/block.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogRecord } from '../../protocol/chain/log-records.ts';
+import type { Decided } from '../../protocol/core.ts';
 import { type FetchedState, Observer } from '../../protocol/engine/observer.ts';
 import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
@@ -409,25 +409,31 @@ async function follow(following: Following): Promise<boolean> {
     // Skip blocks that would be pruned at once, unless an application needs them.
     const isFar = !hasApp(config) && client.head().height - observer.height > retain;
     if (isFar && (await takeCheckpoint(following, client)) && (isRecovering(following) || awaited)) return false;
+    const segment: Decided[] = [];
     for await (const { header, headerBytes, hash, bundles, certificate } of client.follow({
       from: observer.height + 1,
       after: observer.head,
-      ...(awaited?.height !== undefined && { to: awaited.height }),
     })) {
       if (bundles === null) throw new Error('a stream of whole blocks has bodies');
-      const block: Block = { header, headerBytes, hash, bundles };
+      // [LOG-22] The stream may end at any block, and the log takes only whole segments.
+      segment.push({ block: { header, headerBytes, hash, bundles }, certificate });
+      if (certificate === null) continue;
       const { epoch } = observer.document;
-      unwritten.push(...observer.take(block, certificate, epochs.recoveredAt(epoch, { height: header.height, hash })));
+      const count = segment.length;
+      for (const { block, certificate } of segment) {
+        const { height, payloadBytes } = block.header;
+        unwritten.push(...observer.take(block, certificate, epochs.recoveredAt(epoch, { height, hash: block.hash })));
+        bytes += payloadBytes;
+        // The frame arrived in chunks, which are garbage now.
+        spent.add(payloadBytes);
+      }
       unwritten.push(...observer.recover(epochs));
-      bytes += header.payloadBytes;
-      // The frame arrived in chunks, which are garbage now.
-      spent.add(header.payloadBytes);
       port.saw(client.head().height);
-      port.took({ block, certificate });
+      port.took(segment.splice(0));
       pump();
       const { checkpointInterval, window } = observer.document.parameters;
       const isAtHead = client.head().height <= observer.height + window;
-      if (isAtHead && header.height % checkpointInterval === 0 && performance.now() >= stableDueAt) void stabilise();
+      if (isAtHead && header.height % checkpointInterval < count && performance.now() >= stableDueAt) void stabilise();
       // Blocks stay in memory until they are written.
       // Wait only until there is room, so that disk and processor work in parallel.
       while (writing !== null && isFull()) await writing;
@@ -435,13 +441,15 @@ async function follow(following: Following): Promise<boolean> {
         saidAt = performance.now();
         logger.info({ height: observer.height, known: client.head().height }, 'following');
       }
+      const isHealed = observer.height >= (awaited?.height ?? Number.POSITIVE_INFINITY);
       if (observer.document.epoch === epoch) {
-        if (leaving !== null) break;
+        if (leaving !== null || isHealed) break;
         continue;
       }
       logger.info({ epoch: observer.document.epoch, height: observer.height }, 'the epoch has ended');
       await flush();
       await learnt();
+      if (isHealed) break;
       // [EPO-24] The other members begin the epoch before they connect to newcomers. If they cannot begin without this
       // node, join after a timeout.
       clearTimeout(leaving ?? undefined);

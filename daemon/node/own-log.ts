@@ -92,12 +92,12 @@ async function recoverEpoch(own: OwnLog, { config, genesis, logger }: Omit<OwnLo
   const blocks = blocksUpTo(epochs.endOf(epoch)!, own);
   const proof = decodeEpochProof(native.sha256, epochs.proofs[epoch]!);
   if (blocks === null || isRefusal(proof)) return own;
-  for (const block of blocks) {
+  const records = blocks.flatMap((block) => {
     const next = epochs.recoveredAt(epoch, { height: block.header.height, hash: block.hash });
-    await log.write(observer.take(block, block === blocks.at(-1) ? proof.certificate : null, next));
-  }
-  const records = observer.recover(epochs);
-  if (records.length > 0) await log.write(records);
+    return observer.take(block, block === blocks.at(-1) ? proof.certificate : null, next);
+  });
+  await log.write(records);
+  await log.write(observer.recover(epochs));
   log.retainAtLeast(observer.document.parameters.retainBlocksMin);
   logger.warn(
     { epoch: observer.document.epoch, height: observer.height },

@@ -25,8 +25,9 @@ export type LogRecord =
   /** The protocol's own small state (view, certificates), encoded by the protocol. Replaces the last one. */
   | { readonly type: 'hard-state'; readonly bytes: Bytes }
   /**
-   * Decided for ever. `certificate` is null if a later block's certificate covers this one. `bundles` are digests, for
-   * the index from a bundle to its height. Other blocks of this height and its `accepted` entry may be dropped.
+   * Decided for ever. `certificate` is null if a later block of the same write proves this one (provable.ts).
+   * `bundles` are digests, for the index from a bundle to its height.
+   * Other blocks of this height and its `accepted` entry may be dropped.
    */
   | {
       readonly type: 'decided';

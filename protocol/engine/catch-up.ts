@@ -16,6 +16,8 @@
 // Invariants:
 //   - A peer's claim can cause a request, but never a decision. A fetched block needs a certificate that covers it, and
 //     must extend the head. A chunk needs a Merkle proof against the digest in the checkpoint's certificate.
+//   - Blocks are decided in whole segments (chain/provable.ts). If an answer ends below its certificate, its last blocks
+//     wait here with that certificate, because the next peer may have its certificates at other heights.
 //   - A checkpoint leaves a gap in the log, so it is the last resort. The replica takes one only if an honest peer has
 //     pruned the next block, or if nobody delivers that block in time (PBFT-CU-7).
 //   - A peer that lies or stays silent is skipped for 4 T, and the request goes to another peer.
@@ -42,13 +44,13 @@ import { asHeight, type Hash, type Height, type Hex, type Millis, plus, type Rep
 import { type Block, type BlockHeader, blockHash, decodeHeader } from '../chain/block.ts';
 import type { Parameters } from '../chain/genesis.ts';
 import type { LogRecord } from '../chain/log-records.ts';
+import { unprovableIn } from '../chain/provable.ts';
 import type { CoreEvent, Outgoing } from '../core.ts';
 import type { CatchUpView } from '../explanation.ts';
 import { certifiedBlockBytes, PAYLOAD_BYTES_MAX } from '../wire/codec.ts';
 import type {
   BlockData,
   Blocks,
-  CertifiedBlock,
   CheckpointCertificate,
   CheckpointProof,
   FetchBlock,
@@ -128,7 +130,13 @@ interface Transfer {
 /** Blocks that are requested, or that have arrived before lower ones. */
 interface Range {
   readonly to: Height;
-  answer: { readonly peer: ReplicaId; readonly blocks: readonly CertifiedBlock[] } | null;
+  answer: Answer | null;
+}
+
+interface Answer extends Pick<Blocks, 'blocks'> {
+  readonly peer: ReplicaId;
+  /** The certificate of the answer's tail, if it has one. */
+  readonly later: Certificate | null;
 }
 
 const WANTS_MAX = 64;
@@ -172,6 +180,8 @@ export class CatchUp {
   #request: { readonly peer: ReplicaId; readonly at: Millis } | null = null;
   /** By the first height. */
   #ranges: Map<number, Range> = new Map();
+  /** [LOG-22] The fetched blocks right above the head that wait for the end of their segment. At most 64. */
+  #segment: (Pick<Answer, 'later'> & { readonly block: Block })[] = [];
   #blockRequests = new Requests();
   #chunkRequests = new Requests();
   /** The mean size of the blocks in the last answer. Null if this catch-up has had none. */
@@ -251,7 +261,7 @@ export class CatchUp {
     this.#askForWants(host);
     for (const peer of this.#blockRequests.expire(host.now, host.parameters.viewTimeoutMs, this.#largestBytes))
       this.#skipPeer(host, peer);
-    if (this.#ranges.size > 0) this.#decideRanges(host);
+    if (this.#ranges.size + this.#segment.length > 0) this.#decideRanges(host);
     if (host.chainState.ended !== null) return;
     if (this.#transfer !== null) return this.#askForChunks(host, this.#transfer);
     const height = host.chainState.height;
@@ -329,7 +339,7 @@ export class CatchUp {
 
   /** Asks for the next blocks, or for a checkpoint if no peer serves those blocks fast enough. */
   #ask(host: CatchUpHost, goal: Height): void {
-    const from = plus.height(host.chainState.height, 1);
+    const from = this.#next(host);
     const ahead = this.#having(host, from);
     if (ahead.length === 0) return;
     // One peer's claim justifies a request, but not a `catching-up` event.
@@ -353,6 +363,11 @@ export class CatchUp {
       this.#announced ||= this.#mayTakeCheckpoint(host);
       this.#askForCheckpoint(host, ahead[this.#rotation++ % ahead.length]!); // not empty
     }
+  }
+
+  /** Returns the lowest height whose block is still to be fetched. */
+  #next(host: CatchUpHost): Height {
+    return asHeight(Math.max(host.chainState.height, this.#segment.at(-1)?.block.header.height ?? 0) + 1);
   }
 
   /** Returns the first height of a range that holds this height. */
@@ -388,7 +403,7 @@ export class CatchUp {
    */
   #askForBlocks(host: CatchUpHost, goal: Height): boolean {
     const blockBytes = this.#blockBytes ?? Math.max(BLOCK_BYTES_GUESS, host.chainState.head.header.payloadBytes);
-    const next = host.chainState.height + 1;
+    const next: number = this.#next(host);
     const before = this.#ranges.size;
     for (let from = next; from <= goal; from = this.#ranges.get(from)!.to + 1) {
       from = this.#rangeAt(from) ?? from;
@@ -438,18 +453,18 @@ export class CatchUp {
     if (from === undefined) return;
     this.#blockRequests.answered(peer, from, host.now);
     if (tail !== null) this.#actions.noteCertificate(tail.certificate);
-    const certified = tail !== null ? blocks.length - 1 : blocks.findLastIndex((entry) => entry.certificate !== null);
+    const count = (unprovableIn(message)[0]?.block.header.height ?? from + blocks.length) - from;
     // PBFT-B-3: an answer with another height is perhaps for a request from before a restart.
-    if (certified < 0 || blocks[0]?.block.header.height !== from) {
+    if (count === 0 || blocks[0]?.block.header.height !== from) {
       this.#skipPeer(host, peer);
     } else {
       this.#blockBytes = Math.ceil(payload.length / blocks.length);
       this.#largestBytes = Math.max(this.#largestBytes, ...blocks.map(({ block }) => block.header.payloadBytes));
       // An overdue answer has no range. It is kept all the same, because a second request may be just as slow.
-      if (this.#ranges.has(from) || from <= host.chainState.height + 1 || this.#ranges.size < 2 * RANGES_MAX)
+      if (this.#ranges.has(from) || from <= this.#next(host) || this.#ranges.size < 2 * RANGES_MAX)
         this.#ranges.set(from, {
-          to: asHeight(from + certified),
-          answer: { peer, blocks: blocks.slice(0, certified + 1) },
+          to: asHeight(from + count - 1),
+          answer: { peer, blocks: blocks.slice(0, count), later: tail?.certificate ?? null },
         });
     }
     this.#decideRanges(host);
@@ -458,17 +473,19 @@ export class CatchUp {
   /** Decides the answers that follow the head, and forgets the ranges that are decided or no longer requested. */
   #decideRanges(host: CatchUpHost): void {
     const open = this.#blockRequests.keys();
+    this.#segment = this.#segment.filter(({ block }) => block.header.height > host.chainState.height);
     for (const [from, { to, answer }] of [...this.#ranges].sort(([a], [b]) => a - b)) {
-      if (answer !== null && from <= host.chainState.height + 1) this.#decide(host, answer.peer, answer.blocks);
-      else if (to > host.chainState.height && (answer !== null || open.includes(from))) continue;
+      if (answer !== null && from <= this.#next(host)) this.#decide(host, answer);
+      else if (to >= this.#next(host) && (answer !== null || open.includes(from))) continue;
       this.#ranges.delete(from);
     }
   }
 
-  #decide(host: CatchUpHost, peer: ReplicaId, blocks: readonly CertifiedBlock[]): void {
+  #decide(host: CatchUpHost, { peer, blocks, later }: Answer): void {
     for (const { block, certificate } of blocks) {
-      if (block.header.height <= host.chainState.height) continue;
-      if (!equalBytes(block.header.parent, host.chainState.head.hash)) {
+      const { height, parent } = block.header;
+      if (height < this.#next(host)) continue;
+      if (!equalBytes(parent, (this.#segment.at(-1)?.block ?? host.chainState.head).hash)) {
         host.out.refuse(peer, 'blocks', 'blocks-not-linked');
         return this.#skipPeer(host, peer);
       }
@@ -476,8 +493,13 @@ export class CatchUp {
         const share = Math.max(1 / BLOCKS_PER_REQUEST, certifiedBlockBytes({ block, certificate }) / PAYLOAD_BYTES_MAX);
         this.#shortfall = Math.max(0, this.#shortfall - share * REQUESTS_PER_FULL_ANSWER);
       }
-      this.#actions.decideFetched(block, certificate);
       this.#gainedAt = host.now;
+      this.#segment.push({ block, later });
+      const own =
+        certificate ?? this.#segment.find((each) => each.later && equalBytes(each.later.hash, block.hash))?.later;
+      if (!own) continue;
+      for (const each of this.#segment.splice(0))
+        this.#actions.decideFetched(each.block, each.block === block ? own : null);
     }
   }
 
@@ -658,6 +680,7 @@ export class CatchUp {
       gainedAt: this.#gainedAt,
       request: this.#request,
       ranges: this.#ranges,
+      segment: this.#segment,
       blockRequests: this.#blockRequests.dump(),
       chunkRequests: this.#chunkRequests.dump(),
       blockBytes: this.#blockBytes,
@@ -681,6 +704,7 @@ export class CatchUp {
     this.#gainedAt = fields.gainedAt;
     this.#request = fields.request;
     this.#ranges = fields.ranges;
+    this.#segment = fields.segment;
     this.#blockRequests.load(fields.blockRequests);
     this.#chunkRequests.load(fields.chunkRequests);
     this.#blockBytes = fields.blockBytes;

@@ -25,6 +25,7 @@ import { assert } from '../base/assert.ts';
 import { type Certificate, isLater } from '../base/certificate.ts';
 import { asHeight, type Hex } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
+import { SEGMENT_MAX } from '../chain/provable.ts';
 import type { NewView, Verified } from '../wire/replica-messages.ts';
 import { compareNewView } from './accuse.ts';
 import { accept, append, decideFetched, noteCommitCertificate } from './chain.ts';
@@ -167,7 +168,7 @@ function walkBack(s: PbftState, certificate: Certificate, inTransit = false): Bl
 export function reachDecided(s: PbftState): void {
   const certificate = s.headCertificate;
   const distance = certificate === null ? 0 : certificate.height - s.chainState.height;
-  if (certificate === null || distance <= 0 || distance > 2 * s.parameters.window) return;
+  if (certificate === null || distance <= 0 || distance > Math.min(2 * s.parameters.window, SEGMENT_MAX)) return;
   const path = walkBack(s, certificate, true); // LINK-21
   if (path === undefined) return;
   assert(path !== 'apart', 'a decided block extends the decided head: more than f replicas are faulty');

@@ -30,6 +30,7 @@ import { ACCEPTED_INTERVALS, ACCEPTED_MAX } from '../base/bounds.ts';
 import { isLater } from '../base/certificate.ts';
 import { asHeight, type Height, next, plus, type View } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
+import { SEGMENT_MAX } from '../chain/provable.ts';
 import { roundTrips } from '../engine/bodies.ts';
 import type { BlockProblem } from '../engine/chain-state.ts';
 import { noteProposed } from '../engine/forward.ts';
@@ -250,6 +251,8 @@ export function decideCovered(s: PbftState): void {
   const last = acceptedAt(s, certificate.height);
   if (last === undefined || !equalBytes(last.block.hash, certificate.hash)) return;
   const count = certificate.height - s.chainState.height;
+  // [LOG-22] The path to a view's base can be longer. Catch-up then brings the certificates in between.
+  if (count > SEGMENT_MAX) return;
   for (const [index, extension] of s.chain.slice(0, count).entries()) {
     // [GRANT-7] The later blocks stay in the chain, because the pool judges by their grants.
     s.chain.shift();

@@ -7,8 +7,8 @@
 //   proven   This block or a later one came with a proof. `feed` returns all pending blocks, in order.
 //
 // While the epoch runs, the proof is a certificate. If the epoch's end is known, a certificate is not enough, because
-// old keys may have been stolen. Blocks then wait for an inclusion proof (inclusion.ts), or for the end itself
-// (EPO-28).
+// old keys may have been stolen. The certified block then also needs an inclusion proof (inclusion.ts), or must be the
+// end itself (EPO-28).
 //
 // Example: blocks 11 and 12 arrive without a certificate, and `feed` returns nothing. Block 13 arrives with one, and
 // `feed` returns 11, 12 and 13. If block 13 holds a control transaction, block 14 is checked against the next epoch's
@@ -107,8 +107,6 @@ export class ChainVerifier {
   #marks: HeaderMarks;
   #head: TrustedHead | null;
   #pending: ProvenBlock[] = [];
-  /** Blocks since the last one with a certificate. */
-  #uncertified = 0;
   #lacksInclusion = false;
 
   constructor(options: ChainOptions) {
@@ -167,7 +165,6 @@ export class ChainVerifier {
     const next = this.#endEpoch(opened);
     if (next !== null && isRefusal(next)) return { ...next, kind: 'chain' };
 
-    this.#uncertified = head.certificate === null ? this.#uncertified + 1 : 0;
     this.#pending.push(opened);
     if (standing === 'waits') return [];
     this.#lacksInclusion = standing === 'lacks-inclusion';
@@ -189,10 +186,11 @@ export class ChainVerifier {
     const canTell = last === undefined && this.#signers.span.end !== null && !this.#options.inclusionLater;
     if (tip !== null && !equalBytes(header.parent, tip.hash) && !canTell)
       return refuseVerify('chain-broken', 'chain', 'header.parent');
-    if (certificate === null)
-      return this.#uncertified < this.#options.pendingMax
-        ? null
-        : refuseVerify('chain-uncertified', 'chain', 'certificate');
+    if (certificate === null) {
+      // Certified blocks that lack their inclusion proof are no fault of the source.
+      const hasRoom = this.pending < this.#options.pendingMax || this.lacksInclusionProof;
+      return hasRoom ? null : refuseVerify('chain-uncertified', 'chain', 'certificate');
+    }
     if (!canDecide(certificate, this.#signers)) return refuseVerify('certificate-phase', 'chain', 'certificate.phase');
     if (certificate.height !== header.height || !equalBytes(certificate.hash, hash))
       return refuseVerify('certificate-position', 'chain', 'certificate');
@@ -214,11 +212,12 @@ export class ChainVerifier {
     if (notIncluded !== null && notIncluded.refused !== 'inclusion-unproven') return notIncluded;
     const problem = certificate === null ? null : verifyVotes(certificate, this.#signers);
     if (problem !== null) return problem;
-    if (notIncluded !== null) {
+    // [LOG-22] An inclusion proof cannot replace the certificate, because a log stores only certificates.
+    if (notIncluded !== null || certificate === null) {
       if (inclusionLater === true && certificate !== null) return 'lacks-inclusion';
-      return this.#pending.length < pendingMax ? 'waits' : notIncluded;
+      return this.pending < pendingMax ? 'waits' : refuseVerify('inclusion-unproven', 'chain', 'inclusion');
     }
-    if (this.#signers.span.end === null) return certificate === null ? 'waits' : 'proven';
+    if (this.#signers.span.end === null) return 'proven';
     const { parent } = this.#pending[0]?.header ?? header;
     const isContinued = this.#head === null || equalBytes(parent, this.#head.hash);
     return isContinued ? 'proven' : refuseVerify('history-fork', 'chain', 'header.parent');

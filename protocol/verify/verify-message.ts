@@ -20,6 +20,7 @@ import { blockHash, decodeHeader } from '../chain/block.ts';
 import { bundleSigningBytes, type SignedBundle } from '../chain/bundle.ts';
 import { storedParameters } from '../chain/genesis.ts';
 import { isGrantValid } from '../chain/grant.ts';
+import { unprovableIn } from '../chain/provable.ts';
 import { controlVerdict } from '../epoch/control-verdict.ts';
 import type { EpochDocument } from '../epoch/document.ts';
 import { own } from '../wire/bytes.ts';
@@ -285,7 +286,7 @@ function verifyOf(phase: ProofPhase, certificate: Certificate | null, context: V
 }
 
 /**
- * [WIRE-21] Checks that the blocks are consecutive, and that each is covered by its own or a later commit certificate.
+ * [WIRE-21] Checks that the blocks are consecutive, and that a commit certificate proves each (LOG-22).
  * The bundles need no check, because a quorum has voted for them.
  */
 function verifyBlocks({ blocks, tail, kind }: Blocks, context: VerifyContext): VerifyRefusal | null {
@@ -321,7 +322,8 @@ function verifyBlocks({ blocks, tail, kind }: Blocks, context: VerifyContext): V
       return refuseVerify('certificate-position', kind, 'tail.certificate');
     const problem = verifyOf(phase, tail.certificate, context);
     if (problem !== null) return { ...problem, kind };
-  } else if (blocks.at(-1)?.certificate === null) return refuseVerify('chain-uncertified', kind, 'certificate');
+  }
+  if (unprovableIn({ blocks, tail }).length > 0) return refuseVerify('chain-uncertified', kind, 'certificate');
   for (const { certificate } of blocks) {
     const problem = verifyOf(phase, certificate, context);
     if (problem !== null) return { ...problem, kind };

@@ -6,7 +6,8 @@ import { native } from '../../crypto/native.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import { lacks } from '../../protocol/chain/gaps.ts';
 import { type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
-import type { RecoveredLog } from '../../protocol/chain/log-records.ts';
+import type { RecoveredLog, StoredBlock } from '../../protocol/chain/log-records.ts';
+import { SEGMENT_MAX } from '../../protocol/chain/provable.ts';
 import { decoded } from '../../protocol/engine/recover.ts';
 import { takeDecided, takePromises } from '../../storage/damage/rebuild.ts';
 import { indexed, Salvage } from '../../storage/damage/salvage.ts';
@@ -20,6 +21,9 @@ import type { Random } from '../random.ts';
 const { sha256 } = native;
 const everything = { gte: keys.start('body'), lt: keys.end('journal') };
 const optionsOf = ({ chainId }: Genesis) => ({ sha256, chainId, floor: null, retainBlocks: 'all' }) as const;
+
+const digestsIn = ({ bytes }: StoredBlock) =>
+  decoded(bytes, { sha256, parameters: storedParameters }).bundles.map(({ digest }) => digest);
 
 function flipped({ value }: KvEntry, random: Random) {
   const bytes = Uint8Array.from(value);
@@ -42,17 +46,23 @@ export async function checkDamagedBlocks(stores: readonly MemoryStore[], genesis
       heights.add(height);
     }
     for await (const _ of log.scrub());
-    if (log.damaged.length !== heights.size) fail('damage-heals', `the scrubber of node-${id} misses damaged blocks`);
+    if ([...heights].some((height) => !lacks(log, height)))
+      fail('damage-heals', `the scrubber of node-${id} misses damaged blocks`);
+    // [LOG-22] A gap also has the blocks below that have lost their proof, but it ends with a damaged one.
+    if (log.damaged.some(({ to }) => !heights.has(to))) fail('damage-heals', `node-${id} gives up sound blocks`);
     logs.push(log);
   }
   for (const log of logs)
-    for (const { from } of log.damaged) {
-      const copy = await logs.find((peer) => from <= peer.head && !lacks(peer, from))?.readDecided(asHeight(from));
-      if (copy === undefined) continue;
-      const { bundles } = decoded(copy.bytes, { sha256, parameters: storedParameters });
-      await log.fill([{ ...copy, bundles: bundles.map(({ digest }) => digest) }]);
-      if (lacks(log, from)) fail('damage-heals', `a sound copy does not heal block ${from}`);
-    }
+    for (const gap of log.damaged)
+      for (const peer of logs) {
+        const query = { from: asHeight(gap.from), to: asHeight(gap.to + SEGMENT_MAX), bytesMax: Infinity };
+        const { blocks } = await peer.readDecidedRange(query);
+        const end = blocks.findIndex(({ height, certificate }) => height >= gap.to && certificate !== null);
+        if (end < 0 || gap.from + end > log.head || !lacks(log, gap.to)) continue;
+        await log.fill(blocks.slice(0, end + 1).map((copy) => ({ ...copy, bundles: digestsIn(copy) })));
+        if (lacks(log, gap.from) || lacks(log, gap.to))
+          fail('damage-heals', `a sound copy does not heal block ${gap.to}`);
+      }
 }
 
 /** [DMG-6] Damages records of any kind, and builds a new log. It must get exactly the old promises, or none. */

@@ -48,6 +48,7 @@ import { contiguousFrom } from '../../protocol/chain/gaps.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { storedParameters } from '../../protocol/chain/genesis.ts';
 import type { LogRecord, RecoveredLog } from '../../protocol/chain/log-records.ts';
+import { unprovable } from '../../protocol/chain/provable.ts';
 import type { Audience, Core, EpochEnd, Input, Ready } from '../../protocol/core.ts';
 import { makeCore } from '../../protocol/cores.ts';
 import { epochOf, fits } from '../../protocol/engine/begin-epoch.ts';
@@ -414,10 +415,9 @@ export class SimReplica {
       const blocks = this.world.blocksFor(this, observer.height + 1);
       const state = blocks.length === 0 ? this.world.checkpointFor(this, observer.height) : null;
       if (state !== null) this.disk.write(observer.install(state)); // EPO-20
-      for (const { block, certificate } of blocks) {
-        this.disk.write(observer.take(block, certificate));
-        this.world.followed(this, block);
-      }
+      if (blocks.length > 0)
+        this.disk.write(blocks.flatMap(({ block, certificate }) => observer.take(block, certificate)));
+      for (const { block } of blocks) this.world.followed(this, block);
       if (blocks.length > 0 || state !== null) progressAt = now;
       if (hasArrived(goal, this.#listingIn(observer.document), this.#learnEpochs())) this.#goOn('arrived');
       else if (mayGiveUp(goal) && now - progressAt >= GIVE_UP_MS) this.#goOn('gave-up');
@@ -594,6 +594,9 @@ export class SimReplica {
   #persist(persister: Persister): void {
     const writing = this.#writing;
     const { records, guard } = persister.begin();
+    // [LOG-22] The real log would refuse this write.
+    const [bare] = unprovable(records.filter((record) => record.type === 'decided'));
+    if (bare !== undefined) fail('blocks-are-served', `node-${this.id} writes block ${bare.height} without a proof`);
     writing.log = records.length > 0 ? records : null;
     writing.guard = guard ? this.guard.beginWrite() : null;
     const { log, guard: content } = writing;

@@ -24,6 +24,7 @@ import { horizonAbove } from '../../protocol/base/bounds.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogPosition, LogRecord } from '../../protocol/chain/log-records.ts';
+import { SEGMENT_MAX } from '../../protocol/chain/provable.ts';
 import { Observer } from '../../protocol/engine/observer.ts';
 import { known } from '../../protocol/engine/recover.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
@@ -55,16 +56,21 @@ export async function takeDecided(log: LogStore, salvage: Salvage, context: Rebu
   const { epochs } = context;
   const { lowest, head } = await salvage.extent();
   await log.write(await salvage.checkpointAbove(log.head));
-  for (const { from, to } of log.gaps) await fillGap(log, salvage, Math.max(from, lowest), Math.min(to, head));
   const observer = new Observer(context, await log.recover());
   for (;;) {
     await log.write(observer.recover(epochs));
-    const next = await salvage.decided(log.head + 1);
-    if (next === undefined || !equalBytes(next.block.header.parent, observer.hash)) break;
-    if (next.block.header.epoch !== observer.document.epoch) break;
-    const certificate = next.certificate && known(decodeCertificate(next.certificate));
-    await log.write(observer.take(next.block, certificate, epochs.recoveredAt(observer.document.epoch, next)));
+    const segment = await segmentFrom(salvage, log.head + 1);
+    const first = segment[0]?.block.header;
+    if (first?.epoch !== observer.document.epoch || !equalBytes(first.parent, observer.hash)) break;
+    if (segment.at(-1)?.certificate === null) break;
+    const records = segment.flatMap((next) => {
+      const certificate = next.certificate && known(decodeCertificate(next.certificate));
+      return observer.take(next.block, certificate, epochs.recoveredAt(first.epoch, next));
+    });
+    await log.write(records);
   }
+  // The gaps come last, because the blocks above a checkpoint may prove those below it.
+  for (const { from, to } of log.gaps) await fillGap(log, salvage, Math.max(from, lowest), Math.min(to, head));
   // [DMG-4] A new view may need an undecided block that only this node has. Storing a block promises nothing.
   const end = horizonAbove(
     asHeight(log.head + observer.document.parameters.checkpointInterval),
@@ -77,14 +83,26 @@ export async function takeDecided(log: LogStore, salvage: Salvage, context: Rebu
   return observer.document;
 }
 
-/** Stores the blocks from `from` to `to` that the salvage has. */
+/** Returns the decided blocks from this height up to the next certified one, or up to the first that is lost. */
+async function segmentFrom(salvage: Salvage, from: number): Promise<(FilledBlock & SalvagedBlock)[]> {
+  const segment: (FilledBlock & SalvagedBlock)[] = [];
+  while (segment.length < SEGMENT_MAX && !segment.at(-1)?.certificate) {
+    const found = await salvage.decided(from + segment.length);
+    if (found === undefined) break;
+    segment.push({ ...found, bundles: found.block.bundles.map(({ digest }) => digest) });
+  }
+  return segment;
+}
+
+/** Offers the log the blocks from `from` to `to` that the salvage has. The log takes those that it can prove. */
 export async function fillGap(log: LogStore, salvage: Salvage, from: number, to: number): Promise<void> {
   const run: FilledBlock[] = [];
-  for (let height = from, bytes = 0; height <= to; height++) {
-    const found = await salvage.decided(height);
-    if (found !== undefined) run.push({ ...found, bundles: found.block.bundles.map(({ digest }) => digest) });
-    bytes += found?.bytes.body.length ?? 0;
-    if (found !== undefined && height < to && bytes < WRITE_BYTES && run.length < WRITE_BLOCKS) continue;
+  for (let height = from, bytes = 0; height <= to; ) {
+    const segment = await segmentFrom(salvage, height);
+    run.push(...segment);
+    height += Math.max(1, segment.length);
+    for (const found of segment) bytes += found.bytes.body.length;
+    if (segment.at(-1)?.certificate && height <= to && bytes < WRITE_BYTES && run.length < WRITE_BLOCKS) continue;
     if (run.length > 0) await log.fill(run.splice(0));
     bytes = 0;
   }

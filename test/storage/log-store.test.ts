@@ -2,7 +2,7 @@
 // The cases are quick, so the mutants run all of them.
 
 import t from 'tap';
-import { ascii } from '../../crypto/bytes.ts';
+import { ascii, concat } from '../../crypto/bytes.ts';
 import { Frontier } from '../../crypto/frontier.ts';
 import { leafHash } from '../../crypto/merkle.ts';
 import { isFrontierKept } from '../../crypto/sparse-tree.ts';
@@ -11,7 +11,7 @@ import { decodeHeader, logLeafData } from '../../protocol/chain/block.ts';
 import { contiguousFrom, describeLack } from '../../protocol/chain/gaps.ts';
 import type { LogRecord } from '../../protocol/chain/log-records.ts';
 import { isIncluded } from '../../protocol/verify/inclusion.ts';
-import { addChecksum, decodeBounds, encodeBounds, keys } from '../../storage/layout.ts';
+import { addChecksum, decidedParts, decodeBounds, encodeBounds, keys } from '../../storage/layout.ts';
 import { type LogOptions, type LogStore, openLogStore } from '../../storage/log-store.ts';
 import { journalEntriesMin } from '../../storage/retention.ts';
 import { PIN_LIMITS, RetentionPins } from '../../storage/retention-pins.ts';
@@ -49,7 +49,8 @@ const decide = (from: number, to: number): LogRecord[] =>
 const skipTo = (height: number): LogRecord[] => [tree(height), reset(at(height))];
 const filled = (some: readonly BlockRecord[]) =>
   some.map((b) => ({ ...b, certificate: ascii(`c${b.height}`), bundles: digestsOf(b.height) }));
-const fill = (log: LogStore, from: number, to: number) => log.fill(filled(blocks.slice(from - 1, to)));
+const fill = async (log: LogStore, from: number, to: number) =>
+  (await log.fill(filled(blocks.slice(from - 1, to)))) === 'stored';
 
 async function open(disk: MemoryDisk, more: Partial<LogOptions> = {}) {
   disk.crash();
@@ -151,12 +152,80 @@ t.test('LOG-18: gaps are filled in any order, and then every block has its inclu
 
 t.test('LOG-18: blocks that do not link to their neighbours are refused, and the log goes on', async (t) => {
   const { log } = await withGaps();
-  t.notOk(await log.fill(filled([block(71, at(69).hash)])), 'below');
-  t.notOk(await log.fill(filled([block(200, at(199).hash, { salt: 9 })])), 'above');
-  t.notOk(await log.fill(filled([at(100), block(102, at(100).hash)])), 'a height is left out');
+  t.equal(await log.fill(filled([block(71, at(69).hash)])), 'unlinked', 'below');
+  t.equal(await log.fill(filled([block(200, at(199).hash, { salt: 9 })])), 'unlinked', 'above');
+  t.equal(await log.fill(filled([at(100), block(102, at(100).hash)])), 'unlinked', 'a height is left out');
   await log.write(decide(331, 331));
   t.equal(await stored(log), '1-70 201-210 301-331');
 });
+
+/** Returns the blocks of a source that has certificates only at these heights. */
+const sparse = (from: number, to: number, ...certified: number[]) =>
+  filled(blocks.slice(from - 1, to)).map((b) => (certified.includes(b.height) ? b : { ...b, certificate: null }));
+const decideSparse = (...range: Parameters<typeof sparse>): LogRecord[] =>
+  sparse(...range).flatMap((b) => [at(b.height), decided(b, b.certificate)]);
+
+async function scrub(log: LogStore) {
+  for await (const _ of log.scrub());
+  return log.gaps.map(({ from, to }) => `${from}-${to}`).join();
+}
+
+t.test('LOG-22: a write that leaves a block without its proof is refused, and nothing of it is stored', async (t) => {
+  for (const records of [
+    decideSparse(66, 131, 131),
+    decideSparse(66, 68, 67),
+    [...decideSparse(66, 66), ...skipTo(100), ...decide(101, 101)],
+  ]) {
+    const disk = new MemoryDisk();
+    const { log } = await open(disk);
+    await log.write(decideSparse(1, 65, 65));
+    await t.rejects(log.write(records), /written with its proof/);
+    t.equal(await stored((await open(disk)).log), '1-65');
+  }
+});
+
+t.test('LOG-22: a fill stores only what the log can prove, and gives stored blocks their certificates', async (t) => {
+  for (const recentBytesMax of [0, 1 << 20]) {
+    const { log } = await open(new MemoryDisk(), { recentBytesMax });
+    await log.write([...skipTo(200), ...decideSparse(201, 260, 260)]);
+    const offer = async (...range: Parameters<typeof sparse>) => [await log.fill(sparse(...range)), await scrub(log)];
+    t.same(await offer(1, 66, 66), ['unprovable', '1-200'], 'a certificate that is too far away');
+    t.same(await offer(1, 100, 65), ['unprovable', '66-200'], 'a stream that ends early');
+    t.same(await offer(66, 200, 120, 180), ['unprovable', '181-200'], 'two sources that do not join');
+    t.same(await offer(196, 200), ['stored', '181-195'], "the log's own certificate is near enough");
+    t.same(await offer(181, 230, 230), ['stored', '']);
+    const query = { from: asHeight(181), to: asHeight(181), bytesMax: 0, toCertificate: true };
+    t.equal((await log.readDecidedRange(query)).proof.at(-1)?.height, 230);
+  }
+});
+
+t.test('LOG-22 DMG-8: a block with its checksums and without a proof is damage, which peers heal', async (t) => {
+  for (const heals of [false, true]) {
+    const { log, kv } = await open(new MemoryDisk(), heals ? { onDamage: () => {} } : {});
+    await log.write(decideSparse(1, 150, 10, 50, 100, 150));
+    const key = keys.decided(50);
+    await kv.write([{ type: 'put', key, value: addChecksum(key, concat(...decidedParts(at(50).hash, null))).value }]);
+    if (!heals) {
+      await t.rejects(scrub(log), { code: 'storage-damaged', fields: { height: 35, why: 'unprovable' } });
+      continue;
+    }
+    t.equal(await scrub(log), '11-35');
+    t.same([await log.fill(sparse(11, 60, 60)), await scrub(log)], ['stored', '']);
+  }
+});
+
+t.test(
+  'LOG-22 DMG-3: a damaged block takes the proof of those below, and its repair loses no certificate',
+  async (t) => {
+    const { log, kv } = await open(new MemoryDisk(), { onDamage: () => {} });
+    await log.write(decideSparse(1, 100, 10, 50, 100));
+    for (const { height, hash } of [at(20), at(50)])
+      await kv.write([{ type: 'put', key: keys.header(height, hash), value: new Uint8Array(400) }]);
+    t.equal(await scrub(log), '11-50');
+    t.same([await log.fill(sparse(50, 50)), log.gaps], ['stored', [{ from: 11, to: 20 }]]);
+    t.same([await log.fill(sparse(20, 20)), await scrub(log)], ['stored', '']);
+  },
+);
 
 t.test('LOG-12 LOG-18: a fill, a deletion and a write run one after another', async (t) => {
   const { disk, log } = await withGaps();

@@ -316,8 +316,8 @@ async function recordSuite(t: Test, fresh: (t: Test) => Promise<Reopen>): Promis
     let { log } = await openLogStore(await reopen(), options());
     const blocks = chain(6);
     await log.write([blocks[0]!, accepted(blocks[0]!), hardState('old'), hardState('older than the next')]);
-    await log.write([decided(blocks[0]!, null), blocks[1]!, blocks[2]!]);
-    await log.write([decided(blocks[1]!), chunk(2, 0), chunk(2, 7), checkpoint(2, null), decided(blocks[2]!, null)]);
+    await log.write([decided(blocks[0]!), blocks[1]!, blocks[2]!]);
+    await log.write([decided(blocks[1]!, null), chunk(2, 0), chunk(2, 7), checkpoint(2, null), decided(blocks[2]!)]);
     await log.write([
       blocks[3]!,
       accepted(blocks[3]!, 1),
@@ -338,8 +338,8 @@ async function recordSuite(t: Test, fresh: (t: Test) => Promise<Reopen>): Promis
     t.ok(equalBytes(recovered.checkpoint!.chunks.get(7)!, ascii('chunk 7 at 2')));
     t.equal(recovered.stable, null);
     t.same(
-      recovered.decided.map((b) => [b.height, toHex(b.hash), b.certificate]),
-      [[3, toHex(blocks[2]!.hash), null]],
+      recovered.decided.map((b) => [b.height, toHex(b.hash), toHex(b.certificate!)]),
+      [[3, toHex(blocks[2]!.hash), toHex(ascii('c3'))]],
     );
     t.same(
       recovered.accepted.map((a) => [a.height, a.view]),
@@ -501,17 +501,17 @@ async function readingSuite(t: Test, fresh: (t: Test) => Promise<Reopen>): Promi
     await t.test(`ranges, ${recentBytesMax === 0 ? 'from disk' : 'from memory'}`, async (t) => {
       const { log } = await openLogStore(await (await fresh(t))(), options({ recentBytesMax }));
       const blocks = chain(150, { bytes: 1000 });
-      for (const b of blocks) await log.write([b, decided(b, b.height % 50 === 0 ? ascii('certificate') : null)]);
+      await log.write(blocks.flatMap((b) => [b, decided(b, b.height % 50 === 0 ? ascii('certificate') : null)]));
       const read = async (from: number, to: number, bytesMax: number, more = {}) => {
         const range = await log.readDecidedRange({ from: asHeight(from), to: asHeight(to), bytesMax, ...more });
         const heights = range.blocks.map((b) => Number(b.height));
         for (const b of range.blocks) t.ok(equalBytes(b.hash, blocks[b.height - 1]!.hash));
-        return { heights, proof: range.proof.map((h) => Number(h.height)), proven: range.proven, range };
+        return { heights, proof: range.proof.map((h) => Number(h.height)), range };
       };
       const upTo = (from: number, to: number): readonly number[] =>
         Array.from({ length: to - from + 1 }, (_, i) => from + i);
-      t.match(await read(1, 1000, 1 << 30), { heights: upTo(1, 150), proof: [], proven: true });
-      t.match(await read(5, 9, 1 << 30), { heights: upTo(5, 9), proven: false });
+      t.match(await read(1, 1000, 1 << 30), { heights: upTo(1, 150), proof: [] });
+      t.match(await read(5, 9, 1 << 30), { heights: upTo(5, 9) });
       t.match(await read(5, 9, 0), { heights: [5] }, 'one block whatever the budget');
       t.match(await read(5, 9, 2600), { heights: [5, 6] });
       for (const last of [4, 5, 20, 61]) {
@@ -528,14 +528,13 @@ async function readingSuite(t: Test, fresh: (t: Test) => Promise<Reopen>): Promi
       t.match(await read(0, 9, 1000), { heights: [] });
       t.match(await read(151, 160, 1000), { heights: [] });
       const toCertificate = true;
-      t.match(await read(40, 60, 1 << 30, { toCertificate }), { heights: upTo(40, 50), proof: [], proven: true });
+      t.match(await read(40, 60, 1 << 30, { toCertificate }), { heights: upTo(40, 50), proof: [] });
       t.match(await read(1, 10, 1 << 30, { toCertificate }), {
         heights: upTo(1, 10),
         proof: upTo(11, 50),
-        proven: true,
       });
       t.match(await read(51, 51, 0, { toCertificate, headersOnly: true }), { heights: [51], proof: upTo(52, 100) });
-      t.match(await read(150, 150, 1 << 20, { toCertificate }), { heights: [150], proof: [], proven: true });
+      t.match(await read(150, 150, 1 << 20, { toCertificate }), { heights: [150], proof: [] });
       t.equal(await log.readDecided(asHeight(151)), undefined);
       t.ok(equalBytes((await log.readDecided(asHeight(77)))!.bytes.body, blocks[76]!.bytes.body));
       for (const height of [1, 77, 150]) t.equal(await log.findBundle(digestsOf(height)[2]!), height);
@@ -543,16 +542,6 @@ async function readingSuite(t: Test, fresh: (t: Test) => Promise<Reopen>): Promi
       await log.close();
     });
   }
-
-  await t.test('no certificate within 64 headers: not proven', async (t) => {
-    const { log } = await openLogStore(await (await fresh(t))(), options());
-    const blocks = chain(80);
-    await log.write([...blocks, ...blocks.map((b) => decided(b, b.height === 80 ? ascii('c') : null))]);
-    const query = { to: asHeight(80), bytesMax: 0, toCertificate: true };
-    t.match(await log.readDecidedRange({ ...query, from: asHeight(1) }), { proof: [], proven: false });
-    t.match(await log.readDecidedRange({ ...query, from: asHeight(16) }), { proven: true });
-    await log.close();
-  });
 }
 
 async function retentionSuite(t: Test, fresh: (t: Test) => Promise<Reopen>): Promise<void> {

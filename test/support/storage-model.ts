@@ -124,13 +124,16 @@ function play(model: Model, step: Step, counter: number): readonly LogRecord[] {
       const candidates = [...model.blocks.values()].filter((b) => b.height === model.head + 1);
       const chosen = candidates[step.pick % Math.max(1, candidates.length)];
       if (chosen === undefined) return [];
-      const certificate = step.certificate ? `c${chosen.height}` : null;
       for (const sibling of candidates) model.blocks.delete(toHex(sibling.hash));
-      model.decided.set(chosen.height, { block: chosen, certificate });
-      model.accepted.delete(chosen.height);
-      model.head = chosen.height;
-      model.headHash = chosen.hash;
-      return [decided(chosen, certificate === null ? null : ascii(certificate))];
+      // [LOG-22] A block without a certificate comes with the block that proves it.
+      const last = step.certificate ? chosen : block(chosen.height + 1, chosen.hash);
+      for (const [key, { height }] of model.blocks) if (height === last.height) model.blocks.delete(key);
+      model.decided.set(chosen.height, { block: chosen, certificate: null });
+      model.decided.set(last.height, { block: last, certificate: `c${last.height}` });
+      for (const { height } of [chosen, last]) model.accepted.delete(height);
+      model.head = last.height;
+      model.headHash = last.hash;
+      return step.certificate ? [decided(chosen)] : [decided(chosen, null), last, decided(last)];
     }
     case 'hard-state':
       model.hardState = step.text;

@@ -58,12 +58,12 @@ t.test('the tree of a block gives the proofs of crypto/merkle.ts', async (t) => 
 });
 
 t.test('a block is covered by its own certificate or the next one (BLK-7)', async (t) => {
-  const blocks: Block[] = fixture.chain(5);
+  const blocks: Block[] = fixture.chain(4);
   const decided = blocks.map((block, i) => ({
     block,
     certificate: i === 1 || i === 3 ? fixture.certificate(block) : null,
   }));
-  const { chains, rest } = certify(decided);
+  const chains = certify(decided);
   t.strictSame(
     chains.map(({ block, links }) => [block.header.height, links.length]),
     [
@@ -73,7 +73,6 @@ t.test('a block is covered by its own certificate or the next one (BLK-7)', asyn
       [4, 0],
     ],
   );
-  t.equal(rest.length, 1);
 });
 
 t.test('metrics: every series is in the table, and an unknown name throws', async (t) => {

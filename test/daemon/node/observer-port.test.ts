@@ -30,7 +30,7 @@ t.test('[RLY-2] an observer that is cut off or behind takes nothing, and is not 
   port.saw(asHeight(2));
   t.strictSame(serves(), [false, false], 'it lacks a block from before its start');
   observer.take(block(2), entry(2).certificate);
-  port.took(entry(2));
+  port.took([entry(2)]);
   port.saw(asHeight(3));
   t.strictSame(serves(), [true, true], 'one block is on its way');
   now += port.document.parameters.viewTimeoutMs + 1;

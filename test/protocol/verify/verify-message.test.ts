@@ -356,7 +356,7 @@ t.test('WIRE-20: bundles and client messages', async (t) => {
     tail: { links: links.map((link) => link.headerBytes), certificate },
   });
   t.equal(verdict(tailed([b2, b3], fx.certificate(b3))), 'ok', 'headers up to a certified one prove what lies below');
-  t.equal(verdict(tailed([], fx.certificate(b1))), 'ok');
+  t.equal(verdict(tailed([], fx.certificate(b1))), 'chain-uncertified', 'LOG-22: a tail needs a header');
   t.equal(verdict(tailed([b3], fx.certificate(b3))), 'chain-broken', 'a gap in the headers');
   t.equal(verdict(tailed([b2], fx.certificate(b3))), 'certificate-position');
   t.equal(verdict(tailed([b2], fx.certificate(b2, 'prepare'))), 'certificate-phase');
@@ -415,7 +415,7 @@ t.test('WIRE-21: decided blocks from a peer', async (t) => {
     tail: { links: links.map((link) => link.headerBytes), certificate },
   });
   t.equal(verdict(tailed([b2, b3], fx.certificate(b3))), 'ok', 'headers up to a certified one prove what lies below');
-  t.equal(verdict(tailed([], fx.certificate(b1))), 'ok');
+  t.equal(verdict(tailed([], fx.certificate(b1))), 'chain-uncertified', 'LOG-22: a tail needs a header');
   t.equal(verdict(tailed([b3], fx.certificate(b3))), 'chain-broken', 'a gap in the headers');
   t.equal(verdict(tailed([b2], fx.certificate(b3))), 'certificate-position');
   t.equal(verdict(tailed([b2], fx.certificate(b2, 'prepare'))), 'certificate-phase');
