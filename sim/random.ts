@@ -38,6 +38,7 @@ export const STREAM = {
   oldKeys: 203,
   promises: 204,
   openLoad: 205,
+  truthfulLiar: 206,
   ledger: 245,
 } as const;
 

@@ -12,7 +12,7 @@
 //      one head.
 //   3. Trials. The run tests single promises, one after the other: a slow primary cannot slow the users down, a new
 //      client is served, a stopped member returns, and a signed epoch change (reconfiguration) is decided.
-//      Last, a small ledger tests which states the members sign.
+//      Every honest node must then serve all its blocks. Last, a small ledger tests which states the members sign.
 //
 // Invariant: the options alone determine the run. Nothing reads a real clock or an unseeded random number. Each user of
 // randomness has its own stream (random.ts), and the faults are drawn before the run begins. So removing one fault
@@ -51,6 +51,7 @@ import { checkLostTails } from './trials/lost-tails.ts';
 import { checkProgress } from './trials/progress.ts';
 import { checkChange, checkRetention, checkReturn, eventually, LIVENESS_MS_MAX } from './trials/promises.ts';
 import { checkRights } from './trials/rights.ts';
+import { checkServed, checkTruthfulLiar } from './trials/served.ts';
 import { checkRate } from './trials/slowed.ts';
 import { checkTurnout } from './trials/turnout.ts';
 import { watchWaits } from './trials/waits.ts';
@@ -114,6 +115,8 @@ const STILL_BUSY_MS = 1_000;
 export const READMISSION_MS_MAX = LIVENESS_MS_MAX;
 /** This share of the runs ends with damage to all logs. */
 const DAMAGE_SHARE = 1 / 3;
+/** In this share of the runs, a member catches up from a truthful liar. */
+const TRUTHFUL_LIAR_SHARE = 1 / 6;
 const HEADS_AGREE_MS_MAX = 60_000;
 /** No run can open a million sessions. The size is no parameter of a chain, so the other entries count as taken. */
 const SMALL_TABLE_POSITIONS = 24;
@@ -178,6 +181,8 @@ class Simulation {
       this.#tryPromises();
       this.#tryDamage();
       this.#checkExemptions();
+      this.#tryTruthfulLiar();
+      checkServed(this.#cluster);
       this.#tryLedger();
     } catch (error) {
       failure = this.#failureOf(error);
@@ -359,6 +364,15 @@ class Simulation {
       random: new Random(seedOf(seed, STREAM.openLoad)),
     };
     this.#withFaulty(cluster.primary, () => checkRate(cluster, dawdling, shape));
+  }
+
+  #tryTruthfulLiar(): void {
+    const random = new Random(seedOf(this.#options.seed, STREAM.truthfulLiar));
+    if (!random.chance(TRUTHFUL_LIAR_SHARE)) return;
+    const healed = this.#healed;
+    // The liar and its victim may be more than f, so the bound on waits promises nothing now.
+    for (const id of healed) this.#faulty.add(id);
+    this.#withClients('witness', NEWCOMER, () => checkTruthfulLiar(this.#cluster, healed, random));
   }
 
   #tryLedger(): void {
