@@ -86,12 +86,13 @@ t.test('[BLK-9] [BLK-11] a wrong clock at a member or an observer fails no user,
   const dir = testdir(t, { 'ahead.mjs': PRELOAD, 'alarms.mjs': ALARMS, fast: '3600000', slow: '-3600000' });
   const net = new EpochNet(t, dir);
   const names = ['node-0', 'node-1', 'node-2', 'node-3'];
-  await net.ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000', '--app', 'alarms.mjs');
-  for (const name of names.slice(1)) net.start(name);
+  const app = ['--app', 'alarms.mjs'];
+  await net.ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000', ...app);
+  for (const name of names.slice(1)) net.start(name, ...app);
   await net.observer('watcher', { peers: { ...net.config('node-0').peers, ...net.config('node-1').peers } });
   const genesis = readFileSync(join(dir, 'net/genesis.json'));
   const user = new UserKey(new Uint8Array(32).fill(1));
-  const wrong = { 'node-0': [], watcher: ['--observe', '--app', 'alarms.mjs'] };
+  const wrong = { 'node-0': app, watcher: ['--observe', ...app] };
   const heightOf = async () => (await eventually('a status', () => net.status('node-1'))).height;
 
   for (const clock of ['slow', 'fast']) {
