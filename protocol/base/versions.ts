@@ -4,8 +4,8 @@
 //   rules  What makes a block valid. All replicas must apply the same rules, so the epoch names them, and only an epoch
 //          change raises them.
 
-const WIRE_MIN = 4;
-const WIRE_MAX = 4;
+const WIRE_MIN = 5;
+const WIRE_MAX = 5;
 /** A genesis document with earlier rules is refused. The rules of later epochs only rise. */
 export const RULES_MIN = 4;
 const RULES_MAX = 4;
