@@ -115,7 +115,7 @@ const STILL_BUSY_MS = 1_000;
 export const READMISSION_MS_MAX = LIVENESS_MS_MAX;
 /** This share of the runs ends with damage to all logs. */
 const DAMAGE_SHARE = 1 / 3;
-/** In this share of the runs, a member catches up from a truthful liar. */
+/** In this share of the runs, a member catches up from a truthful liar, if some member keeps all blocks. */
 const TRUTHFUL_LIAR_SHARE = 1 / 6;
 const HEADS_AGREE_MS_MAX = 60_000;
 /** No run can open a million sessions. The size is no parameter of a chain, so the other entries count as taken. */

@@ -30,14 +30,19 @@ export function eventually(cluster: Cluster, condition: () => boolean): boolean 
 }
 
 /** Stops a member for a while. Fails unless the member then reaches the head. Clients must keep submitting. */
-export function checkReturn(cluster: Cluster, healed: readonly number[], random: Random, misses = MISSED_BLOCKS): void {
+export function checkReturn(
+  cluster: Cluster,
+  healed: readonly number[],
+  random: Random,
+  absence = { blocks: MISSED_BLOCKS, msMax: AWAY_MS_MAX },
+): void {
   const { chain } = cluster;
   // A member that keeps all blocks has the most to lose.
   const archives = healed.filter((id) => cluster.nodes[id]!.disk.retain === Infinity);
   const away = random.pick(archives.length > 0 && random.chance(0.5) ? archives : healed);
-  const until = chain.size + random.pick(misses);
+  const until = chain.size + random.pick(absence.blocks);
   cluster.crash(away);
-  cluster.until(() => chain.size >= until, AWAY_MS_MAX);
+  cluster.until(() => chain.size >= until, absence.msMax);
   cluster.boot(away);
   const missed = chain.size;
   if (!eventually(cluster, () => chain.size > missed))

@@ -10,17 +10,18 @@ import type { Cluster } from '../world/cluster.ts';
 import { checkReturn } from './promises.ts';
 
 /** More than two segments, so that the liar's answers can join. */
-const MISSED_BLOCKS = 140;
+const ABSENCE = { blocks: [140], msMax: 10_000 };
 
 /** Fails unless a member returns although a peer reshapes its answers. Clients must keep submitting. */
 export function checkTruthfulLiar(cluster: Cluster, healed: readonly number[], random: Random): void {
-  // A replica asks its peers in turn, so the first of them gets the most requests.
-  const [liar, ...others] = healed;
+  // The liar needs the missed blocks. If the others have pruned them, the liar is the only source.
+  const liar = healed.find((id) => cluster.nodes[id]!.disk.retain === Infinity);
+  const others = healed.filter((id) => id !== liar);
   if (liar === undefined || others.length === 0) return;
   const shapes = random.chance(0.3) ? SHAPES : [random.pick(SHAPES)];
   cluster.remark(`node-${liar} answers with true blocks: ${shapes.join(', ')}`);
   reshapeIn(cluster, liar, shapes, random);
-  checkReturn(cluster, others, random, [MISSED_BLOCKS]);
+  checkReturn(cluster, others, random, ABSENCE);
 }
 
 /** Fails unless every running, honest node serves each block that it keeps, with a proof that fits into a frame. */

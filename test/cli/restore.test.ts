@@ -47,7 +47,9 @@ t.test('a log is as long as its description says, and a quorum has signed it', a
   const dir = testdir(t);
   t.equal(await checkHistory(await history(join(dir, 'true'))), 'blocks 1 to 3');
   await t.rejects(checkHistory(await history(join(dir, 'short'), world.blocks, 9)), /ends at block 3, not at 9/);
-  await t.rejects(checkHistory(await history(join(dir, 'weak'), unsigned)), /no quorum has certified block 3/);
+  await t.rejects(checkHistory(await history(join(dir, 'weak'), unsigned)), /no quorum has certified block 1/);
+  const mixed = world.blocks.with(1, unsigned[1]!);
+  await t.rejects(checkHistory(await history(join(dir, 'mixed'), mixed)), /no quorum has certified block 2/);
 });
 
 t.test('with `pruneWithoutSnapshots`, the check accepts a pruned log without a state', async (t) => {

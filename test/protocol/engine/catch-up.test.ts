@@ -79,13 +79,13 @@ t.test('PBFT-CU-2: uncertified or unlinked blocks are refused, and their sender 
   t.equal(asked(), third, 'and those who lied are not asked again for a while');
 });
 
-t.test('PBFT-CU-2, BLK-7: headers up to the certificate prove blocks as well', async (t) => {
+t.test('PBFT-CU-2, LOG-22: blocks below a tail wait for its block, which gets its certificate', async (t) => {
   const solo = new Solo({ parameters: small }).connect();
-  const blocks = history(solo, 4);
-  solo.wait(300, { ahead: { height: asHeight(4), hash: blocks[3]!.hash } });
+  const blocks = history(solo, 5);
+  solo.wait(300, { ahead: { height: asHeight(5), hash: blocks[4]!.hash } });
   const to = Number(solo.asked.get('fetch-blocks'));
   const tail = {
-    links: blocks.slice(2).map(({ headerBytes }) => headerBytes),
+    links: blocks.slice(2, 4).map(({ headerBytes }) => headerBytes),
     certificate: solo.certificate('commit', blocks[3]!),
   };
   const out = solo.hear(to, {
@@ -93,15 +93,27 @@ t.test('PBFT-CU-2, BLK-7: headers up to the certificate prove blocks as well', a
     blocks: blocks.slice(0, 2).map((block) => ({ block, certificate: null })),
     tail,
   });
-  t.strictSame(
-    out.deliver.map(({ block, certificate }) => [block.header.height, certificate]),
-    [
-      [1, null],
-      [2, null],
-    ],
+  t.same(out.deliver, []);
+  const [next] = sentKinds(out, 'fetch-blocks');
+  t.match(next?.message, { from: 3 });
+  const last = solo.certificate('commit', blocks[4]!);
+  const rest = blocks.slice(2).map((block) => ({ block, certificate: block === blocks[4] ? last : null }));
+  const { deliver } = solo.hear(Number(next!.to), { kind: 'blocks', blocks: rest, tail: null });
+  t.same(
+    deliver.map(({ certificate }) => certificate?.height ?? null),
+    [null, null, null, 4, 5],
   );
-  solo.hear(0, proposal(blocks[2]!));
-  t.equal(solo.hear(0, proposal(blocks[3]!)).deliver.length, 2, 'and the certificate counts when its block comes');
+});
+
+t.test('PBFT-C-2, LOG-22: one certificate decides at most 65 blocks, even if the replica has more', async (t) => {
+  for (const count of [65, 66]) {
+    const solo = replica({ parameters: { window: 64 } });
+    const blocks = history(solo, count);
+    enter(solo, 1, { prepared: solo.certificate('prepare', blocks.at(-1)!) });
+    for (const block of blocks.toReversed()) solo.all(give(block));
+    for (const peer of solo.others) solo.hear(peer, vote('commit', blocks.at(-1)!, 1));
+    t.equal(solo.core.explain().height, count === 65 ? 65 : 0);
+  }
 });
 
 t.test('PBFT-CU-2, GEN-1: a certified block that breaks a rule stops the replica', async (t) => {

@@ -83,6 +83,11 @@ const fed = (verifier: ChainVerifier, ...blocks: Parameters<ChainVerifier['feed'
     return 'refused' in proven ? proven.refused : proven.map(({ header }) => header.height);
   });
 
+t.test('[LOG-22] an inclusion proof does not replace a certificate', async (t) => {
+  const stripped = [1, 2, 3].map((height) => ({ ...included(height), certificate: null }));
+  t.strictSame(fed(follower([link1]), ...stripped, included(3)), [[], [], 'chain-uncertified', [1, 2, 3]]);
+});
+
 t.test('[EPO-9] [EPO-11] an end has its own certificate, and only the next epoch follows it', async (t) => {
   const late = headerOnly(pastEnd, certify(pastEnd));
   const expected = ['chain-uncertified', [4], 'certificate-epoch', [5]];

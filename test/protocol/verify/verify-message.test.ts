@@ -384,6 +384,17 @@ t.test('WIRE-20: bundles and client messages', async (t) => {
   t.equal(codeOf(verifyClientFrame(fx.frameOf(messages[0]!), context)), 'kind-not-allowed');
 });
 
+t.test('WIRE-21, LOG-22: at most 64 headers lie between a block of an answer and its certificate', async (t) => {
+  const chain = fx.chain(66);
+  const certificate = fx.certificate(chain[65]!);
+  const entries = chain.map((block) => ({ block, certificate: block === chain[65] ? certificate : null }));
+  const tail = { links: chain.slice(30).map(({ headerBytes }) => headerBytes), certificate };
+  for (const [from, code] of ['chain-uncertified', 'ok'].entries()) {
+    t.equal(verdict({ kind: 'blocks', blocks: entries.slice(from), tail: null }), code);
+    t.equal(verdict({ kind: 'blocks', blocks: entries.slice(from, 30), tail }), code);
+  }
+});
+
 t.test('WIRE-21: decided blocks from a peer', async (t) => {
   const part = (...list: readonly (readonly [typeof b1, Certificate | null])[]): ReplicaMessage => ({
     kind: 'blocks',

@@ -1,0 +1,76 @@
+// A member catches up from a peer that sends only true blocks, in each of its worst shapes.
+// Suite: long, background, 10 s.
+
+import t from 'tap';
+import type { Protocol } from '../../protocol/base/modes.ts';
+import { CatchUp } from '../../protocol/engine/catch-up.ts';
+import { reshapeIn, SHAPES, type Shape } from '../../sim/faults/truthful-liar.ts';
+import { Random } from '../../sim/random.ts';
+import { checkServed } from '../../sim/trials/served.ts';
+import { SimClient } from '../../sim/users/clients.ts';
+import { Cluster } from '../../sim/world/cluster.ts';
+import { SimDisk } from '../../sim/world/disk.ts';
+import { standInKey } from '../../sim/world/signatures.ts';
+import { patched } from '../support/planted/pbft.ts';
+
+t.setTimeout(0);
+
+const HEAD = 200;
+const VICTIM = 3;
+
+/** Returns the cluster after node 3 has caught up, or has had 20 seconds for that. Node 0 lies, and is asked first. */
+function catchUp(shapes: readonly Shape[], protocol: Protocol = 'pbft'): Cluster {
+  const cluster = new Cluster({ protocol });
+  const client = new SimClient(cluster.genesis, 'alice', 1, standInKey('alice'));
+  cluster.crash(VICTIM);
+  for (let height = 1; height <= HEAD; height++) {
+    cluster.submit(0, client.bundle([Uint8Array.of(1)], { validUntil: 3_000 }));
+    cluster.until(() => cluster.height(0) >= height, 10_000);
+  }
+  cluster.run(1_000);
+  const alone = cluster.now + 1_000;
+  cluster.tamper = (from, to, message) => (from !== 0 && to === VICTIM && cluster.now < alone ? null : message);
+  reshapeIn(cluster, 0, shapes, new Random(1));
+  cluster.boot(VICTIM);
+  cluster.until(() => cluster.nodes[VICTIM]!.disk.head >= HEAD, 20_000);
+  checkServed(cluster);
+  return cluster;
+}
+
+for (const shape of SHAPES)
+  t.test(`LOG-22: a member gets all blocks, and serves them, if a peer's answers are ${shape}`, async (t) => {
+    t.equal(catchUp([shape]).nodes[VICTIM]!.disk.decided.size, HEAD);
+  });
+
+t.test('LOG-22: the same holds in crash-fault mode', async (t) => {
+  t.ok(catchUp(SHAPES, 'raft').nodes[VICTIM]!.disk.decided.size >= HEAD);
+});
+
+t.test("blocks-are-served catches: catch-up forgets a tail's certificate, which only a liar shows", async (t) => {
+  const { onBlocks } = CatchUp.prototype;
+  const plant = patched(CatchUp, {
+    onBlocks(this: CatchUp, host, signed) {
+      onBlocks.call(this, host, signed);
+      const fields = this.dump();
+      this.load({ ...fields, segment: fields.segment.map(({ block }) => ({ block, later: null })) });
+    },
+  });
+  t.teardown(plant());
+  t.doesNotThrow(() => catchUp(['padded']));
+  t.throws(() => catchUp(['joined']), { check: 'blocks-are-served', message: /node-3 writes/ });
+});
+
+t.test('blocks-are-served catches at the end: a log keeps only the last certificate of a write', async (t) => {
+  const { write } = SimDisk.prototype;
+  const plant = patched(SimDisk, {
+    write(this: SimDisk, records) {
+      const last = records.findLast(({ type }) => type === 'decided');
+      const stripped = records.map((each) =>
+        each.type === 'decided' && each !== last ? { ...each, certificate: null } : each,
+      );
+      write.call(this, stripped);
+    },
+  });
+  t.teardown(plant());
+  t.throws(() => catchUp(['padded']), { check: 'blocks-are-served', message: /node-3 keeps/ });
+});
