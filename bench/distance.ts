@@ -99,13 +99,13 @@ async function measureSynod(hosts: readonly Host[], { seconds, warmupSeconds }: 
   };
   const receipt: Ask = async (member) => {
     const text = await post(member, '/v1/transactions', transfer());
-    return () => expect(JSON.parse(text).receipts?.length === 1, text);
+    return () => expect(JSON.parse(text).proof?.receipts.length === 1, text);
   };
   const outcome: Ask = async (member) => {
     const transaction = transfer();
     const text = await post(member, '/v1/transactions?wait=outcome', transaction);
     return () => {
-      const proof = JSON.parse(text).proofs?.[0];
+      const proof = JSON.parse(text).proof?.outcomes[0];
       expect(proof !== undefined, text);
       verifyOutcomeProof(JSON.stringify(proof), genesis, transaction);
     };

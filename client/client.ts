@@ -43,7 +43,7 @@ import {
 import type { GatewayMessage } from '../protocol/wire/client-messages.ts';
 import { LINKS_MAX } from '../protocol/wire/codec.ts';
 import type { ReplicaAddress, SourceAddress } from './connect.ts';
-import { ClientError } from './errors.ts';
+import { ClientError, refuseUnknown } from './errors.ts';
 import { type ClientEventName, Emitter, type Listener } from './events.ts';
 import { type FollowRequest, FollowStream } from './follow/follow.ts';
 import { ChainView } from './net/chain-view.ts';
@@ -55,7 +55,7 @@ import {
   type ReplicaStatus,
 } from './net/replica-connection.ts';
 import { setupFaultOf } from './net/setup-fault.ts';
-import { checkSubmitOptions, refuseUnknown, type Settings } from './options.ts';
+import { checkSubmitOptions, type Settings } from './options.ts';
 import { BlockTrust } from './submit/committed.ts';
 import type { Judges } from './submit/doubts.ts';
 import { type OrderStatus, type Prepared, Sender, search, type Validity } from './submit/find.ts';

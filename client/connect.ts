@@ -17,10 +17,10 @@ import type { Epoch } from '../protocol/base/types.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
 import { EpochChain } from '../protocol/verify/verify.ts';
 import { Client } from './client.ts';
-import { ClientError } from './errors.ts';
+import { ClientError, refuseUnknown } from './errors.ts';
 import { accepting, readGenesis } from './genesis.ts';
 import { isRecovered, learnEpochs, learnTimeoutMs } from './net/epochs.ts';
-import { type ClientOptions, refuseUnknown, type Settings, settingsOf } from './options.ts';
+import { type ClientOptions, type Settings, settingsOf } from './options.ts';
 
 const seen = new SeenSignatures(1_024);
 /** A head that has not moved is verified once. So is a certificate that many clients of one process receive. */

@@ -8,9 +8,7 @@ import type { Crypto } from '../crypto/provider.ts';
 import { asHash } from '../protocol/base/types.ts';
 import { type Genesis, parseGenesis } from '../protocol/chain/genesis.ts';
 import { EpochChain, type ProvenTransaction, verifyTransactionReceipt } from '../protocol/verify/verify.ts';
-import { ClientError } from './errors.ts';
-import { learnProofs } from './net/epochs.ts';
-import { refuseUnknown } from './options.ts';
+import { ClientError, refuseUnknown } from './errors.ts';
 
 /** [REC-23] Returns the genesis with these recovery hashes added. */
 export function accepting(genesis: Genesis, recoveries: readonly string[] = []): Genesis {
@@ -30,6 +28,22 @@ export function readGenesis(crypto: Crypto, document: Bytes): Genesis {
   const genesis = parseGenesis(crypto, document, new TextDecoder().decode(document));
   if ('refused' in genesis) throw new ClientError(genesis.refused, { field: genesis.field, problem: genesis.problem });
   return genesis;
+}
+
+/**
+ * [PRF-1] Adds consecutive epoch proofs. Returns the code of the first invalid one, or null.
+ * A proof of a known epoch is verified too, unless it has the very bytes that were verified before.
+ */
+export function addInOrder(epochs: EpochChain, proofs: readonly Bytes[]): string | null {
+  let last: number | undefined;
+  for (const bytes of proofs) {
+    const same = epochs.proofs[last ?? 0];
+    const next = same && equalBytes(same, bytes) ? { epoch: (last ?? 0) + 1 } : epochs.add(bytes);
+    if ('refused' in next) return next.refused;
+    if (last !== undefined && next.epoch !== last + 1) return 'certificate-epoch';
+    last = next.epoch;
+  }
+  return null;
 }
 
 /**
@@ -61,10 +75,7 @@ export function verifyReceipt(
   const genesis = accepting(readGenesis(native, genesisBytes), options.recoveries);
   const { epochs: known = [] } = options;
   const epochs = known instanceof EpochChain ? known : new EpochChain({ genesis, crypto: native });
-  if (
-    !equalBytes(epochs.last.chainId, genesis.chainId) ||
-    learnProofs(epochs, known instanceof EpochChain ? [] : known)
-  )
+  if (!equalBytes(epochs.last.chainId, genesis.chainId) || addInOrder(epochs, known instanceof EpochChain ? [] : known))
     throw new ClientError('option-invalid', { option: 'epochs' });
   const proven = verifyTransactionReceipt(text, { genesis, crypto: native, epochs });
   if (!('refused' in proven)) return proven;

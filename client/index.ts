@@ -40,11 +40,13 @@ export { chainIdOf, dropEpochs, verifyReceipt } from './genesis.ts';
 export type { NodeAddress } from './ledger/ask-node.ts';
 export {
   type CertifiedQuery,
-  type CertifiedState,
   certifiedQuery,
-  type KnownHistory,
-  verifyState,
-} from './ledger/certified-state.ts';
+  fetchOutcomeProof,
+  fetchValueProof,
+  type OutcomeRequest,
+  type ValueRequest,
+} from './ledger/certified-query.ts';
+export { type CertifiedState, type KnownHistory, verifyState } from './ledger/certified-state.ts';
 export type {
   ExecutedFate,
   Fate,
@@ -63,13 +65,11 @@ export type { OutcomesRequest, StreamStatus } from './ledger/outcome-stream.ts';
 export { verifyFateProof } from './ledger/proven-fate.ts';
 export { type ProvenList, verifyListProof } from './ledger/proven-list.ts';
 export {
-  fetchOutcomeProof,
-  type OutcomeRequest,
   type ProvenOutcome,
   verifyOutcomeProof,
   verifyOutcomesProof,
 } from './ledger/proven-outcome.ts';
-export { fetchValueProof, type ProvenValue, type ValueRequest, verifyValueProof } from './ledger/proven-value.ts';
+export { type ProvenValue, verifyValueProof } from './ledger/proven-value.ts';
 export type { Refusal } from './ledger/refusal.ts';
 export type { JournalStorage, SendOptions, SentFate, Signer, UserSender } from './ledger/sender.ts';
 export { readSigned, type Signed, type TransactionReader } from './ledger/user-transaction.ts';

@@ -3,7 +3,7 @@
 // An unknown option is an error, so that a misspelt name cannot silently leave the default in force.
 
 import type { Parameters } from '../protocol/chain/genesis.ts';
-import { ClientError } from './errors.ts';
+import { ClientError, refuseUnknown } from './errors.ts';
 import { type OpenSocket, openWebSocket } from './net/socket.ts';
 
 export interface ClientOptions {
@@ -66,14 +66,6 @@ export interface ClientOptions {
 }
 
 export type Settings = Required<Omit<ClientOptions, 'session'>> & Pick<ClientOptions, 'session'>;
-
-/**
- * Throws ClientError 'option-unknown' if `given` has a name that `known` lacks. The compiler keeps `known` complete.
- */
-export function refuseUnknown<T extends object>(given: T | undefined, known: Record<keyof NoInfer<T>, unknown>): void {
-  for (const option in given)
-    if (!Object.hasOwn(known, option)) throw new ClientError('option-unknown', { option, known: Object.keys(known) });
-}
 
 /** Throws ClientError 'option-unknown' or 'option-invalid'. */
 export function checkSubmitOptions(options: { readonly wait?: string } | undefined): void {

@@ -50,6 +50,14 @@ export function stringifyPortable(value: unknown): string {
   return text;
 }
 
+const sorted = (_: string, value: unknown) =>
+  typeof value === 'object' && value !== null && !Array.isArray(value)
+    ? Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)))
+    : value;
+
+/** Returns JSON that is the same for equal values, whatever the order of their fields. */
+export const sortedJson = (value: unknown): string => JSON.stringify(value, sorted);
+
 /** True for an array, and for an object of no class. */
 export const isPlain = (value: object): boolean =>
   Array.isArray(value) || (Object.getPrototypeOf(value) ?? Object.prototype) === Object.prototype;

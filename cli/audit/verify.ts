@@ -8,9 +8,12 @@
 // Example: an outcome was signed in epoch 0, and `--epochs` shows that one of its three signers has left. The old key
 // may have leaked since, so the proof is refused. `--renew` fetches the outcome with the present members' signatures.
 
-import { statSync } from 'node:fs';
+import { readFileSync, statSync } from 'node:fs';
+import { z } from 'zod';
 import { ClientError } from '../../client/errors.ts';
 import { accepting } from '../../client/genesis.ts';
+import { NO_CLAIM } from '../../client/ledger/answer-forms.ts';
+import { parseAs } from '../../client/ledger/state-statement.ts';
 import { renewProof } from '../../client/proofs/renew-proof.ts';
 import { verifyProof } from '../../client/proofs/verify-proof.ts';
 import { visibleJson } from '../../crypto/exact-text.ts';
@@ -41,6 +44,11 @@ const define = () =>
         'from the SDK, the HTTP API or the block explorer',
     )
     .option(
+      '--transaction <hash|file>',
+      'refuse a proof that is not about this transaction; give its SHA-256 in hex, or a file with its bytes',
+    )
+    .option('--extract', "replace a node's answer with the proof in it, without the claims that nothing proves")
+    .option(
       '--renew',
       'use this if a proof is refused as outdated, because keys were replaced or blocks were repaired after it; the ' +
         'command then goes online, fetches a proof of the same fact that counts now, and replaces the file with it',
@@ -64,6 +72,7 @@ keys of enough of its signers are in force. After that, renew it with --renew.
 Examples:
   $ synod verify hello.receipt --network net/genesis.json
   $ synod verify hello.receipt --network net/genesis.json --epochs net.epochs
+  $ synod verify payment.proof --network net/genesis.json --transaction payment.signed
   $ synod verify hello.receipt --network net --renew
   $ synod verify net.chain --network net/genesis.json --json
   $ synod verify net.witness --network net/genesis.json`,
@@ -75,15 +84,30 @@ export const verifyCommand = () => define().action(verify);
 
 async function verify(file: string, options: Options): Promise<void> {
   const genesis = accepting(findTrustedGenesis(options), options.recovery);
+  if (options.extract === true) await extract(file);
   const epochs = options.renew === true ? await renew(file, options) : loadEpochs(genesis, options.epochs);
-  const known = { epochs: epochs.proofs, recoveries: genesis.recoveries ?? [] };
+  const { transaction: given } = options;
+  const transaction = given === undefined || /^[0-9a-f]{64}$/i.test(given) ? given : readFileSync(given);
+  const known = { epochs: epochs.proofs, recoveries: genesis.recoveries ?? [], transaction };
   const { text, ...fields } = await verified(file, chunksOf(file), findGenesis(options).document, known);
   await writeLine(options.json === true ? visibleJson({ valid: true, ...fields }) : text);
 }
 
+const isJsonFile = (file: string): boolean =>
+  statSync(file).size <= RECEIPT_CHARS_MAX && !/^synod[-/]/.test(Buffer.from(firstBytes(file)).toString());
+
+/** Replaces a node's answer with the proof in it. The file itself changes, so no file passes with unchecked claims. */
+async function extract(file: string): Promise<void> {
+  const named = z.looseObject({ kind: z.string() });
+  const inAnswer = z.object({ proof: named }).transform(({ proof }) => proof);
+  const proof = isJsonFile(file) && parseAs(inAnswer.or(named), readTextFile(file));
+  if (!proof) return;
+  await replaceText(file, `${visibleJson({ ...proof, fresh: undefined, ...(proof.kind === 'state' && NO_CLAIM) })}\n`);
+}
+
 /** Replaces the file with a renewed proof of the same fact. Returns the epochs in which that proof is valid. */
 async function renew(file: string, options: Options): Promise<EpochChain> {
-  if (statSync(file).size > RECEIPT_CHARS_MAX || /^synod[-/]/.test(Buffer.from(firstBytes(file)).toString()))
+  if (!isJsonFile(file))
     throw usageError('--renew is for receipts and for answers of an application', 'Export or fetch this file again.');
   const found = findNetwork(options);
   const network = { ...found, genesis: accepting(found.genesis, options.recovery) };

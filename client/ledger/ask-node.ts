@@ -26,6 +26,7 @@ import { learnEpochs, learnProofs } from '../net/epochs.ts';
 import { fetchBounded } from '../net/fetch-bounded.ts';
 import { setupFaultOf } from '../net/setup-fault.ts';
 import { openWebSocket } from '../net/socket.ts';
+import { refuseEpochs } from './certified-state.ts';
 import { type FreshAnswer, freshAnswerSchema } from './freshness.ts';
 import type { Refusal } from './refusal.ts';
 import { bytesOf, hexSchema, parseAs } from './state-statement.ts';
@@ -103,13 +104,8 @@ export async function askEpochs(node: NodeAddress, epochs: EpochChain, signal: A
 }
 
 /** @throws ClientError if a proof is invalid, or leads to an epoch that this client cannot follow */
-export const addProofs = (epochs: EpochChain, proofs: readonly Bytes[]): void =>
+const addProofs = (epochs: EpochChain, proofs: readonly Bytes[]): void =>
   refuseEpochs(learnProofs(epochs, proofs)?.code ?? null);
-
-function refuseEpochs(code: string | null): void {
-  if (code === 'epoch-fork' || code === 'rules-unknown' || code === 'recovery-unknown') throw new ClientError(code);
-  if (code !== null) throw new ClientError('state-uncertified', { because: code });
-}
 
 /**
  * Returns the body of a success, or the node's objection to this particular request.

@@ -7,7 +7,7 @@
 import * as z from 'zod';
 import { ClientError } from '../errors.ts';
 import { callHttp, type NodeAddress, NodeUnavailable } from './ask-node.ts';
-import { ANSWER_MS } from './certified-state.ts';
+import { ANSWER_MS } from './certified-query.ts';
 import type { Fate, ReadTransaction } from './fate.ts';
 import { parseAs } from './state-statement.ts';
 

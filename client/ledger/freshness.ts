@@ -38,7 +38,8 @@ import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { encodePayload, frameSigningBytes } from '../../protocol/wire/codec.ts';
 import { ClientError } from '../errors.ts';
 import { randomBytes } from '../runtime.ts';
-import { bytesOf, certifiedAnswerSchema, hexSchema, statementSchema } from './state-statement.ts';
+import { certifiedAnswerSchema } from './answer-forms.ts';
+import { bytesOf, hexSchema, statementSchema } from './state-statement.ts';
 
 /** The options of a read. docs/reference/reads.md says what each kind of read guarantees. */
 export interface ReadOptions {

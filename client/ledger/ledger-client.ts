@@ -6,11 +6,11 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
-import { ClientError } from '../errors.ts';
-import { refuseUnknown } from '../options.ts';
+import { ClientError, refuseUnknown } from '../errors.ts';
 import { checkAddress, type NodeAddress, NodeUnavailable } from './ask-node.ts';
 import { awaitFate, type FateSource } from './await-fate.ts';
-import { ANSWER_MS, askCertified, chainOf, type KnownHistory } from './certified-state.ts';
+import { ANSWER_MS, askCertified } from './certified-query.ts';
+import { chainOf, type KnownHistory } from './certified-state.ts';
 import { type Fate, fateQuestion, type ReadTransaction, readTransaction } from './fate.ts';
 import { challengeFor, type ReadOptions } from './freshness.ts';
 import type { StoredAt, Typed } from './ledger-types.ts';

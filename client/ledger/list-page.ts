@@ -18,6 +18,7 @@
 // leaves of the first three. a/1 lies before the range and c/1 beyond it, so b/1 and b/2 are the whole list.
 
 import { type Bytes, concat } from '../../crypto/bytes.ts';
+import { parseExact } from '../../crypto/exact-json.ts';
 import { decodeUtf8 } from '../../crypto/exact-text.ts';
 import { compareKeys, leafOf, SENTINEL, textHash, verifyLeaves } from './merkle-map.ts';
 
@@ -69,8 +70,8 @@ export function flawIn(range: object, limitMax: number = LIST_LIMITS.entries): {
 /** Returns the range in the data of the query `synod/list`, or null. */
 export function rangeIn(data: Bytes): ListRange | null {
   try {
-    const range = JSON.parse(decodeUtf8(data) ?? '');
-    return typeof range === 'object' && flawIn(range) === null ? range : null;
+    const range = parseExact(decodeUtf8(data) ?? '');
+    return range instanceof Object && !Array.isArray(range) && flawIn(range) === null ? range : null;
   } catch {
     return null;
   }

@@ -1,14 +1,17 @@
 // Verifies the proof of a transaction's fate. fate.ts explains which certified answer gives which fate.
 // The two files are apart because a ledger's process loads fate.ts, for `TestChain`, and needs no verifier in memory.
 
-import { type Bytes, fromHex } from '../../crypto/bytes.ts';
+import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { sortedJson } from '../../crypto/exact-json.ts';
 import { ClientError } from '../errors.ts';
 import { chainIdOf } from '../genesis.ts';
-import { type CertifiedState, type KnownHistory, verifyState } from './certified-state.ts';
-import { type Fate, fateOf, type ProvenFate, type ReadTransaction, readTransaction } from './fate.ts';
+import { answerForms } from './answer-forms.ts';
+import { type CertifiedState, type KnownHistory, verifySaved } from './certified-state.ts';
+import { type Fate, fateOf, fateQuestion, type ProvenFate, type ReadTransaction, readTransaction } from './fate.ts';
 import { NONCES } from './outcome-log.ts';
 import { outcomesIn } from './proven-outcome.ts';
 import { valueIn } from './proven-value.ts';
+import { bytesOf } from './state-statement.ts';
 import type { TransactionReader } from './user-transaction.ts';
 
 /**
@@ -19,7 +22,7 @@ export function fateIn(sent: ReadTransaction, state: CertifiedState, file: objec
   // An outcome is a JSON object, and a nonce is a number.
   const isOutcome = state.unverified.value?.[0] === 0x7b;
   const found = isOutcome ? outcomesIn(state).proven[0]! : (valueIn<number>(state, NONCES + sent.signer).value ?? 0);
-  return fateOf(sent, { ...state, found }, (fate) => JSON.stringify({ fate, ...file }));
+  return fateOf(sent, { ...state, found }, (fate) => JSON.stringify({ fate, ...file, kind: 'fate' }));
 }
 
 /**
@@ -46,11 +49,11 @@ export function verifyFateProof(
   transaction?: Bytes,
   known: KnownHistory & { readonly read?: TransactionReader } = {},
 ): ProvenFate {
-  const state = verifyState(text, genesis, known);
-  const { fate: shown, ...file } = JSON.parse(text);
-  const bytes = transaction ?? fromHex(String(shown?.bytes)) ?? new Uint8Array();
-  const fate = fateIn(readTransaction(bytes, chainIdOf(genesis), known.read), state, file);
-  // A person reads the field `fate`, so a file that shows something else there must not pass.
-  if ('proof' in fate && JSON.stringify(JSON.parse(fate.proof).fate) === JSON.stringify(shown)) return fate;
+  const { file, state } = verifySaved(answerForms.fate, text, genesis, known);
+  const { fate: shown, ...answer } = file;
+  const sent = readTransaction(transaction ?? bytesOf(shown.bytes), chainIdOf(genesis), known.read);
+  const fate = fateIn(sent, state, answer);
+  const isAsked = file.data === toHex(fateQuestion(sent));
+  if (isAsked && 'proof' in fate && sortedJson(JSON.parse(fate.proof).fate) === sortedJson(shown)) return fate;
   throw new ClientError('outcome-unproven', { transaction: fate.transaction });
 }

@@ -3,9 +3,12 @@
 // The verifier names the range itself, and never takes it from the file. So a page of another range does not pass.
 
 import type { Bytes } from '../../crypto/bytes.ts';
+import { sortedJson } from '../../crypto/exact-json.ts';
 import { ClientError } from '../errors.ts';
-import { type CertifiedState, type KnownHistory, verifyState } from './certified-state.ts';
-import { flawIn, type ListPage, type ListRange, verifyListPage } from './list-page.ts';
+import { answerForms } from './answer-forms.ts';
+import { type CertifiedState, type KnownHistory, verifySaved } from './certified-state.ts';
+import { flawIn, type ListPage, type ListRange, rangeIn, verifyListPage } from './list-page.ts';
+import { bytesOf } from './state-statement.ts';
 
 export interface ProvenList<Value = unknown> extends ListPage<Value>, Omit<CertifiedState, 'unverified'> {}
 
@@ -51,10 +54,11 @@ export function verifyListProof<Value = unknown>(
   known: KnownHistory = {},
 ): ProvenList<Value> {
   checkRange(range);
-  const list = listIn<Value>(verifyState(text, genesis, known), range);
-  // A file may repeat the page for people to read.
-  const { entries = list.entries, next = list.next } = JSON.parse(text);
-  if (JSON.stringify([entries, next]) === JSON.stringify([list.entries, list.next])) return list;
+  const { file, state } = verifySaved(answerForms.list, text, genesis, known);
+  const named = rangeIn(bytesOf(file.data));
+  const page = named && listIn(state, named);
+  const { entries = page?.entries, next = page?.next } = file;
+  if (page && sortedJson([entries, next]) === sortedJson([page.entries, page.next])) return listIn(state, range);
   throw new ClientError('list-unproven', { because: 'the file shows other entries than it proves' });
 }
 

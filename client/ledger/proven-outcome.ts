@@ -1,18 +1,14 @@
-// Fetches and verifies the proof of a transaction's outcome: whether a ledger has applied or refused it.
+// Verifies the proof of a transaction's outcome: whether a ledger has applied or refused it.
 // A quorum certifies the application hash (certified-state.ts), which covers the log of outcomes (outcome-log.ts).
 // If no node proves an outcome, the transaction may still get one later. fate.ts proves that it never will.
 
-import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
+import { ascii, type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
+import { sortedJson } from '../../crypto/exact-json.ts';
 import { native } from '../../crypto/native.ts';
 import type { Trust } from '../../protocol/base/modes.ts';
 import { ClientError } from '../errors.ts';
-import {
-  type CertifiedQuery,
-  type CertifiedState,
-  certifiedQuery,
-  type KnownHistory,
-  verifyState,
-} from './certified-state.ts';
+import { answerForms } from './answer-forms.ts';
+import { type CertifiedState, type KnownHistory, verifySaved } from './certified-state.ts';
 import { type LedgerOutcome, OWN_PATHS, provenOutcome, verifyOutcomes } from './outcome-log.ts';
 
 export interface ProvenOutcome extends LedgerOutcome {
@@ -24,11 +20,6 @@ export interface ProvenOutcome extends LedgerOutcome {
   /** The epoch whose members have signed. */
   readonly epoch: number;
   readonly trust: Trust;
-}
-
-export interface OutcomeRequest extends Omit<CertifiedQuery, 'path' | 'data' | 'check' | 'consistency'> {
-  /** The bytes, or their SHA-256 in hex. */
-  readonly transaction: Bytes | string;
 }
 
 /** Returns the SHA-256 of a transaction that is given as bytes, or as that hash in hex. */
@@ -65,39 +56,20 @@ export function soleOutcomeIn(state: CertifiedState, hash: Bytes) {
 }
 
 /**
- * Fetches the proof of a transaction's outcome, as JSON text for {@link verifyOutcomeProof}. Skips nodes whose answers
- * are not proved.
- *
- * @throws {@link ClientError} `no-outcome` if the nodes know no outcome. The transaction may still get one later.
- * @throws {@link ClientError} `option-invalid` if `transaction` is a string but no SHA-256 in hex.
- * @throws {@link ClientError} with another code of {@link certifiedQuery}.
- */
-export async function fetchOutcomeProof({ transaction, ...request }: OutcomeRequest): Promise<string> {
-  const data = hashOfTransaction(transaction);
-  let outcomes: readonly LedgerOutcome[] = [];
-  const check = (state: CertifiedState) => {
-    ({ outcomes } = soleOutcomeIn(state, data));
-  };
-  const text = await certifiedQuery({ ...request, consistency: 'stale', path: OWN_PATHS.outcome, data, check }).catch(
-    (error) => {
-      throw error.code === 'query-refused' ? new ClientError('no-outcome', error.details) : error;
-    },
-  );
-  return JSON.stringify({ outcomes, ...JSON.parse(text) });
-}
-
-/**
  * Verifies a proof offline, and returns all outcomes that it covers.
  *
  * @throws {@link ClientError} `outcome-unproven` if the outcomes do not lead to the certified hash, or a code of {@link
  *   verifyState}.
  */
 export function verifyOutcomesProof(text: string, genesis: Bytes, known: KnownHistory = {}): ProvenOutcome[] {
-  const { outcomes, proven } = outcomesIn(verifyState(text, genesis, known));
-  // A person reads this field, so a file that shows something else there must not pass.
-  const { outcomes: shown = outcomes } = JSON.parse(text);
-  if (JSON.stringify(shown) !== JSON.stringify(outcomes)) throw new ClientError('outcome-unproven');
-  return proven;
+  const { file, state } = verifySaved(answerForms.outcomes, text, genesis, known);
+  const { first, outcomes, proven } = outcomesIn(state);
+  const isAsked =
+    file.path === OWN_PATHS.outcomes
+      ? file.data === toHex(ascii(`${first}`))
+      : outcomes.length === 1 && file.data === outcomes[0]?.transaction;
+  if (isAsked && sortedJson(file.outcomes ?? outcomes) === sortedJson(outcomes)) return proven;
+  throw new ClientError('outcome-unproven', { because: 'the file shows other outcomes than it proves' });
 }
 
 /**

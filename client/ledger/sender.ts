@@ -28,8 +28,7 @@
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { stringifyPortable } from '../../crypto/exact-json.ts';
 import { LIFETIME_MS } from '../../keys/user-key.ts';
-import { ClientError } from '../errors.ts';
-import { refuseUnknown } from '../options.ts';
+import { ClientError, refuseUnknown } from '../errors.ts';
 import { randomBytes } from '../runtime.ts';
 import type { Fate, ReadTransaction } from './fate.ts';
 import type { BodyOf, Typed } from './ledger-types.ts';

@@ -1,5 +1,5 @@
 // A statement is a member's signature on the application hash after one block (docs/reference/wire.md, "Certified
-// state"). This file has the JSON forms of statements and answers, and the check of the signatures, for nodes and
+// state"). This file has the JSON form of statements, and the check of the signatures, for nodes and
 // clients. A signature covers the chain id, the epoch, the block's height, time and hash, and the application hash. So
 // it cannot be reused for another chain, epoch or history. `confirming` counts each member once.
 //
@@ -37,17 +37,6 @@ export const statementSchema = stateSchema.extend({
 /** The answers of `GET /v1/query/{path}` and `GET /v1/statements/{height}`. */
 export const answerSchema = stateSchema.extend({ value: hexSchema.nullable(), proof: hexSchema.nullable() });
 export const servedSchema = statementSchema.extend({ epochs: z.array(hexSchema) });
-/**
- * The answer of `GET /v1/proofs/{path}`, and a file for `synod verify`.
- * Nothing proves the question in `path` and `data`.
- */
-export const certifiedAnswerSchema = answerSchema.extend({
-  path: z.string(),
-  data: hexSchema,
-  statements: z.array(statementSchema).max(128),
-  epochs: z.array(hexSchema),
-});
-export type CertifiedAnswer = z.output<typeof certifiedAnswerSchema>;
 export type StateAtHeight = z.output<typeof stateSchema>;
 export type StateStatement = z.output<typeof statementSchema>;
 

@@ -4,7 +4,7 @@
 // crypto/rule.ts, which gives the same answer on every platform.
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
-import { parsePortable } from '../../crypto/exact-json.ts';
+import { parsePortable, sortedJson } from '../../crypto/exact-json.ts';
 import { decodeUtf8 } from '../../crypto/exact-text.ts';
 import { native } from '../../crypto/native.ts';
 import { BODY_AT, ENVELOPE_AT, SALT_AT, userSigningBytes } from '../../keys/user-key.ts';
@@ -62,16 +62,11 @@ export function readSigned(transaction: Bytes, chainId: Bytes): Signed | Refusal
   }
 }
 
-const sorted = (_: string, value: unknown) =>
-  typeof value === 'object' && value !== null && !Array.isArray(value)
-    ? Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)))
-    : value;
-
 /**
  * [FATE-8] Returns a hash of what was signed beside the signer and the nonce, in hex. It is the same for every encoding
  * of a transaction. Undefined without a salt, because two equal payments would then pass for one.
  */
 export function contentOf({ expires, salt, body }: Signed): string | undefined {
   if (typeof salt !== 'string') return undefined;
-  return toHex(native.sha256(new TextEncoder().encode(JSON.stringify([expires, salt, body], sorted))));
+  return toHex(native.sha256(new TextEncoder().encode(sortedJson([expires, salt, body]))));
 }

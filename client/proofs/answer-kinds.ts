@@ -2,60 +2,53 @@
 // a key, or an account of the EVM.
 //
 // Such a proof has a state hash that a quorum has signed, and a Merkle path from that hash to the answer. The files in
-// client/ledger/ verify both; this file chooses the verifier and words the result. The file's own description of its
-// question is untrusted, and only selects the verifier. The result is made from the values that the verifier returns.
+// client/ledger/ verify both, and compare the file's other fields with the result. This file words that result.
 //
-// To add a kind, write a function like `valueFacts`, and give it a line in `answerFacts`. Every tool then accepts it.
+// To add a kind, give it a form in answer-forms.ts, and a function in `answerFacts`. Every tool then accepts it.
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { sortedJson } from '../../crypto/exact-json.ts';
 import { decodeUtf8, visibleJson } from '../../crypto/exact-text.ts';
 import { BODY_AT } from '../../keys/user-key.ts';
-import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { ClientError } from '../errors.ts';
+import { type CertifiedAnswer, NO_CLAIM } from '../ledger/answer-forms.ts';
 import { type KnownHistory, verifyState } from '../ledger/certified-state.ts';
-import { freshAnswerSchema } from '../ledger/freshness.ts';
 import { rangeIn } from '../ledger/list-page.ts';
-import { OWN_PATHS } from '../ledger/outcome-log.ts';
 import { verifyFateProof } from '../ledger/proven-fate.ts';
 import { verifyListProof } from '../ledger/proven-list.ts';
 import { type ProvenOutcome, verifyOutcomesProof } from '../ledger/proven-outcome.ts';
 import { verifyValueProof } from '../ledger/proven-value.ts';
-import { bytesOf, type CertifiedAnswer } from '../ledger/state-statement.ts';
+import { bytesOf } from '../ledger/state-statement.ts';
 import { envelopeIn } from '../ledger/user-transaction.ts';
+import { notProved } from './not-proved.ts';
 import { describeOutcome } from './words.ts';
 
 interface Answer {
+  readonly file: CertifiedAnswer;
   readonly text: string;
+  /** The SHA-256 of the expected transaction, in hex. */
+  readonly expected: string | undefined;
   readonly document: Bytes;
   readonly known: KnownHistory;
 }
 
-/**
- * Verifies the answer, and returns what it proves: `lines` for people, and `fields` for programs.
- * @throws ClientError
- */
-export async function answerFacts({ path, data }: CertifiedAnswer, genesis: Genesis, answer: Answer) {
-  // [PRF-1] People read a file's other fields. So each must be one that the chosen verifier compares with the proof.
-  const shown = Object.keys(JSON.parse(answer.text)).filter((name) => !Object.hasOwn(freshAnswerSchema.shape, name));
-  if (shown.join() === 'fate') return fateFacts(answer);
-  if (shown.join() === 'outcomes') return outcomeFacts(answer);
-  if (shown.some((name) => name !== 'entries' && name !== 'next'))
-    throw new ClientError('state-uncertified', { because: 'the file has a field that its proof does not cover' });
-  if (path === OWN_PATHS.list || shown.length > 0) return listFacts(data, answer);
-  if (genesis.initial.app?.name === 'evm') return accountFacts(answer);
-  if (path === OWN_PATHS.outcome || path === OWN_PATHS.outcomes) return outcomeFacts(answer);
-  if (path === 'state') return valueFacts(decodeUtf8(bytesOf(data)) ?? '', answer);
-  return stateFacts(answer);
-}
+/** For each kind: verifies an answer, and returns `lines` for people and `fields` for programs. @throws ClientError */
+export const answerFacts = {
+  value: valueFacts,
+  list: listFacts,
+  outcomes: outcomeFacts,
+  fate: fateFacts,
+  account: accountFacts,
+  state: stateFacts,
+};
 
-/** The answer of any other application proves only the application hash. */
-function stateFacts({ text, document, known }: Answer) {
+/** The answer of any other application proves only the application hash, so the file must claim no more. */
+function stateFacts({ file, text, document, known }: Answer) {
   const { height, hash, epoch, trust } = verifyState(text, document, known);
+  if (sortedJson({ ...file, ...NO_CLAIM }) !== sortedJson(file))
+    throw notProved('claim-unchecked', "only the application's own verifier can check this value");
   return {
-    lines: [
-      `only the application hash ${toHex(hash)} after block ${height},`,
-      "NOT the value in this file, which only the application's own verifier can check against that hash,",
-    ],
+    lines: [`the application hash ${toHex(hash)} after block ${height},`],
     fields: { kind: 'state' as const, epoch, trust, height, hash: toHex(hash) },
   };
 }
@@ -65,12 +58,12 @@ function subjectOf({ transaction, timer }: ProvenOutcome): string {
   return timer ? `the timer ${visibleJson(timer)}` : 'the hook';
 }
 
-function outcomeFacts({ text, document, known }: Answer) {
-  const outcomes = verifyOutcomesProof(text, document, known);
-  if (outcomes[0] === undefined) throw new ClientError('outcome-unproven', { because: 'it holds no outcome' });
-
+function outcomeFacts({ text, document, known, expected }: Answer) {
+  const all = verifyOutcomesProof(text, document, known);
+  if (all[0] === undefined) throw new ClientError('outcome-unproven', { because: 'it holds no outcome' });
+  const outcomes = all.filter(({ transaction }) => expected === undefined || transaction === expected);
   const lines = outcomes.map((each) => `${subjectOf(each)} in block ${each.height}: ${describeOutcome(each)},`);
-  return { lines, fields: { kind: 'outcomes' as const, epoch: outcomes[0].epoch, trust: outcomes[0].trust, outcomes } };
+  return { lines, fields: { kind: 'outcomes' as const, epoch: all[0].epoch, trust: all[0].trust, outcomes } };
 }
 
 const NEVER_WORDS = {
@@ -97,7 +90,8 @@ function fateFacts({ text, document, known }: Answer) {
   };
 }
 
-function valueFacts(key: string, { text, document, known }: Answer) {
+function valueFacts({ file, text, document, known }: Answer) {
+  const key = decodeUtf8(bytesOf(file.data)) ?? '';
   const { value, height, time, epoch, trust } = verifyValueProof(text, document, key, known);
   const holds = value === undefined ? 'is absent' : `holds ${visibleJson(value)}`;
   return {
@@ -107,8 +101,8 @@ function valueFacts(key: string, { text, document, known }: Answer) {
 }
 
 /** [MAP-9] Verifies a page for the range that the file names, and says which range that is. */
-function listFacts(data: string, { text, document, known }: Answer) {
-  const range = rangeIn(bytesOf(data));
+function listFacts({ file, text, document, known }: Answer) {
+  const range = rangeIn(bytesOf(file.data));
   if (range === null) throw new ClientError('list-unproven', { because: 'the file names no range' });
   const { entries, next, height, time, epoch, trust } = verifyListProof(text, document, range, known);
   const end =
@@ -125,7 +119,7 @@ function listFacts(data: string, { text, document, known }: Answer) {
 
 /** [DRV-8] Verifies the proof of an EVM account and its storage slots, and describes them. */
 async function accountFacts({ text, document, known }: Answer) {
-  const { verifyAccountProof } = await import('../ledger/evm.ts');
+  const { verifyAccountProof } = await import('../ledger/proven-account.ts');
   const proven = await verifyAccountProof(text, document, null, known);
   const { address, balance, nonce, blockNumber, timestamp, height, epoch, trust } = proven;
   const word = (value: bigint) => `0x${value.toString(16)}`;

@@ -1,4 +1,5 @@
 // The entry point `synod/verify`: `verifyProof` for a file of any kind, and the verifiers that it is built from.
+// It loads nothing of networking or of the engine; test/project/tree.test.ts holds that.
 
 /**
  * Verifies proofs offline, without trusting any replica.
@@ -29,5 +30,6 @@ export { native as crypto } from '../../crypto/native.ts';
 export type { Crypto } from '../../crypto/provider.ts';
 export { type Genesis, parseGenesis } from '../../protocol/chain/genesis.ts';
 export * from '../../protocol/verify/verify.ts';
+export { ClientError } from '../errors.ts';
 export { decodeEpochsFile } from './epochs-file.ts';
 export { type ProvenFacts, verifyProof } from './verify-proof.ts';

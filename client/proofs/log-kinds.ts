@@ -10,6 +10,7 @@ import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { checkpointQuorum, type OfProtocol, quorumsOf, type Trust } from '../../protocol/base/modes.ts';
 import { asEpoch, type Epoch, type Hash, type Member } from '../../protocol/base/types.ts';
+import type { Bundle } from '../../protocol/chain/bundle.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { certificateLasts } from '../../protocol/verify/in-force.ts';
 import {
@@ -31,7 +32,14 @@ import { type blockSchema, verifyServedBlock } from './served-block.ts';
 export interface Verifier {
   readonly genesis: Genesis;
   readonly epochs: EpochChain;
+  /** The SHA-256 of the transaction that the file must be about, in hex. */
+  readonly expected: string | undefined;
 }
+
+/** True if no transaction is expected, or if one of these bundles holds it. */
+const holds = (bundles: readonly Bundle[], expected: string | undefined): boolean =>
+  expected === undefined ||
+  bundles.some(({ transactions }) => transactions.some((bytes) => toHex(native.sha256(bytes)) === expected));
 
 /** Returns the facts of a proof that rests on the members of this epoch, and adds the limits of that trust. */
 export function restingOn<Fields extends { readonly epoch: number }>(
@@ -55,6 +63,7 @@ export function restingOn<Fields extends { readonly epoch: number }>(
 export function blockFacts(form: z.output<typeof blockSchema>, verifier: Verifier) {
   const block = verifyServedBlock(form, { ...verifier, isSaved: true });
   if ('refused' in block) throw notProved(block.refused, block.field);
+  if (!holds(block.bundles, verifier.expected)) throw notProved('transaction-other');
   const { epoch, height, time, transactionCount: transactions } = block.header;
   const hash = toHex(block.hash);
   const line = `block ${height} ${hash} with these ${transactions} transactions was decided`;
@@ -70,6 +79,8 @@ export function checkpointFacts(note: string, verifier: Verifier) {
   const { start, end } = signers.span;
   const checkpoint = importCheckpointNote(note, { ...signers, span: { start, end: null }, quorum: needed(signers) });
   if ('refused' in checkpoint) throw notProved(checkpoint.refused);
+  if (note.split('\n\u2014 ').length - 1 > checkpoint.signatures.length)
+    throw notProved('proof-malformed', "a signature line is no member's");
   const { epoch, height } = checkpoint;
   if (height > (end?.height ?? height) || !certificateLasts(epochs, checkpoint, needed))
     throw notProved('checkpoint-epoch');
@@ -127,7 +138,7 @@ export function receiptFacts(text: string, { genesis, epochs }: Verifier) {
 }
 
 /** [EPO-11] The members of later epochs come out of the blocks themselves, or of the file of epochs. */
-export async function chainFacts(chunks: Chunks, { genesis, epochs }: Verifier) {
+export async function chainFacts(chunks: Chunks, { genesis, epochs, expected }: Verifier) {
   let first = 0;
   let height = 0;
   let hash = '';
@@ -136,8 +147,10 @@ export async function chainFacts(chunks: Chunks, { genesis, epochs }: Verifier) 
   const everySigner = new Set<string>();
   let last = asEpoch(0);
   let isIncluded = false;
+  let hasExpected = false;
   for await (const block of readChain(chunks, genesis, epochs)) {
     if ('refused' in block) throw notProved(block.refused, block.problem);
+    hasExpected ||= holds(block.bundles ?? [], expected);
     first ||= block.header.height;
     height = block.header.height;
     hash = toHex(block.hash);
@@ -149,6 +162,7 @@ export async function chainFacts(chunks: Chunks, { genesis, epochs }: Verifier) 
     const members = epochs.at(last)?.members ?? genesis.initial.members;
     for (const name of namesOf(members, block.certificate.signatures)) everySigner.add(name);
   }
+  if (!hasExpected) throw notProved('transaction-other');
   const signers = [...everySigner].sort();
   const trust: Trust = epochs.trustUpTo(isIncluded ? last : epochs.last.epoch); // PRF-5
   const recoveries = epochs.recoveriesUpTo(last);

@@ -10,6 +10,10 @@ const outdated =
   "The network has changed since, and its signatures no longer count. Renew it: `synod verify FILE --renew --network DIR`, or the SDK's `renewProof`.";
 
 const remedies: Readonly<Record<string, string>> = {
+  'claim-unchecked':
+    'Believe only the proof in this answer. `synod verify FILE --extract` removes the claims that nothing proves.',
+  'proof-malformed': 'Do not trust it. A proof names its kind, and has only the fields of that kind.',
+  'transaction-other': 'The file proves something else. Ask for the proof of the transaction that you expect.',
   'certificate-epoch': unknownEpoch,
   'evidence-epoch': unknownEpoch,
   'state-uncertified': 'Do not trust it. If it lacks its epoch proofs, give --epochs.',

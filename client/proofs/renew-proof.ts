@@ -13,19 +13,21 @@ import { decodeUtf8 } from '../../crypto/exact-text.ts';
 import { parseReceipt } from '../../protocol/verify/verify.ts';
 import type { Client } from '../client.ts';
 import { ClientError } from '../errors.ts';
-import { addProofs } from '../ledger/ask-node.ts';
+import { addInOrder } from '../genesis.ts';
+import { type CertifiedAnswer, NO_CLAIM, savedAnswerSchema } from '../ledger/answer-forms.ts';
+import { type CertifiedQuery, certifiedQuery } from '../ledger/certified-query.ts';
 import {
-  type CertifiedQuery,
   type CertifiedState,
-  certifiedQuery,
   chainOf,
+  type KnownHistory,
+  refuseEpochs,
   verifyState,
 } from '../ledger/certified-state.ts';
 import { readTransaction } from '../ledger/fate.ts';
 import { fateIn } from '../ledger/proven-fate.ts';
 import { outcomesIn } from '../ledger/proven-outcome.ts';
-import { bytesOf, type CertifiedAnswer, certifiedAnswerSchema, parseAs } from '../ledger/state-statement.ts';
-import { type ProvenFacts, submissionSchema, verifyProof } from './verify-proof.ts';
+import { bytesOf, parseAs } from '../ledger/state-statement.ts';
+import { submissionSchema, verifyProof } from './verify-proof.ts';
 
 export interface RenewRequest extends Omit<CertifiedQuery, 'path' | 'data' | 'check' | 'urls'> {
   /** The nodes to ask for an outcome or another answer of the application. One is enough. */
@@ -36,7 +38,7 @@ export interface RenewRequest extends Omit<CertifiedQuery, 'path' | 'data' | 'ch
 
 /**
  * Returns a proof of the same fact whose signatures count in the present epoch, as JSON text. Use it after the error
- * `proof-outdated`. It takes receipts, answers of `POST /v1/transactions`, and certified answers of every kind.
+ * `proof-outdated`. It takes receipts, submissions, and certified answers of every kind.
  *
  * @throws {@link ClientError} `proof-changed` if the network now proves another outcome, value or list.
  * @throws {@link ClientError} `option-invalid` for a file of another kind, or if `urls` or `client` is missing.
@@ -55,13 +57,13 @@ export interface RenewRequest extends Omit<CertifiedQuery, 'path' | 'data' | 'ch
  * ```
  */
 export async function renewProof(text: string, request: RenewRequest): Promise<string> {
-  const answer = parseAs(certifiedAnswerSchema, text);
+  const answer = parseAs(savedAnswerSchema, text);
   if (answer !== null) return renewAnswer(text, answer, request);
   const submission = parseAs(submissionSchema, text);
   if (submission !== null) {
     const renew = async (part: unknown) => JSON.parse(await renewProof(JSON.stringify(part), request));
     const receipts = await Promise.all(submission.receipts.map(renew));
-    return JSON.stringify({ ...JSON.parse(text), receipts, proofs: await Promise.all(submission.proofs.map(renew)) });
+    return JSON.stringify({ ...submission, receipts, outcomes: await Promise.all(submission.outcomes.map(renew)) });
   }
   const receipt = parseReceipt(text);
   if ('refused' in receipt)
@@ -78,7 +80,7 @@ async function renewAnswer(text: string, old: CertifiedAnswer, { client: _, urls
   const { genesis, recoveries = [] } = request;
   const { path, data, height, statements } = old;
   const chain = chainOf(genesis, request);
-  addProofs(chain, old.epochs.map(bytesOf));
+  refuseEpochs(addInOrder(chain, old.epochs.map(bytesOf)));
   // A recovery may have dropped the old height.
   const reached = chain.lastRecovered > (statements[0]?.epoch ?? 0) ? 0 : height;
   const from = { height: Math.max(reached, request.height ?? 0), epochs: chain.proofs };
@@ -86,12 +88,9 @@ async function renewAnswer(text: string, old: CertifiedAnswer, { client: _, urls
   const file: CertifiedAnswer = JSON.parse(asked);
   const renewed = showing(JSON.parse(text), file, verifyState(asked, genesis, { recoveries }), chain.last.chainId);
   const epochsThen = file.epochs.slice(0, statements[0]?.epoch).map(bytesOf);
-  const before = await verifyProof(JSON.stringify({ ...JSON.parse(text), epochs: [] }), genesis, {
-    epochs: epochsThen,
-    recoveries,
-  });
-  const claims = claimsOf(await verifyProof(renewed, genesis, { recoveries }), file);
-  if (claimsOf(before, old).every((claim) => claims.includes(claim))) return renewed;
+  const before = await claimsOf({ ...old, epochs: [] }, genesis, { epochs: epochsThen, recoveries });
+  const claims = await claimsOf(JSON.parse(renewed), genesis, { recoveries });
+  if (before.every((claim) => claims.includes(claim))) return renewed;
   throw new ClientError('proof-changed', { height: file.height });
 }
 
@@ -108,7 +107,9 @@ function showing(old: Record<string, unknown>, file: CertifiedAnswer, state: Cer
 const CIRCUMSTANCES = 'text epoch trust recoveries height time hash blockNumber blockHash timestamp reason'.split(' ');
 
 /** Returns the facts of a proof in a form that stays equal when the proof is renewed. */
-function claimsOf(facts: ProvenFacts, { value }: CertifiedAnswer): string[] {
+async function claimsOf(file: CertifiedAnswer, genesis: Bytes, known: KnownHistory): Promise<string[]> {
+  const { kind, value } = file;
+  const facts = await verifyProof(JSON.stringify({ ...file, ...(kind === 'state' && NO_CLAIM) }), genesis, known);
   if (facts.kind === 'state') return [String(value)];
   // Each line is an outcome. A later page may have more of them.
   if (facts.kind === 'outcomes') return (decodeUtf8(bytesOf(value ?? '')) ?? String(value)).split('\n');

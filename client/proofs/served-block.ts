@@ -1,12 +1,14 @@
 // Verifies a block in the JSON form of `GET /v1/blocks/{height}`, for the explorer and for a saved answer.
 // The certificate proves the header's bytes, and the header's hashes prove the bundles. The answer also repeats the
-// header as an object for people to read. That object is ignored, and the result comes from the proved bytes alone.
+// header as an object for people to read. [PRF-1] That object and the bundles' digests must match the proved bytes.
 
 import * as z from 'zod';
 import { fromBase64 } from '../../crypto/base64.ts';
-import { equalBytes, fromHex } from '../../crypto/bytes.ts';
+import { equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
+import { sortedJson } from '../../crypto/exact-json.ts';
 import { native as crypto } from '../../crypto/native.ts';
-import { asEpoch, asHeight } from '../../protocol/base/types.ts';
+import { asEpoch, asHeight, type Hash } from '../../protocol/base/types.ts';
+import type { BlockHeader } from '../../protocol/chain/block.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
 import { bodyMarks } from '../../protocol/chain/transaction-tree.ts';
@@ -19,21 +21,49 @@ import { bytesOf, hexSchema } from '../ledger/state-statement.ts';
 const { links, certificate, inclusion } = receiptSchema.shape;
 export const headedSchema = z.object({ headerBytes: hexSchema, links: links.default([]), certificate, inclusion });
 const count = z.int().min(0);
-const bundleSchema = z.object({
+const bundleSchema = z.strictObject({
+  digest: hexSchema.length(64).describe('SHA-256 of the signed payload.'),
   client: hexSchema.length(64),
   session: count,
   sequence: count.min(1),
   validUntil: count,
-  expiresAt: count.optional(),
-  signature: hexSchema.length(128),
+  expiresAt: count.optional().describe('Present if the bundle also expires by time, in ms since 1970.'),
+  signature: hexSchema.length(128).describe("The client's signature."),
   transactions: z.array(z.string().min(2)).min(1),
 });
-export const blockSchema = headedSchema.extend({
-  encoding: z.enum(['hex', 'base64']).default('hex'),
+export const blockSchema = headedSchema.strict().extend({
+  kind: z.literal('block'),
+  header: z.unknown(),
+  links,
+  encoding: z.enum(['hex', 'base64']),
   bundles: z.array(bundleSchema),
 });
 
+const fromLowerHex = (text: string) => (/[A-F]/.test(text) ? undefined : fromHex(text));
+
 type ServedContext = { readonly genesis: Genesis; readonly epochs: EpochChain; readonly isSaved?: boolean };
+
+/** Returns a header's fields for people to read. */
+export function headerForm(header: BlockHeader, hash: Hash) {
+  return {
+    height: header.height,
+    hash: toHex(hash),
+    parent: toHex(header.parent),
+    chainId: toHex(header.chainId),
+    epoch: header.epoch,
+    time: header.time,
+    proposer: header.proposer,
+    transactionRoot: toHex(header.transactionRoot),
+    logRoot: toHex(header.logRoot),
+    transactionTotal: header.transactionTotal,
+    memberSetHash: toHex(header.memberSetHash),
+    bodyHash: toHex(header.bodyHash),
+    bundleCount: header.bundleCount,
+    transactionCount: header.transactionCount,
+    payloadBytes: header.payloadBytes,
+    handoverHash: toHex(header.handoverHash),
+  };
+}
 
 /** Returns the header if it is decided, or a refusal of `verifyDecided`. */
 export function verifyServedHeader(form: z.output<typeof headedSchema>, context: ServedContext) {
@@ -52,16 +82,19 @@ export function verifyServedHeader(form: z.output<typeof headedSchema>, context:
 export function verifyServedBlock(form: z.output<typeof blockSchema>, context: ServedContext) {
   const decided = verifyServedHeader(form, context);
   if ('refused' in decided) return decided;
+  if (sortedJson(form.header) !== sortedJson(headerForm(decided.header, decided.hash)))
+    return { refused: 'proof-malformed', field: 'header' } as const;
   const mismatch = { refused: 'block-body-mismatch', field: 'bundles' } as const;
   const limits = { sha256: crypto.sha256, parameters: storedParameters };
   const bundles: SignedBundle[] = [];
-  for (const { client, validUntil, signature, transactions: texts, ...numbers } of form.bundles) {
-    const transactions = texts.map(form.encoding === 'hex' ? fromHex : fromBase64);
+  for (const { digest, client, validUntil, signature, transactions: texts, ...numbers } of form.bundles) {
+    const transactions = texts.map(form.encoding === 'hex' ? fromLowerHex : fromBase64);
     if (!transactions.every((bytes) => bytes !== undefined)) return mismatch;
     const parts = { client: bytesOf(client), validUntil: asHeight(validUntil), transactions };
     const payload = encodeBundlePayload({ ...numbers, ...parts });
     const bundle = decodeBundle({ payload, signature: bytesOf(signature) }, limits);
     if ('refused' in bundle) return bundle;
+    if (toHex(bundle.digest) !== digest) return mismatch;
     bundles.push(bundle);
   }
   const { bodyHash, transactionRoot } = bodyMarks(crypto.sha256, bundles);

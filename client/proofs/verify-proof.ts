@@ -2,28 +2,34 @@
 // with only the genesis document and no running node. `synod verify`, the SDK and the console all call `verifyProof`,
 // so no tool knows a kind that another lacks.
 //
-// The content of a file tells its kind:
+// A file names its kind, with a tag at its start or with the JSON field `kind`:
 //   chain       binary; a range of blocks was decided (chain-file.ts)
 //   witness     binary; a member has signed contradicting messages (evidence-file.ts)
 //   epochs      binary; who the members were (epochs-file.ts)
 //   checkpoint  a signed note; the log had a certain root
 //   block       JSON from `GET /v1/blocks/{height}` (served-block.ts)
 //   receipt     JSON; a transaction has a certain position in a decided block
-//   submission  JSON from `POST /v1/transactions`, with several receipts or outcomes
+//   submission  JSON; the field `proof` of an answer to `POST /v1/transactions`, with receipts and outcomes
 //   others      JSON; a certified answer of an application, such as an outcome or a value (answer-kinds.ts)
 //
-// A forger may choose the kind. So a result always names its kind, and holds only what that kind's verifier has proved.
+// People read a file and trust the exit code. So a file passes only if each of its fields belongs to its kind, and
+// equals what was proved. A node's answer with further claims is refused, although the proof inside it may be true.
+//
+// Example: a forger edits a refused payment to say "applied", and attaches the true proof of another payment. No kind
+// has both sets of fields. If the forger sends that true proof alone, the option `transaction` refuses it.
 
 import * as z from 'zod';
-import { type Bytes, concat } from '../../crypto/bytes.ts';
+import { type Bytes, concat, toHex } from '../../crypto/bytes.ts';
+import { parseExact } from '../../crypto/exact-json.ts';
+import { visibleJson } from '../../crypto/exact-text.ts';
 import { native } from '../../crypto/native.ts';
-import { RECEIPT_CHARS_MAX } from '../../protocol/verify/verify-receipt.ts';
-import { ClientError } from '../errors.ts';
-import { readGenesis } from '../genesis.ts';
-import { addProofs } from '../ledger/ask-node.ts';
-import { chainOf, type KnownHistory } from '../ledger/certified-state.ts';
-import { bytesOf, certifiedAnswerSchema, parseAs } from '../ledger/state-statement.ts';
-import { refuseUnknown } from '../options.ts';
+import { RECEIPT_CHARS_MAX, receiptSchema } from '../../protocol/verify/verify-receipt.ts';
+import { ClientError, refuseUnknown } from '../errors.ts';
+import { addInOrder, readGenesis } from '../genesis.ts';
+import { answerForms, savedAnswerSchema } from '../ledger/answer-forms.ts';
+import { chainOf, type KnownHistory, refuseEpochs } from '../ledger/certified-state.ts';
+import { hashOfTransaction } from '../ledger/proven-outcome.ts';
+import { bytesOf } from '../ledger/state-statement.ts';
 import { answerFacts } from './answer-kinds.ts';
 import { type Chunks, isChainFile } from './chain-file.ts';
 import { isEpochsFile } from './epochs-file.ts';
@@ -44,10 +50,23 @@ import { blockSchema } from './served-block.ts';
 /** What a proof shows. Look at `kind` first: the other fields depend on it. `text` says the same in sentences. */
 export type ProvenFacts = Awaited<ReturnType<typeof factsOf>>['fields'] & { readonly text: string };
 
+type Fields = Awaited<ReturnType<typeof factsOf>>['fields'];
+
 /** The domain tag at the start of a binary file. */
 const TAG_BYTES = 16;
-const parts = z.array(z.unknown()).default([]);
-export const submissionSchema = z.object({ status: z.literal('committed'), receipts: parts, proofs: parts });
+/** An error quotes this much of a field's name. */
+const FIELD_CHARS_MAX = 80;
+export const submissionSchema = z.strictObject({
+  kind: z.literal('submission'),
+  receipts: z.array(receiptSchema),
+  outcomes: z.array(answerForms.outcomes),
+});
+const proofSchema = z.discriminatedUnion('kind', [
+  receiptSchema,
+  blockSchema,
+  submissionSchema,
+  ...savedAnswerSchema.options,
+]);
 
 type FileVerifier = Verifier & { readonly document: Bytes; readonly recoveries: readonly Bytes[] };
 
@@ -58,9 +77,11 @@ type FileVerifier = Verifier & { readonly document: Bytes; readonly recoveries: 
  * @param file the proof as text, as bytes, or as a stream of bytes. Only a chain file is never held in memory whole.
  * @param genesis the genesis document, from a source that you trust
  * @param known later epochs, and the recoveries that you accept. Without epochs, the proof's signers may be retired.
+ * @param known.transaction the transaction that you expect, as bytes or as their SHA-256 in hex. A proof of anything
+ *   else is refused, and the result leaves out other receipts and outcomes. The transaction may still be `refused`.
  * @throws {@link ClientError} `proof-invalid`, with a stable code in `details.reason` and advice in `details.remedy`.
- * @throws {@link ClientError} `genesis-invalid`, `genesis-older`, `option-unknown`, or a code of {@link verifyState},
- *   for the other arguments.
+ * @throws {@link ClientError} `genesis-invalid`, `genesis-older`, `option-unknown`, `option-invalid`, or a code of
+ *   {@link verifyState}, for the other arguments.
  *
  * @example
  * ```ts
@@ -74,22 +95,35 @@ type FileVerifier = Verifier & { readonly document: Bytes; readonly recoveries: 
 export async function verifyProof(
   file: string | Bytes | AsyncIterable<Bytes>,
   genesis: Bytes,
-  known: KnownHistory = {},
+  known: KnownHistory & { readonly transaction?: Bytes | string | undefined } = {},
 ): Promise<ProvenFacts> {
-  refuseUnknown(known, { epochs: true, recoveries: true });
-  const { recoveries = [] } = known;
+  refuseUnknown(known, { epochs: true, recoveries: true, transaction: true });
+  const { recoveries = [], transaction } = known;
   const verifier = {
     genesis: readGenesis(native, genesis),
     epochs: chainOf(genesis, known),
     document: genesis,
     recoveries,
+    expected: transaction === undefined ? undefined : toHex(hashOfTransaction(transaction)),
   };
   const bytes = typeof file === 'string' ? new TextEncoder().encode(file) : file;
   const { text, fields } = await factsOf(Symbol.asyncIterator in bytes ? bytes : [bytes], verifier).catch((error) => {
     const isOfAnswer = error instanceof ClientError && error.code !== 'proof-invalid' && error.code !== 'evm-missing';
     throw isOfAnswer ? notProved(error.code, String(error.details.because ?? '')) : error;
   });
+  if (!isAbout(fields, verifier.expected)) throw notProved('transaction-other');
   return { ...fields, text };
+}
+
+/** True if no transaction is expected, or if these facts are about it. */
+function isAbout(facts: Fields, expected: string | undefined): boolean {
+  if (expected === undefined) return true;
+  if (facts.kind === 'receipt') return facts.transactionSha256 === expected;
+  if (facts.kind === 'fate') return facts.transaction === expected;
+  if (facts.kind === 'outcomes') return facts.outcomes.some(({ transaction }) => transaction === expected);
+  if (facts.kind === 'submission') return facts.parts.some((part) => isAbout(part, expected));
+  // The facts of blocks list no transactions, so their verifiers have looked for the expected one.
+  return facts.kind === 'block' || facts.kind === 'chain';
 }
 
 async function factsOf(file: Chunks, verifier: FileVerifier) {
@@ -97,35 +131,52 @@ async function factsOf(file: Chunks, verifier: FileVerifier) {
   if (isChainFile(start)) return chainFacts(chunks, verifier);
   if (isEvidenceFile(start))
     return evidenceFacts(await whole(chunks, EVIDENCE_FILE_BYTES_MAX, 'witness-file-malformed'), verifier);
-  const bytes = await whole(chunks, RECEIPT_CHARS_MAX, 'receipt-malformed');
+  const bytes = await whole(chunks, RECEIPT_CHARS_MAX, 'proof-malformed');
   if (isEpochsFile(start)) return epochsFacts(bytes, verifier);
   const text = new TextDecoder().decode(bytes);
   if (text.startsWith('synod/')) return checkpointFacts(text, verifier);
-  const block = parseAs(blockSchema, text);
-  if (block !== null) return blockFacts(block, verifier);
-  const submission = parseAs(submissionSchema, text);
-  if (submission === null) return partFacts(text, verifier);
+  const proof = proofIn(text);
+  if (proof.kind === 'block') return blockFacts(proof, verifier);
+  return proof.kind === 'submission' ? submissionFacts(proof, verifier) : partFacts(proof, verifier);
+}
+
+/** Returns the JSON if it has exactly the form of the kind that it names. */
+function proofIn(text: string) {
+  let json: Record<string, unknown>;
+  try {
+    json = Object(parseExact(text));
+  } catch {
+    throw notProved('proof-malformed', 'no JSON, or a repeated field, or an inexact number');
+  }
+  const { data, error } = proofSchema.safeParse(json);
+  if (error === undefined) return data;
+  if (Object(json.proof).kind || json.fresh) throw notProved('claim-unchecked', 'an answer, with more than its proof');
+  const issue = error.issues[0]!;
+  const path = [...issue.path, ...(issue.code === 'unrecognized_keys' ? issue.keys.slice(0, 1) : [])];
+  throw notProved('proof-malformed', `the field ${visibleJson(path.join('.').slice(0, FIELD_CHARS_MAX))}`);
+}
+
+/** Verifies every part. Beside receipts, an outcome must belong to one of them, since a reader would assume that. */
+async function submissionFacts({ receipts, outcomes }: z.output<typeof submissionSchema>, verifier: FileVerifier) {
   const proven: Awaited<ReturnType<typeof partFacts>>[] = [];
-  for (const part of [...submission.receipts, ...submission.proofs])
-    proven.push(await partFacts(JSON.stringify(part), verifier));
-  const [first, second] = proven;
-  if (first === undefined) throw notProved('receipt-malformed', 'the answer holds no proof');
-  if (second === undefined) return first;
-  const fields = { kind: 'submission' as const, parts: proven.map((part) => part.fields) };
-  return { text: proven.map((part) => part.text).join('\n'), fields };
+  for (const part of [...receipts, ...outcomes]) proven.push(await partFacts(part, verifier));
+  if (proven.length === 0) throw notProved('proof-malformed', 'it holds no proof');
+  const ordered = new Set(proven.map(({ fields }) => fields.kind === 'receipt' && fields.transactionSha256));
+  if (receipts.length > 0 && !outcomes.every(({ data }) => ordered.has(data)))
+    throw notProved('proof-malformed', 'an outcome belongs to none of the receipts');
+  const parts: typeof proven = proven.filter(({ fields }): boolean => isAbout(fields, verifier.expected));
+  const fields = { kind: 'submission' as const, parts: parts.map((part) => part.fields) };
+  return { text: parts.map((part) => part.text).join('\n'), fields };
 }
 
 /** Verifies a receipt or a certified answer. */
-async function partFacts(text: string, verifier: FileVerifier) {
-  const answer = parseAs(certifiedAnswerSchema, text);
-  if (answer === null) return receiptFacts(text, verifier);
-  const { genesis, epochs, document, recoveries } = verifier;
-  addProofs(epochs, answer.epochs.map(bytesOf));
-  const { lines, fields } = await answerFacts(answer, genesis, {
-    text,
-    document,
-    known: { epochs: epochs.proofs, recoveries },
-  });
+async function partFacts(file: z.output<typeof receiptSchema | typeof savedAnswerSchema>, verifier: FileVerifier) {
+  const text = JSON.stringify(file);
+  if (file.kind === 'receipt') return receiptFacts(text, verifier);
+  const { epochs, recoveries } = verifier;
+  refuseEpochs(addInOrder(epochs, file.epochs.map(bytesOf)));
+  const known = { epochs: epochs.proofs, recoveries };
+  const { lines, fields } = await answerFacts[file.kind]({ ...verifier, file, text, known });
   return restingOn(epochs.last.epoch, verifier, [...lines, 'signed by a quorum'], fields);
 }
 

@@ -29,6 +29,7 @@
 import { randomBytes } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
 import { setTimeout as pause } from 'node:timers/promises';
+import { questionFields } from '../../client/ledger/answer-forms.ts';
 import type { Question } from '../../client/ledger/ask-node.ts';
 import type { FreshAnswer } from '../../client/ledger/freshness.ts';
 import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
@@ -408,14 +409,7 @@ export class AppService implements AppGate {
       };
       const statements = await this.#certifier.certify(state, this.#parts.replica.document, own);
       if (statements !== null)
-        return {
-          path: question.path,
-          data: hex(question.data),
-          ...found,
-          statements,
-          epochs: [],
-          ...(fresh && { fresh }),
-        };
+        return { ...questionFields(question), ...found, statements, epochs: [], ...(fresh && { fresh }) };
       if (performance.now() > until || this.#closing.signal.aborted) return unconfirmed();
       await pause(tries * PROVE_PAUSE_MS);
     }

@@ -105,7 +105,7 @@ export const appList = (app: AppService | undefined, exchange: Exchange, epochs:
           .toString()
           .split('\n'),
       );
-      return json(200, { ...page, ...found });
+      return json(200, { ...page, ...found, kind: 'list' as const });
     } catch {
       return problem('app-refused', 'the application has no lists');
     }
@@ -170,7 +170,7 @@ export async function outcomesForm(
   try {
     const lines = Buffer.from(found.value ?? '', 'hex').toString();
     const outcomes: unknown[] = JSON.parse(`[${lines.replaceAll('\n', ',')}]`);
-    return { outcomes, ...found, epochs: proofs.map(hex) };
+    return { outcomes, ...found, kind: 'outcomes' as const, epochs: proofs.map(hex) };
   } catch {
     return { refused: 'the application has no outcomes' };
   }

@@ -1,15 +1,16 @@
 // Values of the protocol as JSON: headers, blocks, receipts, grants and evidence. Hashes, keys and signatures are in
 // hex, and the transactions of a block are in the encoding that was asked for. schemas.ts describes the same shapes.
 //
-// The decoded fields of a header are for people. A verifier hashes `headerBytes`, or the `header` of a receipt, and so
-// depends on no detail of JSON. Each receipt is a complete file for `synod verify`, and therefore repeats the
+// The decoded fields of a header are for people. A verifier hashes `headerBytes`, and compares those fields with
+// the bytes. Each receipt is a complete file for `synod verify`, and therefore repeats the
 // certificate and the epoch proofs.
 
 import { describeOffence } from '../../client/proofs/offences.ts';
+import { headerForm } from '../../client/proofs/served-block.ts';
 import { toBase64 } from '../../crypto/base64.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
-import { asMillis, type Epoch, type Hash } from '../../protocol/base/types.ts';
-import type { Block, BlockHeader } from '../../protocol/chain/block.ts';
+import { asMillis, type Epoch } from '../../protocol/base/types.ts';
+import type { Block } from '../../protocol/chain/block.ts';
 import { NO_END } from '../../protocol/chain/grant.ts';
 import { certificateForm, type EpochChain, type TransactionReceipt } from '../../protocol/verify/verify.ts';
 import { epochNeeded } from '../../protocol/verify/verify-receipt.ts';
@@ -25,29 +26,9 @@ export function encoded(bytes: Bytes, encoding: Encoding): string {
   return encoding === 'hex' ? toHex(bytes) : toBase64(bytes);
 }
 
-export function headerForm(header: BlockHeader, hash: Hash) {
-  return {
-    height: header.height,
-    hash: toHex(hash),
-    parent: toHex(header.parent),
-    chainId: toHex(header.chainId),
-    epoch: header.epoch,
-    time: header.time,
-    proposer: header.proposer,
-    transactionRoot: toHex(header.transactionRoot),
-    logRoot: toHex(header.logRoot),
-    transactionTotal: header.transactionTotal,
-    memberSetHash: toHex(header.memberSetHash),
-    bodyHash: toHex(header.bodyHash),
-    bundleCount: header.bundleCount,
-    transactionCount: header.transactionCount,
-    payloadBytes: header.payloadBytes,
-    handoverHash: toHex(header.handoverHash),
-  };
-}
-
 export function blockForm({ block, links, certificate }: CertifiedChain, encoding: Encoding) {
   return {
+    kind: 'block' as const,
     header: headerForm(block.header, block.hash),
     headerBytes: toHex(block.headerBytes),
     links: links.map(toHex),
@@ -90,9 +71,15 @@ export function receiptsFit(epoch: Epoch, count: number, epochs: Pick<EpochChain
 
 /**
  * Returns the position of the transactions.
- * Unless `epochs` is null, adds a receipt for each, in the format of `synod verify`.
+ * [PRF-1] The field `proof` has all that is proved: the outcomes, and unless `epochs` is null, a receipt for each.
  */
-export function committedForm(delivered: Delivered, slice: BundleSlice, epochs: EpochChain | null) {
+export function committedForm<Outcome = never>(
+  delivered: Delivered,
+  slice: BundleSlice,
+  epochs: EpochChain | null,
+  outcomes: Outcome[] = [],
+) {
+  const receipts = epochs === null ? [] : transactionReceipts(delivered, slice, epochs);
   const { first, count } = slice;
   const { bundle, receipt, maker } = delivered;
   const { header, hash } = maker.chain.block;
@@ -105,7 +92,7 @@ export function committedForm(delivered: Delivered, slice: BundleSlice, epochs: 
     blockHash: toHex(hash),
     firstTransaction: receipt.firstTransaction + first,
     transactionCount: count,
-    ...(epochs === null ? {} : { receipts: transactionReceipts(delivered, slice, epochs) }),
+    ...(receipts.length + outcomes.length > 0 && { proof: { kind: 'submission' as const, receipts, outcomes } }),
   };
 }
 
@@ -126,8 +113,7 @@ export function transactionReceipts(
   const proofs = epochs.proofs.slice(known, last).map(toHex);
   const recoveries = epochs.recoveriesUpTo(last).map(toHex);
   const shared = {
-    synod: 'transaction-receipt',
-    version: 2,
+    kind: 'receipt',
     chainId: toHex(block.header.chainId),
     // [CFT-PR-1]
     ...(trust === 'byzantine' ? {} : { trust }),

@@ -10,6 +10,7 @@
 // dated 12:00:30, the bundle is pending, even at 12:05, because this node may be cut off. The node then asks for one
 // more block, since the chain may only be quiet.
 
+import { headerForm } from '../../client/proofs/served-block.ts';
 import { fromHex, toHex } from '../../crypto/bytes.ts';
 import { asHash, asHeight } from '../../protocol/base/types.ts';
 import { blockHash, decodeHeader } from '../../protocol/chain/block.ts';
@@ -21,7 +22,7 @@ import type { LogReader } from '../gateway/log-reader.ts';
 import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { type Exchange, isFault, json, type Reply } from './exchange.ts';
-import { blockForm, committedForm, headerForm, receiptsFit } from './forms.ts';
+import { blockForm, committedForm, receiptsFit } from './forms.ts';
 import { choice, integer, parameters } from './parameters.ts';
 import { type Problem, plainProblem, problem } from './problem.ts';
 

@@ -5,8 +5,10 @@
 // The node never parses with these schemas. submission.ts parses the only request body by hand, to bound the cost.
 
 import { z } from 'zod';
+import { answerForms } from '../../client/ledger/answer-forms.ts';
 import { freshAnswerSchema } from '../../client/ledger/freshness.ts';
-import { answerSchema, certifiedAnswerSchema, servedSchema, stateSchema } from '../../client/ledger/state-statement.ts';
+import { answerSchema, servedSchema, stateSchema } from '../../client/ledger/state-statement.ts';
+import { blockSchema } from '../../client/proofs/served-block.ts';
 import { notReadyCodes } from '../../inspect/why/diagnosis.ts';
 import { reportSchema } from '../../inspect/why/schema.ts';
 import { actionCodes } from '../../inspect/why/words.ts';
@@ -55,26 +57,8 @@ export const submission = z.strictObject({ encoding, transactions: z.array(text.
 const slice = { bundle: hash.describe('Digest of the bundle.'), firstInBundle: count, transactionCount: int.min(1) };
 
 export const certifiedAnswer = freshAnswerSchema;
-export const outcomes = certifiedAnswerSchema.extend({
-  outcomes: z
-    .array(z.unknown())
-    .describe('What `value` holds, for people to read: docs/reference/ledger.md, "Outcomes".'),
-});
-
-export const list = freshAnswerSchema.extend({
-  entries: z.array(z.array(z.unknown()).length(2)).describe('What `value` holds: pairs of a key and its value.'),
-  next: text.nullable().describe('Null if the list ends here. Otherwise ask again, with this key as `after`.'),
-});
-
-export const fate = certifiedAnswerSchema.extend({
-  fate: z
-    .object({
-      status: z.enum(['applied', 'refused', 'never']),
-      reason: z.enum(['nonce-taken', 'expired']).optional(),
-      bytes: text,
-    })
-    .describe('What the answer proves about these bytes: docs/reference/ledger.md, "Fates".'),
-});
+export const { outcomes, fate } = answerForms;
+export const list = answerForms.list.extend({ fresh: freshAnswerSchema.shape.fresh });
 export const openFate = z.object({
   status: z.literal('unknown'),
   until: count.describe('The expiry, in milliseconds since 1970. Ask again after that time at the latest.'),
@@ -87,14 +71,17 @@ export const committed = z.object({
   time: int.describe("Milliseconds since 1970, by the proposer's clock."),
   blockHash: hash,
   firstTransaction: count.describe('Index in the block.'),
-  receipts: z
-    .array(transactionReceipt)
+  proof: z
+    .object({ kind: z.literal('submission'), receipts: z.array(transactionReceipt), outcomes: z.array(outcomes) })
     .optional()
-    .describe('Absent if not requested, or too large for this answer. Fetch them with GET /v1/bundles/{digest}.'),
-  proofs: z
-    .array(z.union([outcomes, z.object({ unproven: text })]))
+    .describe(
+      'A file for `synod verify`; the fields beside it are only claims. Receipts are left out if not requested, or ' +
+        'too large for this answer. Fetch them with GET /v1/bundles/{digest}.',
+    ),
+  unproven: z
+    .array(z.object({ index: count, reason: text }))
     .optional()
-    .describe('With wait=outcome, for each transaction. If one is missing, ask GET /v1/outcomes/{hash}.'),
+    .describe("With wait=outcome: the request's transactions that lack an outcome here. Ask GET /v1/outcomes/{hash}."),
 });
 
 export const underWay = z
@@ -131,23 +118,7 @@ const headed = z.object({
   inclusion: inclusion.optional(),
 });
 
-export const block = headed.extend({
-  links: receiptSchema.shape.links,
-  certificate,
-  encoding,
-  bundles: z.array(
-    z.object({
-      digest: hash.describe('SHA-256 of the signed payload.'),
-      client: publicKey,
-      session: int,
-      sequence: int,
-      validUntil: count,
-      expiresAt: count.optional().describe('Present if the bundle also expires by time, in ms since 1970.'),
-      signature: hexOf(64).describe("The client's signature."),
-      transactions: z.array(text),
-    }),
-  ),
-});
+export const block = blockSchema.extend(headed.shape);
 
 export const headers = z.object({
   blocks: z

@@ -165,13 +165,16 @@ export class Transactions {
     const part: BundleSlice = { first: committed.firstInBundle, count, known };
     if (delivered === null) return underWay('pending', following);
     const { epochs } = this.#options;
-    const proofs = wait === 'outcome' ? { proofs: await this.#outcomes(following, delivered) } : {};
+    const found = wait === 'outcome' ? await this.#outcomes(following, delivered) : [];
+    const outcomes = found.flatMap((each) => ('refused' in each ? [] : each));
+    const unproven = found.flatMap((each, index) => ('refused' in each ? { index, reason: each.refused } : []));
     // A decided request must never look refused. If memory is short, omit the receipts: the client can fetch them.
     const lean = () => json(200, committedForm(delivered, part, null));
     const hasReceipts = withReceipts && receiptsFit(delivered.receipt.certificate.epoch, count, epochs, known);
     if (!hasReceipts && wait !== 'outcome') return lean();
     return await whenSolvent(account, () => {
-      const reply = json(200, { ...committedForm(delivered, part, hasReceipts ? epochs : null), ...proofs });
+      const form = committedForm(delivered, part, hasReceipts ? epochs : null, outcomes);
+      const reply = json(200, { ...form, ...(unproven.length > 0 && { unproven }) });
       account.charge(passesPerByte * reply.body.length * account.prices.byte);
       return { ...reply, lean };
     });
@@ -186,7 +189,7 @@ export class Transactions {
       const hash = createHash('sha256').update(transaction).digest();
       const found = app && (await outcomesForm(app, hash, height, account, epochs.proofs.slice(known)));
       counted?.next('fate').end(found ? resultOfApp('refused' in found ? found.refused : '') : 'app-unavailable');
-      return !found || 'refused' in found ? { unproven: found?.refused ?? 'app-unavailable' } : found;
+      return found ?? { refused: 'app-unavailable' };
     });
     return Promise.all(proofs);
   }

@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
-"""Verifies synod's proofs offline: receipts, values, lists, outcomes and fates (docs/reference/proofs.md).
+"""Verifies synod's proofs offline. docs/reference/proofs.md says which kinds.
 
 Only the genesis document and the hashes of accepted recoveries are trusted. Needs PyNaCl, and nothing of synod.
 Prints the proved facts as JSON. The exit code is 3 if the file proves nothing.
 """
-import argparse, base64, hashlib, json, struct, sys
+import argparse, base64, hashlib, json, re, struct, sys
 from collections import namedtuple
+from decimal import Decimal
 from pathlib import Path
 
 from nacl.bindings import crypto_core_ed25519_is_valid_point
@@ -14,12 +15,33 @@ from nacl.signing import VerifyKey
 
 RULES = 4  # The highest rules that this file knows. Later ones may change what a proof means.
 PREPARE, COMMIT, DECIDED = 1, 2, 3
-MALFORMED = ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError, struct.error
-ANSWER_FIELDS = set('path data height time blockHash hash value proof statements epochs fresh'.split())
-unhex = bytes.fromhex
-Header = namedtuple('Header', 'tag chain epoch height parent time transaction_root log_root count handover hash')
+MALFORMED = ValueError, LookupError, TypeError, AttributeError, ArithmeticError, RecursionError, struct.error
+# The fields of each kind. `bytes` stands for hex, and `object` for one that is compared later. `_` means optional.
+STATE = dict(height=int, time=int, blockHash=bytes, hash=bytes)
+STATEMENT = dict(STATE, epoch=int, epochHash=bytes, epochStart=bytes, key=bytes, signature=bytes)
+ANSWER = dict(STATE, path=str, data=bytes, value=object, proof=object, statements=[STATEMENT], epochs=[bytes])
+VOTES = dict(epoch=int, view=int, height=int, hash=bytes, _phase='prepare',
+             signatures=[dict(replica=int, signature=bytes)])
+DECIDED_BY = dict(links=[bytes], certificate=VOTES, _inclusion=dict(nextLeaf=bytes, path=[bytes]))
+BUNDLE = dict(digest=bytes, client=bytes, session=int, sequence=int, validUntil=int, _expiresAt=int, signature=bytes,
+              transactions=[str])
+RECEIPT = dict(DECIDED_BY, kind='receipt', chainId=bytes, header=bytes, index=int, proof=[bytes], transaction=str,
+               _trust='crash-fault', _epochs=[bytes], _recoveries=[bytes])
+OUTCOMES = dict(ANSWER, kind='outcomes', _outcomes=object)
+FORMS = {form['kind']: form for form in [
+    RECEIPT,
+    OUTCOMES,
+    dict(kind='submission', receipts=[RECEIPT], outcomes=[OUTCOMES]),
+    dict(DECIDED_BY, kind='block', header=object, headerBytes=bytes, encoding=str, bundles=[BUNDLE]),
+    dict(ANSWER, kind='value', path='state'),
+    dict(ANSWER, kind='list', path='synod/list', _entries=object, _next=object),
+    dict(ANSWER, kind='fate', path='synod/fate', fate=object),
+    dict(ANSWER, kind='state', path='', data='', value=None, proof=None),
+]}
+Header = namedtuple('Header', 'chainId epoch height parent time proposer transactionRoot logRoot transactionTotal '
+                              'memberSetHash bodyHash bundleCount transactionCount payloadBytes handoverHash hash')
 # `start` is the last header of the epoch before, or None. Earlier statements count only below `revoked_from`.
-Epoch = namedtuple('Epoch', 'keys quorum is_byzantine start revoked_from is_recovery')
+Epoch = namedtuple('Epoch', 'keys quorum is_byzantine start revoked_from recovery')
 
 class NotProved(Exception):
     """The file proves nothing."""
@@ -27,6 +49,62 @@ class NotProved(Exception):
 def need(condition, reason):
     if not condition:
         raise NotProved(reason)
+
+def unhex(text):
+    need(bytes.fromhex(text).hex() == text, 'malformed hex')
+    return bytes.fromhex(text)
+
+def unbase64(text):
+    need(base64.b64encode(base64.b64decode(text)).decode() == text, 'malformed base64')
+    return base64.b64decode(text)
+
+def need_form(value, form):
+    """People read a file, so it must have no field that this verifier would overlook."""
+    if type(form) is dict:
+        present = {name.lstrip('_'): part for name, part in form.items() if name[0] != '_' or name[1:] in value}
+        need(value.keys() == present.keys(), 'a field is unknown or missing')
+        for name, part in present.items():
+            need_form(value[name], part)
+    elif type(form) is list:
+        need(type(value) is list, 'a field is no list')
+        for each in value:
+            need_form(each, form[0])
+    elif form is bytes:
+        unhex(value)
+    elif form is int:
+        need(type(value) is int and value >= 0, 'a field is no count')
+    else:
+        need(form in (object, type(value), value), 'a field has another value than its kind demands')
+
+def parse(data, limit=sys.float_info.max):
+    """Reads JSON as JavaScript does. Refuses a repeated field, and a number that would lose digits."""
+    def fields(pairs):
+        need(len(dict(pairs)) == len(pairs), 'a field appears twice')
+        return dict(pairs)
+    def number(text):
+        value = float(text)
+        need(abs(value) <= limit and Decimal(repr(value)) == Decimal(text), 'a number is inexact')
+        return int(value) if value.is_integer() and abs(value) < 2**53 else value
+    return json.loads(data.decode(), object_pairs_hook=fields, parse_int=number, parse_float=number,
+                      parse_constant=number)
+
+def sorted_json(value):
+    """Returns the JSON that JavaScript writes with sorted fields. There, names that are array indices come first."""
+    def rank(name):
+        index = int(name) if re.fullmatch('0|[1-9][0-9]{0,9}', name) else 2**32
+        return min(index, 2**32 - 1), name.encode('utf-16-be', 'surrogatepass')
+    if type(value) is dict:
+        return '{%s}' % ','.join(f'{sorted_json(name)}:{sorted_json(value[name])}' for name in sorted(value, key=rank))
+    if type(value) is list:
+        return '[%s]' % ','.join(map(sorted_json, value))
+    if type(value) is float:
+        return format(Decimal(repr(value)).normalize(), 'f' if 1e-6 <= abs(value) < 1e21 else 'e')
+    return json.dumps(value, ensure_ascii=False)
+
+def need_shown(file, **proved):
+    """Checks that each of these fields is absent, or repeats what was proved."""
+    for name in proved.keys() & file.keys():
+        need(sorted_json(file[name]) == sorted_json(proved[name]), f'the file shows another `{name}` than it proves')
 
 def sha256(*parts):
     return hashlib.sha256(b''.join(parts)).digest()
@@ -42,16 +120,23 @@ def is_signed(key, message, signature):
     except CryptoError:
         return False
 
-def packed(number):
-    """Returns the shortest MessagePack form of a number. A statement needs no more of that format."""
-    size = min(size for size in (1, 2, 4, 8) if number < 256**size)
-    prefix = b'' if number < 128 else bytes([0xCB + size.bit_length()])
-    return prefix + number.to_bytes(size, 'big')
+def packed(value):
+    """Returns the shortest MessagePack form of a number, of bytes, or of a list."""
+    def head(number, short, first, sizes):
+        at = min(at for at, size in enumerate(sizes) if number < 256**size)
+        if number < len(short):
+            return bytes([short[number]])
+        return bytes([first + at]) + number.to_bytes(sizes[at], 'big')
+    if type(value) is list:
+        return head(len(value), range(0x90, 0xA0), 0xDC, (2, 4)) + b''.join(map(packed, value))
+    if type(value) is bytes:
+        return head(len(value), (), 0xC4, (1, 2, 4)) + value
+    return head(value, range(128), 0xCC, (1, 2, 4, 8))
 
 def range_root(leaves, first, size, left, right):
     """Returns the RFC 6962 root of `size` leaves, given some neighbours and the siblings on both of their sides."""
     level = [sha256(b'\0', leaf) for leaf in leaves]
-    need(type(first) is int and 0 <= first <= size - len(level), 'the position is outside the tree')
+    need(0 <= first <= size - len(level), 'the position is outside the tree')
     while size > 1:
         end = first + len(level)
         level = ([left.pop(0)] if first % 2 else []) + level + ([right.pop(0)] if end % 2 and end < size else [])
@@ -74,45 +159,53 @@ class Chain:
         keys = [unhex(member['publicKey']) for member in document['members']]
         is_byzantine = document['protocol'] == 'pbft'
         liars = (len(keys) - 1) // 3 if is_byzantine else 0
-        self.epochs = [Epoch(keys, (len(keys) + liars) // 2 + 1, is_byzantine, None, 0, False)]
+        self.epochs = [Epoch(keys, (len(keys) + liars) // 2 + 1, is_byzantine, None, 0, None)]
 
     def header(self, data):
-        header = Header(*struct.unpack('>16s32sQQ32sQ4x32s32s76xI4x32s', data), sha256(data))
-        need(header.tag == tag('header') and header.chain == self.id, 'the header is of another chain')
-        return header
+        need(data[:48] == tag('header') + self.id, 'the header is of another chain')
+        return Header(*struct.unpack('>16x32sQQ32sQI32s32sQ32s32sIII32s', data), sha256(data))
 
     def voters(self, header, phase, view, signatures):
         """Returns the keys that have certified a block. In crash-fault mode, one member states the decision."""
-        epoch = self.epochs[header.epoch]
+        epoch, indices = self.epochs[header.epoch], [index for index, _ in signatures]
         need(header.height > (epoch.start.height if epoch.start else 0), 'the block is older than its epoch')
+        need(indices == sorted(set(indices)) and len(indices) == block_signers(epoch), 'the signers are no quorum')
         vote = tag('vote') + self.id + struct.pack('>QBQQ', header.epoch, phase, view, header.height) + header.hash
-        keys = {epoch.keys[index] for index, signature in signatures if is_signed(epoch.keys[index], vote, signature)}
-        need(len(keys) >= block_signers(epoch), 'no quorum has certified the block')
-        return keys
+        need(all(is_signed(epoch.keys[index], vote, each) for index, each in signatures), 'a vote is false')
+        return {epoch.keys[index] for index in indices}
 
     def add_epoch(self, proof):
+        """Checks an epoch proof, also that of a known epoch. Returns the epoch's number."""
         header, votes_at = self.header(proof[:288]), 332 + 32 * proof[331]
         handover = proof[288:votes_at]
         number, rules, revoked_from, is_recovery, is_byzantine, quorum = struct.unpack('>16xQQQ??Bx', handover[:44])
-        keys = [handover[at:at + 32] for at in range(44, len(handover), 32)]
-        epoch = Epoch(keys, quorum, is_byzantine, header, revoked_from, is_recovery)
-        if number < len(self.epochs):
-            return need(epoch == self.epochs[number], 'two histories: the epoch differs from the known one')
-        need(number == len(self.epochs), 'an earlier epoch proof is missing')
+        need(number <= len(self.epochs), 'an earlier epoch proof is missing')
         phase, view, count = struct.unpack_from('>BQB', proof, votes_at)
-        control_at = votes_at + 10 + 65 * count
+        control_at, recovery = votes_at + 10 + 65 * count, None
         if is_recovery:  # The accepted hash covers the header and the handover.
             size = int.from_bytes(proof[control_at + 18:control_at + 20], 'big')
             payload = proof[control_at + 20:][:size]
             need(sha256(payload) in self.recoveries, 'the recovery is not accepted')
-            named = b'\xc5\x01\x20' + proof[:288] + b'\xc4\x20' + sha256(handover)
+            named, recovery = packed(proof[:288]) + packed(sha256(handover)), sha256(payload).hex()
             need(payload.partition(b'\xa7recover')[2].startswith(named), 'the recovery names other members')
         else:
-            need(header.epoch == number - 1 and header.handover == sha256(handover), 'the block names other members')
-            need(phase == decision(self.epochs[-1]), 'the block is not decided')
-            self.voters(header, phase, view, struct.iter_unpack('B64s', proof[votes_at + 10:control_at]))
+            need((header.epoch, header.handoverHash) == (number - 1, sha256(handover)), 'the block names other members')
+            need(header.transactionRoot == sha256(b'\0', proof[control_at:]), 'the block holds another change')
+            need(phase == decision(self.epochs[header.epoch]), 'the block is not decided')
+        self.voters(header, phase, view, list(struct.iter_unpack('B64s', proof[votes_at + 10:control_at])))
         need(rules <= RULES, 'the rules are unknown')
-        self.epochs.append(epoch)
+        keys = [handover[at:at + 32] for at in range(44, len(handover), 32)]
+        epoch = Epoch(keys, quorum, is_byzantine, header, revoked_from, recovery)
+        if number == len(self.epochs):
+            self.epochs.append(epoch)
+        need(epoch == self.epochs[number], 'two histories: the epoch differs from the known one')
+        return number
+
+    def add_epochs(self, file):
+        """Adds the epoch proofs of a JSON file, and returns the numbers of those epochs."""
+        numbers = [self.add_epoch(unhex(proof)) for proof in file.get('epochs', [])]
+        need(all(a + 1 == b for a, b in zip(numbers, numbers[1:])), 'the epoch proofs are out of order')
+        return numbers
 
     def add_epochs_file(self, data):
         """Adds the answer of GET /v1/epochs."""
@@ -122,65 +215,105 @@ class Chain:
             size = int.from_bytes(data[at:at + 4], 'big')
             self.add_epoch(data[at + 4:at + 4 + size])
             at += 4 + size
+        need(at == len(data), 'the file ends in the middle of a proof')
+        return dict(kind='epochs', epoch=len(self.epochs) - 1, trust=trust(self.epochs))
 
     def need_in_force(self, number, keys, needed):
         for epoch in self.epochs[number + 1:]:
             keys = keys & set(epoch.keys)
             need(len(keys) >= needed(epoch), 'outdated: too few of its keys are in force; renew the proof')
 
-    def receipt(self, file):
-        headers = [self.header(unhex(each)) for each in [file['header'], *file['links']]]
+    def decided(self, data, file):
+        """Checks that the header with these bytes is decided. Returns the header, and the facts about its block."""
+        headers = [self.header(unhex(each)) for each in [data, *file['links']]]
         block, tip, certificate = headers[0], headers[-1], file['certificate']
         for parent, child in zip(headers, headers[1:]):
             need((child.parent, child.epoch) == (parent.hash, parent.epoch), 'the headers are no chain')
-        epoch, later = self.epochs[block.epoch], self.epochs[block.epoch + 1:]
+        need(len(file['links']) <= 64, 'the certificate is too far away')
+        need_shown(certificate, epoch=tip.epoch, height=tip.height, hash=tip.hash.hex())
+        epoch, later, is_base = self.epochs[block.epoch], self.epochs[block.epoch + 1:], 'phase' in certificate
         end, rests_on = later[0].start if later else tip, self.epochs[:block.epoch + 1]
-        is_base = later and later[0].is_recovery and tip == end and certificate.get('phase') == 'prepare'
+        need(not is_base or (later and later[0].recovery and tip == end), 'the block is only prepared')
         signatures = [(each['replica'], unhex(each['signature'])) for each in certificate['signatures']]
         keys = self.voters(tip, PREPARE if is_base else decision(epoch), certificate['view'], signatures)
         need(tip == end or tip.height < end.height, 'the block is not in the history that ended its epoch')
         if tip != end and 'inclusion' in file:  # The next block's leaf names this block, under the root of the end.
             leaf = unhex(file['inclusion']['nextLeaf'])
             height = next((each.height for each in (block, tip) if each.hash == leaf[24:56]), -1)
-            need(leaf_root(leaf, height, end.height, file['inclusion']['path']) == end.log_root, 'not included')
+            need(leaf_root(leaf, height, end.height, file['inclusion']['path']) == end.logRoot, 'not included')
         elif tip != end:
-            need(not any(each.is_recovery for each in later), 'outdated: a recovery followed; renew the proof')
+            need(not any(each.recovery for each in later), 'outdated: a recovery followed; renew the proof')
             self.need_in_force(block.epoch, keys, block_signers)
             rests_on = self.epochs
-        transaction = base64.b64decode(file['transaction'], validate=True)
-        root = leaf_root(transaction, file['index'], block.count, file['proof'])
-        need(root == block.transaction_root, 'the transaction is not in the block')
-        return dict(kind='receipt', epoch=block.epoch, height=block.height, time=block.time, index=file['index'],
-                    transactionSha256=sha256(transaction).hex(), trust=trust(rests_on))
+        return block, dict(epoch=block.epoch, height=block.height, time=block.time, trust=trust(rests_on))
 
-    def state(self, file):
-        """Checks that a quorum has signed the application hash, and that those signatures still count."""
-        number, height, time = file['statements'][0]['epoch'], file['height'], file['time']
-        epoch = self.epochs[number]
-        hashes = b''.join(b'\xc4\x20' + unhex(file[name]) for name in ('blockHash', 'hash'))
-        signed = tag('frame') + self.id + b'\x69\x95' + packed(number) + packed(height) + packed(time) + hashes
-        need(len(file['hash']) == len(file['blockHash']) == 64, 'a hash has another size')
-        pairs = [(unhex(each['key']), unhex(each['signature'])) for each in file['statements']]
-        keys = {key for key, signature in pairs if key in epoch.keys and is_signed(key, signed, signature)}
-        need(len(keys) >= epoch.quorum, 'no quorum has signed the state')
-        need(height >= (epoch.start.height if epoch.start else 0), 'the state is older than its epoch')
+    def receipt(self, file):
+        numbers = self.add_epochs(file)
+        block, facts = self.decided(file['header'], file)
+        last = block.epoch + ('phase' in file['certificate'])
+        need('epochs' not in file or numbers[-1] == last, 'the epoch proofs lead to another epoch')
+        recoveries = [each.recovery for each in self.epochs[:last + 1] if each.recovery]
+        need(file.get('recoveries') == (recoveries or None), 'the file names other recoveries')
+        need_shown({'trust': 'byzantine', **file}, chainId=self.id.hex(), trust=trust(self.epochs[:block.epoch + 1]))
+        transaction = unbase64(file['transaction'])
+        root = leaf_root(transaction, file['index'], block.transactionCount, file['proof'])
+        need(root == block.transactionRoot, 'the transaction is not in the block')
+        return dict(facts, kind='receipt', index=file['index'], transactionSha256=sha256(transaction).hex())
+
+    def block(self, file):
+        block, facts = self.decided(file['headerBytes'], file)
+        shown = {name: each.hex() if type(each) is bytes else each for name, each in block._asdict().items()}
+        need_shown(file, header=shown)
+        decode, body = dict(hex=unhex, base64=unbase64)[file['encoding']], []
+        for bundle in file['bundles']:
+            fields = [unhex(bundle['client']), bundle['session'], bundle['sequence'], bundle['validUntil'],
+                      list(map(decode, bundle['transactions']))]
+            digest = sha256(packed(fields + ([bundle['expiresAt']] if 'expiresAt' in bundle else [])))
+            need(digest.hex() == bundle['digest'] and len(bundle['signature']) == 128, 'a bundle is another one')
+            body += [digest, unhex(bundle['signature'])]
+        need(sha256(tag('body'), *body) == block.bodyHash, 'the bundles are not those of the block')
+        return dict(facts, kind='block', hash=block.hash.hex(), transactions=block.transactionCount)
+
+    def certified(self, file):
+        """Checks that a quorum has signed the application hash, that those signatures still count, and the answer."""
+        self.add_epochs(file)
+        first, height, time = file['statements'][0], file['height'], file['time']
+        number, epoch = first['epoch'], self.epochs[first['epoch']]
+        hashes = [unhex(first[name]) for name in ('epochHash', 'epochStart', 'blockHash', 'hash')]
+        signed = tag('frame') + self.id + b'\x69' + packed([number, *hashes[:2], height, time, *hashes[2:]])
+        for each in file['statements']:
+            need_shown(each, **{name: file[name] for name in STATE})
+            need_shown(each, epoch=number, epochHash=first['epochHash'], epochStart=first['epochStart'])
+            need(is_signed(unhex(each['key']), signed, unhex(each['signature'])), 'a statement is false')
+        keys = {unhex(each['key']) for each in file['statements']} & set(epoch.keys)
+        need(len(file['statements']) == len(keys) >= epoch.quorum, 'the signers are no quorum')
+        if epoch.start:  # The chain id covers all of epoch 0.
+            need(first['epochStart'] == epoch.start.hash.hex(), 'the statements are of another history')
+            need(height >= epoch.start.height, 'the state is older than its epoch')
         need(all(height < each.revoked_from for each in self.epochs[number + 1:]), 'outdated: revoked; renew the proof')
         self.need_in_force(number, keys, lambda later: later.quorum)
-        return dict(epoch=number, height=height, time=time, trust=trust(self.epochs))
+        return dict(epoch=number, trust=trust(self.epochs), **answer(self.id, file))
 
-    def verify(self, text):
-        """Returns what a file proves, or raises NotProved. Check that the result is about what you expect."""
+    def submission(self, file):
+        receipts = [self.receipt(each) for each in file['receipts']]
+        parts = receipts + [self.certified(each) for each in file['outcomes']]
+        ordered = {each['transactionSha256'] for each in receipts}
+        need(parts, 'the file holds no proof')
+        need(not receipts or all(each['data'] in ordered for each in file['outcomes']), 'an outcome has no receipt')
+        return dict(kind='submission', parts=parts)
+
+    def verify(self, data):
+        """Returns what a file's bytes prove, or raises NotProved. Check that the result is about what you expect."""
         try:
-            file = json.loads(text, object_pairs_hook=fields)
-            for proof in file.get('epochs', []):
-                self.add_epoch(unhex(proof))
-            return self.receipt(file) if 'certificate' in file else {**self.state(file), **answer(self.id, file)}
+            if data.startswith(tag('epochs')):
+                return self.add_epochs_file(data)
+            file = parse(data.decode('utf-8-sig').encode())
+            need(file.get('kind') in FORMS, 'the file names no kind that this verifier knows')
+            need_form(file, FORMS[file['kind']])
+            checks = dict(receipt=self.receipt, block=self.block, submission=self.submission)
+            return checks.get(file['kind'], self.certified)(file)
         except MALFORMED as error:
             raise NotProved(f'malformed: {error!r}') from error
-
-def fields(pairs):
-    need(len(dict(pairs)) == len(pairs), 'a field appears twice')
-    return dict(pairs)
 
 def decision(epoch):
     return COMMIT if epoch.is_byzantine else DECIDED
@@ -225,12 +358,14 @@ def page(root, bounds, value, proof):
     leaves = [paths[at] + values[at] + paths[at + 1] for at in range(len(values))]
     need(subtree(leaves, proof[32:]) == (root, b''), 'the lines are no neighbours in the state')
     before, *keys = [json.loads(row[0]) for row in rows]
-    need(set(bounds) <= {'prefix', 'from', 'to', 'after', 'limit'}, 'the range has an unknown bound')
+    need_form(bounds, dict(_prefix=str, _from=str, _to=str, _after=str, _limit=int))
+    need(len(rows) > 1 and len(rows[0]) == len(rows[-1]) == 1, 'a neighbour of the page shows a value')
     prefix, limit = bounds.get('prefix', ''), bounds.get('limit', 100)
+    need(1 <= limit <= 256 and not '\ud800' <= prefix[-1:] <= '\udbff', 'the range is invalid')
     start = max(prefix, bounds.get('from', ''), bounds['after'] + '\0' if 'after' in bounds else '')
     need((before == ['first'] or before < start) and (keys[0] is None or keys[0] >= start), 'it begins elsewhere')
     inside = [key is not None and key.startswith(prefix) and key < bounds.get('to', key + '\0') for key in keys]
-    entries = [[json.loads(key), json.loads(text)] for key, text in rows[1:-1]]
+    entries = [[parse(key), parse(text)] for key, text in rows[1:-1]]
     need(all(inside[:-1]) and (entries or not inside[-1]) and len(entries) <= limit, 'the page is of another range')
     return dict(kind='list', range=bounds, entries=entries, next=entries[-1][0] if inside[-1] else None)
 
@@ -245,48 +380,60 @@ def outcomes(root, value, proof):
         log_root = sha256(b'\1', unhex(frontier.pop()), log_root)
     lines, left = value.split(b'\n'), bin(first).count('1')
     need(range_root(lines, first, total, siblings[:left], siblings[left:]) == log_root, 'an outcome is not in the log')
-    return [json.loads(line) for line in lines]
+    return [parse(line) for line in lines]
 
-def fate(chain_id, root, time, sent, value, proof):
+def fate(chain_id, file, root, value, proof):
     """The answer is the outcome that has used the transaction's nonce, or else the signer's next nonce."""
+    sent = unhex(file['fate']['bytes'])
     need(is_signed(sent[:32], tag('user') + chain_id + sent[96:], sent[32:96]), 'the transaction is not signed')
-    signer, (nonce, expires) = sent[:32].hex(), struct.unpack_from('>QQ', sent, 96)
-    facts = dict(kind='fate', transaction=sha256(sent).hex(), signer=signer, nonce=nonce, body=sent[128:].decode())
+    signer, (nonce, expires, salt), body = sent[:32].hex(), struct.unpack_from('>QQ16s', sent, 96), sent[128:]
+    need(body.startswith(b'{') and max(nonce, expires) < 2**53, 'the transaction is malformed')
+    need_shown(file, data=f'{expires} {nonce} {signer}'.encode().hex())
+    content = sha256(sorted_json([expires, salt.hex(), parse(body, 2**53 - 1)]).encode()).hex()
+    facts = dict(kind='fate', transaction=sha256(sent).hex(), signer=signer, nonce=nonce, body=body.decode())
     if value is None or not value.startswith(b'{'):
         need_entry(root, f'nonce/{signer}', value, proof)
-        need(int(value or 0) <= nonce and time > expires, 'the state shows no fate of this transaction')
+        need(int(value or 0) <= nonce and file['time'] > expires, 'the state shows no fate of this transaction')
         return dict(facts, status='never', reason='expired')
     outcome = outcomes(root, value, proof)[0]
-    if outcome.get('transaction') == facts['transaction']:
-        return {**outcome, **facts, 'status': 'refused' if 'refused' in outcome else 'applied'}
     need((outcome.get('signer'), outcome.get('nonce')) == (signer, nonce), 'the outcome is of another nonce')
+    # A ledger with its own `read` may have executed another encoding of the same signed content.
+    if outcome['transaction'] == facts['transaction'] or outcome.get('content') == content:
+        return {**outcome, **facts, 'status': 'refused' if 'refused' in outcome else 'applied'}
     return dict(facts, status='never', reason='nonce-taken')
 
 def answer(chain_id, file):
-    """Returns what leads to the signed hash. The file's question only selects the check."""
+    """Returns what leads to the signed hash. The file's question, and the facts that it shows, must agree with that."""
+    if file['kind'] == 'state':
+        return dict(kind='state', height=file['height'], hash=file['hash'])
     root, data, proof = unhex(file['hash']), unhex(file['data']), unhex(file['proof'])
     value = None if file['value'] is None else unhex(file['value'])
-    if 'fate' in file:
-        facts = fate(chain_id, root, file['time'], unhex(file['fate']['bytes']), value, proof)
-    elif file['path'] == 'synod/list':
-        facts = page(root, json.loads(data), value, proof)
-    elif file['path'] == 'state':
-        need_entry(root, data.decode(), value, proof)
-        facts = dict(kind='value', key=data.decode(), **({} if value is None else {'value': json.loads(value)}))
+    if file['kind'] == 'fate':
+        facts = fate(chain_id, file, root, value, proof)
+        shown = {name: facts[name] for name in ('status', 'reason') if name in facts}
+        need_shown(file, fate=dict(shown, bytes=file['fate']['bytes']))
+        return dict(facts, time=file['time'])
+    if file['kind'] == 'outcomes':
+        found = outcomes(root, value, proof)
+        questions = {'synod/outcomes': str(int.from_bytes(proof[:8], 'big')).encode().hex(),
+                     'synod/outcome': len(found) == 1 and found[0].get('transaction')}
+        need_shown(file, outcomes=found, data=questions[file['path']])
+        return dict(kind='outcomes', outcomes=found)
+    if file['kind'] == 'list':
+        facts = page(root, parse(data), value, proof)
+        need_shown(file, entries=facts['entries'], next=facts['next'])
     else:
-        facts = dict(kind='outcomes', outcomes=outcomes(root, value, proof))
-    proved = {name: facts[name] for name in ('outcomes', 'entries', 'next', 'status', 'reason') if name in facts}
-    proved = {'fate': dict(proved, bytes=file['fate']['bytes'])} if 'fate' in file else proved
-    for name in set(file) - ANSWER_FIELDS:  # People read these fields, so they must not say anything else.
-        need(name in proved and file[name] == proved[name], f'the file shows another `{name}` than it proves')
-    return facts
+        need_entry(root, data.decode(), value, proof)
+        facts = dict(kind='value', key=data.decode(), **({} if value is None else {'value': parse(value)}))
+    return dict(facts, height=file['height'], time=file['time'])
 
 if __name__ == '__main__':
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument('genesis', type=Path, help='the genesis document, from a source that you trust')
     parser.add_argument('proof', type=Path)
     parser.add_argument('--epochs', type=Path, help='the answer of GET /v1/epochs; without it, retired keys count')
-    parser.add_argument('--recovery', type=unhex, action='append', default=[], help='the hash of an accepted recovery')
+    parser.add_argument('--recovery', type=bytes.fromhex, action='append', default=[],
+                        help="an accepted recovery's hash")
     options = parser.parse_args()
     try:
         chain = Chain(options.genesis.read_bytes(), options.recovery)

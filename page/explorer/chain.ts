@@ -136,7 +136,7 @@ export class ExploredChain {
     const trust = this.epochs.trustUpTo(header.epoch);
     const recoveries = this.epochs.recoveriesUpTo(last).map(toHex);
     return JSON.stringify({
-      ...{ synod: 'transaction-receipt', version: 2, chainId: toHex(header.chainId), header: headerBytes, links },
+      ...{ kind: 'receipt', chainId: toHex(header.chainId), header: headerBytes, links },
       ...{ certificate, index, inclusion, transaction: toBase64(transactions[index]!.bytes) },
       proof: transactionTree(crypto.sha256, bundles).inclusionProof(index).map(toHex),
       ...(trust !== 'byzantine' && { trust }),

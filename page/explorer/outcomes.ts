@@ -10,7 +10,7 @@
 // Example: a block holds B, A, B, B, and A has the nonce before that of B. The log has the outcomes of A and of B.
 // A is number 1, so the executed B is number 2. The numbers 0 and 3 had no effect.
 
-import { askCertified } from '../../client/ledger/certified-state.ts';
+import { askCertified } from '../../client/ledger/certified-query.ts';
 import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
 import { outcomesIn, type ProvenOutcome } from '../../client/ledger/proven-outcome.ts';
 import { readSigned } from '../../client/ledger/user-transaction.ts';

@@ -301,8 +301,7 @@ export function transactionReceipt(
   const last = epochNeeded(certificate);
   const recoveries = context.epochs?.recoveriesUpTo(last) ?? [];
   return {
-    synod: 'transaction-receipt',
-    version: 2,
+    kind: 'receipt',
     chainId: toHex(context.genesis.chainId),
     ...(trust === 'byzantine' ? {} : { trust }),
     header: toHex(receipt.headerBytes),
@@ -346,8 +345,7 @@ const inclusionSchema = z
   );
 
 export const receiptSchema = z.strictObject({
-  synod: z.literal('transaction-receipt').describe('A file that proves that the transaction is in the log.'),
-  version: z.literal(2),
+  kind: z.literal('receipt').describe('A file that proves that the transaction is in the log.'),
   chainId: hexOf(32).describe('Hash of the genesis document, which is all that a verifier needs.'),
   trust: z
     .literal('crash-fault')

@@ -220,11 +220,11 @@ tap.test('start: a wrong config names the field and what to do', async (t) => {
 });
 
 tap.test('verify: what is no proof', async (t) => {
-  const dir = testdir(t, { empty: '', text: 'hello', json: '{"synod":"transaction-receipt"}' });
+  const dir = testdir(t, { empty: '', text: 'hello', json: '{"kind":"receipt"}' });
   await synod(['init', join(dir, 'net'), '--unencrypted']);
   const genesisFlag = ['--network', join(dir, 'net', 'genesis.json')];
   for (const name of ['empty', 'text', 'json'])
-    complains(t, await synod(['verify', join(dir, name), ...genesisFlag]), 'receipt-malformed', 3, /not proved/);
+    complains(t, await synod(['verify', join(dir, name), ...genesisFlag]), 'proof-malformed', 3, /not proved/);
   writeFileSync(join(dir, 'chain'), Buffer.concat([Buffer.from('synod-v1:chain\0\0'), Buffer.alloc(32)]));
   complains(t, await synod(['verify', join(dir, 'chain'), ...genesisFlag]), 'chain-file-other-chain', 3, /different/);
   writeFileSync(join(dir, 'chain'), 'synod-v1:chain\0\0');

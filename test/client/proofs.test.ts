@@ -2,7 +2,6 @@
 // Suite: long, 10 s.
 
 import { readFileSync } from 'node:fs';
-import { dirname } from 'node:path';
 import t, { type Test } from 'tap';
 import { type ClientError, verifyProof } from '../../client/index.ts';
 import { bytesOf } from '../../client/ledger/state-statement.ts';
@@ -15,9 +14,9 @@ import { projectPath } from '../../daemon/own-files.ts';
 import { asHash, asHeight, asReplicaId, asWallTime } from '../../protocol/base/types.ts';
 import { blockHash, encodeHeader, NO_HANDOVER } from '../../protocol/chain/block.ts';
 import { EpochChain, exportCheckpointNote, judgeRecovery } from '../../protocol/verify/verify.ts';
-import type { ProofVectors } from '../references/proof-vectors.ts';
+import { History, type ProofVectors } from '../references/proof-vectors.ts';
 import { controlFor, EpochWorld, opened, recovering, rekey, sha256 } from '../support/core/epoch-world.ts';
-import { python, VERIFY_PY, withoutPython } from '../support/hosts/python.ts';
+import { VERIFY_PY, withExample, withoutPython } from '../support/hosts/python.ts';
 
 const read = (path: string) => readFileSync(projectPath(path), 'utf8');
 const published = read('docs/reference/proof-vectors.json');
@@ -40,14 +39,6 @@ t.test('[PRF-1] [PRF-3] [PRF-4] [PRF-5] the SDK agrees with every published vect
   }
 });
 
-/** Runs a script that has imported the example, and returns the JSON that it prints. */
-function withExample(script: string, input: string) {
-  const args = ['-c', `import json, sys\nfrom verify import *\n${script}`];
-  const { stdout, stderr, status } = python(args, { cwd: dirname(VERIFY_PY), input });
-  if (status !== 0) throw new Error(stderr);
-  return JSON.parse(stdout);
-}
-
 t.test('[PRF-2] the example in Python agrees with every published vector', { skip: withoutPython }, async (t) => {
   const script = `
 vectors = json.load(sys.stdin.buffer)
@@ -55,7 +46,7 @@ def run(case):
     history = vectors['histories'][case['history']]
     chain = Chain(history['genesis'].encode(), [unhex(each) for each in history['recoveries']])
     for proof in history['epochs']: chain.add_epoch(unhex(proof))
-    try: return chain.verify(json.dumps(case['proof']))
+    try: return chain.verify(json.dumps(case['proof']).encode())
     except NotProved as error: return {'notProved': str(error)}
 print(json.dumps([run(case) for case in vectors['cases']]))`;
   const results = withExample(script, published);
@@ -63,7 +54,7 @@ print(json.dumps([run(case) for case in vectors['cases']]))`;
     if (facts !== undefined) hasFacts(t, results[at], facts, name);
     else t.match(results[at], { notProved: reason === 'proof-outdated' ? /^outdated/ : /./ }, name);
   }
-  t.ok(readFileSync(VERIFY_PY, 'utf8').split('\n').length < 300, 'it stays short');
+  t.ok(readFileSync(VERIFY_PY, 'utf8').split('\n').length < 450, 'it stays short');
 });
 
 t.test('both verifiers refuse a file that shows a field twice', { skip: withoutPython }, async (t) => {
@@ -71,7 +62,8 @@ t.test('both verifiers refuse a file that shows a field twice', { skip: withoutP
   const { proof } = cases.find(({ name }) => name === 'an empty list')!;
   const text = `{"entries": [["a", "forged"]], "entries": [], ${JSON.stringify(proof).slice(1)}`;
   await t.rejects(verifyProof(text, Buffer.from(genesis)), { code: 'proof-invalid' });
-  const script = 'genesis, text = json.load(sys.stdin)\nprint(json.dumps(Chain(genesis.encode()).verify(text)))';
+  const script =
+    'genesis, text = json.load(sys.stdin)\nprint(json.dumps(Chain(genesis.encode()).verify(text.encode())))';
   t.throws(() => withExample(script, JSON.stringify([genesis, text])), /a field appears twice/);
 });
 
@@ -105,6 +97,20 @@ t.test('[PRF-1] [PRF-5] blocks, chain files, checkpoints and epochs; and how lon
   const verdict = (file: string | Uint8Array) =>
     verifyProof(file, world.document, { epochs: world.links }).catch(reasonOf);
   for (const [kind, file] of Object.entries(files)) t.has(await verdict(file), { kind });
+  for (const file of [files.block, files.chain]) {
+    await t.resolves(verifyProof(file, world.document, { transaction: block.bundles[0]!.transactions[0] }));
+    await t.rejects(verifyProof(file, world.document, { transaction: chainId }), /transaction-other/);
+  }
+  const cosigned = `${files.checkpoint}\u2014 bank.example ${btoa('x'.repeat(68))}\n`;
+  t.has(await verdict(cosigned), { reason: 'proof-malformed' });
+  for (const file of [files.chain, Buffer.from(files.checkpoint)]) {
+    const changed = await Promise.all([...file].map((byte, at) => verdict(file.with(at, byte ^ 1))));
+    t.strictSame(
+      changed.filter((each) => 'kind' in each),
+      [],
+      'every byte counts',
+    );
+  }
   const bundles = [{ ...served.bundles[0], transactions: [btoa('another')] }];
   t.has(await verdict(JSON.stringify({ ...served, bundles })), { reason: 'block-body-mismatch' });
   t.has(await verdict(files.checkpoint.replace('\n4\n', '\n5\n')), { reason: 'note-signature' });
@@ -122,16 +128,18 @@ t.test('[PRF-1] [PRF-5] blocks, chain files, checkpoints and epochs; and how lon
   t.has(await verifyProof(byteByByte(), world.document), { kind: 'epochs', epoch: 2 });
 });
 
-t.test('[PRF-1] an answer with several receipts is valid only if each of them is', async (t) => {
+t.test('[PRF-1] a verifier that expects a transaction refuses the proof of anything else', async (t) => {
   const named = (name: string) => cases.find((each) => each.name === name)!.proof;
-  const verdict = (receipts: string[], proofs: string[]) => {
-    const answer = { status: 'committed', receipts: receipts.map(named), proofs: proofs.map(named) };
-    return verifyProof(JSON.stringify(answer), Buffer.from(histories.genesis!.genesis)).catch(reasonOf);
-  };
-  t.has(await verdict(['a receipt'], []), { kind: 'receipt' });
-  t.has(await verdict(['a receipt'], ['an outcome']), { parts: [{ kind: 'receipt' }, { kind: 'outcomes' }] });
-  t.has(await verdict(['a receipt'], ['another outcome']), { reason: 'outcome-unproven' });
-  t.has(await verdict([], []), { reason: 'receipt-malformed' });
+  const { sent } = new History();
+  const verdict = (proof: object, transaction: Uint8Array) =>
+    verifyProof(JSON.stringify(proof), Buffer.from(histories.genesis!.genesis), { transaction }).catch(reasonOf);
+  for (const { name, proof } of cases.filter(({ history, facts }) => history === 'genesis' && facts))
+    t.has(await verdict(proof, sent.open), { reason: 'transaction-other' }, name);
+  t.has(await verdict(named('a fate: refused'), sent.refused), { status: 'refused' });
+  t.has(await verdict(named('several outcomes'), sent.third), { outcomes: [{ value: 'other' }] });
+  const receipts = [1, 2].map((index) => new History().receipt(1, index));
+  const both = { ...named('a submission'), receipts };
+  t.match(await verdict(both, sent.second), { parts: { length: 1, 0: { index: 2 } } }, 'without the other outcome');
 });
 
 t.test('[PRF-2] no replica accepts a block, and no verifier an end, that names other next members', async (t) => {

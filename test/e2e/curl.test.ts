@@ -126,7 +126,16 @@ t.test('openapi.json describes every field of the recorded answers', async (t) =
 t.test('a reader can verify the recorded receipt under the recorded genesis document', async (t) => {
   const outputOf = (title: string) => recordedAnswers()[title]!.output;
   const answer = outputOf('Submit a transaction');
-  const cwd = testdir(t, { 'genesis.json': outputOf('Fetch the genesis document'), 'answer.json': answer });
-  t.match(await synod(['verify', 'answer.json', '--network', 'genesis.json'], { cwd }), { code: 0, stdout: /^proved/ });
-  t.equal(outputOf('Compute the chain id'), `${JSON.parse(answer).receipts[0].chainId}  -\n`);
+  const cwd = testdir(t, {
+    'genesis.json': outputOf('Fetch the genesis document'),
+    'answer.json': answer,
+    sent: 'pay bob 5',
+  });
+  const verify = (...more: string[]) => synod(['verify', 'answer.json', '--network', 'genesis.json', ...more], { cwd });
+  t.match(await verify(), { code: 3, stderr: /claim-unchecked.*--extract/s });
+  t.match(await verify('--extract'), { code: 0, stdout: /^proved/ });
+  t.match(await verify('--transaction', 'sent'), { code: 0 }, 'the file now holds only the proof');
+  for (const other of ['genesis.json', '0'.repeat(64)])
+    t.match(await verify('--transaction', other), { code: 3, stderr: /transaction-other/ });
+  t.equal(outputOf('Compute the chain id'), `${JSON.parse(answer).proof.receipts[0].chainId}  -\n`);
 });

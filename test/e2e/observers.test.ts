@@ -86,8 +86,8 @@ t.test('[RLY-1] [RLY-2] [RLY-4] [RLY-7] [EPO-36] users of hidden members submit 
   t.match(await ledger.as(users.bank).send({ to: users.alice.id, amount: 5 }), { status: 'applied' });
   t.match(await ledger.value(users.alice.id), { value: 5 }, 'a fresh read');
   const signed = users.bob.sign(ledger.chainId, {}, { nonce: 0, expires: Date.now() + 3_600_000 });
-  const proofs = [{ outcomes: [{ refused: 'bad-recipient' }] }];
-  t.match(await post(signed, 'wait=outcome&timeout=60000'), { code: 200, proofs });
+  const proof = { outcomes: [{ outcomes: [{ refused: 'bad-recipient' }] }] };
+  t.match(await post(signed, 'wait=outcome&timeout=60000'), { code: 200, proof });
 
   step(t, 'an observer without the application, behind another observer, passes on what the members admit');
   await net.observer('inner', { peers: {}, sources: { left: sources[0]!.url }, reading: 'open' });

@@ -138,6 +138,20 @@ t.test('protocol/ and all it imports run in any JavaScript engine', async (t) =>
   t.strictSame(impure, []);
 });
 
+t.test('synod/verify imports nothing of networking or of the engine, not even a type', async (t) => {
+  const byPath = new Map(sources.map((source) => [source.path, source]));
+  const reached = new Set(['client/proofs/index.ts']);
+  for (const path of reached) for (const { target } of byPath.get(path)?.imports ?? []) reached.add(target);
+  const own = /^(crypto|protocol\/(base|chain|wire|epoch|verify)|client\/(ledger|proofs))\/|^(client|keys)\/[^/]*$/;
+  const foreign = /^(node:(crypto|module)|zod|msgpackr|@noble\/.*|@ethereumjs\/.*)$/;
+  const connects = (path: string) => /\b(fetch|WebSocket)\(/.test(byPath.get(path)?.text ?? '');
+  t.strictSame(
+    [...reached].filter((path) => !(own.test(path) || foreign.test(path)) || connects(path)),
+    [],
+  );
+  t.ok(reached.has('client/ledger/proven-account.ts'), 'the search follows dynamic imports too');
+});
+
 t.test('files are small, and begin with a description', async (t) => {
   const all = [...sources, ...tests];
   const long = all.filter((file) => linesOf(file) > (file.folder === 'test' ? TEST_LINES_MAX : LINES_MAX));

@@ -44,9 +44,9 @@ const withoutApplication: readonly Example[] = [
     title: 'Submit a transaction',
     about:
       'The body of the request is the transaction. The answer comes when its block is decided. ' +
-      "The receipt in the answer proves the transaction's position to anybody who has the " +
+      "The field `proof` proves the transaction's position to anybody who has the " +
       '[genesis document](wire.md#fetch-the-genesis-document). ' +
-      'To check the receipt, save both as files, and run `synod verify answer.json --network genesis.json`.',
+      'To check it, save both as files, and run `synod verify answer.json --extract --network genesis.json`.',
     command: `curl -s "$API/v1/transactions" ${BYTES} --data-binary 'pay bob 5'`,
   },
   {
@@ -141,7 +141,7 @@ const withLedger: readonly Example[] = [
     about:
       'This example and the next one use a second network, which runs the ledger `examples/accounts/ledger.ts`. ' +
       'The file `payment` holds a transfer of 5 to Alice, signed with `UserKey` of the [SDK](sdk.md). ' +
-      'Each entry of `proofs` proves the [outcome](ledger.md#outcomes) of one transaction.',
+      'Each entry of `proof.outcomes` proves the [outcome](ledger.md#outcomes) of one transaction.',
     command: `curl -s "$API/v1/transactions?wait=outcome&receipts=none" ${BYTES} --data-binary @payment`,
   },
   {

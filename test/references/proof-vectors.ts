@@ -7,12 +7,15 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { NO_CLAIM, questionFields } from '../../client/ledger/answer-forms.ts';
 import { chainOf } from '../../client/ledger/certified-state.ts';
+import { fateQuestion, readTransaction } from '../../client/ledger/fate.ts';
 import { verifyOutcomes } from '../../client/ledger/outcome-log.ts';
 import { bytesOf, statedIn, statementPayload } from '../../client/ledger/state-statement.ts';
 import type { Signed } from '../../client/ledger/user-transaction.ts';
 import { toBase64 } from '../../crypto/base64.ts';
-import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
+import { blockForm } from '../../daemon/http/forms.ts';
 import { UserKey } from '../../keys/user-key.ts';
 import { Ledger } from '../../ledger/ledger.ts';
 import { type Certificate, voteSigningBytes } from '../../protocol/base/certificate.ts';
@@ -42,6 +45,11 @@ export interface ProofVectors {
 }
 
 class Notes extends Ledger {
+  /** Also takes a transaction in hex, so that each has a second encoding. */
+  override read(bytes: Bytes) {
+    return super.read(fromHex(Buffer.from(bytes).toString()) ?? bytes);
+  }
+
   apply({ body }: Signed) {
     if (typeof body.key !== 'string') return { refused: 'no-key' };
     this.state.set(body.key, body.text);
@@ -52,7 +60,7 @@ class Notes extends Ledger {
 const NAMES = ['a', 'b', 'c', 'd'];
 const abc = NAMES.slice(0, 3);
 const app = { name: 'notes', version: 1, code: '00'.repeat(32), settings: '{}' };
-const user = new UserKey(new Uint8Array(32).fill(7));
+export const user = new UserKey(new Uint8Array(32).fill(7));
 const utf8 = (text: string): Bytes => new TextEncoder().encode(text);
 const hashOf = (bytes: Bytes): string => toHex(sha256(bytes));
 const setApp = (version: number, from: number | null = null): Change => ({
@@ -65,7 +73,7 @@ const flipped = (hex: string, at = 0): string => hex.slice(0, at) + (hex[at] ===
 /** The chain up to block 3, and the changes that follow. The members a, b and c sign, unless a case says otherwise. */
 export class History {
   readonly world: EpochWorld;
-  /** The first four are in block 1. */
+  /** The first four are in block 1. Block 2 has `late` in its second encoding. */
   readonly sent: Record<'applied' | 'refused' | 'second' | 'third' | 'late' | 'rival' | 'expired' | 'open', Bytes>;
   epochs: string[] = [];
   recoveries: string[] = [];
@@ -85,11 +93,11 @@ export class History {
       open: sign(5, { key: 'open', text: '' }, start + 3),
     };
     const { applied, refused, second, third, late } = this.sent;
-    for (const block of [[applied, refused, second, third], [late], ['noise']]) this.#decide(...block);
+    for (const block of [[applied, refused, second, third], [toHex(late)], ['noise']]) this.decide(...block);
   }
 
   /** In crash-fault mode, member a alone states the decision. */
-  #decide(...transactions: readonly (Bytes | string)[]): void {
+  decide(...transactions: readonly (Bytes | string)[]): void {
     const { world } = this;
     world.decide(world.bundle(...transactions));
     const entry = world.blocks.pop()!;
@@ -101,7 +109,7 @@ export class History {
 
   change(change: Change, newKey?: string): this {
     const joins = newKey === undefined ? {} : { [newKey]: 0 };
-    this.#decide(controlFor(this.world.epoch, { changes: [change], by: NAMES, joins }));
+    this.decide(controlFor(this.world.epoch, { changes: [change], by: NAMES, joins }));
     this.epochs = this.world.links.map(toHex);
     return this;
   }
@@ -121,8 +129,7 @@ export class History {
   receipt(height: number, index: number, more: object = {}) {
     const { block, certificate, epoch } = this.world.blocks[height - 1]!;
     return {
-      synod: 'transaction-receipt',
-      version: 2,
+      kind: 'receipt',
       chainId: toHex(epoch.chainId),
       ...(epoch.protocol !== 'pbft' && { trust: 'crash-fault' }),
       header: toHex(block.headerBytes),
@@ -163,14 +170,26 @@ export class History {
       .map(replicaKey)
       .map((key) => ({ ...stated, key: toHex(key.publicKey), signature: toHex(key.sign(signed)) }));
     const value = found.value === null ? null : toHex(found.value);
-    return { path, data: toHex(data), ...state, value, proof: toHex(found.proof!), statements, epochs: [] as string[] };
+    return {
+      ...questionFields({ path, data }),
+      ...state,
+      value,
+      proof: toHex(found.proof!),
+      statements,
+      epochs: [] as string[],
+    };
   }
 
   value = (options?: Parameters<History['answer']>[2]) => this.answer('state', utf8('note/Müller'), options);
 
-  async fate(name: keyof History['sent'], nonce: number, shown: object) {
-    const answer = await this.answer('synod/fate', utf8(`${start + 60_000} ${nonce} ${user.id}`));
-    return { fate: { ...shown, bytes: toHex(this.sent[name]) }, ...answer };
+  block = (height: number, encoding: 'hex' | 'base64' = 'hex') =>
+    blockForm({ ...this.world.blocks[height - 1]!, links: [] }, encoding);
+
+  /** Returns a file that claims this fate of the bytes, with the ledger's answer about `nonce`. */
+  async fate(bytes: Bytes, nonce: number, shown: object, options?: Parameters<History['answer']>[2]) {
+    const sent = readTransaction(bytes, this.world.genesis.chainId);
+    const answer = await this.answer('synod/fate', fateQuestion({ ...sent, nonce }), options);
+    return { ...answer, kind: 'fate', data: toHex(fateQuestion(sent)), fate: { ...shown, bytes: toHex(bytes) } };
   }
 }
 
@@ -217,7 +236,7 @@ async function vectors(): Promise<ProofVectors> {
   invalid('a receipt with another index', { ...receipt, index: 3 }, 'receipt-range');
   const fourth = plain.receipt(1, 3);
   const halfway = { index: 2.5, proof: fourth.proof.toSpliced(1, 0, '') };
-  invalid('a receipt with a fraction as its index', { ...fourth, ...halfway }, 'receipt-malformed');
+  invalid('a receipt with a fraction as its index', { ...fourth, ...halfway }, 'proof-malformed');
   invalid(
     'a receipt with two signatures',
     { ...receipt, certificate: { ...certificate, signatures: certificate.signatures.slice(1) } },
@@ -243,7 +262,7 @@ async function vectors(): Promise<ProofVectors> {
   invalid('statements of an unknown epoch', await plain.value({ epoch: 1 }), 'state-uncertified');
   const mislabelled = value.statements.map((each) => ({ ...each, epoch: 1 }));
   invalid('statements that name another epoch', { ...value, statements: mislabelled }, 'state-uncertified');
-  invalid('a value with a field that nothing proves', { balance: 100, ...value }, 'state-uncertified');
+  invalid('a value with a field that nothing proves', { balance: 100, ...value }, 'proof-malformed');
 
   const outcome = await plain.answer('synod/outcome', sha256(sent.refused));
   const refusal = { height: 1, transaction: hashOf(sent.refused), refused: 'no-key' };
@@ -272,6 +291,7 @@ async function vectors(): Promise<ProofVectors> {
   ];
   const asked = (range: object) => toHex(utf8(JSON.stringify(range)));
   valid('a whole list', notes, { kind: 'list', entries, next: null });
+  valid('a list that shows its entries', { entries, next: null, ...notes }, { entries });
   valid('a page of a list', await page({ prefix: 'note/', limit: 2 }), {
     entries: entries.slice(0, 2),
     next: 'note/a',
@@ -297,7 +317,7 @@ async function vectors(): Promise<ProofVectors> {
   invalid('a list above its limit', { ...notes, data: asked({ prefix: 'note/', limit: 2 }) }, 'list-unproven');
   invalid('a list with an unknown bound', { ...notes, data: asked({ prefix: 'note/', upTo: 'a' }) }, 'list-unproven');
   const { outcomes } = verifyOutcomes(bytesOf(outcome.hash), bytesOf(outcome.value!), bytesOf(outcome.proof))!;
-  invalid('an outcome that also shows a list', { entries, next: null, outcomes, ...outcome }, 'state-uncertified');
+  invalid('an outcome that also shows a list', { entries, next: null, outcomes, ...outcome }, 'proof-malformed');
 
   const never = (reason: string) => ({ status: 'never', reason });
   for (const [name, nonce, shown] of [
@@ -306,25 +326,54 @@ async function vectors(): Promise<ProofVectors> {
     ['rival', 0, never('nonce-taken')],
     ['expired', 5, never('expired')],
   ] as const)
-    valid(`a fate: ${Object.values(shown).join(', ')}`, await plain.fate(name, nonce, shown), {
+    valid(`a fate: ${Object.values(shown).join(', ')}`, await plain.fate(sent[name], nonce, shown), {
       kind: 'fate',
       transaction: hashOf(sent[name]),
       ...shown,
     });
-  invalid('never, at the very time of the expiry', await plain.fate('open', 5, never('expired')), 'outcome-unproven');
+  invalid(
+    'never, at the very time of the expiry',
+    await plain.fate(sent.open, 5, never('expired')),
+    'outcome-unproven',
+  );
   invalid(
     'never, by the outcome of another nonce',
-    await plain.fate('applied', 1, never('nonce-taken')),
+    await plain.fate(sent.applied, 1, never('nonce-taken')),
     'outcome-unproven',
   );
   invalid(
     'never, for an applied transaction',
-    await plain.fate('applied', 0, never('nonce-taken')),
+    await plain.fate(sent.applied, 0, never('nonce-taken')),
     'outcome-unproven',
   );
-  const lost = await plain.fate('rival', 0, never('nonce-taken'));
-  invalid('a fate that also shows another status', { status: 'applied', ...lost }, 'state-uncertified');
-  invalid('a fate that also shows a value', { ...lost, fate: { ...lost.fate, value: 5 } }, 'outcome-unproven');
+  const lost = await plain.fate(sent.rival, 0, never('nonce-taken'));
+  invalid('a fate that also shows another status', { status: 'applied', ...lost }, 'proof-malformed');
+  invalid('a fate that also shows a value', { ...lost, fate: { ...lost.fate, value: 5 } }, 'proof-malformed');
+  valid('applied in another encoding', await plain.fate(sent.late, 4, { status: 'applied' }), { status: 'applied' });
+  invalid(
+    'never, although applied in another encoding',
+    await plain.fate(sent.late, 4, never('nonce-taken')),
+    'outcome-unproven',
+  );
+
+  const submission = { kind: 'submission', receipts: [plain.receipt(1, 1)], outcomes: [{ outcomes, ...outcome }] };
+  const edited = await plain.fate(sent.refused, 1, { status: 'applied' });
+  const paid = { ...submission, receipts: [], outcomes: [await plain.answer('synod/outcome', sha256(sent.applied))] };
+  valid('a submission', submission, { kind: 'submission', parts: [{ index: 1 }, { outcomes: [refusal] }] });
+  invalid('an empty submission', { ...paid, outcomes: [] }, 'proof-malformed');
+  invalid(
+    'a receipt with the outcome of another payment',
+    { ...paid, receipts: submission.receipts },
+    'proof-malformed',
+  );
+  invalid('an edited fate with the proof of another payment', { ...edited, ...paid }, 'proof-malformed');
+  invalid('an answer around its proof', { status: 'committed', height: 777, proof: paid }, 'claim-unchecked');
+  const block = plain.block(1);
+  valid('a block', block, { kind: 'block', height: 1, transactions: 4 });
+  invalid('a block that shows another time', { ...block, header: { ...block.header, time: 1 } }, 'proof-malformed');
+  invalid('a block that also shows a fate', { fate: edited.fate, ...block }, 'proof-malformed');
+  valid('only the application hash', { ...value, kind: 'state', ...NO_CLAIM }, { kind: 'state', hash: value.hash });
+  invalid('the application hash beside a value', { ...value, kind: 'state' }, 'claim-unchecked');
 
   const replaced = new History().change(rekey('a', 'a2'), 'a2');
   const [end = ''] = replaced.epochs;
@@ -353,6 +402,8 @@ async function vectors(): Promise<ProofVectors> {
   invalid('a recovery that is not accepted', { ...afterRecovery, epochs: recovered.epochs }, 'recovery-unknown');
 
   const upgraded = knowing('upgrade', new History().change(setApp(2)));
+  const ofTwin = await new History().change(setApp(2, 3)).value({ height: 4, epoch: 1 });
+  invalid('statements of another epoch with the same number and keys', ofTwin, 'state-uncertified');
   valid('a value after an upgrade', value, { ...first, epoch: 0 });
   valid('an outcome after an upgrade', outcome, { outcomes: [refusal] });
   valid('a receipt after an upgrade', receipt, ordered);

@@ -108,7 +108,7 @@ for (const recentBlocksMax of [1, 256])
         return form.success && isProven(fromHex(String(headerBytes ?? header))!, form.data, end!);
       };
       t.ok(isGood(await get('/v1/blocks/64')), 'a block over HTTP');
-      t.ok(isGood((await get(`/v1/bundles/${toHex(first.digest)}`)).receipts[0]), 'and a receipt');
+      t.ok(isGood((await get(`/v1/bundles/${toHex(first.digest)}`)).proof.receipts[0]), 'and a receipt');
       t.ok((await get('/v1/blocks?from=1&limit=50')).blocks.some(isGood), 'and headers');
       t.notOk('inclusion' in (await get('/v1/blocks/115')), 'a block above the end has none');
       t.equal(

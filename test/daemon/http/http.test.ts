@@ -96,7 +96,7 @@ t.test('HTTP: each submitted transaction gets a verifiable receipt', async (t) =
     const { status, body: result } = await answer;
     t.equal(status, 200);
     t.match(result, { status: 'committed', transactionCount: expected.length, firstTransaction: 2 });
-    const receipts = (result as unknown as { receipts: unknown[] }).receipts;
+    const { receipts } = (result as unknown as { proof: { receipts: unknown[] } }).proof;
     t.strictSame(
       receipts.map((receipt) => {
         const proven = verifyTransactionReceipt(JSON.stringify(receipt), context);
@@ -110,7 +110,7 @@ t.test('HTTP: each submitted transaction gets a verifiable receipt', async (t) =
       `${url}/v1/bundles/${(result as unknown as { bundle: string }).bundle}?first=${expected.length - 1}&count=1&receipts=none`,
     );
     t.match(part.body, { transactionCount: 1, firstTransaction: 1 + expected.length });
-    t.notOk('receipts' in part.body);
+    t.notOk('proof' in part.body);
   }
   t.strictSame(
     replica.submitted.map(({ sequence }) => sequence),

@@ -12,7 +12,7 @@ import { openKeyFile } from '../../../cli/shared/key-files.ts';
 import { findNetwork } from '../../../cli/shared/network.ts';
 import { authorizationFor } from '../../../cli/shared/replica-http.ts';
 import { connect } from '../../../client/index.ts';
-import { certifiedQuery } from '../../../client/ledger/certified-state.ts';
+import { certifiedQuery } from '../../../client/ledger/certified-query.ts';
 import { Conversation } from '../../../client/net/conversation.ts';
 import { openWebSocket } from '../../../client/net/socket.ts';
 import { type Bytes, fromHex, toHex } from '../../../crypto/bytes.ts';

@@ -51,7 +51,7 @@ t.test('[WIRE-39] data served from an ended epoch convinces verifiers that know 
     const get = async (path: string) => JSON.parse(await (await fetch(`${api(name)}${path}`)).text());
     for (const height of [2, end.height - 1]) {
       const { bundles } = await get(`/v1/blocks/${height}`);
-      const { receipts } = await get(`/v1/bundles/${bundles[0].digest}`);
+      const { receipts } = (await get(`/v1/bundles/${bundles[0].digest}`)).proof;
       writeFileSync(join(dir, 'late.receipt'), JSON.stringify(receipts[0]));
       t.match(receipts[0].inclusion, { path: Array }, `${name}: the place of block ${height}`);
       await ok('verify', 'late.receipt', ...GENESIS, '--epochs', 'net.epochs');

@@ -130,7 +130,7 @@ t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new on
     for (const { digest } of block.bundles) {
       const { json: bundle } = await ask(`/v1/bundles/${digest}`);
       t.equal(bundle.height, at);
-      for (const receipt of bundle.receipts) {
+      for (const receipt of bundle.proof.receipts) {
         writeFileSync(join(dir, 'one.receipt'), JSON.stringify(receipt));
         const { epoch } = block.header;
         if (epochs.has(epoch)) continue;

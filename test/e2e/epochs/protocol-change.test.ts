@@ -110,7 +110,7 @@ t.test('CFT-PR-1, EPO-12: from pbft to raft, to multi-paxos and back to pbft, un
     t.match(JSON.parse(stdout), { valid: true, epoch, trust });
     const ask = async (path: string) => JSON.parse(await (await fetch(`${api('node-0')}${path}`)).text());
     const { bundles } = await ask(`/v1/blocks/${receipt.height}`);
-    const { receipts } = await ask(`/v1/bundles/${bundles[0].digest}`);
+    const { receipts } = (await ask(`/v1/bundles/${bundles[0].digest}`)).proof;
     writeFileSync(join(dir, 'http.receipt'), JSON.stringify(receipts[0]));
     const ofApi = await ok('verify', 'http.receipt', ...GENESIS, '--json');
     t.match(JSON.parse(ofApi.stdout), { valid: true, epoch, trust }, 'WIRE-26: and one of the HTTP API');

@@ -24,6 +24,7 @@ import { hashOf } from '../../support/counter-app.ts';
 import { eventually } from '../../support/eventually.ts';
 import { EpochNet } from '../../support/hosts/epoch-net.ts';
 import { Program } from '../../support/program.ts';
+import { stateProofOf } from '../../support/state-proof.ts';
 import { testdir } from '../../support/testdir.ts';
 
 const module = modulePath('test/support/counter-app.ts');
@@ -300,7 +301,7 @@ t.test('a network with an application', async (t) => {
       return get(name, 'statements/checkpoint');
     }),
   );
-  const checkpoint = JSON.stringify({ ...statements[0], path: '', data: '', value: null, proof: null, statements });
+  const checkpoint = stateProofOf(statements);
   t.match(verifyState(checkpoint, genesis), { epoch: 1, height: 16 }, 'APP-6: members sign at checkpoints');
 
   // Without an application and with a short retention, an observer skips to a checkpoint.

@@ -87,7 +87,7 @@ t.test('[PRF-2] [PRF-3] proofs outlast an upgrade, and are renewed', { skip: wit
     headers: { 'content-type': 'application/octet-stream' },
     body: user.sign(ledger.chainId, { key: 'other' }, { nonce: 1 }),
   };
-  const { receipts } = JSON.parse(await (await fetch(`${net.api('node-0')}/v1/transactions`, post)).text());
+  const { receipts } = JSON.parse(await (await fetch(`${net.api('node-0')}/v1/transactions`, post)).text()).proof;
   writeFileSync(at('receipt'), JSON.stringify(receipts[0]));
   const expected = {
     fate: { status: 'applied', transaction: paid.transaction },

@@ -12,7 +12,7 @@ import { buildSync } from 'esbuild';
 import t from 'tap';
 import { orComplain } from '../../../cli/shared/errors.ts';
 import { findNetwork } from '../../../cli/shared/network.ts';
-import { dropEpochs, LedgerClient, verifyOutcomeProof, verifyReceipt } from '../../../client/index.ts';
+import { dropEpochs, LedgerClient, verifyOutcomeProof, verifyProof, verifyReceipt } from '../../../client/index.ts';
 import { toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { HighWaterMarks } from '../../../daemon/app/certified.ts';
@@ -103,18 +103,16 @@ t.test('outcomes', async (t) => {
   });
 
   await t.test('[OUT-1] a filler shifts no result, and a copy has the outcome of the original', async (t) => {
-    const { height, receipts, proofs } = await call('transactions?wait=outcome', [fillerTransaction(), refused, paid]);
+    const { height, proof, unproven } = await call('transactions?wait=outcome', [fillerTransaction(), refused, paid]);
     const { results } = await call(`results/${height}`);
     t.same(
-      receipts.map(({ index }: { index: number }) => results[index]),
+      proof.receipts.map(({ index }: { index: number }) => results[index]),
       [null, { refused: 'no-funds' }, { refused: 'nonce-used' }],
     );
-    t.match(proofs, [
-      { unproven: 'unknown' },
-      { outcomes: [{ refused: 'no-funds' }] },
-      { outcomes: [{ height: height - 1 }] },
-    ]);
-    t.match(verifyOutcomeProof(JSON.stringify(proofs[2]), genesis, paid), { status: 'applied' });
+    t.same(unproven, [{ index: 0, reason: 'unknown' }]);
+    t.has(await verifyProof(JSON.stringify(proof), genesis), { kind: 'submission' });
+    t.match(proof.outcomes, [{ outcomes: [{ refused: 'no-funds' }] }, { outcomes: [{ height: height - 1 }] }]);
+    t.match(verifyOutcomeProof(JSON.stringify(proof.outcomes[1]), genesis, paid), { status: 'applied' });
     const early = bid(7, 9);
     const { height: orderedAt } = await call('transactions', [early]);
     await t.rejects(ledger.outcome(early, { height: orderedAt }), {
@@ -193,7 +191,7 @@ t.test('outcomes', async (t) => {
     t.match(await verify('bid.json'), { code: 3, stderr: /outcome-unproven/ });
 
     const [full, lean] = [await call('transactions', [paid]), await call('transactions?epoch=1', [paid])].map(
-      ({ receipts }) => JSON.stringify(receipts[0]),
+      ({ proof }) => JSON.stringify(proof.receipts[0]),
     );
     t.ok(verifyReceipt(full!.padEnd(3 << 20), genesis), 'at the size of 1,500 epochs');
     for (const text of [lean!, dropEpochs(full!)]) {

@@ -14,6 +14,7 @@ import { SecretKey, signBytes } from '../../../keys/keypair.ts';
 import { frameSigningBytes } from '../../../protocol/wire/codec.ts';
 import { eventually } from '../../support/eventually.ts';
 import { EpochNet } from '../../support/hosts/epoch-net.ts';
+import { stateProofOf } from '../../support/state-proof.ts';
 import { step } from '../../support/step.ts';
 import { testdir } from '../../support/testdir.ts';
 
@@ -67,7 +68,7 @@ t.test('what a member has signed stays true', async (t) => {
   const liar = await openKeyFile(path('node-3/replica.key'), undefined);
   const lie = frameSigningBytes(client.epochs.last.chainId, 'app-statement', statementPayload(statements[0]));
   statements.push({ ...statements[0], key: toHex(liar.publicKey), signature: toHex(signBytes(liar, lie)) });
-  const applied = JSON.stringify({ ...statements[0], path: '', data: '', value: null, proof: null, statements });
+  const applied = stateProofOf(statements);
   t.equal(verifyState(applied, genesis).hash[0], 1);
 
   step(t, 'SIGN-2: a rebuild does not release the members');

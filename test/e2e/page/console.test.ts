@@ -28,7 +28,7 @@ t.test('the console of a network', async (t) => {
   const submit = async (body: string, query = 'timeout=60000') => {
     const headers = { 'content-type': 'application/octet-stream' };
     const response = await fetch(`${url}/v1/transactions?${query}`, { method: 'POST', headers, body });
-    return (await response.json()) as { bundle: string; receipts: object[] };
+    return (await response.json()) as { bundle: string; proof: { receipts: object[] } };
   };
 
   const page = await browser.newPage({ viewport: { width: 1360, height: 900 } });
@@ -77,7 +77,7 @@ t.test('the console of a network', async (t) => {
   await page.evaluate(axe.source);
 
   step(t, 'a user follows a transaction, and checks its receipt by keyboard');
-  const { bundle, receipts } = await submit('pay 5 to bob');
+  const { bundle, proof } = await submit('pay 5 to bob');
   await page.getByRole('img', { name: /Blocks up to \d/ }).waitFor();
   await page.getByRole('button', { name: '15 s' }).click();
   await page.getByRole('img', { name: /Time axis of 15 s/ }).waitFor();
@@ -93,7 +93,7 @@ t.test('the console of a network', async (t) => {
   for (let i = 0; i < 2; i++) await page.keyboard.press('Tab'); // past the link to the outcome
   await page.keyboard.press('Space');
   const chooser = await choosing;
-  await chooser.setFiles(file(JSON.stringify(receipts[0])));
+  await chooser.setFiles(file(JSON.stringify(proof)));
   await shows('Check a proof', /Proved: .*the server's genesis/);
   t.ok(downloads.length > firstFiles, 'the verifier loads on first use');
   await inspect('light');
@@ -104,7 +104,7 @@ t.test('the console of a network', async (t) => {
   await shows('Check a proof', /Not proved.*against your genesis/);
   await page.getByLabel('Your genesis').setInputFiles(file(genesis));
   await shows('Check a proof', /Proved: .*against your genesis/);
-  await chooser.setFiles(file(JSON.stringify({ ...receipts[0], transaction: btoa('pay 9 to bob') })));
+  await chooser.setFiles(file(JSON.stringify({ ...proof.receipts[0], transaction: btoa('pay 9 to bob') })));
   await shows('Check a proof', 'Not proved [receipt-range]');
 
   step(t, 'two members die, and one returns');

@@ -1,0 +1,69 @@
+// [PRF-1] The JSON forms of certified answers: one strict form for each kind of proof about an application's state.
+//
+// A file repeats its question in `path` and `data`, so that any node can renew it. It may also show its facts for
+// people to read. No signature covers those fields, so the verifier of each kind compares them with what it has proved.
+// The kind `state` is for any other question. Only the application's own verifier can check such a value.
+
+import * as z from 'zod';
+import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { OWN_PATHS } from './outcome-log.ts';
+import { answerSchema, hexSchema, statementSchema } from './state-statement.ts';
+
+/** The answer of `GET /v1/proofs/{path}`. */
+export const certifiedAnswerSchema = z.object({
+  kind: z.enum(['value', 'list', 'outcomes', 'fate', 'account', 'state']),
+  path: z.string(),
+  data: hexSchema,
+  ...answerSchema.shape,
+  statements: z.array(statementSchema.strict()).max(128),
+  epochs: z.array(hexSchema),
+});
+export type CertifiedAnswer = z.output<typeof certifiedAnswerSchema>;
+
+const formOf = <Kind extends string>(kind: Kind, path: z.ZodType<string>) =>
+  certifiedAnswerSchema.extend({ kind: z.literal(kind), path }).strict();
+
+export const answerForms = {
+  value: formOf('value', z.literal('state')),
+  list: formOf('list', z.literal(OWN_PATHS.list)).extend({
+    entries: z
+      .array(z.array(z.unknown()).length(2))
+      .optional()
+      .describe('What `value` holds: pairs of a key and its value.'),
+    next: z.string().nullish().describe('Null if the list ends here. Otherwise ask again, with this key as `after`.'),
+  }),
+  outcomes: formOf('outcomes', z.enum([OWN_PATHS.outcome, OWN_PATHS.outcomes])).extend({
+    outcomes: z.array(z.unknown()).optional().describe('What `value` holds: docs/reference/ledger.md, "Outcomes".'),
+  }),
+  fate: formOf('fate', z.literal(OWN_PATHS.fate)).extend({
+    fate: z
+      .strictObject({
+        status: z.enum(['applied', 'refused', 'never']),
+        reason: z.enum(['nonce-taken', 'expired']).optional(),
+        bytes: hexSchema,
+      })
+      .describe('What the answer proves about these bytes: docs/reference/ledger.md, "Fates".'),
+  }),
+  account: formOf('account', z.literal('account')),
+  state: formOf('state', z.string()),
+};
+export const savedAnswerSchema = z.union(Object.values(answerForms));
+
+/** The fields of a proof of the kind `state` that claims nothing but the application hash. */
+export const NO_CLAIM = { path: '', data: '', value: null, proof: null } as const;
+
+/** A question alone does not name a transaction, so `fateIn` sets the kind `fate`. */
+const KINDS = new Map<string, CertifiedAnswer['kind']>([
+  ['state', 'value'],
+  ['account', 'account'],
+  [OWN_PATHS.list, 'list'],
+  [OWN_PATHS.outcome, 'outcomes'],
+  [OWN_PATHS.outcomes, 'outcomes'],
+]);
+
+/** Returns the fields with which an answer names its kind and its question. */
+export const questionFields = ({ path, data }: { readonly path: string; readonly data: Bytes }) => ({
+  kind: KINDS.get(path) ?? 'state',
+  path,
+  data: toHex(data),
+});
