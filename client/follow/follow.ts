@@ -10,6 +10,8 @@
 //   reading     It has asked for blocks, and grants credit as the consumer takes them.
 //   ended       It has reached `to`, the caller has left the loop, or there is an error.
 // If the source withholds, lies or disconnects, the stream chooses another one, and continues at the next height.
+// A source can also send true blocks just too often to count as silent. So while the consumer waits for blocks that are
+// certified already, the nodes that offer those blocks take turns.
 //
 // Invariants:
 //   - Only verified blocks move the position, so a change of source neither skips nor repeats a block.
@@ -69,6 +71,8 @@ export interface FollowWorld {
 
 /** How often one replica may move its oldest block upwards before the stream has begun. */
 const prunedAnswersMax = 8;
+/** A source's turn ends when it has kept the consumer waiting for this many times `withholdMs`. */
+const TURN_FACTOR = 4;
 
 type Result = IteratorResult<FollowedBlock, undefined>;
 
@@ -122,6 +126,11 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
   #inclusionFailures = 0;
   #prunedRounds = 0;
   #behindSince: number | null = null;
+  /** How long the consumer has waited for this source, since the stream was last at the head. */
+  #waitedMs = 0;
+  #tickedAt = 0;
+  /** When each node was last left. */
+  readonly #leftAt = new WeakMap<ReplicaConnection, number>();
   #nextAttemptAt = 0;
   #dialledAt = 0;
   readonly #onStatus: FollowRequest['onStatus'];
@@ -217,6 +226,9 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
   tick(now: number): void {
     if (this.#end !== null) return;
     const { chain, settings } = this.#world;
+    if (chain.height < this.#chain.next) this.#waitedMs = 0;
+    else if (this.#asked && this.#waiting.length > 0) this.#waitedMs += now - this.#tickedAt;
+    this.#tickedAt = now;
     this.#noteStatus();
     if (this.#chain.forked) return this.#finish(this.#forked());
     if (this.#source === null) {
@@ -246,7 +258,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     this.#status = status;
   }
 
-  /** Chooses a connected replica that was not tried yet. Prefers trusted ones, then the longest history. */
+  /** Chooses a connected replica that was not tried yet. Prefers trusted ones, then their turn, then their history. */
   #choose(now: number): void {
     const { connections, sources, settings } = this.#world;
     const ready = [...connections, ...sources].filter((connection) => connection.open);
@@ -267,11 +279,14 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     }
     const rank = (connection: ReplicaConnection) =>
       this.#oldest ? (connection.claim?.lowest ?? 0) : -(connection.claim?.height ?? 0);
+    const turn = (each: ReplicaConnection) =>
+      this.#offersNext(each) ? (this.#leftAt.get(each) ?? 0) : Number.MAX_VALUE;
     // Backups first: the primary has enough to do.
     const primary = this.#world.chain.primary;
     fresh.sort(
       (a, b) =>
         Number(b.trusted) - Number(a.trusted) ||
+        turn(a) - turn(b) ||
         rank(a) - rank(b) ||
         Number(a.id === primary) - Number(b.id === primary),
     );
@@ -280,6 +295,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     if (this.#oldest && connection.claim !== null) this.#chain.skipTo(asHeight(Math.max(1, connection.claim.lowest)));
     this.#sourceConnection = connection;
     this.#dialledAt = now;
+    this.#waitedMs = 0;
     this.#behindSince = null;
     this.#prunedAnswers = 0;
     this.#source = this.#world.dial(connection, {
@@ -291,6 +307,18 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
       outdated: () => this.#world.outdated(connection),
     });
     this.#source.start();
+  }
+
+  /** True if the stream has begun, and this node claims to have its next block. */
+  #offersNext({ trusted, claim }: ReplicaConnection): boolean {
+    const { began, next } = this.#chain;
+    return began && trusted && claim !== null && claim.lowest <= next && next <= claim.height;
+  }
+
+  get #isTurnOver(): boolean {
+    const { connections, sources, settings } = this.#world;
+    if (this.#waitedMs <= TURN_FACTOR * settings.withholdMs) return false;
+    return [...connections, ...sources].some((each) => each !== this.#sourceConnection && this.#offersNext(each));
   }
 
   /** True if f+1 replicas refuse this key, and the other nodes have had time to connect. */
@@ -317,6 +345,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     this.#credit = 0;
     this.#chain.restart();
     this.#avoided.add(connection.id);
+    this.#leftAt.set(connection, performance.now());
     if (code !== 'read-refused') this.#refusals.delete(connection.name);
     else if (!this.#refusals.has(connection.name)) this.#refusals.set(connection.name, performance.now());
     source.close();
@@ -414,7 +443,8 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
       return;
     }
     this.#world.certified();
-    this.#grant();
+    if (this.#isTurnOver) this.#leave('slow', 'keep');
+    else this.#grant();
   }
 
   /**

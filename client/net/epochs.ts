@@ -8,9 +8,13 @@ import { native } from '../../crypto/native.ts';
 import { asEpoch, type Epoch } from '../../protocol/base/types.ts';
 import { epochEndedBy } from '../../protocol/verify/epoch-chain.ts';
 import { decodeEpochProof, type EpochChain } from '../../protocol/verify/verify.ts';
+import { EPOCH_PROOFS_BYTES_MAX, EPOCH_PROOFS_MAX } from '../../protocol/wire/limits.ts';
 import { ClientError } from '../errors.ts';
 import type { Settings } from '../options.ts';
 import { Conversation, type ConversationRequest } from './conversation.ts';
+
+/** The first and the last answers are short, and so is the news of an epoch that begins meanwhile. */
+const SHORT_ANSWERS_MAX = 6;
 
 /** Learned epochs are added to the request's `epochs`. */
 export type LearnRequest = ConversationRequest;
@@ -38,7 +42,7 @@ export async function learnEpochs(request: LearnRequest): Promise<Learnt> {
   };
   let from = Math.max(1, before);
   let mayStartOver = before > 1;
-  for (;;) {
+  for (let asked = 0; asked < answersMax(epochs); asked++) {
     const answer = await talk.ask({ kind: 'query-epochs', from: asEpoch(from) });
     if (answer === null) return end(talk.code);
     // [WIRE-35] An epoch proof needs no signature of its sender.
@@ -55,6 +59,16 @@ export async function learnEpochs(request: LearnRequest): Promise<Learnt> {
     else if (proofs.length > 0 && from + proofs.length <= known) from += proofs.length;
     else return end(null);
   }
+  return end('withholding');
+}
+
+/**
+ * Returns how many answers an honest node needs at most for the known proofs. Any two of its answers together exceed
+ * the limits of one. A node that gives true proofs one by one could otherwise hold its caller for a timeout each.
+ */
+function answersMax({ proofs }: EpochChain): number {
+  const bytes = proofs.reduce((sum, { length }) => sum + length, 0);
+  return SHORT_ANSWERS_MAX + 2 * (proofs.length / EPOCH_PROOFS_MAX + bytes / EPOCH_PROOFS_BYTES_MAX);
 }
 
 /** [REC-23] True if a node's epoch comes from a recovery that the caller has not accepted. */
