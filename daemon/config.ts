@@ -12,7 +12,7 @@ import { isUtf8 } from 'node:buffer';
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { z } from 'zod';
-import type { ReplicaAddress, SourceAddress } from '../client/connect.ts';
+import type { SourceAddress } from '../client/connect.ts';
 import { type Bytes, fromHex } from '../crypto/bytes.ts';
 import { parseExact } from '../crypto/exact-json.ts';
 import type { Crypto } from '../crypto/provider.ts';
@@ -20,7 +20,6 @@ import type { PassphraseSource } from '../keys/passphrase.ts';
 import { textOf } from '../keys/text-file.ts';
 import { asHash, type Hash, type JsonOf } from '../protocol/base/types.ts';
 import { type Genesis, parseGenesis } from '../protocol/chain/genesis.ts';
-import type { EpochDocument } from '../protocol/epoch/document.ts';
 import { foundingProblem } from '../protocol/epoch/successor.ts';
 import { reasonOf } from '../storage/errors.ts';
 import { roleSettingsSchema } from './access/roles.ts';
@@ -400,20 +399,6 @@ export function loadConfig(file: string, text?: string): NodeConfig | ConfigProb
       typeof to === 'string' ? { name, url: to } : { name, ...to },
     ),
   };
-}
-
-/**
- * [AUTH-10] Returns the key of the source or member from which this node reads.
- * Undefined for a source without a key in the config.
- */
-export function expectedKey(
-  { name, url }: ReplicaAddress,
-  { sources }: NodeConfig,
-  { members }: EpochDocument,
-): Bytes | undefined {
-  const source = sources.find((each) => each.name === name && each.url === url);
-  if (source === undefined) return members.find((member) => member.name === name)?.publicKey;
-  return source.publicKey === undefined ? undefined : fromHex(source.publicKey);
 }
 
 /** In the data directory. */

@@ -13,7 +13,7 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import type { ClientSigner } from '../../keys/client-key.ts';
 import type { Build } from '../../protocol/base/versions.ts';
-import { FRAME_BYTES_MAX } from '../../protocol/chain/genesis.ts';
+import { FRAME_BYTES_MAX, storedParameters } from '../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { GatewayMessage } from '../../protocol/wire/client-messages.ts';
 import { decodeFrame, decodePayload, type Frame, isGatewayKind, isRefusal } from '../../protocol/wire/codec.ts';
@@ -37,6 +37,8 @@ export interface ConversationRequest {
    * The connection then lasts while the node lives, and the caller times the answers.
    */
   readonly staysOpen?: boolean;
+  /** Ends the conversation. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 type Kind = GatewayMessage['kind'];
@@ -89,7 +91,11 @@ export class Conversation {
       pinged: () => this.#pinged(),
       closed: (reason) => this.#close(reason === '' ? 'closed' : reason),
     });
+    request.signal?.addEventListener('abort', this.#abort);
+    if (request.signal?.aborted) this.end();
   }
+
+  readonly #abort = (): void => this.end();
 
   /**
    * Sends a query after the handshake, and returns the node's next message. With `kind`, skips all other messages.
@@ -137,6 +143,7 @@ export class Conversation {
     this.isOpen = false;
     this.code = code;
     clearTimeout(this.#timer);
+    this.#request.signal?.removeEventListener('abort', this.#abort);
     this.#socket.close();
     this.#resolveReady();
     this.#wakeReader();
@@ -173,9 +180,9 @@ export class Conversation {
     // The node that proved its key may continue under any other.
     if (kind === 'rekey') return;
     if (!isGatewayKind(kind)) return this.#close('frame-kind');
-    const { crypto, epochs } = this.#request;
+    const { crypto } = this.#request;
     // Most answers carry their own proofs. For the others, the caller checks the frame's signature.
-    const message = decodePayload(kind, payload, { sha256: crypto.sha256, parameters: epochs.last.parameters });
+    const message = decodePayload(kind, payload, { sha256: crypto.sha256, parameters: storedParameters });
     if (isRefusal(message)) return this.#close(message.refused);
     // Ignore heads: after a view change the node sends one to every client.
     if (kind === 'head') return;

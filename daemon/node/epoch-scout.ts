@@ -17,20 +17,18 @@
 // with a peer succeeds. The scout asks node-0 as a client, verifies the proof of the next epoch, and reports `behind`.
 
 import { mkdir } from 'node:fs/promises';
-import { type Learnt, learnEpochs } from '../../client/net/epochs.ts';
-import { openWebSocket } from '../../client/net/socket.ts';
+import type { Learnt } from '../../client/net/epochs.ts';
 import { native } from '../../crypto/native.ts';
 import type { Hash, Height } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import type { NodeConfig } from '../config.ts';
+import { Nodes } from '../nodes/nodes.ts';
 import type { Logger } from '../ports.ts';
 import { readEpochs, writeEpochs } from './epoch-files.ts';
 import { unknownRules } from './history-error.ts';
 
-/** The timeout for each step of a query. */
-const answerMsMax = 3_000;
 const pauseMsMin = 1_000;
 const pauseMsMax = 15_000;
 /** The interval between queries while enough peers are connected. All of those peers may be former members. */
@@ -64,28 +62,30 @@ export interface ScoutParts {
 
 export class EpochScout {
   readonly #parts: ScoutParts;
+  readonly #closing = new AbortController();
+  readonly #nodes: Nodes;
   #timer: NodeJS.Timeout | undefined;
   #pauseMs = pauseMsMin;
   #next = 0;
   /** The height at which this replica was last found to be behind, or null. */
   #stuckAt: number | null = null;
-  #closed = false;
   #compareAt = 0;
   /** When the end of the epoch was first known while enough others were connected. */
   #overSince: number | null = null;
 
   constructor(parts: ScoutParts) {
     this.#parts = parts;
+    this.#nodes = nodesAt(parts.addresses, parts.epochs, this.#closing.signal);
     this.#schedule(Math.max(pauseMsMin, 2 * parts.own.parameters.viewTimeoutMs));
   }
 
   close(): void {
-    this.#closed = true;
+    this.#closing.abort();
     clearTimeout(this.#timer);
   }
 
   #schedule(ms: number): void {
-    if (this.#closed) return;
+    if (this.#closing.signal.aborted) return;
     this.#timer = setTimeout(() => void this.#look(), ms);
     this.#timer.unref();
   }
@@ -102,7 +102,7 @@ export class EpochScout {
     }
     this.#overSince = null;
     if (epochs.last.epoch === own.epoch) await this.#ask();
-    if (this.#closed) return;
+    if (this.#closing.signal.aborted) return;
     if (epochs.last.epoch > own.epoch) {
       // A peer may still be answering this replica's requests.
       if (this.#stuckAt === head().height) {
@@ -143,11 +143,12 @@ export class EpochScout {
 
   /** Asks one address per call. */
   async #ask(): Promise<void> {
-    const { addresses, epochs, learnt, logger } = this.#parts;
-    const all = addresses();
-    const url = all[this.#next++ % Math.max(1, all.length)];
-    if (url === undefined) return;
-    const answer = await askAt(url, epochs);
+    const { epochs, learnt, logger } = this.#parts;
+    const { all } = this.#nodes;
+    const node = all[this.#next++ % all.length];
+    if (node === undefined) return;
+    const { url } = node;
+    const answer = await this.#nodes.learnEpochs(node);
     if (answer.fork !== null) logger.error({ url, code: answer.code }, 'this node reports a different end of an epoch');
     sayUnknownRecovery(url, answer, logger);
     if (answer.code === 'recovery-unknown') this.#parts.recovered();
@@ -157,8 +158,8 @@ export class EpochScout {
   }
 }
 
-function askAt(url: string, epochs: EpochChain): Promise<Learnt> {
-  return learnEpochs({ url, epochs, crypto: native, openSocket: openWebSocket, timeoutMs: answerMsMax });
+function nodesAt(addresses: () => readonly string[], epochs: EpochChain, signal?: AbortSignal): Nodes {
+  return new Nodes({ list: () => addresses().map((url) => ({ name: url, url })), epochs, signal });
 }
 
 /** [REC-23] Logs a recovery that this replica does not follow until its own operator accepts it. */
@@ -177,8 +178,8 @@ function sayUnknownRecovery(url: string, { code }: Learnt, logger: Logger): void
 export async function askBeforeStart(config: NodeConfig, genesis: Genesis, logger: Logger): Promise<void> {
   const epochs = (await readEpochs(config.epochsFile, genesis, logger)) ?? new EpochChain({ genesis, crypto: native });
   const before = epochs.last.epoch;
-  const ask = async (url: string) => sayUnknownRecovery(url, await askAt(url, epochs), logger);
-  await Promise.all(knownAddresses(epochs, config.peers.values()).map(ask));
+  const nodes = nodesAt(() => knownAddresses(epochs, config.peers.values()), epochs);
+  for (const [url, answer] of await nodes.learnFromAll()) sayUnknownRecovery(url, answer, logger);
   if (epochs.beyond !== null) throw unknownRules(epochs.beyond);
   if (epochs.last.epoch === before) return;
   await mkdir(config.dataDir, { recursive: true, mode: 0o700 });

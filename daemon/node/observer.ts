@@ -12,7 +12,7 @@
 //   2. Connect to the members and the configured sources.
 //   3. If the node is further behind than it would keep blocks, and has no application, install a certified checkpoint
 //      (state transfer). The same happens if the next blocks are pruned. backfill.ts fetches the skipped blocks later.
-//   4. Follow the blocks. Verifying and writing overlap, and the blocks that wait for the disk are bounded.
+//   4. Follow the blocks. The SDK's stream leaves a slow source by itself, and the relay needs the same client.
 //      Now and then, fetch the certificate of a checkpoint, because the log prunes only below a certified one.
 //
 // A broken connection only starts the steps again. If nodes show two histories and nothing here can choose between
@@ -22,11 +22,10 @@
 // it. The observer stores the last block of the old epoch, waits for one more block or a view timeout, and returns.
 // life.ts then starts the member.
 
+import { rm } from 'node:fs/promises';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Client, ClientError, connect, type ReplicaAddress, type SourceAddress } from '../../client/index.ts';
-import { type CheckpointRequest, fetchCheckpoint, fetchCheckpointCertificate } from '../../client/net/checkpoint.ts';
-import { learnEpochs } from '../../client/net/epochs.ts';
-import { openWebSocket } from '../../client/net/socket.ts';
+import { type Client, ClientError, connect } from '../../client/index.ts';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { clientSigner } from '../../keys/client-key.ts';
@@ -36,47 +35,32 @@ import { asHeight, type Height } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogRecord } from '../../protocol/chain/log-records.ts';
 import type { Decided } from '../../protocol/core.ts';
-import { type FetchedState, Observer } from '../../protocol/engine/observer.ts';
-import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
+import { Observer } from '../../protocol/engine/observer.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { encodeCheckpointCertificate, encodeCheckpointContent } from '../../protocol/wire/codec.ts';
-import { bulkBytesMin } from '../../storage/bulk.ts';
-import { isDamage } from '../../storage/errors.ts';
 import { hasApp } from '../app/host.ts';
-import { expectedKey, type NodeConfig } from '../config.ts';
+import type { NodeConfig } from '../config.ts';
+import { addressesOf, Nodes } from '../nodes/nodes.ts';
 import type { Logger } from '../ports.ts';
-import { SpentBytes } from '../transport/minor-gc.ts';
 import { Backfill, type BackfillParts } from './backfill.ts';
+import { askCheckpoint, fetchCheckpoint } from './checkpoint-fetch.ts';
 import { DiskWatch } from './disk.ts';
 import { keepEpochs, writeEpochs } from './epoch-files.ts';
 import { forkedHistory, unknownHistory, unknownRules } from './history-error.ts';
 import type { LogHealer } from './log-healer.ts';
 import { hasGuard, listingIn, type OwnKey, readingKey, withSignStates } from './node-keys.ts';
 import { monotonicNow, ObserverPort } from './observer-port.ts';
+import { ObserverWriter } from './observer-writer.ts';
 import { openNodeLog } from './own-log.ts';
 import { acceptedState, openState } from './recovery-state.ts';
 import { type NodeContext, openContext, openServices } from './services.ts';
 
 /** The interval between progress messages. */
 const progressMs = 2_000;
-/** Records that wait for a disk that does not keep up. */
-const UNWRITTEN_RECORDS_MAX = 1_024;
-/** Payload bytes of the blocks among them. */
-const UNWRITTEN_BYTES_MAX = 16 << 20;
-/**
- * The size of a write while the observer is far behind.
- * Small writes are slow, because each step waits for a busy thread.
- */
-const BULK_BYTES = 4 * bulkBytesMin;
-const BULK_RECORDS = UNWRITTEN_RECORDS_MAX / 2;
 /** The pause before a retry, if no node is reachable or none has usable data. */
 const pauseMs = 1_000;
-/** The timeout for each step of a query for epochs. */
-const learnMsMax = 3_000;
 /** The interval for comparing epochs again. Nodes with a different history may have been unreachable before. */
 const compareEveryMs = 60_000;
-/** The timeout for each step of a checkpoint download. */
-const answerMsMax = 10_000;
 /** The least time between two stable checkpoints. Each question keeps the asked node from pruning for ten seconds. */
 const stableEveryMs = 30_000;
 
@@ -119,13 +103,22 @@ export async function observe(options: ObserveOptions): Promise<boolean> {
       });
     const port = await ObserverPort.open({ observer, genesis, log, meter: context.metrics, now: monotonicNow });
     await serve(context, port, epochs, keys, key.secret);
+    const closing = new AbortController();
+    resources.defer(() => closing.abort());
     const following: Following = {
       ...options,
       observer,
       port,
+      nodes: Nodes.withFormer(
+        config,
+        epochs,
+        () => readingKey(keys, epochs.last),
+        AbortSignal.any([signal, closing.signal]),
+      ),
       write: (records) => {
         log.retainAtLeast(observer.document.parameters.retainBlocksMin);
-        return log.write(records);
+        port.writes(true);
+        return log.write(records).finally(() => port.writes(false));
       },
       learnt: () => writeEpochs(config.epochsFile, epochs, genesis),
       isThere,
@@ -143,6 +136,7 @@ export async function observe(options: ObserveOptions): Promise<boolean> {
       const isIdle = await follow(following);
       if (isIdle && observer.height === height) return false;
     }
+    if (isThere()) await rm(draftsOf(config), { recursive: true, force: true });
     return !signal.aborted;
   } finally {
     await resources.close();
@@ -194,6 +188,7 @@ async function serve(
 interface Following extends ObserveOptions {
   readonly observer: Observer;
   readonly port: ObserverPort;
+  readonly nodes: Nodes;
   readonly write: (records: readonly LogRecord[]) => Promise<unknown>;
   /** Called when more epochs are known. */
   readonly learnt: () => Promise<void>;
@@ -203,35 +198,12 @@ interface Following extends ObserveOptions {
   readonly epochs: EpochChain;
 }
 
-/** [EPO-25] Returns the addresses of the last known epoch's members, and of former members that the config lists. */
-export function addressesOf(
-  { peers, member: own }: Pick<NodeConfig, 'peers' | 'member'>,
-  epochs: EpochChain,
-): ReplicaAddress[] {
-  const { documents, last } = epochs;
-  const names = new Set(documents.flatMap(({ members }) => members.map(({ name }) => name)));
-  return [...names].flatMap((name) => {
-    const member = last.members.find((each) => each.name === name);
-    const url = addressOf(member?.address, givenByConfig(epochs, name, peers.get(name)));
-    return url === undefined || name === own ? [] : [{ name, url }];
-  });
-}
-
 /** [LOG-18] Fills the gaps of a member's or an observer's log, from the members and the sources. */
 export function startBackfill(
-  parts: NodeContext & Pick<BackfillParts, 'log' | 'epochs' | 'disk'> & { readonly keys: readonly OwnKey[] },
+  parts: NodeContext & Pick<BackfillParts, 'log' | 'disk'> & Pick<Following, 'epochs' | 'keys'>,
 ): Backfill {
   const { config, epochs, keys } = parts;
-  return new Backfill({ ...parts, nodes: () => allNodes(config, epochs), key: () => readingKey(keys, epochs.last) });
-}
-
-/** Returns the members and the configured sources, all as sources. */
-function allNodes(config: NodeConfig, epochs: EpochChain): SourceAddress[] {
-  const members = addressesOf(config, epochs).map(({ name, url }) => {
-    const member = epochs.last.members.find((each) => each.name === name);
-    return { name, url, publicKey: member && toHex(member.publicKey) };
-  });
-  return [...members, ...config.sources];
+  return new Backfill({ ...parts, nodes: Nodes.withFormer(config, epochs, () => readingKey(keys, epochs.last)) });
 }
 
 /**
@@ -249,13 +221,19 @@ async function reach(following: Following): Promise<Client | null> {
   const { keys, config, genesis, epochs, logger } = following;
   // The other members may be observers too, so one node must be enough.
   const takesAny = isRecovering(following) || Boolean(following.healer?.awaited);
-  const sources = takesAny ? allNodes(config, epochs) : config.sources;
+  const all = following.nodes.all.map(({ name, url, expected }) => ({
+    name,
+    url,
+    publicKey: expected && toHex(expected),
+  }));
+  const sources = takesAny ? all : config.sources;
   const given = addressesOf(config, epochs);
   const named = addressesOf({ peers: new Map(), member: config.member }, epochs);
   const choices = [given];
   if (!named.every(({ url }) => given.some((each) => each.url === url))) choices.push(named);
   if (sources.length > 0) choices.push([]);
-  for (const replicas of takesAny ? [[]] : choices) {
+  for (const choice of takesAny ? [[]] : choices) {
+    const replicas = choice.map(({ name, url }) => ({ name, url }));
     if (replicas.length + sources.length === 0) continue;
     try {
       return await connect({ genesis, epochs, replicas, sources, key: readingKey(keys, epochs.last) });
@@ -277,30 +255,16 @@ const warnOfFork = (logger: Logger, source: string): void =>
  * history of it. Throws if nodes report different ends and this node cannot choose. That is so if it has stored nothing
  * yet, or [EPO-31] if at least as many configured nodes disagree as agree.
  */
-async function learnAll({ observer, learnt, config, epochs, logger }: Following): Promise<void> {
-  const asked = new Set<string>();
+async function learnAll({ observer, nodes, learnt, config, epochs, logger, signal }: Following): Promise<void> {
   const before = epochs.last.epoch;
-  const sources = config.sources.map(({ url }) => url);
-  const named = new Set([...config.peers.values(), ...sources]);
-  let same = 0;
-  let other = 0;
-  for (;;) {
-    const known = [...addressesOf(config, epochs).map(({ url }) => url), ...sources];
-    const urls = [...new Set(known)].filter((url) => !asked.has(url));
-    if (urls.length === 0) break;
-    const ask = async (url: string) => {
-      asked.add(url);
-      const talk = { url, epochs, crypto: native, openSocket: openWebSocket };
-      const { code, fork } = await learnEpochs({ ...talk, timeoutMs: learnMsMax });
-      if (fork !== null) warnOfFork(logger, url);
-      if (named.has(url) && fork !== null) other += 1;
-      if (named.has(url) && code === null) same += 1;
-      return fork;
-    };
-    const forks = await Promise.all(urls.map(ask));
-    if (forks.some((fork) => fork !== null) && observer.height === 0 && before === 0)
-      throw unknownHistory(config.epochsFile);
-  }
+  const named = new Set([...config.peers.values(), ...config.sources.map(({ url }) => url)]);
+  const answers = [...(await nodes.learnFromAll())];
+  if (signal.aborted) return;
+  const forks = answers.flatMap(([url, { fork }]) => (fork === null ? [] : [url]));
+  for (const url of forks) warnOfFork(logger, url);
+  if (forks.length > 0 && observer.height === 0 && before === 0) throw unknownHistory(config.epochsFile);
+  const other = forks.filter((url) => named.has(url)).length;
+  const same = answers.filter(([url, { code }]) => named.has(url) && code === null).length;
   if (epochs.beyond !== null) throw unknownRules(epochs.beyond);
   if (other > 0 && other >= same) throw unknownHistory(config.epochsFile);
   if (epochs.last.epoch > before) await learnt();
@@ -328,7 +292,7 @@ function reachUnlessStopped(following: Following): Promise<Client | null> {
  * because no node is reachable or nothing arrived for a minute.
  */
 async function follow(following: Following): Promise<boolean> {
-  const { observer, port, write, learnt, isThere, until, config, epochs, logger, signal } = following;
+  const { observer, port, isThere, until, config, epochs, logger, signal } = following;
   const awaited = following.healer?.awaited;
   // [REC-34] No member can decide anything in an epoch that a recovery has left behind.
   const givesUp = !awaited && mayGiveUp(until) && epochs.lastRecovered <= observer.document.epoch;
@@ -357,49 +321,6 @@ async function follow(following: Following): Promise<boolean> {
       end();
     });
   }, compareEveryMs);
-  const unwritten: LogRecord[] = [];
-  /** Payload bytes of the blocks that wait or are being written. */
-  let bytes = 0;
-  const spent = new SpentBytes();
-  let writing: Promise<unknown> | null = null;
-  const start = () => {
-    port.writes(true);
-    const taken = bytes;
-    writing = write(unwritten.splice(0)).finally(() => {
-      bytes -= taken;
-      writing = null;
-      port.writes(false);
-      pump();
-    });
-    // [DMG-3] The healer knows of the damage, and ends this role.
-    writing.catch((error) => isDamage(error) || Promise.reject(error));
-  };
-  // Blocks that arrive during a write share the next write.
-  // When far behind, wait until the blocks are worth their own files.
-  const pump = () => {
-    if (writing !== null || unwritten.length === 0) return;
-    const isBehind = client.head().height > observer.height + observer.document.parameters.window;
-    if (!isBehind || bytes >= BULK_BYTES || unwritten.length > BULK_RECORDS) start();
-  };
-  const flush = async () => {
-    for (;;) {
-      if (writing === null && unwritten.length > 0) start();
-      if (writing === null) return;
-      await writing;
-    }
-  };
-  const isFull = () => unwritten.length > UNWRITTEN_RECORDS_MAX || bytes > UNWRITTEN_BYTES_MAX;
-  let stableDueAt = 0;
-  const stabilise = async () => {
-    stableDueAt = Number.POSITIVE_INFINITY;
-    const record = await certifyCheckpoint(following, client);
-    stableDueAt = record === null ? 0 : performance.now() + stableEveryMs;
-    // The next block takes the record with it, so nothing is written after this function's caller has ended.
-    if (record !== null) unwritten.push(record);
-  };
-  let saidAt = performance.now();
-  /** Set when the goal is reached. */
-  let leaving: NodeJS.Timeout | null = null;
   try {
     // The listener misses a stop that came while the client was connecting.
     if (signal.aborted) return false;
@@ -408,126 +329,125 @@ async function follow(following: Following): Promise<boolean> {
     const retain = config.retainBlocks === 'all' ? Number.POSITIVE_INFINITY : Math.max(config.retainBlocks, least);
     // Skip blocks that would be pruned at once, unless an application needs them.
     const isFar = !hasApp(config) && client.head().height - observer.height > retain;
-    if (isFar && (await takeCheckpoint(following, client)) && (isRecovering(following) || awaited)) return false;
-    const segment: Decided[] = [];
-    for await (const { header, headerBytes, hash, bundles, certificate } of client.follow({
-      from: observer.height + 1,
-      after: observer.head,
-    })) {
-      if (bundles === null) throw new Error('a stream of whole blocks has bodies');
-      // [LOG-22] The stream may end at any block, and the log takes only whole segments.
-      segment.push({ block: { header, headerBytes, hash, bundles }, certificate });
-      if (certificate === null) continue;
-      const { epoch } = observer.document;
-      const count = segment.length;
-      for (const { block, certificate } of segment) {
-        const { height, payloadBytes } = block.header;
-        unwritten.push(...observer.take(block, certificate, epochs.recoveredAt(epoch, { height, hash: block.hash })));
-        bytes += payloadBytes;
-        // The frame arrived in chunks, which are garbage now.
-        spent.add(payloadBytes);
-      }
-      unwritten.push(...observer.recover(epochs));
-      port.saw(client.head().height);
-      port.took(segment.splice(0));
-      pump();
-      const { checkpointInterval, window } = observer.document.parameters;
-      const isAtHead = client.head().height <= observer.height + window;
-      if (isAtHead && header.height % checkpointInterval < count && performance.now() >= stableDueAt) void stabilise();
-      // Blocks stay in memory until they are written.
-      // Wait only until there is room, so that disk and processor work in parallel.
-      while (writing !== null && isFull()) await writing;
-      if (performance.now() - saidAt > progressMs) {
-        saidAt = performance.now();
-        logger.info({ height: observer.height, known: client.head().height }, 'following');
-      }
-      const isHealed = observer.height >= (awaited?.height ?? Number.POSITIVE_INFINITY);
-      if (observer.document.epoch === epoch) {
-        if (leaving !== null || isHealed) break;
-        continue;
-      }
-      logger.info({ epoch: observer.document.epoch, height: observer.height }, 'the epoch has ended');
-      await flush();
-      await learnt();
-      if (isHealed) break;
-      // [EPO-24] The other members begin the epoch before they connect to newcomers. If they cannot begin without this
-      // node, join after a timeout.
-      clearTimeout(leaving ?? undefined);
-      leaving = isThere() ? setTimeout(end, observer.document.parameters.viewTimeoutMs) : null;
-    }
-    await flush();
+    if (isFar && (await takeCheckpoint(following)) && (isRecovering(following) || awaited)) return false;
+    await takeBlocks(following, client);
   } catch (error) {
-    await flush();
     if (doubt !== null) throw doubt;
     if (signal.aborted || isThere() || isIdle) return isIdle;
     if (!(error instanceof ClientError)) throw error;
     if (error.code === 'history-fork') throw forkedHistory(observer.head.epoch ?? 0, observer.height);
     logger.warn({ height: observer.height, code: error.code, error: error.message }, 'cannot follow from here');
-    if (error.code !== 'pruned' || !(await takeCheckpoint(following, client))) await later(pauseMs, signal);
+    if (error.code !== 'pruned' || !(await takeCheckpoint(following))) await later(pauseMs, signal);
   } finally {
     clearInterval(comparing);
-    clearTimeout(leaving ?? undefined);
     signal.removeEventListener('abort', end);
     await client.close();
   }
   return isIdle;
 }
 
+/** [LOG-22] Yields each certified block with the uncertified ones below it, because the log takes only those together. */
+async function* segmentsAbove({ head }: Observer, client: Client): AsyncGenerator<Decided[]> {
+  const segment: Decided[] = [];
+  for await (const { header, headerBytes, hash, bundles, certificate } of client.follow({ after: head })) {
+    if (bundles === null) throw new Error('a stream of whole blocks has bodies');
+    segment.push({ block: { header, headerBytes, hash, bundles }, certificate });
+    if (certificate !== null) yield segment.splice(0);
+  }
+}
+
+/** Applies and stores blocks until the goal is reached. Rejects if the stream fails, or the client is closed. */
+async function takeBlocks(following: Following, client: Client): Promise<void> {
+  const { observer, port, write, learnt, isThere, epochs, healer, logger } = following;
+  const awaitedHeight = healer?.awaited?.height ?? Number.POSITIVE_INFINITY;
+  const isBehind = () => client.head().height > observer.height + observer.document.parameters.window;
+  const writer = new ObserverWriter(write, isBehind);
+  let stableDueAt = 0;
+  const stabilise = async () => {
+    stableDueAt = Number.POSITIVE_INFINITY;
+    const record = await certifyCheckpoint(following);
+    stableDueAt = record === null ? 0 : performance.now() + stableEveryMs;
+    // The next block takes the record with it, so nothing is written after the stream has ended.
+    if (record !== null) writer.unwritten.push(record);
+  };
+  let saidAt = performance.now();
+  /** Set when the goal is reached. */
+  let leaving: NodeJS.Timeout | undefined;
+  try {
+    for await (const segment of segmentsAbove(observer, client)) {
+      const { epoch } = observer.document;
+      const records = segment.flatMap(({ block, certificate }) =>
+        observer.take(block, certificate, epochs.recoveredAt(epoch, { height: block.header.height, hash: block.hash })),
+      );
+      records.push(...observer.recover(epochs));
+      port.saw(client.head().height);
+      port.took(segment);
+      const payloadBytes = segment.reduce((sum, { block }) => sum + block.header.payloadBytes, 0);
+      await writer.add(records, payloadBytes);
+      const { height, document } = observer;
+      const hasCheckpoint = height % document.parameters.checkpointInterval < segment.length;
+      if (hasCheckpoint && !isBehind() && performance.now() >= stableDueAt) void stabilise();
+      if (performance.now() - saidAt > progressMs) {
+        saidAt = performance.now();
+        logger.info({ height, known: client.head().height }, 'following');
+      }
+      if (document.epoch !== epoch) {
+        logger.info({ epoch: document.epoch, height }, 'the epoch has ended');
+        await writer.flush();
+        await learnt();
+        // [EPO-24] The other members begin the epoch before they connect to newcomers. If they cannot begin without
+        // this node, join after a timeout.
+        clearTimeout(leaving);
+        leaving = isThere() ? setTimeout(() => void client.close(), document.parameters.viewTimeoutMs) : undefined;
+      } else if (leaving !== undefined) return;
+      if (height >= awaitedHeight) return;
+    }
+  } finally {
+    clearTimeout(leaving);
+    await writer.flush();
+  }
+}
+
 /**
  * [EPO-20] Installs a checkpoint above the head, from any node or else from a recovery (REC-33).
  * False if there is none.
  */
-async function takeCheckpoint(following: Following, client: Client): Promise<boolean> {
-  const { observer, config, epochs, logger } = following;
-  for (const { name, url } of client.status()) {
-    const state = await fetchCheckpoint({ ...requestTo(following, { name, url }), above: observer.height });
-    if ('refused' in state) {
-      logger.debug({ name, code: state.refused }, 'no checkpoint from this node');
-      continue;
-    }
-    return install(following, name, state);
-  }
-  const state = isRecovering(following) ? openState(await acceptedState(config), epochs, epochs.last.epoch - 1) : null;
-  return state !== null && state.certificate.height > observer.height && install(following, 'the recovery', state);
-}
-
-function requestTo(
-  { config, genesis, epochs, keys }: Following,
-  node: ReplicaAddress,
-): Omit<CheckpointRequest, 'above'> {
-  const signer = clientSigner(readingKey(keys, epochs.last), genesis.chainId);
-  const expected = expectedKey(node, config, epochs.last);
-  return { url: node.url, epochs, crypto: native, signer, expected, openSocket: openWebSocket, timeoutMs: answerMsMax };
-}
-
-/**
- * [EPO-36] Returns the record that makes one of the log's checkpoints stable. Null if no connected node has the
- * certificate of a newer one. Never rejects.
- */
-async function certifyCheckpoint(following: Following, client: Client): Promise<LogRecord | null> {
-  const stored = (height?: Height) => following.port.log.readCheckpoint(height).catch(() => undefined);
-  const above = (await stored())?.height ?? asHeight(0);
-  for (const node of client.nodes) {
-    if (!node.open) continue;
-    const found = await fetchCheckpointCertificate({ ...requestTo(following, node), above });
-    if ('refused' in found) continue;
-    const { height } = found;
-    const content = encodeCheckpointContent(found);
-    const own = await stored(height);
-    if (own !== undefined && equalBytes(own.content, content))
-      return { type: 'checkpoint', height, content, certificate: encodeCheckpointCertificate(found) };
-  }
-  return null;
-}
-
-async function install({ observer, port, write, learnt, logger }: Following, name: string, state: FetchedState) {
+async function takeCheckpoint(following: Following): Promise<boolean> {
+  const { observer, port, nodes, write, learnt, config, epochs, logger } = following;
+  const folder = draftsOf(config);
+  let state = await fetchCheckpoint({ nodes, folder, above: observer.height, logger });
+  if (isRecovering(following)) state ??= openState(await acceptedState(config), epochs, epochs.last.epoch - 1);
+  if (state === null || state.certificate.height <= observer.height) return false;
   // Store the earlier epoch proofs first, because this log will not have their blocks.
   await learnt();
   const { height, epoch } = state.certificate;
   await write(observer.install(state));
   port.installed(height);
-  logger.info({ name, height, epoch }, 'a certified checkpoint was taken');
+  logger.info({ height, epoch }, 'a certified checkpoint was taken');
+  await rm(folder, { recursive: true, force: true });
   return true;
 }
+
+/**
+ * [EPO-36] Returns the record that makes one of the log's checkpoints stable. Null if no node has the certificate of
+ * a newer one. Never rejects.
+ */
+async function certifyCheckpoint({ port, nodes, logger }: Following): Promise<LogRecord | null> {
+  const stored = (height?: Height) => port.log.readCheckpoint(height).catch(() => undefined);
+  const above = (await stored())?.height ?? asHeight(0);
+  let record: LogRecord | null = null;
+  await nodes.transfer({ what: "a checkpoint's certificate", logger }).round(async ({ line }) => {
+    const { checkpoint } = await askCheckpoint(line, above);
+    const { height } = checkpoint;
+    const content = encodeCheckpointContent(checkpoint);
+    const own = await stored(height);
+    if (own !== undefined && equalBytes(own.content, content))
+      record = { type: 'checkpoint', height, content, certificate: encodeCheckpointCertificate(checkpoint) };
+    return record !== null;
+  });
+  return record;
+}
+
+const draftsOf = ({ dataDir }: NodeConfig): string => join(dataDir, 'fetched-checkpoints');
 
 const later = (ms: number, signal: AbortSignal): Promise<void> => sleep(ms, undefined, { signal }).catch(() => {});

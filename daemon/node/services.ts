@@ -8,7 +8,6 @@
 // Attach a part that every node needs in `openServices`, and give it to `resources`. That closes all parts in reverse
 // order, after a stop and after a failed start.
 
-import { setMaxListeners } from 'node:events';
 import { mkdir } from 'node:fs/promises';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -164,7 +163,6 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
   const opened = deferred<Gateway>();
   const submitter = new AppSubmitter({ replica, gateway: opened.promise, nodeKey, service: () => reporter.service });
   const closing = new AbortController();
-  setMaxListeners(0, closing.signal);
   const peers = new Peers(Nodes.of(config, epochs, nodeKey, closing.signal));
   const time = new ChainTime(replica, role.fill ?? (() => peers.askForTime()));
   const app =

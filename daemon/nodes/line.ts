@@ -9,8 +9,8 @@ import type { StateStatement } from '../../client/ledger/state-statement.ts';
 import type { Query } from '../../client/net/caller.ts';
 import { Conversation, type ConversationRequest, type Received } from '../../client/net/conversation.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
-import { asHash, asHeight } from '../../protocol/base/types.ts';
-import type { GatewayMessage, QueryApp } from '../../protocol/wire/client-messages.ts';
+import { asHash, asHeight, type Height } from '../../protocol/base/types.ts';
+import type { FollowBlocks, FollowEnd, GatewayMessage, QueryApp } from '../../protocol/wire/client-messages.ts';
 import { type Deferred, deferred } from '../deferred.ts';
 
 /** A node pings its clients every two seconds. A line that gets no ping for this long is dead. */
@@ -21,6 +21,8 @@ const SUBSCRIPTION = { ahead: 64, step: 16 };
 const PUSHES_MAX = 256;
 /** The latest challenges for which one line takes an answer. */
 const CHALLENGES_MAX = 256;
+/** The blocks that a node may send ahead of the reader. */
+const CREDIT = 64;
 
 /** Returns null if the node has no answer. */
 export type Ask = (what: QueryApp['what'], height: number, part?: number) => Promise<Bytes | null>;
@@ -29,6 +31,8 @@ type Kind = GatewayMessage['kind'];
 
 export class Line {
   readonly request: ConversationRequest;
+  /** Gets each message that answers no question, and null at the end. */
+  onPush: (message: GatewayMessage | null) => void = () => {};
   /** The unanswered questions, oldest first, each with the kind of its answer. */
   readonly questions: { readonly kind: Kind; readonly answer: Deferred<Received | null> }[] = [];
   /** By height, in rising order. The statements are not verified. */
@@ -40,12 +44,12 @@ export class Line {
   #subscribedTo = 0;
 
   /** The line ends if the handshake or an answer takes longer than `request.timeoutMs`. */
-  constructor(request: ConversationRequest, signal?: AbortSignal) {
+  constructor(request: ConversationRequest) {
     this.request = request;
     const timeoutMs = Math.max(request.timeoutMs, SILENCE_MS_MAX);
     this.#talk = new Conversation({ ...request, timeoutMs, staysOpen: true });
     void this.#inTime(this.#talk.ready);
-    void this.#read(signal);
+    void this.#read();
   }
 
   get isOpen(): boolean {
@@ -55,6 +59,15 @@ export class Line {
   /** Why the line has ended. */
   get code(): string {
     return this.#talk.code;
+  }
+
+  get build(): Conversation['build'] {
+    return this.#talk.build;
+  }
+
+  /** Resolves after the handshake, or at the end if that comes first. */
+  get ready(): Promise<void> {
+    return this.#talk.ready;
   }
 
   end(code?: string): void {
@@ -67,7 +80,7 @@ export class Line {
     const answer = deferred<Received | null>();
     const before = this.questions.findLast((question) => question.kind === kind);
     this.questions.push({ kind, answer });
-    await this.#send(query);
+    await this.send(query);
     // The time for an answer begins when it is the next one.
     await before?.answer.promise;
     // The cast is safe: #take compares the kinds.
@@ -77,6 +90,28 @@ export class Line {
   readonly askApp: Ask = async (what, height, part = 0) =>
     (await this.ask({ kind: 'query-app', what, height: asHeight(height), part }, 'app-here'))?.message.found ?? null;
 
+  /** Yields the messages of a stream of blocks, until the line ends. Read up to `to` before you begin another one. */
+  async *follow(from: Height, to: Height): AsyncGenerator<FollowBlocks | FollowEnd> {
+    const inbox: (FollowBlocks | FollowEnd)[] = [];
+    let arrival = deferred<void>();
+    this.onPush = (message) => {
+      // An empty frame would restart the timeout at no cost.
+      if (message?.kind === 'follow-blocks' && message.blocks.length === 0) return;
+      if (message?.kind === 'follow-blocks' || message?.kind === 'follow-end') inbox.push(message);
+      // The ends of this stream and of the one before need no credit.
+      if (inbox.length > CREDIT + 2) this.end('follow-credit');
+      arrival.resolve();
+    };
+    await this.send({ kind: 'follow', from, to, headersOnly: false, credit: CREDIT }, CREDIT);
+    while (this.isOpen || inbox.length > 0) {
+      const message = inbox.shift();
+      arrival = deferred();
+      if (message === undefined) await this.#inTime(arrival.promise);
+      else yield message;
+      if (message?.kind === 'follow-blocks') await this.send({ kind: 'credit', blocks: message.blocks.length }, CREDIT);
+    }
+  }
+
   /** Sends nothing if the subscription reaches far enough. */
   subscribe(height: number): void {
     const { ahead, step } = SUBSCRIPTION;
@@ -85,28 +120,26 @@ export class Line {
     this.#subscribedTo = height + ahead + step;
     for (let each = from; each < this.#subscribedTo; each++) this.pushes.set(each, deferred());
     while (this.pushes.size > PUSHES_MAX) this.pushes.delete(this.pushes.keys().next().value!);
-    void this.#send({ kind: 'follow-app', from: asHeight(from), count: this.#subscribedTo - from });
+    void this.send({ kind: 'follow-app', from: asHeight(from), count: this.#subscribedTo - from });
   }
 
   /** Returns the node's confirmation, unverified. Never resolves if the node sends none. */
   challenge(root: Bytes): Promise<SignedConfirmation> {
     if (this.#challenges.size >= CHALLENGES_MAX) this.#challenges.delete(this.#challenges.keys().next().value!);
-    void this.#send({ kind: 'challenge', root: asHash(root) });
+    void this.send({ kind: 'challenge', root: asHash(root) });
     return new Promise((resolve) => this.#challenges.set(toHex(root), resolve));
   }
 
-  async #send(query: Query): Promise<void> {
+  /** Sends a query whose answers go to `onPush`. `due` is the number of frames that the node then owes. */
+  async send(query: Query, due = this.questions.length): Promise<void> {
     await this.#talk.ready;
-    this.#talk.send(query, this.questions.length);
+    this.#talk.send(query, due);
   }
 
   /** Takes the node's messages until the line ends. Then every open question and awaited statement gets null. */
-  async #read(signal?: AbortSignal): Promise<void> {
-    const end = () => this.end();
-    if (signal?.aborted) end();
-    signal?.addEventListener('abort', end);
+  async #read(): Promise<void> {
     for await (const received of this.#talk.messages()) this.#take(received);
-    signal?.removeEventListener('abort', end);
+    this.onPush(null);
     for (const { answer } of this.questions.splice(0)) answer.resolve(null);
     for (const { resolve } of this.pushes.values()) resolve(null);
   }
@@ -115,6 +148,7 @@ export class Line {
     const { sender, signature } = frame;
     const asked = this.questions.findIndex(({ kind }) => kind === message.kind);
     if (asked >= 0) this.questions.splice(asked, 1)[0]?.answer.resolve({ message, frame });
+    else this.onPush(message);
     if (message.kind !== 'app-statement' && message.kind !== 'confirmation') return;
     const signed = { epoch: message.epoch, height: message.height, key: toHex(sender), signature: toHex(signature) };
     if (message.kind === 'confirmation') return this.#challenges.get(toHex(message.root))?.(signed);

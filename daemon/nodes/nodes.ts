@@ -1,16 +1,19 @@
 // The one way in which a node asks other nodes, as a client of theirs. `Nodes` knows their addresses and keys, and owns
 // the connections (line.ts). No node is trusted, so the caller verifies every answer.
 //
-//   line       One lasting connection to each node, for small questions, such as statements and reports.
+//   line       One lasting connection to each node, for small questions, such as statements and challenges.
 //   visit      A connection that lasts for one piece of work.
 //   transfer   Long work that any node can serve. The nodes take turns, and each turn is a visit (transfer.ts).
 //
 // A transfer does not use the lasting connection. A node answers in order, so a user's proof would wait behind the
 // megabytes. Also, closing the connection is the only way to take back the open questions to a slow node.
+// Reports come through a visit too, so that a member with a hanging application does not look silent.
 //
 // A member's catch-up does not come through here: it is part of the pure core (protocol/engine/catch-up.ts).
 
 import { randomBytes } from 'node:crypto';
+import { setMaxListeners } from 'node:events';
+import { type Learnt, learnEpochs } from '../../client/net/epochs.ts';
 import { keyHintFor } from '../../client/net/key-hint.ts';
 import { type OpenSocket, openWebSocket } from '../../client/net/socket.ts';
 import { type Bytes, fromHex } from '../../crypto/bytes.ts';
@@ -38,8 +41,8 @@ export interface NodeAddress {
 }
 
 export interface NodesParts {
-  /** Returns the nodes that can be asked now. */
-  readonly list: () => readonly NodeAddress[];
+  /** Returns the nodes that can be asked now. Absent if the caller names the node of each visit. */
+  readonly list?: () => readonly NodeAddress[];
   readonly epochs: EpochChain;
   /** Returns the key with which to read. Default: a temporary key, which is enough for epoch proofs. */
   readonly key?: () => SecretKey;
@@ -52,15 +55,20 @@ export interface NodesParts {
 
 type Addresses = Pick<NodeConfig, 'member' | 'peers' | 'sources'>;
 
-/** Returns the other members of the last known epoch, and the configured sources. */
-function membersAndSources({ member, peers, sources }: Addresses, epochs: EpochChain): NodeAddress[] {
-  const members = epochs.last.members.flatMap(({ name, address, publicKey }) => {
-    const url = addressOf(address, givenByConfig(epochs, name, peers.get(name)));
-    return name === member || url === undefined ? [] : [{ name, url, expected: publicKey }];
-  });
-  const keyOf = (hex?: string) => (hex === undefined ? undefined : fromHex(hex));
-  return [...members, ...sources.map(({ name, url, publicKey }) => ({ name, url, expected: keyOf(publicKey) }))];
+/** [EPO-25] Returns the other members of the last known epoch, and the former members that the config lists. */
+export function addressesOf({ peers, member: own }: Omit<Addresses, 'sources'>, epochs: EpochChain): NodeAddress[] {
+  const names = new Set(epochs.documents.flatMap(({ members }) => members.map(({ name }) => name)));
+  return [...names].flatMap((name) => (name === own ? [] : memberAt(name, peers, epochs)));
 }
+
+function memberAt(name: string, peers: Addresses['peers'], epochs: EpochChain): NodeAddress[] {
+  const member = epochs.last.members.find((each) => each.name === name);
+  const url = addressOf(member?.address, givenByConfig(epochs, name, peers.get(name)));
+  return url === undefined ? [] : [{ name, url, expected: member?.publicKey }];
+}
+
+const sourcesOf = ({ sources }: Addresses): NodeAddress[] =>
+  sources.map(({ name, url, publicKey }) => ({ name, url, expected: publicKey ? fromHex(publicKey) : undefined }));
 
 export class Nodes {
   readonly epochs: EpochChain;
@@ -73,16 +81,26 @@ export class Nodes {
     this.#parts = parts;
     this.epochs = parts.epochs;
     this.signal = parts.signal;
+    // Each connection listens.
+    if (parts.signal) setMaxListeners(0, parts.signal);
   }
 
   /** Returns the other members and the sources of the node with this config. */
   static of(config: Addresses, epochs: EpochChain, key: () => SecretKey, signal?: AbortSignal): Nodes {
-    return new Nodes({ list: () => membersAndSources(config, epochs), epochs, key, signal });
+    const members = () =>
+      epochs.last.members.flatMap(({ name }) => (name === config.member ? [] : memberAt(name, config.peers, epochs)));
+    return new Nodes({ list: () => [...members(), ...sourcesOf(config)], epochs, key, signal });
+  }
+
+  /** Like `of`, but with the former members that the config lists. They may have old blocks. */
+  static withFormer(config: Addresses, epochs: EpochChain, key: () => SecretKey, signal?: AbortSignal): Nodes {
+    return new Nodes({ list: () => [...addressesOf(config, epochs), ...sourcesOf(config)], epochs, key, signal });
   }
 
   /** Each address counts once. */
   get all(): NodeAddress[] {
-    return this.#parts.list().filter((node, index, all) => all.findIndex(({ url }) => url === node.url) === index);
+    const all = this.#parts.list?.() ?? [];
+    return all.filter((node, index) => all.findIndex(({ url }) => url === node.url) === index);
   }
 
   /** The lasting connections, of which some may have ended. */
@@ -132,6 +150,20 @@ export class Nodes {
     return new Transfer(this, options);
   }
 
+  /** Adds the epochs that this node proves. Uses no known key, because a later epoch may have replaced either one. */
+  learnEpochs({ url }: NodeAddress): Promise<Learnt> {
+    const { epochs, signal, answerMs = ANSWER_MS, openSocket = openWebSocket } = this.#parts;
+    return learnEpochs({ url, epochs, crypto: native, openSocket, timeoutMs: answerMs, signal });
+  }
+
+  /** Asks all nodes for their epochs at once, and then the nodes that those epochs name. Returns a map by address. */
+  async learnFromAll(): Promise<Map<string, Learnt>> {
+    const answers = new Map<string, Learnt>();
+    for (let left = this.all; left.length > 0; left = this.all.filter(({ url }) => !answers.has(url)))
+      await Promise.all(left.map(async (node) => answers.set(node.url, await this.learnEpochs(node))));
+    return answers;
+  }
+
   /** [NET-3] Like the SDK, sends a key hint only when it dials again. */
   #dial({ url, expected }: NodeAddress, how: { answerMs?: number | undefined; isRedial?: boolean }): Line {
     const { epochs, key, answerMs = ANSWER_MS, openSocket: open = openWebSocket } = this.#parts;
@@ -142,6 +174,6 @@ export class Nodes {
         : undefined;
     const openSocket: OpenSocket = (url, events) => open(url, events, keyHint);
     const timeoutMs = how.answerMs ?? answerMs;
-    return new Line({ url, expected, timeoutMs, epochs, crypto: native, signer, openSocket }, this.signal);
+    return new Line({ url, expected, timeoutMs, epochs, crypto: native, signer, openSocket, signal: this.signal });
   }
 }

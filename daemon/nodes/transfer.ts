@@ -60,6 +60,8 @@ export type Attempt = (turn: Turn) => Promise<boolean>;
 export class Transfer {
   /** The number of rounds in a row that have brought nothing. */
   futileRounds = 0;
+  /** The length of the next turns. */
+  turnMs: number;
   readonly #nodes: Pick<Nodes, 'all' | 'visit' | 'signal'>;
   readonly #options: TransferOptions;
   /** By address: the gain for each millisecond of the node's last turn. */
@@ -68,6 +70,7 @@ export class Transfer {
 
   constructor(nodes: Pick<Nodes, 'all' | 'visit' | 'signal'>, options: TransferOptions) {
     this.#nodes = nodes;
+    this.turnMs = options.turnMs ?? TURN_MS;
     this.#options = { ...options, signal: options.signal ?? nodes.signal };
   }
 
@@ -91,14 +94,18 @@ export class Transfer {
     return false;
   }
 
-  /** Gives each node one turn, in a random order. Returns true as soon as the work is done. Never rejects. */
+  /** Gives each node one turn, the fastest first. Returns true as soon as the work is done. Never rejects. */
   async round(attempt: Attempt): Promise<boolean> {
     const { what, logger, answerMs = ANSWER_MS } = this.#options;
     const left = [...this.#nodes.all];
     for (const url of this.#speeds.keys()) if (!left.some((node) => node.url === url)) this.#speeds.delete(url);
     this.futileRounds += 1;
-    while (left.length > 0 && !this.#isStopped) {
-      const node = left.splice(randomInt(left.length), 1)[0]!; // not empty
+    // Nodes that were not tried, or were fast, are likely to finish the work.
+    const speedOf = ({ url }: NodeAddress) => this.#speeds.get(url) ?? Number.MAX_VALUE;
+    left.push(...left.splice(0, randomInt(left.length || 1)));
+    left.sort((a, b) => speedOf(b) - speedOf(a));
+    for (const node of left) {
+      if (this.#isStopped) break;
       try {
         if (!(await this.#nodes.visit(node, (line) => this.#turn(node, line, attempt), answerMs))) continue;
         this.futileRounds = 0;
@@ -112,7 +119,8 @@ export class Transfer {
   }
 
   async #turn(node: NodeAddress, line: Line, attempt: Attempt): Promise<boolean> {
-    const { what, logger, progress, signal, turnMs = TURN_MS, answerMs = ANSWER_MS } = this.#options;
+    const { what, logger, progress, signal, answerMs = ANSWER_MS } = this.#options;
+    const { turnMs } = this;
     this.#speeds.delete(node.url);
     const fastest = Math.max(0, ...this.#speeds.values());
     const began = performance.now();

@@ -7,16 +7,14 @@
 // members.
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { openWebSocket } from '../../client/net/socket.ts';
 import { equalBytes } from '../../crypto/bytes.ts';
-import { native } from '../../crypto/native.ts';
 import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';
 import { DISPUTE_MS } from '../../inspect/reports/health-checker.ts';
 import { type MemberAnswer, Overview, type OverviewParts } from '../../inspect/reports/overview.ts';
 import type { SelfReport } from '../../inspect/reports/self-report.ts';
-import { clientSigner } from '../../keys/client-key.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import type { Member } from '../../protocol/base/types.ts';
+import { Nodes } from '../nodes/nodes.ts';
 import { POLL_MS, Poller } from './poller.ts';
 
 export interface WatchParts extends OverviewParts {
@@ -36,12 +34,14 @@ export class NetworkWatch {
   readonly overview: Overview;
   readonly pollers = new Map<string, Poller>();
   readonly #parts: WatchParts;
+  readonly #nodes: Nodes;
   #members: readonly Member[] = [];
   #pauseMs = POLL_MS;
   #isClosed = false;
 
   constructor(parts: WatchParts) {
     this.#parts = parts;
+    this.#nodes = new Nodes({ epochs: parts.epochs, key: parts.key, answerMs: parts.timeoutMs });
     this.overview = new Overview(parts);
   }
 
@@ -83,7 +83,7 @@ export class NetworkWatch {
 
   /** A member with a new key or address gets a new poller. */
   #connect(members: readonly Member[]): void {
-    const { epochs, key, urlOf, own, timeoutMs } = this.#parts;
+    const { urlOf, own } = this.#parts;
     for (const { name, address, publicKey } of this.#members) {
       const now = members.find((member) => member.name === name);
       if (now && now.address === address && equalBytes(now.publicKey, publicKey)) continue;
@@ -92,10 +92,8 @@ export class NetworkWatch {
     }
     this.#members = members;
     for (const member of members.filter(({ name }) => !this.pollers.has(name))) {
-      const request = { epochs, crypto: native, openSocket: openWebSocket, timeoutMs };
-      const pacing = { pauseMs: () => this.#pauseMs, learnsEpochs: !own };
-      const signer = () => clientSigner(key(), epochs.last.chainId);
-      this.pollers.set(member.name, new Poller(member.name, { ...request, ...pacing, signer, url: urlOf(member) }));
+      const request = { nodes: this.#nodes, url: urlOf(member), pauseMs: () => this.#pauseMs, learnsEpochs: !own };
+      this.pollers.set(member.name, new Poller(member.name, request));
     }
   }
 }

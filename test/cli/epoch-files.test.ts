@@ -22,7 +22,7 @@ import { concat, toHex } from '../../crypto/bytes.ts';
 import { inclusionProof } from '../../crypto/merkle.ts';
 import { native } from '../../crypto/native.ts';
 import { keepEpochs } from '../../daemon/node/epoch-files.ts';
-import { addressesOf } from '../../daemon/node/observer.ts';
+import { addressesOf } from '../../daemon/nodes/nodes.ts';
 import { formats } from '../../daemon/version.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { operatorSigner, signJoin } from '../../keys/operator-key.ts';

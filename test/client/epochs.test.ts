@@ -4,7 +4,6 @@
 
 import t from 'tap';
 import { type Client, ClientError, connect, verifyReceiptFile } from '../../client/index.ts';
-import { fetchCheckpoint } from '../../client/net/checkpoint.ts';
 import { learnEpochs } from '../../client/net/epochs.ts';
 import { openWebSocket } from '../../client/net/socket.ts';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
@@ -12,7 +11,7 @@ import { native } from '../../crypto/native.ts';
 import { clientSigner } from '../../keys/client-key.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import type { SimulationKey } from '../../keys/simulation-key.ts';
-import { asEpoch, asHeight } from '../../protocol/base/types.ts';
+import { asEpoch } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { Observer } from '../../protocol/engine/observer.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
@@ -21,6 +20,7 @@ import { EPOCH_PROOFS_MAX, encodePayload, frameSigningBytes } from '../../protoc
 import { Handshake } from '../../protocol/wire/handshake.ts';
 import { controlFor, EpochWorld, replicaKey } from '../support/core/epoch-world.ts';
 import { eventually } from '../support/eventually.ts';
+import { checkpointFrom } from '../support/sockets/checkpoint.ts';
 import { EpochNode } from '../support/sockets/epoch-nodes.ts';
 
 t.setTimeout(0);
@@ -555,16 +555,7 @@ t.test('[EPO-20] [WIRE-36] any node can serve a certified checkpoint, and the lo
   const node = await nodeOf(t, world);
   const epochs = chainOf(world);
   const { genesis } = world;
-  const fetchIt = (above = 0, known = epochs) =>
-    fetchCheckpoint({
-      url: node.url,
-      above: asHeight(above),
-      epochs: known,
-      crypto: native,
-      signer: clientSigner(SecretKey.generate(), genesis.chainId),
-      openSocket: openWebSocket,
-      timeoutMs: 20_000,
-    });
+  const fetchIt = (above = 0, known = epochs) => checkpointFrom(node.url, known, above);
   t.match(await fetchIt(), { refused: 'certificate-epoch' }, 'the links come first');
   await learn(node, epochs);
   const fetched = await fetchIt();

@@ -6,16 +6,13 @@ import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { connect, LedgerClient } from '../../client/index.ts';
-import { fetchCheckpoint } from '../../client/net/checkpoint.ts';
-import { openWebSocket } from '../../client/net/socket.ts';
 import { toHex } from '../../crypto/bytes.ts';
-import { native } from '../../crypto/native.ts';
 import { modulePath } from '../../daemon/own-files.ts';
 import { users } from '../../examples/accounts/users.ts';
 import { loadKey } from '../../keys/keystore.ts';
-import { asHeight } from '../../protocol/base/types.ts';
 import { eventually } from '../support/eventually.ts';
 import { EpochNet, GENESIS } from '../support/hosts/epoch-net.ts';
+import { checkpointFrom } from '../support/sockets/checkpoint.ts';
 import { step } from '../support/step.ts';
 import { testdir } from '../support/testdir.ts';
 
@@ -145,10 +142,9 @@ t.test('[RLY-1] [RLY-2] [RLY-4] [RLY-7] [EPO-36] users of hidden members submit 
   );
 
   step(t, '[EPO-36] an observer gets a stable checkpoint, below which its log may prune');
-  const request = { url: sources[0]!.url, epochs: client.epochs, crypto: native, openSocket: openWebSocket };
   await eventually('left serves a certified state', async () => {
     await client.submit(Buffer.from('one more block'));
-    return 'chunks' in (await fetchCheckpoint({ ...request, above: asHeight(0), timeoutMs: 30_000 }));
+    return 'chunks' in (await checkpointFrom(sources[0]!.url, client.epochs));
   });
 
   step(t, 'a frozen primary, which then dies, loses nothing');

@@ -24,15 +24,14 @@ import { setTimeout as pause } from 'node:timers/promises';
 import type { Lack } from '../../../ledger/application.ts';
 import { contiguousFrom } from '../../../protocol/chain/gaps.ts';
 import { reasonOf } from '../../../storage/errors.ts';
+import type { Transfer, Turn } from '../../nodes/transfer.ts';
 import type { AppProcess } from '../app-process.ts';
 import type { Executor, ExecutorParts } from '../executor.ts';
-import type { Ask } from '../peers.ts';
 import { recordLack, scrubState } from './scrub.ts';
 
 const ROUND_MS = 1_000;
-/** The pause doubles after each round that has failed, and after each search in which no peer had the outcomes. */
+/** The pause doubles after each round that has failed. */
 const PAUSE_MS_MAX = 60_000;
-/** Each peer gets this much time in turn, so a slow one only delays the others. */
 const TURN_MS = 5_000;
 /** Peers may be restarting, so outcomes count as lost only after this many futile searches. */
 const SEARCHES_MIN = 3;
@@ -42,14 +41,20 @@ type Parts = Pick<ExecutorParts, 'host' | 'replica' | 'peers' | 'damage' | 'fall
   isDiskShort(): Promise<boolean>;
 };
 
+interface Search {
+  readonly app: AppProcess;
+  readonly transfer: Transfer;
+  end: number | undefined;
+}
+
 const pauseAfter = (failures: number): number => Math.min(ROUND_MS * 2 ** failures, PAUSE_MS_MAX);
 
 export class Healer {
   /** Resolves after the abort. */
   readonly ended: Promise<void>;
   readonly #parts: Parts;
-  /** The searches that have brought one process nothing below `end`, and the time of the next search. */
-  #futile: { app: AppProcess; end: number; count: number; nextAt: number } | undefined;
+  /** The search of one process for the outcomes below `end`. */
+  #search: Search | undefined;
   #mayHaveAside = true;
 
   constructor(parts: Parts) {
@@ -84,7 +89,7 @@ export class Healer {
   async #round(app: AppProcess): Promise<void> {
     const { executor, replica, damage, host, fallback } = this.#parts;
     let lack = await recordLack(damage, app, replica.log.lowest);
-    if (lack !== null && (await this.#search(app, lack))) return;
+    if (lack !== null && (await this.#askPeers(app, lack))) return;
     if (damage.has('state') || (damage.has('outcomes') && !lack?.isDamaged)) {
       this.#mayHaveAside = true;
       for (const pass = this.scrub(); !(await paced(pass.next())).done; );
@@ -100,33 +105,36 @@ export class Healer {
   }
 
   /** Asks each peer for the lacking outcomes, unless a pause is due. Returns false if they count as lost. */
-  async #search(app: AppProcess, { end, isDamaged }: Lack): Promise<boolean> {
-    const { isDiskShort, replica, peers, fallback } = this.#parts;
-    if (this.#futile?.app !== app || this.#futile.end !== end) this.#futile = { app, end, count: 0, nextAt: 0 };
-    const futile = this.#futile;
-    if (performance.now() < futile.nextAt) return futile.count < SEARCHES_MIN;
-    let wanted: number | undefined = end;
-    for (const url of isDamaged || !(await isDiskShort()) ? peers.urls : [])
-      if (wanted !== undefined) wanted = await peers.talk(url, TURN_MS, (ask) => this.#fetch(app, ask, wanted));
-    futile.nextAt = performance.now() + pauseAfter(futile.count++);
-    if (wanted !== end) this.#futile = undefined;
-    if (wanted !== end || futile.count < SEARCHES_MIN) return true;
+  async #askPeers(app: AppProcess, { end, isDamaged }: Lack): Promise<boolean> {
+    const { isDiskShort, replica, peers, fallback, logger, signal } = this.#parts;
+    if (this.#search?.app !== app || this.#search.end !== end) {
+      const progress = () => ({ lacksBelow: this.#search?.end });
+      const options = { what: 'outcomes', turnMs: TURN_MS, answerMs: TURN_MS, progress, logger, signal };
+      this.#search = { app, end, transfer: peers.nodes.transfer(options) };
+    }
+    const search = this.#search;
+    const { transfer } = search;
+    if (transfer.pauseMs > 0) return transfer.futileRounds < SEARCHES_MIN;
+    const hasRoom = isDamaged || !(await isDiskShort());
+    await transfer.round(async (turn) => hasRoom && this.#fetch(search, turn));
+    if (transfer.futileRounds < SEARCHES_MIN || signal.aborted) return true;
     const canRebuild = isDamaged && (contiguousFrom(replica.log) <= 1 || (await fallback.usable()) !== null);
     if (canRebuild) await app.kill(`state-damaged: no peer has the outcomes just below number ${end}`);
     else await app.fill(replica.log.lowest, null);
     return canRebuild;
   }
 
-  /** Takes batches from one peer while they help. Returns the end of the outcomes that are still lacking. */
-  async #fetch(app: AppProcess, ask: Ask, end: number | undefined): Promise<number | undefined> {
-    for (const until = performance.now() + TURN_MS; end !== undefined && performance.now() < until; ) {
-      const batch = await ask('outcomes', end);
+  /** Takes batches from one peer while they help. The application checks and stores them. True if none is lacking. */
+  async #fetch(search: Search, { line, isOver, gained }: Turn): Promise<boolean> {
+    while (search.end !== undefined && !isOver()) {
+      const batch = await line.askApp('outcomes', search.end);
       if (batch === null) break;
-      const lack: Lack | null = await paced(app.fill(this.#parts.replica.log.lowest, batch));
-      if (lack?.end === end) break;
-      end = lack?.end;
+      const lack = await paced(search.app.fill(this.#parts.replica.log.lowest, batch));
+      if (lack?.end === search.end) break;
+      gained(Math.abs(search.end - (lack?.end ?? 0)));
+      search.end = lack?.end;
     }
-    return end;
+    return search.end === undefined;
   }
 }
 

@@ -8,6 +8,7 @@ import { native } from '../../../crypto/native.ts';
 import { EVENT_LIMITS, Events } from '../../../daemon/http/events.ts';
 import type { Reply } from '../../../daemon/http/exchange.ts';
 import { pageRoutes } from '../../../daemon/http/page.ts';
+import { Nodes } from '../../../daemon/nodes/nodes.ts';
 import { Poller } from '../../../daemon/telemetry/poller.ts';
 import type { NetworkSnapshot } from '../../../inspect/reports/feed.ts';
 import { DISPUTE_MS } from '../../../inspect/reports/health-checker.ts';
@@ -16,7 +17,6 @@ import { Overview } from '../../../inspect/reports/overview.ts';
 import { RING_ENTRIES_MAX, Ring } from '../../../inspect/reports/ring.ts';
 import { decodeReport, encodeReport } from '../../../inspect/reports/self-report.ts';
 import { NEW_EPOCH_MS, SETTLE_MS } from '../../../inspect/reports/steady.ts';
-import { clientSigner } from '../../../keys/client-key.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import type { Certificate } from '../../../protocol/base/certificate.ts';
 import { protocols } from '../../../protocol/base/modes.ts';
@@ -27,6 +27,7 @@ import { decodeFrame, encodeCertificate, encodeFrame, frameSigningBytes } from '
 import { begin } from '../../support/core/why-cluster.ts';
 import { eventually } from '../../support/eventually.ts';
 import { context, world } from '../../support/sockets/gateway-world.ts';
+import { shapes, truthfulSockets } from '../../support/sockets/truthful.ts';
 import { testdir } from '../../support/testdir.ts';
 import * as fx from '../../support/wire/fixtures.ts';
 
@@ -118,19 +119,14 @@ t.test('[CON-3] a report needs the key of the member and the nonce of the query'
         events.message(recorded);
       },
     });
-  const { chainId } = fx;
   const request = {
     url: `ws://127.0.0.1:${port}`,
-    epochs,
-    crypto: native,
-    timeoutMs: 30_000,
-    signer: () => clientSigner(SecretKey.generate(), chainId),
     pauseMs: () => 0,
     learnsEpochs: true,
   };
   const pollers = [
-    new Poller(names[1]!, { ...request, openSocket }),
-    new Poller(names[2]!, { ...request, openSocket: openWebSocket }),
+    new Poller(names[1]!, { ...request, nodes: new Nodes({ epochs, answerMs: 30_000, openSocket }) }),
+    new Poller(names[2]!, { ...request, nodes: new Nodes({ epochs, answerMs: 30_000 }) }),
   ];
   await eventually('both pollers have an answer', () => pollers.every(({ problem }) => problem !== 'silent'));
   t.same(
@@ -138,6 +134,20 @@ t.test('[CON-3] a report needs the key of the member and the nonce of the query'
     ['report-stale', 'handshake-unexpected-peer'],
   );
   for (const poller of pollers) poller.close();
+});
+
+t.test('[CON-3] a member that tells only the truth gives fresh reports, or is refused', async (t) => {
+  const url = `ws://127.0.0.1:${(await world(t)).transport.port}`;
+  for (const shape of shapes) {
+    const nodes = new Nodes({ epochs, answerMs: 30_000, openSocket: truthfulSockets(shape) });
+    const poller = new Poller(names[1]!, { nodes, url, pauseMs: () => 0, learnsEpochs: true });
+    t.teardown(() => poller.close());
+    if (shape === 'spread') await eventually('the connection ends', () => poller.problem === 'closed');
+    await eventually(shape, () =>
+      shape === 'repeated' ? /frame-kind|report-stale/.test(poller.problem) : poller.report,
+    );
+    poller.close();
+  }
 });
 
 t.test('a detail counts for its signer, and only if it is fresh and well formed', async (t) => {
@@ -197,11 +207,7 @@ t.test('[CON-18] a member cannot keep its health checker busy with frames that n
   const { gateway, transport } = await world(t);
   const poller = new Poller(names[1]!, {
     url: `ws://127.0.0.1:${transport.port}`,
-    epochs,
-    crypto: native,
-    timeoutMs: 60_000,
-    signer: () => clientSigner(SecretKey.generate(), fx.chainId),
-    openSocket: openWebSocket,
+    nodes: new Nodes({ epochs, answerMs: 60_000 }),
     pauseMs: () => 60_000,
     learnsEpochs: false,
   });

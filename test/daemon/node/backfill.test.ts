@@ -4,7 +4,7 @@
 import t, { type Test } from 'tap';
 import { native } from '../../../crypto/native.ts';
 import { Backfill } from '../../../daemon/node/backfill.ts';
-import { SecretKey } from '../../../keys/keypair.ts';
+import { Nodes } from '../../../daemon/nodes/nodes.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
 import { Observer } from '../../../protocol/engine/observer.ts';
 import { isIncluded } from '../../../protocol/verify/inclusion.ts';
@@ -59,9 +59,7 @@ t.test('LOG-18: a gap is filled across the end of an epoch, and never with the h
   const backfill = new Backfill({
     log,
     genesis,
-    epochs,
-    nodes: () => nodes,
-    key: () => SecretKey.generate(),
+    nodes: new Nodes({ epochs, list: () => nodes }),
     disk: {
       get isShort() {
         looks += 1;
@@ -104,9 +102,7 @@ t.test('LOG-18: a node that prunes while each request travels still gives its bl
   const backfill = new Backfill({
     log,
     genesis,
-    epochs,
-    nodes: () => [{ name: 'pruning', url: node.url }],
-    key: () => SecretKey.generate(),
+    nodes: new Nodes({ epochs, list: () => [{ name: 'pruning', url: node.url }] }),
     disk: { isShort: false, filled: () => {} },
     logger: { info: () => {}, warn: () => {}, debug: () => {} },
   });

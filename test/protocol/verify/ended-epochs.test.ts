@@ -10,8 +10,6 @@ import t from 'tap';
 import { ChainFileWriter, type OpenVerifier, readChainFile } from '../../../cli/shared/chain-file.ts';
 import { FollowChain } from '../../../client/follow/follow-chain.ts';
 import { type Client, ClientError, connect } from '../../../client/index.ts';
-import { fetchCheckpoint } from '../../../client/net/checkpoint.ts';
-import { openWebSocket } from '../../../client/net/socket.ts';
 import { encodeEpochsFile } from '../../../client/proofs/epochs-file.ts';
 import { Testimony } from '../../../client/proofs/testimony.ts';
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';
@@ -19,7 +17,6 @@ import { native } from '../../../crypto/native.ts';
 import { loadConfig } from '../../../daemon/config.ts';
 import { keepEpochs } from '../../../daemon/node/epoch-files.ts';
 import { observe } from '../../../daemon/node/observer.ts';
-import { clientSigner } from '../../../keys/client-key.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { saveKey } from '../../../keys/keystore.ts';
 import { asEpoch, asHash, asHeight, asView, asWallTime, type Epoch } from '../../../protocol/base/types.ts';
@@ -52,6 +49,7 @@ import {
 } from '../../support/core/epoch-world.ts';
 import { MemoryDisk } from '../../support/memory-disk.ts';
 import { Program } from '../../support/program.ts';
+import { checkpointFrom } from '../../support/sockets/checkpoint.ts';
 import { EpochNode } from '../../support/sockets/epoch-nodes.ts';
 import { testdir } from '../../support/testdir.ts';
 
@@ -167,16 +165,7 @@ t.test('[EPO-30] a checkpoint of an epoch that has ended proves no state, and ne
   t.equal(codeOf(importCheckpointNote(note, signers)), 'checkpoint-epoch');
   const node = await new EpochNode(forged, replicaKey('a')).start();
   t.teardown(() => node.stop());
-  const fetched = (known: EpochChain) =>
-    fetchCheckpoint({
-      url: node.url,
-      above: asHeight(0),
-      epochs: known,
-      crypto: native,
-      signer: clientSigner(SecretKey.generate(), world.genesis.chainId),
-      openSocket: openWebSocket,
-      timeoutMs: 60_000,
-    });
+  const fetched = (known: EpochChain) => checkpointFrom(node.url, known);
   t.match(await fetched(epochs), { refused: 'certificate-span' }, 'a whole forged state');
   t.equal(codeOf(await fetched(epochsOf(world))), 'ok', 'to those who know no end it is as good as any');
   world.checkpoint();

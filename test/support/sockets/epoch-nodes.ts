@@ -17,6 +17,7 @@ import { Handshake, type HandshakeMessage, type RemoteEnd } from '../../../proto
 import { ConnectionKeys } from '../../../protocol/wire/rekey.ts';
 import { type EpochWorld, sha256 } from '../core/epoch-world.ts';
 import { tlsWebSocketServer } from './sockets.ts';
+import { type Shape, truthful } from './truthful.ts';
 
 export class EpochNode {
   readonly world: EpochWorld;
@@ -31,6 +32,9 @@ export class EpochNode {
   changesChunk: (answer: api.StateHere) => api.StateHere | null = (same) => same;
   /** Returns the lowest block at each `follow`. */
   lowest = (): number => 1;
+  /** Makes the node a liar that tells only the truth, on its later connections. */
+  shape: Shape | null = null;
+  app: (query: api.QueryApp) => Bytes | null = () => null;
   readonly heard: string[] = [];
   readonly submitted: Bytes[] = [];
   #server: WebSocketServer | null = null;
@@ -115,6 +119,7 @@ export class EpochNode {
 class Api {
   readonly #socket: WebSocket;
   readonly #node: EpochNode;
+  readonly #sendFrame: (frame: Bytes) => void;
   readonly #handshake: Handshake;
   readonly #opened: (peer: RemoteEnd) => ConnectionKeys;
   #session: ConnectionKeys | null = null;
@@ -124,6 +129,8 @@ class Api {
   constructor(socket: WebSocket, node: EpochNode, binding: Bytes | null) {
     this.#socket = socket;
     this.#node = node;
+    const send = (frame: Bytes) => socket.send(frame);
+    this.#sendFrame = node.shape === null ? send : truthful(node.shape, send, () => socket.close());
     const { world, key, known } = node;
     const own = {
       crypto: native,
@@ -189,6 +196,8 @@ class Api {
         else if (given !== null) this.send(given);
         return;
       }
+      case 'query-app':
+        return this.send({ kind: 'app-here', found: this.#node.app(message) });
       case 'query-head':
         return this.send(this.#head());
       case 'query-checkpoint': {
@@ -299,6 +308,6 @@ class Api {
   ): void {
     const { key, world } = this.#node;
     const signature = key.sign(signingBytes(world.genesis.chainId, message as never, payload));
-    this.#socket.send(encodeFrame({ kind, payload, sender: key.publicKey, signature }));
+    this.#sendFrame(encodeFrame({ kind, payload, sender: key.publicKey, signature }));
   }
 }
