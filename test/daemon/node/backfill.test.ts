@@ -51,7 +51,7 @@ t.test('LOG-18: a gap is filled across the end of an epoch, and never with the h
   // The same keys sign other blocks from height 4 on.
   const forged = new EpochWorld().idle(3);
   forged.decide(forged.bundle('forged'));
-  const liar = await serve(t, forged.idle(60));
+  const liar = await serve(t, forged.idle(70));
   const nodes = [{ name: 'liar', url: liar.url }];
   let looks = 0;
   let counted = 0;
@@ -112,4 +112,20 @@ t.test('LOG-18: a node that prunes while each request travels still gives its bl
     () => log.gaps.at(-1)!.to < 80 || lowest > 80,
   );
   t.same(log.gaps, [{ from: 4, to: 29 }]);
+});
+
+t.test('LOG-22: if the last block of a gap has no certificate, the blocks up to its proof come too', async (t) => {
+  const { world, log, epochs, genesis } = await logWithGap();
+  const node = await serve(t, world);
+  node.uncertified = [79, 80, 81];
+  const backfill = new Backfill({
+    log,
+    genesis,
+    nodes: new Nodes({ epochs, list: () => [{ name: 'sparse', url: node.url }] }),
+    disk: { isShort: false, filled: () => {} },
+    logger: { info: () => {}, warn: () => {}, debug: () => {} },
+  });
+  t.teardown(() => backfill.close());
+  await eventually('the gap is filled', () => log.gaps.length === 0);
+  t.ok(node.heard.filter((kind) => kind === 'follow').length > 1, 'a second stream brings the blocks above');
 });

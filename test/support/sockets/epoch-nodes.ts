@@ -35,6 +35,8 @@ export class EpochNode {
   /** Makes the node a liar that tells only the truth, on its later connections. */
   shape: Shape | null = null;
   app: (query: api.QueryApp) => Bytes | null = () => null;
+  /** The heights whose blocks the node streams without a certificate. */
+  uncertified: readonly number[] = [];
   readonly heard: string[] = [];
   readonly submitted: Bytes[] = [];
   #server: WebSocketServer | null = null;
@@ -283,11 +285,15 @@ class Api {
     }
     for (let stream = this.#stream; stream !== null && stream.credit > 0; stream.credit--) {
       const found = world.blocks[stream.next - 1];
-      if (found === undefined || found.epoch.epoch > known || (stream.to !== 0 && stream.next > stream.to)) return;
-      const { block, certificate } = found;
-      const bundles = stream.headersOnly
-        ? null
-        : block.bundles.map(({ payload, signature }) => ({ payload, signature }));
+      const { uncertified } = this.#node;
+      // Headers above the stream's last block follow only as its proof.
+      const isAbove = stream.to !== 0 && stream.next > stream.to;
+      if (found === undefined || found.epoch.epoch > known || (isAbove && !uncertified.includes(stream.next - 1)))
+        return;
+      const { block } = found;
+      const certificate = uncertified.includes(stream.next) ? null : found.certificate;
+      const bundles =
+        stream.headersOnly || isAbove ? null : block.bundles.map(({ payload, signature }) => ({ payload, signature }));
       stream.next += 1;
       const inclusion = this.#node.inclusionAt(block.header.height);
       this.send({
