@@ -33,7 +33,7 @@ const ANSWER_MS = 3_000;
  */
 const REDIAL_MS = { min: 250, max: 8_000 };
 
-export interface NodeAddress {
+export interface KnownNode {
   readonly name: string;
   readonly url: string;
   /** [AUTH-10] The key that must answer. Default: any. */
@@ -42,7 +42,7 @@ export interface NodeAddress {
 
 export interface NodesParts {
   /** Returns the nodes that can be asked now. Absent if the caller names the node of each visit. */
-  readonly list?: () => readonly NodeAddress[];
+  readonly list?: () => readonly KnownNode[];
   readonly epochs: EpochChain;
   /** Returns the key with which to read. Default: a temporary key, which is enough for epoch proofs. */
   readonly key?: () => SecretKey;
@@ -56,18 +56,18 @@ export interface NodesParts {
 type Addresses = Pick<NodeConfig, 'member' | 'peers' | 'sources'>;
 
 /** [EPO-25] Returns the other members of the last known epoch, and the former members that the config lists. */
-export function addressesOf({ peers, member: own }: Omit<Addresses, 'sources'>, epochs: EpochChain): NodeAddress[] {
+export function addressesOf({ peers, member: own }: Omit<Addresses, 'sources'>, epochs: EpochChain): KnownNode[] {
   const names = new Set(epochs.documents.flatMap(({ members }) => members.map(({ name }) => name)));
   return [...names].flatMap((name) => (name === own ? [] : memberAt(name, peers, epochs)));
 }
 
-function memberAt(name: string, peers: Addresses['peers'], epochs: EpochChain): NodeAddress[] {
+function memberAt(name: string, peers: Addresses['peers'], epochs: EpochChain): KnownNode[] {
   const member = epochs.last.members.find((each) => each.name === name);
   const url = addressOf(member?.address, givenByConfig(epochs, name, peers.get(name)));
   return url === undefined ? [] : [{ name, url, expected: member?.publicKey }];
 }
 
-const sourcesOf = ({ sources }: Addresses): NodeAddress[] =>
+const sourcesOf = ({ sources }: Addresses): KnownNode[] =>
   sources.map(({ name, url, publicKey }) => ({ name, url, expected: publicKey ? fromHex(publicKey) : undefined }));
 
 export class Nodes {
@@ -98,7 +98,7 @@ export class Nodes {
   }
 
   /** Each address counts once. */
-  get all(): NodeAddress[] {
+  get all(): KnownNode[] {
     const all = this.#parts.list?.() ?? [];
     return all.filter((node, index) => all.findIndex(({ url }) => url === node.url) === index);
   }
@@ -140,7 +140,7 @@ export class Nodes {
   }
 
   /** Holds a connection of its own while `use` runs. */
-  async visit<Result>(node: NodeAddress, use: (line: Line) => Promise<Result>, answerMs?: number): Promise<Result> {
+  async visit<Result>(node: KnownNode, use: (line: Line) => Promise<Result>, answerMs?: number): Promise<Result> {
     const line = this.#dial(node, { answerMs });
     return await use(line).finally(() => line.end());
   }
@@ -151,7 +151,7 @@ export class Nodes {
   }
 
   /** Adds the epochs that this node proves. Uses no known key, because a later epoch may have replaced either one. */
-  learnEpochs({ url }: NodeAddress): Promise<Learnt> {
+  learnEpochs({ url }: KnownNode): Promise<Learnt> {
     const { epochs, signal, answerMs = ANSWER_MS, openSocket = openWebSocket } = this.#parts;
     return learnEpochs({ url, epochs, crypto: native, openSocket, timeoutMs: answerMs, signal });
   }
@@ -165,7 +165,7 @@ export class Nodes {
   }
 
   /** [NET-3] Like the SDK, sends a key hint only when it dials again. */
-  #dial({ url, expected }: NodeAddress, how: { answerMs?: number | undefined; isRedial?: boolean }): Line {
+  #dial({ url, expected }: KnownNode, how: { answerMs?: number | undefined; isRedial?: boolean }): Line {
     const { epochs, key, answerMs = ANSWER_MS, openSocket: open = openWebSocket } = this.#parts;
     const signer = key && clientSigner(key(), epochs.last.chainId);
     const keyHint =

@@ -23,7 +23,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { reasonOf } from '../../storage/errors.ts';
 import type { Logger } from '../ports.ts';
 import type { Line } from './line.ts';
-import type { NodeAddress, Nodes } from './nodes.ts';
+import type { KnownNode, Nodes } from './nodes.ts';
 
 const TURN_MS = 10_000;
 const ANSWER_MS = 10_000;
@@ -45,7 +45,7 @@ export interface TransferOptions {
 }
 
 export interface Turn {
-  readonly node: NodeAddress;
+  readonly node: KnownNode;
   /** A new connection to the node, which ends with the turn. */
   readonly line: Line;
   /** Reports new pieces that were checked and kept, in any one unit. */
@@ -101,7 +101,7 @@ export class Transfer {
     for (const url of this.#speeds.keys()) if (!left.some((node) => node.url === url)) this.#speeds.delete(url);
     this.futileRounds += 1;
     // Nodes that were not tried, or were fast, are likely to finish the work.
-    const speedOf = ({ url }: NodeAddress) => this.#speeds.get(url) ?? Number.MAX_VALUE;
+    const speedOf = ({ url }: KnownNode) => this.#speeds.get(url) ?? Number.MAX_VALUE;
     left.push(...left.splice(0, randomInt(left.length || 1)));
     left.sort((a, b) => speedOf(b) - speedOf(a));
     for (const node of left) {
@@ -118,7 +118,7 @@ export class Transfer {
     return false;
   }
 
-  async #turn(node: NodeAddress, line: Line, attempt: Attempt): Promise<boolean> {
+  async #turn(node: KnownNode, line: Line, attempt: Attempt): Promise<boolean> {
     const { what, logger, progress, signal, answerMs = ANSWER_MS } = this.#options;
     const { turnMs } = this;
     this.#speeds.delete(node.url);
