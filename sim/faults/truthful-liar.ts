@@ -14,10 +14,10 @@ import type { Random } from '../random.ts';
 import type { Cluster } from '../world/cluster.ts';
 
 export const SHAPES = ['cut', 'joined', 'padded', 'repeated', 'slow', 'spread'] as const;
-export type Shape = (typeof SHAPES)[number];
+export type AnswerShape = (typeof SHAPES)[number];
 
 /** Makes this replica answer in one of these shapes from now on. It follows the protocol in everything else. */
-export function reshapeIn(cluster: Cluster, liar: number, shapes: readonly Shape[], random: Random): void {
+export function reshapeIn(cluster: Cluster, liar: number, shapes: readonly AnswerShape[], random: Random): void {
   const { tamper } = cluster;
   const node = cluster.nodes[liar]!;
   let previous: Blocks | undefined;

@@ -4,7 +4,7 @@
 import t from 'tap';
 import type { Protocol } from '../../protocol/base/modes.ts';
 import { CatchUp } from '../../protocol/engine/catch-up.ts';
-import { reshapeIn, SHAPES, type Shape } from '../../sim/faults/truthful-liar.ts';
+import { type AnswerShape, reshapeIn, SHAPES } from '../../sim/faults/truthful-liar.ts';
 import { Random } from '../../sim/random.ts';
 import { checkServed } from '../../sim/trials/served.ts';
 import { SimClient } from '../../sim/users/clients.ts';
@@ -19,7 +19,7 @@ const HEAD = 200;
 const VICTIM = 3;
 
 /** Returns the cluster after node 3 has caught up, or has had 20 seconds for that. Node 0 lies, and is asked first. */
-function catchUp(shapes: readonly Shape[], protocol: Protocol = 'pbft'): Cluster {
+function catchUp(shapes: readonly AnswerShape[], protocol: Protocol = 'pbft'): Cluster {
   const cluster = new Cluster({ protocol });
   const client = new SimClient(cluster.genesis, 'alice', 1, standInKey('alice'));
   cluster.crash(VICTIM);
