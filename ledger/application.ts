@@ -272,15 +272,22 @@ export interface Snapshot extends Position {
 export interface Snapshots {
   /**
    * Copies the current state, or a slightly earlier one.
-   * The copy must stay readable until the second next call, or until the process ends.
+   * `kept` has the heights of the earlier copies that must stay readable, three at most. Delete the other copies.
+   * No copy needs to outlast the process.
    */
-  take(): Eventually<Snapshot>;
+  take(kept?: readonly number[]): Eventually<Snapshot>;
   /**
    * If the copy is made in the background: false while `chunk` would have to wait.
    * synod then goes on with blocks, and asks again.
    */
   isReady?(snapshot: Snapshot, index: number): boolean;
   chunk(snapshot: Snapshot, index: number): Eventually<Uint8Array>;
+  /**
+   * Checks an untrusted chunk against the certified hash, and returns whether more chunks follow. Must not throw.
+   * `previous` is the verified chunk before this one, or null. All nodes must cut one state into the same chunks.
+   * With this method, synod leaves a lying source at once, and continues a download at another source.
+   */
+  verify?(certified: Position, chunk: Uint8Array, previous: Uint8Array | null): Eventually<'more' | 'last' | 'wrong'>;
   /**
    * Fills a new, empty state. The chunks are untrusted: compute the returned hash from their content.
    * synod compares it with the certified hash.

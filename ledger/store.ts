@@ -39,16 +39,18 @@ import type {
 } from './application.ts';
 import { Archive, nonceHash, type OutcomeLine } from './archive.ts';
 import { CheckedTable } from './checked-table.ts';
+import { verifyChunk } from './chunk.ts';
 import { StateCopy } from './copy.ts';
 import { type Database, demandSound, openChecked } from './sqlite.ts';
-import { parseLine, StoredMap } from './stored-map.ts';
+import { StoredMap } from './stored-map.ts';
 import { LEDGER_LIMITS, type Limit, NOT_NOW, refusalFor } from './values.ts';
 
 export type StateContext = ChainFacts & Partial<AppContext>;
 
-const ROWS_AT_ONCE = 8_192;
+/** A restore inserts keys in a random order, so small transactions would write each page very often. */
+const RESTORE = { chunksAtOnce: 128, cacheKiB: 128 << 10 };
 /** The `user_version` of the database. Raise it if a table or a stored value changes its form. */
-const FORMAT = 3;
+const FORMAT = 4;
 const SYNC = { ms: 1_000, blocks: 64 };
 /** A scrub reads these in order. The journal is first, because the scrub of the entries empties it. */
 const SCRUBBED = ['journal', 'results', 'new_positions', 'runs', 'places', 'outcomes', 'items'];
@@ -85,8 +87,8 @@ export class Store {
   #undo: [key: string, text: string | undefined][] | null = null;
   #isInTransaction = false;
   #traced: TracedStep[] | undefined;
-  /** The last two snapshots. */
-  #copies: StateCopy[] = [];
+  /** The snapshots, by height. */
+  readonly #copies = new Map<number, StateCopy>();
   /** The chain and the last block, in hex. Empty after a restore. */
   #binding: string[] = [];
   /** The scrub's own connection. Each pass opens the file again, and so sees what the next start would see. */
@@ -98,9 +100,10 @@ export class Store {
   };
 
   readonly snapshots: Snapshots = {
-    take: () => this.#take(),
+    take: (kept) => this.#take(kept),
     isReady: (snapshot, index) => this.#copyOf(snapshot).isReady(index),
     chunk: (snapshot, index) => this.#copyOf(snapshot).chunk(index),
+    verify: ({ hash }, chunk, previous) => verifyChunk(hash, chunk, previous),
     restore: (snapshot, chunks) => this.#restore(snapshot, chunks),
   };
 
@@ -125,7 +128,7 @@ export class Store {
       return { height: 0, hash: this.#hash };
     }
     const head = JSON.parse(row.text);
-    [this.height, this.#hash, this.#binding] = [head.height, map.reopen(head.totals), head.binding];
+    [this.height, this.#hash, this.#binding] = [head.height, map.reopen(head.weight), head.binding];
     [archive.blocks, archive.outcomes.extent] = [head.blocks, head.extent];
     demandSound(this.#head() === row.text, 'the journal or the index');
     const [chainId, blockHash] = this.#binding.map(fromHex);
@@ -137,7 +140,7 @@ export class Store {
     const { map, archive } = this.parts;
     const kept = { blocks: archive.blocks, extent: archive.outcomes.extent, indexRows: archive.index.rows };
     const position = { height: this.height, hash: toHex(this.#hash), binding: this.#binding };
-    return JSON.stringify({ ...position, totals: map.totals, ...kept });
+    return JSON.stringify({ ...position, weight: map.weight, ...kept });
   }
 
   /**
@@ -362,52 +365,48 @@ export class Store {
   }
 
   #copyOf({ height }: Snapshot): StateCopy {
-    const copy = this.#copies.findLast((each) => each.height === height);
+    const copy = this.#copies.get(height);
     if (copy === undefined) throw misused('take the snapshot first');
     return copy;
   }
 
-  #take(): Snapshot {
+  #take(kept: readonly number[] = []): Snapshot {
     const { map, file } = this.parts;
     this.#atomically(() => map.flush());
-    if (this.#copies.length === 2) this.#copies.shift()?.close();
-    const copy = new StateCopy(file, this.height, map.totals);
-    this.#copies.push(copy);
+    for (const [height, copy] of this.#copies) {
+      if (kept.includes(height)) continue;
+      copy.close();
+      this.#copies.delete(height);
+    }
+    const copy = this.#copies.get(this.height) ?? new StateCopy(file, this.#hash, map.weight);
+    this.#copies.set(this.height, copy);
     return { height: this.height, hash: this.#hash, chunks: copy.chunks };
   }
 
   /** The state stays new unless the content has the snapshot's hash. */
-  async #restore({ height, hash }: Snapshot, chunks: AsyncIterable<Bytes>): Promise<Position> {
+  async #restore(expected: Snapshot, chunks: AsyncIterable<Bytes>): Promise<Position> {
     if (this.height !== 0) throw misused('restore only into a new state');
-    const { map } = this.parts;
-    this.#atomically(() => map.clear());
-    const decoder = new TextDecoder();
-    let rest = '';
-    for await (const chunk of chunks) {
-      const lines = decoder.decode(chunk, { stream: true }).split('\n');
-      lines[0] = rest + lines[0];
-      rest = lines.pop()!;
-      for (let at = 0; at < lines.length; at += ROWS_AT_ONCE)
-        this.#atomically(() => map.load(lines.slice(at, at + ROWS_AT_ONCE).map(parseLine)));
-    }
-    return { height, hash: this.#endLoad({ height, hash }) };
-  }
-
-  /** Returns the hash of the loaded entries. If that is the expected one, they become the state. */
-  #endLoad(expected: Position): Bytes {
     const { chain, database, map, archive, heads } = this.parts;
-    let hash = this.#hash;
-    for (let part = 0; part < 256; part++) {
-      hash = this.#atomically(() => map.hashLoaded(part));
-      chain.progress?.();
-    }
-    if (!equalBytes(hash, expected.hash)) return hash;
+    this.#atomically(() => map.clear());
+    database.exec(`PRAGMA cache_size = -${RESTORE.cacheKiB}`);
+    let hash: Bytes = new Uint8Array(32);
+    const waiting: Bytes[] = [];
+    const load = () => {
+      for (const chunk of waiting.splice(0)) {
+        hash = map.load(chunk);
+        chain.progress?.();
+      }
+    };
+    for await (const chunk of chunks)
+      if (chunk.length > 0 && waiting.push(chunk) === RESTORE.chunksAtOnce) this.#atomically(load);
+    this.#atomically(load);
+    if (!equalBytes(hash, expected.hash)) return { height: expected.height, hash };
     [this.height, this.#hash] = [expected.height, hash];
     archive.outcomes.extent = { oldest: frontierIn(map.get(LOG_KEY)).size, lackedHeight: this.height };
     database.exec('PRAGMA synchronous = FULL');
     heads.put(1, this.#head());
     database.exec('PRAGMA synchronous = NORMAL');
-    return hash;
+    return { height: this.height, hash };
   }
 }
 

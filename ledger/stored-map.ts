@@ -6,7 +6,6 @@
 //   items     the keys and their values, as of the last flush; but a new or removed key is written at once
 //   pages     the pages of the Merkle tree, as of the last flush
 //   journal   one row for each block since the last flush, with the keys that it changed and their new values
-//   loaded    the leaves of a snapshot that is being restored; otherwise empty
 // If the journal or the cache is too large, a flush writes `items` and `pages`, and empties the journal.
 //
 // In a crash: the caller (store.ts) wraps each block and each flush in one SQLite transaction, so each is stored whole
@@ -21,7 +20,6 @@
 // A page that is read is compared with its parent, and the top page never leaves the memory.
 // A damaged value or a lost row thus stops the application, instead of changing a result.
 
-import { crc32 } from 'node:zlib';
 import {
   encodeListProof,
   isInside,
@@ -34,7 +32,6 @@ import {
   isPageSound,
   leafAt,
   leafOf,
-  leavesIn,
   type MapKey,
   NO_HASH,
   nextIn,
@@ -47,8 +44,9 @@ import {
   updateTree,
 } from '../client/ledger/merkle-map.ts';
 import { LOG_KEY } from '../client/ledger/outcome-log.ts';
-import { type Bytes, concat, equalBytes } from '../crypto/bytes.ts';
+import { type Bytes, equalBytes } from '../crypto/bytes.ts';
 import { CheckedTable } from './checked-table.ts';
+import { decodeChunk, weightOf } from './chunk.ts';
 import { bytesIn, type Database, demandSound, statementsOf, textIn } from './sqlite.ts';
 
 /** These bound the work of a start, and of one write of the tables. */
@@ -57,18 +55,15 @@ const CACHE_BYTES_MAX = 16 << 20;
 const SCRUB_BYTES_MAX = 1 << 20;
 /** The memory of an entry or a page, without its content. */
 const OVERHEAD_BYTES = 600;
-/** A load sorts the leaves by the first byte of their paths. Each part has this many row numbers. */
-const PART_ROWS = 2 ** 32;
 
 const schema = `
   CREATE TABLE IF NOT EXISTS items (key TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID;
-  CREATE TABLE IF NOT EXISTS pages (id INTEGER PRIMARY KEY, page BLOB NOT NULL);
-  CREATE TABLE IF NOT EXISTS loaded (id INTEGER PRIMARY KEY, leaves BLOB NOT NULL);`;
+  CREATE TABLE IF NOT EXISTS pages (id INTEGER PRIMARY KEY, page BLOB NOT NULL);`;
 
 /** The columns of `items`, for `textIn`. */
 export const ITEM = 'CAST(key AS BLOB) AS name, CAST(value AS BLOB) AS text';
 
-const queries = {
+export const queries = {
   get: 'SELECT CAST(value AS BLOB) AS text FROM items WHERE key = ?',
   put: 'INSERT OR REPLACE INTO items VALUES (?, ?)',
   add: 'INSERT INTO items VALUES (?, ?)',
@@ -79,8 +74,6 @@ const queries = {
   getPage: 'SELECT CAST(page AS BLOB) AS page FROM pages WHERE id = ?',
   putPage: 'INSERT OR REPLACE INTO pages VALUES (?, ?)',
   removePage: 'DELETE FROM pages WHERE id = ?',
-  putLeaves: 'INSERT INTO loaded VALUES (?, ?)',
-  takeLeaves: 'DELETE FROM loaded WHERE id < ? RETURNING leaves',
 };
 
 interface Entry {
@@ -106,7 +99,7 @@ const OWN_COLUMNS = new Map<MapKey, string>([
   [LOG_KEY, 'log'],
   [SENTINEL, 'root'],
 ]);
-const columnOf = (key: MapKey): string =>
+export const columnOf = (key: MapKey): string =>
   typeof key === 'string' ? `s${key.replace(ESCAPED, escaped)}` : OWN_COLUMNS.get(key)!;
 
 export function keyIn(column: string): MapKey {
@@ -114,10 +107,7 @@ export function keyIn(column: string): MapKey {
   return column.slice(1).replace(ESCAPES, (_, hex) => String.fromCharCode(Number(`0x${hex}`)));
 }
 
-/**
- * A line of a snapshot or of the journal: the key as JSON, a tab, and the value.
- * Only the journal has lines without a value.
- */
+/** A line of the journal: the key as JSON, a tab, and the value. A removed key has no value. */
 export function parseLine(line: string): [key: MapKey, text: string] {
   const [name = '', text = ''] = line.split('\t', 2);
   if (!name.startsWith('[')) return [String(JSON.parse(name)), text];
@@ -127,23 +117,10 @@ export function parseLine(line: string): [key: MapKey, text: string] {
 const lineBytes = (name: string, text: string | undefined | null): number =>
   typeof text === 'string' ? Buffer.byteLength(name) + Buffer.byteLength(text) + 2 : 0;
 
-/** [HEAL-1] The size of a snapshot, and the sum of its lines' checksums. A copy is compared with both. */
-export interface LineTotals {
-  bytes: number;
-  sum: number;
-}
-
-/** Adds an entry's line to the totals, or with the sign -1 takes it out. */
-export function countLine(totals: LineTotals, name: string, text: string | undefined | null, sign = 1): void {
-  if (typeof text !== 'string') return;
-  totals.bytes += sign * lineBytes(name, text);
-  totals.sum = (totals.sum + sign * crc32(`${name}\t${text}`)) | 0;
-}
-
 /** The caller begins and commits the database's transactions. */
 export class StoredMap {
-  /** As of the last `commit`. */
-  totals: LineTotals = { bytes: 0, sum: 0 };
+  /** The weight of all entries (chunk.ts), as of the last `commit`. */
+  weight = 0;
   readonly #database: Database;
   readonly #journalTable: CheckedTable;
   readonly #sql;
@@ -159,9 +136,6 @@ export class StoredMap {
   readonly #unwrittenPages = new Set<number>();
   #journal = { rows: 0, chars: 0, links: 0 };
   #cacheBytes = 0;
-  #loads = 0;
-  /** The last loaded entry. Its leaf waits for the next key. */
-  #lastLoaded: readonly [path: Bytes, text: string] | undefined;
   readonly #tree: TreePages = {
     get: (id) => this.#pages.get(id) ?? this.#readPage(id),
     set: (id, page) => {
@@ -178,7 +152,7 @@ export class StoredMap {
   }
 
   /** Applies the journal, and returns the hash. */
-  reopen(totals: LineTotals): Bytes {
+  reopen(weight: number): Bytes {
     for (const { text: lines } of this.#journalTable.read()) {
       this.#count(lines);
       for (const [key, text] of lines.split('\n').map(parseLine))
@@ -186,7 +160,7 @@ export class StoredMap {
     }
     this.#link({ isWritten: true });
     const hash = this.#hash();
-    this.totals = totals;
+    this.weight = weight;
     return hash;
   }
 
@@ -274,13 +248,12 @@ export class StoredMap {
 
   /** Leaves not even the sentinel. Call `create` or `load` next. */
   clear(): void {
-    this.#database.exec('DELETE FROM items; DELETE FROM pages; DELETE FROM journal; DELETE FROM loaded');
+    this.#database.exec('DELETE FROM items; DELETE FROM pages; DELETE FROM journal');
     for (const set of [this.#changed, this.#unlinked, this.#relinked, this.#unwritten, this.#unwrittenPages])
       set.clear();
     this.#pages.clear();
     this.#forget();
-    this.totals = { bytes: 0, sum: 0 };
-    this.#lastLoaded = undefined;
+    this.weight = 0;
   }
 
   /** Makes a cleared map an empty one. */
@@ -292,46 +265,16 @@ export class StoredMap {
     this.flush();
   }
 
-  /**
-   * [MAP-8] Adds entries to a cleared map. Throws if a key repeats. The map is usable again after `hashLoaded`.
-   * Each leaf names the key that is loaded after it. So entries in a wrong order give a wrong hash.
-   */
-  load(entries: readonly (readonly [MapKey, string])[]): void {
-    const leaves: Bytes[] = [];
-    for (const [key, text] of entries) {
-      const path = pathOf(key);
-      if (key === LOG_KEY) leaves.push(leafOf(path, text));
-      else {
-        if (this.#lastLoaded) leaves.push(leafOf(...this.#lastLoaded, path));
-        this.#lastLoaded = [path, text];
-      }
-      this.#sql.add.run(columnOf(key), text);
-      countLine(this.totals, JSON.stringify(key), text);
+  /** Adds a snapshot's chunk to a cleared map, and returns the hash so far. Throws if a key repeats. */
+  load(chunk: Bytes): Bytes {
+    const { entries, leaves } = decodeChunk(chunk);
+    for (const [name, , text] of entries) {
+      this.#sql.add.run(columnOf(parseLine(name)[0]), text);
+      this.weight += weightOf(name, text);
     }
-    this.#putLeaves(leaves);
-  }
-
-  /**
-   * Builds one of the tree's 256 parts, and returns the hash so far.
-   * In any other order, each page would be written many times.
-   */
-  hashLoaded(part: number): Bytes {
-    if (this.#lastLoaded) this.#putLeaves([leafOf(...this.#lastLoaded)]);
-    this.#lastLoaded = undefined;
-    const rows = this.#sql.takeLeaves.all((part + 1) * PART_ROWS);
-    const leaves = rows.flatMap((row) => leavesIn(bytesIn(row.leaves)));
     const hash = updateTree(this.#tree, leaves);
     this.flush();
     return hash;
-  }
-
-  #putLeaves(leaves: readonly Bytes[]): void {
-    const parts = Array.from({ length: 256 }, (): Bytes[] => []);
-    for (const leaf of leaves) parts[leaf[0]!]!.push(leaf);
-    this.#loads += 1;
-    parts.forEach((own, part) => {
-      this.#sql.putLeaves.run(part * PART_ROWS + this.#loads, concat(...own));
-    });
   }
 
   #entry(key: MapKey): Entry {
@@ -469,8 +412,7 @@ export class StoredMap {
       const { name, text, hashed } = entry;
       if (text === hashed) continue;
       dirty.add(entry);
-      countLine(this.totals, name, text);
-      countLine(this.totals, name, hashed, -1);
+      this.weight += weightOf(name, text) - weightOf(name, hashed);
       entry.hashed = text;
     }
     const changes = Array.from(dirty, ({ path, text, next }) => leafOf(path, text, next));

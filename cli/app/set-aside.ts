@@ -5,17 +5,18 @@
 // backup's snapshot, the node's complete log, or a snapshot that enough other members confirm. Without a source it
 // refuses, unless it is forced. The old state is never deleted.
 
-import { cpSync } from 'node:fs';
+import { cpSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { Command } from 'commander';
 import { equalBytes } from '../../crypto/bytes.ts';
 import { hasIssuers } from '../../daemon/access/access.ts';
 import { withLastApp } from '../../daemon/access/own-reader.ts';
 import { isCertified } from '../../daemon/app/certified.ts';
+import { DURABLE_FILE } from '../../daemon/app/chain-binding.ts';
 import { appHostOf } from '../../daemon/app/host.ts';
 import { Peers } from '../../daemon/app/peers.ts';
 import { dropPending, pendingFolder, readUsable } from '../../daemon/app/saved-state.ts';
-import { confirmedOffer } from '../../daemon/app/snapshots.ts';
+import { confirmedAt, offerOf } from '../../daemon/app/state-sync.ts';
 import { hasRun } from '../../daemon/node/node-keys.ts';
 import { Nodes } from '../../daemon/nodes/nodes.ts';
 import { SecretKey } from '../../keys/keypair.ts';
@@ -31,8 +32,6 @@ import type { OptionsOf } from '../shared/options.ts';
 import { note, writeLine } from '../shared/output.ts';
 import { type OwnFiles, ownFilesOf, withOwnLog } from '../shared/own-keys.ts';
 import { epochsOf } from '../shared/votes.ts';
-
-const ANSWER_MS_MAX = 60_000;
 
 const define = () =>
   new Command('set-aside')
@@ -75,6 +74,7 @@ async function setAside(node: string | undefined, options: Options): Promise<voi
   if (host === null)
     throw usageError('this node has no application', `If it has one, set \`app\` or \`appSocket\` in ${config.file}.`);
   const move = async (source: string) => {
+    rmSync(join(config.dataDir, DURABLE_FILE), { force: true });
     await writeLine(`the old state is in ${await host.setAside()}; delete it when a state is certified again`);
     await writeLine(`next: start the node; its new state comes from ${source}`);
   };
@@ -109,11 +109,11 @@ async function sourceOf(files: OwnFiles, own: LogStore | null, options: Options)
   if (own !== null && first <= 1) return 'its own log';
   if (options.force === true) return 'the other nodes, if they have one';
   const peers = await peersOf(files, options);
-  for (const url of peers.urls) {
-    const offer = await peers
-      .talk(url, ANSWER_MS_MAX, (ask) => confirmedOffer(ask, peers, log))
-      .catch((error) => note(`${url}: ${reasonOf(error)}`));
-    if (offer) return `a snapshot of another node, such as ${url}`;
+  for (const node of peers.nodes.all) {
+    const state = await offerOf(peers, node, log, log.head)
+      .then(({ height }) => confirmedAt(peers, height))
+      .catch((error) => note(`${node.url}: ${reasonOf(error)}`));
+    if (state) return `a snapshot of another node, such as ${node.url}`;
   }
   const lack = own === null ? 'this node has no log' : `this log begins at block ${first}`;
   throw noSource(`${lack}, and no other node offers a state that enough members confirm`);

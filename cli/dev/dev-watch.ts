@@ -9,6 +9,7 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { CERTIFIED_FILE, WITNESS_FILE } from '../../daemon/app/certified.ts';
+import { DURABLE_FILE } from '../../daemon/app/chain-binding.ts';
 import { codeHashOf } from '../../daemon/app/code.ts';
 import { loadConfig } from '../../daemon/config.ts';
 import { reasonOf } from '../../storage/errors.ts';
@@ -41,7 +42,7 @@ export async function replayOnEdits(
     for (const { config } of cluster.members) {
       const { dataDir } = orComplain(loadConfig(config));
       // Without that record the replicas sign other hashes for old heights, which is fine only in development.
-      for (const name of [WITNESS_FILE, CERTIFIED_FILE, 'app'])
+      for (const name of [WITNESS_FILE, CERTIFIED_FILE, DURABLE_FILE, 'app'])
         rmSync(join(dataDir, name), { recursive: true, force: true });
     }
     if (!signal.aborted) cluster.startAll();

@@ -267,18 +267,27 @@ export function provePath(pages: TreePages, path: Bytes, id = 1, bit = 0): Bytes
  * The key's own bits choose each side, so a proof can only end at the one leaf that a search for the key finds.
  */
 export function verifyMapProof(root: Bytes, key: MapKey, value: Bytes | null, proof: Bytes): boolean {
-  const steps = (proof.length - LEAF_BYTES) / STEP_BYTES;
-  if (!Number.isInteger(steps) || steps < 0 || steps > 256) return false;
   const path = pathOf(key);
   const leaf = proof.subarray(0, LEAF_BYTES);
   if ((comparePaths(path, leaf, 0) === 0) !== (value !== null)) return false;
   if (value !== null && !equalBytes(leaf.subarray(HASH_BYTES, 2 * HASH_BYTES), sha256(value))) return false;
-  let hash = leafHash(leaf);
-  for (let at = LEAF_BYTES; at < proof.length; at += STEP_BYTES) {
-    const bit = proof[at]!;
-    const sibling = proof.subarray(at + 1, at + STEP_BYTES);
+  return leadsTo(root, path, proof);
+}
+
+/** Returns the steps of a proof, upwards. */
+const stepsIn = (proof: Bytes) =>
+  Array.from({ length: (proof.length - LEAF_BYTES) / STEP_BYTES }, (_, step) => {
+    const at = LEAF_BYTES + step * STEP_BYTES;
+    return { bit: proof[at]!, sibling: proof.subarray(at + 1, at + STEP_BYTES) };
+  });
+
+/** True if the proof's leaf and steps give the root, on the sides that the path chooses. */
+function leadsTo(root: Bytes, path: Bytes, proof: Bytes): boolean {
+  const steps = (proof.length - LEAF_BYTES) / STEP_BYTES;
+  if (!Number.isInteger(steps) || steps < 0 || steps > 256) return false;
+  let hash = leafHash(proof);
+  for (const { bit, sibling } of stepsIn(proof))
     hash = bitOf(path, bit) === 0 ? branchHash(bit, hash, sibling) : branchHash(bit, sibling, hash);
-  }
   return equalBytes(hash, root);
 }
 
@@ -328,6 +337,40 @@ export function verifyLeaves(root: Bytes, leaves: readonly Bytes[], proof: Bytes
   return hash !== null && at === proof.length && equalBytes(hash, root);
 }
 
+/**
+ * Checks that these leaves come next in the tree with this root, and returns whether the tree has more after them.
+ * @param before the proof of the leaf before them, which is already verified; undefined at the start of the tree
+ * @param proof the result of `provePath` for the last of the leaves
+ */
+export function followLeaves(root: Bytes, before: Bytes | undefined, leaves: readonly Bytes[], proof: Bytes) {
+  // The subtrees to the left of `last`, from the root down.
+  const left =
+    before === undefined
+      ? []
+      : stepsIn(before)
+          .filter(({ bit }) => bitOf(before, bit) === 1)
+          .reverse();
+  let last = before;
+  for (const leaf of leaves) {
+    if (last !== undefined) {
+      if (comparePaths(leaf, last, 0) <= 0) return 'wrong';
+      let bit = 0;
+      while (bitOf(last, bit) === bitOf(leaf, bit)) bit++;
+      let sibling = leafHash(last);
+      while ((left.at(-1)?.bit ?? -1) > bit) sibling = branchHash(left.at(-1)!.bit, left.pop()!.sibling, sibling);
+      left.push({ bit, sibling });
+    }
+    last = leaf;
+  }
+  if (last === undefined || !equalBytes(last, proof.subarray(0, LEAF_BYTES)) || !leadsTo(root, last, proof))
+    return 'wrong';
+  const steps = stepsIn(proof).reverse();
+  const proved = steps.filter(({ bit }) => bitOf(proof, bit) === 1);
+  if (proved.length !== left.length || proved.some(({ sibling }, at) => !equalBytes(sibling, left[at]!.sibling)))
+    return 'wrong';
+  return proved.length === steps.length ? 'last' : 'more';
+}
+
 /** Splits leaves, or anything else that begins with a path, by one bit. */
 function sidesOf(group: readonly Bytes[], bit: number): [Bytes[], Bytes[]] {
   const sides: [Bytes[], Bytes[]] = [[], []];
@@ -350,7 +393,7 @@ function comparePaths(path: Bytes, page: Bytes, at: number): number {
   return 0;
 }
 
-export function leavesIn(bucket: Bytes): Bytes[] {
+function leavesIn(bucket: Bytes): Bytes[] {
   const leaves: Bytes[] = [];
   for (let at = 0; at < bucket.length; at += LEAF_BYTES) leaves.push(bucket.subarray(at, at + LEAF_BYTES));
   return leaves;

@@ -95,9 +95,11 @@ export class AppProcess {
   durable!: number;
   code!: AppCode;
   /** The optional parts that the application implements. */
-  has!: Readonly<Record<'admit' | 'query' | 'snapshots' | 'healing', boolean>>;
+  has!: Readonly<Record<'admit' | 'query' | 'snapshots' | 'verify' | 'healing', boolean>>;
   /** Resolves to the reason when the process is gone. */
   readonly ended: Promise<AppError>;
+  /** Runs when a block has been sent. A call that is made here sees the state of exactly that height. */
+  afterBlock: ((height: number) => void) | undefined;
   readonly #run: AppRun;
   readonly #calls: Pending[] = [];
   #failure: AppError | null = null;
@@ -206,20 +208,24 @@ export class AppProcess {
     return this.#call({ method: 'fill', batch, lowest });
   }
 
-  take(bill?: Bill): Promise<Snapshot> {
-    return this.#call({ method: 'take' }, bill);
+  take(kept: readonly number[] = [], bill?: Bill): Promise<Snapshot> {
+    return this.#call({ method: 'take', kept }, bill);
+  }
+
+  verify({ height, hash }: Position, chunk: Bytes, previous: Bytes | null): Promise<'more' | 'last' | 'wrong'> {
+    return this.#call({ method: 'verify', certified: { height, hash }, chunk, previous });
   }
 
   /**
    * Other calls go on while the chunk is not ready.
-   * Throws as soon as `isKept` says that later snapshots have replaced this one.
+   * Throws as soon as `isKept` returns false.
    */
   async chunk(snapshot: Snapshot, index: number, bill?: Bill, isKept = () => true): Promise<Bytes> {
     for (; isKept(); await pause(CHUNK_PAUSE_MS)) {
       const chunk = await this.#call<Bytes | null>({ method: 'chunk', snapshot, index, mayPostpone: true }, bill);
       if (chunk !== null) return chunk;
     }
-    throw new Error('the snapshot is gone');
+    throw new Error('the snapshot is gone, or its chunk is late');
   }
 
   /** Make no other call until this one has returned. */
@@ -256,6 +262,7 @@ export class AppProcess {
       const height = call.method === 'execute' ? call.height : undefined;
       if (this.#calls.push({ method: call.method, height, done, reject }) === 1) this.#busySince = sentAt;
       this.#run.send(call);
+      if (height !== undefined) this.afterBlock?.(height);
     });
   }
 

@@ -10,7 +10,7 @@
 //   certified.ts         stores the record by which protocol/app/signing.ts decides which states are signed
 //   agreement.ts         compares this node's hash with the hashes of the members
 //   peers.ts             gets statements and snapshots from other nodes
-//   snapshots.ts         offers and restores snapshots; saved-state.ts keeps a snapshot in a backup
+//   snapshots.ts         offers snapshots; state-sync.ts fetches one, and saved-state.ts keeps one in a backup
 //   healing/             finds and repairs damage, and fills in older outcomes
 //   host.ts              owns the state's folder; supervisor.ts does the same under another user
 //   app-process.ts       is the node's end of the application's process, and child.ts is the other end
@@ -329,6 +329,8 @@ export class AppService implements AppGate {
     if (pauseReason !== undefined && mismatch === undefined) return { stage: 'behind', height, pauseReason };
     const stage = this.#troubleStage;
     const failing = stage === 'failed' || stage === 'hung' ? this.executor.failing?.report : undefined;
+    const fetched = this.executor.sync.progress;
+    if (fetched !== undefined) return { stage: 'restoring', height, fetched };
     return stage && { stage, height, ...(mismatch && { mismatch }), ...(failing && { failing }) };
   }
 
@@ -342,7 +344,12 @@ export class AppService implements AppGate {
 
   get #isBehind(): boolean {
     const { replica, config } = this.#parts;
-    return replica.head().height - this.executor.height > config.limits.appLagBlocksMax;
+    return this.#isBelowSigned || replica.head().height - this.executor.height > config.limits.appLagBlocksMax;
+  }
+
+  /** [HEAL-3] True if the state has gone back. It would call transactions unknown that this node has already proved. */
+  get #isBelowSigned(): boolean {
+    return this.#highWaterMarks.all.some(({ height }) => height > this.executor.height);
   }
 
   /** The process, if it can take a call from a client. */
@@ -459,7 +466,7 @@ export class AppService implements AppGate {
   #query(path: string, data: Bytes, account: Account) {
     const ask = async (bill: Bill) => {
       const app = this.#agreement.difference?.isWrong || this.#pauses.statePause ? null : this.#available;
-      const isRebuilding = this.#parts.damage.has('state') && this.executor.trouble !== null;
+      const isRebuilding = this.#isBelowSigned || (this.#parts.damage.has('state') && this.executor.trouble !== null);
       const found = isRebuilding ? null : await app?.query(path, data, bill).catch(() => null);
       return !found || ('refused' in found && found.refused === NOT_NOW.refused) ? null : found;
     };
@@ -523,11 +530,11 @@ export class AppService implements AppGate {
     const app = this.#available;
     if (app === null) return null;
     const offers = this.#offersOf(app);
-    if (what === 'snapshot' && toHex(reader) === this.#parts.config.clients[OWN_READER])
-      return this.#offerOwn(offers, account).then(json, () => null);
+    const who = toHex(reader) === this.#parts.config.clients[OWN_READER] ? 'backup' : 'peer';
+    if (what === 'snapshot' && who === 'backup') return this.#offerOwn(offers, account).then(json, () => null);
     if (!app.has.snapshots) return null;
     const bill = (micros: number) => account.charge(micros);
-    const found = what === 'part' ? offers.part(height, part, bill) : offers.atLeast(height, bill).then(json);
+    const found = what === 'part' ? offers.part(height, part, who, bill) : offers.atLeast(height, who, bill).then(json);
     return await found.catch(() => null);
   }
 
@@ -545,7 +552,7 @@ export class AppService implements AppGate {
     if (executor.height === 0) return 'empty';
     const release = executor.pinForBackup();
     const offer = await offers
-      .atLeast(executor.height, () => {}, true)
+      .atLeast(executor.height, 'backup')
       .finally(() => setTimeout(release, BACKUP_PIN_MS).unref());
     if (offer === null) return null;
     const { document } = replica;
@@ -562,9 +569,17 @@ export class AppService implements AppGate {
     return { ...offer, ...state, epoch: document.epoch, statements };
   }
 
+  /** Anybody may read a snapshot, so its blocks give way to a short disk. */
+  async #pinForReaders(): Promise<void> {
+    const lowest = this.#offers?.lowestRead;
+    const isKept = lowest !== undefined && !(await this.#parts.isDiskShort().catch(() => true));
+    this.executor.pinForReaders(isKept ? lowest : Number.POSITIVE_INFINITY);
+  }
+
   #tick(): void {
     this.#peers.nodes.keepLines();
     void this.#try();
+    void this.#pinForReaders();
     const { meter, logger } = this.#parts;
     const { pauseReason, code } = this.#pauses;
     if (pauseReason !== undefined && pauseReason !== this.#loggedPause)

@@ -3,7 +3,7 @@
 // A block may have thousands of transactions, so they travel packed in one buffer, and so do their submitters' keys.
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import type { AppContext, ChainFacts, OrderedBlock, Snapshot } from '../../ledger/application.ts';
+import type { AppContext, ChainFacts, OrderedBlock, Position, Snapshot } from '../../ledger/application.ts';
 
 export const CHUNK_BYTES_MAX = 1 << 20;
 /** In a watched block, the application's process writes a line here for each call of `chain.executing`. */
@@ -35,7 +35,8 @@ export type Call =
   | { readonly method: 'query'; readonly path: string; readonly data: Bytes }
   | { readonly method: 'scrub'; readonly cursor: string }
   | { readonly method: 'fill'; readonly batch: Bytes | null; readonly lowest: number }
-  | { readonly method: 'take' }
+  | { readonly method: 'take'; readonly kept: readonly number[] }
+  | { readonly method: 'verify'; readonly certified: Position; readonly chunk: Bytes; readonly previous: Bytes | null }
   | { readonly method: 'chunk'; readonly snapshot: Snapshot; readonly index: number; readonly mayPostpone?: true }
   /** One call for each chunk, and then one with null. */
   | { readonly method: 'restore'; readonly snapshot: Snapshot; readonly chunk: Bytes | null };

@@ -4,18 +4,26 @@
 // writes a note with a recent block into the state's folder. The executor compares both with the log at each start.
 //
 // The note lags by up to ten seconds, so it misses a fork of the last blocks. agreement.ts finds such a fork.
+//
+// A second note has the height that the state has reported as durable. That note lies in the node's data directory, so
+// it still tells the truth if the state's whole folder is lost, or is replaced by an older copy.
 
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { crc32 } from 'node:zlib';
 import { z } from 'zod';
 import { hexSchema, type StateAtHeight } from '../../client/ledger/state-statement.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { writeWhole } from '../../storage/files.ts';
 import type { AppProcess } from './app-process.ts';
 import type { AppHost, Slot } from './host.ts';
 import { decodeAs } from './peers.ts';
 
 const NOTE = 'synod-chain';
+export const DURABLE_FILE = 'app-durable';
 const hash = hexSchema.length(64).optional();
-const bindingSchema = z.object({ chainId: hash, height: z.int().min(0), blockHash: hash, durable: z.int().optional() });
-type Executed = Pick<StateAtHeight, 'height' | 'blockHash'> & { readonly durable?: number };
+const bindingSchema = z.object({ chainId: hash, height: z.int().min(0), blockHash: hash });
+type Executed = Pick<StateAtHeight, 'height' | 'blockHash'>;
 type ChainBinding = z.output<typeof bindingSchema>;
 
 export class ForeignState extends Error {
@@ -26,21 +34,24 @@ export class ForeignState extends Error {
   }
 }
 
-export const noteChainBinding = (
-  host: AppHost,
-  chainId: Bytes,
-  { height, blockHash, durable }: Executed,
-  slot?: Slot,
-) => host.writeNote(NOTE, Buffer.from(JSON.stringify({ chainId: toHex(chainId), height, blockHash, durable })), slot);
+export const noteChainBinding = (host: AppHost, chainId: Bytes, { height, blockHash }: Executed, slot?: Slot) =>
+  host.writeNote(NOTE, Buffer.from(JSON.stringify({ chainId: toHex(chainId), height, blockHash })), slot);
+
+const durableText = (height: number): string => `${height} ${crc32(`${height}`)}\n`;
+
+export const noteDurable = (dataDir: string, height: number): Promise<void> =>
+  writeWhole(join(dataDir, DURABLE_FILE), Buffer.from(durableText(height)));
 
 /**
  * [HEAL-1] Returns the damage in words, if the state lacks blocks that it has reported as durable. Then a file was
  * deleted, cut or replaced by an older copy. An application without `healing` may keep its state in memory.
+ * A damaged note says nothing, and the executor writes it again.
  */
-export async function lostBlocks(host: AppHost, app: AppProcess): Promise<string | undefined> {
-  const { durable = 0 } = decodeAs(bindingSchema, await host.readNote(NOTE)) ?? {};
+export async function lostBlocks(dataDir: string, app: AppProcess): Promise<string | undefined> {
+  const text = await readFile(join(dataDir, DURABLE_FILE), 'utf8').catch(() => '');
+  const durable = Number.parseInt(text, 10);
   const { height } = app.position;
-  return app.has.healing && height < durable
+  return app.has.healing && text === durableText(durable) && height < durable
     ? `the state has gone back from height ${durable} to ${height}`
     : undefined;
 }

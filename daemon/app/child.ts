@@ -106,7 +106,13 @@ async function open({ module, chain, pinned, options, maySubmit }: CallOf<'open'
     durable: durableOf(opened),
     code,
     binding,
-    has: { admit: !!app.admit, query: !!app.query, snapshots: !!copier, healing: !!app.healing },
+    has: {
+      admit: !!app.admit,
+      query: !!app.query,
+      snapshots: !!copier,
+      verify: !!copier?.verify,
+      healing: !!app.healing,
+    },
   };
 }
 
@@ -206,8 +212,10 @@ async function answer(call: Call): Promise<unknown> {
       return app.healing?.scrub(call.cursor) ?? null;
     case 'fill':
       return app.healing?.fill?.(call.batch, call.lowest) ?? null;
+    case 'verify':
+      return snapshots().verify?.(call.certified, call.chunk, call.previous);
     case 'take': {
-      const taken = await snapshots().take();
+      const taken = await snapshots().take(call.kept);
       demand(checked(taken).height <= position.height, 'return a snapshot of a height that was executed');
       return { ...checked(taken), chunks: taken.chunks };
     }

@@ -42,7 +42,7 @@ import type { DamageRecord } from '../damage.ts';
 import { LogReader } from '../gateway/log-reader.ts';
 import type { Logger, Meter, ReplicaPort } from '../ports.ts';
 import { AppError, type AppProcess } from './app-process.ts';
-import { checkChainBinding, ForeignState, lostBlocks, noteChainBinding } from './chain-binding.ts';
+import { checkChainBinding, ForeignState, lostBlocks, noteChainBinding, noteDurable } from './chain-binding.ts';
 import { FailingBlock } from './culprit.ts';
 import type { FairQueue } from './fair-queue.ts';
 import type { Fallback } from './healing/fallback.ts';
@@ -52,7 +52,7 @@ import type { AppPauses } from './pauses.ts';
 import type { Peers } from './peers.ts';
 import { Recent } from './recent.ts';
 import { adoptPending, dropPending, pendingFolder, readUsable } from './saved-state.ts';
-import { restoreSnapshot } from './snapshots.ts';
+import { StateSync } from './state-sync.ts';
 import { isSupervisorStopped } from './supervisor.ts';
 
 const BLOCKS_IN_FLIGHT_MAX = 8;
@@ -155,6 +155,7 @@ export interface ExecutorParts {
 export class Executor {
   readonly states = new Recent<StateAtHeight>(STATES_MAX);
   readonly results = new Recent<string>(RESULTS_BYTES_MAX);
+  readonly sync: StateSync;
   /** Resolves after the abort, when the process is gone. */
   readonly ended: Promise<void>;
   /** Null while the application starts or is restored. */
@@ -183,12 +184,15 @@ export class Executor {
   #needsWholeLog = false;
   /** The durable heights at which backups have begun. */
   readonly #backups = new Set<{ readonly from: number }>();
+  /** The lowest snapshot that another node is reading. */
+  #offered = Number.POSITIVE_INFINITY;
   #noted = { height: 0, at: 0 };
 
   constructor(parts: ExecutorParts) {
     this.#parts = parts;
     const { log, crypto } = parts.replica;
     this.#reader = new LogReader({ log, sha256: crypto.sha256 });
+    this.sync = new StateSync(parts);
     this.ended = this.#supervise();
   }
 
@@ -216,12 +220,12 @@ export class Executor {
   }
 
   /**
-   * Moves the retention pin to the durable height. The pin stays lower while a backup runs, and at 0
+   * Moves the retention pin to the durable height. The pin stays lower while a snapshot is read, and at 0
    * if only the whole log can rebuild the state.
    */
   #keepFrom(durable: number): void {
     this.#durable = durable;
-    const pinned = Math.min(durable, ...[...this.#backups].map(({ from }) => from));
+    const pinned = Math.min(durable, this.#offered, ...[...this.#backups].map(({ from }) => from));
     this.#parts.replica.log.retainFrom(this.#needsWholeLog ? 0 : pinned);
   }
 
@@ -233,6 +237,11 @@ export class Executor {
       this.#backups.delete(backup);
       this.#keepFrom(this.#durable);
     };
+  }
+
+  /** Keeps the blocks above a snapshot that another node is reading, from the next block on. Infinity keeps none. */
+  pinForReaders(height: number): void {
+    this.#offered = height;
   }
 
   /** Resolves when the application runs at this height or above, or when `late` resolves. */
@@ -337,7 +346,7 @@ export class Executor {
 
   /** Runs the application once. If the log lacks its next block, restores a snapshot. Throws if the process fails. */
   async #run(): Promise<void> {
-    const { host, config, replica, peers, damage, fallback, logger, signal } = this.#parts;
+    const { host, config, replica, damage, fallback, logger, signal } = this.#parts;
     const options = this.#options;
     if (this.#isDamaged) await this.#replace(options);
     this.#isDamaged = false;
@@ -347,7 +356,7 @@ export class Executor {
     const app = await host.start('state', { ...options, quorumTime, submit: this.#parts.submitter.submit });
     this.#needsWholeLog = !app.has.snapshots && config.pruneWithoutSnapshots !== true;
     try {
-      const lost = await lostBlocks(host, app);
+      const lost = await lostBlocks(config.dataDir, app);
       if (lost !== undefined) await damage.found('state', lost);
       // A state that is built again would call recent transactions unknown, so it is in trouble until it has them.
       if (damage.has('state')) [this.trouble, this.#failedAt] = ['behind', replica.head().height];
@@ -355,7 +364,10 @@ export class Executor {
       await this.#parts.pauses.opened(app);
       await this.#feed(app);
     } finally {
+      const hasRun = this.process !== null;
       this.process = null;
+      // The next start may find the folder gone. If the disk takes no write, the earlier note stands.
+      if (hasRun) await noteDurable(config.dataDir, this.#durable).catch(() => undefined);
       const error = await app.close();
       if (error !== null && signal.aborted) logger.warn({ error: error.message }, 'the application has not closed');
     }
@@ -363,13 +375,16 @@ export class Executor {
     this.states.clear();
     this.results.clear();
     // The missing blocks may still arrive (LOG-18).
-    while (!signal.aborted && this.height + 1 < contiguousFrom(replica.log)) {
-      if (await fallback.restore(options, () => host.adoptDraft())) return;
+    const lacksBlocks = () => this.height + 1 < contiguousFrom(replica.log);
+    const adopt = () => host.adoptDraft();
+    while (!signal.aborted && lacksBlocks()) {
+      if (await fallback.restore(options, adopt)) return;
       // A peer may have fewer outcomes than this state, so a damaged log first gets some seconds to heal.
       const isPatient = damage.has('log') && this.#restartMs < RESTART_MS.max;
-      if (app.has.snapshots && !isPatient && (await restoreSnapshot({ host, options, peers, replica, logger }))) return;
-      // Without the blocks in between, the remaining ones are useless. But a damaged log gets its blocks back.
-      this.#keepFrom(damage.has('log') ? 0 : Number.POSITIVE_INFINITY);
+      if (app.has.snapshots && !isPatient && (await this.sync.restore(options, adopt, lacksBlocks))) return;
+      if (!lacksBlocks()) return;
+      // Only the blocks above a download are of use. But a damaged log gets its blocks back.
+      this.#keepFrom(damage.has('log') ? 0 : this.sync.lowest);
       await this.#pause();
     }
   }
@@ -385,7 +400,7 @@ export class Executor {
     if (await fallback.restore(options, adopt)) return;
     const from = readUsable(pendingFolder(config.dataDir), epochs)?.height ?? 0;
     if (contiguousFrom(replica.log) <= from + 1) await host.setDamagedAside();
-    else await restoreSnapshot({ ...this.#parts, options }, adopt);
+    else await this.sync.restore(options, adopt);
   }
 
   /** Returns if the log lacks a block that the application needs. Throws when the process ends. */
@@ -420,6 +435,7 @@ export class Executor {
           if (opened.height >= replica.head().height) this.trouble = null;
           await this.#note();
           await dropPending(this.#parts.config.dataDir);
+          if (!this.#parts.damage.has('state')) await this.sync.clear();
         } else if (opened.height > replica.head().height) [this.trouble, this.mismatch] = ['failed', 'ahead'];
       }
       const { height: noted, at } = this.#noted;
@@ -461,17 +477,17 @@ export class Executor {
   }
 
   /**
-   * Renews the note of the chain binding. A failure is only logged, because a full disk must not stop the
+   * Renews the notes of chain-binding.ts. A failure is only logged, because a full disk must not stop the
    * application here.
    */
   async #note(): Promise<void> {
-    const { host, replica, logger } = this.#parts;
+    const { host, config, replica, logger } = this.#parts;
     this.#noted = { height: this.height, at: performance.now() };
     const state = this.states.get(this.height);
-    if (state === undefined) return;
-    await noteChainBinding(host, replica.genesis.chainId, { ...state, durable: this.#durable }).catch((error) =>
-      logger.warn({ error: reasonOf(error) }, "the note of the state's chain is not updated"),
-    );
+    await Promise.all([
+      noteDurable(config.dataDir, this.#durable),
+      state && noteChainBinding(host, replica.genesis.chainId, state),
+    ]).catch((error) => logger.warn({ error: reasonOf(error) }, "the note of the state's chain is not updated"));
   }
 
   /** A state whose block's time is unknown is neither signed nor served. */

@@ -15,23 +15,26 @@ export function snapshotsByExport(app: Application, directory: string, now: () =
   if (write === undefined || read === undefined) return undefined;
   const file = join(directory, '.synod-export');
   const remove = () => rmSync(file, { force: true });
-  /** The last two exports. They are open and have no name, so they vanish with this process. */
-  const kept: { readonly height: number; readonly fd: number }[] = [];
+  /** The exports are open and have no name, so they vanish with this process. */
+  let kept: { readonly height: number; readonly fd: number }[] = [];
+  const fdAt = (height: number) => kept.find((each) => each.height === height)!.fd; // the daemon asks for no other
   remove();
   return {
-    async take() {
-      for (const { fd } of kept.splice(1)) closeSync(fd);
+    async take(wanted = []) {
+      for (const { height, fd } of kept) if (!wanted.includes(height)) closeSync(fd);
+      kept = kept.filter(({ height }) => wanted.includes(height));
       const written = await write(file);
       const position = written?.height === undefined ? now() : written;
-      const fd = openSync(file, 'r');
+      // Two exports of one height may differ, and somebody is reading the first one.
+      const isNew = !kept.some(({ height }) => height === position.height);
+      if (isNew) kept.push({ height: position.height, fd: openSync(file, 'r') });
       remove();
-      kept.unshift({ height: position.height, fd });
+      const fd = fdAt(position.height);
       return { ...position, chunks: Math.ceil(fstatSync(fd).size / CHUNK_BYTES_MAX) };
     },
     chunk({ height }, index) {
-      const { fd } = kept.find((each) => each.height === height)!; // the daemon asks only for the last two
       const chunk = Buffer.alloc(CHUNK_BYTES_MAX);
-      return chunk.subarray(0, readSync(fd, chunk, 0, chunk.length, index * CHUNK_BYTES_MAX));
+      return chunk.subarray(0, readSync(fdAt(height), chunk, 0, chunk.length, index * CHUNK_BYTES_MAX));
     },
     async restore(snapshot, chunks) {
       await writeFile(file, chunks);

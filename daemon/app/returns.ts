@@ -37,7 +37,13 @@ export const returns = {
     position,
     durable: count,
     binding: z.object({ chainId: hex.optional(), blockHash: hex.optional() }),
-    has: z.object({ admit: z.boolean(), query: z.boolean(), snapshots: z.boolean(), healing: z.boolean() }),
+    has: z.object({
+      admit: z.boolean(),
+      query: z.boolean(),
+      snapshots: z.boolean(),
+      verify: z.boolean(),
+      healing: z.boolean(),
+    }),
   }),
   execute: position.extend({ codes: z.string().optional(), durable: count }),
   admit: z.union([z.literal('valid'), refusal]),
@@ -46,6 +52,7 @@ export const returns = {
   fill: z.object({ end: count, isDamaged: z.boolean() }).nullable(),
   take: position.extend({ chunks: count.max(1 << 20) }),
   chunk: small.nullable(),
+  verify: z.enum(['more', 'last', 'wrong']),
   restore: position.optional(),
 } satisfies Record<Call['method'], z.ZodType>;
 

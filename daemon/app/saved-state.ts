@@ -25,7 +25,7 @@ import { certifiedSchema } from './certified.ts';
 import { noteChainBinding } from './chain-binding.ts';
 import type { AppHost, Slot, StartOptions } from './host.ts';
 import { writeEpochNote } from './pauses.ts';
-import { offerSchema, restoreInto } from './snapshots.ts';
+import { chunksOf, offerSchema, restoreInto } from './snapshots.ts';
 
 const DESCRIPTION = 'snapshot.json';
 
@@ -116,10 +116,6 @@ export async function* checkSaved(folder: string): AsyncGenerator<void, boolean>
     yield;
   }
   return sumOf(state, sum) === state.sum;
-}
-
-export async function* chunksOf({ chunks }: SavedState, read: (index: number) => Promise<Bytes>) {
-  for (let index = 0; index < chunks; index++) yield await read(index);
 }
 
 /** Throws unless the state is restored. Returns false if some saved outcomes are not; other nodes may have those. */

@@ -1,29 +1,23 @@
-// Snapshots of the application's state (state sync): how a node offers them, and how another node restores one.
-// A node needs a snapshot if its log no longer has the block that its application must execute next.
+// Snapshots of the application's state: how a node offers them, and how a reader gets and restores their chunks.
+// The readers are other nodes (state-sync.ts), a backup, and the node's own fallback.
 //
-// `Offers` keeps the last two snapshots. Anybody may ask for one, so the node rests between snapshots, for a multiple
-// of the time that the last one took.
+// Anybody may ask for a snapshot, so `Offers` bounds what readers can cost:
+//   - The node rests between two snapshots, for a multiple of the time that the last one took.
+//   - A snapshot is kept while it is read, and so are the blocks above it. A reader may pause for two minutes.
+//     In all, a peer gets ten minutes, and 16 seconds more for each chunk.
+//   - If three snapshots are being read, the newest gives way after its ten minutes. So slow readers cannot keep
+//     others from a recent snapshot.
 //
-// A restore trusts neither the source nor its chunks:
-//   1. Ask a random node for the height of a snapshot. The local log must continue from that height.
-//   2. Ask the members for their statements at that height. So many must agree that no other hash can get a quorum.
-//   3. Download the chunks into an empty draft. A source that is too slow, or sends too much, is given up.
-//   4. The application computes the hash from the content, and that must be the confirmed hash.
-//   5. Start the application on the draft again, to check that it has really stored the state.
-//   6. Replace the state by the draft, atomically. After any failure the old state remains, and the next node is asked.
+// A reader can continue at another source only if both have a snapshot of the same height. The reader asks all
+// nodes at once, and on a busy chain each of them waits for the next round height.
 
-import { randomInt } from 'node:crypto';
 import { z } from 'zod';
-import { bytesOf } from '../../client/ledger/state-statement.ts';
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
 import type { Snapshot } from '../../ledger/application.ts';
-import { contiguousFrom, type Extent } from '../../protocol/chain/gaps.ts';
 import { APP_PART_BYTES } from '../../protocol/wire/client-messages.ts';
-import { reasonOf } from '../../storage/errors.ts';
-import type { Logger, ReplicaPort } from '../ports.ts';
 import type { AppProcess, Bill } from './app-process.ts';
 import type { AppHost, Slot, StartOptions } from './host.ts';
-import { type Ask, decodeAs, type Peers } from './peers.ts';
+import type { Ask } from './peers.ts';
 
 export const offerSchema = z.object({
   height: z.int().min(1),
@@ -32,20 +26,33 @@ export const offerSchema = z.object({
     .min(0)
     .max(1 << 20),
 });
-const ANSWER_MS_MAX = 60_000;
-/** A slower source is given up, after the time for one answer. */
-const BYTES_PER_MS_MIN = 64;
+export type SnapshotOffer = z.output<typeof offerSchema>;
+
 /** The pause between two snapshots, as a multiple of the time that the last one took. */
 const REST_FACTOR = 20;
 const COPY_REST_FACTOR = 4;
-/** Readers can keep an old snapshot alive for this long. */
-const PINNED_MS_MAX = 600_000;
-const READER_GONE_MS = 10_000;
+const KEPT_MAX = 3;
+const KEPT_MS = { base: 600_000, perChunk: 16_000 };
+/** A reader is gone after this silence. A peer may restart meanwhile. */
+const SILENCE_MS = { peer: 120_000, backup: 10_000, fallback: 10_000 };
+const ROUND = { blocks: 32, waitMsMax: 1_000 };
+/** A peer's question for a chunk that is still being written holds up that peer's other questions. */
+const PEER_WAIT_MS_MAX = 2_000;
 
-/** The last two snapshots of one process. Anybody may ask, so a new one is taken only if the last one is too old. */
+type Reader = keyof typeof SILENCE_MS;
+
+interface Kept {
+  readonly snapshot: Snapshot;
+  readonly takenAt: number;
+  /** The time at which each kind of reader counts as gone. */
+  readonly until: Record<Reader, number>;
+}
+
+/** The snapshots of one process. */
 export class Offers {
   readonly app: AppProcess;
-  #kept: { readonly snapshot: Snapshot; pinnedUntil: number; readAt: number }[] = [];
+  /** The newest first. */
+  #kept: Kept[] = [];
   #restUntil = 0;
   /** True while the newest snapshot is still being written. */
   #isCopying = false;
@@ -54,34 +61,63 @@ export class Offers {
     this.app = app;
   }
 
+  /** The height of the lowest snapshot that a peer is reading. */
+  get lowestRead(): number | undefined {
+    return this.#kept.findLast(({ until }) => performance.now() < until.peer)?.snapshot.height;
+  }
+
   /**
-   * Returns a snapshot of this height or above, and takes one if necessary. If a new one is not allowed yet, returns
-   * the newest one, or null.
-   * The node's own backup need not wait, and keeps its snapshot for as long as it reads.
+   * Returns the snapshot of this height, or else a higher one, and takes one if necessary.
+   * [APP-8] If a new one is not allowed yet, returns the newest one, or null. So a slow snapshot outlasts its question.
    */
-  async atLeast(height: number, bill: Bill, isOwn = false): Promise<z.output<typeof offerSchema> | null> {
-    const [newer, older] = this.#kept;
-    const now = performance.now();
-    if (newer === undefined || newer.snapshot.height < height) {
-      const isPinned = older !== undefined && now < Math.min(older.readAt + READER_GONE_MS, older.pinnedUntil);
-      const mustWait = isOwn
-        ? this.#restUntil === Number.POSITIVE_INFINITY
-        : isPinned || this.#isCopying || now < this.#restUntil;
-      // [APP-8] A slow snapshot outlasts its question.
-      // The asker finds it at the next try, and decides whether it is recent enough.
-      if (mustWait && !isOwn && newer !== undefined)
-        return { height: newer.snapshot.height, chunks: newer.snapshot.chunks };
-      if (mustWait || this.app.position.height < height) return null;
-      this.#restUntil = Number.POSITIVE_INFINITY;
-      this.#kept = this.#kept.slice(0, 1);
-      const snapshot = await this.app.take(bill);
-      this.#restUntil = now + REST_FACTOR * (performance.now() - now);
-      this.#kept.unshift({ snapshot, pinnedUntil: now + PINNED_MS_MAX, readAt: now });
-      void this.#restAfterCopy(snapshot).catch(() => undefined); // `ended` reports a failure
+  async atLeast(height: number, reader: Reader, bill?: Bill): Promise<SnapshotOffer | null> {
+    if ((this.#kept[0]?.snapshot.height ?? -1) < height) {
+      if (this.app.position.height < height) return null;
+      if (this.#makeRoom(reader)) await this.#take(reader, bill);
+      else if (reader === 'backup') return null;
     }
-    const kept = this.#kept[0]!; // found or taken
-    if (isOwn) kept.pinnedUntil = Number.POSITIVE_INFINITY;
+    const kept = this.#at(height) ?? this.#kept[0];
+    if (kept === undefined) return null;
+    hold(kept, reader);
     return { height: kept.snapshot.height, chunks: kept.snapshot.chunks };
+  }
+
+  #at(height: number): Kept | undefined {
+    return this.#kept.find(({ snapshot }) => snapshot.height === height);
+  }
+
+  /** Forgets the snapshots that nobody needs. Returns false if no new one is allowed now. A backup needs no rest. */
+  #makeRoom(reader: Reader): boolean {
+    const now = performance.now();
+    const read = this.#kept.filter(({ until }) => now < Math.max(...Object.values(until)));
+    const staysLonger = ({ takenAt, until }: Kept) =>
+      now < Math.max(until.backup, until.fallback, Math.min(until.peer, takenAt + KEPT_MS.base));
+    const isCrowded = read.slice(0, 1 - KEPT_MAX).some(staysLonger);
+    if (this.#restUntil === Number.POSITIVE_INFINITY) return false;
+    if (reader !== 'backup' && (isCrowded || this.#isCopying || now < this.#restUntil)) return false;
+    this.#kept = read.slice(reader === 'backup' ? -KEPT_MAX : 1 - KEPT_MAX);
+    return true;
+  }
+
+  async #take(reader: Reader, bill?: Bill): Promise<void> {
+    const { app } = this;
+    const heights = this.#kept.map(({ snapshot }) => snapshot.height);
+    this.#restUntil = Number.POSITIVE_INFINITY;
+    let takenAt = 0;
+    const snapshot = await new Promise<Snapshot>((resolve) => {
+      const take = () => {
+        clearTimeout(timer);
+        app.afterBlock = undefined;
+        takenAt = performance.now();
+        resolve(app.take(heights, bill));
+      };
+      const timer = setTimeout(take, ROUND.waitMsMax);
+      if (reader === 'peer') app.afterBlock = (height) => height % ROUND.blocks === 0 && take();
+      else take();
+    });
+    this.#restUntil = takenAt + REST_FACTOR * (performance.now() - takenAt);
+    this.#kept.unshift({ snapshot, takenAt, until: { peer: 0, backup: 0, fallback: 0 } });
+    void this.#restAfterCopy(snapshot).catch(() => undefined); // `ended` reports a failure
   }
 
   /**
@@ -100,69 +136,26 @@ export class Offers {
 
   /**
    * Returns one half of a chunk, because a whole one does not fit into a message. Null if the snapshot is gone, or has
-   * no such part.
+   * no such part. Throws if the snapshot goes, or a peer's time ends, before the chunk is written.
    */
-  async part(height: number, part: number, bill: Bill): Promise<Bytes | null> {
-    const kept = this.#kept.find(({ snapshot }) => snapshot.height === height);
+  async part(height: number, part: number, reader: Reader, bill?: Bill): Promise<Bytes | null> {
+    const kept = this.#at(height);
     if (kept === undefined || part >= 2 * kept.snapshot.chunks) return null;
-    kept.readAt = performance.now();
-    const chunk = await this.app.chunk(kept.snapshot, Math.floor(part / 2), bill, () => this.#kept.includes(kept));
+    const deadline = reader === 'peer' ? performance.now() + PEER_WAIT_MS_MAX : Number.POSITIVE_INFINITY;
+    const chunk = await this.app.chunk(kept.snapshot, Math.floor(part / 2), bill, () => {
+      hold(kept, reader);
+      return this.#kept.includes(kept) && performance.now() < deadline;
+    });
+    // A busy chain renews its fallback often, and those snapshots must not crowd out a new one.
+    if (reader === 'fallback' && part + (chunk.length < APP_PART_BYTES ? 2 : 1) >= 2 * kept.snapshot.chunks)
+      kept.until.fallback = 0;
     return part % 2 === 0 ? chunk.subarray(0, APP_PART_BYTES) : chunk.subarray(APP_PART_BYTES);
   }
 }
 
-interface Restoring {
-  readonly host: AppHost;
-  readonly options: StartOptions;
-  readonly peers: Pick<Peers, 'urls' | 'talk' | 'stateAt'>;
-  readonly replica: { readonly log: Pick<ReplicaPort['log'], 'lowest' | 'gaps' | 'head' | 'retainFrom'> };
-  readonly logger: Pick<Logger, 'info' | 'warn'>;
-}
-
-/**
- * [APP-8] Tries each node once. Returns true when a checked snapshot has replaced the application's directory.
- * Leaves the retention pin at the start of the log.
- */
-export async function restoreSnapshot(
-  restoring: Restoring,
-  adopt = () => restoring.host.adoptDraft(),
-): Promise<boolean> {
-  const { host, options, peers, replica, logger } = restoring;
-  for (const urls = [...peers.urls]; urls.length > 0 && options.signal?.aborted !== true; ) {
-    const url = urls.splice(randomInt(urls.length), 1)[0]!; // not empty
-    try {
-      await host.clearDraft();
-      replica.log.retainFrom(contiguousFrom(replica.log));
-      const height = await peers.talk(url, ANSWER_MS_MAX, (ask) => restoreDraft(ask, restoring));
-      await adopt();
-      logger.info({ url, height }, 'the application was restored from a snapshot');
-      return true;
-    } catch (error) {
-      logger.warn({ url, error: reasonOf(error) }, 'no snapshot from this node');
-    } finally {
-      await host.clearDraft();
-    }
-  }
-  return false;
-}
-
-async function restoreDraft(ask: Ask, { host, options, peers, replica: { log } }: Restoring): Promise<number> {
-  const snapshot = await confirmedOffer(ask, peers, log);
-  await restoreInto(host, 'draft', options, snapshot, download(ask, snapshot, (await host.freeBytes()) / 4));
-  return snapshot.height;
-}
-
-/** Returns a node's snapshot, with the hash that the members confirm. Throws if there is none that reaches the log. */
-export async function confirmedOffer(ask: Ask, peers: Restoring['peers'], log: Extent & { readonly head: number }) {
-  // Ask for a recent one: a member that has restarted has no statements for earlier heights.
-  const offer = decodeAs(offerSchema, await ask('snapshot', log.head));
-  if (offer === null || offer.height + 1 < contiguousFrom(log)) throw new Error('it offers none that reaches this log');
-  const state = await peers.stateAt(offer.height);
-  if (state === null)
-    throw new Error(
-      `too few members confirm a state at height ${offer.height}; if too few have one, stop the node and run \`synod app set-aside --from BACKUP\``,
-    );
-  return { ...offer, hash: bytesOf(state.hash) };
+function hold({ snapshot, takenAt, until }: Kept, reader: Reader): void {
+  until[reader] = performance.now() + SILENCE_MS[reader];
+  until.peer = Math.min(until.peer, takenAt + KEPT_MS.base + KEPT_MS.perChunk * snapshot.chunks);
 }
 
 /** Fills an empty slot. A second run of the application checks that the state was stored, and then serves `finish`. */
@@ -187,20 +180,17 @@ export async function restoreInto(
   }
 }
 
-export async function* download(
-  ask: Ask,
-  { height, chunks }: z.output<typeof offerSchema>,
-  bytesMax = Number.POSITIVE_INFINITY,
-): AsyncIterable<Bytes> {
-  const began = performance.now();
-  let bytes = 0;
-  for (let index = 0; index < chunks; index++) {
-    const first = await ask('part', height, 2 * index);
-    const second = first?.length === APP_PART_BYTES ? await ask('part', height, 2 * index + 1) : new Uint8Array();
-    if (first === null || second === null) throw new Error(`chunk ${index} is missing`);
-    bytes += first.length + second.length;
-    if (bytes > bytesMax) throw new Error('the snapshot takes more than a quarter of the free disk space');
-    if (performance.now() - began > ANSWER_MS_MAX + bytes / BYTES_PER_MS_MIN) throw new Error('the node is too slow');
-    yield concat(first, second);
-  }
+export async function fetchChunk(ask: Ask, height: number, index: number): Promise<Bytes> {
+  const first = await ask('part', height, 2 * index);
+  const second = first?.length === APP_PART_BYTES ? await ask('part', height, 2 * index + 1) : new Uint8Array();
+  if (first === null || second === null) throw new Error(`chunk ${index} is missing`);
+  return concat(first, second);
 }
+
+export async function* chunksOf({ chunks }: Pick<SnapshotOffer, 'chunks'>, read: (index: number) => Promise<Bytes>) {
+  for (let index = 0; index < chunks; index++) yield await read(index);
+}
+
+/** Reads a whole snapshot from a trusted source. */
+export const download = (ask: Ask, offer: SnapshotOffer) =>
+  chunksOf(offer, (index) => fetchChunk(ask, offer.height, index));

@@ -144,6 +144,12 @@ export const reportSchema = z.object({
       pauseReason: z.enum(['version', 'code', 'overtaken', 'repair', 'contradicts']).optional(),
       /** With `failed`: the state is of another history, or the log lacks its last block so far. */
       mismatch: z.enum(['foreign', 'ahead']).optional(),
+      fetched: z
+        .object({ chunks: count, of: count })
+        .optional()
+        .describe(
+          'With `restoring`: the chunks of a snapshot that the node has, and the number that the source names.',
+        ),
       failing: z
         .object({ height: count, transaction: hash.optional() })
         .optional()

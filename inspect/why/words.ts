@@ -446,7 +446,7 @@ const mismatchTexts = {
 };
 
 /** The sentence about several members names no height, because each has its own, unless all name one transaction. */
-function describeAppTrouble({ stage, height, failing }: AppTrouble, who: string, isOne: boolean): string {
+function describeAppTrouble({ stage, height, failing, fetched }: AppTrouble, who: string, isOne: boolean): string {
   if (failing !== undefined && (isOne || failing.transaction !== undefined)) {
     const where = `in block ${failing.height}${failing.transaction ? `, at transaction ${failing.transaction}` : ''}`;
     return `the application of ${who} keeps ${stage === 'hung' ? 'hanging' : 'failing'} ${where}, and is restarted after pauses of up to 10 s`;
@@ -458,7 +458,7 @@ function describeAppTrouble({ stage, height, failing }: AppTrouble, who: string,
     failed: `has failed${at(' after')}, and is restarted`,
     hung: `hangs${at(' after')}, and is restarted if that lasts`,
     behind: `is far behind${at(', at')}, so submissions are refused there`,
-    restoring: `lacks blocks${at(' above')}, and waits for a snapshot`,
+    restoring: `lacks blocks${at(' above')}, and ${isOne && fetched ? `has fetched ${fetched.chunks} of the ${fetched.of} chunks of` : 'waits for'} a snapshot`,
     stranded: `lacks blocks${at(' above')} and has no snapshots, so it needs a node or a backup that has those blocks`,
     diverged: `differs from the others${at(', first seen at')}`,
   }[stage];

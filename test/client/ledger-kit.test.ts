@@ -69,8 +69,8 @@ t.test('a state undoes refusals, reopens, restores only a true snapshot, and not
   state.execute(block(1), () => {
     for (const key of ['', 'a\0b', '\ud800', '\t\n', '__proto__', '😀', ...Array(4_200).keys()])
       state.set(String(key), key);
-    // This line is longer than a chunk of a snapshot.
-    state.store.write('large', JSON.stringify('€'.repeat(800_000)));
+    // These fill more than one chunk of a snapshot.
+    for (const key of 'wxyz') state.store.write(key, JSON.stringify('€'.repeat(65_000)));
     return 'applied';
   });
   const { hash } = state.execute(block(2), () => {

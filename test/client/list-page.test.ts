@@ -201,21 +201,6 @@ t.test('[MAP-9] a page is bounded in bytes, shares its siblings, and says that t
   t.equal(chain.page({ after: '1000' })?.next, '1048');
 });
 
-t.test('[MAP-8] a snapshot in another order, or without an entry or the sentinel, has another hash', async (t) => {
-  const { state, hash, facts } = filled(t, ['a', '\uffff', '😀']);
-  const snapshot = await state.snapshots.take();
-  const lines = Buffer.from(await state.snapshots.chunk(snapshot, 0))
-    .toString()
-    .split(/(?<=\n)/);
-  for (const order of ['0123', '0132', '1023', '123', '012', '013', '']) {
-    async function* chunks() {
-      yield Buffer.from(Array.from(order, (at) => lines[Number(at)]).join(''));
-    }
-    const restored = await new Chain(facts.directory).state.snapshots.restore(snapshot, chunks());
-    t.equal(Buffer.compare(restored.hash, hash) === 0, order === '0123', order);
-  }
-});
-
 t.test('a lost or a stray row stops a scan, a page, and a write next to it', async (t) => {
   const root = testdir(t);
   const uses = [

@@ -14,7 +14,8 @@ import {
 import { codeHashOf } from '../../daemon/app/code.ts';
 import { AppPauses, codePause } from '../../daemon/app/pauses.ts';
 import { Recent } from '../../daemon/app/recent.ts';
-import { adoptPending, chunksOf, pendingFolder, writeSaved } from '../../daemon/app/saved-state.ts';
+import { adoptPending, pendingFolder, writeSaved } from '../../daemon/app/saved-state.ts';
+import { chunksOf } from '../../daemon/app/snapshots.ts';
 import { DamageRecord } from '../../daemon/damage.ts';
 import { testdir } from '../support/testdir.ts';
 

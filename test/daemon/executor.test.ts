@@ -36,7 +36,7 @@ t.test('[HEAL-3] the executor waits for an unreadable block, and keeps a state t
     ...{ meter: { count: nothing, gauge: nothing }, logger: { info: nothing, warn: nothing, error: nothing } },
     replica: { log, genesis, crypto: native, head: () => ({ height: log.head, hash }), subscribe: () => nothing },
     pauses: { opened: nothing, mayExecute: async () => true },
-    peers: { urls: [] },
+    peers: { nodes: { all: [] } },
     fallback: { restore: async () => false },
   } as never);
   t.teardown(() => {

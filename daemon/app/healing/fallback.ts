@@ -88,11 +88,11 @@ export class Fallback {
     if (old === null || canReplay) await this.#drop();
     if (canReplay || (old?.height ?? 0) >= Math.floor((from + height) / 2) || (await isDiskShort())) return;
     const offers = offersOf(app);
-    const offer = await offers.atLeast(height, () => {});
+    const offer = await offers.atLeast(height, 'fallback');
     const state = offer && offer.height > (old?.height ?? from - 2) && states.get(offer.height);
     const statements = state && (await certify(state));
     if (!offer || !state || !statements) return;
-    const chunks = download((_, at, part = 0) => offers.part(at, part, () => {}), offer);
+    const chunks = download((_, at, part = 0) => offers.part(at, part, 'fallback'), offer);
     const draft = await newDraft(this.#folder);
     try {
       const saved = { ...offer, ...state, epoch: statements[0]!.epoch, statements };

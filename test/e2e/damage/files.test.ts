@@ -46,6 +46,7 @@ const kinds: readonly Kind[] = [
   { name: 'last-backup', files: /^data\/last-backup$/, group: 'own' },
   { name: 'reader.json', files: /^data\/reader\.json$/, group: 'own' },
   { name: 'app-record-exists', files: /^data\/app-record-exists$/, group: 'own' },
+  { name: 'app-durable', files: /^data\/app-durable$/, group: 'own' },
   { name: 'evidence/', files: /^data\/evidence\/[\w.-]+$/, group: 'own' },
   { name: 'config.schema.json', files: /^config\.schema\.json$/, group: 'own' },
   { name: 'config.json', files: /^config\.json$/, hidesRollback: true },

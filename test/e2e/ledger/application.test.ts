@@ -13,13 +13,12 @@ import { toHex } from '../../../crypto/bytes.ts';
 import { AppProcess } from '../../../daemon/app/app-process.ts';
 import { checkChainBinding, noteChainBinding } from '../../../daemon/app/chain-binding.ts';
 import { appHostOf } from '../../../daemon/app/host.ts';
-import { Offers, restoreSnapshot } from '../../../daemon/app/snapshots.ts';
+import { Offers } from '../../../daemon/app/snapshots.ts';
 import { loadConfig } from '../../../daemon/config.ts';
 import { loadKeys } from '../../../daemon/node/node-keys.ts';
 import { observe } from '../../../daemon/node/observer.ts';
 import { modulePath, moduleUrl } from '../../../daemon/own-files.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
-import { asHeight } from '../../../protocol/base/types.ts';
 import { hashOf } from '../../support/counter-app.ts';
 import { eventually } from '../../support/eventually.ts';
 import { EpochNet } from '../../support/hosts/epoch-net.ts';
@@ -69,25 +68,6 @@ t.test('APP-1: a blocked application ends when its parent is killed', async (t) 
   t.same(await socket.toArray(), []);
 });
 
-t.test('APP-8: a forged snapshot never replaces the state', async (t) => {
-  const directory = join(testdir(t, { app: { old: '' } }), 'app');
-  const restore = (count: number) =>
-    restoreSnapshot({
-      host: appHostOf({ app: module, dataDir: join(directory, '..') })!,
-      options: optionsIn(directory),
-      replica: { log: { lowest: asHeight(5), head: asHeight(9), gaps: [], retainFrom: () => {} } },
-      logger,
-      peers: {
-        urls: ['peer'],
-        stateAt: async (height) => ({ height, time: 0, blockHash: '', hash: hashOf(7).toString('hex') }),
-        talk: (_url, _ms, use) =>
-          use(async (what) => Buffer.from(what === 'part' ? `${count}` : '{"height":9,"chunks":1}')),
-      },
-    });
-  t.same([await restore(8), existsSync(join(directory, 'old'))], [false, true]);
-  t.same([await restore(7), existsSync(join(directory, 'old'))], [true, false]);
-});
-
 t.test('APP-8: a snapshot that has outlasted its question is offered at the next one', async (t) => {
   let takes = 0;
   const position = { height: 9, hash: hashOf(0) };
@@ -98,12 +78,12 @@ t.test('APP-8: a snapshot that has outlasted its question is offered at the next
     return Promise.resolve({ ...position, chunks: 1 });
   };
   const offers = new Offers({ position, take } as unknown as AppProcess);
-  await offers.atLeast(9, () => {});
+  await offers.atLeast(9, 'fallback');
   position.height = 20;
-  t.same([await offers.atLeast(20, () => {}), takes], [{ height: 9, chunks: 1 }, 1]);
+  t.same([await offers.atLeast(20, 'peer'), takes], [{ height: 9, chunks: 1 }, 1]);
 });
 
-t.test('a stranger gets no new snapshot during a copy, and the wait for a replaced one ends', async (t) => {
+t.test('a stranger gets no new snapshot during a copy, and its wait for a chunk ends', async (t) => {
   const module = join(
     testdir(t, {
       'slow.mjs': `const hash = new Uint8Array(32); let height = 0;
@@ -125,13 +105,10 @@ t.test('a stranger gets no new snapshot during a copy, and the wait for a replac
       transactions: [],
       submitters: [],
     });
-    return (await offers.atLeast(height, () => {}, isOwn))?.height;
+    return (await offers.atLeast(height, isOwn ? 'backup' : 'peer'))?.height;
   };
   await next(1, false);
-  const waiting = t.rejects(
-    offers.part(1, 2, () => {}),
-    /gone/,
-  );
+  const waiting = t.rejects(offers.part(1, 2, 'peer'), /gone/);
   t.same([await next(2, false), await next(3, true), await next(4, true)], [1, 3, 4]);
   await waiting;
 });
@@ -182,7 +159,7 @@ t.test('an export of several chunks is imported', async (t) => {
   await execute(1);
   const snapshot = await from.take();
   await execute(2);
-  await from.take();
+  await from.take([snapshot.height]);
   const chunks = await Promise.all([0, 1].map((index) => from.chunk(snapshot, index)));
   t.equal(snapshot.chunks, 2);
   t.same(Buffer.from((await to.restore(snapshot, chunks)).hash), hashOf(1));
@@ -252,6 +229,18 @@ t.test('a network with an application', async (t) => {
   for (const name of ['forget', 'fail', 'stall']) rmSync(file(`node-3/data/app/${name}`));
   await inStage('node-3');
   t.match(await get('node-3', 'query/count?height=5'), { value: '34' }, 'APP-2: each block counts once');
+
+  await eventually('node-3 signs height 5', async () => 'signature' in (await get('node-3', 'statements/5')));
+  await net.stop('node-3');
+  for (const name of ['state', 'stalled']) rmSync(file(`node-3/data/app/${name}`));
+  writeFileSync(file('node-3/data/app/stall'), '5');
+  net.start('node-3', '--app', module);
+  await eventually('node-3 answers', () => net.status('node-3'));
+  await eventually('four blocks are repeated', async () => (await get('node-3', 'why')).appState?.executed === 4);
+  t.match(await get('node-3', 'why'), { app: { stage: /behind|hung/ } }, 'HEAL-3: below its signed height');
+  t.match(await get('node-3', 'query/count'), { error: { code: 'app-unavailable' } });
+  rmSync(file('node-3/data/app/stall'));
+  await inStage('node-3');
 
   writeFileSync(file('node-3/data/app/miscount'), '');
   for (let i = 0; i < 3; i++) await submit('more');

@@ -91,7 +91,7 @@ t.test("an application's files heal", async (t) => {
   t.match(await synod('backup', 'net/node-1', '--out', 'bad', '--with-log'), {
     stderr: /state-damaged.*\[backup-without-state\]/s,
   });
-  for (const suffix of ['', '-wal', '-shm']) rmSync(inState(2, `state.sqlite${suffix}`), { force: true });
+  rmSync(inState(2, ''), { recursive: true });
   t.match(await check(2), /^damaged \(the state has gone back/);
   truncateSync(inState(3, 'synod-epoch'), 9);
   t.same(all.map(recorded), [[], ['state'], ['state'], []]);

@@ -161,7 +161,7 @@ t.test('APP-14, APP-15: a node believes nothing that comes from the socket', asy
     durable: 0,
     code: { name: 'liar', versions: [1], hash: '00'.repeat(32) },
     binding: {},
-    has: { admit: true, query: true, snapshots: true, healing: false },
+    has: { admit: true, query: true, snapshots: true, verify: false, healing: false },
   };
   /** Returns an application that opens well, and answers its next call with these messages. */
   const liar = (...lies: object[]) => {

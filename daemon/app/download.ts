@@ -1,0 +1,96 @@
+// The chunks that a node has so far of one snapshot of other nodes: a folder with one file for each chunk.
+// The folder's name says which snapshot that is, and each file is written atomically. So a restart loses nothing.
+// The files have no checksums, because the restore compares their content with the confirmed hash.
+
+import { existsSync } from 'node:fs';
+import { readFile, rm, statfs } from 'node:fs/promises';
+import { join } from 'node:path';
+import { bytesOf } from '../../client/ledger/state-statement.ts';
+import type { Bytes } from '../../crypto/bytes.ts';
+import type { Snapshot } from '../../ledger/application.ts';
+import type { HighWaterMark } from '../../protocol/app/signing.ts';
+import { contentOf, makeDirectory, writeWhole } from '../../storage/files.ts';
+import type { AppProcess } from './app-process.ts';
+
+/** The restored state needs room too, so the free space must stay this many times larger than a download. */
+const ROOM_FACTOR = 3;
+
+export type ChunkVerifier = Pick<AppProcess, 'verify'>;
+
+export const downloadsFolder = (dataDir: string): string => join(dataDir, 'app-download');
+
+export class Download {
+  /** The state that the members have confirmed, and the epoch in which they did. */
+  readonly state: HighWaterMark;
+  /** The number of chunks and the source's name, if only that source can continue. Empty if chunks are verified. */
+  readonly origin: string;
+  count = 0;
+  readonly #folder: string;
+  #hasLast = false;
+
+  constructor(dataDir: string, state: HighWaterMark, origin: string) {
+    this.state = state;
+    this.origin = origin;
+    this.#folder = join(downloadsFolder(dataDir), [state.height, state.epoch, state.hash, origin].join('_'));
+    while (existsSync(this.#path(this.count))) this.count += 1;
+  }
+
+  static allIn(dataDir: string): Download[] {
+    return contentOf(downloadsFolder(dataDir)).flatMap((name) => {
+      const [, height, epoch, hash, origin = ''] = /^(\d+)_(\d+)_([0-9a-f]{64})_(.*)$/.exec(name) ?? [];
+      return hash ? new Download(dataDir, { height: Number(height), epoch: Number(epoch), hash }, origin) : [];
+    });
+  }
+
+  get isWhole(): boolean {
+    return this.#hasLast || this.count >= Number.parseInt(this.origin, 10);
+  }
+
+  get snapshot(): Snapshot {
+    return { height: this.state.height, hash: bytesOf(this.state.hash), chunks: this.count };
+  }
+
+  readonly read = (index: number): Promise<Bytes> => readFile(this.#path(index));
+
+  /** Stores the next chunk. Throws if the chunk is wrong, or the disk is short. */
+  async add(chunk: Bytes, verifier: ChunkVerifier | null): Promise<void> {
+    const verdict = verifier && (await this.#verify(verifier, chunk, this.count));
+    if (verdict === 'wrong') throw new Error(`chunk ${this.count} is not the next one of the confirmed state`);
+    await makeDirectory(this.#folder);
+    const { bavail, bsize } = await statfs(this.#folder);
+    if (bavail * bsize < ROOM_FACTOR * (this.count + 1) * chunk.length)
+      throw new Error('the snapshot takes more than a quarter of the free disk space');
+    await writeWhole(this.#path(this.count), chunk);
+    this.count += 1;
+    this.#hasLast = verdict === 'last';
+  }
+
+  /** Verifies the last so many chunks again, and gives up all from the first damaged one on. */
+  async recheck(verifier: ChunkVerifier, chunks: number): Promise<void> {
+    for (let index = Math.max(0, this.count - chunks); index < this.count; index++) {
+      const verdict = await this.#verify(verifier, await this.#readOrEmpty(index), index);
+      this.#hasLast = verdict === 'last';
+      if (verdict !== 'wrong') continue;
+      while (this.count > index) await rm(this.#path(--this.count), { force: true });
+      // The damage may be in the chunk before.
+      await this.recheck(verifier, 1);
+    }
+  }
+
+  async clear(): Promise<void> {
+    [this.count, this.#hasLast] = [0, false];
+    await rm(this.#folder, { recursive: true, force: true });
+  }
+
+  async #verify(verifier: ChunkVerifier, chunk: Bytes, index: number) {
+    return verifier.verify(this.snapshot, chunk, index === 0 ? null : await this.#readOrEmpty(index - 1));
+  }
+
+  #readOrEmpty(index: number): Promise<Bytes> {
+    return this.read(index).catch(() => new Uint8Array());
+  }
+
+  #path(index: number): string {
+    return join(this.#folder, String(index));
+  }
+}
