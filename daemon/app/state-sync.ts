@@ -25,7 +25,7 @@ import { isDropped, statePause } from '../../protocol/app/signing.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import { contiguousFrom, type Extent } from '../../protocol/chain/gaps.ts';
 import { reasonOf } from '../../storage/errors.ts';
-import type { NodeAddress } from '../nodes/nodes.ts';
+import type { KnownNode } from '../nodes/nodes.ts';
 import type { Turn } from '../nodes/transfer.ts';
 import type { AppProcess } from './app-process.ts';
 import { type ChunkVerifier, Download, downloadsFolder } from './download.ts';
@@ -65,7 +65,7 @@ class Source {
 }
 
 /** Returns a node's offer. Throws if it has none from which the log continues. */
-export async function offerOf(peers: Peers, node: NodeAddress, log: Extent, height: number): Promise<SnapshotOffer> {
+export async function offerOf(peers: Peers, node: KnownNode, log: Extent, height: number): Promise<SnapshotOffer> {
   const answer = await peers.nodes.visit(node, (line) => line.askApp('snapshot', height), OFFER_MS.max);
   const offer = decodeAs(offerSchema, answer);
   if (offer === null || offer.height + 1 < contiguousFrom(log)) throw new Error('it offers none that reaches this log');
@@ -237,7 +237,7 @@ export class StateSync {
     if (this.#verifies || sources.length === 0) return sources;
     const { oneHonest } = quorumsOf(epochs.last);
     const { all } = peers.nodes;
-    const sizeBy = (nodes: NodeAddress[]) =>
+    const sizeBy = (nodes: KnownNode[]) =>
       nodes.flatMap(({ url }) => this.#sources.get(url)?.chunks ?? []).sort((a, b) => b - a)[oneHonest - 1];
     // An honest member offers at least this size. An observer may know the members only as its `sources`.
     const size =
@@ -271,7 +271,7 @@ export class StateSync {
     await Promise.all(asked);
   }
 
-  async #ask(node: NodeAddress, source: Source): Promise<void> {
+  async #ask(node: KnownNode, source: Source): Promise<void> {
     const { peers, config, replica } = this.#parts;
     // After a restart, ask for a begun snapshot. A new one must be recent, because members forget their statements.
     const own = this.#downloads.filter(({ origin }) => origin === '' || origin.endsWith(`_${node.name}`));
@@ -306,7 +306,7 @@ export class StateSync {
     }
   }
 
-  #complain({ url }: NodeAddress, error: unknown): void {
+  #complain({ url }: KnownNode, error: unknown): void {
     this.#parts.logger.warn({ url, error: reasonOf(error) }, 'no snapshot from this node');
   }
 }

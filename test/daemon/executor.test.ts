@@ -9,6 +9,7 @@ import { ChildHost } from '../../daemon/app/host.ts';
 import { DamageRecord } from '../../daemon/damage.ts';
 import { LogReader } from '../../daemon/gateway/log-reader.ts';
 import { modulePath } from '../../daemon/own-files.ts';
+import { StorageError } from '../../storage/errors.ts';
 import { contentOf } from '../../storage/files.ts';
 import { eventually } from '../support/eventually.ts';
 import { testdir } from '../support/testdir.ts';
@@ -21,7 +22,7 @@ t.test('[HEAL-3] the executor waits for an unreadable block, and keeps a state t
   const nothing = async () => {};
   let reads = 0;
   t.capture(LogReader.prototype, 'certifiedChain', async () => {
-    if (++reads < 3) throw new Error('checksum');
+    if (++reads < 3) throw new StorageError('storage-damaged');
     return { block: { header: { height: 1, time: 1 }, hash, bundles: [] } };
   });
   const pins: number[] = [];
@@ -34,7 +35,14 @@ t.test('[HEAL-3] the executor waits for an unreadable block, and keeps a state t
     ...{ host, damage, signal: closing.signal, config: { dataDir, limits: {} }, epochs: { documents: [] } },
     ...{ opened: nothing, reached: nothing, submitter: {}, fairQueue: { executed: nothing } },
     ...{ meter: { count: nothing, gauge: nothing }, logger: { info: nothing, warn: nothing, error: nothing } },
-    replica: { log, genesis, crypto: native, head: () => ({ height: log.head, hash }), subscribe: () => nothing },
+    replica: {
+      log,
+      genesis,
+      crypto: native,
+      quorumTime: () => null,
+      head: () => ({ height: log.head, hash }),
+      subscribe: () => nothing,
+    },
     pauses: { opened: nothing, mayExecute: async () => true },
     peers: { nodes: { all: [] } },
     fallback: { restore: async () => false },
