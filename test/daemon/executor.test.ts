@@ -26,7 +26,8 @@ t.test('[HEAL-3] the executor waits for an unreadable block, and keeps a state t
     return { block: { header: { height: 1, time: 1 }, hash, bundles: [] } };
   });
   const pins: number[] = [];
-  const log = { head: 0, lowest: 1, gaps: [], retainFrom: (height: number) => pins.push(height) };
+  const empty = { readDecided: nothing, readCheckpoint: nothing };
+  const log = { ...empty, head: 0, lowest: 1, gaps: [], retainFrom: (height: number) => pins.push(height) };
   const genesis = { chainId: hash, name: 'test', createdAt: 0, initial: {} };
   const host = new ChildHost(modulePath('test/support/ledgers/balances.ts'), join(dataDir, 'app'));
   const damage = new DamageRecord(dataDir);
