@@ -66,6 +66,6 @@ t.test('[HEAL-3] the executor waits for an unreadable block, and keeps a state t
   await reach(1);
   t.same(
     [damage.has('state'), contentOf(join(dataDir, 'app')).includes('witness'), Math.max(...pins)],
-    [true, true, 1],
+    [true, true, log.lowest],
   );
 });
