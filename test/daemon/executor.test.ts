@@ -16,15 +16,17 @@ import { testdir } from '../support/testdir.ts';
 
 t.setTimeout(0);
 
-t.test('[HEAL-3] the executor waits for an unreadable block, and keeps a state that it cannot replace', async (t) => {
+t.test('[HEAL-3] the executor waits for a damaged block, and keeps a state that it cannot replace', async (t) => {
   const dataDir = testdir(t);
   const hash = new Uint8Array(32);
   const nothing = async () => {};
   let reads = 0;
   t.capture(LogReader.prototype, 'certifiedChain', async () => {
     if (++reads < 3) throw new StorageError('storage-damaged');
+    if (log.head === 2) throw new StorageError('storage-read-failed');
     return { block: { header: { height: 1, time: 1 }, hash, bundles: [] } };
   });
+  const errors: string[] = [];
   const pins: number[] = [];
   const empty = { readDecided: nothing, readCheckpoint: nothing };
   const log = { ...empty, head: 0, lowest: 1, gaps: [], retainFrom: (height: number) => pins.push(height) };
@@ -35,7 +37,8 @@ t.test('[HEAL-3] the executor waits for an unreadable block, and keeps a state t
   const executor = new Executor({
     ...{ host, damage, signal: closing.signal, config: { dataDir, limits: {} }, epochs: { documents: [] } },
     ...{ opened: nothing, reached: nothing, submitter: {}, fairQueue: { executed: nothing } },
-    ...{ meter: { count: nothing, gauge: nothing }, logger: { info: nothing, warn: nothing, error: nothing } },
+    meter: { count: nothing, gauge: nothing },
+    logger: { info: nothing, warn: nothing, error: ({ error }: { error: string }) => errors.push(error) },
     replica: {
       log,
       genesis,
@@ -68,4 +71,7 @@ t.test('[HEAL-3] the executor waits for an unreadable block, and keeps a state t
     [damage.has('state'), contentOf(join(dataDir, 'app')).includes('witness'), Math.max(...pins)],
     [true, true, log.lowest],
   );
+
+  log.head = 2;
+  await eventually('a failed read that no healer knows of is logged', () => errors.includes('storage-read-failed'));
 });
