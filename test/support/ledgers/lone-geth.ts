@@ -50,6 +50,7 @@ export class LoneGeth {
       options: ['--rpc', this.url.slice('http://'.length), '--any-version', GETH, '--cache', '64', ...this.#flags],
       chain: { chainId: sha256('chain'), name: 'lone', directory: this.#directory, settings: this.#settings },
       callMsMax,
+      quorumTime: Date.now,
       output: (text) => {
         this.output += text;
       },
