@@ -12,7 +12,7 @@
 import { setTimeout as pause, setImmediate as turn } from 'node:timers/promises';
 
 /** Only a failing test waits this long, so the default is generous. */
-const PATIENCE_MS = 240_000;
+export const PATIENCE_MS = 240_000;
 const PAUSE_MS_MAX = 200;
 const REPORT_MS_MAX = 10_000;
 

@@ -9,6 +9,7 @@ import type { Response as Download } from 'playwright-core';
 import t from 'tap';
 import type { NetworkSnapshot, Update } from '../../../inspect/reports/feed.ts';
 import { launchBrowser } from '../../support/browser.ts';
+import { PATIENCE_MS } from '../../support/eventually.ts';
 import { EpochNet } from '../../support/hosts/epoch-net.ts';
 import { step } from '../../support/step.ts';
 import { testdir } from '../../support/testdir.ts';
@@ -32,7 +33,7 @@ t.test('the console of a network', async (t) => {
   };
 
   const page = await browser.newPage({ viewport: { width: 1360, height: 900 } });
-  page.setDefaultTimeout(60_000);
+  page.setDefaultTimeout(PATIENCE_MS);
   // The first listener starts the interception of file dialogs in the background.
   // A key press could overtake a later start.
   page.on('filechooser', () => {});
