@@ -22,7 +22,8 @@ import { decodeStep, digestOf, encodeStep } from '../../../protocol/recording/re
 import { decodeSnapshot, encodeSnapshot } from '../../../protocol/recording/snapshot.ts';
 import { SNAPSHOT_VERSION } from '../../../protocol/recording/snapshot-writer.ts';
 import { Dawdler } from '../../../sim/faults/dawdler.ts';
-import { randomFrom } from '../../../sim/random.ts';
+import { reshapeIn } from '../../../sim/faults/truthful-liar.ts';
+import { Random, randomFrom } from '../../../sim/random.ts';
 import { simulate } from '../../../sim/run.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import { Operators } from '../../../sim/users/operators.ts';
@@ -163,6 +164,24 @@ t.test('PBFT-CU-6: also while the only peer with old blocks sends one at a time,
   t.ok(cluster.until(() => cluster.height(3) === 36, 20_000));
   t.ok(cluster.events.some(({ at, type }) => at === 3 && type === 'checkpoint-installed'));
   t.ok(tally.moved.has('catchUp.shortfall'));
+});
+
+t.test('LOG-22: also while fetched blocks wait for the end of their segment', async (t) => {
+  const cluster = new Cluster({ parameters: { window: 2 }, Replica: twinned(tally, { seed: 1, every: 1 }) });
+  cluster.run(20);
+  cluster.crash(3);
+  for (let i = 0; i < 10; i++) {
+    const bundle = sized(cluster);
+    cluster.submit(0, bundle);
+    cluster.until(() => cluster.has(0, bundle), 3_000);
+  }
+  // Only the liar reaches replica 3 at first.
+  cluster.tamper = (from, to, message) => (from !== 0 && to === 3 ? null : message);
+  reshapeIn(cluster, 0, ['joined'], new Random(1));
+  cluster.boot(3);
+  t.ok(cluster.until(() => tally.moved.has('catchUp.segment'), 5_000));
+  cluster.tamper = null;
+  t.ok(cluster.until(() => cluster.height(3) === 10, 20_000));
 });
 
 t.test('also while bodies travel apart, and an outline waits for them', async (t) => {
