@@ -112,8 +112,9 @@ t.test('[MAP-7] the reason of a hang or an overflow names the block and the tran
     const chain = { chainId: new Uint8Array(32), name: 'test', directory: join(module, '..') };
     // The time limit is reached by hand, once the process has named its transaction.
     const intervals = t.capture(globalThis, 'setInterval', setInterval);
-    const output = (text: string) =>
-      text.includes('still in') && Array.from({ length: 11 }, intervals.calls.at(-1)!.args[0]);
+    const output = (text: string) => {
+      if (text.includes('still in')) for (const { args } of intervals.calls) Array.from({ length: 11 }, args[0]);
+    };
     const app = await AppProcess.start({ module, chain, output, callMsMax: 600_000 });
     const transactions = ['odd', '{"nonce":0}'].map((text) => Buffer.from(text));
     const block = { height: 1, hash: chain.chainId, time: 0, version: 1, settings: '{}', submitters: [] };
