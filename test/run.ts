@@ -20,9 +20,9 @@ const usage = `Usage: npm test -- [options] [filter ...]
 Runs the checks and the short test files. With filters, runs all tests of what they name, in any suite.
 A filter is a file or a folder below test/, such as "keys", or else a part of a name.
 
-  --suite long       run the long files, and the second Node, instead (npm run test:all)
+  --suite long       run the long files instead (npm run test:all)
   --suite release    run the slow rest instead (npm run test:release also installs what they need)
-  --second-node N    the version of Node that the long suite gets through npx, or "none" (default: 20, or 24 under 20)
+  --second-node N    the version of Node that both of these get through npx, or "none" (default: 20, or 24 under 20)
   --list             print what would run, and end
   --no-checks        leave out style and purity
   --skips FILE       count a skipped test as a failure, unless this list expects it (CI uses .ci/skips)
@@ -74,7 +74,7 @@ async function main(): Promise<number> {
   if (unknown !== undefined) return giveUp(`No file below test/ matches "${unknown}".`);
   const named = filters.length === 0 ? all : all.filter((file) => filters.some((f) => select(all, f).includes(file)));
   const files = named.filter(({ suites }) => suite === undefined || suites.includes(suite));
-  const again = suite === 'long' && settings.secondNode !== 'none' ? named.filter(({ everyNode }) => everyNode) : [];
+  const again = settings.secondNode === 'none' ? [] : named.filter(({ again }) => suite && again.includes(suite));
   if (files.length + again.length === 0)
     return giveUp(`None of these files is in the suite "${suite}". Run them with \`npm test\`.`);
   if (settings.list) {

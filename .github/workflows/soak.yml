@@ -50,8 +50,8 @@ jobs:
 
   release-tests:
     runs-on: ubuntu-latest
-    # .ci/run ends by itself after 90 minutes.
-    timeout-minutes: 100
+    # .ci/run ends by itself before this.
+    timeout-minutes: 180
     container:
       # The long tests install Debian's packages, and need root rights for namespaces and control groups.
       image: node:24-bookworm

@@ -1,6 +1,6 @@
 // A22 with real replicas: a write to the sign-state or the log fails under load. The process exits with its code, and
 // every vote that it sent is on its disk. The replica returns once there is space.
-// Suite: long, every Node, 50 s.
+// Suite: long, split, every Node, 30 s.
 
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
@@ -21,6 +21,7 @@ import { Submitter } from '../support/chaos/load.ts';
 import { settle } from '../support/chaos/settle.ts';
 import { ChaosStage } from '../support/chaos/stage.ts';
 import { eventually } from '../support/eventually.ts';
+import { casesOf } from '../support/suite.ts';
 
 tap.setTimeout(0);
 
@@ -44,7 +45,7 @@ const cases: readonly Case[] = [
   { name: 'the log alone', limitBytes: 2 * FILE_BYTES, says: /storage-write-failed/ },
 ];
 
-for (const each of cases)
+for (const each of casesOf(cases, cases.slice(1)))
   tap.test(`A22 GRD-14 LOG-12: no space for a vote: ${each.name}`, { skip }, async (t) => {
     const parameters = { viewTimeoutMs: 1_000, heartbeatMs: 200 };
     const stage = await ChaosStage.create(t, { parameters });
@@ -67,7 +68,7 @@ for (const each of cases)
     t.strictSame(stage.troubles, []);
   });
 
-for (const protocol of ['raft', 'multi-paxos', 'basic-paxos', 'fast-paxos'] as const)
+for (const protocol of casesOf(['raft', 'multi-paxos', 'basic-paxos', 'fast-paxos'] as const, ['raft']))
   tap.test(`A22 LOG-12: no space for what is accepted: ${protocol}`, { skip }, async (t) => {
     const parameters = { viewTimeoutMs: 1_000, heartbeatMs: 200 };
     const stage = await ChaosStage.create(t, { protocol, parameters });

@@ -5,14 +5,16 @@ import { tests } from '../support/sources.ts';
 import { casesOf, readMarks, select, testFiles } from '../support/suite.ts';
 
 t.test('the name gives the default, and the header overrides it', async (t) => {
-  t.has(readMarks('protocol/a', ''), { suites: ['short'], background: false, everyNode: false, noBuild: false });
-  t.has(readMarks('daemon/a', ''), { suites: ['short'], everyNode: true });
-  t.has(readMarks('e2e/a', ''), { suites: ['long'], everyNode: false });
-  t.has(readMarks('e2e/a', '// Suite: short, no build.\n'), { suites: ['short'], everyNode: true, noBuild: true });
+  t.has(readMarks('protocol/a', ''), { suites: ['short'], background: false, noBuild: false });
+  t.has(readMarks('daemon/a', ''), { suites: ['short'], again: ['release'] });
+  t.has(readMarks('storage/a', ''), { suites: ['short'], again: ['long'] });
+  t.has(readMarks('e2e/a', ''), { suites: ['long'] });
+  for (const name of ['protocol/a', 'e2e/a']) t.strictSame(readMarks(name, '').again, []);
+  t.has(readMarks('e2e/a', '// Suite: short, no build.\n'), { suites: ['short'], again: ['release'], noBuild: true });
   t.has(readMarks('a', '// Title.\n// Suite: long, background, every Node, 90 s.\n'), {
     suites: ['long'],
     background: true,
-    everyNode: true,
+    again: ['release'],
     seconds: 90,
   });
   t.strictSame(readMarks('e2e/a', '// Suite: release, 9 s.\n').suites, ['release']);

@@ -1,6 +1,6 @@
 // The three bounds of progress (SECURITY.md) against known attacks, and the search that looks for unknown ones.
 // Replay an attack with `synod sim --attack JSON`.
-// Suite: long, background, 100 s.
+// Suite: long, split, background, 40 s.
 
 import t from 'tap';
 import { toHex } from '../../crypto/bytes.ts';
@@ -17,6 +17,7 @@ import { Cluster } from '../../sim/world/cluster.ts';
 import { standInKey } from '../../sim/world/signatures.ts';
 import { WEAKENINGS } from '../support/planted/weakenings.ts';
 import { synod } from '../support/program.ts';
+import { casesOf, runsIn } from '../support/suite.ts';
 
 t.setTimeout(0);
 
@@ -126,7 +127,8 @@ const KNOWN: Record<string, Attack> = {
   ),
 };
 
-for (const [name, attack] of Object.entries(KNOWN))
+const known = Object.entries(KNOWN);
+for (const [name, attack] of casesOf(known, known.slice(0, 5)))
   t.test(`PACE-2, BODY-8, PBFT-VC-8: the bounds hold if ${name}`, async (t) => {
     const result = tryAttack(attack);
     t.same(brokenBy(result), [], JSON.stringify(result));
@@ -137,42 +139,44 @@ for (const { n, ms, writeMsMax } of [
   { n: 4, ms: 345, writeMsMax: 12 },
   { n: 5, ms: 323, writeMsMax: 2 },
 ])
+  if (runsIn('long'))
+    t.test(
+      `PACE-2: a primary of ${n} members that holds bundles back for ${ms} ms keeps the second bound, or goes`,
+      async (t) => {
+        const cluster = new Cluster({ n, parameters: { checkpointInterval: 64, window: 16, blockBundlesMax: 1 } });
+        cluster.faults = { delayMs: [1, 20], loss: 0, repeat: 0, writeMs: [1, writeMsMax], inOrder: true };
+        cluster.run(1_000);
+        const users = { members: cluster.live(), key: standInKey('users'), random: new Random(n) };
+        t.doesNotThrow(() => checkRate(cluster, { how: 'constant', ms }, users));
+      },
+    );
+
+if (runsIn('long'))
   t.test(
-    `PACE-2: a primary of ${n} members that holds bundles back for ${ms} ms keeps the second bound, or goes`,
+    'REQ-5, REQ-6: a member that is left out keeps the first bound, although its adopters have full lanes',
     async (t) => {
-      const cluster = new Cluster({ n, parameters: { checkpointInterval: 64, window: 16, blockBundlesMax: 1 } });
-      cluster.faults = { delayMs: [1, 20], loss: 0, repeat: 0, writeMs: [1, writeMsMax], inOrder: true };
-      cluster.run(1_000);
-      const users = { members: cluster.live(), key: standInKey('users'), random: new Random(n) };
-      t.doesNotThrow(() => checkRate(cluster, { how: 'constant', ms }, users));
+      const cluster = new Cluster({ history: false });
+      const { viewTimeoutMs: timeoutMs } = cluster.genesis.initial.parameters;
+      cluster.faults = { delayMs: [0, 1], loss: 0, repeat: 0, writeMs: [1, 3] };
+      cluster.network.distanceMs = () => 174;
+      cluster.byzantine.add(0);
+      cluster.run(2_000);
+      const users = { key: standInKey('users'), random: new Random(1), bytes: 64 };
+      const others = new OpenLoad(cluster, { ...users, members: [1, 2], bundlesPerSecond: 150 });
+      serveAsOwed(cluster, [1, 2]);
+      cluster.run(14_000);
+      others.stop();
+      t.same(others.primaries, [0], 'so far the primary gives what it owes');
+      const bundle = new SimClient(cluster.genesis, 'victim', 1, standInKey('victim')).bundle([new Uint8Array(1)], {
+        validUntil: cluster.chain.size + 3_000,
+      });
+      cluster.submit(3, bundle);
+      const isDecided = () => cluster.positionOf(toHex(bundle.digest)) !== undefined;
+      const at = cluster.now;
+      t.ok(cluster.until(isDecided, waitMsMax({ timeoutMs, faultyPrimaries: 1, n: 4, bytes: 0 })));
+      t.comment(`decided after ${(cluster.now - at) / timeoutMs} T`);
     },
   );
-
-t.test(
-  'REQ-5, REQ-6: a member that is left out keeps the first bound, although its adopters have full lanes',
-  async (t) => {
-    const cluster = new Cluster({ history: false });
-    const { viewTimeoutMs: timeoutMs } = cluster.genesis.initial.parameters;
-    cluster.faults = { delayMs: [0, 1], loss: 0, repeat: 0, writeMs: [1, 3] };
-    cluster.network.distanceMs = () => 174;
-    cluster.byzantine.add(0);
-    cluster.run(2_000);
-    const users = { key: standInKey('users'), random: new Random(1), bytes: 64 };
-    const others = new OpenLoad(cluster, { ...users, members: [1, 2], bundlesPerSecond: 150 });
-    serveAsOwed(cluster, [1, 2]);
-    cluster.run(14_000);
-    others.stop();
-    t.same(others.primaries, [0], 'so far the primary gives what it owes');
-    const bundle = new SimClient(cluster.genesis, 'victim', 1, standInKey('victim')).bundle([new Uint8Array(1)], {
-      validUntil: cluster.chain.size + 3_000,
-    });
-    cluster.submit(3, bundle);
-    const isDecided = () => cluster.positionOf(toHex(bundle.digest)) !== undefined;
-    const at = cluster.now;
-    t.ok(cluster.until(isDecided, waitMsMax({ timeoutMs, faultyPrimaries: 1, n: 4, bytes: 0 })));
-    t.comment(`decided after ${(cluster.now - at) / timeoutMs} T`);
-  },
-);
 
 /**
  * For each weakening, an attack of one lie. The search finds such attacks within minutes, which is too long for a test.
@@ -185,54 +189,59 @@ const FOUND: Record<keyof typeof WEAKENINGS, Attack> = {
   'PBFT-VC-7: f suspicions are joined': attackOf({ firstFaulty: 3 }, { how: 'claim-suspicion' }),
 };
 
-for (const [name, Replica] of Object.entries(WEAKENINGS))
+for (const [name, Replica] of casesOf(Object.entries(WEAKENINGS), []))
   t.test(`an attack breaks a bound only with this weakening: ${name}`, async (t) => {
     const attack = FOUND[name as keyof typeof WEAKENINGS]; // a key of the object
     t.notSame(brokenBy(tryAttack(attack, { Replica })), []);
     t.same(brokenBy(tryAttack(attack)), []);
   });
 
-t.test('the search climbs: it varies the attacks that have hurt most', async (t) => {
-  // A made-up harm needs four kinds of lies together, which fewer than one drawn attack in 1,000 has.
-  const needed = ['pad', 'fetch', 'ask-view', 'claim-lack'];
-  const search = new AttackSearch(1);
-  const rest = { waitMs: 0, rateShare: 1, medianMs: 0, medianMsMax: null, depositions: 0, primaries: [0] };
-  while (search.trials < 1_000) {
-    const attack = search.next();
-    const wait = needed.filter((how) => attack.lies.some((lie) => lie.how === how)).length;
-    search.add({ attack, harm: { wait, slowed: wait, deposed: wait }, ...rest });
-  }
-  t.equal(search.worst('wait')?.harm.wait, needed.length);
-});
+if (runsIn('long'))
+  t.test('the search climbs: it varies the attacks that have hurt most', async (t) => {
+    // A made-up harm needs four kinds of lies together, which fewer than one drawn attack in 1,000 has.
+    const needed = ['pad', 'fetch', 'ask-view', 'claim-lack'];
+    const search = new AttackSearch(1);
+    const rest = { waitMs: 0, rateShare: 1, medianMs: 0, medianMsMax: null, depositions: 0, primaries: [0] };
+    while (search.trials < 1_000) {
+      const attack = search.next();
+      const wait = needed.filter((how) => attack.lies.some((lie) => lie.how === how)).length;
+      search.add({ attack, harm: { wait, slowed: wait, deposed: wait }, ...rest });
+    }
+    t.equal(search.worst('wait')?.harm.wait, needed.length);
+  });
 
-t.test('every drawn or varied attack is a valid script, and a wrong script names its field', async (t) => {
-  const random = new Random(1);
-  let attack = drawAttack(random);
-  const invalid: unknown[] = [];
-  for (let i = 0; i < 1_000; i++) {
-    attack = vary(random, attack, drawAttack(random));
-    if (typeof attackIn(JSON.parse(JSON.stringify(attack))) === 'string' || attack.lies.length === 0)
-      invalid.push(attack);
-  }
-  t.same(invalid, []);
-  t.match(attackIn(null), /^lies: /);
-  t.match(attackIn(attackOf({ n: 3 }, { how: 'pad' })), /^n: a whole number from 4 to 10/);
-  t.match(attackIn({ ...attack, lies: [{ how: 'bribe' }] }), /^how: one of withhold/);
-});
+if (runsIn('long'))
+  t.test('every drawn or varied attack is a valid script, and a wrong script names its field', async (t) => {
+    const random = new Random(1);
+    let attack = drawAttack(random);
+    const invalid: unknown[] = [];
+    for (let i = 0; i < 1_000; i++) {
+      attack = vary(random, attack, drawAttack(random));
+      if (typeof attackIn(JSON.parse(JSON.stringify(attack))) === 'string' || attack.lies.length === 0)
+        invalid.push(attack);
+    }
+    t.same(invalid, []);
+    t.match(attackIn(null), /^lies: /);
+    t.match(attackIn(attackOf({ n: 3 }, { how: 'pad' })), /^n: a whole number from 4 to 10/);
+    t.match(attackIn({ ...attack, lies: [{ how: 'bribe' }] }), /^how: one of withhold/);
+  });
 
-t.test('synod sim --search prints the worst attacks, and --attack replays them', async (t) => {
-  const search = await synod(['sim', '--search', '1', '--seed', '15', '--jobs', '1']);
-  t.equal(search.code, 0, search.stdout);
-  // One group.
-  const scripts = [...search.stdout.matchAll(/^held .*\n +synod sim --attack '(.*)'$/gm)].map(([, script]) => script!);
-  t.equal(scripts.length, BOUNDS.length);
-  const replay = await synod(['sim', '--attack', scripts[0]!, '--json']); // as tested
-  // As above.
-  t.match({ ...replay, result: JSON.parse(replay.stdout) }, { code: 0, result: { attack: JSON.parse(scripts[0]!) } });
-  for (const script of ['{"lies":[]}', '{', 'no-such-file'])
-    t.match(
-      await synod(['sim', '--attack', script]),
-      { code: 2, stdout: '', stderr: /--attack: .*\[usage\]/s },
-      script,
+if (runsIn('release'))
+  t.test('synod sim --search prints the worst attacks, and --attack replays them', async (t) => {
+    const search = await synod(['sim', '--search', '1', '--seed', '15', '--jobs', '1']);
+    t.equal(search.code, 0, search.stdout);
+    // One group.
+    const scripts = [...search.stdout.matchAll(/^held .*\n +synod sim --attack '(.*)'$/gm)].map(
+      ([, script]) => script!,
     );
-});
+    t.equal(scripts.length, BOUNDS.length);
+    const replay = await synod(['sim', '--attack', scripts[0]!, '--json']); // as tested
+    // As above.
+    t.match({ ...replay, result: JSON.parse(replay.stdout) }, { code: 0, result: { attack: JSON.parse(scripts[0]!) } });
+    for (const script of ['{"lies":[]}', '{', 'no-such-file'])
+      t.match(
+        await synod(['sim', '--attack', script]),
+        { code: 2, stdout: '', stderr: /--attack: .*\[usage\]/s },
+        script,
+      );
+  });

@@ -1,5 +1,5 @@
 // The promises that the simulator tries after every run, and the faults around the core. Each catches a planted bug.
-// Suite: long, background, 40 s.
+// Suite: long, split, background, 15 s.
 
 import t from 'tap';
 import { native } from '../../crypto/native.ts';
@@ -24,6 +24,7 @@ import { SimReplica } from '../../sim/world/replica.ts';
 import { standInKey } from '../../sim/world/signatures.ts';
 import { patched, Wrong } from '../support/planted/pbft.ts';
 import { synod } from '../support/program.ts';
+import { casesOf, runsIn } from '../support/suite.ts';
 import { testdir } from '../support/testdir.ts';
 
 t.setTimeout(0);
@@ -171,7 +172,7 @@ function* runsFor({ fault, needs = () => true }: Pick<Bug, 'fault' | 'needs'>) {
   }
 }
 
-for (const bug of BUGS)
+for (const bug of casesOf(BUGS, []))
   t.test(`${bug.by} catches: ${bug.name}`, async (t) => {
     for (const run of runsFor(bug)) {
       const takeOut = bug.plant?.();
@@ -202,41 +203,50 @@ function busyCluster(oneWayMs: number): Cluster {
   return cluster;
 }
 
-t.test('[LOG-20] a distant member that fell below the retention catches up under load', async (t) => {
-  // Node 3 misses the most blocks.
-  const last = Object.assign(new Random(0), { next: () => 0.99 });
-  t.doesNotThrow(() => checkReturn(busyCluster(150), [0, 1, 2, 3], last));
-  const forgetful = busyCluster(150);
-  for (const { disk } of forgetful.nodes) disk.pin = () => {};
-  t.throws(() => checkReturn(forgetful, [0, 1, 2, 3], last), /node-3 is at height/, 'only if its peers hold the state');
-});
+if (runsIn('long'))
+  t.test('[LOG-20] a distant member that fell below the retention catches up under load', async (t) => {
+    // Node 3 misses the most blocks.
+    const last = Object.assign(new Random(0), { next: () => 0.99 });
+    t.doesNotThrow(() => checkReturn(busyCluster(150), [0, 1, 2, 3], last));
+    const forgetful = busyCluster(150);
+    for (const { disk } of forgetful.nodes) disk.pin = () => {};
+    t.throws(
+      () => checkReturn(forgetful, [0, 1, 2, 3], last),
+      /node-3 is at height/,
+      'only if its peers hold the state',
+    );
+  });
 
-t.test('[DMG-4] [LIVE-1] a new view finds undecided blocks that no other honest signer has kept', async (t) => {
-  t.equal(simulate({ seed: 4450101, n: null, ms: 60_000, realSignatures: null }).failure, null);
-});
+if (runsIn('long'))
+  t.test('[DMG-4] [LIVE-1] a new view finds undecided blocks that no other honest signer has kept', async (t) => {
+    t.equal(simulate({ seed: 4450101, n: null, ms: 60_000, realSignatures: null }).failure, null);
+  });
 
-t.test('the falsifier reaches every field of a status', async (t) => {
-  const cluster = new Cluster();
-  const said: ReplicaMessage[] = [];
-  cluster.network.watch = (_from, _to, { message }) => said.push(message);
-  cluster.run(200);
-  const status = said.find(({ kind }) => kind === 'status')!; // a heartbeat has passed
-  const changed = new Set<string>();
-  for (let seed = 0; seed < 300; seed++)
-    for (const [field, value] of Object.entries(
-      falsified(status, cluster.genesis.initial.parameters, new Random(seed)) ?? {},
-    ))
-      if (String(value) !== String(Reflect.get(status, field))) changed.add(field);
-  t.same([...changed, 'kind'].sort(), Object.keys(status).sort());
-});
+if (runsIn('long'))
+  t.test('the falsifier reaches every field of a status', async (t) => {
+    const cluster = new Cluster();
+    const said: ReplicaMessage[] = [];
+    cluster.network.watch = (_from, _to, { message }) => said.push(message);
+    cluster.run(200);
+    const status = said.find(({ kind }) => kind === 'status')!; // a heartbeat has passed
+    const changed = new Set<string>();
+    for (let seed = 0; seed < 300; seed++)
+      for (const [field, value] of Object.entries(
+        falsified(status, cluster.genesis.initial.parameters, new Random(seed)) ?? {},
+      ))
+        if (String(value) !== String(Reflect.get(status, field))) changed.add(field);
+    t.same([...changed, 'kind'].sort(), Object.keys(status).sort());
+  });
 
-t.test('synod sim --record refuses a small table, which a replay cannot repeat', async (t) => {
-  const [run] = runsFor({ fault: 'small-table' });
-  const flags = ['--seed', run!.seed, '--n', base.n, '--ms', base.ms, '--record', testdir(t)].map(String);
-  t.match(await synod(['sim', ...flags]), { code: 2, stderr: /--record: fault \d+ .* small table.*\[usage\]/ });
-});
+if (runsIn('long'))
+  t.test('synod sim --record refuses a small table, which a replay cannot repeat', async (t) => {
+    const [run] = runsFor({ fault: 'small-table' });
+    const flags = ['--seed', run!.seed, '--n', base.n, '--ms', base.ms, '--record', testdir(t)].map(String);
+    t.match(await synod(['sim', ...flags]), { code: 2, stderr: /--record: fault \d+ .* small table.*\[usage\]/ });
+  });
 
-t.test("a member's own transaction is still sent when its epoch has just ended", async (t) => {
-  const run = { seed: 3392133752, protocol: 'basic-paxos', n: null, ms: 30_000, realSignatures: null } as const;
-  t.equal(simulate(run).failure, null);
-});
+if (runsIn('long'))
+  t.test("a member's own transaction is still sent when its epoch has just ended", async (t) => {
+    const run = { seed: 3392133752, protocol: 'basic-paxos', n: null, ms: 30_000, realSignatures: null } as const;
+    t.equal(simulate(run).failure, null);
+  });

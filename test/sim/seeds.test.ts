@@ -1,6 +1,6 @@
 // Seeded simulator runs (docs/explain/simulator.md) on all cores: whole clusters under all kinds of faults.
 // Replay a failing seed with the printed command or with SEED=n. SEEDS=5000 runs more seeds.
-// Suite: long, background, 200 s.
+// Suite: long, split, background, 80 s.
 
 import { availableParallelism } from 'node:os';
 import t from 'tap';
@@ -8,15 +8,23 @@ import { simulateAll } from '../../cli/sim/workers.ts';
 import { protocols } from '../../protocol/base/modes.ts';
 import type { RunResult, SimulationOptions } from '../../sim/run.ts';
 import { RunTotals } from '../../sim/tally.ts';
+import { casesOf } from '../support/suite.ts';
 
 // The runs take minutes, and longer on a busy machine.
 t.setTimeout(0);
 
+/** Each landing runs the first third of the seeds, and a release runs the rest. */
+function seedsUpTo(last: number): number[] {
+  const all = Array.from({ length: last }, (_, i) => i + 1);
+  return casesOf(all, all.slice(0, Math.ceil(last / 3)));
+}
+
 const SAFETY_MS = 60_000;
 const only = process.env.SEED === undefined ? null : Number(process.env.SEED);
-const count = only === null ? Number(process.env.SEEDS ?? 24) : 1;
+const PBFT_SEEDS = only === null ? seedsUpTo(Number(process.env.SEEDS ?? 24)) : [only];
+const count = PBFT_SEEDS.length;
 /** For each crash-fault protocol. */
-const FAMILY_SEEDS = only === null ? Number(process.env.FAMILY_SEEDS ?? 30) : 0;
+const FAMILY_SEEDS = seedsUpTo(Number(process.env.FAMILY_SEEDS ?? 30));
 /** Many short runs, because each run draws its own faults. */
 const FAMILY_MS = 10_000;
 const jobs = Number(process.env.SEED_JOBS ?? availableParallelism());
@@ -26,10 +34,7 @@ t.test(
   async (t) => {
     const tally = new RunTotals();
     const began = performance.now();
-    const lives = Array.from(
-      { length: count },
-      (_, i): SimulationOptions => ({ seed: only ?? i + 1, n: null, ms: SAFETY_MS, realSignatures: null }),
-    );
+    const lives = PBFT_SEEDS.map((seed): SimulationOptions => ({ seed, n: null, ms: SAFETY_MS, realSignatures: null }));
     const failed: RunResult[] = [];
     await simulateAll(lives.values(), {
       jobs: Math.min(jobs, count),
@@ -48,7 +53,7 @@ t.test(
         `${(simulatedMs / 3_600_000 / minutes).toFixed(2)} simulated hours per minute`,
     );
     t.equal(seeds, count, 'all of them lived');
-    if (count < 24) return;
+    if (count < 8) return;
     t.ok(crashes > 2 * count && viewChanges > 2 * count, `${crashes} crashes, ${viewChanges} view changes`);
     t.ok(realSignatures >= Math.floor(count / 16), `${realSignatures} with real signatures`);
   },
@@ -64,10 +69,7 @@ t.test(
     const family = protocols.filter((protocol) => protocol !== 'pbft');
     // All runs share the same processes, because each process needs seconds to compile its code.
     const lives = family.flatMap((protocol) =>
-      Array.from(
-        { length: FAMILY_SEEDS },
-        (_, i): SimulationOptions => ({ seed: i + 1, protocol, n: null, ms: FAMILY_MS, realSignatures: null }),
-      ),
+      FAMILY_SEEDS.map((seed): SimulationOptions => ({ seed, protocol, n: null, ms: FAMILY_MS, realSignatures: null })),
     );
     await simulateAll(lives.values(), {
       jobs: Math.min(jobs, lives.length),
@@ -80,12 +82,12 @@ t.test(
           );
       },
     });
-    for (const protocol of family) t.equal(lived.get(protocol) ?? 0, FAMILY_SEEDS, protocol);
+    for (const protocol of family) t.equal(lived.get(protocol) ?? 0, FAMILY_SEEDS.length, protocol);
     const minutes = (performance.now() - began) / 60_000;
     t.comment(
-      `${family.length} protocols, ${FAMILY_SEEDS} seeds of each in ${minutes.toFixed(2)} minutes on ${jobs} cores`,
+      `${family.length} protocols, ${FAMILY_SEEDS.length} seeds of each in ${minutes.toFixed(2)} minutes on ${jobs} cores`,
     );
-    if (FAMILY_SEEDS >= 30)
-      for (const [protocol, count] of epochs) t.ok(count > FAMILY_SEEDS / 5, `${protocol}: ${count} changes`);
+    if (FAMILY_SEEDS.length >= 20)
+      for (const [protocol, count] of epochs) t.ok(count > FAMILY_SEEDS.length / 5, `${protocol}: ${count} changes`);
   },
 );

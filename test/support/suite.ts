@@ -15,8 +15,8 @@ export interface TestFile {
   readonly suites: readonly Suite[];
   /** True if the file only computes. Such a file can use the processor time that the others leave. */
   readonly background: boolean;
-  /** True if the file also runs under the second Node. */
-  readonly everyNode: boolean;
+  /** The suites that run the file under the second Node. */
+  readonly again: readonly Suite[];
   /** True if the file runs from its source when Node can do that. This proves that tests need no build. */
   readonly noBuild: boolean;
   /** True if the mutation tool uses the file, whatever its folder. */
@@ -50,7 +50,7 @@ export function readMarks(name: string, source: string): TestFile {
     name,
     suites,
     background: marks.includes('background'),
-    everyNode: marks.includes('every Node') || (suites.includes('short') && !pureFolders.test(name)),
+    again: secondSuitesOf(name, marks, suites),
     noBuild: marks.includes('no build'),
     mutants: marks.includes('mutants'),
     seconds: Number.parseInt(marks.find((mark) => mark.endsWith(' s')) ?? '0', 10),
@@ -61,6 +61,13 @@ function suitesOf(name: string, marks: readonly string[]): Suite[] {
   if (marks.includes('split')) return ['long', 'release'];
   const marked = (['release', 'long', 'short'] as const).find((suite) => marks.includes(suite));
   return [marked ?? (name.startsWith('e2e/') ? 'long' : 'short')];
+}
+
+/** Only Node 20 loads RocksDB, so each landing repeats the tests of storage. A release repeats the others. */
+function secondSuitesOf(name: string, marks: readonly string[], suites: readonly Suite[]): Suite[] {
+  if (!marks.includes('every Node') && (!suites.includes('short') || pureFolders.test(name))) return [];
+  if (marks.includes('split')) return [...suites];
+  return [name.startsWith('storage/') ? 'long' : 'release'];
 }
 
 /** For a file with the mark `split`: true if its tests of this suite run now. A file that runs by itself runs all. */

@@ -1,5 +1,5 @@
 // Stock ABCI programs in production: a liar, kills under load, a power failure, a backup, and a skip.
-// Suite: long, 120 s.
+// Suite: long, split, 60 s.
 
 import { execFileSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
@@ -12,6 +12,7 @@ import { callRpc, sha256 } from '../../../drivers/shared/setup.ts';
 import { eventually } from '../../support/eventually.ts';
 import { HONEST, LedgerNet, LIAR, MEMBERS } from '../../support/ledgers/ledger-net.ts';
 import { installTools, needs } from '../../support/ledgers/programs.ts';
+import { runsIn } from '../../support/suite.ts';
 
 t.setTimeout(0);
 
@@ -138,77 +139,80 @@ async function colons(t: Test, net: LedgerNet): Promise<void> {
   await t.rejects(broadcast(net.rpc('node-1'), 'c:d'), /signed to skip/);
 }
 
-t.test("CometBFT's kvstore, over TCP", needs('abci-cli'), async (t) => {
-  const command = 'abci-cli kvstore --address tcp://127.0.0.1:{port} --persist {dir}'.split(' ');
-  const net = await keysAndValues(t, command, (net) => colons(t, net));
-  const url = net.rpc('node-1');
-  for (const time of ['once', 'again'])
-    t.match(await broadcast(url, 'no', 'sync'), { code: 2 }, `CheckTx refuses ${time}`);
-  const search = (query: string, more = {}) => callRpc(url, 'tx_search', { query, ...more });
-  t.match(await search("app.key='k2' AND tx.height>=1"), { total_count: '1' });
-  t.match(await search("app.noindex_key='index is working'"), { total_count: '0' });
-  t.match(await search('tx.height > 0', { per_page: '2', page: '2' }), { txs: { length: 2 } });
-  await t.rejects(search("app.key='a' OR 1=1"), /a query has/);
-  await t.rejects(callRpc(url, 'block', { height: '999999' }), /not available/);
-  await t.rejects(callRpc(url, 'constructor'), /Method not found/);
-  for (const body of ['{', 'null', `[${'0,'.repeat(99)}0]`])
-    t.match(await (await fetch(url, { method: 'POST', body })).json(), { error: { code: Number } }, body.slice(0, 9));
-});
+if (runsIn('long'))
+  t.test("CometBFT's kvstore, over TCP", needs('abci-cli'), async (t) => {
+    const command = 'abci-cli kvstore --address tcp://127.0.0.1:{port} --persist {dir}'.split(' ');
+    const net = await keysAndValues(t, command, (net) => colons(t, net));
+    const url = net.rpc('node-1');
+    for (const time of ['once', 'again'])
+      t.match(await broadcast(url, 'no', 'sync'), { code: 2 }, `CheckTx refuses ${time}`);
+    const search = (query: string, more = {}) => callRpc(url, 'tx_search', { query, ...more });
+    t.match(await search("app.key='k2' AND tx.height>=1"), { total_count: '1' });
+    t.match(await search("app.noindex_key='index is working'"), { total_count: '0' });
+    t.match(await search('tx.height > 0', { per_page: '2', page: '2' }), { txs: { length: 2 } });
+    await t.rejects(search("app.key='a' OR 1=1"), /a query has/);
+    await t.rejects(callRpc(url, 'block', { height: '999999' }), /not available/);
+    await t.rejects(callRpc(url, 'constructor'), /Method not found/);
+    for (const body of ['{', 'null', `[${'0,'.repeat(99)}0]`])
+      t.match(await (await fetch(url, { method: 'POST', body })).json(), { error: { code: Number } }, body.slice(0, 9));
+  });
 
 // It panics at a wrong height, and at a malformed transaction.
-t.test("CometBFT's strict e2e application", needs('cometbft-e2e'), async (t) => {
-  const config = 'chain_id = "test"\\nlisten = "{socket}"\\ndir = "{dir}"\\n';
-  await keysAndValues(t, ['sh', '-c', `printf '${config}' > {dir}/app.toml && exec cometbft-e2e {dir}/app.toml`]);
-});
-
-t.test('an application of the Cosmos SDK, with cosmjs', needs('cosmos-app'), async (t) => {
-  const net = new LedgerNet(t);
-  installTools(net.dir);
-  const require = createRequire(net.path('package.json'));
-  const { SigningStargateClient, StargateClient } = require('@cosmjs/stargate');
-  const wallet = await require('@cosmjs/proto-signing').DirectSecp256k1HdWallet.fromMnemonic(
-    `${'test '.repeat(11)}junk`,
-  );
-  const [{ address }] = await wallet.getAccounts();
-  const genesis = `{"chain_id":"cosmos-test","app_state":${execFileSync('cosmos-app', ['genesis', address])}}`;
-  writeFileSync(net.path('cosmos.json'), genesis);
-  const options = ['--genesis', 'cosmos.json', 'cosmos-app', 'serve', '{socket}', '{dir}'];
-  await start(net, { genesisSha256: sha256(genesis).toString('hex') }, options);
-
-  const client = await SigningStargateClient.connectWithSigner(net.rpc('node-1'), wallet, {
-    broadcastPollIntervalMs: 100,
+if (runsIn('release'))
+  t.test("CometBFT's strict e2e application", needs('cometbft-e2e'), async (t) => {
+    const config = 'chain_id = "test"\\nlisten = "{socket}"\\ndir = "{dir}"\\n';
+    await keysAndValues(t, ['sh', '-c', `printf '${config}' > {dir}/app.toml && exec cometbft-e2e {dir}/app.toml`]);
   });
-  const friend = 'cosmos1pkptre7fdkl6gfrzlesjjvhxhlc3r4gmmk8rs6';
-  const amount = [{ denom: 'stake', amount: '1' }];
-  const fee = { amount: [], gas: '200000' };
-  const { code, height, transactionHash } = await client.sendTokens(address, friend, amount, fee);
-  t.equal(code, 0);
-  t.match(await client.searchTx(`transfer.recipient='${friend}'`), [{ hash: transactionHash }]);
-  t.match(await client.getBlock(height), { header: { chainId: 'cosmos-test' }, txs: { length: 1 } });
-  let { accountNumber, sequence } = await client.getSequence(address);
-  const message = {
-    typeUrl: '/cosmos.bank.v1beta1.MsgSend',
-    value: { fromAddress: address, toAddress: friend, amount },
-  };
-  const next = async (): Promise<Uint8Array> => {
-    const signed = await client.sign(address, [message], fee, '', {
-      accountNumber,
-      sequence: sequence++,
-      chainId: 'cosmos-test',
+
+if (runsIn('release'))
+  t.test('an application of the Cosmos SDK, with cosmjs', needs('cosmos-app'), async (t) => {
+    const net = new LedgerNet(t);
+    installTools(net.dir);
+    const require = createRequire(net.path('package.json'));
+    const { SigningStargateClient, StargateClient } = require('@cosmjs/stargate');
+    const wallet = await require('@cosmjs/proto-signing').DirectSecp256k1HdWallet.fromMnemonic(
+      `${'test '.repeat(11)}junk`,
+    );
+    const [{ address }] = await wallet.getAccounts();
+    const genesis = `{"chain_id":"cosmos-test","app_state":${execFileSync('cosmos-app', ['genesis', address])}}`;
+    writeFileSync(net.path('cosmos.json'), genesis);
+    const options = ['--genesis', 'cosmos.json', 'cosmos-app', 'serve', '{socket}', '{dir}'];
+    await start(net, { genesisSha256: sha256(genesis).toString('hex') }, options);
+
+    const client = await SigningStargateClient.connectWithSigner(net.rpc('node-1'), wallet, {
+      broadcastPollIntervalMs: 100,
     });
-    return require('cosmjs-types/cosmos/tx/v1beta1/tx').TxRaw.encode(signed).finish();
-  };
-  const burst = [];
-  while (burst.length < 100) burst.push(await next());
-  // Blocks are committed meanwhile, so this needs the pending transactions to be checked again.
-  for (const tx of burst) await client.broadcastTxSync(tx);
-  await eventually(
-    'the burst is executed',
-    async () => (await client.getSequence(address).catch(() => null))?.sequence === sequence,
-  );
-  const executed = 1 + burst.length + (await underKills(t, net, 1, next));
-  for (const name of MEMBERS)
-    t.match(await (await StargateClient.connect(net.rpc(name))).getBalance(friend, 'stake'), {
-      amount: String(executed),
-    });
-});
+    const friend = 'cosmos1pkptre7fdkl6gfrzlesjjvhxhlc3r4gmmk8rs6';
+    const amount = [{ denom: 'stake', amount: '1' }];
+    const fee = { amount: [], gas: '200000' };
+    const { code, height, transactionHash } = await client.sendTokens(address, friend, amount, fee);
+    t.equal(code, 0);
+    t.match(await client.searchTx(`transfer.recipient='${friend}'`), [{ hash: transactionHash }]);
+    t.match(await client.getBlock(height), { header: { chainId: 'cosmos-test' }, txs: { length: 1 } });
+    let { accountNumber, sequence } = await client.getSequence(address);
+    const message = {
+      typeUrl: '/cosmos.bank.v1beta1.MsgSend',
+      value: { fromAddress: address, toAddress: friend, amount },
+    };
+    const next = async (): Promise<Uint8Array> => {
+      const signed = await client.sign(address, [message], fee, '', {
+        accountNumber,
+        sequence: sequence++,
+        chainId: 'cosmos-test',
+      });
+      return require('cosmjs-types/cosmos/tx/v1beta1/tx').TxRaw.encode(signed).finish();
+    };
+    const burst = [];
+    while (burst.length < 100) burst.push(await next());
+    // Blocks are committed meanwhile, so this needs the pending transactions to be checked again.
+    for (const tx of burst) await client.broadcastTxSync(tx);
+    await eventually(
+      'the burst is executed',
+      async () => (await client.getSequence(address).catch(() => null))?.sequence === sequence,
+    );
+    const executed = 1 + burst.length + (await underKills(t, net, 1, next));
+    for (const name of MEMBERS)
+      t.match(await (await StargateClient.connect(net.rpc(name))).getBalance(friend, 'stake'), {
+        amount: String(executed),
+      });
+  });
