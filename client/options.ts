@@ -58,7 +58,7 @@ export interface ClientOptions {
   readonly followBlocksMax?: number;
   /**
    * A stream changes its replica if that one is silent this long while others have higher certified heads. Default:
-   * as retryMs.
+   * as retryMs. The time doubles, up to 65 times this value, if it ends while blocks wait for their certificate.
    */
   readonly withholdMs?: number;
   /** The transport. Default: ws. */

@@ -12,6 +12,8 @@
 // If the source withholds, lies or disconnects, the stream chooses another one, and continues at the next height.
 // A source can also send true blocks just too often to count as silent. So while the consumer waits for blocks that are
 // certified already, the nodes that offer those blocks take turns.
+// Up to 65 blocks may share one certificate, and a change of source drops the unproved ones. So if a source runs out of
+// time amid such blocks, the next one gets twice as long. Otherwise a thin connection would never finish them.
 //
 // Invariants:
 //   - Only verified blocks move the position, so a change of source neither skips nor repeats a block.
@@ -24,6 +26,7 @@
 
 import { asHash, asHeight, type Height, type ReplicaId } from '../../protocol/base/types.ts';
 import { decodeHeader } from '../../protocol/chain/block.ts';
+import { SEGMENT_MAX } from '../../protocol/chain/provable.ts';
 import type { EpochChain, TrustedHead } from '../../protocol/verify/verify.ts';
 import type { FollowBlocks, FollowEnd, GatewayMessage } from '../../protocol/wire/client-messages.ts';
 import { ClientError } from '../errors.ts';
@@ -126,6 +129,8 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
   #inclusionFailures = 0;
   #prunedRounds = 0;
   #behindSince: number | null = null;
+  /** The time for the next certificate, as a multiple of `withholdMs`. It is 1 again when the stream is at the head. */
+  #patience = 1;
   /** How long the consumer has waited for this source, since the stream was last at the head. */
   #waitedMs = 0;
   #tickedAt = 0;
@@ -226,7 +231,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
   tick(now: number): void {
     if (this.#end !== null) return;
     const { chain, settings } = this.#world;
-    if (chain.height < this.#chain.next) this.#waitedMs = 0;
+    if (chain.height < this.#chain.next) [this.#waitedMs, this.#patience] = [0, 1];
     else if (this.#asked && this.#waiting.length > 0) this.#waitedMs += now - this.#tickedAt;
     this.#tickedAt = now;
     this.#noteStatus();
@@ -246,7 +251,10 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     const behind = this.#asked && this.#credit > 0 && chain.height >= this.#chain.next && this.#chain.next <= this.#to;
     if (!behind) this.#behindSince = null;
     else if (this.#behindSince === null) this.#behindSince = now;
-    else if (now - this.#behindSince > settings.withholdMs) this.#leave('withholding', 'distrust');
+    else if (now - this.#behindSince > this.#patience * settings.withholdMs) {
+      if (this.#chain.unproved > 0) this.#patience = Math.min(2 * this.#patience, SEGMENT_MAX);
+      this.#leave('withholding', 'distrust');
+    }
   }
 
   /** An open connection has a signed head from a moment ago, because a silent one is closed. */
@@ -317,7 +325,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
 
   get #isTurnOver(): boolean {
     const { connections, sources, settings } = this.#world;
-    if (this.#waitedMs <= TURN_FACTOR * settings.withholdMs) return false;
+    if (this.#waitedMs <= TURN_FACTOR * this.#patience * settings.withholdMs) return false;
     return [...connections, ...sources].some((each) => each !== this.#sourceConnection && this.#offersNext(each));
   }
 

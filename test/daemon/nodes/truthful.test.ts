@@ -165,6 +165,21 @@ everyShape('[WIRE-23] a follower gets each block once', async (t, shape) => {
     );
 });
 
+t.test('[LOG-22] a follower gets a segment that takes longer than `withholdMs` from every node', async (t) => {
+  const history = new EpochWorld().idle(11);
+  const { nodes, replicas } = await members(t, 'slow', 'a', history);
+  for (const node of nodes) Object.assign(node, { shape: 'slow', uncertified: [1, 2, 3, 4, 5, 6, 7, 8, 9, 10] });
+  const options = { withholdMs: 1_000, connectTimeoutMs: 60_000 };
+  const client = await connect({ genesis, replicas, key: SecretKey.generate(), options });
+  t.teardown(() => client.close());
+  let first: number | undefined;
+  void client
+    .follow({ from: 1 })
+    .next()
+    .then(({ value }) => (first = value?.header.height));
+  t.equal(await eventually('the first block is proved', () => first), 1);
+});
+
 everyShape('each transaction gets its receipt, and is ordered once', async (t, shape) => {
   const history = new EpochWorld();
   const { nodes, replicas } = await members(t, shape, 'a', history);
