@@ -5,6 +5,7 @@ import t, { type Test } from 'tap';
 import { native } from '../../../crypto/native.ts';
 import { Backfill } from '../../../daemon/node/backfill.ts';
 import { Nodes } from '../../../daemon/nodes/nodes.ts';
+import { Transfer } from '../../../daemon/nodes/transfer.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
 import { Observer } from '../../../protocol/engine/observer.ts';
 import { isIncluded } from '../../../protocol/verify/inclusion.ts';
@@ -128,4 +129,27 @@ t.test('LOG-22: if the last block of a gap has no certificate, the blocks up to 
   t.teardown(() => backfill.close());
   await eventually('the gap is filled', () => log.gaps.length === 0);
   t.ok(node.heard.filter((kind) => kind === 'follow').length > 1, 'a second stream brings the blocks above');
+});
+
+t.test('LOG-22: a segment that takes longer than a turn still arrives', async (t) => {
+  const world = new EpochWorld().idle(6);
+  const { genesis } = world;
+  const kept = { sha256, chainId: genesis.chainId, floor: null, retainBlocks: 'all' } as const;
+  const { log } = await openLogStore(new MemoryDisk().open(), kept);
+  await log.write(new Observer({ sha256, genesis }, null).install(world.checkpoint()));
+  const node = Object.assign(await serve(t, world), { shape: 'slow', uncertified: [1, 2, 3, 4, 5] });
+  const epochs = new EpochChain({ genesis, crypto: native });
+  const nodes = new Nodes({ epochs, list: () => [{ name: 'far', url: node.url }] });
+  // The first turn is cut after 700 ms, and the blocks take 900 ms. A single answer may take any time.
+  const patient = {
+    all: nodes.all,
+    signal: nodes.signal,
+    visit: ((at, use) => nodes.visit(at, use)) as Nodes['visit'],
+  };
+  nodes.transfer = (options) => new Transfer(patient, { ...options, turnMs: 600, answerMs: 100 });
+  const logger = { info() {}, warn() {}, debug() {} };
+  const backfill = new Backfill({ log, genesis, nodes, logger, disk: { isShort: false, filled() {} } });
+  t.teardown(() => backfill.close());
+  await eventually('the gap is filled', () => log.gaps.length === 0);
+  t.equal(log.lowest, 1);
 });
