@@ -33,6 +33,7 @@ import { asEpoch, type Epoch } from '../../protocol/base/types.ts';
 import { without } from '../../protocol/chain/gaps.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogPosition } from '../../protocol/chain/log-records.ts';
+import { SEGMENT_MAX } from '../../protocol/chain/provable.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import { asidesOf, keepFiles, releaseFiles, setLogAside } from '../../storage/damage/aside.ts';
@@ -78,8 +79,8 @@ export class LogHealer {
   #interruption = new AbortController();
   /** The log's head after the last `prepare`, and at the last `look`. */
   readonly #heads = { prepared: 0, seen: 0 };
-  /** The last height of each gap at the last `look`. */
-  #gapEnds: readonly number[] = [];
+  /** For each gap at the last `look`: its last height, and the highest stored one that could prove its blocks. */
+  #gapEnds: readonly string[] = [];
 
   constructor(config: NodeConfig, logger: Logger) {
     this.#config = config;
@@ -114,8 +115,8 @@ export class LogHealer {
     const isStuck = log.head === this.#heads.seen && log.head > this.#heads.prepared;
     this.#heads.seen = log.head;
     const ends = this.#gapEnds;
-    this.#gapEnds = log.gaps.map(({ to }) => to);
-    const hasMoved = this.#gapEnds.some((to) => !ends.includes(to));
+    this.#gapEnds = log.gaps.map(({ to }) => `${to} ${Math.min(log.head, to + SEGMENT_MAX)}`);
+    const hasMoved = this.#gapEnds.some((end) => !ends.includes(end));
     let isComplete = this.#cause === null && this.awaited === null && log.damaged.length === 0;
     for (const [folder, salvage] of this.#salvages) {
       // By deleting the folder, the operator gives up the blocks that no node has.
