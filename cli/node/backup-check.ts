@@ -22,14 +22,14 @@ import { dataPaths, type NodeConfig } from '../../daemon/config.ts';
 import { printableUpTo } from '../../protocol/base/printable.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import type { Block } from '../../protocol/chain/block.ts';
-import { contiguousFrom } from '../../protocol/chain/gaps.ts';
+import { contiguousFrom, lacks, nextHeld } from '../../protocol/chain/gaps.ts';
 import { type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
 import { Observer } from '../../protocol/engine/observer.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { canDecide, verifyVotes } from '../../protocol/verify/verify-certificate.ts';
 import { decodeCertificate, decodeStoredBlock, isRefusal } from '../../protocol/wire/codec.ts';
 import { logFilesIn } from '../../storage/damage/aside.ts';
-import { reasonOf } from '../../storage/errors.ts';
+import { describeStorageDamage, isDamage, reasonOf } from '../../storage/errors.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
 import { Complaint } from '../shared/errors.ts';
@@ -89,6 +89,8 @@ export async function checkHistory(history: History): Promise<string> {
         return `${describeBlocks(blocks)}${state}`;
       },
     );
+  } catch (error) {
+    throw isDamage(error) ? unproven(`its log is damaged (${describeStorageDamage(error)})`) : error;
   } finally {
     rmSync(scratch, { recursive: true, force: true });
   }
@@ -156,7 +158,7 @@ async function inTrial<Result>(
 }
 
 /**
- * Checks that each block extends the one before, and that every certificate is valid.
+ * Checks that each block extends the one before, and that every certificate is valid, also below a gap.
  * Returns the last height at which the application has a certified hash.
  */
 async function readBlocks({ dataDir, epochs, log }: Opened, app: AppProcess | null): Promise<number | null> {
@@ -164,12 +166,20 @@ async function readBlocks({ dataDir, epochs, log }: Opened, app: AppProcess | nu
     each !== null && isCertified(each, epochs) ? each : [],
   );
   let certified: number | null = null;
-  let parent = await blockHashIn(log, contiguousFrom(log) - 1);
-  for (let height = contiguousFrom(log) - 1; height <= log.head; height++) {
-    if (height >= contiguousFrom(log)) {
+  let parent: Bytes | undefined;
+  // The last height of a gap is visited too, because the snapshot may be of that block.
+  for (let height = log.lowest - 1; height <= log.head; height = Math.max(height + 1, nextHeld(log, height + 1) - 1)) {
+    if (lacks(log, height)) parent = await blockHashIn(log, height);
+    else {
       const stored = await log.readDecided(asHeight(height));
       const block = stored && decodeStoredBlock(stored.bytes, { sha256: native.sha256, parameters: storedParameters });
-      if (!block || isRefusal(block) || !parent || !equalBytes(block.header.parent, parent))
+      if (
+        !block ||
+        isRefusal(block) ||
+        block.header.height !== height ||
+        !parent ||
+        !equalBytes(block.header.parent, parent)
+      )
         throw unproven(`block ${height} is damaged`);
       parent = block.hash;
       if (stored.certificate !== null && !decides(stored.certificate, block, epochs))

@@ -7,7 +7,7 @@ import t from 'tap';
 import { checkHistory } from '../../cli/node/backup-check.ts';
 import { writeManifest } from '../../cli/node/backup-folder.ts';
 import { withOwnLog } from '../../cli/shared/own-keys.ts';
-import { toHex } from '../../crypto/bytes.ts';
+import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { CERTIFIED_FILE, writeRecord } from '../../daemon/app/certified.ts';
 import { createQuarantined } from '../../keys/guard/sign-state-file.ts';
 import { SecretKey } from '../../keys/keypair.ts';
@@ -15,6 +15,8 @@ import { saveKey } from '../../keys/keystore.ts';
 import { EMPTY_RECORD } from '../../protocol/app/signing.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
 import { Observer } from '../../protocol/engine/observer.ts';
+import { Batch } from '../../storage/batch.ts';
+import { decidedParts, keys } from '../../storage/layout.ts';
 import { EpochWorld, sha256 } from '../support/core/epoch-world.ts';
 import { synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
@@ -25,17 +27,33 @@ const world = new EpochWorld().idle(3);
 const { genesis } = world;
 const state = { height: 2, epoch: 0, blockHash: toHex(world.blocks[1]!.block.hash), hash: 'a'.repeat(64) };
 
-/** Writes a folder `data` with these blocks, or with the blocks after a checkpoint. */
+/** Writes a folder `data` with these blocks. The log skips to the checkpoint `after` below the last block. */
 async function history(dataDir: string, blocks = world.blocks, to = 3, after?: EpochWorld['state']) {
   mkdirSync(dataDir, { recursive: true });
   await withOwnLog({ genesis, config: { logDir: join(dataDir, 'log'), retainBlocks: 'all' } }, null, async (own) => {
     const observer = new Observer({ sha256, genesis }, own.recovered);
-    if (after) await own.log.write(observer.install(after));
-    for (const { block, certificate } of blocks) await own.log.write(observer.take(block, certificate));
+    for (const { block, certificate } of blocks) {
+      if (after && block.header.height === to) await own.log.write(observer.install(after));
+      await own.log.write(observer.take(block, certificate));
+    }
   });
   const log = { from: 1, to, time: null, gaps: [] };
   await writeManifest(dataDir, { chainId: toHex(genesis.chainId), member: 'b', log }, ['log']);
   return { genesis, dataDir };
+}
+
+/** Writes the folder `own`: a backup without its history. */
+async function ownBackup(cwd: string) {
+  const write = (name: string, value: object) => writeFileSync(join(cwd, name), JSON.stringify(value));
+  mkdirSync(join(cwd, 'own/data'), { recursive: true });
+  const secret = SecretKey.generate();
+  await saveKey({ path: join(cwd, 'own/replica.key'), secret, protection: 'none' });
+  const owner = { publicKey: secret.publicKey, chainId: genesis.chainId };
+  await createQuarantined(join(cwd, 'own/data/sign-state'), owner, asEpoch(0));
+  writeFileSync(join(cwd, 'own/genesis.json'), world.document);
+  const net = { listen: { host: '127.0.0.1', port: 7000 }, peers: {}, http: null };
+  write('own/config.json', { member: 'a', genesis: 'genesis.json', key: 'replica.key', dataDir: 'data', ...net });
+  return { write, secret };
 }
 
 const unsigned = world.blocks.map((each) => ({
@@ -52,6 +70,33 @@ t.test('a log is as long as its description says, and a quorum has signed it', a
   await t.rejects(checkHistory(await history(join(dir, 'mixed'), mixed)), /no quorum has certified block 2/);
 });
 
+t.test('[REC-29] the blocks below a gap need their certificates too', async (t) => {
+  const dir = testdir(t);
+  const after = new EpochWorld().idle(2).checkpoint();
+  const check = async (name: string, [first]: typeof unsigned | typeof world.blocks) =>
+    checkHistory(await history(join(dir, name), [first!, world.blocks[2]!], 3, after));
+  await t.resolves(check('true', world.blocks));
+  await t.rejects(check('weak', unsigned), /no quorum has certified block 1/);
+});
+
+t.test('[LOG-22] the commands find a block that has its checksums, and no proof', async (t) => {
+  const cwd = testdir(t);
+  const dataDir = join(cwd, 'own/data');
+  await ownBackup(cwd);
+  // The log refuses such a decision. So the certificate is dropped inside the batch, before any checksum.
+  const { put } = Batch.prototype;
+  Batch.prototype.put = function (key, ...parts) {
+    put.call(
+      this,
+      key,
+      ...(equalBytes(key, keys.decided(3)) ? decidedParts(world.blocks[2]!.block.hash, null) : parts),
+    );
+  };
+  await history(dataDir).finally(() => Object.assign(Batch.prototype, { put }));
+  t.match(await synod(['backup', '--check', 'own'], { cwd }), { code: 3, stderr: /would not restore.*3: unprovable/ });
+  t.match(await synod(['repair', 'own'], { cwd }), { code: 1, stdout: /is damaged \(decided 3: unprovable\)/ });
+});
+
 t.test('with `pruneWithoutSnapshots`, the check accepts a pruned log without a state', async (t) => {
   const pruned = new EpochWorld().idle(2);
   const after = pruned.checkpoint();
@@ -62,15 +107,7 @@ t.test('with `pruneWithoutSnapshots`, the check accepts a pruned log without a s
 
 t.test("[REC-29] neither blocks nor a state are taken on another member's word", async (t) => {
   const cwd = testdir(t);
-  const write = (name: string, value: object) => writeFileSync(join(cwd, name), JSON.stringify(value));
-  mkdirSync(join(cwd, 'own/data'), { recursive: true });
-  const secret = SecretKey.generate();
-  await saveKey({ path: join(cwd, 'own/replica.key'), secret, protection: 'none' });
-  const owner = { publicKey: secret.publicKey, chainId: genesis.chainId };
-  await createQuarantined(join(cwd, 'own/data/sign-state'), owner, asEpoch(0));
-  writeFileSync(join(cwd, 'own/genesis.json'), world.document);
-  const net = { listen: { host: '127.0.0.1', port: 7000 }, peers: {}, http: null };
-  write('own/config.json', { member: 'a', genesis: 'genesis.json', key: 'replica.key', dataDir: 'data', ...net });
+  const { write, secret } = await ownBackup(cwd);
   const record = await writeRecord(join(cwd, 'own/data'), { ...EMPTY_RECORD, signed: [{ ...state, lowest: 1 }] });
   await writeManifest(join(cwd, 'own/data'), { chainId: toHex(genesis.chainId), member: 'a', log: null }, []);
   const restore = (from: string, ...more: string[]) =>
