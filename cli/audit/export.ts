@@ -99,9 +99,8 @@ async function exportLog(options: Options): Promise<void> {
   });
 }
 
-/** Yields the blocks from a height up to the last one that has a certificate. */
+/** Yields the blocks from a height up to the head or a gap. The last one has a certificate (LOG-22). */
 async function* certifiedBlocks(reader: LogReader, from: number): AsyncGenerator<StreamedBlock> {
-  let waiting: StreamedBlock[] = [];
   for (let next = from; ; ) {
     const range = {
       from: asHeight(next),
@@ -109,16 +108,12 @@ async function* certifiedBlocks(reader: LogReader, from: number): AsyncGenerator
       bytesMax: readBytesMax,
       blocksMax: 256,
       headersOnly: false,
+      toCertificate: true,
     };
     const blocks = await reader.followed(range);
     if (blocks.length === 0) return;
     next += blocks.length;
-    for (const block of await reader.inclusions.put(blocks)) {
-      waiting.push(block);
-      if (block.certificate === null) continue;
-      yield* waiting;
-      waiting = [];
-    }
+    yield* await reader.inclusions.put(blocks);
   }
 }
 
