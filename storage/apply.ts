@@ -79,7 +79,6 @@ class Run {
   readonly #state: LogState;
   readonly #batch = new Batch();
   readonly #decided = new Map<number, Applied['decided'][number]>();
-  readonly #certified = new Map<number, Bytes>();
   /** Only the last of several in one batch is written. */
   #hardState: Bytes | null = null;
   readonly #accepted = new Map<number, Of<'accepted'>>();
@@ -99,7 +98,7 @@ class Run {
         this.#hardState = record.bytes;
         return;
       case 'decided':
-        return record.height <= this.#state.head ? await this.#decidedAgain(record) : this.#decide(record);
+        return this.#decide(record);
       case 'forget-accepted':
         return this.#forgetAccepted(record.height);
       case 'state-chunk':
@@ -137,11 +136,7 @@ class Run {
       accepted.add(height);
     }
     if (this.#hardState !== null) this.#batch.put(keys.hardState, this.#hardState);
-    return {
-      batch: this.#batch,
-      decided: [...this.#decided.values()],
-      certified: this.#certified,
-    };
+    return { batch: this.#batch, decided: [...this.#decided.values()], certified: new Map() };
   }
 
   /** Keeps all blocks of one height until one is decided. A shared body is stored once. */
@@ -165,7 +160,7 @@ class Run {
    */
   #decide({ height, hash, certificate, bundles }: Of<'decided'>): void {
     const state = this.#state;
-    assert(height === state.head + 1, `the decided chain has no gap: ${height} after ${state.head}`);
+    assert(height === state.head + 1, `the decided chain grows by one block: ${height} after ${state.head}`);
     const block = state.pending.get(height, hash);
     assert(block !== undefined, `a decided block is in the log: ${height}`);
     const parent = this.#header(block.header, height)?.parent;
@@ -179,18 +174,6 @@ class Run {
     state.head = height;
     state.headHash = hash;
     this.#decided.set(height, { height, hash, certificate, header: block.header, body: block.body });
-  }
-
-  /** Handles a repeated decision, which may now bring its own certificate. A different block would be a fork. */
-  async #decidedAgain({ height, hash, certificate }: Of<'decided'>): Promise<void> {
-    if (lacks(this.#state.bounds, height)) return;
-    const known = this.#decided.get(height) ?? (await readDecision(this.#context.kv, height));
-    assert(known !== undefined && equalBytes(known.hash, hash), `a decided block never changes: ${height}`);
-    if (certificate === null || known.certificate !== null) return;
-    this.#batch.put(keys.decided(height), ...decidedParts(hash, certificate));
-    const inBatch = this.#decided.get(height);
-    if (inBatch === undefined) this.#certified.set(height, certificate);
-    else this.#decided.set(height, { ...inBatch, certificate });
   }
 
   /**

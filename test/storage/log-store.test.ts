@@ -115,8 +115,6 @@ t.test('LOG-10: checkpoints leave gaps, and every decided block stays readable',
   t.equal(recovered.lowest, 301, 'peers are offered no block below a gap');
   t.equal(describeLack(log, 80), 'blocks 71 to 200 are missing here');
   t.equal(describeLack({ lowest: 9, gaps: [] }, 5), 'the lowest stored block is 9');
-  await log.write([decided(at(100))]);
-  await pins(log);
 });
 
 t.test('LOG-10: a short gap does not hide the frontier of its checkpoint', async (t) => {

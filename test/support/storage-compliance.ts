@@ -449,6 +449,7 @@ async function recordSuite(t: Test, fresh: (t: Test) => Promise<Reopen>): Promis
     'a gap': () => [...chain(3), decided(chain(3)[1]!)],
     'a block that is not there': () => [decided(chain(1)[0]!)],
     'another block at a decided height': () => [block(1, zero, { salt: 9 }), decided(block(1, zero, { salt: 9 }))],
+    'a repeated decision': () => [decided(chain(1)[0]!)],
     'a parent that is not the head': () => [block(2, zero), decided(block(2, zero))],
     'accepted without its block': () => [accepted(block(2, zero))],
     'a block under a wrong hash': () => [{ ...block(2, zero), hash: zero }],
@@ -467,21 +468,6 @@ async function recordSuite(t: Test, fresh: (t: Test) => Promise<Reopen>): Promis
       await log.close();
     });
   }
-
-  await t.test('LOG-7 a decision said again changes nothing, but may bring a certificate', async (t) => {
-    const reopen = await fresh(t);
-    const { log } = await openLogStore(await reopen(), options());
-    const [a, b] = chain(2);
-    await log.write([a!, decided(a!, null), b!, decided(b!, ascii('two'))]);
-    await log.write([decided(a!, null)]);
-    t.equal((await log.readDecided(a!.height))?.certificate, null);
-    await log.write([decided(a!, ascii('one')), decided(b!, ascii('ignored'))]);
-    t.ok(equalBytes((await log.readDecided(a!.height))!.certificate!, ascii('one')));
-    t.ok(equalBytes((await log.readDecided(b!.height))!.certificate!, ascii('two')));
-    await log.close();
-    const { recovered } = await openLogStore(await reopen(), options());
-    t.ok(equalBytes(recovered.decided[0]!.certificate!, ascii('one')));
-  });
 
   await t.test('LOG-12 one write at a time', async (t) => {
     const { log } = await openLogStore(await (await fresh(t))(), options());
