@@ -1,9 +1,10 @@
 // The chunks that a node has so far of one snapshot of other nodes: a folder with one file for each chunk.
 // The folder's name says which snapshot that is, and each file is written atomically. So a restart loses nothing.
+// An empty file names each source that has sent a chunk, because only such a source is known to keep this snapshot.
 // The files have no checksums, because the restore compares their content with the confirmed hash.
 
 import { existsSync } from 'node:fs';
-import { readFile, rm, statfs } from 'node:fs/promises';
+import { readFile, rm, statfs, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { bytesOf } from '../../client/ledger/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
@@ -52,14 +53,19 @@ export class Download {
 
   readonly read = (index: number): Promise<Bytes> => readFile(this.#path(index));
 
+  hasSource(name: string): boolean {
+    return existsSync(this.#path(`from-${name}`));
+  }
+
   /** Stores the next chunk. Throws if the chunk is wrong, or the disk is short. */
-  async add(chunk: Bytes, verifier: ChunkVerifier | null): Promise<void> {
+  async add(chunk: Bytes, source: string, verifier: ChunkVerifier | null): Promise<void> {
     const verdict = verifier && (await this.#verify(verifier, chunk, this.count));
     if (verdict === 'wrong') throw new Error(`chunk ${this.count} is not the next one of the confirmed state`);
     await makeDirectory(this.#folder);
     const { bavail, bsize } = await statfs(this.#folder);
     if (bavail * bsize < ROOM_FACTOR * (this.count + 1) * chunk.length)
       throw new Error('the snapshot takes more than a quarter of the free disk space');
+    await writeFile(this.#path(`from-${source}`), '');
     await writeWhole(this.#path(this.count), chunk);
     this.count += 1;
     this.#hasLast = verdict === 'last';
@@ -90,7 +96,7 @@ export class Download {
     return this.read(index).catch(() => new Uint8Array());
   }
 
-  #path(index: number): string {
-    return join(this.#folder, String(index));
+  #path(name: number | string): string {
+    return join(this.#folder, String(name));
   }
 }

@@ -59,6 +59,10 @@ class Source {
   misses = 0;
   probeAt = 0;
 
+  get hasOffer(): boolean {
+    return this.chunks !== undefined && this.download !== undefined;
+  }
+
   get cost(): number {
     return this.spentMs + Math.max(1, (this.chunks ?? 0) - (this.download?.count ?? 0)) * (this.msPerChunk ?? 0);
   }
@@ -94,6 +98,8 @@ export class StateSync {
   /** Whether the application verifies single chunks. Undefined until it has run. */
   #verifies: boolean | undefined;
   #isRunning = false;
+  /** The sources have paid for the time until here. The leaders also pay for a pause between two rounds. */
+  #paidUntil = 0;
 
   constructor(parts: Parts) {
     this.#parts = parts;
@@ -188,6 +194,7 @@ export class StateSync {
       signal,
       progress: () => ({ ...this.progress }),
     });
+    this.#paidUntil = performance.now();
     await transfer.untilDone(async (turn) => {
       void this.#askAll();
       await this.#sweep();
@@ -208,9 +215,10 @@ export class StateSync {
     const leaders = this.#leaders();
     const leads = leaders.includes(source);
     if (!leads && leaders.length > 0 && began < source.probeAt) return undefined;
+    for (const leader of leaders) leader.spentMs += began - this.#paidUntil;
     try {
       while (!download.isWhole) {
-        await download.add(await fetchChunk(line.askApp, download.state.height, download.count), verifier);
+        await download.add(await fetchChunk(line.askApp, download.state.height, download.count), node.name, verifier);
         gained(1);
         if (!leads || isOver()) break;
       }
@@ -225,6 +233,7 @@ export class StateSync {
   #charge(source: Source, began: number, chunks: number, misses: number): void {
     const ms = performance.now() - began;
     source.spentMs += ms;
+    this.#paidUntil = began + ms;
     source.misses = misses;
     source.probeAt = began + PROBE_PARTS * this.#sources.size * ms;
     if (chunks > 0) source.msPerChunk = ms / chunks;
@@ -233,7 +242,7 @@ export class StateSync {
   /** Returns the sources whose offers are confirmed, and are not too large. */
   #offering(): Source[] {
     const { peers, epochs } = this.#parts;
-    const sources = [...this.#sources.values()].filter(({ download }) => download !== undefined);
+    const sources = [...this.#sources.values()].filter(({ hasOffer }) => hasOffer);
     if (this.#verifies || sources.length === 0) return sources;
     const { oneHonest } = quorumsOf(epochs.last);
     const { all } = peers.nodes;
@@ -261,8 +270,11 @@ export class StateSync {
     const asked = all.map(async (node) => {
       const source = this.#sources.get(node.url) ?? new Source();
       this.#sources.set(node.url, source);
-      const { answeredAt, download, misses } = source;
-      const restMs = download !== undefined && misses === 0 ? ASK_MS.serving : ASK_MS.failing;
+      // After a restart, each source continues its own download. The largest of all may be a liar's.
+      if (source.answeredAt === undefined)
+        source.download = largestOf(this.#downloads.filter((each) => each.hasSource(node.name)));
+      const { answeredAt, hasOffer, misses } = source;
+      const restMs = hasOffer && misses === 0 ? ASK_MS.serving : ASK_MS.failing;
       if (answeredAt !== undefined && performance.now() < answeredAt + restMs) return;
       source.answeredAt = Number.POSITIVE_INFINITY;
       await this.#ask(node, source).catch((error) => this.#complain(node, error));
@@ -273,9 +285,8 @@ export class StateSync {
 
   async #ask(node: KnownNode, source: Source): Promise<void> {
     const { peers, config, replica } = this.#parts;
-    // After a restart, ask for a begun snapshot. A new one must be recent, because members forget their statements.
-    const own = this.#downloads.filter(({ origin }) => origin === '' || origin.endsWith(`_${node.name}`));
-    const begun = source.chunks === undefined ? largestOf(own) : source.download;
+    // The first question is for a begun snapshot. A new one must be recent, because members forget their statements.
+    const begun = source.download ?? (source.chunks === undefined ? largestOf(this.#downloads) : undefined);
     const { height, chunks } = await offerOf(peers, node, replica.log, begun?.state.height ?? replica.log.head);
     const origin = this.#verifies ? '' : `${chunks}_${node.name}`;
     const known = () => this.#downloads.find((each) => each.state.height === height && each.origin === origin);

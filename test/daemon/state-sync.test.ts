@@ -74,7 +74,7 @@ t.test('[MAP-10] only the next chunk passes, in its one true shape', async (t) =
 const CHUNK_MS = 1_000;
 
 interface Manner {
-  offer?(): { height: number; chunks: number };
+  offer?(wanted: number): { height: number; chunks: number };
   chunk?(index: number): Bytes | null;
   readonly ms?: number;
   /** A connection ends after so many chunks. */
@@ -85,15 +85,22 @@ interface Manner {
 class World {
   readonly dataDir = folder();
   readonly sent = [0, 0, 0];
+  /** The pause after a futile round. */
+  pauseMs = 0;
   readonly #began = now;
   readonly #manners: Manner[];
   readonly #verifies: boolean;
   #closing = new AbortController();
-  #stopAt = 0;
+  #stopAt: number | (() => boolean) = 0;
 
   constructor(first: Manner, { verifies = true, isMoving = false }) {
+    const heights = isMoving ? [9, 10, 11] : [9, 9, 9];
     const honest = (i: number) => ({
-      offer: () => ({ height: isMoving ? 9 + i : 9, chunks: chunks.length }),
+      // If a source is asked for a higher snapshot than its own, it takes a new one.
+      offer: (wanted: number) => {
+        if (wanted > heights[i]!) heights[i] = wanted + i;
+        return { height: heights[i]!, chunks: chunks.length };
+      },
       lasts: 7,
     });
     this.#manners = [{ ...honest(0), ...first }, honest(1), honest(2)];
@@ -109,10 +116,11 @@ class World {
     return this.sent.reduce((sum, each) => sum + each);
   }
 
-  /** Starts the node, and stops it when the sources have sent so many chunks. Returns true if it has the true state. */
-  async run(stopAt = 20 * chunks.length): Promise<boolean> {
+  /** Starts the node, and stops it after so many chunks, or at a condition. Returns true if it has the true state. */
+  async run(stopAt: number | (() => boolean) = 20 * chunks.length): Promise<boolean> {
     [this.#closing, this.#stopAt] = [new AbortController(), stopAt];
     const { signal } = this.#closing;
+    const { pauseMs } = this;
     const nothing = async () => {};
     const members = [0, 1, 2, 3].map((id) => ({ id, name: `node-${id}`, url: `${id}` }));
     const epochs = { last: { epoch: 0, members, protocol: 'pbft', parameters: {} }, documents: [] };
@@ -121,7 +129,12 @@ class World {
       all: members.slice(0, 3),
       visit: ({ id }: { id: number }, use: (line: object) => unknown) => use(this.#lineTo(id)),
       transfer: (options: TransferOptions): Transfer =>
-        Object.defineProperty(new Transfer(nodes as never, options), 'pauseMs', { value: 0 }),
+        Object.defineProperty(new Transfer(nodes as never, options), 'pauseMs', {
+          get() {
+            if (this.futileRounds > 0) now += pauseMs;
+            return 0;
+          },
+        }),
     };
     let position: Position | undefined;
     const app = {
@@ -147,9 +160,9 @@ class World {
   #lineTo(id: number) {
     const { offer, chunk = (index) => chunks[index] ?? null, ms = CHUNK_MS, lasts = 0 } = this.#manners[id]!;
     let left = lasts;
-    const askApp = async (what: string, _height: number, part: number) => {
-      if (what === 'snapshot') return Buffer.from(JSON.stringify(offer?.()));
-      if (this.total >= this.#stopAt) this.#closing.abort();
+    const askApp = async (what: string, height: number, part: number) => {
+      if (what === 'snapshot') return Buffer.from(JSON.stringify(offer?.(height)));
+      if (typeof this.#stopAt === 'number' ? this.total >= this.#stopAt : this.#stopAt()) this.#closing.abort();
       if (left-- <= 0 || this.#closing.signal.aborted) return null;
       now += ms;
       this.sent[id]! += 1;
@@ -197,6 +210,25 @@ for (const verifies of [true, false]) {
     t.same(readdirSync(world.dataDir), []);
   });
 }
+
+t.test("a restart keeps an honest source's download beside a liar's larger one", async (t) => {
+  const offer = () => ({ height: 20, chunks: chunks.length });
+  const chunk = (index: number) => (index < chunks.length - 1 ? chunks[index]! : null);
+  const world = new World({ offer, chunk, ms: 1, lasts: 99 }, { isMoving: true });
+  const honest = () => world.total - world.sent[0]!;
+  for (const count of [10, 17]) t.notOk(await world.run(() => honest() >= count));
+  t.ok(await world.run());
+  t.ok(honest() <= 1.3 * chunks.length, `${world.sent}`);
+});
+
+t.test('a quick liar pays for the pauses that it causes', async (t) => {
+  let questions = 0;
+  const chunk = (index: number) => (questions++ % 2 === 0 ? chunks[index]! : null);
+  const world = new World({ chunk, ms: 1, lasts: 1 }, { isMoving: true });
+  world.pauseMs = 15 * CHUNK_MS;
+  t.ok(await world.run());
+  t.ok(world.slowdown < 10, `${world.sent}, ${world.slowdown}`);
+});
 
 t.test('verified chunks are continued at any source, from the first damaged one on', async (t) => {
   for (const [damaged, again] of [
