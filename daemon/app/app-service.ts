@@ -344,12 +344,21 @@ export class AppService implements AppGate {
 
   get #isBehind(): boolean {
     const { replica, config } = this.#parts;
-    return this.#isBelowSigned || replica.head().height - this.executor.height > config.limits.appLagBlocksMax;
+    return this.#lacksState || replica.head().height - this.executor.height > config.limits.appLagBlocksMax;
   }
 
-  /** [HEAL-3] True if the state has gone back. It would call transactions unknown that this node has already proved. */
-  get #isBelowSigned(): boolean {
-    return this.#highWaterMarks.all.some(({ height }) => height > this.executor.height);
+  /**
+   * [HEAL-3] True if the state has gone back, or the log has jumped past it.
+   * The state would call transactions unknown that this node has already proved.
+   */
+  get #lacksState(): boolean {
+    return this.executor.lacksBlocks() || this.#highWaterMarks.all.some(({ height }) => height > this.height);
+  }
+
+  /** True while the state is opened or built again. The node then answers no query, and is not ready. */
+  get isRebuilding(): boolean {
+    const { process, trouble } = this.executor;
+    return process === null || this.#lacksState || (this.#parts.damage.has('state') && trouble !== null);
   }
 
   /** The process, if it can take a call from a client. */
@@ -466,8 +475,7 @@ export class AppService implements AppGate {
   #query(path: string, data: Bytes, account: Account) {
     const ask = async (bill: Bill) => {
       const app = this.#agreement.difference?.isWrong || this.#pauses.statePause ? null : this.#available;
-      const isRebuilding = this.#isBelowSigned || (this.#parts.damage.has('state') && this.executor.trouble !== null);
-      const found = isRebuilding ? null : await app?.query(path, data, bill).catch(() => null);
+      const found = this.isRebuilding ? null : await app?.query(path, data, bill).catch(() => null);
       return !found || ('refused' in found && found.refused === NOT_NOW.refused) ? null : found;
     };
     return account.run(() => this.#fairQueue.query(account, ask));

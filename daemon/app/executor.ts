@@ -196,6 +196,9 @@ export class Executor {
     this.ended = this.#supervise();
   }
 
+  /** True if the log does not continue from the state. */
+  readonly lacksBlocks = (): boolean => this.height + 1 < contiguousFrom(this.#parts.replica.log);
+
   /** True if one call takes so long that users miss their results. */
   get isStuck(): boolean {
     return (this.process?.busyMs ?? 0) > STUCK_MS;
@@ -375,7 +378,7 @@ export class Executor {
     this.states.clear();
     this.results.clear();
     // The missing blocks may still arrive (LOG-18).
-    const lacksBlocks = () => this.height + 1 < contiguousFrom(replica.log);
+    const { lacksBlocks } = this;
     const adopt = () => host.adoptDraft();
     while (!signal.aborted && lacksBlocks()) {
       if (await fallback.restore(options, adopt)) return;

@@ -65,7 +65,7 @@ export interface ReporterParts extends Pick<WatchParts, 'key' | 'urlOf'> {
   readonly damage?: { readonly all: Report['damage'] };
   readonly duplicates?: (() => Duplicate[]) | undefined;
   readonly failures?: (() => Report['failures']) | undefined;
-  readonly app?: { readonly trouble: AppTrouble | null; readonly progress: AppProgress } | undefined;
+  readonly app?: Readonly<{ trouble: AppTrouble | null; progress: AppProgress; isRebuilding: boolean }> | undefined;
 }
 
 /** Returns a function that is true a few times per second. */
@@ -239,7 +239,7 @@ export class Reporter {
       isUplinkFull: replica.isUplinkFull?.(),
       writingMs: Math.round(replica.writingMs()),
       ...ofApp,
-      isLagging: this.#isLagging(ofApp),
+      isLagging: this.#isLagging(ofApp) || app?.isRebuilding === true,
     };
   }
 

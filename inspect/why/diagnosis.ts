@@ -243,7 +243,7 @@ type NotReady = Extract<Cause, { readonly code: (typeof notReadyCodes)[number] }
 /**
  * Returns the cause for which a load balancer should avoid this replica, if any. All replicas change the view
  * together, and keep the submissions meanwhile. All applications may fall behind together, and still answer queries:
- * that counts only if the others are ahead.
+ * that counts only if the others are ahead, or if the state is being rebuilt.
  */
 export function notReadyOf(causes: readonly Cause[], { explanation: { at, baseTimeoutMs }, isLagging }: Report) {
   return causes.find((cause): cause is NotReady => {

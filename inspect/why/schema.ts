@@ -160,7 +160,7 @@ export const reportSchema = z.object({
     .object({ have: count, need: count, of: count, isCutOff: z.boolean() })
     .optional()
     .describe('Only at an observer: `have` of the `of` members answer it, and `need` make a quorum.'),
-  isLagging: z.boolean().optional().describe('True if the application is overdue, and those of other members are not.'),
+  isLagging: z.boolean().optional().describe('True if the state is being rebuilt, or is overdue while others are not.'),
   /** Null if the node runs no application. Absent if the report is simulated or recorded. */
   state: z
     .object({

@@ -236,7 +236,13 @@ t.test('a network with an application', async (t) => {
   writeFileSync(file('node-3/data/app/stall'), '5');
   net.start('node-3', '--app', module);
   await eventually('node-3 answers', () => net.status('node-3'));
-  await eventually('four blocks are repeated', async () => (await get('node-3', 'why')).appState?.executed === 4);
+  const readiness = new Set<number>();
+  await eventually('four blocks are repeated', async () => {
+    const { appState } = await get('node-3', 'why');
+    readiness.add((await fetch(`${net.api('node-3')}/readyz`)).status);
+    return appState?.executed === 4;
+  });
+  t.same([...readiness], [503], 'a node that answers no query is never ready');
   t.match(await get('node-3', 'why'), { app: { stage: /behind|hung/ } }, 'HEAL-3: below its signed height');
   t.match(await get('node-3', 'query/count'), { error: { code: 'app-unavailable' } });
   rmSync(file('node-3/data/app/stall'));
