@@ -30,7 +30,7 @@ import type { FilledBlock } from '../../storage/port.ts';
 import type { DamageRecord } from '../damage.ts';
 import type { Line } from '../nodes/line.ts';
 import type { Nodes } from '../nodes/nodes.ts';
-import type { Transfer, Turn } from '../nodes/transfer.ts';
+import { SourceFault, type Transfer, type Turn } from '../nodes/transfer.ts';
 import type { Logger } from '../ports.ts';
 
 /** The interval between two looks at the gaps, and the longest rest. */
@@ -156,13 +156,13 @@ export class Backfill {
         'certified blocks do not link to this log',
       );
       await this.#parts.damage?.found('fork', `a fork: the certified block ${blocks[0]?.header.height} does not fit`);
-      throw new ClientError('history-fork');
+      throw new SourceFault('history-fork');
     }
     const isNew = ({ height }: BlockHeader) => gapAt(gaps, height) && !gapAt(log.gaps, height);
     const filled = blocks.map(({ header }) => header).filter(isNew);
     disk.filled(filled);
     turn.gained(filled.length);
-    if (result === 'unprovable') throw new Error('the log cannot prove the last blocks from this node');
+    if (result === 'unprovable') throw new SourceFault(result);
   }
 }
 
@@ -180,16 +180,16 @@ async function* blocksOf(line: Line, epochs: EpochChain, from: Height, to: Heigh
       if (message.code === 'pruned') throw new ClientError('pruned', { height: chain.next, lowest: message.lowest });
       // Before the first block, this is the end of the previous stream.
       if (message.code === 'reached' && chain.next + chain.unproved === from) continue;
-      throw new Error(message.code);
+      throw new SourceFault(message.code);
     }
     for (const block of message.blocks) {
       const proved = chain.take(block);
-      if ('refused' in proved) throw new Error(proved.refused);
+      if ('refused' in proved) throw new SourceFault(proved.refused);
       yield* proved;
       if (chain.next > to) return chain.next - 1;
     }
   }
-  throw new Error(line.code);
+  throw new SourceFault(line.code);
 }
 
 function filledOf({ header, headerBytes, hash, bundles, certificate }: FollowedBlock): FilledBlock {

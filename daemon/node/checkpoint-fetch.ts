@@ -24,7 +24,7 @@ import type { CheckpointHere, StateHere } from '../../protocol/wire/client-messa
 import { decodePayload, encodePayload, isRefusal } from '../../protocol/wire/codec.ts';
 import type { Line } from '../nodes/line.ts';
 import type { Nodes } from '../nodes/nodes.ts';
-import type { TransferOptions, Turn } from '../nodes/transfer.ts';
+import { SourceFault, type TransferOptions, type Turn } from '../nodes/transfer.ts';
 
 /** [PBFT-CU-8] The chunks that are requested at once. Between `min` and `max`, they have about `bytes` together. */
 const IN_FLIGHT = { min: 4, max: 32, bytes: 1 << 20 };
@@ -53,7 +53,7 @@ export async function fetchCheckpoint(request: CheckpointRequest): Promise<Fetch
       // [EPO-30] The end of this epoch may have become known during the download.
       return draft.chunks.size === STATE_CHUNKS && problemOf(proof, nodes.epochs, above) === null;
     }
-    throw new Error('state-gone');
+    throw new SourceFault('state-gone');
   };
   for (let began = performance.now(); !(await transfer.round(attempt)); began = performance.now()) {
     if (transfer.futileRounds > 0) return null;
@@ -67,9 +67,9 @@ export async function fetchCheckpoint(request: CheckpointRequest): Promise<Fetch
 export async function askCheckpoint(line: Line, above: Height): Promise<Proof> {
   const answer = await line.ask({ kind: 'query-checkpoint' }, 'checkpoint-here');
   const proof = answer?.message.proof;
-  if (!proof) throw new Error(answer === null ? line.code : 'checkpoint-none');
+  if (!proof) throw new SourceFault(answer === null ? line.code : 'checkpoint-none');
   const problem = problemOf(proof, line.request.epochs, above);
-  if (problem !== null) throw new Error(problem);
+  if (problem !== null) throw new SourceFault(problem);
   return proof;
 }
 
@@ -136,11 +136,11 @@ class Draft {
       for (const chunk of missing.slice(asked.length, taken + Math.max(IN_FLIGHT.min, fit)))
         asked.push(line.ask({ kind: 'query-state', height, chunk }, 'state-here'));
       const answer = await asked[taken];
-      if (!answer) throw new Error(line.code);
+      if (!answer) throw new SourceFault(line.code);
       const { message, frame } = answer;
-      if (message.height !== height || message.chunk !== wanted) throw new Error('state-unasked');
+      if (message.height !== height || message.chunk !== wanted) throw new SourceFault('state-unasked');
       if (message.found === null) return false;
-      if (!this.#add(message)) throw new Error('state-chunk-proof');
+      if (!this.#add(message)) throw new SourceFault('state-chunk-proof');
       // Most chunks are tiny, and a busy event loop would take longer than the write.
       writeFileSync(join(this.#folder, String(wanted)), frame.payload);
       largest = Math.max(largest, message.found.bytes.length);

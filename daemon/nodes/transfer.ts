@@ -20,7 +20,6 @@
 
 import { randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { reasonOf } from '../../storage/errors.ts';
 import type { Logger } from '../ports.ts';
 import type { Line } from './line.ts';
 import type { KnownNode, Nodes } from './nodes.ts';
@@ -34,7 +33,7 @@ const PAUSE_MS = { min: 1_000, max: 30_000 };
 export interface TransferOptions {
   /** Names the work in the log. */
   readonly what: string;
-  readonly logger: Pick<Logger, 'info' | 'debug'>;
+  readonly logger: Pick<Logger, 'info' | 'debug' | 'warn'>;
   /** Returns how far the work is. It is logged after each turn that has brought something. */
   readonly progress?: () => Record<string, unknown>;
   /** The length of a turn. Default: 10 s. */
@@ -54,7 +53,13 @@ export interface Turn {
   isOver(): boolean;
 }
 
-/** Takes pieces from one node. Returns true if the whole work is done. A rejection only ends the turn, and is logged. */
+/** The other node has failed or lied. The message is a code. */
+export class SourceFault extends Error {}
+
+/**
+ * Takes pieces from one node. Returns true if the whole work is done. A rejection only ends the turn.
+ * Any error but a `SourceFault` is this node's own, such as a full disk, and is logged as a warning.
+ */
 export type Attempt = (turn: Turn) => Promise<boolean>;
 
 export class Transfer {
@@ -111,7 +116,9 @@ export class Transfer {
         this.futileRounds = 0;
         return true;
       } catch (error) {
-        logger.debug({ what, name: node.name, error: reasonOf(error) }, 'nothing more from this node');
+        if (error instanceof SourceFault)
+          logger.debug({ what, name: node.name, error: error.message }, 'nothing more from this node');
+        else if (!this.#isStopped) logger.warn({ what, error: String(error) }, 'a fault of this node stops a fetch');
       }
     }
     this.#endedAt = performance.now();

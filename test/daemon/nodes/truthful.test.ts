@@ -108,6 +108,17 @@ t.test('[EPO-20] the sound chunks outlast a source that calls the state gone, an
   t.same([...asked], [7, 250, 251, 252, 253, 254, 255, 256]);
 });
 
+t.test("a fault of the own disk is a warning, and a source's fault is none", async (t) => {
+  const folder = join(testdir(t, { file: '' }), 'file');
+  const warnings: object[] = [];
+  const warn = (fields: object) => void warnings.push(fields);
+  const request = { nodes: nodesOf([await serve(t, null)]), folder, logger: { ...logger, warn } };
+  await fetchCheckpoint({ ...request, above: asHeight(1_000) });
+  t.same(warnings, []);
+  await fetchCheckpoint({ ...request, above: asHeight(0) });
+  t.match(warnings, [{ error: /ENOTDIR/ }]);
+});
+
 const manyEpochs = new EpochWorld().idle(1);
 for (let i = 0; i < 20; i++) manyEpochs.end({ changes: [set('blockBytesMax', 262_144 + i)], by: names });
 

@@ -13,7 +13,7 @@ export async function checkpointFrom(url: string, epochs: EpochChain, above = 0)
   const folder = await mkdtemp(join(tmpdir(), 'synod-checkpoint-'));
   const nodes = new Nodes({ list: () => [{ name: url, url }], epochs });
   let refused = '';
-  const logger = { info() {}, debug: ({ error }: { error?: unknown }) => (refused = String(error)) };
+  const logger = { info() {}, warn() {}, debug: ({ error }: { error?: unknown }) => (refused = String(error)) };
   const state = await fetchCheckpoint({ nodes, folder, above: asHeight(above), logger });
   await rm(folder, { recursive: true });
   return state ?? { refused };
