@@ -34,7 +34,7 @@ export async function checkStoppedState(
   const pass = async function* () {
     const app = await host.start('state', startOptionsOf(files));
     try {
-      const lost = await lostBlocks(files.config.dataDir, app);
+      const lost = await lostBlocks(files.config.dataDir, host, app);
       if (lost !== undefined) await found('state', lost);
       yield* scrubState({ found }, app, host);
     } finally {

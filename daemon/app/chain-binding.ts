@@ -44,16 +44,16 @@ export const noteDurable = (dataDir: string, height: number): Promise<void> =>
 
 /**
  * [HEAL-1] Returns the damage in words, if the state lacks blocks that it has reported as durable. Then a file was
- * deleted, cut or replaced by an older copy. An application without `healing` may keep its state in memory.
- * A damaged note says nothing, and the executor writes it again.
+ * deleted, cut or replaced by an older copy. An application without `healing` may keep its state in memory, so
+ * only the loss of its folder counts. A damaged note says nothing, and the executor writes it again.
  */
-export async function lostBlocks(dataDir: string, app: AppProcess): Promise<string | undefined> {
+export async function lostBlocks(dataDir: string, host: AppHost, app: AppProcess): Promise<string | undefined> {
   const text = await readFile(join(dataDir, DURABLE_FILE), 'utf8').catch(() => '');
   const durable = Number.parseInt(text, 10);
   const { height } = app.position;
-  return app.has.healing && text === durableText(durable) && height < durable
-    ? `the state has gone back from height ${durable} to ${height}`
-    : undefined;
+  if (text !== durableText(durable) || height >= durable) return undefined;
+  const isLost = app.has.healing || (await host.readNote(NOTE)) === null;
+  return isLost ? `the state has gone back from height ${durable} to ${height}` : undefined;
 }
 
 /**

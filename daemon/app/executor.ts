@@ -359,7 +359,7 @@ export class Executor {
     const app = await host.start('state', { ...options, quorumTime, submit: this.#parts.submitter.submit });
     this.#needsWholeLog = !app.has.snapshots && config.pruneWithoutSnapshots !== true;
     try {
-      const lost = await lostBlocks(config.dataDir, app);
+      const lost = await lostBlocks(config.dataDir, host, app);
       if (lost !== undefined) await damage.found('state', lost);
       // A state that is built again would call recent transactions unknown, so it is in trouble until it has them.
       if (damage.has('state')) [this.trouble, this.#failedAt] = ['behind', replica.head().height];

@@ -4,6 +4,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { native } from '../../crypto/native.ts';
+import { lostBlocks, noteChainBinding, noteDurable } from '../../daemon/app/chain-binding.ts';
 import { Executor } from '../../daemon/app/executor.ts';
 import { ChildHost } from '../../daemon/app/host.ts';
 import { DamageRecord } from '../../daemon/damage.ts';
@@ -74,4 +75,15 @@ t.test('[HEAL-3] the executor waits for a damaged block, and keeps a state that 
 
   log.head = 2;
   await eventually('a failed read that no healer knows of is logged', () => errors.includes('storage-read-failed'));
+});
+
+t.test('[HEAL-1] a lost folder is damage for any application, and a state in memory is none', async (t) => {
+  const dataDir = testdir(t, { app: {} });
+  const host = new ChildHost('', join(dataDir, 'app'));
+  const lost = (healing: boolean) => lostBlocks(dataDir, host, { has: { healing }, position: { height: 0 } } as never);
+  await noteDurable(dataDir, 5);
+  t.match(await lost(false), /from height 5 to 0/);
+  await noteChainBinding(host, new Uint8Array(32), { height: 5, blockHash: '00'.repeat(32) });
+  t.equal(await lost(false), undefined);
+  t.match(await lost(true), /from height 5 to 0/);
 });
