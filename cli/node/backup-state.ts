@@ -22,7 +22,7 @@ import { blockHashIn } from '../../daemon/app/executor.ts';
 import { recordFailure, recordLack } from '../../daemon/app/healing/scrub.ts';
 import { type AppHost, factsOf, type StartOptions } from '../../daemon/app/host.ts';
 import { readEpochNote } from '../../daemon/app/pauses.ts';
-import { type Ask, decodeAs, Peers } from '../../daemon/app/peers.ts';
+import { decodeAs } from '../../daemon/app/peers.ts';
 import { batchesOf, type OwnOffer, ownOfferSchema, type ReadBatch } from '../../daemon/app/saved-state.ts';
 import { chunksOf, download } from '../../daemon/app/snapshots.ts';
 import { DamageRecord } from '../../daemon/damage.ts';
@@ -67,16 +67,14 @@ export async function withState<Result>(files: OwnFiles, host: AppHost, use: Use
 async function ofRunning<Result>(files: OwnFiles, use: UseState<Result>, isLate: () => boolean) {
   const { config } = files;
   const key = ownReaderKey(config);
-  const url = localUrl(config);
   if (key === null) return null;
-  const asked = { ...config, peers: new Map(), sources: [{ name: config.member, url }] };
-  const talk = async (ask: Ask) => {
+  const nodes = new Nodes({ epochs: epochsOf(files), key: () => key, answerMs: ANSWER_MS_MAX });
+  return nodes.visit({ name: config.member, url: localUrl(config) }, async ({ askApp: ask }) => {
     const offer = decodeAs(ownOfferSchema, await ask('snapshot', 0));
     if (typeof offer === 'string') return { result: await use(offer) };
     if (offer === null || !(isCertified(offer, epochsOf(files)) || isLate())) return null;
     return { result: await use(offer, download(ask, offer), (end) => ask('outcomes', end)) };
-  };
-  return new Peers(Nodes.of(asked, epochsOf(files), () => key)).talk(url, ANSWER_MS_MAX, talk);
+  });
 }
 
 /** Returns null if the node runs. The lock of the log keeps it from starting meanwhile. */

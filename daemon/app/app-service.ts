@@ -9,7 +9,7 @@
 //   pauses.ts            decides when a block may be executed
 //   certified.ts         stores the record by which protocol/app/signing.ts decides which states are signed
 //   agreement.ts         compares this node's hash with the hashes of the members
-//   peers.ts             gets statements and snapshots from other nodes
+//   peers.ts             gets statements from other nodes
 //   snapshots.ts         offers snapshots; state-sync.ts fetches one, and saved-state.ts keeps one in a backup
 //   healing/             finds and repairs damage, and fills in older outcomes
 //   host.ts              owns the state's folder; supervisor.ts does the same under another user

@@ -378,14 +378,13 @@ export class Executor {
     this.states.clear();
     this.results.clear();
     // The missing blocks may still arrive (LOG-18).
-    const { lacksBlocks } = this;
     const adopt = () => host.adoptDraft();
-    while (!signal.aborted && lacksBlocks()) {
+    while (!signal.aborted && this.lacksBlocks()) {
       if (await fallback.restore(options, adopt)) return;
       // A peer may have fewer outcomes than this state, so a damaged log first gets some seconds to heal.
       const isPatient = damage.has('log') && this.#restartMs < RESTART_MS.max;
-      if (app.has.snapshots && !isPatient && (await this.sync.restore(options, adopt, lacksBlocks))) return;
-      if (!lacksBlocks()) return;
+      if (app.has.snapshots && !isPatient && (await this.sync.restore(options, adopt, this.lacksBlocks))) return;
+      if (!this.lacksBlocks()) return;
       // Only the blocks above a download are of use. But a damaged log gets its blocks back.
       this.#keepFrom(damage.has('log') ? 0 : this.sync.lowest);
       await this.#pause();

@@ -66,7 +66,6 @@ export interface AppHost {
    */
   readNote(name: `synod-${string}`, slot?: Slot): Promise<Bytes | null>;
   writeNote(name: `synod-${string}`, bytes: Bytes | null, slot?: Slot): Promise<void>;
-  freeBytes(): Promise<number>;
 }
 
 const SUM_BYTES = 9;
@@ -136,7 +135,8 @@ export class ChildHost implements AppHost {
   copyState(): Promise<void> {
     return this.using(['state', 'probe'], async (directory) => {
       await rm(this.#path('probe'), { recursive: true, force: true });
-      let room = (await this.freeBytes()) / 2;
+      const { bavail, bsize } = await statfs(directory);
+      let room = (bavail * bsize) / 2;
       const filter = async (path: string) => {
         const found = await stat(path);
         room -= found.size;
@@ -171,11 +171,6 @@ export class ChildHost implements AppHost {
   async writeNote(name: string, bytes: Bytes | null, slot: Slot = 'state'): Promise<void> {
     const path = join(await this.#made(slot), name);
     await (bytes === null ? rm(path, { force: true }) : writeWhole(path, withSum(bytes)));
-  }
-
-  async freeBytes(): Promise<number> {
-    const { bavail, bsize } = await statfs(await this.#made('state'));
-    return bavail * bsize;
   }
 
   /**

@@ -1,4 +1,4 @@
-// Gets statements and snapshots from the applications of other nodes, as a client of theirs. No answer is trusted.
+// Gets statements from the applications of other nodes, as a client of theirs. No answer is trusted.
 //
 // A proved outcome needs the statements of a quorum about one state. A question takes two delays, and a new connection
 // eight more. So a node keeps one connection, a line, to each other node, and subscribes to statements before
@@ -30,10 +30,7 @@ import { quorumsOf } from '../../protocol/base/modes.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { deferred } from '../deferred.ts';
-import type { Ask } from '../nodes/line.ts';
 import type { Nodes } from '../nodes/nodes.ts';
-
-export type { Ask };
 
 export const decodeAs = <Value>(schema: z.ZodType<Value>, bytes: Bytes | null): Value | null =>
   bytes && parseAs(schema, Buffer.from(bytes).toString());
@@ -114,12 +111,6 @@ export class Peers {
     const member = document.members.find(({ publicKey }) => toHex(publicKey) === found?.key);
     if (found === null || member === undefined) return null;
     return confirming(native, document, found, [found]).length > 0 ? { ...found, replica: member.id } : null;
-  }
-
-  /** Holds a connection of its own while `use` runs. */
-  async talk<Result>(url: string, timeoutMs: number, use: (ask: Ask) => Promise<Result>): Promise<Result> {
-    const node = this.nodes.all.find((each) => each.url === url);
-    return await (node ? this.nodes.visit(node, (line) => use(line.askApp), timeoutMs) : use(async () => null));
   }
 }
 

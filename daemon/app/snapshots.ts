@@ -15,17 +15,12 @@ import { z } from 'zod';
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
 import type { Snapshot } from '../../ledger/application.ts';
 import { APP_PART_BYTES } from '../../protocol/wire/client-messages.ts';
+import type { Ask } from '../nodes/line.ts';
 import type { AppProcess, Bill } from './app-process.ts';
 import type { AppHost, Slot, StartOptions } from './host.ts';
-import type { Ask } from './peers.ts';
 
-export const offerSchema = z.object({
-  height: z.int().min(1),
-  chunks: z
-    .int()
-    .min(0)
-    .max(1 << 20),
-});
+const CHUNKS_MAX = 1 << 20;
+export const offerSchema = z.object({ height: z.int().min(1), chunks: z.int().min(0).max(CHUNKS_MAX) });
 export type SnapshotOffer = z.output<typeof offerSchema>;
 
 /** The pause between two snapshots, as a multiple of the time that the last one took. */

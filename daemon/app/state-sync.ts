@@ -188,12 +188,8 @@ export class StateSync {
     await Promise.race([this.#askAll(), pause(OFFER_MS.wait, null, { ref: false })]);
     await this.#sweep();
     if (this.#offering().length === 0) return undefined;
-    const transfer = peers.nodes.transfer({
-      what: 'a snapshot',
-      logger,
-      signal,
-      progress: () => ({ ...this.progress }),
-    });
+    const progress = () => ({ ...this.progress });
+    const transfer = peers.nodes.transfer({ what: 'a snapshot', logger, signal, progress });
     this.#paidUntil = performance.now();
     await transfer.untilDone(async (turn) => {
       void this.#askAll();

@@ -49,7 +49,7 @@ const note = bytesUpTo(NOTE_BYTES_MAX).nullable();
 const requestSchema = z.discriminatedUnion('request', [
   z.object({ request: z.literal('start'), slot }),
   z.object({ request: z.literal('clearDraft'), slot: slot.exclude(['state']) }),
-  z.object({ request: z.literal(['adoptDraft', 'copyState', 'setAside', 'setDamagedAside', 'freeBytes']) }),
+  z.object({ request: z.literal(['adoptDraft', 'copyState', 'setAside', 'setDamagedAside']) }),
   z.object({ request: z.literal('readNote'), name, slot }),
   z.object({ request: z.literal('writeNote'), name, slot, note }),
 ]);
@@ -83,7 +83,6 @@ export class SocketHost implements AppHost {
   copyState = () => this.#ask({ request: 'copyState' }, z.void());
   setAside = () => this.#ask({ request: 'setAside' }, words);
   setDamagedAside = () => this.#ask({ request: 'setDamagedAside' }, z.void());
-  freeBytes = () => this.#ask({ request: 'freeBytes' }, z.number().min(0), NOTE_MS_MAX);
   readNote = (name: `synod-${string}`, slot: Slot = 'state') =>
     this.#ask({ request: 'readNote', name, slot }, note, NOTE_MS_MAX);
   writeNote = (name: `synod-${string}`, note: Bytes | null, slot: Slot = 'state') =>
