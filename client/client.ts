@@ -24,7 +24,7 @@
 // closes the old member's connection, dials the new member, and retransmits the same signed bundle. The caller's
 // `submit` resolves as usual.
 
-import { type Bytes, equalBytes, fromHex, toHex } from '../crypto/bytes.ts';
+import { type Bytes, equalBytes, fromHex } from '../crypto/bytes.ts';
 import type { Crypto } from '../crypto/provider.ts';
 import { type ClientSigner, clientSigner } from '../keys/client-key.ts';
 import { SecretKey } from '../keys/keypair.ts';
@@ -33,13 +33,8 @@ import type { Hash, Height, View } from '../protocol/base/types.ts';
 import { blockHash, decodeHeader } from '../protocol/chain/block.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
 import { addressOf, type GivenAddress } from '../protocol/epoch/address.ts';
-import {
-  certificateForm,
-  type EpochChain,
-  inclusionForm,
-  mainMembers,
-  type TransactionReceipt,
-} from '../protocol/verify/verify.ts';
+import { type EpochChain, mainMembers, type TransactionReceipt } from '../protocol/verify/verify.ts';
+import { receiptBase } from '../protocol/verify/verify-receipt.ts';
 import type { GatewayMessage } from '../protocol/wire/client-messages.ts';
 import { LINKS_MAX } from '../protocol/wire/codec.ts';
 import type { ReplicaAddress, SourceAddress } from './connect.ts';
@@ -451,19 +446,18 @@ export class Client {
     const end = this.epochs.endOf(epoch);
     if (end === undefined || height === end.height) return receipt;
     if (height > end.height) throw new ClientError('history-fork', { height });
-    const links: string[] = [];
+    const { index, proof, transaction } = receipt;
+    const context = { crypto: this.#crypto, epochs: this.epochs };
+    const links: Bytes[] = [];
     const last = Math.min(end.height, height + LINKS_MAX);
     for await (const block of this.follow({ from: height, to: last, headersOnly: true })) {
       const { certificate, inclusion } = block;
-      if (block.header.height > height) links.push(toHex(block.headerBytes));
+      if (block.header.height > height) links.push(block.headerBytes);
       else if (!equalBytes(block.hash, blockHash(this.#crypto.sha256, headerBytes)))
         throw new ClientError('history-fork', { height });
-      // The receipt's own certificate stays valid.
-      else if (inclusion !== null) return { ...receipt, inclusion: inclusionForm(inclusion) };
-      if (certificate === null || (inclusion === null && block.header.height < end.height)) continue;
-      const { inclusion: _, ...rest } = receipt;
-      const proven = { ...rest, links, certificate: certificateForm(certificate) };
-      return inclusion === null ? proven : { ...proven, inclusion: inclusionForm(inclusion) };
+      if (certificate === null) continue;
+      const shared = receiptBase({ headerBytes, links, certificate, inclusion }, context);
+      if (shared.inclusion || block.header.height === end.height) return { ...shared, index, proof, transaction };
     }
     throw new ClientError('pruned', { height });
   }

@@ -107,7 +107,8 @@ export async function* readChain(
     const proven = verifier.feed(block);
     if ('refused' in proven) return yield { ...proven, problem: `${proven.field} at block ${header.height}` };
     height = header.height;
-    certificate = block.certificate;
+    // [PRF-1] Keys in force excuse a missing inclusion proof, but not a false one.
+    certificate = block.inclusion ? null : block.certificate;
     yield* proven;
   }
   if (verifier === undefined) yield malformed('no block in it');

@@ -9,13 +9,13 @@ import { describeOffence } from '../../client/proofs/offences.ts';
 import { headerForm } from '../../client/proofs/served-block.ts';
 import { toBase64 } from '../../crypto/base64.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { native as crypto } from '../../crypto/native.ts';
 import { asMillis, type Epoch } from '../../protocol/base/types.ts';
 import type { Block } from '../../protocol/chain/block.ts';
 import { NO_END } from '../../protocol/chain/grant.ts';
 import { certificateForm, type EpochChain, type TransactionReceipt } from '../../protocol/verify/verify.ts';
-import { epochNeeded } from '../../protocol/verify/verify-receipt.ts';
+import { receiptBase } from '../../protocol/verify/verify-receipt.ts';
 import type { CertifiedChain, Delivered } from '../gateway/block-source.ts';
-import { inclusionField } from '../gateway/inclusions.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { nextBlockTime } from '../quorum-clock.ts';
 import type { EvidenceSource } from '../replica/evidence-book.ts';
@@ -65,7 +65,7 @@ const epochsCharsMax = 16 << 20;
 
 /** True if `count` receipts of this epoch fit into one answer. */
 export function receiptsFit(epoch: Epoch, count: number, epochs: Pick<EpochChain, 'proofs'>, known = 0): boolean {
-  const proofs = epochs.proofs.slice(known, epoch);
+  const proofs = epochs.proofs.slice(known, epoch + 1); // with the epoch's end, if that is known
   return 2 * count * proofs.reduce((bytes, proof) => bytes + proof.length, 0) <= epochsCharsMax;
 }
 
@@ -106,32 +106,10 @@ export function transactionReceipts(
   epochs: EpochChain,
 ): TransactionReceipt[] {
   const { chain } = maker;
-  const { block } = chain;
-  const { epoch } = chain.certificate;
-  const trust = epochs.trustUpTo(epoch);
-  const last = epochNeeded(chain.certificate);
-  const proofs = epochs.proofs.slice(known, last).map(toHex);
-  const recoveries = epochs.recoveriesUpTo(last).map(toHex);
-  const shared = {
-    kind: 'receipt',
-    chainId: toHex(block.header.chainId),
-    // [CFT-PR-1]
-    ...(trust === 'byzantine' ? {} : { trust }),
-    header: toHex(block.headerBytes),
-    links: chain.links.map(toHex),
-    certificate: certificateForm(chain.certificate),
-  } as const;
+  const shared = receiptBase({ ...chain, headerBytes: chain.block.headerBytes }, { crypto, epochs }, known);
   return bundle.transactions.slice(first, first + count).map((transaction, offset) => {
     const index = receipt.firstTransaction + first + offset;
-    return {
-      ...shared,
-      index,
-      proof: maker.inclusionProof(index).map(toHex),
-      transaction: toBase64(transaction),
-      ...(proofs.length === 0 ? {} : { epochs: proofs }),
-      ...(recoveries.length === 0 ? {} : { recoveries }),
-      ...inclusionField(chain.inclusion),
-    };
+    return { ...shared, index, proof: maker.inclusionProof(index).map(toHex), transaction: toBase64(transaction) };
   });
 }
 

@@ -237,7 +237,8 @@ class Chain:
         signatures = [(each['replica'], unhex(each['signature'])) for each in certificate['signatures']]
         keys = self.voters(tip, PREPARE if is_base else decision(epoch), certificate['view'], signatures)
         need(tip == end or tip.height < end.height, 'the block is not in the history that ended its epoch')
-        if tip != end and 'inclusion' in file:  # The next block's leaf names this block, under the root of the end.
+        if 'inclusion' in file:  # The next block's leaf names this block, under the root of the end.
+            need(later, "the epoch's end is unknown")
             leaf = unhex(file['inclusion']['nextLeaf'])
             height = next((each.height for each in (block, tip) if each.hash == leaf[24:56]), -1)
             need(leaf_root(leaf, height, end.height, file['inclusion']['path']) == end.logRoot, 'not included')
@@ -251,7 +252,8 @@ class Chain:
         numbers = self.add_epochs(file)
         block, facts = self.decided(file['header'], file)
         last = block.epoch + ('phase' in file['certificate'])
-        need('epochs' not in file or numbers[-1] == last, 'the epoch proofs lead to another epoch')
+        needed = block.epoch + 1 if 'inclusion' in file else last
+        need('epochs' not in file or numbers[-1] == needed, 'the epoch proofs lead to another epoch')
         recoveries = [each.recovery for each in self.epochs[:last + 1] if each.recovery]
         need(file.get('recoveries') == (recoveries or None), 'the file names other recoveries')
         need_shown({'trust': 'byzantine', **file}, chainId=self.id.hex(), trust=trust(self.epochs[:block.epoch + 1]))

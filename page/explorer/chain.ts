@@ -22,7 +22,7 @@ import { type BlockHeader, blockHash, decodeHeader } from '../../protocol/chain/
 import { type Genesis, parseGenesis } from '../../protocol/chain/genesis.ts';
 import { transactionTree } from '../../protocol/chain/transaction-tree.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
-import { epochNeeded, receiptSchema } from '../../protocol/verify/verify-receipt.ts';
+import { epochNeeded, receiptBase, receiptSchema } from '../../protocol/verify/verify-receipt.ts';
 import { ask, currentToken } from '../console/source.ts';
 
 export const ANSWER_MS = 8_000;
@@ -130,19 +130,10 @@ export class ExploredChain {
   }
 
   /** Returns a file for `synod verify`. */
-  receipt({ form, bundles, transactions, header }: ProvedBlock, index: number): string {
-    const { headerBytes, links, certificate, inclusion } = form;
-    const last = epochNeeded(certificate);
-    const trust = this.epochs.trustUpTo(header.epoch);
-    const recoveries = this.epochs.recoveriesUpTo(last).map(toHex);
-    return JSON.stringify({
-      ...{ kind: 'receipt', chainId: toHex(header.chainId), header: headerBytes, links },
-      ...{ certificate, index, inclusion, transaction: toBase64(transactions[index]!.bytes) },
-      proof: transactionTree(crypto.sha256, bundles).inclusionProof(index).map(toHex),
-      ...(trust !== 'byzantine' && { trust }),
-      ...(last > 0 && { epochs: this.epochs.proofs.slice(0, last).map(toHex) }),
-      ...(recoveries.length > 0 && { recoveries }),
-    });
+  receipt({ streamed, bundles, transactions }: ProvedBlock, index: number): string {
+    const shared = receiptBase(streamed, { crypto, epochs: this.epochs });
+    const proof = transactionTree(crypto.sha256, bundles).inclusionProof(index).map(toHex);
+    return JSON.stringify({ ...shared, index, proof, transaction: toBase64(transactions[index]!.bytes) });
   }
 
   async evidence(id: string) {

@@ -56,6 +56,7 @@ import { MEMBERS_MAX } from '../wire/fields.ts';
 import { LINKS_MAX, PROOF_HASHES_MAX } from '../wire/limits.ts';
 import type { EpochChain } from './epoch-chain.ts';
 import { certificateLasts } from './in-force.ts';
+import { isIncluded } from './inclusion.ts';
 import {
   canDecide,
   firstSpan,
@@ -82,6 +83,8 @@ export interface ReceiptContext {
   /** [PRF-5] True for a saved proof, which may be older than its epoch's end. A node's answer must prove inclusion. */
   readonly isSaved?: boolean | undefined;
 }
+
+type ReceiptBasis = Pick<ReceiptContext, 'crypto' | 'epochs'>;
 
 /** The position of proven transactions. */
 export interface ProvenRange {
@@ -159,13 +162,15 @@ export interface DecidedHeader {
  * - the epoch's end: `inclusion-unproven`, `epoch-fork`
  */
 export function verifyDecided(
-  { headerBytes, links, certificate, inclusion = null }: DecidedHeader,
-  { genesis, crypto, seen, epochs, isSaved }: ReceiptContext,
+  decided: DecidedHeader,
+  context: ReceiptContext,
 ): { readonly header: BlockHeader; readonly hash: Hash; readonly restsOn: Epoch } | VerifyRefusal {
+  const { headerBytes, links, certificate, inclusion } = decided;
+  const { crypto, epochs, isSaved } = context;
   const header = decodeHeader(headerBytes);
   if (header === undefined) return refuseVerify('receipt-malformed', 'receipt', 'header');
   // All headers up to the certificate belong to one epoch, because an epoch's last block has its own certificate.
-  const signers = epochs?.signersOf(header.epoch) ?? genesisSigners({ genesis, crypto, seen });
+  const signers = epochs?.signersOf(header.epoch) ?? genesisSigners(context);
   const marks = headerMarks(signers);
   const foreign = verifyMarks(header, marks, 'receipt');
   if (foreign !== null) return foreign;
@@ -184,15 +189,27 @@ export function verifyDecided(
   if (!canDecide(certificate, signers)) return refuseVerify('certificate-phase', 'receipt', 'certificate.phase');
   if (certificate.height !== tip.height || !equalBytes(certificate.hash, tip.hash))
     return refuseVerify('certificate-position', 'receipt', 'certificate');
-  // The inclusion proof may be that of either block: the upper one proves the lower one.
-  const notIncluded = verifyEpochInclusion({ height: header.height, hash }, inclusion, signers);
+  const notIncluded = verifyEpochInclusion({ height: header.height, hash }, null, signers);
   const isUnproven = notIncluded?.refused === 'inclusion-unproven';
-  const isIncluded = notIncluded === null || (isUnproven && verifyEpochInclusion(tip, inclusion, signers) === null);
-  const lasts = isUnproven && isSaved && inclusion === null && epochs && certificateLasts(epochs, certificate);
-  if (!isIncluded && !lasts) return { ...notIncluded, kind: 'receipt' };
+  const hasInclusion = provesInclusion(decided, context);
+  const isInEpoch = notIncluded === null || (isUnproven && (hasInclusion || !verifyEpochInclusion(tip, null, signers)));
+  const lasts = isUnproven && isSaved && epochs && certificateLasts(epochs, certificate);
+  if (!isInEpoch && !lasts) return { ...notIncluded, kind: 'receipt' };
+  // [PRF-1] The holder of a file with an inclusion proof believes that the file lasts for ever.
+  if (isSaved && inclusion && !hasInclusion)
+    return refuseVerify(signers.span.end ? 'inclusion-unproven' : 'certificate-epoch', 'receipt', 'inclusion');
   const problem = verifyVotes(certificate, signers);
   if (problem !== null) return { ...problem, kind: 'receipt' };
-  return { header, hash, restsOn: lasts && !isIncluded ? epochs.last.epoch : header.epoch };
+  return { header, hash, restsOn: lasts && !isInEpoch ? epochs.last.epoch : header.epoch };
+}
+
+/** True if the epoch's end is known, and the inclusion proof puts the block or the certified block below that end. */
+function provesInclusion({ headerBytes, links, certificate, inclusion }: DecidedHeader, context: ReceiptBasis) {
+  const end = inclusion && context.epochs?.endOf(certificate.epoch);
+  if (!end) return false;
+  const { sha256 } = context.crypto;
+  const block = { height: asHeight(certificate.height - links.length), hash: blockHash(sha256, headerBytes) };
+  return [block, certificate].some((each) => each.height < end.height && isIncluded(sha256, each, inclusion, end));
 }
 
 /** [CFT-PR-1] Returns the trust in the members that this epoch's decisions require. */
@@ -287,7 +304,7 @@ export function transactionReceipt(
   const transaction = transactions[index];
   if (transaction === undefined) return refuseVerify('receipt-range', 'receipt', 'index');
   const { sha256 } = context.crypto;
-  const { certificate, firstTransaction, proof, inclusion } = receipt;
+  const { firstTransaction, proof } = receipt;
   const path = inclusionFromRange({
     sha256,
     leaves: transactions.map((each) => leafHash(sha256, each)),
@@ -296,21 +313,30 @@ export function transactionReceipt(
     proof,
     index: firstTransaction + index,
   });
-  const { epoch } = certificate;
-  const trust = trustOf(context, epoch);
-  const last = epochNeeded(certificate);
-  const recoveries = context.epochs?.recoveriesUpTo(last) ?? [];
+  const shared = receiptBase(receipt, context);
+  return { ...shared, index: firstTransaction + index, proof: path.map(toHex), transaction: toBase64(transaction) };
+}
+
+/**
+ * [WIRE-40] Returns the fields that the receipts of one decided block share. An inclusion proof comes with the proof of
+ * the epoch's end. A false or unchecked one is left out, so that a lying node cannot spoil the file.
+ * @param known the number of epoch proofs to leave out
+ */
+export function receiptBase(decided: DecidedHeader, context: ReceiptBasis, known = 0) {
+  const { headerBytes, links, certificate } = decided;
+  const { epochs } = context;
+  const trust = epochs?.trustUpTo(certificate.epoch) ?? (certificate.phase === 'decided' ? 'crash-fault' : 'byzantine');
+  const inclusion = provesInclusion(decided, context) && decided.inclusion;
+  const proofs = epochs?.proofs.slice(known, inclusion ? certificate.epoch + 1 : epochNeeded(certificate)) ?? [];
+  const recoveries = epochs?.recoveriesUpTo(epochNeeded(certificate)) ?? [];
   return {
-    kind: 'receipt',
-    chainId: toHex(context.genesis.chainId),
+    kind: 'receipt' as const,
+    chainId: toHex(decodeHeader(headerBytes)!.chainId), // a decided header is well-formed
     ...(trust === 'byzantine' ? {} : { trust }),
-    header: toHex(receipt.headerBytes),
-    links: receipt.links.map(toHex),
+    header: toHex(headerBytes),
+    links: links.map(toHex),
     certificate: certificateForm(certificate),
-    index: firstTransaction + index,
-    proof: path.map(toHex),
-    transaction: toBase64(transaction),
-    ...(last === 0 ? {} : { epochs: (context.epochs?.proofs ?? []).slice(0, last).map(toHex) }),
+    ...(proofs.length === 0 ? {} : { epochs: proofs.map(toHex) }),
     ...(recoveries.length === 0 ? {} : { recoveries: recoveries.map(toHex) }),
     ...(inclusion ? { inclusion: inclusionForm(inclusion) } : {}),
   };
@@ -361,12 +387,12 @@ export const receiptSchema = z.strictObject({
     .array(z.string().regex(/^(?:[0-9a-f]{2})+$/))
     .min(1)
     .optional()
-    .describe("The epoch proofs up to the block's epoch. Those that the verifier knows may be left out."),
+    .describe('The epoch proofs that the receipt needs. Those that the verifier knows may be left out.'),
   recoveries: z
     .array(hexOf(32))
     .min(1)
     .optional()
-    .describe("The hashes of the recoveries among those proofs. The receipt then rests on the operators' honesty too."),
+    .describe("The hashes of the recoveries up to the block. The receipt then rests on the operators' honesty too."),
   inclusion: inclusionSchema.optional(),
 });
 
@@ -469,11 +495,11 @@ export function verifyTransactionReceipt(text: string, context: ReceiptContext):
  * the first ones or all, for verifiers that know those epochs.
  */
 function learnEpochs(
-  { epochs: links, certificate }: TransactionReceipt,
+  { epochs: links, certificate, inclusion }: TransactionReceipt,
   epochs: EpochChain | undefined,
 ): VerifyRefusal | null {
   if (links === undefined) return null;
-  const first = epochNeeded(certificate) - links.length;
+  const first = (inclusion ? certificate.epoch + 1 : epochNeeded(certificate)) - links.length;
   if (first < 0) return refuseVerify('receipt-malformed', 'receipt', 'epochs');
   if (epochs === undefined) return refuseVerify('certificate-epoch', 'receipt', 'epochs');
   for (const [before, link] of links.entries()) {

@@ -54,7 +54,7 @@ print(json.dumps([run(case) for case in vectors['cases']]))`;
     if (facts !== undefined) hasFacts(t, results[at], facts, name);
     else t.match(results[at], { notProved: reason === 'proof-outdated' ? /^outdated/ : /./ }, name);
   }
-  t.ok(readFileSync(VERIFY_PY, 'utf8').split('\n').length < 450, 'it stays short');
+  t.ok(readFileSync(VERIFY_PY, 'utf8').split('\n').length < 460, 'it stays short');
 });
 
 t.test('both verifiers refuse a file that shows a field twice', { skip: withoutPython }, async (t) => {
@@ -117,6 +117,8 @@ t.test('[PRF-1] [PRF-5] blocks, chain files, checkpoints and epochs; and how lon
 
   world.end({ changes: [rekey('d', 'd2')], by, joins: { d2: 0 } });
   for (const [kind, file] of Object.entries(files)) t.has(await verdict(file), { kind }, 'no signer has left');
+  const misplaced = blockRecord({ ...block, certificate, inclusion: world.inclusionAt(2) });
+  t.has(await verdict(concat(CHAIN_TAG, chainId, misplaced)), { reason: 'inclusion-unproven' });
   world.end({ changes: [rekey('c', 'c2')], by, joins: { c2: 0 } });
   for (const file of Object.values(files))
     t.match(await verdict(file), { reason: /inclusion-unproven|checkpoint-epoch/ });

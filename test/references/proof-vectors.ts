@@ -397,6 +397,11 @@ async function vectors(): Promise<ProofVectors> {
     'state-uncertified',
   );
   invalid('an epoch proof that is only prepared', { ...renewed, epochs: [toHex(undecided)] }, 'state-uncertified');
+  const inclusion = (height: number) => inclusionForm(replaced.world.inclusionAt(height)!);
+  const included = { inclusion: inclusion(1) };
+  valid('an inclusion proof with the end of its epoch', { ...receipt, ...included, epochs: [end] }, ordered);
+  invalid('a receipt with an inclusion proof, and no known end', { ...receipt, ...included }, 'certificate-epoch');
+  invalid('a block with an inclusion proof, and no known end', { ...block, ...included }, 'certificate-epoch');
   const recovered = new History().recover(true);
   const afterRecovery = await recovered.value({ height: 2, epoch: 1, by: ['a', 'b', 'd2'] });
   invalid('a recovery that is not accepted', { ...afterRecovery, epochs: recovered.epochs }, 'recovery-unknown');
@@ -420,12 +425,12 @@ async function vectors(): Promise<ProofVectors> {
   valid("a receipt after another member's key was replaced", receipt, ordered);
 
   knowing('key of a replaced', replaced);
-  const inclusion = (height: number) => inclusionForm(replaced.world.inclusionAt(height)!);
   invalid("a value after a signer's key was replaced", value, 'proof-outdated');
   valid('a value with a statement to spare', await plain.value({ by: NAMES }), first);
   valid('a renewed value', renewed, { ...first, epoch: 1 });
   invalid('a retired key in the new epoch', await replaced.value({ height: 4, epoch: 1 }), 'state-uncertified');
   invalid("a receipt after a signer's key was replaced", receipt, 'inclusion-unproven');
+  invalid('a last block with an inclusion proof', { ...replaced.block(4), ...included }, 'inclusion-unproven');
   valid('a renewed receipt', { ...receipt, inclusion: inclusion(1) }, ordered);
   invalid(
     'a receipt with the inclusion proof of another block',

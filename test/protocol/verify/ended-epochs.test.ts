@@ -239,6 +239,9 @@ t.test('[WIRE-40] a receipt has the fields that it needs, and each counts', (t) 
   const withProof = fileOf(world, world.blocks[1]!, world.inclusionAt(2));
   const known = () => ({ ...fresh(), epochs: epochsOf(world, world.links) });
   t.equal(verdict(withProof, known()), 'ok');
+  t.equal(verdict(withProof), 'ok', 'it brings the end of its epoch');
+  t.strictSame(fileOf(world, world.blocks[1]!, world.inclusionAt(3)), old, 'a false inclusion proof is not saved');
+  t.strictSame(fileOf(world, world.blocks[7]!, world.inclusionAt(3)), young, 'nor one in a running epoch');
   const { nextLeaf, path } = withProof.inclusion!;
   const flip = (hex: string, at: number) => `${hex.slice(0, at)}${hex[at] === '0' ? '1' : '0'}${hex.slice(at + 1)}`;
   for (let at = 0; at < nextLeaf.length; at += 7)
