@@ -8,7 +8,7 @@
 // Example: an outcome was signed in epoch 0, and `--epochs` shows that one of its three signers has left. The old key
 // may have leaked since, so the proof is refused. `--renew` fetches the outcome with the present members' signatures.
 
-import { readFileSync, statSync } from 'node:fs';
+import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { z } from 'zod';
 import { ClientError } from '../../client/errors.ts';
 import { accepting } from '../../client/genesis.ts';
@@ -18,14 +18,13 @@ import { renewProof } from '../../client/proofs/renew-proof.ts';
 import { verifyProof } from '../../client/proofs/verify-proof.ts';
 import { visibleJson } from '../../crypto/exact-text.ts';
 import { readTextFile } from '../../keys/text-file.ts';
-import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { RECEIPT_CHARS_MAX } from '../../protocol/verify/verify-receipt.ts';
 import { replaceText } from '../../storage/files.ts';
 import { chunksOf } from '../shared/chain-file.ts';
 import { readerCommand, readerKey, urlOf, withClient } from '../shared/clients.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
-import { firstBytes } from '../shared/input-files.ts';
+import { firstBytes, refuseExisting } from '../shared/input-files.ts';
 import { findGenesis, findNetwork, findTrustedGenesis } from '../shared/network.ts';
 import { collected, type OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
@@ -47,7 +46,7 @@ const define = () =>
       '--transaction <hash|file>',
       'refuse a proof that is not about this transaction; give its SHA-256 in hex, or a file with its bytes',
     )
-    .option('--extract', "replace a node's answer with the proof in it, without the claims that nothing proves")
+    .option('--extract <file>', "verify only the proof inside a node's answer, and save that proof to this new file")
     .option(
       '--renew',
       'use this if a proof is refused as outdated, because keys were replaced or blocks were repaired after it; the ' +
@@ -84,31 +83,38 @@ export const verifyCommand = () => define().action(verify);
 
 async function verify(file: string, options: Options): Promise<void> {
   const genesis = accepting(findTrustedGenesis(options), options.recovery);
-  if (options.extract === true) await extract(file);
-  const epochs = options.renew === true ? await renew(file, options) : loadEpochs(genesis, options.epochs);
-  const { transaction: given } = options;
+  const { extract, transaction: given } = options;
+  refuseExisting(extract);
+  let proof = extract === undefined ? undefined : proofIn(jsonOf(file));
+  const renewal = options.renew && (await renew(proof ?? jsonOf(file), options));
+  proof = renewal?.proof ?? proof;
+  const epochs = renewal?.epochs ?? loadEpochs(genesis, options.epochs);
   const transaction = given === undefined || /^[0-9a-f]{64}$/i.test(given) ? given : readFileSync(given);
   const known = { epochs: epochs.proofs, recoveries: genesis.recoveries ?? [], transaction };
-  const { text, ...fields } = await verified(file, chunksOf(file), findGenesis(options).document, known);
+  const { text, ...fields } = await verified(file, proof ?? chunksOf(file), findGenesis(options).document, known);
+  // Nothing is written before every check has passed.
+  if (extract !== undefined) writeFileSync(extract, `${proof}\n`, { flag: 'wx' });
+  else if (renewal) await replaceText(file, `${proof}\n`);
+  if (extract !== undefined) process.stderr.write(`Believe only ${extract}: the rest of ${file} is not checked.\n`);
   await writeLine(options.json === true ? visibleJson({ valid: true, ...fields }) : text);
 }
 
-const isJsonFile = (file: string): boolean =>
-  statSync(file).size <= RECEIPT_CHARS_MAX && !/^synod[-/]/.test(Buffer.from(firstBytes(file)).toString());
-
-/** Replaces a node's answer with the proof in it. The file itself changes, so no file passes with unchecked claims. */
-async function extract(file: string): Promise<void> {
-  const named = z.looseObject({ kind: z.string() });
-  const inAnswer = z.object({ proof: named }).transform(({ proof }) => proof);
-  const proof = isJsonFile(file) && parseAs(inAnswer.or(named), readTextFile(file));
-  if (!proof) return;
-  await replaceText(file, `${visibleJson({ ...proof, fresh: undefined, ...(proof.kind === 'state' && NO_CLAIM) })}\n`);
+/** Returns the text of a file that may be JSON. */
+function jsonOf(file: string): string {
+  if (statSync(file).size > RECEIPT_CHARS_MAX || /^synod[-/]/.test(Buffer.from(firstBytes(file)).toString()))
+    throw usageError('--renew and --extract are for receipts and answers', 'Export or fetch this file again.');
+  return readTextFile(file);
 }
 
-/** Replaces the file with a renewed proof of the same fact. Returns the epochs in which that proof is valid. */
-async function renew(file: string, options: Options): Promise<EpochChain> {
-  if (!isJsonFile(file))
-    throw usageError('--renew is for receipts and for answers of an application', 'Export or fetch this file again.');
+/** Returns the proof in a node's answer, without the claims that nothing proves. Returns any other text unchanged. */
+function proofIn(answer: string): string {
+  const named = z.looseObject({ kind: z.string() });
+  const proof = parseAs(z.object({ proof: named }), answer)?.proof ?? parseAs(named, answer);
+  return proof ? visibleJson({ ...proof, fresh: undefined, ...(proof.kind === 'state' && NO_CLAIM) }) : answer;
+}
+
+/** Returns a renewed proof of the same fact, and the epochs in which that proof must be valid. */
+async function renew(text: string, options: Options) {
   const found = findNetwork(options);
   const network = { ...found, genesis: accepting(found.genesis, options.recovery) };
   const key = await readerKey(options, network);
@@ -118,10 +124,7 @@ async function renew(file: string, options: Options): Promise<EpochChain> {
     const urls = epochs.last.members
       .flatMap((member) => urlOf(member, network.replicas, epochs) ?? [])
       .map((url) => ({ url, key }));
-    const renewed = await renewProof(readTextFile(file), { genesis: network.document, urls, client, ...known });
-    await verified(file, renewed, network.document, known);
-    await replaceText(file, `${renewed}\n`);
-    return epochs;
+    return { epochs, proof: await renewProof(text, { genesis: network.document, urls, client, ...known }) };
   });
 }
 

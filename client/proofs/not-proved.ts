@@ -11,7 +11,7 @@ const outdated =
 
 const remedies: Readonly<Record<string, string>> = {
   'claim-unchecked':
-    'Believe only the proof in this answer. `synod verify FILE --extract` removes the claims that nothing proves.',
+    'Believe only the proof in this answer. `synod verify FILE --extract NEW-FILE` verifies and saves that proof.',
   'proof-malformed': 'Do not trust it. A proof names its kind, and has only the fields of that kind.',
   'transaction-other': 'The file proves something else. Ask for the proof of the transaction that you expect.',
   'certificate-epoch': unknownEpoch,

@@ -131,11 +131,13 @@ t.test('a reader can verify the recorded receipt under the recorded genesis docu
     'answer.json': answer,
     sent: 'pay bob 5',
   });
-  const verify = (...more: string[]) => synod(['verify', 'answer.json', '--network', 'genesis.json', ...more], { cwd });
-  t.match(await verify(), { code: 3, stderr: /claim-unchecked.*--extract/s });
-  t.match(await verify('--extract'), { code: 0, stdout: /^proved/ });
-  t.match(await verify('--transaction', 'sent'), { code: 0 }, 'the file now holds only the proof');
+  const verify = (...args: string[]) => synod(['verify', ...args, '--network', 'genesis.json'], { cwd });
+  const extract = (...more: string[]) => verify('answer.json', '--extract', ...more);
   for (const other of ['genesis.json', '0'.repeat(64)])
-    t.match(await verify('--transaction', other), { code: 3, stderr: /transaction-other/ });
+    t.match(await extract('proof', '--transaction', other), { code: 3, stderr: /transaction-other/ });
+  t.match(await extract('proof'), { code: 0, stdout: /^proved/, stderr: /Believe only proof/ });
+  t.match(await extract('answer.json'), { stderr: /exists/ });
+  t.match(await verify('answer.json'), { code: 3, stderr: /claim-unchecked.*--extract/s }, 'the answer is kept');
+  t.match(await verify('proof', '--transaction', 'sent'), { code: 0 });
   t.equal(outputOf('Compute the chain id'), `${JSON.parse(answer).proof.receipts[0].chainId}  -\n`);
 });

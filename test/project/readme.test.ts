@@ -62,7 +62,7 @@ t.test("the demo prints the README's two commands, and they give the README's an
 
     writeFileSync(join(cwd, file), text.replace(btoa(body ?? ''), btoa('pay eve 5')));
     t.match(
-      await synod(['verify', file, '--extract', '--network', folder], { cwd }),
+      await synod(['verify', file, '--extract', 'changed.proof', '--network', folder], { cwd }),
       { code: 3, stderr: /receipt-range/ },
       'a changed answer proves nothing',
     );

@@ -232,7 +232,7 @@ function tellHints(display: Display, { network, directory }: Stage): void {
 The network keeps running. Its console is at ${http}/
 Try, in another terminal:
   curl -s ${http}/v1/transactions -H 'content-type: application/octet-stream' -d 'pay bob 5' | tee hello.json
-  npx synod verify hello.json --extract --network ${directory}
+  npx synod verify hello.json --extract hello.proof --network ${directory}
   curl ${http}/v1/status
   curl ${http}/v1/blocks/1
   npx synod status --network ${directory}
