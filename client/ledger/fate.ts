@@ -119,6 +119,8 @@ export function fateOf(sent: ReadTransaction, facts: NonceFacts, prove: (shown: 
   // [FATE-8]
   const isTwin = hasNonce && found.content !== undefined && found.content === contentOf(sent);
   if (found.transaction === transaction || isTwin) return { ...found, ...proved({ status: found.status }) };
-  if (hasNonce) return never('nonce-taken');
+  // If the ledger's `read` has dropped the salt that this reader sees, the outcome may be a twin's or a rival's.
+  const mayBeTwin = found.content !== undefined && found.content === contentOf(sent, false);
+  if (hasNonce && !mayBeTwin) return never('nonce-taken');
   throw new ClientError('outcome-unproven', { transaction });
 }

@@ -64,9 +64,8 @@ export function readSigned(transaction: Bytes, chainId: Bytes): Signed | Refusal
 
 /**
  * [FATE-8] Returns a hash of what was signed beside the signer and the nonce, in hex. It is the same for every encoding
- * of a transaction. Undefined without a salt, because two equal payments would then pass for one.
+ * of a transaction. Without a salt, two equal payments with one nonce and one expiry are one transaction.
  */
-export function contentOf({ expires, salt, body }: Signed): string | undefined {
-  if (typeof salt !== 'string') return undefined;
-  return toHex(native.sha256(new TextEncoder().encode(sortedJson([expires, salt, body]))));
+export function contentOf({ expires, salt, body }: Signed, hasSalt = typeof salt === 'string'): string {
+  return toHex(native.sha256(new TextEncoder().encode(sortedJson([expires, hasSalt ? salt : null, body]))));
 }

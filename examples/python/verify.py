@@ -391,7 +391,8 @@ def fate(chain_id, file, root, value, proof):
     signer, (nonce, expires, salt), body = sent[:32].hex(), struct.unpack_from('>QQ16s', sent, 96), sent[128:]
     need(body.startswith(b'{') and max(nonce, expires) < 2**53, 'the transaction is malformed')
     need_shown(file, data=f'{expires} {nonce} {signer}'.encode().hex())
-    content = sha256(sorted_json([expires, salt.hex(), parse(body, 2**53 - 1)]).encode()).hex()
+    content, unsalted = (sha256(sorted_json([expires, each, parse(body, 2**53 - 1)]).encode()).hex()
+                         for each in (salt.hex(), None))
     facts = dict(kind='fate', transaction=sha256(sent).hex(), signer=signer, nonce=nonce, body=body.decode())
     if value is None or not value.startswith(b'{'):
         need_entry(root, f'nonce/{signer}', value, proof)
@@ -402,6 +403,7 @@ def fate(chain_id, file, root, value, proof):
     # A ledger with its own `read` may have executed another encoding of the same signed content.
     if outcome['transaction'] == facts['transaction'] or outcome.get('content') == content:
         return {**outcome, **facts, 'status': 'refused' if 'refused' in outcome else 'applied'}
+    need(outcome.get('content') != unsalted, 'the ledger has dropped the salt, so this may be the same payment')
     return dict(facts, status='never', reason='nonce-taken')
 
 def answer(chain_id, file):

@@ -144,6 +144,14 @@ t.test('[FATE-8] a twin that takes the nonce is the same payment', async (t) => 
     );
 });
 
+t.test('[FATE-8] a twin without a salt is the same payment too', async (t) => {
+  const chain = new TestChain(new Lenient());
+  const payment = { signer: 'a', nonce: 0, expires: 2 ** 50, body: { order: 'x' } };
+  chain.block([json({ ...payment, padding: 1 })]);
+  t.has(chain.fate(json(payment)), { status: 'applied' });
+  t.has(chain.fate(json({ ...payment, body: { order: 'y' } })), { status: 'never' });
+});
+
 t.test('[FATE-3] [FATE-4] every signer that can use a nonce can ask for its fate', async (t) => {
   const ledger = new Lenient();
   const chain = new TestChain(ledger);

@@ -45,9 +45,12 @@ export interface ProofVectors {
 }
 
 class Notes extends Ledger {
-  /** Also takes a transaction in hex, so that each has a second encoding. */
+  /** Also takes a transaction in hex, so that each has a second encoding. Drops the salt if the body says so. */
   override read(bytes: Bytes) {
-    return super.read(fromHex(Buffer.from(bytes).toString()) ?? bytes);
+    const signed = super.read(fromHex(Buffer.from(bytes).toString()) ?? bytes);
+    if ('refused' in signed || !signed.body.dropSalt) return signed;
+    const { salt: _, ...unsalted } = signed;
+    return unsalted;
   }
 
   apply({ body }: Signed) {
@@ -355,6 +358,12 @@ async function vectors(): Promise<ProofVectors> {
     await plain.fate(sent.late, 4, never('nonce-taken')),
     'outcome-unproven',
   );
+  const envelope = { nonce: 5, expires: start + 60_000, salt: new Uint8Array(16) };
+  const unsalted = user.sign(world.genesis.chainId, { key: 'paid', text: '', dropSalt: true }, envelope);
+  const careless = new History();
+  careless.decide(toHex(unsalted));
+  const denied = await careless.fate(unsalted, 5, never('nonce-taken'), { height: 4 });
+  invalid('never, although applied in another encoding without its salt', denied, 'outcome-unproven');
 
   const submission = { kind: 'submission', receipts: [plain.receipt(1, 1)], outcomes: [{ outcomes, ...outcome }] };
   const edited = await plain.fate(sent.refused, 1, { status: 'applied' });
