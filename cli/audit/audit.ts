@@ -36,16 +36,8 @@ import type { Certificate } from '../../protocol/base/certificate.ts';
 import { isByzantine } from '../../protocol/base/modes.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
-import {
-  Audit,
-  type AuditReport,
-  type Branch,
-  decodeEpochProof,
-  EpochChain,
-  type Fork,
-  type Need,
-  verifyEvidence,
-} from '../../protocol/verify/verify.ts';
+import { Audit, type AuditReport, type Branch, type Fork, type Need } from '../../protocol/verify/audit.ts';
+import { decodeEpochProof, EpochChain, verifyEvidence } from '../../protocol/verify/verify.ts';
 import { isChainFile } from '../shared/chain-file.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
 import { Complaint, EXIT, usageError } from '../shared/errors.ts';

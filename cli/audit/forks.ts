@@ -27,15 +27,8 @@ import type { Certificate } from '../../protocol/base/certificate.ts';
 import { asHash, asHeight } from '../../protocol/base/types.ts';
 import { blockHash, decodeHeader } from '../../protocol/chain/block.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
-import {
-  type Branch,
-  type Continuation,
-  decodeEpochProof,
-  EpochChain,
-  type Fork,
-  type Need,
-  type ProvenBlock,
-} from '../../protocol/verify/verify.ts';
+import type { Branch, Continuation, Fork, Need } from '../../protocol/verify/audit.ts';
+import { decodeEpochProof, EpochChain, type ProvenBlock } from '../../protocol/verify/verify.ts';
 import { readChainFile } from '../shared/chain-file.ts';
 
 /** Blocks above a fork whose certificates are looked at. */

@@ -13,7 +13,8 @@ import { parseExact } from '../../crypto/exact-json.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import { asEpoch, asHash, asHeight, asWallTime } from '../../protocol/base/types.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
-import { encodePayload, frameSigningBytes } from '../../protocol/wire/codec.ts';
+import { frameSigningBytes } from '../../protocol/wire/frame.ts';
+import { encodeFlat } from '../../protocol/wire/layouts.ts';
 
 export const hexSchema = z
   .string()
@@ -64,7 +65,7 @@ export const statedIn = (document: EpochDocument, { height, time, blockHash, has
 });
 
 export const statementPayload = (stated: Omit<StateStatement, 'key' | 'signature'>): Bytes =>
-  encodePayload({
+  encodeFlat({
     kind: 'app-statement',
     epoch: asEpoch(stated.epoch),
     epochHash: asHash(bytesOf(stated.epochHash)),

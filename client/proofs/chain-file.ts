@@ -26,8 +26,9 @@ import { type BlockHeader, decodeHeader } from '../../protocol/chain/block.ts';
 import { FRAME_BYTES_MAX, type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
 import { certificateLasts } from '../../protocol/verify/in-force.ts';
 import { ChainVerifier, EpochChain, type ProvenBlock } from '../../protocol/verify/verify.ts';
-import { decodePayload, isRefusal, LINKS_MAX } from '../../protocol/wire/codec.ts';
-import { EPOCH_PROOF_BYTES_MAX } from '../../protocol/wire/limits.ts';
+import { decodeFollowed } from '../../protocol/wire/client-payloads.ts';
+import { EPOCH_PROOF_BYTES_MAX, LINKS_MAX } from '../../protocol/wire/limits.ts';
+import { isRefusal } from '../../protocol/wire/refusal.ts';
 import { CHAIN_TAG, SORTS } from './chain-records.ts';
 import { LeadingProofs } from './file-proofs.ts';
 
@@ -89,9 +90,9 @@ export async function* readChain(
       if (problem !== null) return yield problem;
       continue;
     }
-    const message = decodePayload('follow-blocks', record.bytes, context);
+    const message = decodeFollowed(record.bytes, context);
     if (isRefusal(message)) return yield malformed(`${message.refused} ${message.field} after block ${height}`);
-    const block = message.kind === 'follow-blocks' && message.blocks.length === 1 ? message.blocks[0] : undefined;
+    const block = message.blocks.length === 1 ? message.blocks[0] : undefined;
     const header = block === undefined ? undefined : decodeHeader(block.headerBytes);
     if (block === undefined || header === undefined) return yield malformed(`not one block after block ${height}`);
     // Headers alone would verify, so an archive without its transactions would pass.

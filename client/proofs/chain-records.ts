@@ -8,7 +8,7 @@
 import { type Bytes, concat } from '../../crypto/bytes.ts';
 import { domainTag, LayoutWriter } from '../../protocol/base/layout.ts';
 import type { StreamedBlock } from '../../protocol/wire/client-messages.ts';
-import { encodePayload } from '../../protocol/wire/codec.ts';
+import { encodeFollowed } from '../../protocol/wire/client-payloads.ts';
 
 export const CHAIN_TAG = domainTag('synod-v1:chain');
 /** Each record has a prefix: one byte for its type, and three for its length. */
@@ -21,8 +21,5 @@ export const proofRecord = (proof: Bytes): Bytes => recordOf('proof', proof);
 
 export function blockRecord({ headerBytes, bundles, certificate, inclusion }: StreamedBlock): Bytes {
   if (bundles === null) throw new Error('export: a block without its body');
-  return recordOf(
-    'block',
-    encodePayload({ kind: 'follow-blocks', blocks: [{ headerBytes, bundles, certificate, inclusion }] }),
-  );
+  return recordOf('block', encodeFollowed([{ headerBytes, bundles, certificate, inclusion }]));
 }

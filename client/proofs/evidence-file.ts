@@ -28,8 +28,11 @@ import {
   verifyEvidence,
   verifyFrame,
 } from '../../protocol/verify/verify.ts';
-import { decodeFrame, decodeMessage, isRefusal } from '../../protocol/wire/codec.ts';
+import { decodeFrame } from '../../protocol/wire/frame.ts';
+import { isReplicaKind } from '../../protocol/wire/kinds.ts';
+import { isRefusal } from '../../protocol/wire/refusal.ts';
 import type { ReplicaMessage, Verified } from '../../protocol/wire/replica-messages.ts';
+import { decodeReplicaPayload } from '../../protocol/wire/replica-payloads.ts';
 import { LeadingProofs } from './file-proofs.ts';
 
 const tag = domainTag('synod-v1:witness');
@@ -105,8 +108,8 @@ export function epochOfRecord({ sort, bytes }: EvidenceRecord, { sha256 }: Crypt
     return isRefusal(piece) ? null : piece.epoch;
   }
   const frame = decodeFrame(bytes);
-  if (isRefusal(frame)) return null;
-  const message = decodeMessage(frame, { sha256, parameters: storedParameters });
+  if (isRefusal(frame) || !isReplicaKind(frame.kind)) return null;
+  const message = decodeReplicaPayload(frame.kind, frame.payload, { sha256, parameters: storedParameters });
   return !isRefusal(message) && 'epoch' in message ? message.epoch : null;
 }
 

@@ -14,8 +14,7 @@ import { type Genesis, storedParameters } from '../../protocol/chain/genesis.ts'
 import { bodyMarks } from '../../protocol/chain/transaction-tree.ts';
 import { certificateOf, type EpochChain, verifyDecided } from '../../protocol/verify/verify.ts';
 import { inclusionOf, receiptSchema } from '../../protocol/verify/verify-receipt.ts';
-import { decodeBundle } from '../../protocol/wire/codec.ts';
-import { encodeBundlePayload } from '../../protocol/wire/encode-bundle.ts';
+import { decodeBundle, encodeBundlePayload } from '../../protocol/wire/encode-bundle.ts';
 import { bytesOf, hexSchema } from '../ledger/state-statement.ts';
 
 const { links, certificate, inclusion } = receiptSchema.shape;

@@ -10,10 +10,10 @@ import { native } from '../../crypto/native.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import { asHeight, type Epoch } from '../../protocol/base/types.ts';
 import { type BlockHeader, decodeHeader } from '../../protocol/chain/block.ts';
+import type { Continuation } from '../../protocol/verify/audit.ts';
 import { controlIn, signersOf } from '../../protocol/verify/epoch-chain.ts';
 import {
   ChainVerifier,
-  type Continuation,
   type EpochChain,
   type EpochDocument,
   type ProvenBlock,

@@ -25,10 +25,12 @@ import { controlVerdict } from '../epoch/control-verdict.ts';
 import type { EpochDocument } from '../epoch/document.ts';
 import { own } from '../wire/bytes.ts';
 import type { ClientMessage } from '../wire/client-messages.ts';
+import { decodeSubmit } from '../wire/client-payloads.ts';
 import type { WireContext } from '../wire/encode-bundle.ts';
 import { type Frame, frameSigningBytes } from '../wire/frame.ts';
 import { isClientKind, isKindOf, isReplicaKind } from '../wire/kinds.ts';
-import { decodeMessage, type Message } from '../wire/payload.ts';
+import { decodeFlat } from '../wire/layouts.ts';
+import type { Message } from '../wire/payload.ts';
 import { isRefusal } from '../wire/refusal.ts';
 import {
   asVerified,
@@ -188,7 +190,8 @@ export function verifyFrame(frame: Frame, context: VerifyContext): Verified<Repl
 export function verifyClientFrame(frame: Frame, context: VerifyContext): ClientMessage | VerifyRefusal {
   const { kind, payload, sender, signature } = frame;
   if (!isClientKind(kind)) return refuseVerify('kind-not-allowed', kind);
-  const message = decodeMessage(frame, wireContext(context));
+  const message =
+    kind === 'submit' ? decodeSubmit({ payload, signature }, wireContext(context)) : decodeFlat(kind, payload);
   if (isRefusal(message)) return message;
   if (message.kind === 'submit') {
     if (!equalBytes(message.bundle.client, sender)) return refuseVerify('sender-unknown', kind, 'sender');
@@ -196,8 +199,7 @@ export function verifyClientFrame(frame: Frame, context: VerifyContext): ClientM
   }
   if (!context.crypto.verify(sender, frameSigningBytes(context.chainId, kind, payload), signature))
     return refuseVerify('signature-invalid', kind, 'signature');
-  // The cast is safe: a client kind decodes to a client message.
-  return message as ClientMessage;
+  return message;
 }
 
 /**

@@ -56,15 +56,6 @@ export {
   type Successor,
 } from '../epoch/successor.ts';
 export {
-  Audit,
-  type AuditReport,
-  type Branch,
-  type Continuation,
-  type Culprit,
-  type Fork,
-  type Need,
-} from './audit.ts';
-export {
   checkpointSigningBytes,
   checkpointSigningText,
   exportCheckpointNote,

@@ -20,7 +20,8 @@ import { asEpoch, asHash, asHeight, asReplicaId, asView, asWallTime } from '../.
 import type { Block } from '../../protocol/chain/block.ts';
 import { ChainState, type Extension } from '../../protocol/engine/chain-state.ts';
 import { genesisEpoch } from '../../protocol/epoch/document.ts';
-import { Audit, encodeEvidence, evidenceOf, signingBytes, verifyEvidence } from '../../protocol/verify/verify.ts';
+import { Audit } from '../../protocol/verify/audit.ts';
+import { encodeEvidence, evidenceOf, signingBytes, verifyEvidence } from '../../protocol/verify/verify.ts';
 import { encodeFrame, encodePayload, frameSigningBytes, type Kind } from '../../protocol/wire/codec.ts';
 import type { ReplicaMessage, SignedMessage, ViewChange, Vote } from '../../protocol/wire/replica-messages.ts';
 import { SimClient } from '../../sim/users/clients.ts';

@@ -150,6 +150,14 @@ t.test('synod/verify imports nothing of networking or of the engine, not even a 
     [],
   );
   t.ok(reached.has('client/ledger/proven-account.ts'), 'the search follows dynamic imports too');
+
+  const loaded = new Set(['client/proofs/index.ts']);
+  for (const path of loaded) {
+    const code = byPath.get(path)?.text.replace(/^(import|export) type \{[^;]*;/gm, '') ?? '';
+    for (const { target } of sourceOf(path, code).imports) loaded.add(target);
+  }
+  const needless = [...loaded].filter((path) => /\/(handshake|rekey|codec|audit)\.ts$/.test(path));
+  t.strictSame(needless, [], 'of the wire format, it loads nothing that only a connection needs');
 });
 
 t.test('files are small, and begin with a description', async (t) => {
