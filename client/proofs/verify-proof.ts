@@ -21,7 +21,7 @@
 import * as z from 'zod';
 import { type Bytes, concat, toHex } from '../../crypto/bytes.ts';
 import { parseExact } from '../../crypto/exact-json.ts';
-import { visibleJson } from '../../crypto/exact-text.ts';
+import { decodeUtf8, visibleJson } from '../../crypto/exact-text.ts';
 import { native } from '../../crypto/native.ts';
 import { RECEIPT_CHARS_MAX, receiptSchema } from '../../protocol/verify/verify-receipt.ts';
 import { ClientError, refuseUnknown } from '../errors.ts';
@@ -133,7 +133,7 @@ async function factsOf(file: Chunks, verifier: FileVerifier) {
     return evidenceFacts(await whole(chunks, EVIDENCE_FILE_BYTES_MAX, 'witness-file-malformed'), verifier);
   const bytes = await whole(chunks, RECEIPT_CHARS_MAX, 'proof-malformed');
   if (isEpochsFile(start)) return epochsFacts(bytes, verifier);
-  const text = new TextDecoder().decode(bytes);
+  const text = decodeUtf8(bytes)?.replace(/^\ufeff/, '') ?? '';
   if (text.startsWith('synod/')) return checkpointFacts(text, verifier);
   const proof = proofIn(text);
   if (proof.kind === 'block') return blockFacts(proof, verifier);

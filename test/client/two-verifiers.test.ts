@@ -121,6 +121,34 @@ t.test('[PRF-2] both verifiers check an epoch proof, also that of a known epoch'
   await compare(t, knowing(history), samples);
 });
 
+t.test('[PRF-1] no other spelling of the JSON hides a claim', options, async (t) => {
+  const history = new History();
+  const body = { key: 'z', text: '\ufffd' };
+  history.decide(user.sign(history.world.genesis.chainId, body, { nonce: 5, expires: start + 60_000 }));
+  const page = await history.answer('synod/list', Buffer.from('{"from":"z"}'), { height: 4 });
+  // In Latin-1, each character is one byte of the file.
+  const text = Buffer.from(JSON.stringify({ entries: [['z', body.text]], ...page })).toString('latin1');
+  const edits: [string | RegExp, string, boolean][] = [
+    ['{', '\xef\xbb\xbf {', true],
+    ['"height":4', '"h\\u0065ight":0.4e1', true],
+    ['\xef\xbf\xbd', '\xa3', false],
+    ['{', '{"h\\u0065ight":5,', false],
+    ['{', '{"Height":5,', false],
+    ['{', '{"__proto__":{"paid":true},', false],
+    ['[{', '[{"__proto__":"paid",', false],
+    ['[{', '[{"constructor":"paid",', false],
+    ['[{', '[{"time":1,', false],
+    ['"height":4', '"height":4.0000000000000000001', false],
+    [/$/, '{"paid":true}', false],
+  ];
+  const samples = edits.map(([from, to, isValid]) => ({
+    name: to,
+    file: Buffer.from(text.replace(from, to), 'latin1'),
+    isValid,
+  }));
+  await compare(t, knowing(history), samples);
+});
+
 /** Values that the two languages write or sort differently. */
 const AWKWARD = { 10: 1e-7, 9: 0.00001, '-1': -1.5, 4294967295: 2 ** 53 - 1, '\uffff': '\x7f\n\0', '😀': [true, 1] };
 const texts = fc.string({ unit: 'binary', maxLength: 8 });
