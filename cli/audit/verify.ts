@@ -27,7 +27,7 @@ import { Complaint, usageError } from '../shared/errors.ts';
 import { firstBytes, refuseExisting } from '../shared/input-files.ts';
 import { findGenesis, findNetwork, findTrustedGenesis } from '../shared/network.ts';
 import { collected, type OptionsOf } from '../shared/options.ts';
-import { writeLine } from '../shared/output.ts';
+import { note, writeLine } from '../shared/output.ts';
 
 const define = () =>
   readerCommand('verify')
@@ -84,7 +84,7 @@ export const verifyCommand = () => define().action(verify);
 async function verify(file: string, options: Options): Promise<void> {
   const genesis = accepting(findTrustedGenesis(options), options.recovery);
   const { extract, transaction: given } = options;
-  refuseExisting(extract);
+  refuseExisting(extract, '--extract');
   let proof = extract === undefined ? undefined : proofIn(jsonOf(file));
   const renewal = options.renew && (await renew(proof ?? jsonOf(file), options));
   proof = renewal?.proof ?? proof;
@@ -95,7 +95,7 @@ async function verify(file: string, options: Options): Promise<void> {
   // Nothing is written before every check has passed.
   if (extract !== undefined) writeFileSync(extract, `${proof}\n`, { flag: 'wx' });
   else if (renewal) await replaceText(file, `${proof}\n`);
-  if (extract !== undefined) process.stderr.write(`Believe only ${extract}: the rest of ${file} is not checked.\n`);
+  if (extract !== undefined) note(`Believe only ${extract}: the rest of ${file} is not checked.`);
   await writeLine(options.json === true ? visibleJson({ valid: true, ...fields }) : text);
 }
 

@@ -47,9 +47,9 @@ export function readJsonFile<T>(
 }
 
 /** Throws if the file of --out exists. Call it before any other work. */
-export function refuseExisting(out: string | undefined): void {
+export function refuseExisting(out: string | undefined, flag = '--out'): void {
   if (out !== undefined && existsSync(out))
-    throw usageError(`--out ${out}: the file already exists`, 'Give a new path.');
+    throw usageError(`${flag} ${out}: the file already exists`, 'Give a new path.');
 }
 
 /** Hex that the schema has checked. */

@@ -190,10 +190,11 @@ t.test('[OUT-1] only the occurrence that uses the nonce has an outcome', async (
   );
   const { hash } = ledger.execute(blockOf(3, [paid]));
   const ask = (bytes: Uint8Array) => proved(hash, ledger.query(OWN_PATHS.outcome, sha(bytes)));
+  const content = toHex(sha(json([Number.MAX_SAFE_INTEGER, null, { n: 5, nonce: 1 }])));
   t.same(await ask(paid), {
     first: 1,
     size: 2,
-    outcomes: [{ height: 2, transaction: toHex(sha(paid)), signer: 'user', nonce: 1, value: 5 }],
+    outcomes: [{ height: 2, transaction: toHex(sha(paid)), signer: 'user', nonce: 1, content, value: 5 }],
   });
   t.match(await ask(refused), { outcomes: [{ refused: 'no' }] });
   t.same([await ask(early), await ask(chainId)], ['uncertified: nonce-wrong', 'unknown']);

@@ -107,7 +107,6 @@ t.test('[EXACT-1] no entrance or display has a lossy decoder of its own', async 
     'keys/text-file.ts': 'free text with U+FFFD is refused by its callers',
     'client/connect.ts': 'a key file is ASCII',
     'client/ledger/ask-node.ts': 'the proved parts of an answer are hex',
-    'client/proofs/verify-proof.ts': 'the proved parts of a file are hex or base64',
     'inspect/reports/self-report.ts': 'it reads diagnostics',
     'cli/shared/cluster.ts': 'it reads the log of a replica',
     'cli/shared/passphrase.ts': 'a passphrase with U+FFFD is refused',

@@ -122,10 +122,10 @@ t.test('HTTP: each submitted transaction gets a verifiable receipt', async (t) =
 
 t.test('A14, WIRE-26: receipts that each prove many epochs share one answer only if it is not too large', async (t) => {
   const epochs = { proofs: Array.from({ length: 3 }, () => new Uint8Array(2048)) };
-  t.ok(receiptsFit(asEpoch(2), 2048, epochs));
-  t.notOk(receiptsFit(asEpoch(2), 2049, epochs));
-  t.notOk(receiptsFit(asEpoch(3), 2048, epochs));
-  t.ok(receiptsFit(asEpoch(0), 1 << 20, epochs));
+  t.ok(receiptsFit(asEpoch(1), 2048, epochs));
+  t.notOk(receiptsFit(asEpoch(1), 2049, epochs));
+  t.notOk(receiptsFit(asEpoch(2), 2048, epochs));
+  t.ok(receiptsFit(asEpoch(0), 1 << 20, { proofs: [] }));
 });
 
 t.test('HTTP: concurrent requests share bundles; accepted, pending, refused, withdrawn', async (t) => {

@@ -17,7 +17,7 @@ import {
   verifyReceipt,
   verifyTransactionReceipt,
 } from '../../../protocol/verify/verify.ts';
-import { inclusionFromRange, RECEIPT_CHARS_MAX } from '../../../protocol/verify/verify-receipt.ts';
+import { inclusionForm, inclusionFromRange, RECEIPT_CHARS_MAX } from '../../../protocol/verify/verify-receipt.ts';
 import type { WireReceipt } from '../../../protocol/wire/client-messages.ts';
 import {
   altered,
@@ -243,7 +243,7 @@ t.test('[WIRE-40] a receipt has the last epoch proofs up to its epoch, in order,
 t.test('[EPO-28] [WIRE-40] a receipt holds the inclusion proof of its block or of its last header', async (t) => {
   const above = { links: [block(2).headerBytes], certificate: entry(2).certificate };
   const codes = [1, 2, 3].map((height) =>
-    checkFile(fileAt(1, { ...above, inclusion: world.inclusionAt(height) }, []), link1),
+    checkFile({ ...fileAt(1, above), inclusion: inclusionForm(world.inclusionAt(height)!) }, link1),
   );
   t.strictSame(codes, ['ok', 'ok', 'inclusion-unproven']);
 });

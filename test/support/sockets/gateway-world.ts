@@ -409,6 +409,8 @@ export async function world(test: { teardown(done: () => unknown): void }, optio
   // The cast: only kinds of frames get here.
   const signStatement = (kind: string, payload: Bytes) => self.sign(frameSigningBytes(chainId, kind as Kind, payload));
   const epochs = new EpochChain({ genesis, crypto: native });
+  // As in a node, the HTTP API knows the same ends as the gateway.
+  if (options.epochs) epochs.endOf = options.epochs.endOf.bind(options.epochs);
   const silent = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };
   const feed = new Reporter({
     incidents: new Incidents('node-1', { at: Date.now(), incidents: [] }, () => {}),
