@@ -46,6 +46,8 @@ interface Job {
   readonly tap: boolean;
   /** Runs beside the other jobs at the lowest priority, so that it does not delay tests with real timers. */
   readonly background?: boolean;
+  /** Runs before the other jobs of the foreground, and not beside them. */
+  readonly alone?: boolean;
 }
 
 interface Outcome {
@@ -126,18 +128,23 @@ async function runAll(jobs: readonly Job[]): Promise<Map<Job, Outcome>> {
     console.log(`${job.name.padEnd(width)}${counts}${seconds} s${processorTime(processorSeconds)}${bad}${skips}`);
     if (job.background) for (const remark of remarks) console.log(`  ${remark}`);
     for (const skip of skipped) console.log(`  ${skip}`);
-    for (const failure of failures.slice(0, 3)) console.log(`  ${failure.split('\n', 1)[0]}`);
+    // A slow suite ends much later, so it shows the details at once too.
+    for (const failure of failures.slice(0, 3))
+      console.log(`  ${settings.isSlow ? failure : failure.split('\n', 1)[0]}`);
   };
   const front = jobs.filter(({ background }) => !background);
   const back = jobs.filter(({ background }) => background);
   // The build is no job.
   childrenSecondsSinceLastCall();
   isYielding = front.length > 0;
-  const endYielding = () => {
+  const runFront = async () => {
+    for (const job of front.filter(({ alone }) => alone)) await run(job, PORTS.join('-'));
+    const shared = front.filter(({ alone }) => !alone);
+    await inParallel(shared, run);
     isYielding = false;
     for (const group of running) setNiceness(group, 0);
   };
-  await Promise.all([inParallel(front, run).then(endYielding), inParallel(back, run)]);
+  await Promise.all([runFront(), inParallel(back, run)]);
   return outcomes;
 }
 
@@ -170,12 +177,20 @@ function checks(): Job[] {
   ];
 }
 
-function testJob({ name, background, noBuild }: TestFile, node: string, runsTypeScript: boolean, bundle: string): Job {
+function testJob(file: TestFile, node: string, runsTypeScript: boolean, bundle: string): Job {
+  const { name, alone, background, noBuild } = file;
   const built = ['--enable-source-maps', projectPath(`dist/test/${name}.test.js`)];
   // A file that only computes makes much short-lived garbage, and a large young generation collects it more cheaply.
   const heap = background ? ['--min-semi-space-size=64', '--max-semi-space-size=64'] : [];
   const args = [...heap, ...(noBuild && runsTypeScript ? [projectPath(`test/${name}.test.ts`)] : built)];
-  const job = { name, file: name, background: background && settings.isSlow, command: [node, ...args], tap: true };
+  const job = {
+    name,
+    file: name,
+    alone,
+    background: background && settings.isSlow,
+    command: [node, ...args],
+    tap: true,
+  };
   return noBuild ? job : { ...job, bundle };
 }
 

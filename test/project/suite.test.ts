@@ -18,6 +18,7 @@ t.test('the name gives the default, and the header overrides it', async (t) => {
     seconds: 90,
   });
   t.strictSame(readMarks('e2e/a', '// Suite: release, 9 s.\n').suites, ['release']);
+  t.equal(readMarks('e2e/a', '// Suite: release, alone.\n').alone, true);
   t.strictSame(readMarks('a', '// Suite: long, split.\n').suites, ['long', 'release']);
   t.throws(() => readMarks('a', '// Suite: lnog.\n'), /unknown mark "lnog"/);
 });

@@ -15,6 +15,8 @@ export interface TestFile {
   readonly suites: readonly Suite[];
   /** True if the file only computes. Such a file can use the processor time that the others leave. */
   readonly background: boolean;
+  /** True if the file's network needs the whole machine. Only files in the background run beside it. */
+  readonly alone: boolean;
   /** The suites that run the file under the second Node. */
   readonly again: readonly Suite[];
   /** True if the file runs from its source when Node can do that. This proves that tests need no build. */
@@ -28,7 +30,7 @@ export interface TestFile {
 /** The product's code in these folders has no sockets, disks or processes, so the version of Node matters little. */
 const pureFolders = /^(inspect|loop|page|protocol|sim)\//;
 
-const knownMark = /^(short|long|release|split|background|every Node|no build|mutants|\d+ s)$/;
+const knownMark = /^(short|long|release|split|background|alone|every Node|no build|mutants|\d+ s)$/;
 
 /** Returns all test files, the longest first, so that no core waits for a long file at the end. */
 export function testFiles(): TestFile[] {
@@ -50,6 +52,7 @@ export function readMarks(name: string, source: string): TestFile {
     name,
     suites,
     background: marks.includes('background'),
+    alone: marks.includes('alone'),
     again: secondSuitesOf(name, marks, suites),
     noBuild: marks.includes('no build'),
     mutants: marks.includes('mutants'),
