@@ -45,6 +45,7 @@ import {
   verifyFiles,
 } from './backup-folder.ts';
 import { startOptionsOf } from './backup-state.ts';
+import { provesChainState } from './history-state.ts';
 
 /** The engines never change these files, so a link serves as a copy. */
 const unchanging = /\.(ldb|sst)$|^bodies-/;
@@ -64,8 +65,11 @@ export async function checkBackupFolder(from: string, appSocket?: string): Promi
   return checkHistory({ ...config, genesis, callMsMax, appSocket: appSocket ?? config.appSocket });
 }
 
-/** Like `checkBackupFolder`, without the keys. Without an application, it checks only the log. */
-export async function checkHistory(history: History): Promise<string> {
+/**
+ * Like `checkBackupFolder`, without the keys. Without an application, it checks only the log.
+ * For another member's log, pass `onUnproved`. It is called if the chain state rests on that member's word.
+ */
+export async function checkHistory(history: History, onUnproved?: () => void): Promise<string> {
   const { genesis, dataDir } = history;
   const { epochsFile, logDir: stored } = dataPaths(dataDir);
   const epochs = loadEpochs(genesis, existsSync(epochsFile) ? epochsFile : undefined);
@@ -82,10 +86,12 @@ export async function checkHistory(history: History): Promise<string> {
       { genesis, config: { logDir, retainBlocks: 'all' } },
       null,
       async ({ log, recovered }) => {
-        const { epoch } = new Observer({ sha256: native.sha256, genesis }, recovered).document;
+        const stored = new Observer({ sha256: native.sha256, genesis }, recovered);
+        const { epoch } = stored.document;
         if (epochs.last.epoch < epoch) throw unproven(`it lacks the proof of epoch ${epoch}`);
         if (log.head !== blocks.to) throw unproven(`its log ends at block ${log.head}, not at ${blocks.to}`);
         const state = await checkState({ ...history, epochs, log }, scratch);
+        if (onUnproved && !(await provesChainState(stored, log, genesis, epochs).catch(() => false))) onUnproved();
         return `${describeBlocks(blocks)}${state}`;
       },
     );

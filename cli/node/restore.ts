@@ -200,18 +200,19 @@ async function newerOf(own: OwnFiles, history: string, doubt: (problem: Error) =
     note("--history is not used, because the backup's own log reaches as far; a backup without a log always takes it");
     return config.dataDir;
   }
-  await checkHistory({ genesis, dataDir: other });
-  const epochs = epochsOf({ ...own, config: { ...own.config, ...dataPaths(other) } });
-  const saved = readSaved(join(other, STATE_FOLDER));
-  if (saved !== null && !isCertified(saved, epochs))
+  const doubtState = (what: string) =>
     doubt(
       new Complaint({
         code: 'backup-unproven',
-        sentence: `the state in ${history} is not certified, so it rests on the word of that member`,
+        sentence: `${what} in ${history} is not certified, so it rests on the word of that member`,
         remedy:
           'Take a backup whose state is certified. If its blocks matter more and you trust that member, add --force.',
       }),
     );
+  await checkHistory({ genesis, dataDir: other }, () => doubtState('the table of sessions and grants'));
+  const epochs = epochsOf({ ...own, config: { ...own.config, ...dataPaths(other) } });
+  const saved = readSaved(join(other, STATE_FOLDER));
+  if (saved !== null && !isCertified(saved, epochs)) doubtState('the state');
   return other;
 }
 

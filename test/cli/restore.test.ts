@@ -1,11 +1,11 @@
 // `synod restore --history` and `backup --check` on hand-made backups:
 // another member's folder proves nothing by itself.
 
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { checkHistory } from '../../cli/node/backup-check.ts';
-import { writeManifest } from '../../cli/node/backup-folder.ts';
+import { MANIFEST_FILE, writeManifest } from '../../cli/node/backup-folder.ts';
 import { withOwnLog } from '../../cli/shared/own-keys.ts';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { CERTIFIED_FILE, writeRecord } from '../../daemon/app/certified.ts';
@@ -14,6 +14,7 @@ import { SecretKey } from '../../keys/keypair.ts';
 import { saveKey } from '../../keys/keystore.ts';
 import { EMPTY_RECORD } from '../../protocol/app/signing.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
+import { checkpointOf } from '../../protocol/engine/checkpoints.ts';
 import { Observer } from '../../protocol/engine/observer.ts';
 import { Batch } from '../../storage/batch.ts';
 import { decidedParts, keys } from '../../storage/layout.ts';
@@ -37,9 +38,14 @@ async function history(dataDir: string, blocks = world.blocks, to = 3, after?: E
       await own.log.write(observer.take(block, certificate));
     }
   });
-  const log = { from: 1, to, time: null, gaps: [] };
-  await writeManifest(dataDir, { chainId: toHex(genesis.chainId), member: 'b', log }, ['log']);
+  await describeLog(dataDir, to);
   return { genesis, dataDir };
+}
+
+async function describeLog(dataDir: string, to: number) {
+  const log = { from: 1, to, time: null, gaps: [] };
+  rmSync(join(dataDir, MANIFEST_FILE), { force: true });
+  await writeManifest(dataDir, { chainId: toHex(genesis.chainId), member: 'b', log }, ['log']);
 }
 
 /** Writes the folder `own`: a backup without its history. */
@@ -77,6 +83,29 @@ t.test('[REC-29] the blocks below a gap need their certificates too', async (t) 
     checkHistory(await history(join(dir, name), [first!, world.blocks[2]!], 3, after));
   await t.resolves(check('true', world.blocks));
   await t.rejects(check('weak', unsigned), /no quorum has certified block 1/);
+});
+
+t.test("[REC-29] the sessions and grants are not taken on another member's word", async (t) => {
+  const cwd = testdir(t);
+  await ownBackup(cwd);
+  await writeManifest(join(cwd, 'own/data'), { chainId: toHex(genesis.chainId), member: 'a', log: null }, []);
+  const restore = (from: string) =>
+    synod(['restore', 'own', '--to', `${from}.node`, '--new-key', '--history', from], { cwd });
+  const refused = { code: 3, stderr: /sessions and grants .* is not certified/ };
+  const signed = new EpochWorld().idle(2).checkpoint();
+  await history(join(cwd, 'true'), world.blocks.slice(2), 3, signed);
+  t.match(await restore('true'), { code: 0 });
+  const certificate = { ...signed.certificate, signatures: signed.certificate.signatures.slice(1) };
+  await history(join(cwd, 'weak'), world.blocks.slice(2), 3, { ...signed, certificate });
+  t.match(await restore('weak'), refused, 'a checkpoint without a quorum');
+
+  const { dataDir } = await history(join(cwd, 'forgetful'));
+  await withOwnLog({ genesis, config: { logDir: join(dataDir, 'log'), retainBlocks: 'all' } }, null, async (own) => {
+    const records = checkpointOf(new Observer({ sha256, genesis }, own.recovered).chainState);
+    await own.log.write(records.filter((record) => record.type !== 'state-chunk' || record.chunk === 0));
+  });
+  await describeLog(dataDir, 3);
+  t.match(await restore('forgetful'), refused, 'true blocks, and a state that would order their bundles again');
 });
 
 t.test('[LOG-22] the commands find a block that has its checksums, and no proof', async (t) => {
