@@ -1,4 +1,5 @@
 // CI fails if a test is skipped, unless `.ci/skips` expects that on this machine.
+// Suite: long, 8 s.
 
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
