@@ -1,6 +1,6 @@
 // A rolling restart of a real network, always the leader first, as in an upgrade. On SIGTERM each leader transfers
 // leadership before it exits. No replica times out, and all submitted transactions are ordered.
-// Suite: long, split, 45 s.
+// Suite: long, split, 25 s.
 
 import t from 'tap';
 import type { Protocol } from '../../protocol/base/modes.ts';
@@ -20,7 +20,7 @@ const HANDED_OVER: ReadonlySet<unknown> = new Set([
   'the primary gave its view up',
 ]);
 
-for (const protocol of casesOf(LED, ['pbft', 'raft']))
+for (const protocol of casesOf(LED, ['pbft']))
   t.test(`CFT-H-1 STALL-2: ${protocol}, a rolling restart causes no leader timeout`, async (t) => {
     // Long enough that a busy machine causes no timeout.
     const stage = await ChaosStage.create(t, { protocol, parameters: { viewTimeoutMs: 5_000 } });

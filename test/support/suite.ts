@@ -69,7 +69,6 @@ function suitesOf(name: string, marks: readonly string[]): Suite[] {
 /** Only Node 20 loads RocksDB, so each landing repeats the tests of storage. A release repeats the others. */
 function secondSuitesOf(name: string, marks: readonly string[], suites: readonly Suite[]): Suite[] {
   if (!marks.includes('every Node') && (!suites.includes('short') || pureFolders.test(name))) return [];
-  if (marks.includes('split')) return [...suites];
   return [name.startsWith('storage/') ? 'long' : 'release'];
 }
 

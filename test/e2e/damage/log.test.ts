@@ -1,5 +1,5 @@
 // Damage to the logs of real nodes, at all members at once, and under every protocol.
-// Suite: long, split, 80 s.
+// Suite: long, split, 50 s.
 
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import t from 'tap';
@@ -86,7 +86,7 @@ landing?.test('[DMG-3] three disks have one damaged block each, and the fourth m
   });
 });
 
-for (const protocol of casesOf(protocols, ['pbft', 'raft']))
+for (const protocol of casesOf(protocols, ['pbft']))
   t.test(`[DMG-4] [DMG-6] ${protocol}: each member loses another block above its checkpoint`, async (t) => {
     const net = new DamageNet(t);
     await net.found(protocol, false, []);

@@ -1,6 +1,6 @@
 // Rolls a network forward to a made-up next release and back, under load.
 // That release knows one more wire format, and later rules.
-// Suite: long, 25 s.
+// Suite: release, 25 s.
 
 import { join } from 'node:path';
 import t from 'tap';

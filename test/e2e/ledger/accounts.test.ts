@@ -1,5 +1,5 @@
 // `npm run accounts`, and its page in a browser.
-// Suite: long, 15 s.
+// Suite: release, 15 s.
 
 import t from 'tap';
 import { modulePath } from '../../../daemon/own-files.ts';
