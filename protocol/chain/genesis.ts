@@ -48,6 +48,8 @@ export interface Parameters {
   readonly retainBlocksMin: number;
   /** How much of the pool one client may fill (REQ-4). */
   readonly clientPoolPercent: number;
+  /** U: the uplink that every honest member has at least, in Mbit/s. */
+  readonly uplinkMbit: number;
 }
 
 /** The settings that hold for one epoch. A change of any of them begins the next epoch. */
@@ -98,6 +100,7 @@ const parametersSchema = z.strictObject({
   leaseMs: integer(0, 600_000).default(0),
   retainBlocksMin: integer(0, 1_000_000_000).default(0),
   clientPoolPercent: integer(1, 100).default(50),
+  uplinkMbit: integer(1, 100_000).default(5),
 });
 
 /** For the names of networks and members. */
