@@ -43,6 +43,7 @@ export function describeGenesis(genesis: Genesis, now: number): string[] {
       `    operator  ${operatorKey === undefined ? 'none' : toHex(operatorKey)}`,
     ]),
     `a change needs ${signatures} of ${operators} operators`,
+    `each member needs an uplink of ${parameters.uplinkMbit} Mbit/s: if yours is slower, ask for a lower uplinkMbit`,
     issuers.length === 0 ? 'no issuers: anybody may write' : 'issuers, each of which can admit clients:',
     ...issuers.map((issuer) => `  ${toHex(issuer)}`),
     ...(app === undefined

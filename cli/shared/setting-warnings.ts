@@ -47,6 +47,10 @@ const ranges: Record<keyof Parameters, Range> = {
     min: [5, 'a busy client is refused while the pool is almost empty'],
     max: [75, 'one client can crowd all others out of the pool'],
   },
+  uplinkMbit: {
+    min: [2, 'members that are behind catch up very slowly'],
+    max: [50, 'a member with less bandwidth overloads its uplink, so users wait and healthy leaders are replaced'],
+  },
 };
 
 /** Returns one sentence for each harmful parameter, and for each address that two members share. */

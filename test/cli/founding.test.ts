@@ -156,6 +156,7 @@ t.test('a party is warned of harmful parameters, and of a shared address', async
     heartbeatMs: [10, 60_000],
     retainBlocksMin: [1_000_000_000],
     clientPoolPercent: [1, 100],
+    uplinkMbit: [1, 1_000],
   };
   for (const [name, values] of Object.entries(harmful))
     for (const value of values)

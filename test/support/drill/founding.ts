@@ -115,7 +115,7 @@ export async function age(net: Consortium): Promise<void> {
   const [first, second] = net.random.shuffled(net.members) as [Party, Party];
   await shop.growChain(RETAINED_BLOCKS * 1.25);
   await first.backUp(shop.height);
-  await net.change(net.anyone(), set('clientPoolPercent=40'));
+  await net.change(net.anyone(), set('uplinkMbit=4'));
   await second.backUp(shop.height);
   if (net.random.chance(0.3)) await net.change(net.anyone(), set('blockBytesMax=786432'));
   for (const member of net.members)

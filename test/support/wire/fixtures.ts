@@ -94,6 +94,7 @@ export const parameters: Parameters = {
   leaseMs: 0,
   retainBlocksMin: 0,
   clientPoolPercent: 50,
+  uplinkMbit: 5,
 };
 
 /** Bytes 00 01 ... 1f. */
