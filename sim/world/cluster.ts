@@ -96,6 +96,8 @@ export interface ClusterOptions extends Pick<Surroundings, 'diskOf'> {
    * Default: yes.
    */
   readonly history?: boolean;
+  /** If false, the checks see decisions and resources, but not what replicas send and store. That is faster. */
+  readonly checksMessages?: boolean;
   /** The class of the replicas. A planted bug is a subclass. */
   readonly Replica?: typeof SimReplica;
 }
@@ -172,6 +174,7 @@ export class Cluster {
   /** Completed turns of all replicas. */
   turns = 0;
   readonly #hasHistory: boolean;
+  readonly #checksMessages: boolean;
   readonly epochs: KnownEpochs;
   readonly #signers: Signers;
   /** By epoch. */
@@ -195,6 +198,7 @@ export class Cluster {
     realSignatures = false,
     operators: withOperators = false,
     history = true,
+    checksMessages = true,
     Replica = SimReplica,
     diskOf,
     issuers,
@@ -216,6 +220,7 @@ export class Cluster {
     this.keys = keys;
     this.random = new Random(seed);
     this.#hasHistory = history;
+    this.#checksMessages = checksMessages;
     const crypto: Crypto = realSignatures ? native : standInCrypto;
     this.epochs = new KnownEpochs(crypto, realSignatures ? new SeenSignatures(SEEN_MAX) : undefined);
     this.epochs.know(genesisEpoch(native.sha256, genesis));
@@ -291,7 +296,7 @@ export class Cluster {
         return null;
       },
       latestEpochFor: (replica) => latestOf([replica, ...this.#inReach(replica)]),
-      counted: ({ id }, signed) => this.byzantine.has(id) || this.rolledBack.has(id) || this.checks.counted(id, signed),
+      counted: ({ id }, signed) => !this.#isChecked(id) || this.rolledBack.has(id) || this.checks.counted(id, signed),
       observe: (replica, ready) => this.#observe(replica, this.#hasHistory ? ready : deserved(this, replica, ready)),
       followed: ({ id }, block) => this.byzantine.has(id) || this.checks.followed(id, block),
       began: (replica, staysConnected) => (staysConnected ? this.#starts(replica) : this.#began(replica)),
@@ -404,9 +409,14 @@ export class Cluster {
     }
   }
 
+  /** True while the connection between two replicas is still coming up, after a start. */
+  isDialling(a: number, b: number): boolean {
+    return this.now < this.#upAt[a]![b]!;
+  }
+
   /** Connects the two replicas if both are running. */
   connect(a: number, b: number): void {
-    if (this.now >= this.#upAt[a]![b]!) this.#tellBoth('connected', a, b);
+    if (!this.isDialling(a, b)) this.#tellBoth('connected', a, b);
   }
 
   disconnect(a: number, b: number): void {
@@ -495,10 +505,14 @@ export class Cluster {
     this.#sendOne(host, to, signed);
   }
 
+  #isChecked(id: number): boolean {
+    return this.#checksMessages && !this.byzantine.has(id);
+  }
+
   #check(host: SimReplica, signed: SignedMessage<ReplicaMessage>): void {
     const { id, member } = host;
     if (this.rolledBack.has(id) && signed.sender === member) this.checks.saidUnknowing(id, signed);
-    else if (!this.byzantine.has(id)) this.checks.said(id, signed, signed.sender === member);
+    else if (this.#isChecked(id)) this.checks.said(id, signed, signed.sender === member);
     if (signed.sender === member) this.#modelOf(host)?.said(id, signed.message);
   }
 
@@ -508,7 +522,7 @@ export class Cluster {
 
   /** Returns the model of the replica's epoch, if that runs PBFT. */
   #modelOf({ epoch }: SimReplica): ModelChecks | undefined {
-    if (isByzantine(epoch.protocol) && !this.#models.has(epoch.epoch)) {
+    if (this.#checksMessages && isByzantine(epoch.protocol) && !this.#models.has(epoch.epoch)) {
       this.#models.set(epoch.epoch, new ModelChecks(epoch, this.isFaulty, () => this.checks.mayFork));
     }
     return this.#models.get(epoch.epoch);
@@ -516,7 +530,7 @@ export class Cluster {
 
   #sendOne(host: SimReplica, to: ReplicaId, signed: SignedMessage<ReplicaMessage>): void {
     const from = host.id;
-    if (!this.hosts.at(from, to).includes(host) || this.now < this.#upAt[from]![to]!) return;
+    if (!this.hosts.at(from, to).includes(host) || this.isDialling(from, to)) return;
     let sent = signed;
     if (this.tamper !== null) {
       if (signed.sender === host.member) this.#authors.set(signed.message, from);
@@ -564,7 +578,7 @@ export class Cluster {
   #observe(replica: SimReplica, ready: Ready): void {
     const { id } = replica;
     this.watch?.(id, ready);
-    if (!this.byzantine.has(id)) this.checks.kept(id, ready);
+    if (this.#isChecked(id)) this.checks.kept(id, ready);
     this.#modelOf(replica)?.stepped(id, ready);
     if (this.#hasHistory) {
       for (const refusal of ready.refusals) this.refusals.push({ at: id, ...refusal });

@@ -121,6 +121,17 @@ export class SimNetwork {
     );
   }
 
+  /** The longest round trip between two nodes, without queues and weather. */
+  get longestTripMs(): number {
+    const delays = this.#connections.flat().map(({ from, to }) => (from === to ? 0 : this.distanceMs(from, to)));
+    return 2 * (Math.max(...delays) + this.faults.delayMs[1]);
+  }
+
+  /** Returns a line for each uplink, with its meter. */
+  describeUplinks(): string[] {
+    return this.uplinks.map((uplink, id) => `uplink of node-${id}: ${uplink.describe()}`);
+  }
+
   /** Sets a link's faults. If it is no longer clogged, sends the held messages. */
   setWeather(from: number, to: number, weather: Weather): void {
     const connection = this.#connections[from]![to]!;
@@ -187,7 +198,7 @@ export class SimNetwork {
     }
     const lane = connection.lanes[laneOf(signed.message.kind)];
     const leaves = (ms: number) => this.#travel(connection, signed, ms, lane);
-    uplink.send(lane, { bytes: wireBytes(signed.payload.length), leaves });
+    uplink.send(lane, { kind: signed.message.kind, bytes: wireBytes(signed.payload.length), leaves });
   }
 
   /** Delivers a message that leaves its host in `ms`. `lane` is null if the uplink has no limit. */

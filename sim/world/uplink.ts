@@ -18,6 +18,10 @@ const SEGMENT_HEADER_BYTES = 66;
 /** The sender's key and signature, and the headers of the frame, WebSocket and TLS. */
 const FRAME_HEADER_BYTES = 132;
 
+export const BYTES_PER_MS_OF_MBIT = 125;
+/** What one more byte of a long message takes on a link. */
+export const WIRE_BYTES_PER_BYTE = 1 + SEGMENT_HEADER_BYTES / SEGMENT_BYTES;
+
 /** Returns the bytes that a message with this payload takes on a link. */
 export function wireBytes(payloadBytes: number): number {
   const bytes = payloadBytes + FRAME_HEADER_BYTES;
@@ -25,6 +29,8 @@ export function wireBytes(payloadBytes: number): number {
 }
 
 export interface Parcel {
+  /** The kind of the message, for the meter. */
+  readonly kind: string;
   /** The bytes that have not entered the bottleneck's queue yet. */
   bytes: number;
   /** Called when the last byte enters that queue. It leaves the host after `ms` whole milliseconds. */
@@ -40,9 +46,25 @@ export class Uplink {
   /** When the bottleneck's queue is empty, in ms from the start. */
   #freeAt = 0;
   #isPumping = false;
+  /** The time that each kind of message has taken since `#meteredFrom`, in ms. */
+  readonly #meter = new Map<string, number>();
+  #meteredFrom: number;
 
   constructor(timeline: EventQueue) {
     this.#timeline = timeline;
+    this.#meteredFrom = timeline.now;
+  }
+
+  restartMeter(): void {
+    this.#meter.clear();
+    this.#meteredFrom = this.#timeline.now;
+  }
+
+  /** Returns the shares of the uplink that the kinds of messages have taken, such as `status 9 %, commit 4 %`. */
+  describe(): string {
+    const percentOf = (ms: number) => Math.round((100 * ms) / (this.#timeline.now - this.#meteredFrom));
+    const kinds = [...this.#meter].filter(([, ms]) => percentOf(ms) > 0).sort(([, a], [, b]) => b - a);
+    return kinds.map(([kind, ms]) => `${kind} ${percentOf(ms)} %`).join(', ') || 'idle';
   }
 
   /** False if a message may bypass this uplink. */
@@ -85,6 +107,7 @@ export class Uplink {
         quantum -= bytes;
         parcel.bytes -= bytes;
         this.#freeAt += bytes / this.bytesPerMs;
+        this.#meter.set(parcel.kind, (this.#meter.get(parcel.kind) ?? 0) + bytes / this.bytesPerMs);
         if (parcel.bytes === 0) parcels.shift()?.leaves(Math.floor(this.#freeAt - now));
       }
       this.#flows.delete(flow);

@@ -19,7 +19,11 @@ t.test(
     const b = {};
     const c = {};
     const send = (flow: object, name: string, bytes: number) =>
-      uplink.send(flow, { bytes, leaves: (ms) => Object.assign(left, { [name]: timeline.now - timeline.start + ms }) });
+      uplink.send(flow, {
+        kind: name,
+        bytes,
+        leaves: (ms) => Object.assign(left, { [name]: timeline.now - timeline.start + ms }),
+      });
     send(a, 'long', 800_000);
     send(a, 'behind', 2_000);
     send(b, 'short', 400_000);
