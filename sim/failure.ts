@@ -30,6 +30,7 @@ export const CHECKS = [
   'heads-agree',
   'nobody-waits-long',
   'nobody-is-slowed',
+  'standstill-ends',
   'only-the-faulty-are-exempt',
   'silence-is-known',
   'keeps-ordering',

@@ -253,7 +253,7 @@ function withinBound(faults: readonly Fault[]): Fault[] {
 }
 
 /**
- * Draws a slow primary for half of the runs. Some of its delays keep the second bound of progress, and some break it.
+ * Draws a slow primary for half of the runs. Some of its delays keep the bounds of progress, and some do not.
  */
 function drawTrial(random: Random): Dawdling | null {
   if (random.chance(0.5)) return null;

@@ -1,6 +1,6 @@
-// `npm run soak`: tries what CI's fixed seeds cannot show. Half of the time goes to fresh seeds, and most of the rest
-// to the search for attacks. Each is a call of `synod sim`, which prints every failure with the command that replays
-// it. The last tenth searches for attacks on the EVM's rules of sealing.
+// `npm run soak`: tries what CI's fixed seeds cannot show. The honest grid comes first. Of the remaining time, half goes
+// to fresh seeds, and most of the rest to the search for attacks. Each is a call of `synod sim`, which prints every
+// failure with the command that replays it. The last tenth searches for attacks on the EVM's rules of sealing.
 
 import { spawnSync } from 'node:child_process';
 import { randomInt } from 'node:crypto';
@@ -9,8 +9,13 @@ import { protocols } from '../protocol/base/modes.ts';
 import { Random, seedOf } from '../sim/random.ts';
 import { search } from './support/ledgers/seal-search.ts';
 
-const USAGE =
-  'Usage: npm run soak -- [MINUTES]\n\nRuns fresh seeds of every protocol and the search for attacks, for about MINUTES (default: 10).';
+const USAGE = `Usage: npm run soak -- [MINUTES] [--no-sealing]
+
+Runs the honest grid, fresh seeds of every protocol and the search for attacks, for about MINUTES (default: 10).
+From 120 minutes on the whole grid runs, and otherwise a random part of it.
+--no-sealing leaves out the search for attacks on the EVM's rules of sealing.`;
+/** A shorter soak gives the grid a quarter of its time. */
+const WHOLE_GRID_SECONDS = 7_200;
 /** The seeds of one round. PBFT has the most rules, so it gets the most. */
 const ROUND = { pbft: 20, other: 4 } as const;
 
@@ -27,7 +32,8 @@ function sim(...args: readonly (string | number)[]): void {
   if (status !== 0) failures += 1;
 }
 
-const [given = '10', ...others] = process.argv.slice(2);
+const sealingShare = process.argv.includes('--no-sealing') ? 0 : 0.1;
+const [given = '10', ...others] = process.argv.slice(2).filter((arg) => arg !== '--no-sealing');
 const seconds = Math.round(60 * Number(given));
 if (given === '--help') {
   console.log(USAGE);
@@ -35,16 +41,20 @@ if (given === '--help') {
   console.error(`"${[given, ...others].join(' ')}" is not a number of minutes. [usage]\n${USAGE}`);
   process.exitCode = 2;
 } else {
+  sim('--grid', ...(seconds >= WHOLE_GRID_SECONDS ? [] : [Math.ceil(seconds / 4)]));
+  const gridMs = performance.now();
+  // A slow grid makes the soak longer, and does not crowd out the rest.
+  const restMs = Math.max(1_000 * seconds - gridMs, 500 * seconds);
   let seeds = 0;
-  for (let turn = 0; performance.now() < (1_000 * seconds) / 2; turn++) {
+  for (let turn = 0; performance.now() < gridMs + restMs / 2; turn++) {
     const protocol = protocols[turn % protocols.length]!; // within the list
     const count = protocol === 'pbft' ? ROUND.pbft : ROUND.other;
     const first = randomInt(2 ** 32 - count);
     sim('--protocol', protocol, '--seeds', `${first}..${first + count - 1}`, '--ms', 30_000, '--no-shrink');
     seeds += count;
   }
-  sim('--search', Math.ceil(0.4 * seconds));
-  for (const end = performance.now() + 100 * seconds; performance.now() < end; ) {
+  sim('--search', Math.ceil(((0.5 - sealingShare) * restMs) / 1_000));
+  for (const end = performance.now() + sealingShare * restMs; performance.now() < end; ) {
     const seed = randomInt(2 ** 32);
     const { score, what, attack } = await search(new Random(seedOf(seed)), SEALING_ATTACKS);
     console.log(
@@ -52,6 +62,8 @@ if (given === '--help') {
     );
     if (score > 1) failures += 1;
   }
-  console.log(`${failures === 0 ? 'PASS' : 'FAIL'}  ${seeds} seeds and the search; ${failures} of the calls failed`);
+  console.log(
+    `${failures === 0 ? 'PASS' : 'FAIL'}  the grid, ${seeds} seeds and the search; ${failures} of the calls failed`,
+  );
   process.exitCode = failures === 0 ? 0 : 1;
 }

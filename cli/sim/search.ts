@@ -9,8 +9,8 @@ import { readFile } from 'node:fs/promises';
 import { availableParallelism } from 'node:os';
 import { moduleUrl } from '../../daemon/own-files.ts';
 import { type Attack, attackIn } from '../../sim/search/attack.ts';
-import { AttackSearch, BOUNDS, type ProgressBound } from '../../sim/search/search.ts';
-import { type AttackResult, tryAttack } from '../../sim/search/trial.ts';
+import { AttackSearch } from '../../sim/search/search.ts';
+import { type AttackResult, BOUNDS, type ProgressBound, tryAttack } from '../../sim/search/trial.ts';
 import { EXIT, usageError } from '../shared/errors.ts';
 import { note, writeLine } from '../shared/output.ts';
 import type { SimOptions } from './sim.ts';
@@ -20,15 +20,9 @@ const PROGRESS_MS = 60_000;
 
 const replayOf = (attack: Attack): string => `synod sim --attack '${JSON.stringify(attack)}'`;
 
-function sentenceOn(bound: ProgressBound, outcome: AttackResult): string {
-  const { harm, waitMs, rateShare, medianMs, medianMsMax, depositions, primaries } = outcome;
-  const median = medianMsMax === null ? '' : `, and wait ${medianMs} ms in the median, of ${medianMsMax} allowed`;
-  const sentence = {
-    wait: `a member's oldest bundle waits ${waitMs} ms, ${harm.wait.toFixed(2)} of the bound`,
-    slowed: `users keep ${rateShare.toFixed(2)} of their rate${median}`,
-    deposed: `${depositions} depositions; the primaries are ${primaries.map((id) => `node-${id}`).join(', ')}`,
-  }[bound];
-  return `${harm[bound] > 1 ? 'BROKEN' : 'held  '}  ${sentence}`;
+function sentenceOn(bound: ProgressBound, { harm }: AttackResult): string {
+  const { share, sentence } = harm[bound];
+  return `${share > 1 ? 'BROKEN' : 'held  '}  ${bound} ${share.toFixed(2)}: ${sentence}`;
 }
 
 const lineOn = (bound: ProgressBound, outcome: AttackResult): string =>
@@ -52,11 +46,12 @@ export async function runSearch(seconds: number, { seed, jobs, json }: SimOption
       const outcome = answer as AttackResult; // the worker answers an attack with its outcome
       // A long search may be interrupted, so it does not keep a broken bound to itself.
       for (const bound of BOUNDS)
-        if (outcome.harm[bound] > Math.max(1, search.worst(bound)?.harm[bound] ?? 0)) note(lineOn(bound, outcome));
+        if (outcome.harm[bound].share > Math.max(1, search.worst(bound)?.harm[bound].share ?? 0))
+          note(lineOn(bound, outcome));
       search.add(outcome);
       if (performance.now() - shownAt < PROGRESS_MS) return;
       shownAt = performance.now();
-      const harms = BOUNDS.map((bound) => `${bound} ${search.worst(bound)?.harm[bound].toFixed(2)}`);
+      const harms = BOUNDS.map((bound) => `${bound} ${search.worst(bound)?.harm[bound].share.toFixed(2)}`);
       note(
         `${search.trials} attacks in ${Math.round((shownAt - began) / 1_000)} s; of the bounds: ${harms.join(', ')}`,
       );
@@ -66,7 +61,7 @@ export async function runSearch(seconds: number, { seed, jobs, json }: SimOption
   const lines = worst.map((outcome) => lineOn(outcome.bound, outcome));
   const report = { seed: usedSeed, attacks: search.trials, worst };
   await writeLine(json ? JSON.stringify(report) : [`${search.trials} attacks. The worst:`, ...lines].join('\n'));
-  return worst.some(({ bound, harm }) => harm[bound] > 1) ? EXIT.failure : EXIT.ok;
+  return worst.some(({ bound, harm }) => harm[bound].share > 1) ? EXIT.failure : EXIT.ok;
 }
 
 /** Replays the attack in `script`, which is JSON or the name of a file. Returns the exit code. */
@@ -75,6 +70,8 @@ export async function runAttack(script: string, { json }: SimOptions): Promise<n
   const attack = await text.then(JSON.parse).then(attackIn, (error: Error) => error.message);
   if (typeof attack === 'string') throw usageError(`--attack: ${attack}`, 'Give a script that --search has printed.');
   const outcome = tryAttack(attack);
-  await writeLine(json ? JSON.stringify(outcome) : BOUNDS.map((bound) => sentenceOn(bound, outcome)).join('\n'));
-  return BOUNDS.some((bound) => outcome.harm[bound] > 1) ? EXIT.failure : EXIT.ok;
+  const isBroken = BOUNDS.some((bound) => outcome.harm[bound].share > 1);
+  const lines = [...BOUNDS.map((bound) => sentenceOn(bound, outcome)), ...(isBroken ? outcome.uplinks : [])];
+  await writeLine(json ? JSON.stringify(outcome) : lines.join('\n'));
+  return isBroken ? EXIT.failure : EXIT.ok;
 }

@@ -3,12 +3,13 @@
 //
 // Bugs of consensus need rare orders of crashes, delays and lies, which real processes almost never produce and cannot
 // repeat. The simulator runs the real protocol code in virtual time, and draws every choice from a seed. This file
-// defines the options, rejects combinations that make no sense, and selects one of four modes:
+// defines the options, rejects combinations that make no sense, and selects a mode:
 //   seeds (the default)   Run each seed and check safety and progress (run.ts). `--record` adds record.ts.
 //   --script              Run one scenario of the playground (run.ts). `--svg` draws it (film.ts).
 //   --search              Look for the attacks that slow honest users most (search.ts).
 //   --attack              Replay one attack that a search has printed (search.ts).
-// workers.ts spreads seeds and attacks over several processes. The simulator is imported only when a mode runs, so that
+//   --grid, --cell        Load honest networks of many shapes, or one of them (grid.ts).
+// workers.ts spreads the work over several processes. The simulator is imported only when a mode runs, so that
 // `synod --help` stays fast.
 //
 // Example: `synod sim --seeds 1..1000` reports that seed 63 fails, and that its faults 2, 5 and 9 are enough. `synod
@@ -104,6 +105,20 @@ const define = () =>
         'repeat one attack that --search has printed: give its JSON, or a file that contains the JSON',
       ).conflicts([...RUN_OPTIONS, 'script', 'seed']),
     )
+    .addOption(
+      new Option(
+        '--grid [seconds]',
+        'instead of seeds, load honest pbft networks of many sizes, uplinks and distances, and crash their ' +
+          'primaries; with a time, run a random part of this grid',
+      )
+        .argParser(wholeNumber(1, 604_800))
+        .conflicts([...RUN_OPTIONS, 'script', 'seed', 'search', 'attack']),
+    )
+    .addOption(
+      new Option('--cell <name>', 'repeat one cell that --grid has printed').conflicts(
+        RUN_OPTIONS.concat('script', 'seed', 'search', 'attack', 'grid'),
+      ),
+    )
     .option('--json', 'print JSON')
     .addHelpText(
       'after',
@@ -114,9 +129,8 @@ everything that was submitted.
 For a seed that fails, the command prints the failed check, the command that repeats the run, and the few faults
 that cause the failure. docs/explain/simulator.md says what is checked, and what is not modelled.
 --search combines Byzantine behaviours, keeps the combinations that hurt honest users most, and varies them. It
-prints the attacks with the longest wait, the lowest rate and the most leader changes, each with the command that
-repeats it.
-The exit code is 1 if a seed fails, or if an attack breaks a bound. Progress goes to standard error.
+prints the worst attack on each bound, with the command that repeats it.
+The exit code is 1 if a seed or cell fails, or if an attack breaks a bound. Progress goes to standard error.
 
 Examples:
   $ synod sim
@@ -142,6 +156,11 @@ async function sim(options: SimOptions): Promise<void> {
     const { runAttack, runSearch } = await import('./search.ts');
     const { search, attack = '' } = options;
     process.exitCode = await (search === undefined ? runAttack(attack, options) : runSearch(search, options));
+    return;
+  }
+  if (options.grid !== undefined || options.cell !== undefined) {
+    const { runGrid } = await import('./grid.ts');
+    process.exitCode = await runGrid(options);
     return;
   }
   if (options.n !== undefined && options.n < membersMin(options.protocol))

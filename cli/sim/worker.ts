@@ -1,4 +1,4 @@
-// The child process of workers.ts. It receives one seed or one attack at a time, simulates it, and sends back the
+// The child process of workers.ts. It receives one seed, attack or cell at a time, simulates it, and sends back the
 // result.
 //
 // A result depends only on its task, so it does not matter which worker gets a task. The worker ends when its parent
@@ -7,12 +7,14 @@
 import { takeSignals } from '../../daemon/signals.ts';
 import type { SimulationOptions } from '../../sim/run.ts';
 import type { Attack } from '../../sim/search/attack.ts';
+import { type GridCell, tryCell } from '../../sim/search/grid.ts';
 import { tryAttack } from '../../sim/search/trial.ts';
 import { simulateWithLog } from '../../sim/trials/real-log.ts';
 
 takeSignals({ hold: false });
-process.on('message', async (task: SimulationOptions | Attack) => {
-  process.send?.('lies' in task ? tryAttack(task, { isHasty: true }) : await simulateWithLog(task));
+process.on('message', async (task: SimulationOptions | Attack | GridCell) => {
+  if ('lies' in task) process.send?.(tryAttack(task, { isHasty: true }));
+  else process.send?.('layout' in task ? tryCell(task) : await simulateWithLog(task));
 });
 // A worker has nothing to save, and `process.exit` can hang in a busy process (see daemon/exit.ts).
 process.on('disconnect', () => process.kill(process.pid, 'SIGKILL'));

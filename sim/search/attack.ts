@@ -74,13 +74,13 @@ export const LAYOUTS = {
 } as const;
 
 const SETTING_VALUES = {
-  n: [4, 4, 4, 7, 7, 10],
+  n: [4, 4, 4, 4, 4, 7, 7, 7, 10, 10, 13, 16],
   layout: Object.keys(LAYOUTS) as (keyof typeof LAYOUTS)[], // the keys of a literal
   /** The uplinks of the honest members, and of the faulty ones, in Mbit/s. */
   mbit: [5, 5, 20, 100],
   faultyMbit: [5, 100],
   /** The users' load, in percent of what uplinks of 5 Mbit/s can carry. Above 100, such uplinks are saturated. */
-  loadPercent: [1, 1, 40, 150],
+  loadPercent: [1, 1, 5, 40, 40, 70, 150, 600],
   /** The users are at every honest member, or all at the last one. */
   users: ['spread', 'spread', 'together'],
   /** The f faulty members have consecutive numbers from this one. Member 0 leads first. */
@@ -116,7 +116,7 @@ const drawLie = (random: Random): Lie => ({
 });
 
 export function drawAttack(random: Random): Attack {
-  const lies = Array.from({ length: random.between(1, LIES_MAX - 2) }, () => drawLie(random));
+  const lies = Array.from({ length: random.between(0, LIES_MAX - 2) }, () => drawLie(random));
   return { setting: draw(random, SETTING_VALUES), lies };
 }
 
@@ -128,10 +128,13 @@ export function vary(random: Random, { setting, lies }: Attack, other: Attack): 
   };
   if (random.chance(0.2)) return { setting: redrawn(setting, draw(random, SETTING_VALUES)), lies };
   const [chosen, ...rest] = random.shuffled(lies);
-  // An attack has a lie.
-  if (random.chance(0.55)) return { setting, lies: [...rest, redrawn(chosen!, draw(random, LIE_VALUES))] };
-  if (lies.length === LIES_MAX || (rest.length > 0 && random.chance(0.25))) return { setting, lies: rest };
-  return { setting, lies: [...lies, random.chance(0.5) ? random.pick(other.lies) : drawLie(random)] };
+  if (chosen !== undefined && random.chance(0.55))
+    return { setting, lies: [...rest, redrawn(chosen, draw(random, LIE_VALUES))] };
+  if (lies.length === LIES_MAX || (lies.length > 0 && random.chance(0.25))) return { setting, lies: rest };
+  return {
+    setting,
+    lies: [...lies, other.lies.length > 0 && random.chance(0.5) ? random.pick(other.lies) : drawLie(random)],
+  };
 }
 
 /**

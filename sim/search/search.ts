@@ -1,4 +1,4 @@
-// An adversary that searches for attacks on the three bounds of progress (SECURITY.md). This is the main file of
+// An adversary that searches for attacks on the bounds of progress (SECURITY.md). This is the main file of
 // search/, and `synod sim --search` drives it.
 //
 // Hand-written liars find only what their author has thought of, so this one combines lies at random. A harmful
@@ -20,13 +20,12 @@
 //   attack.ts  what an attack is, and how it is drawn, varied and parsed
 //   liars.ts   carries out the lies in a cluster
 //   trial.ts   plays one attack, and measures its harm
+//   grid.ts    loads networks that have no faulty member
+//   stage.ts   the network of both
 
 import { Random } from '../random.ts';
 import { type Attack, drawAttack, vary } from './attack.ts';
-import type { AttackResult } from './trial.ts';
-
-export const BOUNDS = ['wait', 'slowed', 'deposed'] as const;
-export type ProgressBound = (typeof BOUNDS)[number];
+import { type AttackResult, BOUNDS, type ProgressBound } from './trial.ts';
 
 /**
  * The attacks that are kept for each bound. No two have the same setting, so that one network does not take all trials.
@@ -39,7 +38,7 @@ export class AttackSearch {
   trials = 0;
   readonly #random: Random;
   /** The most harmful first. */
-  readonly #kept: Record<ProgressBound, AttackResult[]> = { wait: [], slowed: [], deposed: [] };
+  readonly #kept = new Map<ProgressBound, AttackResult[]>();
 
   constructor(seed: number) {
     this.#random = new Random(seed);
@@ -49,7 +48,7 @@ export class AttackSearch {
     const random = this.#random;
     if (this.trials < KEPT_MAX || random.chance(FRESH_SHARE)) return drawAttack(random);
     const good = () => {
-      const kept = this.#kept[random.pick(BOUNDS)];
+      const kept = this.#kept.get(random.pick(BOUNDS)) ?? [];
       return kept[Math.floor(random.next() * random.next() * kept.length)]!.attack; // a trial has filled each list
     };
     let attack = vary(random, good(), good());
@@ -61,16 +60,17 @@ export class AttackSearch {
     this.trials += 1;
     for (const bound of BOUNDS) {
       // Of two equally harmful attacks the shorter one wins, because it is easier to understand.
-      const sorted = [result, ...this.#kept[bound]].sort(
-        (a, b) => b.harm[bound] - a.harm[bound] || a.attack.lies.length - b.attack.lies.length,
+      const sorted = [result, ...(this.#kept.get(bound) ?? [])].sort(
+        (a, b) => b.harm[bound].share - a.harm[bound].share || a.attack.lies.length - b.attack.lies.length,
       );
       const settings = sorted.map(({ attack }) => JSON.stringify(attack.setting));
-      this.#kept[bound] = sorted.filter((_, i) => settings.indexOf(settings[i]!) === i).slice(0, KEPT_MAX);
+      const distinct = sorted.filter((_, i) => settings.indexOf(settings[i]!) === i);
+      this.#kept.set(bound, distinct.slice(0, KEPT_MAX));
     }
   }
 
   /** Returns the most harmful attack on this bound. Undefined before the first trial. */
   worst(bound: ProgressBound): AttackResult | undefined {
-    return this.#kept[bound][0];
+    return this.#kept.get(bound)?.[0];
   }
 }

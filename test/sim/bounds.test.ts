@@ -1,18 +1,13 @@
-// The three bounds of progress (SECURITY.md) against known attacks, and the search that looks for unknown ones.
+// The bounds of progress (SECURITY.md) against known attacks, and the search that looks for unknown ones.
 // Replay an attack with `synod sim --attack JSON`.
 // Suite: long, split, background, 40 s.
 
 import t from 'tap';
-import { toHex } from '../../crypto/bytes.ts';
-import type { Input } from '../../protocol/core.ts';
-import { waitMsMax } from '../../sim/checks/bounds-of-progress.ts';
 import { Random } from '../../sim/random.ts';
 import { type Attack, type AttackSetting, attackIn, drawAttack, type Lie, vary } from '../../sim/search/attack.ts';
-import { AttackSearch, BOUNDS } from '../../sim/search/search.ts';
-import { type AttackResult, tryAttack } from '../../sim/search/trial.ts';
+import { AttackSearch } from '../../sim/search/search.ts';
+import { type AttackResult, BOUNDS, tryAttack } from '../../sim/search/trial.ts';
 import { checkRate } from '../../sim/trials/slowed.ts';
-import { SimClient } from '../../sim/users/clients.ts';
-import { OpenLoad } from '../../sim/users/open-load.ts';
 import { Cluster } from '../../sim/world/cluster.ts';
 import { standInKey } from '../../sim/world/signatures.ts';
 import { WEAKENINGS } from '../support/planted/weakenings.ts';
@@ -40,29 +35,7 @@ const attackOf = (setting: Partial<AttackSetting>, ...lies: readonly (Partial<Li
   })),
 });
 
-const brokenBy = ({ harm }: AttackResult) => BOUNDS.filter((bound) => harm[bound] > 1);
-
-/**
- * Makes node-0 hear only these members' bundles, and only a little faster than it owes them at round trips of 350 ms.
- */
-function serveAsOwed(cluster: Cluster, served: readonly number[]): void {
-  const GAP_MS = 40;
-  const nextAt = new Map<number, number>();
-  const released = new WeakSet<Input>();
-  const node = cluster.nodes[0]!; // there are four
-  node.inputFilter = (inputs) =>
-    inputs.filter((input) => {
-      if (input.type !== 'message' || released.has(input)) return true;
-      const { message, sender } = input.signed;
-      if (message.kind !== 'offer' && message.kind !== 'forward') return true;
-      if (!served.includes(sender)) return false;
-      const at = Math.max(cluster.now, nextAt.get(sender) ?? 0);
-      nextAt.set(sender, at + GAP_MS * message.bundles.length);
-      released.add(input);
-      cluster.after(at - cluster.now, () => node.input(input));
-      return false;
-    });
-}
+const brokenBy = ({ harm }: AttackResult) => BOUNDS.filter((bound) => harm[bound].share > 1);
 
 const KNOWN: Record<string, Attack> = {
   'the first member orders only its own bundles, and ends each epoch': attackOf(
@@ -141,7 +114,7 @@ for (const { n, ms, writeMsMax } of [
 ])
   if (runsIn('long'))
     t.test(
-      `PACE-2: a primary of ${n} members that holds bundles back for ${ms} ms keeps the second bound, or goes`,
+      `PACE-2: a primary of ${n} members that holds bundles back for ${ms} ms keeps the bounds, or goes`,
       async (t) => {
         const cluster = new Cluster({ n, parameters: { checkpointInterval: 64, window: 16, blockBundlesMax: 1 } });
         cluster.faults = { delayMs: [1, 20], loss: 0, repeat: 0, writeMs: [1, writeMsMax], inOrder: true };
@@ -150,33 +123,6 @@ for (const { n, ms, writeMsMax } of [
         t.doesNotThrow(() => checkRate(cluster, { how: 'constant', ms }, users));
       },
     );
-
-if (runsIn('long'))
-  t.test(
-    'REQ-5, REQ-6: a member that is left out keeps the first bound, although its adopters have full lanes',
-    async (t) => {
-      const cluster = new Cluster({ history: false });
-      const { viewTimeoutMs: timeoutMs } = cluster.genesis.initial.parameters;
-      cluster.faults = { delayMs: [0, 1], loss: 0, repeat: 0, writeMs: [1, 3] };
-      cluster.network.distanceMs = () => 174;
-      cluster.byzantine.add(0);
-      cluster.run(2_000);
-      const users = { key: standInKey('users'), random: new Random(1), bytes: 64 };
-      const others = new OpenLoad(cluster, { ...users, members: [1, 2], bundlesPerSecond: 150 });
-      serveAsOwed(cluster, [1, 2]);
-      cluster.run(14_000);
-      others.stop();
-      t.same(others.primaries, [0], 'so far the primary gives what it owes');
-      const bundle = new SimClient(cluster.genesis, 'victim', 1, standInKey('victim')).bundle([new Uint8Array(1)], {
-        validUntil: cluster.chain.size + 3_000,
-      });
-      cluster.submit(3, bundle);
-      const isDecided = () => cluster.positionOf(toHex(bundle.digest)) !== undefined;
-      const at = cluster.now;
-      t.ok(cluster.until(isDecided, waitMsMax({ timeoutMs, faultyPrimaries: 1, n: 4, bytes: 0 })));
-      t.comment(`decided after ${(cluster.now - at) / timeoutMs} T`);
-    },
-  );
 
 /**
  * For each weakening, an attack of one lie. The search finds such attacks within minutes, which is too long for a test.
@@ -201,13 +147,17 @@ if (runsIn('long'))
     // A made-up harm needs four kinds of lies together, which fewer than one drawn attack in 1,000 has.
     const needed = ['pad', 'fetch', 'ask-view', 'claim-lack'];
     const search = new AttackSearch(1);
-    const rest = { waitMs: 0, rateShare: 1, medianMs: 0, medianMsMax: null, depositions: 0, primaries: [0] };
     while (search.trials < 1_000) {
       const attack = search.next();
-      const wait = needed.filter((how) => attack.lies.some((lie) => lie.how === how)).length;
-      search.add({ attack, harm: { wait, slowed: wait, deposed: wait }, ...rest });
+      const share = needed.filter((how) => attack.lies.some((lie) => lie.how === how)).length;
+      const harm = { share, sentence: '' };
+      search.add({
+        attack,
+        harm: { wait: harm, slowed: harm, behind: harm, standstill: harm, deposed: harm },
+        uplinks: [],
+      });
     }
-    t.equal(search.worst('wait')?.harm.wait, needed.length);
+    t.equal(search.worst('wait')?.harm.wait.share, needed.length);
   });
 
 if (runsIn('long'))
@@ -217,12 +167,11 @@ if (runsIn('long'))
     const invalid: unknown[] = [];
     for (let i = 0; i < 1_000; i++) {
       attack = vary(random, attack, drawAttack(random));
-      if (typeof attackIn(JSON.parse(JSON.stringify(attack))) === 'string' || attack.lies.length === 0)
-        invalid.push(attack);
+      if (typeof attackIn(JSON.parse(JSON.stringify(attack))) === 'string') invalid.push(attack);
     }
     t.same(invalid, []);
     t.match(attackIn(null), /^lies: /);
-    t.match(attackIn(attackOf({ n: 3 }, { how: 'pad' })), /^n: a whole number from 4 to 10/);
+    t.match(attackIn(attackOf({ n: 3 }, { how: 'pad' })), /^n: a whole number from 4 to 16/);
     t.match(attackIn({ ...attack, lies: [{ how: 'bribe' }] }), /^how: one of withhold/);
   });
 

@@ -1,0 +1,23 @@
+// Corners of the honest grid. `synod sim --grid` runs all cells, and `synod sim --cell NAME` replays one.
+// Suite: long, split, background, 50 s.
+
+import t from 'tap';
+import { CELLS, nameOfCell, tryCell } from '../../sim/search/grid.ts';
+import { synod } from '../support/program.ts';
+import { runsIn } from '../support/suite.ts';
+
+t.setTimeout(0);
+
+const CORNERS = ['4,5,5,near,200,130', '4,100,5,far,64000,130', '7,5,5,one-far,64000,130', '16,5,5,far,2000,40'];
+
+for (const name of runsIn('long') ? CORNERS : [])
+  t.test(`the honest network ${name} serves its load, and changes only the view of its crash`, async (t) => {
+    const { failure, lines } = tryCell(CELLS.find((cell) => nameOfCell(cell) === name)!); // a corner is a cell
+    t.equal(failure, null, lines.join('; '));
+  });
+
+if (runsIn('release'))
+  t.test('synod sim --cell replays a cell', async (t) => {
+    t.match(await synod(['sim', '--cell', '4,5,5,far,64000,40']), { code: 0, stdout: /after the crash: \d+ % served/ });
+    t.match(await synod(['sim', '--cell', '3']), { code: 2, stdout: '', stderr: /--cell: .*\[usage\]/s });
+  });

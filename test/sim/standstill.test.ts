@@ -1,0 +1,58 @@
+// The fifth bound of progress (SECURITY.md): a standstill ends within 6 T for each primary that is tried.
+
+import t from 'tap';
+import { watchWaits } from '../../sim/trials/waits.ts';
+import { SimClient } from '../../sim/users/clients.ts';
+import { Cluster } from '../../sim/world/cluster.ts';
+
+const T = 500;
+
+/** Returns four members that have decided three blocks, and a function that submits one more bundle to a member. */
+function working() {
+  const cluster = new Cluster();
+  const client = new SimClient(cluster.genesis, 'alice');
+  const submit = (at: number) => {
+    const bundle = client.bundle([Uint8Array.of(1)]);
+    cluster.submit(at, bundle);
+    return () => cluster.has(at, bundle);
+  };
+  cluster.run(2 * T);
+  for (let i = 0; i < 3; i++) cluster.until(submit(1), T);
+  cluster.run(T);
+  return { cluster, submit };
+}
+
+for (const outageMs of [2_000, 14_000, 90_000])
+  t.test(`PBFT-VC-1: a block waits while two backups are down for ${outageMs} ms`, async (t) => {
+    const { cluster, submit } = working();
+    for (const id of [2, 3]) cluster.crash(id);
+    const isDecided = submit(0);
+    t.notOk(cluster.until(isDecided, outageMs));
+    for (const id of [2, 3]) cluster.boot(id);
+    t.ok(cluster.until(isDecided, 6 * T));
+  });
+
+for (const hearers of [[], [1], [1, 2]])
+  t.test(`PBFT-VC-1: a primary stops after a few blocks, and ${hearers.length} backups get one more`, async (t) => {
+    const { cluster, submit } = working();
+    cluster.byzantine.add(0);
+    cluster.tamper = (from, to, message) => {
+      const isHeard = message.kind === 'status' || (message.kind === 'pre-prepare' && hearers.includes(to));
+      return from !== 0 || isHeard ? message : null;
+    };
+    t.ok(cluster.until(submit(1), 6 * T));
+  });
+
+t.test(
+  'the check of seeded runs rests without a quorum, and notices a standstill right after the outage',
+  async (t) => {
+    const { cluster, submit } = working();
+    watchWaits(cluster, new Set());
+    for (const id of [2, 3]) cluster.crash(id);
+    submit(1);
+    cluster.run(20 * T);
+    cluster.tamper = (_from, _to, message) => (['commit', 'view-change'].includes(message.kind) ? null : message);
+    for (const id of [2, 3]) cluster.boot(id);
+    t.throws(() => cluster.run(15 * T), /the chain stays at height 3/);
+  },
+);
