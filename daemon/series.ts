@@ -360,8 +360,8 @@ export const seriesTable = {
   },
   synod_transport_bytes_out_total: {
     type: 'counter',
-    help: 'Counts the bytes of the frames sent, by lane.',
-    labels: ['lane'],
+    help: 'Counts the bytes of the frames sent, by lane and kind of message.',
+    labels: ['lane', 'kind'],
   },
   synod_transport_frames_dropped_total: {
     type: 'counter',

@@ -182,8 +182,7 @@ export class Connection {
       this.#flusher.cork(this.#socket);
     }
     this.#sentBytes += frame.length;
-    this.#flow.framesOut += 1;
-    this.#flow.bytesOut += frame.length;
+    this.#flow.sent(frame);
     this.#ws.send(frame, binary);
   }
 

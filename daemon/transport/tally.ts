@@ -2,6 +2,8 @@
 // labelled counter would cost more than sending the frame. So the transport's counters in a scrape can be one sweep
 // old, a quarter of a second.
 
+import type { Bytes } from '../../crypto/bytes.ts';
+import { kindInFrame } from '../../protocol/wire/frame.ts';
 import type { Lane, Meter } from '../ports.ts';
 import type { SeriesName } from '../series.ts';
 
@@ -44,6 +46,9 @@ export class TrafficCounters {
     for (const [channel, flow] of Object.entries(this.frames)) {
       const labels = { lane: channel };
       for (const [name, by] of flow.take()) if (by > 0) this.#meter.count(`synod_transport_${name}_total`, labels, by);
+      for (const [kind, by] of flow.bytesOut)
+        this.#meter.count('synod_transport_bytes_out_total', { ...labels, kind }, by);
+      flow.bytesOut.clear();
     }
   }
 }
@@ -53,20 +58,26 @@ export class Flow {
   framesIn = 0;
   bytesIn = 0;
   framesOut = 0;
-  bytesOut = 0;
+  /** By kind of message. */
+  readonly bytesOut = new Map<string, number>();
   dropped = 0;
   throttled = 0;
+
+  sent(frame: Bytes): void {
+    const kind = kindInFrame(frame) ?? 'other';
+    this.framesOut += 1;
+    this.bytesOut.set(kind, (this.bytesOut.get(kind) ?? 0) + frame.length);
+  }
 
   take() {
     const out = [
       ['frames_in', this.framesIn],
       ['bytes_in', this.bytesIn],
       ['frames_out', this.framesOut],
-      ['bytes_out', this.bytesOut],
       ['frames_dropped', this.dropped],
       ['throttled', this.throttled],
     ] as const;
-    this.framesIn = this.bytesIn = this.framesOut = this.bytesOut = this.dropped = this.throttled = 0;
+    this.framesIn = this.bytesIn = this.framesOut = this.dropped = this.throttled = 0;
     return out;
   }
 }

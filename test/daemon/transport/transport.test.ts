@@ -21,7 +21,7 @@ import { Penalty } from '../../../daemon/transport/peers.ts';
 import { makeTlsIdentity } from '../../../keys/tls-identity.ts';
 import { printable } from '../../../protocol/base/printable.ts';
 import { asEpoch, asHash, asReplicaId, type ReplicaId } from '../../../protocol/base/types.ts';
-import { decodeFrame } from '../../../protocol/wire/frame.ts';
+import { decodeFrame, encodeFrame } from '../../../protocol/wire/frame.ts';
 import { eventually } from '../../support/eventually.ts';
 import { Program } from '../../support/program.ts';
 import { fc } from '../../support/property.ts';
@@ -107,8 +107,12 @@ function tests(): void {
     await eventually('the largest frame has arrived', () => b.frames.at(-1)?.bytes.length === 1 << 20);
     a.transport.send(three, frame(1), 'vote');
     await eventually('the dropped frame is counted', () => a.count('synod_transport_frames_dropped_total vote') === 1);
+    const zeros = (length: number) => new Uint8Array(length);
+    const commit = encodeFrame({ kind: 'commit', payload: zeros(9), sender: zeros(32), signature: zeros(64) });
+    a.transport.broadcast(commit, 'vote');
     await Promise.all([a.close(), b.close()]);
     t.same(a.events, ['connected 1', 'disconnected 1']);
+    t.equal(a.count('synod_transport_bytes_out_total vote commit'), commit.length, 'absent peers do not count');
   });
 
   t.test('both dial at once: one connection per lane is left, and both agree which', async (t) => {
