@@ -321,6 +321,7 @@ export const seriesTable = {
     type: 'gauge',
     help: "Is 1 while this replica's uplink stays full. Submissions then wait in the APIs.",
   },
+  synod_uplink_slow: { type: 'gauge', help: "Is 1 while this replica's uplink is measured below `uplinkMbit`." },
   synod_transport_connections: {
     type: 'gauge',
     help: 'The number of open sockets that have come in on the port for members and clients.',

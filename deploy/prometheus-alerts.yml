@@ -127,6 +127,17 @@ groups:
           summary: "The uplink of {{ $labels.member }} is full"
           description: "Nothing is broken, but transactions may wait or be refused. Add bandwidth, or submit through other members."
 
+      - alert: SynodUplinkSlow
+        expr: >-
+          (synod_uplink_slow == 1)
+          * on (job, instance) group_left (member) synod_member_info
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The uplink of {{ $labels.member }} is slower than the network assumes"
+          description: "Run `synod why` for the rate. Add bandwidth, or lower the parameter `uplinkMbit`."
+
       - alert: SynodEvidence
         expr: >-
           (synod_evidence_kept > 0 and on (job, instance, peer) synod_peer_up)

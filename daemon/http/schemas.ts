@@ -259,6 +259,7 @@ const causeCodes = [
   'duplicate-process',
   'throttled',
   'uplink-full',
+  'uplink-slow',
   'not-voting',
   'member-away',
   'link-down',

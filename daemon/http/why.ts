@@ -60,6 +60,7 @@ export class Why {
       ...diagnosisForm(report, members, (id) => this.#named(id)),
       appState: report.state,
       damage: report.damage,
+      slowUplink: report.slowUplink,
       ...{ draining, writingMs, service, app: app ?? undefined, duplicates, failures, throttled, isUplinkFull },
     };
   }

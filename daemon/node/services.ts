@@ -199,6 +199,7 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
       damage,
       duplicates,
       failures,
+      outflow: () => transport.outflow(),
       name: config.member,
       version: version(),
       incidents,

@@ -41,6 +41,7 @@ import { encodeCertificate } from '../../protocol/wire/codec.ts';
 import type { Logger, Meter, ReplicaPort } from '../ports.ts';
 import { POLL_MS } from './poller.ts';
 import { ServiceMeter } from './service-meter.ts';
+import { type Outflow, UplinkMeter } from './uplink-meter.ts';
 import { NetworkWatch, type WatchParts } from './watch.ts';
 
 const SAMPLES_PER_SECOND = 4;
@@ -65,6 +66,7 @@ export interface ReporterParts extends Pick<WatchParts, 'key' | 'urlOf'> {
   readonly damage?: { readonly all: Report['damage'] };
   readonly duplicates?: (() => Duplicate[]) | undefined;
   readonly failures?: (() => Report['failures']) | undefined;
+  readonly outflow?: () => Outflow;
   readonly app?: Readonly<{ trouble: AppTrouble | null; progress: AppProgress; isRebuilding: boolean }> | undefined;
 }
 
@@ -89,6 +91,7 @@ export class Reporter {
   readonly #parts: ReporterParts;
   readonly #unsubscribe: () => void;
   readonly #watch: NetworkWatch;
+  readonly #uplink = new UplinkMeter();
   readonly #timed = new Map<number, { readonly digest: Bytes; readonly since: number }>();
   readonly #takesBlock = sampler();
   readonly #takesBundle = sampler();
@@ -205,12 +208,14 @@ export class Reporter {
   }
 
   #tick(): void {
-    const { meter, logger, incidents } = this.#parts;
+    const { meter, logger, incidents, replica, outflow } = this.#parts;
     try {
+      if (outflow) this.#uplink.note(performance.now(), outflow(), replica);
+      meter.gauge('synod_uplink_slow', Number(this.#uplink.slow !== undefined));
       const snapshot = this.#look();
       const { service } = snapshot;
       incidents.note(this.#isMember ? snapshot : null, Date.now(), performance.now());
-      meter.gauge('synod_observer_cut_off', Number(this.#parts.replica.reach?.().isCutOff ?? false));
+      meter.gauge('synod_observer_cut_off', Number(replica.reach?.().isCutOff ?? false));
       if (!this.#isMember) return;
       for (const code of serviceCodes) meter.gauge('synod_service', Number(code === service.code), { code });
       meter.gauge('synod_submission_wait_ms', service.waitingMs);
@@ -237,6 +242,7 @@ export class Reporter {
       throttled: replica.throttled?.(),
       reach: replica.reach?.(),
       isUplinkFull: replica.isUplinkFull?.(),
+      slowUplink: this.#uplink.slow,
       writingMs: Math.round(replica.writingMs()),
       ...ofApp,
       isLagging: this.#isLagging(ofApp) || app?.isRebuilding === true,

@@ -79,6 +79,8 @@ export class Connection {
   mark = '';
   /** When the last answered ping was sent, or else when the connection was opened. */
   provenAt: number;
+  /** How much longer the last answered ping took than the fastest one, in ms. */
+  queueMs = 0;
   onFrame: (bytes: Bytes) => void = () => {};
   /**
    * Called exactly once. The code is ours if this side closed. Otherwise it is `closed`, or `peer: ` and the other
@@ -121,6 +123,7 @@ export class Connection {
   /** The payload of the unanswered ping, or empty. */
   #pinged = '';
   #pingedAt: number;
+  #fastestPingMs = Number.POSITIVE_INFINITY;
   #aliveAt: number;
   #sweptAt: number;
   #probeUntil: number | undefined;
@@ -334,6 +337,8 @@ export class Connection {
     this.#pinged = '';
     this.provenAt = this.#pingedAt;
     this.#aliveAt = this.#now();
+    this.#fastestPingMs = Math.min(this.#fastestPingMs, this.#aliveAt - this.#pingedAt);
+    this.queueMs = this.#aliveAt - this.#pingedAt - this.#fastestPingMs;
     this.#probeUntil = undefined;
   }
 

@@ -145,6 +145,11 @@ export class PeerConnection {
     return url !== undefined && losesLargePackets({ url, tls, options, keyHint: keyHintFor(this.#key, credentials()) });
   }
 
+  /** The time that the last ping spent in queues, in ms. Undefined if the peer is silent. */
+  get queueMs(): number | undefined {
+    return this.isSilent(this.#context.now()) ? undefined : this.#live?.connection.queueMs;
+  }
+
   get queuedFrames(): number {
     return this.#queue.size;
   }

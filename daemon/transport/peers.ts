@@ -207,6 +207,13 @@ export class Transport implements PeerTransport {
     return [...this.#peers.values()].flatMap(({ id, failure: { found } }) => (found ? { replica: id, ...found } : []));
   }
 
+  /** Returns all bytes ever sent to peers, and the shortest queue to any answering peer in ms, or 0 without one. */
+  outflow(): { readonly bytes: number; readonly queueMs: number } {
+    const { vote, bulk } = this.#context.tally.frames;
+    const queues = [...this.#peers.values()].flatMap(({ connections }) => connections.bulk.queueMs ?? []);
+    return { bytes: vote.bytesOutTotal + bulk.bytesOutTotal, queueMs: queues.length > 0 ? Math.min(...queues) : 0 };
+  }
+
   connectedPeers(): readonly ReplicaId[] {
     return [...this.#peers.values()].filter((peer) => peer.connections.vote.isUp).map((peer) => peer.id);
   }

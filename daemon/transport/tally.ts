@@ -60,12 +60,15 @@ export class Flow {
   framesOut = 0;
   /** By kind of message. */
   readonly bytesOut = new Map<string, number>();
+  /** Never reset. */
+  bytesOutTotal = 0;
   dropped = 0;
   throttled = 0;
 
   sent(frame: Bytes): void {
     const kind = kindInFrame(frame) ?? 'other';
     this.framesOut += 1;
+    this.bytesOutTotal += frame.length;
     this.bytesOut.set(kind, (this.bytesOut.get(kind) ?? 0) + frame.length);
   }
 

@@ -44,6 +44,8 @@ export type ReplicaCause =
   | About<'throttled'>
   /** The uplinks of these members stay full. This limits the rate, and is no fault. */
   | About<'uplink-full'>
+  /** This member's uplink carries `mbit` Mbit/s, which is well below the chain's `uplinkMbit`. */
+  | (About<'uplink-slow'> & NonNullable<Report['slowUplink']>)
   /** A part of this node's stored data is damaged. */
   | (About<'damaged'> & Damage)
   | (About<'application'> & AppTrouble)
@@ -269,7 +271,9 @@ export function diagnose(report: Report): Diagnosis {
   const throttled = explanation.peers.flatMap(({ replica }) => (report.throttled?.includes(replica) ? replica : []));
   if (throttled.length > 0) causes.push({ code: 'throttled', who: throttled, since: null });
   causes.push(...appCausesOf(report), ...logPinnedOf(report));
-  if (report.isUplinkFull) causes.push({ code: 'uplink-full', who: [explanation.self], since: null });
+  if (report.slowUplink)
+    causes.push({ code: 'uplink-slow', who: [explanation.self], since: null, ...report.slowUplink });
+  else if (report.isUplinkFull) causes.push({ code: 'uplink-full', who: [explanation.self], since: null });
   const answering = explanation.peers.filter((peer) => answers(explanation, peer));
   return {
     state: stateOf(explanation, causes),
@@ -625,6 +629,7 @@ const plainActions: readonly (readonly [ActionCode, ...CauseCode[]])[] = [
   ['start', 'unreachable', 'member-away'],
   ['connect', 'split', 'cut-off', 'observer-cut-off', 'link-down'],
   ['widen', 'uplink-full'],
+  ['uplink', 'uplink-slow'],
   ['disk', 'disk-slow'],
   ['clock', 'clock-off'],
   ['stop', 'duplicate-process'],

@@ -220,5 +220,9 @@ export const reportSchema = z.object({
     .optional()
     .describe("Members that ask for more than their share of this replica's time."),
   isUplinkFull: z.boolean().optional().describe("True if this replica's uplink stays full."),
+  slowUplink: z
+    .object({ mbit: z.number().min(0), needMbit: count })
+    .optional()
+    .describe("The measured rate of this replica's uplink in Mbit/s, and `uplinkMbit`, if that rate is too low."),
   explanation: explanationSchema.describe('The explain() of the core, with hashes in hex.'),
 });

@@ -259,6 +259,8 @@ function describeWithoutReasons(cause: Cause, formatter: Formatter): string {
       return `the messages of ${who()} cost more than a member's share, and are throttled`;
     case 'uplink-full':
       return `the ${cause.who.length === 1 ? `uplink of ${who()} is` : `uplinks of ${who()} are`} full`;
+    case 'uplink-slow':
+      return `the uplink of ${who()} carries only ${cause.mbit.toFixed(1)} Mbit/s, and \`uplinkMbit\` is ${cause.needMbit}`;
     case 'not-voting':
       return `${who()} ${answer(cause.who)} and ${cause.who.length === 1 ? 'does' : 'do'} not vote${lasting}`;
     case 'asks-alone':
@@ -319,6 +321,7 @@ const remedies = {
   replace: 'replace {all}: add another member first, then remove {all} (`synod member add`, `synod member remove`)',
   stop: 'stop the second process of {all}; if its operator did not start it, replace the key (`synod member rotate`)',
   widen: 'nothing is broken; for a higher rate, give {all} more bandwidth, or submit through other members',
+  uplink: 'give {all} more bandwidth, or lower the parameter (`synod param set uplinkMbit=N`)',
   rebuild:
     'give {all} the same deterministic application as the others (`synod app check`); then stop {all}, run `synod app set-aside`, and start again',
   compare:

@@ -215,6 +215,7 @@ t.test('the alerts fire with the name, and only then', needsPromtool, async (t) 
     ViewChanges: 'synod_view_changes_total 99',
     ClockOff: 'synod_clock_offset_seconds -9',
     UplinkFull: 'synod_uplink_full 1',
+    UplinkSlow: 'synod_uplink_slow 1',
     ChainAhead: 'synod_chain_ahead_seconds 60',
     DiskLow: 'synod_disk_low 1',
     DiskFilling: 'synod_disk_days_to_full 2',

@@ -307,6 +307,10 @@ const sentences: readonly (readonly [Cause, string])[] = [
   ],
   [{ code: 'uplink-full', who: ids(2), since: null }, 'the uplink of east is full'],
   [{ code: 'uplink-full', who: ids(1, 2), since: null }, 'the uplinks of south and east are full'],
+  [
+    { code: 'uplink-slow', who: ids(2), since: null, mbit: 1.94, needMbit: 5 },
+    'the uplink of east carries only 1.9 Mbit/s, and `uplinkMbit` is 5',
+  ],
   [{ code: 'not-voting', who: ids(2), since: ago(90_000) }, 'east answers and does not vote for 90.0 s'],
   [{ code: 'not-voting', who: ids(1, 2), since: null }, 'south and east answer and do not vote'],
   [
@@ -423,6 +427,7 @@ t.test('each cause in words, and each has an action or none on purpose', async (
     'member-away': 'start',
     throttled: 'look',
     'uplink-full': 'widen',
+    'uplink-slow': 'uplink',
     'not-voting': 'look',
     'two-proposals': 'wait',
     'proven-faulty': 'replace',
