@@ -82,7 +82,10 @@ class Member {
 
   forwards(frames: number, bundles: number, more: () => Partial<Bundle> = () => ({})): ReplicaMessage[] {
     return many(frames, (i) => ({
-      kind: 'forward',
+      kind: 'batch',
+      epoch,
+      number: Date.now(),
+      flight: 0,
       bundles: many(bundles, (j) => this.bundle(i * bundles + j, more())),
     }));
   }

@@ -7,8 +7,8 @@
 //   2. A vote or a status is decoded at once, to see whether it needs a turn of the loop. A vote waits until it can
 //      complete a quorum (LOOP-1). This cuts the steps for a block from six to three.
 //   3. `take` serves the queues for one turn, and drops each frame that the core does not want.
-//   4. The signatures of the remaining frames are verified. An invalid frame is refused with a code. A catch-up request
-//      goes to server.ts, and every other message becomes an input.
+//   4. The signatures of the remaining frames are verified. An invalid frame is refused with a code. Every other
+//      frame becomes an input.
 //
 // Invariants:
 //   - The core receives only verified messages.
@@ -33,16 +33,7 @@ import type {
   Verified,
   Vote,
 } from '../protocol/wire/replica-messages.ts';
-import {
-  canBeCarried,
-  type FetchRequest,
-  isAnswer,
-  isRequest,
-  isRequestKind,
-  isVote,
-  type Lane,
-  laneOf,
-} from './kinds.ts';
+import { canBeCarried, isAnswer, isRequestKind, isVote, type Lane, laneOf } from './kinds.ts';
 import { LOOP_LIMITS } from './limits.ts';
 import type { PeerShares } from './shares.ts';
 
@@ -80,8 +71,6 @@ export interface InboxParts<Frame> {
   readonly now: () => number;
   /** Called for a frame that an honest peer would not send. */
   readonly refused: (from: ReplicaId, code: string, kind: string) => void;
-  /** Called for a catch-up request, which is answered without the core. */
-  readonly requested: (from: ReplicaId, request: FetchRequest) => void;
   /** Called when a frame is dropped because its sender's share of the queue is full. */
   readonly dropped: () => void;
 }
@@ -247,9 +236,9 @@ export class PeerInbox<Frame> {
       const cost = shares?.meter(opener.sizeOf(frame));
       const checked = signed === null ? this.#open(arrived) : this.#check(arrived, signed);
       const isFirst = checked !== null && this.#note(checked);
-      shares?.charge(from, queue.lane, this.#dueFor(isFirst ? checked : null, cost?.() ?? 0));
-      if (checked !== null && isRequest(checked.message)) this.#parts.requested(from, checked.message);
-      else if (checked !== null) inputs.push({ type: 'message', signed: checked });
+      shares?.charge(from, queue.lane, this.#dueFor(from, isFirst ? checked : null, cost?.() ?? 0));
+      if (checked !== null)
+        inputs.push({ type: 'message', signed: checked, ...(checked.sender !== from && { via: from }) });
       this.#rank(queue, ranks);
       if (now() - began > LOOP_LIMITS.turnMsMax) break;
     }
@@ -285,14 +274,15 @@ export class PeerInbox<Frame> {
   }
 
   /** [SHARE-1] Returns what the peer owes for a frame that cost `ms`. `signed` is null if the frame was of no use. */
-  #dueFor(signed: SignedMessage<ReplicaMessage> | null, ms: number): number {
+  #dueFor(from: ReplicaId, signed: SignedMessage<ReplicaMessage> | null, ms: number): number {
     const { core, shares } = this.#parts;
     if (signed === null || shares === undefined) return ms;
     const { message, sender } = signed;
-    const isNeeded = core.needs?.(message, sender) === true;
-    if (message.kind === 'forward' || message.kind === 'offer') return shares.bodies(sender, message.bundles, ms);
-    if (isNeeded && message.kind === 'pre-prepare') shares.offered(sender, message.block.bundles);
-    return isNeeded ? 0 : ms;
+    if (message.kind === 'batch' && sender === from) return shares.bodies(sender, message.bundles, ms);
+    if (core.needs?.(message, sender) !== true) return ms;
+    // [SHARE-4] The owner of a batch pays for it, and not the peer that relays it.
+    if (message.kind === 'batch') shares.charge(sender, 'bulk', shares.bodies(sender, message.bundles, ms));
+    return 0;
   }
 
   /** Returns all waiting frames for the next epoch, starting with those that were kept for it. */
@@ -322,7 +312,7 @@ export class PeerInbox<Frame> {
     const { from } = arrived;
     const { message, sender } = signed;
     if (!core.wants(message, sender, isVote(message) ? this.#votes.like(message) : undefined)) return null;
-    // Only pledges may be relayed (PBFT-NV-5). Other messages must come from their signer.
+    // Only some kinds may be relayed (PBFT-NV-5, LANE-4). Other messages must come from their signer.
     if (sender !== from && !canBeCarried(message.kind)) return this.#refuse(from, 'not-the-sender', message.kind);
     return opener.check(signed, arrived);
   }

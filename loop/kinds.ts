@@ -9,17 +9,14 @@ import type {
   BlockData,
   Blocks,
   CheckpointProof,
-  FetchBlock,
-  FetchBlocks,
-  FetchCheckpoint,
-  FetchState,
+  FetchRequest,
   ReplicaMessage,
   StateChunk,
   Vote,
 } from '../protocol/wire/replica-messages.ts';
 
-/** Catch-up requests and their answers. The core is not needed to serve them. */
-export type FetchRequest = FetchBlock | FetchBlocks | FetchCheckpoint | FetchState;
+export type { FetchRequest };
+/** The answer to a catch-up request. */
 export type FetchAnswer = BlockData | Blocks | CheckpointProof | StateChunk;
 
 /** Votes and other small frames overtake blocks and state, never the other way round. */
@@ -31,8 +28,7 @@ const LANES: Partial<Record<ReplicaMessage['kind'], Lane>> = {
   'fast-accept': 'bulk',
   'accept-again': 'bulk', // it must not overtake its value (LINK-11)
   'append-entries': 'bulk',
-  forward: 'bulk',
-  offer: 'bulk',
+  batch: 'bulk',
   blocks: 'bulk',
   'block-data': 'bulk',
   'state-chunk': 'bulk',
@@ -41,12 +37,10 @@ const LANES: Partial<Record<ReplicaMessage['kind'], Lane>> = {
 // Other keys give undefined.
 export const laneOf = (kind: string | undefined): Lane => LANES[kind as ReplicaMessage['kind']] ?? 'vote';
 
-/** True for pledges that any peer may relay, because their signatures prove them. */
-export function canBeCarried(kind: ReplicaMessage['kind']): boolean {
-  return (
-    kind === 'new-view' || kind === 'view-change' || kind === 'prepare' || kind === 'commit' || kind === 'checkpoint'
-  );
-}
+const CARRIED = new Set(['new-view', 'view-change', 'prepare', 'commit', 'checkpoint', 'batch', 'outline']);
+
+/** True for messages that any peer may relay, because their signatures prove them. */
+export const canBeCarried = (kind: ReplicaMessage['kind']): boolean => CARRIED.has(kind);
 
 export const isRequest = (message: ReplicaMessage): message is FetchRequest => isRequestKind(message.kind);
 

@@ -1,6 +1,6 @@
 // The bounds of the loop around the core (loop.ts).
 //
-// The limits on frames and requests apply to each peer separately, so a faulty peer can fill only its own queues. A
+// The limits on frames apply to each peer separately, so a faulty peer can fill only its own queues. A
 // dropped frame costs time and never safety, because every protocol retransmits.
 
 /** Every queue of the loop has its bound. */
@@ -20,6 +20,4 @@ export const LOOP_LIMITS = {
   unwrittenBytesMax: 64 << 20,
   bundlesMax: 8192,
   bundleBytesMax: 64 << 20,
-  /** Unanswered requests of one peer. */
-  requestsPerPeerMax: 32,
 } as const;

@@ -27,14 +27,14 @@
 //   inbox.ts, kinds.ts         queue, filter and verify the frames of peers
 //   shares.ts                  limits the time that one peer can take from this replica
 //   persister.ts, pending.ts   persist, then send; group commit
-//   server.ts, reading.ts      answer catch-up requests from the log, without the core
-//   uplink-watch.ts            paces those answers while the uplink is full
+//   server.ts, reading.ts      answer catch-up requests from the log, when the core's budget allows it
+//   uplink-watch.ts            tells the diagnosis whether the uplink stays full
 //   role.ts                    decides whether a node runs this loop as a member, or only observes
 
 import { asHeight, asMillis, type Height, type Millis, type ReplicaId } from '../protocol/base/types.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import { contiguousFrom, type Extent } from '../protocol/chain/gaps.ts';
-import type { Core, Input, Ready } from '../protocol/core.ts';
+import type { Core, Input, Ready, Serving } from '../protocol/core.ts';
 import { type BlockSigner, type Proven, withProofs } from '../protocol/engine/crash-proof.ts';
 import { encodePayload } from '../protocol/wire/codec.ts';
 import { asVerified, type FetchBlock } from '../protocol/wire/replica-messages.ts';
@@ -63,6 +63,8 @@ export interface LoopParts<Frame> {
   readonly speak: (ready: Ready) => void;
   /** [LIVE-1] Answers a request from this replica's own log. The answer is null if the log cannot give the block. */
   readonly askLog: (request: FetchBlock, take: (answer: FetchAnswer | null) => void) => void;
+  /** [BUDGET-3] Answers a peer's request, and then calls `done` with the bytes that have left. */
+  readonly serve: (serving: Serving, done: (bytes: number) => void) => void;
   /** Called when a turn is due. */
   readonly wake: () => void;
 }
@@ -165,6 +167,8 @@ export class Loop<Frame> {
     // Deliver first: sending wakes the peers, which would compete for the processor while a client waits.
     if (ready.deliver.length > 0) deliver(ready.deliver);
     speak(this.#withoutOwnRequests(ready));
+    for (const each of ready.serve)
+      this.#parts.serve(each, (bytes) => this.input({ type: 'answered', peer: each.to, bytes }));
     // The core may have ended before it took every bundle, so pass them all on. The next pool recognizes duplicates.
     if (this.#hasEnded) this.#inputs.unshift(...inputs.filter(({ type }) => type === 'bundle'));
     return ready;

@@ -13,8 +13,8 @@
 // replica serves a peer's catch-up at full speed. A debt of one peer never throttles another.
 //
 // The bodies of bundles (batches of transactions) are paid in advance, because nobody knows yet whether they will be
-// ordered. A backup refunds a body when it is decided. The primary chooses whose bodies are ordered, so it refunds
-// nothing: it charges a sender only while another sender competes.
+// ordered. A body is refunded when it is decided, unless another sender competes. All members judge alike, because a
+// batch that a quorum holds is ordered in any case.
 //
 // Time is measured, because a list of prices or rates for each kind of message would miss the next expensive one. A
 // peer only waits, and is never punished, because an honest member that catches up looks like one that only asks. In
@@ -78,7 +78,6 @@ interface Account {
 
 export interface SharesParts {
   readonly core: Pick<Core, 'primary'>;
-  readonly self: ReplicaId;
   readonly faultyMax: number;
   /** Milliseconds of any clock. */
   readonly now: () => number;
@@ -168,25 +167,22 @@ export class PeerShares {
   }
 
   /**
-   * [SHARE-4] Notes the verified bodies of a forward or an offer that took `ms`, and returns what their sender owes.
+   * [SHARE-4] Notes the verified bodies of a batch that took `ms`, and returns what their sender owes.
    */
   bodies(from: ReplicaId, bundles: readonly SignedBundle[], ms: number): number {
-    const { core, self, now } = this.#parts;
+    const { core, now } = this.#parts;
     const priceMs = priceOf(bundles);
     const dueMs = Math.max(ms, priceMs);
-    if (core.primary !== self) {
-      for (const bundle of bundles) {
-        const key = toHex(bundle.digest);
-        // Each body has its own price. Otherwise small bodies that are decided would pay for a large one that is not.
-        this.#paid.set(key, (this.#paid.get(key) ?? new Map()).set(from, (dueMs * priceOf([bundle])) / priceMs));
-      }
-      return dueMs;
-    }
     this.offered(from, bundles);
     const hasRival = [...this.#sources].some(([id, at]) => id !== from && now() - at < SHARE_LIMITS.contentionMs);
     // A flood can slow the blocks until votes are rare, and that must not lift the shares.
-    if (hasRival) this.#contendedAt = now();
-    return hasRival ? dueMs : 0;
+    if (hasRival && bundles.length > 0) this.#contendedAt = now();
+    for (const bundle of hasRival && from !== core.primary ? [] : bundles) {
+      const key = toHex(bundle.digest);
+      // Each body has its own price. Otherwise small bodies that are decided would pay for a large one that is not.
+      this.#paid.set(key, (this.#paid.get(key) ?? new Map()).set(from, (dueMs * priceOf([bundle])) / priceMs));
+    }
+    return dueMs;
   }
 
   /** [SHARE-4] Refunds what peers have paid for these decided bundles. */

@@ -6,7 +6,7 @@
 // the same Readys, bit for bit. That is why the daemon, the simulator, the flight recorder and `synod why` all run the
 // same code.
 //
-// Clients sign their transactions in bundles (batches). A bundle waits in the pool (mempool) until a block holds it. An
+// Clients sign their transactions in bundles. A bundle waits in the pool (mempool) until a block holds it. An
 // epoch is a stretch of the chain with fixed members and parameters, and each epoch has its own core.
 //
 // A pledge is a message that binds this replica, such as a vote. A replica that forgot a pledge in a crash could
@@ -15,6 +15,7 @@
 // The caller's duties for every Ready (loop/ does them for the daemon and the simulator):
 //   1. Send `send` and `resend` at any time. Nothing in `send` binds this replica, and `resend` is already durable.
 //      Answer a `fetch-block` to this replica itself from the log, with a `message` input.
+//      Answer each request in `serve` from the log, and then return an `answered` input.
 //   2. Write `records` to the log in one synced write. Make the guard record `pledges`, `lock`, `lead` and `readmit`
 //      durably.
 //   3. Only when both writes are durable: sign each pledge, send it, and return it to the core as an `own` input. The
@@ -54,7 +55,7 @@ import type { Grants } from './engine/grants.ts';
 import type { EpochDocument } from './epoch/document.ts';
 import type { BundleExplanation, Explanation, HeightExplanation, PoolExplanation, UplinkLoad } from './explanation.ts';
 import type { EpochProof } from './verify/epoch-proof.ts';
-import type { ReplicaMessage, ReplicaPledge, Verified } from './wire/replica-messages.ts';
+import type { FetchRequest, ReplicaMessage, ReplicaPledge, Verified } from './wire/replica-messages.ts';
 
 export interface Core {
   /**
@@ -132,8 +133,13 @@ export interface Core {
 }
 
 export type Input =
-  /** A message from another replica. The caller has verified its signatures and certificates (verify/verify.ts). */
-  | { readonly type: 'message'; readonly signed: Verified<ReplicaMessage> }
+  /**
+   * A message from another replica. The caller has verified its signatures and certificates (verify/verify.ts).
+   * `via` is the peer that has relayed the message, if that is not its signer.
+   */
+  | { readonly type: 'message'; readonly signed: Verified<ReplicaMessage>; readonly via?: ReplicaId }
+  /** [BUDGET-3] The answer to a request in `Ready.serve` has left, with a payload of `bytes`; 0 if there was none. */
+  | { readonly type: 'answered'; readonly peer: ReplicaId; readonly bytes: number }
   /** This replica's own pledge, now durable and signed (duty 3). */
   | { readonly type: 'own'; readonly signed: Verified<ReplicaPledge> }
   /** A bundle that a client submitted to this replica. The caller has checked its format, signature and limits. */
@@ -211,6 +217,8 @@ export interface Ready {
   readonly send: readonly Outgoing<Exclude<ReplicaMessage, ReplicaPledge>>[];
   /** Messages to retransmit. Their signers have already made them durable, so they may be sent at any time. */
   readonly resend: readonly { readonly to: Audience; readonly signed: Verified<ReplicaMessage> }[];
+  /** Catch-up requests for which the budget has room. A peer's next request waits for the `answered` input. */
+  readonly serve: readonly Serving[];
   /** Newly decided blocks, in ascending height without gaps. */
   readonly deliver: readonly Decided[];
   /** The answer to each submitted bundle, and to each pooled bundle that can no longer be ordered. */
@@ -227,6 +235,13 @@ export interface Ready {
   readonly ended: EpochEnd | null;
   /** The deadline for the next call of `step`. */
   readonly wakeAt: Millis;
+}
+
+export interface Serving {
+  readonly to: ReplicaId;
+  readonly request: FetchRequest;
+  /** A range of blocks ends after this many bytes, or after its first block. */
+  readonly bytesMax: number;
 }
 
 export interface EpochEnd {

@@ -254,8 +254,8 @@ export interface PoolExplanation {
 export interface UplinkLoad {
   /** True if bundles wait here for room on the uplink. */
   readonly isFull: boolean;
-  /** True if this replica sends its bundles to all members itself, and no longer through the primary. */
-  readonly isOffering: boolean;
+  /** True under PBFT if the uplink was full within 20 view timeouts. */
+  readonly wasFull: boolean;
   /** The payload bytes of pooled bundles that have not been sent yet. */
   readonly waitingBytes: number;
   /** The payload bytes that leave in a second while the uplink is full, each counted once. At least 1. */

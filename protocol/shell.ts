@@ -14,26 +14,28 @@
 // The parts in engine/ share the state of engine/state.ts. A bundle passes through them in this order:
 //
 //   pool.ts                 the pool (mempool) admits the bundle, or refuses it with a code
-//   forward.ts, bodies.ts   the bundle travels to the proposer, and to the other members if necessary
+//   send-queue.ts, paths.ts the bundle leaves in a batch, through the send window
 //   pacing.ts               the proposer decides whether a small block leaves now
 //   chain-state.ts          the block is built and validated, with client-sessions.ts and grants.ts
 //   deliver.ts              the decided block goes to the log and the application, and the bundle leaves the pool
 //   checkpoints.ts          at intervals the replicas sign a digest of their state
 //   catch-up.ts             a replica that has missed blocks fetches them, or fetches a checkpoint
+//   budget.ts               its peers answer within their budgets
 //
 // engine/start.ts and engine/recover.ts start a core from its log. engine/observer.ts follows a chain without a core.
 
-import type { Bytes } from '../crypto/bytes.ts';
+import { type Bytes, toHex } from '../crypto/bytes.ts';
 import { assert } from './base/assert.ts';
 import { asHeight, asMillis, asView, type Hash, type Height, type Millis, type ReplicaId } from './base/types.ts';
 import type { SignedBundle } from './chain/bundle.ts';
 import type { Core, Evidence, Input, Ready, Stall } from './core.ts';
-import { hasShare, onHolding, onOffer, resetExchange, takeFrom } from './engine/bodies.ts';
+import { onRequest, payDebts, serveRequests, spend } from './engine/budget.ts';
 import type { ChainState } from './engine/chain-state.ts';
-import { offerLaneTo, uplinkLoad } from './engine/forward.ts';
 import type { Grants } from './engine/grants.ts';
 import { CoreOutbox } from './engine/outbox.ts';
 import { resumeProposing } from './engine/pacing.ts';
+import { onAck, resetPath, tendPaths } from './engine/paths.ts';
+import { uplinkLoad } from './engine/send-queue.ts';
 import { stalledMs, withStall } from './engine/stalls.ts';
 import type { SharedPeer, SharedState } from './engine/state.ts';
 import { quorumClock } from './engine/wall-clock.ts';
@@ -41,12 +43,12 @@ import type { PoolExplanation, UplinkLoad } from './explanation.ts';
 import type { SnapshotRefusal } from './recording/snapshot.ts';
 import { loadSnapshot, type SnapshotPart, snapshotOf } from './recording/state-snapshot.ts';
 import { countsIn } from './verify/verify-message.ts';
-import type { Holding, ReplicaMessage, ReplicaPledge, Verified } from './wire/replica-messages.ts';
+import type { ReplicaMessage, ReplicaPledge, Verified } from './wire/replica-messages.ts';
 
 /** The inputs that each protocol handles in its own way. */
 export type ProtocolInput = Exclude<
   Input,
-  { type: 'message' | 'own' | 'bundle' | 'disk' | 'retained' | 'lag' | 'stalled' | 'wall' }
+  { type: 'message' | 'answered' | 'own' | 'bundle' | 'disk' | 'retained' | 'lag' | 'stalled' | 'wall' }
 >;
 
 export abstract class Shell {
@@ -60,8 +62,8 @@ export abstract class Shell {
   /** [STALL-1] Gives every peer `ms` more time, because this replica has stalled for so long. */
   protected abstract blameSelf(ms: number): void;
   protected abstract onInput(input: ProtocolInput): void;
-  /** Takes a status, or a message that the shell does not handle. Both are of this epoch. */
-  protected abstract onMessage(signed: Verified<ReplicaMessage>): void;
+  /** Takes a status, a batch, or a message that the shell does not handle. All count in this epoch. */
+  protected abstract onMessage(signed: Verified<ReplicaMessage>, via?: ReplicaId): void;
   /** Takes this replica's own pledge, which is durable and signed. */
   protected abstract onPledge(signed: Verified<ReplicaPledge>): void;
   /** Applies the protocol's rules, after all inputs. */
@@ -76,18 +78,8 @@ export abstract class Shell {
     return undefined;
   }
 
-  /**
-   * [BODY-3] The primary that must know who holds a body. Null in crash-fault mode, in which only a leader gets offers.
-   */
-  protected get primaryForOffers(): ReplicaId | null {
-    return null;
-  }
-
   /** Accounts for the time since the last step, before any input. */
   protected beginStep(): void {}
-
-  /** Called after the shell has handled a `holding`, so that the protocol can react to the lacked bodies. */
-  protected afterHolding(_message: Holding): void {}
 
   /** True if this replica keeps decided blocks and admits bundles. An auxiliary does neither (CHP-6). */
   protected get keepsLog(): boolean {
@@ -143,15 +135,18 @@ export abstract class Shell {
     const late = now - this.#wakeAt;
     s.now = now;
     this.beginStep();
+    payDebts(s);
     const loopMs = stalledMs(inputs, 'loop');
     this.#noteStall('loop', late > s.parameters.heartbeatMs ? Math.max(late, loopMs) : loopMs);
     this.#noteStall('disk', stalledMs(inputs, 'disk'));
     for (const input of inputs) if (!this.isOver) this.#take(input);
     resumeProposing(s);
+    tendPaths(s);
     this.runRules();
+    if (!this.isOver) serveRequests(s);
     const { out } = s;
     s.out = new CoreOutbox();
-    this.#wakeAt = asMillis(Math.min(this.endStep(), s.bodies.proposeAt));
+    this.#wakeAt = asMillis(Math.min(this.endStep(), s.pacing.proposeAt, out.awaitedAt));
     return out.ready(this.#wakeAt);
   }
 
@@ -176,15 +171,20 @@ export abstract class Shell {
       peer.wallAheadMs = (same && earlier.peers.get(same.id)?.wallAheadMs) ?? null;
     }
     if (ownChanges === undefined) return;
-    const { pool, bodies, forwarder, uplink } = earlier;
-    Object.assign(this.s, { pool, bodies, forwarder, uplink });
+    const { pool, queue, paths, uplink, budget, pacing } = earlier;
+    Object.assign(this.s, { pool, queue, paths, uplink, budget, pacing });
+    // Those answers are reported to the old core.
+    budget.reading.clear();
   }
 
   #take(input: Input): void {
     const { s } = this;
     switch (input.type) {
       case 'message':
-        return this.receive(input.signed);
+        return this.receive(input.signed, input.via);
+      case 'answered':
+        s.budget.reading.delete(input.peer);
+        return void spend(s, input.peer, 'answer', input.bytes);
       case 'own':
         assert(input.signed.sender === s.self, 'an own pledge is signed by this replica');
         if (input.signed.kind === 'checkpoint') return s.checkpoints.onVote(s, input.signed);
@@ -192,19 +192,19 @@ export abstract class Shell {
       case 'bundle': {
         const code = this.keepsLog ? s.pool.admit(input.bundle, s) : 'pool-full';
         s.out.admissions.push({ digest: input.bundle.digest, code });
-        if (code === 'pooled') s.forwarder.submitted += input.bundle.transactions.length;
+        if (code === 'pooled') s.queue.submitted += input.bundle.transactions.length;
         s.mayPropose = true;
         return;
       }
       case 'connected':
         // The peer has proved its key, which counts as a message.
         Object.assign(this.peer(input.peer), { connected: true, heardAt: s.now, heard: 'handshake' });
-        resetExchange(s, input.peer);
-        offerLaneTo(s, input.peer);
+        resetPath(s, input.peer);
         return this.onInput(input);
       case 'disconnected':
         this.peer(input.peer).connected = false;
-        resetExchange(s, input.peer);
+        resetPath(s, input.peer);
+        s.budget.requests.delete(input.peer);
         return this.onInput(input);
       case 'disk':
         s.diskLow = input.isLow;
@@ -213,7 +213,7 @@ export abstract class Shell {
         s.lowest = input.lowest;
         return;
       case 'lag':
-        s.forwarder.lagMs = input.ms;
+        s.paths.lagMs = input.ms;
         return;
       case 'stalled': // handled at the start of the step
         return;
@@ -226,13 +226,13 @@ export abstract class Shell {
   }
 
   /** Notes that the sender is alive, and passes its message to the part that handles the kind. */
-  protected receive(signed: Verified<ReplicaMessage>): void {
+  protected receive(signed: Verified<ReplicaMessage>, via?: ReplicaId): void {
     const { s } = this;
     const { kind, sender, message } = signed;
     // [LIVE-1] This replica's own log has answered.
     if (sender === s.self && signed.kind === 'block-data') return s.catchUp.onBlockData(s, signed);
     if (sender === s.self) return;
-    const peer = this.peer(sender);
+    const peer = this.peer(via ?? sender);
     peer.heardAt = s.now;
     peer.heard = kind;
     if (kind === 'status') peer.wallAheadMs = message.time - s.now;
@@ -246,15 +246,11 @@ export abstract class Shell {
       case 'status':
         peer.status = message;
         return this.onMessage(signed);
-      case 'forward':
-        if (this.keepsLog) for (const bundle of message.bundles) takeFrom(s, sender, bundle, false);
-        return;
-      case 'offer':
-        if (this.keepsLog) onOffer(s, message, sender, this.primaryForOffers);
-        return;
-      case 'holding':
-        onHolding(s, message, sender);
-        return this.afterHolding(message);
+      case 'batch':
+        if (message.flight > 0 && via === undefined) s.paths.acks.set(sender, message.flight);
+        return this.onMessage(signed, via);
+      case 'ack':
+        return onAck(s, sender, message.flight);
       case 'checkpoint':
         return s.checkpoints.onVote(s, signed);
       case 'blocks':
@@ -269,9 +265,9 @@ export abstract class Shell {
       case 'fetch-block':
       case 'fetch-checkpoint':
       case 'fetch-state':
-        return; // answered from the log, outside the core
+        return onRequest(s, sender, message, kind + toHex(signed.payload));
       default:
-        return this.onMessage(signed);
+        return this.onMessage(signed, via);
     }
   }
 
@@ -290,12 +286,8 @@ export abstract class Shell {
         return s.catchUp.awaitsChunk(message.chunk, sender);
       case 'block-data':
         return s.catchUp.awaitsBlock(message.block.hash);
-      case 'offer':
-        return message.bundles.length === 0 || hasShare(s, sender);
-      case 'forward':
-        return hasShare(s, sender) && (this.primaryForOffers ?? s.self) === s.self;
       case 'status':
-      case 'holding':
+      case 'ack':
       case 'fetch-blocks':
       case 'fetch-block':
       case 'fetch-checkpoint':

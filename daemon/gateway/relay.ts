@@ -53,7 +53,7 @@ const UNSENT_BYTES_MAX = 8 << 20;
 /** While this many bytes have no answer, further bundles wait in the fair queue of uplink-queue.ts. */
 const UNANSWERED_BYTES_MAX = 1 << 20;
 /** With these figures, that queue tops the unanswered bytes up to their limit. */
-const UPLINK = { isOffering: false, lagMs: 0, bundleBytes: 64 << 10, bytesPerSecond: 10 * UNANSWERED_BYTES_MAX };
+const UPLINK = { wasFull: false, lagMs: 0, bundleBytes: 64 << 10, bytesPerSecond: 10 * UNANSWERED_BYTES_MAX };
 
 type Answer = Pick<BundleAdmission, 'code' | 'height'>;
 

@@ -96,7 +96,7 @@ export class UplinkQueue {
   get bundleBytes(): number {
     const load = this.#replica.uplink?.();
     if (load === undefined) return Number.POSITIVE_INFINITY;
-    if (!this.isFree || load.isOffering) return load.bundleBytes;
+    if (!this.isFree || load.wasFull) return load.bundleBytes;
     return Math.max(load.bundleBytes, BACKLOG_SECONDS * load.bytesPerSecond);
   }
 
@@ -106,7 +106,7 @@ export class UplinkQueue {
    */
   gapMs(members: number): number {
     const load = this.#replica.uplink?.();
-    if (load === undefined || load.isOffering || !this.isFree) return Number.POSITIVE_INFINITY;
+    if (load === undefined || load.wasFull || !this.isFree) return Number.POSITIVE_INFINITY;
     return Math.max(GAP_MS_PER_MEMBER * members, 2 * load.lagMs);
   }
 

@@ -15,13 +15,13 @@ import type { Meter } from '../ports.ts';
 
 export type FrameInbox = PeerInbox<Bytes>;
 
-export interface FrameInboxParts extends Pick<InboxParts<Bytes>, 'shares' | 'now' | 'refused' | 'requested'> {
+export interface FrameInboxParts extends Pick<InboxParts<Bytes>, 'shares' | 'now' | 'refused'> {
   readonly core: Core;
   readonly verify: VerifyContext;
   readonly meter: Meter;
 }
 
-export function frameInbox({ core, shares, verify, meter, now, refused, requested }: FrameInboxParts): FrameInbox {
+export function frameInbox({ core, shares, verify, meter, now, refused }: FrameInboxParts): FrameInbox {
   const opener: Opener<Bytes> = {
     epoch: verify.epoch,
     sizeOf: (frame) => frame.length,
@@ -47,7 +47,7 @@ export function frameInbox({ core, shares, verify, meter, now, refused, requeste
     },
   };
   const dropped = () => meter.count('synod_queue_dropped_total', { queue: 'frames' });
-  return new PeerInbox({ core, shares, opener, now, refused, requested, dropped });
+  return new PeerInbox({ core, shares, opener, now, refused, dropped });
 }
 
 /**

@@ -39,12 +39,11 @@ import type { Certificate } from '../../protocol/base/certificate.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import { asMillis, type Hash, type Height, type Millis, type ReplicaId } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
-import { FRAME_BYTES_MAX, type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
-import type { Admission, Core, EpochEnd, Input, ReadAnswer, Ready, Stall } from '../../protocol/core.ts';
+import { type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
+import type { Admission, Core, EpochEnd, Input, ReadAnswer, Ready, Serving, Stall } from '../../protocol/core.ts';
 import type { BlockSigner, Proven } from '../../protocol/engine/crash-proof.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { VerifyContext } from '../../protocol/verify/verify.ts';
-import { encodePayload } from '../../protocol/wire/codec.ts';
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
 import { StorageError } from '../../storage/errors.ts';
 import type { LogStore } from '../../storage/log-store.ts';
@@ -123,7 +122,6 @@ export class Replica implements PeerEvents {
   /** True if this replica is transferring leadership before it stops. */
   #isTransferring = false;
   #fatal: Error | null = null;
-  readonly #requests = new Map<ReplicaId, number>();
   readonly #subscribers = new Set<ReplicaEvents>();
   #head: { readonly height: Height; readonly hash: Hash; readonly certificate: Certificate | null };
   readonly #phases: PhaseMeter;
@@ -144,7 +142,7 @@ export class Replica implements PeerEvents {
     const { core, verify, meter, self, log, blockSigner, clock } = parts;
     const faultyMax = quorumsOf(verify.document).f;
     const now = () => performance.now();
-    this.#shares = core.needs && new PeerShares({ core, self, faultyMax, now, stopwatch });
+    this.#shares = core.needs && new PeerShares({ core, faultyMax, now, stopwatch });
     this.#uplinks = new UplinkWatch(core);
     this.#inbox = frameInbox({
       core,
@@ -153,7 +151,6 @@ export class Replica implements PeerEvents {
       verify,
       meter,
       refused: (from, code, kind) => this.#refused(from, code, kind, 'frame'),
-      requested: (from, request) => this.#serve(from, request),
     });
     this.#loop = new Loop({
       self,
@@ -166,6 +163,7 @@ export class Replica implements PeerEvents {
       step: (inputs, now) => this.#step(inputs, now),
       deliver: (blocks) => this.#deliver(blocks),
       speak: (ready) => this.#speaker.speak(ready),
+      serve: (serving, done) => void this.#serve(serving).then(done),
       askLog: (request, take) => void this.#askLog(request).then(take),
       wake: () => this.#wake(),
     });
@@ -386,33 +384,23 @@ export class Replica implements PeerEvents {
     }
   }
 
-  #serve(from: ReplicaId, request: FetchRequest): void {
-    const open = this.#requests.get(from) ?? 0;
-    if (open >= LOOP_LIMITS.requestsPerPeerMax) return;
-    this.#requests.set(from, open + 1);
-    const charge = (ms: number) => this.#shares?.charge(from, 'bulk', ms);
-    // [SHARE-1] Blocks are paid in advance.
-    // Otherwise many large answers would be under way before the first is charged.
-    const isLarge = request.kind === 'fetch-blocks' || request.kind === 'fetch-block';
-    const advanceMs = isLarge ? 4 * SHARE_PRICES.byteOut * FRAME_BYTES_MAX : 0;
-    charge(advanceMs);
-    const bytesMax = this.#uplinks.answerBytesMax(this.#parts.clock.now());
-    const reading = timed(this.#server.reading(request, from, bytesMax), stopwatch, charge);
-    Promise.resolve(run(reading))
-      .then(async (answer) => {
-        const waitMs =
-          answer && this.#uplinks.answerDelayMs(from, this.#parts.clock.now(), () => encodePayload(answer).length);
-        if (waitMs) await pause(waitMs, null, { ref: false });
-        const elapsed = stopwatch();
-        const bytes = answer === null || this.#stopped ? 0 : this.#speaker.sendStatement(from, answer);
-        charge(elapsed() + SHARE_PRICES.read + SHARE_PRICES.byteOut * bytes - advanceMs);
-      })
-      .catch((error: unknown) => {
-        // The log has reported its damage, and the peer will ask another member.
-        if (error instanceof StorageError) charge(-advanceMs);
-        else if (!this.#stopped) this.#die(error);
-      })
-      .finally(() => this.#requests.set(from, (this.#requests.get(from) ?? 1) - 1));
+  /** Answers a peer's request from the log, and returns the bytes of the answer. */
+  async #serve({ to, request, bytesMax }: Serving): Promise<number> {
+    const charge = (ms: number) => this.#shares?.charge(to, 'bulk', ms);
+    try {
+      // [SHARE-2] The request may have been queued before its peer got into debt.
+      while (!this.#stopped && this.#shares?.isThrottled(to, 'bulk'))
+        await pause(LOOP_LIMITS.turnMsMax, null, { ref: false });
+      const answer = await run(timed(this.#server.reading(request, to, bytesMax), stopwatch, charge));
+      const elapsed = stopwatch();
+      const bytes = answer === null || this.#stopped ? 0 : this.#speaker.sendStatement(to, answer);
+      charge(elapsed() + SHARE_PRICES.read + SHARE_PRICES.byteOut * bytes);
+      return bytes;
+    } catch (error) {
+      // The log has reported its damage, and the peer will ask another member.
+      if (!(error instanceof StorageError) && !this.#stopped) this.#die(error);
+      return 0;
+    }
   }
 
   // ---- output to the APIs -----------------------------------------------------------------------------------------

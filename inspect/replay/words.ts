@@ -51,6 +51,8 @@ export function describeInput(input: Input, nameOf: NameOf): Told {
       return { what, view: input.view, words: `durable: it leads view ${input.view}` };
     case 'transfer-leadership':
       return { what, words: 'a command or a shutdown: if it leads, it must transfer leadership' };
+    case 'answered':
+      return { what, peer: nameOf(input.peer), words: `${input.bytes} bytes have answered ${nameOf(input.peer)}` };
     case 'lag':
       return { what, ms: input.ms, words: `its event loop is usually ${input.ms} ms late` };
     case 'stalled':

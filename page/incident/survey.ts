@@ -146,7 +146,7 @@ export class Survey {
     const waiting = this.#waiting;
     for (const input of inputs) {
       const message = input.type === 'message' ? input.signed.message : null;
-      const forwarded = message?.kind === 'forward' || message?.kind === 'offer' ? message.bundles : [];
+      const forwarded = message?.kind === 'batch' ? message.bundles : [];
       const bundles = input.type === 'bundle' ? [input.bundle] : forwarded;
       for (const { digest } of bundles)
         if (waiting.size < WAITING_MAX && !waiting.has(toHex(digest))) waiting.set(toHex(digest), now);

@@ -10,12 +10,12 @@
 import { SendWindow, transferMs } from './send-window.ts';
 import type { Millis, ReplicaId } from './types.ts';
 
-/** Open requests to one peer. A peer drops those beyond 32 (loop/limits.ts). */
+/** Open requests to one peer. A peer drops those beyond 32 (engine/budget.ts). */
 const PEER_REQUESTS_MAX = 24;
 /**
  * An answer shares its uplink with ordering, so it may take this many times as long as on the thinnest uplink alone.
  */
-const SHARED_FACTOR = 3;
+const SHARED_FACTOR = 4;
 
 interface Source {
   readonly window: SendWindow;

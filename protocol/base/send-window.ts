@@ -92,14 +92,6 @@ export class SendWindow {
     return this.bytesMax / ((this.baseMs ?? 0) + QUEUE_MS);
   }
 
-  /**
-   * The rate that the uplink has shown.
-   * A message that is larger than the window looks like a queue, so the window alone would show too little.
-   */
-  get shownBytesPerMs(): number {
-    return Math.max(this.bytesPerMs, ...this.rates);
-  }
-
   /** Notes a message. `key` must differ from the keys in flight. */
   sent(key: number, bytes: number, now: Millis): void {
     if (this.bytes === 0) this.total = { ...this.total, at: now };

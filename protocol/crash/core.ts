@@ -40,7 +40,6 @@ import type { Core } from '../core.ts';
 import type { Extension } from '../engine/chain-state.ts';
 import { adoptState, type CheckpointState, deliver, endEpoch, sweep } from '../engine/deliver.ts';
 import { heedDisks } from '../engine/disk-low.ts';
-import { forwardBundles, noteDecided } from '../engine/forward.ts';
 import { decoded, hardStateIn, inherit, isOfOtherEpoch, recoverChainState } from '../engine/recover.ts';
 import type { CoreOptions, CoreRecovery } from '../engine/start.ts';
 import type { SharedPeer } from '../engine/state.ts';
@@ -51,6 +50,7 @@ import { encodeStoredBlock } from '../wire/codec.ts';
 import type { ReplicaMessage, Verified } from '../wire/replica-messages.ts';
 import { explainBundle, explainHeight, explainOf } from './explain.ts';
 import { forgetSent, loadOf, noteChosen } from './feed.ts';
+import { forwardBundles, poolForwarded } from './forward.ts';
 import { beginTransfer, type Lead, transferLeadership } from './leadership-transfer.ts';
 import type { ReadContext } from './reads.ts';
 import { type CrashState, heardWithin, horizonOf, newState, peerOf, statusOf } from './state.ts';
@@ -163,12 +163,19 @@ export abstract class CrashCore extends Shell implements Core {
     () => this.onTime(),
     () => this.s.transfer !== null && transferLeadership(this.s, this.lead),
     () => this.#repeat(),
-    () => forwardBundles(this.s, this.forwardTo, this.s.parameters.viewTimeoutMs / 2),
+    () => forwardBundles(this.s, this.forwardTo),
+    () => this.s.budget.requests.size > 0 && this.#limitAnswers(),
     () => sweep(this.s),
     () => this.propose(),
     () => this.flush(),
     () => this.s.reads.isIdle(this.s.parameters) || this.s.reads.tick(this.s, this.reading),
   ];
+
+  /** [BUDGET-2] Trusted peers ask only for what they need, so their answers wait only while the uplink is full. */
+  #limitAnswers(): void {
+    const { isFull, bytesPerSecond } = this.uplink();
+    this.s.budget.bytesPerMs = isFull ? bytesPerSecond / 1_000 : Number.POSITIVE_INFINITY;
+  }
 
   /**
    * [CFT-T-1] [STALL-1] Records this replica's own stall, so that no peer is blamed (docs/explain/adversary.md, A32).
@@ -192,6 +199,7 @@ export abstract class CrashCore extends Shell implements Core {
         return s.reads.ask(s, input.id, this.reading);
       case 'connected':
         s.reads.connected(input.peer);
+        if (input.peer === s.forwarded.to) s.forwarded.to = null;
         this.#sayStatus(input.peer);
         for (const signed of s.checkpoints.ownVotes(s.self)) s.out.resend.push({ to: input.peer, signed });
         return this.retransmit(input.peer);
@@ -209,12 +217,19 @@ export abstract class CrashCore extends Shell implements Core {
   }
 
   protected onMessage(signed: Verified<ReplicaMessage>): void {
+    if (signed.kind === 'batch')
+      return poolForwarded(this.s, signed.sender, this.keepsLog ? signed.message.bundles : []);
     if (signed.kind !== 'read-query' && signed.kind !== 'read-reply') return this.onOwnKind(signed);
     this.s.reads.onMessage(this.s, signed.message, signed.sender, this.reading);
   }
 
   protected wantsMessage(message: ReplicaMessage, sender: ReplicaId): boolean {
-    return message.kind === 'read-query' || message.kind === 'read-reply' || this.wantsOwn(message, sender);
+    return (
+      message.kind === 'batch' ||
+      message.kind === 'read-query' ||
+      message.kind === 'read-reply' ||
+      this.wantsOwn(message, sender)
+    );
   }
 
   // ---- decided ------------------------------------------------------------------------------------------------------
@@ -253,7 +268,6 @@ export abstract class CrashCore extends Shell implements Core {
     const bytes = encodeStoredBlock(block);
     s.out.records.push({ type: 'block', height, hash: block.hash, bytes });
     deliver(s, extension, null);
-    noteDecided(s, block.bundles, s.parameters.viewTimeoutMs / 2);
     this.#passed(height);
     if (this.isOver) return endEpoch(s, block, null);
     s.checkpoints.sayResumed(s);

@@ -76,7 +76,7 @@ export class Election {
 
   /** Notes a message from the leader, which postpones elections. All bundles are forwarded again to a new leader. */
   heard(s: CrashState, view: View): void {
-    if (this.#leader !== view) s.forwarder.to = null;
+    if (this.#leader !== view) s.forwarded.to = null;
     this.#leader = view;
     if (view > this.#followed) this.#followed = view;
     this.#heardAt = s.now;

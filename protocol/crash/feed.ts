@@ -131,10 +131,10 @@ export function loadOf(s: CrashState): UplinkLoad {
   const bytesPerMs = busy.ms === 0 ? window.bytesPerMs : busy.bytes / busy.ms;
   return {
     isFull: window.bytes > 0 && waitingBytes * followers.length > Math.max(0, window.room),
-    isOffering: false,
+    wasFull: false,
     waitingBytes,
     bytesPerSecond: Math.ceil((1000 * bytesPerMs) / followers.length),
     bundleBytes: Math.min(s.parameters.bundleBytesMax, blockBytes(s)),
-    lagMs: s.forwarder.lagMs,
+    lagMs: s.paths.lagMs,
   };
 }

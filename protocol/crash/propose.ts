@@ -38,7 +38,7 @@ export function bundlesFor(s: CrashState, slot: Height): readonly SignedBundle[]
   const { window: sent } = s.feed;
   const bareRoundMs = 2 * sent.bytes < sent.bytesMax ? (sent.baseMs ?? 0) : 0; // PACE-4
   if (isSmall && !isSmallBlockDue(s, { eagerDepth: EAGER_DEPTH, bareRoundMs })) return null;
-  s.bodies.proposedAt = s.now;
+  s.pacing.proposedAt = s.now;
   return bundles;
 }
 

@@ -8,13 +8,15 @@ import { horizonAbove } from '../base/bounds.ts';
 import { checkpointQuorum, quorumsOf } from '../base/modes.ts';
 import { SendWindow } from '../base/send-window.ts';
 import { asHeight, type Hash, type Height, type Millis, type ReplicaId } from '../base/types.ts';
-import { Bodies } from '../engine/bodies.ts';
+import { Budget } from '../engine/budget.ts';
 import { CatchUp } from '../engine/catch-up.ts';
 import type { ChainState, Extension } from '../engine/chain-state.ts';
 import { Checkpoints } from '../engine/checkpoints.ts';
-import { Forwarder } from '../engine/forward.ts';
 import { CoreOutbox } from '../engine/outbox.ts';
+import { Pacing } from '../engine/pacing.ts';
+import { Paths } from '../engine/paths.ts';
 import { Pool } from '../engine/pool.ts';
+import { SendQueue } from '../engine/send-queue.ts';
 import { noStalls } from '../engine/stalls.ts';
 import { type CoreOptions, startOf } from '../engine/start.ts';
 import type { SharedPeer, SharedState } from '../engine/state.ts';
@@ -25,6 +27,8 @@ import type { LeadershipTransfer } from './leadership-transfer.ts';
 import { Reads } from './reads.ts';
 
 export interface CrashState extends SharedState {
+  /** [LINK-2] The leader that has the sent bundles, and when they are checked next. Null sends them all again. */
+  readonly forwarded: { to: ReplicaId | null; repeatAt: number };
   // ---- decided
   /** Always null: a peer that serves a decided block is trusted, so no certificate runs ahead of the chain state. */
   readonly headCertificate: null;
@@ -88,8 +92,11 @@ export function newState(
     transfer: null,
     feed: newFeed(chainState.document, self, now),
     pool: new Pool(),
-    bodies: new Bodies(),
-    forwarder: new Forwarder(),
+    queue: new SendQueue(),
+    paths: new Paths(),
+    budget: new Budget(),
+    pacing: new Pacing(),
+    forwarded: { to: null, repeatAt: 0 },
     uplink: new SendWindow(),
     peers: new Map(
       peers.map(({ id }) => [id, { connected: false, heardAt: null, heard: null, status: null, wallAheadMs: null }]),

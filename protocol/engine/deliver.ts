@@ -9,7 +9,7 @@ import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { isFrontierKept } from '../../crypto/sparse-tree.ts';
 import { assert } from '../base/assert.ts';
 import type { Certificate } from '../base/certificate.ts';
-import type { Millis } from '../base/types.ts';
+import { hexOf, type Millis } from '../base/types.ts';
 import type { Block, BlockHeader } from '../chain/block.ts';
 import type { Parameters } from '../chain/genesis.ts';
 import type { LogRecord } from '../chain/log-records.ts';
@@ -20,6 +20,7 @@ import type { ChainState, Extension } from './chain-state.ts';
 import { type Checkpoints, checkpointOf, logTreeOf } from './checkpoints.ts';
 import { endsBetween } from './grants.ts';
 import type { Pool } from './pool.ts';
+import type { SendQueue } from './send-queue.ts';
 
 export interface DeliveryHost {
   readonly now: Millis;
@@ -27,6 +28,8 @@ export interface DeliveryHost {
   readonly chainState: ChainState;
   readonly chain: readonly Extension[];
   readonly pool: Pool;
+  /** Absent at an observer. */
+  readonly queue?: SendQueue;
   readonly checkpoints: Checkpoints;
   readonly out: { readonly records: LogRecord[]; readonly deliver: Decided[]; readonly admissions: Admission[] };
 }
@@ -47,6 +50,7 @@ export function deliver(s: DeliveryHost, extension: Extension, certificate: Cert
     bundles: block.bundles.map((bundle) => bundle.digest),
   });
   if (isFrontierKept(s.chainState.height)) s.out.records.push(logTreeOf(s.chainState));
+  if (s.queue?.sent.size) for (const { digest } of block.bundles) s.queue.sent.delete(hexOf(digest));
   s.out.deliver.push({ block, certificate });
   s.out.admissions.push(...s.pool.settle(block.bundles, s.now));
   // [GRANT-7] The clients of these bundles learn at once that they have no grant.

@@ -16,7 +16,6 @@ interface DiskHost {
   readonly peers: ReadonlyMap<ReplicaId, { readonly connected: boolean; readonly status: Status | null }>;
   readonly quorums: { readonly f: number };
   readonly pool: Pool;
-  readonly forwarder: { to: ReplicaId | null };
   mayPropose: boolean;
 }
 
@@ -25,8 +24,6 @@ export function heedDisks(s: DiskHost): void {
   const areTooManyLow = lowDisks(s).length > s.quorums.f;
   if (s.pool.controlOnly === areTooManyLow) return;
   s.pool.controlOnly = areTooManyLow;
-  // Send the whole pool again, because the paused bundles may now be ordered.
-  s.forwarder.to = null;
   s.mayPropose = true;
 }
 

@@ -20,6 +20,7 @@ import type {
   Pledged,
   ReadAnswer,
   Ready,
+  Serving,
 } from '../core.ts';
 import type { ReplicaMessage, ReplicaPledge, Verified } from '../wire/replica-messages.ts';
 
@@ -28,6 +29,7 @@ export class CoreOutbox {
   readonly pledges: Pledged[] = [];
   readonly send: Outgoing<Exclude<ReplicaMessage, ReplicaPledge>>[] = [];
   readonly resend: { to: Audience; signed: Verified<ReplicaMessage> }[] = [];
+  readonly serve: Serving[] = [];
   readonly deliver: Decided[] = [];
   readonly admissions: Admission[] = [];
   readonly reads: ReadAnswer[] = [];
@@ -40,6 +42,14 @@ export class CoreOutbox {
   readmit: { readonly view: View; readonly height: Height; readonly prepared: Certificate } | null = null;
   /** [REC-1] True in quarantine: the rules run as usual, but their pledges are dropped. */
   muted = false;
+  /** The earliest time for which a rule of this step waits. */
+  awaitedAt = Number.POSITIVE_INFINITY;
+
+  /** True if the time `at` has come. Otherwise asks for a step at that time. */
+  hasCome(at: number, now: Millis): boolean {
+    if (at > now) this.awaitedAt = Math.min(this.awaitedAt, Math.ceil(at));
+    return at <= now;
+  }
 
   pledge(pledge: ReplicaPledge, { broadcast = true, to }: { broadcast?: boolean; to?: ReplicaId } = {}): void {
     if (this.muted) return;
@@ -57,7 +67,7 @@ export class CoreOutbox {
   ready(wakeAt: Millis): Ready {
     // Copy each field: spreading the instance cost a fortieth of a simulator run (measured).
     const { records, pledges, send, resend, deliver, admissions, reads, refusals, evidence, events } = this;
-    const { lock, lead, readmit, ended } = this;
+    const { lock, lead, readmit, serve, ended } = this;
     return {
       records,
       pledges,
@@ -66,6 +76,7 @@ export class CoreOutbox {
       readmit,
       send,
       resend,
+      serve,
       deliver,
       admissions,
       reads,

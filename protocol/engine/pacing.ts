@@ -16,7 +16,7 @@
 // A bundle (batch of transactions) waits for 15 ms on average. If the proposer's event loop is 20 ms late, the gap is
 // 80 ms.
 
-import { ROUND_TRIP_MS_MAX } from './bodies.ts';
+import { ROUND_TRIP_MS_MAX } from './paths.ts';
 import type { SharedState } from './state.ts';
 
 /** The least gap for each member, in ms. A block's messages then take less than half of the thinnest uplink. */
@@ -30,7 +30,17 @@ const LAG = { usualMs: 10, factor: 8 } as const;
 /** The usual voting time is a moving average, which each block moves by its difference divided by this. */
 const VOTING_SMOOTHING = 4;
 
+export class Pacing {
+  /** [PACE-1] The usual time from accepting a block to its commit certificate. */
+  votingMs = 0;
+  /** [PACE-4] When this replica last proposed a block, and when a small block that waits is due. */
+  proposedAt = 0;
+  proposeAt = Number.POSITIVE_INFINITY;
+}
+
 export interface Pace {
+  /** [PACE-6] The earliest time for a small block. */
+  readonly notBefore?: number;
   /** With fewer undecided blocks than this, a small block waits only for a busy processor. */
   readonly eagerDepth: number;
   /**
@@ -41,42 +51,42 @@ export interface Pace {
 
 /** [PACE-3] [PACE-4] Returns when a small block may be proposed. Infinity if it must wait for a decision. */
 function smallBlockAt(s: SharedState, { eagerDepth, bareRoundMs }: Pace): number {
-  const { chain, bodies, parameters, members } = s;
+  const { chain, pacing, parameters, members } = s;
   if (chain.length === 0) return s.now;
-  const busyGapMs = LAG.factor * Math.max(0, s.forwarder.lagMs - LAG.usualMs);
-  if (chain.length < eagerDepth) return bodies.proposedAt + busyGapMs;
+  const busyGapMs = LAG.factor * Math.max(0, s.paths.lagMs - LAG.usualMs);
+  if (chain.length < eagerDepth) return pacing.proposedAt + busyGapMs;
   const gapMsMin = Math.max(GAP_MS_PER_MEMBER * members.length, busyGapMs);
   const depth = Math.min(parameters.window - 1, bareRoundMs / gapMsMin);
   if (chain.length > depth || depth <= eagerDepth) return Number.POSITIVE_INFINITY;
-  return bodies.proposedAt + Math.ceil(Math.max(gapMsMin, bodies.votingMs / depth));
+  return pacing.proposedAt + Math.ceil(Math.max(gapMsMin, pacing.votingMs / depth));
 }
 
 /** Returns true if a small block may be proposed now. Otherwise notes when to look again. */
 export function isSmallBlockDue(s: SharedState, pace: Pace): boolean {
-  const at = smallBlockAt(s, pace);
-  s.bodies.proposeAt = at > s.now ? at : Number.POSITIVE_INFINITY;
+  const at = Math.max(smallBlockAt(s, pace), pace.notBefore ?? 0);
+  s.pacing.proposeAt = at > s.now ? at : Number.POSITIVE_INFINITY;
   return at <= s.now;
 }
 
 /** Lets the proposer look at its bundles again, if a small block has waited until now. */
 export function resumeProposing(s: SharedState): void {
-  if (s.now < s.bodies.proposeAt) return;
-  s.bodies.proposeAt = Number.POSITIVE_INFINITY;
+  if (s.now < s.pacing.proposeAt) return;
+  s.pacing.proposeAt = Number.POSITIVE_INFINITY;
   s.mayPropose = true;
 }
 
 /** [PACE-1] [PACE-4] Notes how long a block took from its acceptance here to its decision. */
-export function noteVotingTime({ bodies }: SharedState, ms: number): void {
-  bodies.votingMs += (ms - bodies.votingMs) / VOTING_SMOOTHING;
+export function noteVotingTime({ pacing }: SharedState, ms: number): void {
+  pacing.votingMs += (ms - pacing.votingMs) / VOTING_SMOOTHING;
 }
 
 /**
  * [PACE-5] Returns by how many blocks a peer's status may trail this replica, although the peer keeps up. A far peer's
  * status is a round trip and a heartbeat old, and near members may have paced many blocks in that time.
  */
-export function trailingBlocksMax({ bodies, members, parameters, now, decidedAt }: SharedState): number {
+export function trailingBlocksMax({ pacing, members, parameters, now, decidedAt }: SharedState): number {
   const gapMsMin = GAP_MS_PER_MEMBER * members.length;
   const ageMs = ROUND_TRIP_MS_MAX + parameters.heartbeatMs;
-  const isPaced = bodies.votingMs > gapMsMin && now - decidedAt < ageMs;
+  const isPaced = pacing.votingMs > gapMsMin && now - decidedAt < ageMs;
   return parameters.window + (isPaced ? Math.floor(ageMs / gapMsMin) : 0);
 }

@@ -1,20 +1,19 @@
 // The pool (mempool): the undecided bundles for which this member is responsible. A bundle is a client's signed batch
-// of transactions. The pool holds the bundles of this member's own clients, and those that it has taken over from
+// of transactions. The pool holds the bundles of this member's own clients, and at a crash-fault leader those of its
 // peers. It is in memory only, and the pools of two members differ.
 //
 //   admit ──▶ pooled ──▶ decided (`settle`), or dropped with a code (`settle`, `sweep`, `sweepEarly`)
 //     └─────▶ refused with a code
 //
-// A bundle stays pooled while it is sent and proposed, so a failed primary or a view change loses nothing. forward.ts
-// takes new bundles from here to the proposer. A crash-fault proposer fills its blocks with `pick`. A PBFT primary uses
-// the lanes of bodies.ts instead.
+// A bundle stays pooled while it is sent and proposed, so a failed primary or a view change loses nothing. New bundles
+// leave through send-queue.ts. A crash-fault proposer fills its blocks with `pick`. A PBFT primary uses the lanes of
+// pbft/lanes.ts instead.
 //
 // Invariants:
 //   - An admitted bundle never vanishes silently: it is decided, or its client gets a code (REQ-3).
 //   - The pool holds one bundle for each sequence number of a session. If a block decides a rival bundle with that
 //     number, the pooled one is dropped.
-//   - The number of bundles and their memory are limited, in total and for each client (REQ-4). Only adopted bundles
-//     may exceed the limits, and forward.ts bounds those.
+//   - The number of bundles and their memory are limited, in total and for each client (REQ-4).
 //   - A bundle is *early* if an earlier bundle of its session is missing. It may never be ordered, so early bundles get
 //     only a quarter of the room, for a limited time (LINK-40).
 //
@@ -196,9 +195,9 @@ export class Pool {
 
   /**
    * [REQ-3] Admits the bundle ('pooled'), or returns the reason for refusing it. Its form and signature have been
-   * checked. [REQ-6] The caller bounds the adopted bundles, so those find room even in a full pool.
+   * checked.
    */
-  admit(bundle: SignedBundle, host: PoolHost, source: ReplicaId | null = null, isAdopted = false): AdmissionCode {
+  admit(bundle: SignedBundle, host: PoolHost, source: ReplicaId | null = null): AdmissionCode {
     const { now, chainState, chain, parameters } = host;
     if (this.has(bundle.digest)) return 'known';
     const problem = this.chainStateProblem(bundle, host);
@@ -220,7 +219,7 @@ export class Pool {
     const cost = costOf(bundle);
     const { poolBundlesMax, poolCostMax, earlyShare } = this.#limits;
     const exceeds = (used: { bundles: number; cost: number }, part: number) =>
-      !isAdopted && (used.bundles >= poolBundlesMax * part || used.cost + cost > poolCostMax * part);
+      used.bundles >= poolBundlesMax * part || used.cost + cost > poolCostMax * part;
     if (exceeds(this, 1)) return 'pool-full';
     // [REQ-4] A client that floods the pool must leave room for the others.
     const share = parameters.clientPoolPercent / 100;

@@ -13,13 +13,15 @@ import type { Block } from '../chain/block.ts';
 import type { Parameters } from '../chain/genesis.ts';
 import type { StallsView } from '../explanation.ts';
 import type { Status } from '../wire/replica-messages.ts';
-import type { Bodies } from './bodies.ts';
+import type { Budget } from './budget.ts';
 import type { CatchUp } from './catch-up.ts';
 import type { ChainState, Extension } from './chain-state.ts';
 import type { Checkpoints } from './checkpoints.ts';
-import type { Forwarder } from './forward.ts';
 import type { CoreOutbox } from './outbox.ts';
+import type { Pacing } from './pacing.ts';
+import type { Paths } from './paths.ts';
 import type { Pool } from './pool.ts';
+import type { SendQueue } from './send-queue.ts';
 
 export interface SharedPeer {
   connected: boolean;
@@ -57,9 +59,11 @@ export interface SharedState {
   readonly chain: readonly Extension[];
   readonly peers: ReadonlyMap<ReplicaId, SharedPeer>;
   readonly pool: Pool;
-  readonly bodies: Bodies;
-  readonly forwarder: Forwarder;
-  /** The send window of offers and forwards, by their numbers. */
+  readonly queue: SendQueue;
+  readonly paths: Paths;
+  readonly budget: Budget;
+  readonly pacing: Pacing;
+  /** The send window of this member's batches, by their flights. */
   readonly uplink: SendWindow;
   /** True after a bundle arrived or the chain advanced. Proposals wait for this flag instead of a timer. */
   mayPropose: boolean;

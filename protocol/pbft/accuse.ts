@@ -25,7 +25,7 @@ import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
 import type { Certificate, VotePhase, VotePosition } from '../base/certificate.ts';
 import type { Height, ReplicaId, View } from '../base/types.ts';
-import { connectedPeers } from '../engine/bodies.ts';
+import { connectedPeers } from '../engine/paths.ts';
 import { denies } from '../verify/conflict.ts';
 import { encodePayload } from '../wire/codec.ts';
 import type {

@@ -23,16 +23,17 @@ import { assert } from '../base/assert.ts';
 import type { Certificate } from '../base/certificate.ts';
 import type { Height } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
-import { enterLane, keep, leaveLanes, referenceOf } from '../engine/bodies.ts';
 import type { Extension } from '../engine/chain-state.ts';
 import { deliver, endEpoch } from '../engine/deliver.ts';
-import { noteDecided, noteProposed } from '../engine/forward.ts';
 import { encodeStoredBlock } from '../wire/codec.ts';
 import { compareVotes, keepProposals } from './accuse.ts';
+import { closeDecided } from './lanes.ts';
 import { noticeOwnVote } from './own-signatures.ts';
-import { noteRound } from './rounds.ts';
 import { hexOf, isWaiting, type PbftState } from './state.ts';
 import { noteProgress } from './suspicion.ts';
+
+/** [PACE-3] Members count as near after this many rounds of at most this time, less the longer rounds. */
+export const NEAR = { rounds: 64, roundMs: 20 } as const;
 
 /**
  * [PBFT-P-1] Appends the block and pledges its prepare.
@@ -52,7 +53,6 @@ export function accept(s: PbftState, extension: Extension, { broadcast }: { broa
 
 /**
  * Appends the block to the chain, and writes the block and its acceptance in this view to the log.
- * Its bundles leave the lanes.
  */
 export function append(s: PbftState, extension: Extension): void {
   const { block } = extension;
@@ -61,10 +61,7 @@ export function append(s: PbftState, extension: Extension): void {
   s.chain.push(extension);
   store(s, block);
   s.out.records.push({ type: 'accepted', height, hash: block.hash, view: s.view.number });
-  // A backup without bundles of its own need not compute the references.
-  const references = s.bodies.kept.size === 0 ? [] : block.bundles.map((bundle) => referenceOf(s.sha256, bundle));
-  noteProposed(s, references, height);
-  for (const reference of references) leaveLanes(s, reference);
+  if (s.view.leading) for (const { digest } of block.bundles) s.view.taken.add(hexOf(digest));
 }
 
 function store(s: PbftState, block: Block): void {
@@ -104,7 +101,7 @@ export function decide(s: PbftState, extension: Extension, certificate: Certific
   store(s, block);
   deliver(s, extension, certificate);
   s.decidedAt = s.now;
-  noteDecided(s, block.bundles, s.suspicion.allowedMs);
+  closeDecided(s, block.bundles);
   noteProgress(s);
   s.mayPropose = true;
   forgetUndecided(s, height);
@@ -116,6 +113,14 @@ export function decide(s: PbftState, extension: Extension, certificate: Certific
   }
   s.checkpoints.sayResumed(s);
   if (height % s.parameters.checkpointInterval === 0) s.checkpoints.take(s, block);
+}
+
+/** [PACE-3] Measures the round of a block that this primary has proposed, and that is now decided. */
+function noteRound({ view, now, parameters }: PbftState, height: Height): void {
+  const acceptedAt = view.phases.get(height)?.acceptedAt;
+  if (!view.leading || acceptedAt === undefined) return;
+  const isNear = now - acceptedAt <= Math.min(NEAR.roundMs, parameters.heartbeatMs / 5);
+  view.nearRounds = Math.max(0, Math.min(2 * NEAR.rounds, view.nearRounds + (isNear ? 1 : -1)));
 }
 
 /**
@@ -131,11 +136,8 @@ const endsQuarantine = ({ quarantine, quorums }: PbftState, end: Height): boolea
 export function forgetUndecided(s: PbftState, height: Height): void {
   keepProposals(s, height);
   s.view.votes.forgetUpTo(height);
-  s.carrying.forget(height);
   for (const map of [s.view.proposals, s.view.proposed]) for (const at of map.keys()) if (at <= height) map.delete(at);
-  for (const set of [s.view.commitPledged, s.view.outlined])
-    for (const at of set) if (at <= height) set.delete(at as Height); // a height
-  for (const map of [s.view.pledged, s.view.phases, s.view.outlines, s.view.risks])
+  for (const map of [s.view.commitPledged, s.view.pledged, s.view.phases, s.view.outlines, s.view.sent])
     for (const at of map.keys()) if (at <= height) map.delete(at);
   for (const [key, { block }] of s.known) if (block.header.height <= height) s.known.delete(key);
 }
@@ -157,19 +159,9 @@ export function decideFetched(s: PbftState, block: Block, certificate: Certifica
   decide(s, extension, certificate);
 }
 
-/**
- * [PBFT-NV-6] Discards the accepted chain; its blocks stay known. Their bundles go into the lane of their proposer, so
- * that a later primary can propose them again. A member sends only its own bundles anew, because a faulty proposer may
- * have padded its blocks.
- */
+/** Discards the accepted chain; its blocks stay known. Their bundles are still in the lanes, for a later block. */
 export function giveUpChain(s: PbftState): void {
-  for (const { header, bundles } of s.chain.map(({ block }) => block)) {
-    s.carrying.forget(header.height);
-    for (const bundle of bundles) {
-      keep(s, bundle, header.proposer);
-      enterLane(s, header.proposer, bundle, false);
-    }
-  }
+  s.view.taken.clear();
   s.chain = [];
   s.mayPropose = true;
 }

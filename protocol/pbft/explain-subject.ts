@@ -8,8 +8,8 @@ import { equalBytes } from '../../crypto/bytes.ts';
 import { type Hash, type Height, plus, type ReplicaId } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
-import { forwardedAt } from '../engine/forward.ts';
 import { findTransaction } from '../engine/search.ts';
+import { forwardedAt } from '../engine/send-queue.ts';
 import type { BundleExplanation, Candidate, HeightExplanation } from '../explanation.ts';
 import { acceptedAt, hexOf, type PbftState } from './state.ts';
 
@@ -96,7 +96,7 @@ function bundleWith(s: PbftState, digest: Hash): { bundle: SignedBundle; transac
 function* undecidedAndWaiting(s: PbftState): Generator<SignedBundle> {
   yield* undecided(s);
   yield* s.pool.waiting();
-  for (const { bundle, offeredBy } of s.bodies.kept.values()) if (offeredBy !== null) yield bundle;
+  for (const { bundles, open } of s.lanes.held.values()) for (const index of open.values()) yield bundles[index]!; // its own
 }
 
 function* blocks(s: PbftState): Generator<Block> {

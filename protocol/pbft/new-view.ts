@@ -83,7 +83,6 @@ export function enterView(s: PbftState, signed: Verified<NewView>): void {
   entered.base = base !== null && base.certificate.height > s.chainState.height ? base : null;
   forgetUnreachable(s);
   persistHardState(s);
-  s.forwarder.to = null; // PBFT-NV-6
   s.out.events.push({ type: 'view-entered', view, primary: primaryOf(s, view) });
   // Send a status now, so that peers that are behind learn of the view.
   s.heartbeatAt = s.now;

@@ -17,8 +17,8 @@
 //     leaves the view.
 //   - Only a member's first prepare and first commit at a height count. This replica's own votes count once they are
 //     durable.
-//   - Proposals and votes more than four windows above the decided head are ignored. That bounds memory, and
-//     quarantine.ts relies on it.
+//   - Proposals and votes more than four windows above the decided head do not count yet. quarantine.ts relies on
+//     that.
 //
 // Example: of four replicas, node-0 proposes block 7 while node-3 is down. node-1 counts the proposal, its own prepare
 // and that of node-2. Three are a quorum, so node-1 sends its commit. With the commits of node-0 and node-2 it decides
@@ -28,26 +28,37 @@ import { equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
 import { ACCEPTED_INTERVALS, ACCEPTED_MAX } from '../base/bounds.ts';
 import { isLater } from '../base/certificate.ts';
-import { asHeight, type Height, next, plus, type View } from '../base/types.ts';
+import { asHeight, type Height, next, plus, type ReplicaId, type View } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import { SEGMENT_MAX } from '../chain/provable.ts';
-import { roundTrips } from '../engine/bodies.ts';
 import type { BlockProblem } from '../engine/chain-state.ts';
-import { noteProposed } from '../engine/forward.ts';
 import { noteVotingTime } from '../engine/pacing.ts';
+import { roundTrips } from '../engine/paths.ts';
 import { timeProblem } from '../engine/wall-clock.ts';
 import type { Outline, PbftMessage, PrePrepare, Verified, Vote } from '../wire/replica-messages.ts';
 import { accuse, compareWithProposal, countedVote, voteOfProposal } from './accuse.ts';
+import { spreadOf, want } from './broadcast.ts';
 import { accept, decide, noteCommitCertificate } from './chain.ts';
-import { awaitsBodies } from './outline.ts';
-import { acceptedAt, hexOf, horizonOf, isWaiting, type PbftState, parentOf, primaryOf, tip } from './state.ts';
+import { baseOf } from './new-view.ts';
+import { awaitsBodies, takesWhole } from './outline.ts';
+import {
+  AHEAD_BLOCKS,
+  acceptedAt,
+  hexOf,
+  horizonOf,
+  isWaiting,
+  type PbftState,
+  parentOf,
+  primaryOf,
+  tip,
+} from './state.ts';
 import { startViewChange } from './view-change.ts';
 
 /**
  * Records a proposal of this view's primary, and counts it as that primary's prepare. `acceptProposals` validates the
  * block.
  */
-export function onPrePrepare(s: PbftState, signed: Verified<PrePrepare>): void {
+export function onPrePrepare(s: PbftState, signed: Verified<PrePrepare>, isRebuilt = false): void {
   const { message, sender } = signed;
   const { header, hash } = message.block;
   if (message.view < s.view.number || header.height <= s.chainState.height) return;
@@ -64,30 +75,59 @@ export function onPrePrepare(s: PbftState, signed: Verified<PrePrepare>): void {
     accuse(s, first, signed);
     return startViewChange(s, next.view(s.view.number), 'the primary proposed two blocks for one height');
   }
+  if (!isRebuilt && !takesWhole(s, message.block)) return;
   // From now on this replica waits for something to be decided.
-  if (!isWaiting(s) && !s.view.outlined.has(header.height)) s.movedAt = s.now;
+  if (!isWaiting(s)) s.movedAt = s.now;
   s.view.outlines.delete(header.height);
   s.view.proposed.set(header.height, signed);
   s.view.proposals.set(header.height, signed);
   count(s, voteOfProposal(signed)); // PBFT-PP-5
 }
 
-/** [BODY-7] Keeps an outline until its bodies are here. Its signature counts as the primary's prepare at once. */
-export function onOutline(s: PbftState, signed: Verified<Outline>): void {
+/** [LANE-7] Keeps an outline until its batches are here. Its signature counts as the primary's prepare at once. */
+export function onOutline(s: PbftState, signed: Verified<Outline>, from: ReplicaId): void {
   const { message, sender } = signed;
   const { height } = message.header;
   if (message.view < s.view.number || height <= s.chainState.height) return;
-  if (sender !== primaryOf(s, message.view)) return s.out.refuse(sender, message.kind, 'not-primary'); // PBFT-PP-1
-  if (message.view > s.view.number || s.view.mode !== 'active') return keepForLater(s, signed);
-  if (height > horizonOf(s)) return;
+  // PBFT-PP-1. Any prepare has the signature of an outline, so the peer that brings it is to blame.
+  if (sender !== primaryOf(s, message.view)) return s.out.refuse(from, message.kind, 'not-primary');
+  if (message.view > s.view.number || s.view.mode !== 'active')
+    return from === sender ? keepForLater(s, signed) : undefined;
+  if (from !== sender && (s.view.lackingUntil === 0 || height <= baseHeight(s))) return;
+  if (height > horizonOf(s)) return keepAhead(s, height, signed, from);
   onVote(s, voteOfProposal(signed));
-  if (s.view.proposed.has(height) || s.view.outlined.has(height)) return;
+  const pending = s.view.outlines.get(height) ?? { hash: message.hash, since: s.now, copies: new Map() };
+  if (s.view.proposed.has(height) || pending.copies.has(from)) return;
   if (!isWaiting(s)) s.movedAt = s.now;
-  // A body usually travels beside its proposal, on the other connection. The first votes show who holds it.
-  const askAt = s.now + Math.ceil(s.parameters.viewTimeoutMs / 8 + s.forwarder.lagMs + roundTrips(s).quorumMs / 2);
-  s.view.outlines.set(height, { signed, found: [], askAt, asked: [] });
-  s.view.outlined.add(height);
-  noteProposed(s, message.references, height);
+  pending.copies.set(from, signed);
+  s.view.outlines.set(height, pending);
+  for (const name of from === sender ? message.batches : []) {
+    if (s.lanes.held.has(name)) continue;
+    spreadOf(s, name, sender);
+    // [LANE-4] A batch usually travels beside its proposal.
+    want(s, name, s.now + s.parameters.viewTimeoutMs / 8 + s.paths.lagMs + roundTrips(s).quorumMs / 2);
+  }
+}
+
+/** Returns the height of the view's base. The primary's prepare for that block is no proposal. */
+const baseHeight = ({ view }: PbftState): number =>
+  (view.newView && baseOf(view.newView.message)?.certificate.height) ?? 0;
+
+/** [LANE-10] Keeps a message from above the horizon. A replica that has waited for relays then needs no whole blocks. */
+function keepAhead(s: PbftState, height: Height, signed: Verified<Outline | Vote>, from: ReplicaId): void {
+  if (height > s.chainState.height + AHEAD_BLOCKS) return;
+  s.view.ahead.set(height, (s.view.ahead.get(height) ?? new Map()).set(`${signed.kind} ${from}`, { signed, from }));
+}
+
+/** [LANE-10] Takes the kept messages that the horizon has reached, as if they arrived now. */
+export function takeAhead(s: PbftState): void {
+  for (const [height, kept] of s.view.ahead) {
+    if (height > horizonOf(s)) continue;
+    s.view.ahead.delete(height);
+    for (const { signed, from } of kept.values())
+      if (signed.kind === 'outline') onOutline(s, signed, from);
+      else onVote(s, signed);
+  }
 }
 
 /**
@@ -99,7 +139,7 @@ export function onVote(s: PbftState, signed: Verified<Vote>): void {
   if (message.view < s.view.number || message.height <= s.chainState.height)
     return compareWithProposal(s, { ...message, phase: message.kind }, sender, signature);
   if (message.view > s.view.number || s.view.mode !== 'active') return keepForLater(s, signed);
-  if (message.height > horizonOf(s)) return; // far ahead: catch-up will bring it
+  if (message.height > horizonOf(s)) return keepAhead(s, message.height, signed, sender);
   count(s, signed);
 }
 
@@ -214,8 +254,6 @@ export function prepareAccepted(s: PbftState): void {
     if (certificate === undefined) continue;
     const phases = s.view.phases.get(height);
     if (phases !== undefined) phases.preparedAt ??= s.now;
-    s.carrying.slackMs = s.uplink.slackMs;
-    s.carrying.delivered(height, s.now);
     const isHighest = s.prepared === null || isLater(certificate, s.prepared);
     if (isHighest) s.prepared = certificate;
     // REC-1: the others' certificate (REC-4); no commit follows, and the guard keeps no lock

@@ -1,97 +1,127 @@
-// A backup's side of an outline (compact block): a proposal that names its bundles by their hashes (BODY-7). The bodies
-// of those bundles (batches of transactions) have usually arrived before, through engine/bodies.ts.
+// A backup's side of an outline (compact block): a proposal that only names its bundles (LANE-7, LANE-10). The bundles
+// have usually arrived before, in the batches of lanes.ts. T is the view timeout.
 //
-// The backup rebuilds the block from its store, checks it against the signed header, and then treats it as any
-// pre-prepare. It votes only for a whole block, so no rule of agreement depends on this file.
+// The backup rebuilds the block, checks it against the signed header, and then treats it as any pre-prepare. It votes
+// only for a whole block, so no rule of agreement depends on this file.
 //
-// If bodies are still missing after a short wait, the backup asks a replica that has voted for the block. Each backup
-// picks another voter, so that no uplink carries all copies. A faulty voter may not answer. The backup then asks the
-// primary, and prefers other voters from then on. If that fails too, it fetches the whole block by its hash.
+// A faulty primary could leave honest members behind in two ways:
+//   - It could order batches that they lack, faster than the relays flow. So a backup accepts only twice the credit of
+//     a lane, unless an honest member has passed the batches.
+//   - It could keep its outlines from them, and whole blocks would cost too much. So a backup that sees only the votes
+//     says so, and the other backups then relay the outlines.
+//
+// The signature covers only the header, so a relayed outline may name the wrong bundles. Such an outline is dropped,
+// and does not keep out that of another peer.
 
 import { equalBytes } from '../../crypto/bytes.ts';
-import { transferMs } from '../base/send-window.ts';
-import { type Height, type Hex, next } from '../base/types.ts';
+import { type Height, plus } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
-import { bytesOf, exchangeWith, referenceOf, roundTrips, sayHolding } from '../engine/bodies.ts';
+import { hasBudget, repeat } from '../engine/budget.ts';
+import { busyMs } from '../engine/paths.ts';
 import { blockOf, encodePayload, isRefusal } from '../wire/codec.ts';
-import { asVerified, type PrePrepare, type Verified } from '../wire/replica-messages.ts';
-import type { PbftState } from './state.ts';
-import type { PendingOutline } from './view.ts';
-import { startViewChange } from './view-change.ts';
+import { asVerified, type Outline, type PrePrepare, type Verified } from '../wire/replica-messages.ts';
+import { batchesOf, creditOf, type HeldBatch, isOlder, noteOrdered } from './lanes.ts';
+import { AHEAD_BLOCKS, type PbftState, tip } from './state.ts';
 
-/** [BODY-7] Returns the proposals whose bodies have all arrived. Asks for the bodies that are late. */
+/** [LANE-7] After this many T without the batches, the whole block is fetched. */
+const AWAITED_TIMEOUTS = 2;
+/** [LANE-10] A backup asks for relayed outlines for this many T. */
+const LACKING_TIMEOUTS = 20;
+
+/** [LANE-7] Returns the proposals whose batches are all here, and within the credit. */
 export function rebuildOutlines(s: PbftState): Verified<PrePrepare>[] {
   const rebuilt: Verified<PrePrepare>[] = [];
-  for (const [height, pending] of s.view.outlines) {
-    const { message, sender, signature } = pending.signed;
-    const { references, epoch, view } = message;
-    const bodyOf = (reference: Hex) =>
-      s.bodies.kept.get(reference)?.bundle ??
-      message.bundles.find((bundle) => referenceOf(s.sha256, bundle) === reference);
-    // Keep each body that is found, because the store may drop it while a later one is missing.
-    for (const reference of references.slice(pending.found.length)) {
-      const bundle = bodyOf(reference);
-      if (bundle === undefined) break;
-      pending.found.push(bundle);
-    }
-    if (pending.found.length < references.length) {
-      if (s.now < pending.askAt) continue;
-      const rest = references.slice(pending.found.length);
-      const here = [...pending.found, ...rest.flatMap((reference) => bodyOf(reference) ?? [])];
-      askFor(
+  for (const [height, { copies }] of s.view.outlines)
+    for (const [from, signed] of copies) {
+      if (signed === null || !signed.message.batches.every((name) => s.lanes.held.has(name))) continue;
+      const { message, sender, signature } = signed;
+      const batches = message.batches.map((name) => s.lanes.held.get(name)!); // as just checked
+      if (!isWithinCredit(s, batches) && s.view.votes.quorumHash('prepare', height) === undefined) continue;
+      copies.set(from, null);
+      const all = batches.flatMap(({ bundles }) => bundles);
+      const block = blockOf(
+        message.headerBytes,
+        message.picks.flatMap((index) => all[index] ?? []),
         s,
-        pending,
-        rest.filter((reference) => bodyOf(reference) === undefined),
-        message.header.payloadBytes - bytesOf(here),
+        'outline',
       );
-      continue;
+      if (isRefusal(block)) {
+        s.out.refuse(from, 'outline', block.refused);
+        continue;
+      }
+      for (const batch of batches) noteOrdered(s, batch);
+      keepForRelays(s, signed);
+      const whole = { kind: 'pre-prepare', epoch: message.epoch, view: message.view, block } as const;
+      // The signature covers the header, the header covers the bundles, and each bundle was verified when it arrived.
+      rebuilt.push(asVerified<PrePrepare>({ sender, message: whole, payload: encodePayload(whole), signature }));
+      break;
     }
-    s.view.outlines.delete(height);
-    const block = blockOf(message.headerBytes, pending.found, s, 'outline');
-    if (isRefusal(block)) {
-      startViewChange(s, next.view(view), `the primary's outline does not match its header: ${block.refused}`);
-      return [];
-    }
-    const whole = { kind: 'pre-prepare', epoch, view, block } as const;
-    // The outline's signature covers the header, the header covers the bodies,
-    // and each body was verified when it arrived.
-    rebuilt.push(asVerified<PrePrepare>({ sender, message: whole, payload: encodePayload(whole), signature }));
-  }
   return rebuilt;
 }
 
-/**
- * [BODY-7] Asks for the bodies, which have this many bytes.
- * The wait allows for 2 f copies, because faulty members may ask too.
- */
-function askFor(s: PbftState, pending: PendingOutline, lacked: readonly Hex[], bytes: number): void {
-  const { message, sender: primary } = pending.signed;
-  const { height } = message.header;
-  const { asked } = pending;
-  const last = asked.at(-1) ?? primary;
-  if (last !== primary) exchangeWith(s, last).failures += 1;
-  const voters = s.view.votes.voters('prepare', height, message.hash).filter((id) => !asked.includes(id));
-  const least = Math.min(...voters.map((id) => exchangeWith(s, id).failures));
-  const holders = voters.filter((id) => exchangeWith(s, id).failures === least);
-  const holder = last === primary ? (holders[(s.self + height) % holders.length] ?? primary) : primary;
-  asked.push(holder);
-  // [BODY-8] The primary learns of it in any case.
-  if (height > (s.headCertificate?.height ?? 0) || asked.length === 1)
-    sayHolding(s, [...new Set([holder, primary])], { offeredBy: holder, held: [], lacked });
-  const copiesMs = 2 * s.quorums.f * transferMs(Math.max(0, Math.min(bytes, s.parameters.blockBytesMax)));
-  pending.askAt = s.now + Math.ceil(s.parameters.viewTimeoutMs / 4 + roundTrips(s).farthestMs + copiesMs);
+/** [LANE-7] True if each lane stays within twice its credit. A batch that an honest member has passed needs none. */
+function isWithinCredit(s: PbftState, named: readonly HeldBatch[]): boolean {
+  const needsCredit = ({ passers }: HeldBatch) => !passers.has(s.self) && passers.size <= s.quorums.f;
+  return [...new Set(named.filter(needsCredit).map(({ owner }) => owner))].every((owner) => {
+    const lent = batchesOf(s, owner).filter((batch) => needsCredit(batch) && (batch.isLent || named.includes(batch)));
+    return lent.reduce((sum, { bytes }) => sum + bytes, 0) <= 2 * creditOf(s);
+  });
 }
 
 /**
- * [BODY-7] True while the bodies of this block are expected, so that fetching the whole block would send them twice.
+ * [LANE-7] Returns true if the primary's credit covers a proposal that comes with its bundles, and charges it.
+ * No batch has those bundles, so they never settle, and the credit comes back only with time.
  */
+export function takesWhole(s: PbftState, { header }: Block): boolean {
+  const { view, now } = s;
+  const creditMs = 2 * s.parameters.viewTimeoutMs;
+  if (view.wholeAt > now + 2 * creditMs) return false;
+  view.wholeAt = Math.max(now, view.wholeAt) + (creditMs * header.payloadBytes) / creditOf(s);
+  return true;
+}
+
+/** [LANE-7] True while the batches of this block are expected, so that fetching the block would send them twice. */
 export function awaitsBodies(s: PbftState, height: Height, hash?: Block['hash']): boolean {
   const pending = s.view.outlines.get(height);
-  // The others soon drop the bodies of a decided block.
-  const attempts = height <= (s.headCertificate?.height ?? 0) ? 1 : 2;
   return (
     pending !== undefined &&
-    pending.asked.length <= attempts &&
-    (hash === undefined || equalBytes(pending.signed.message.hash, hash))
+    !isOlder(s, pending.since, AWAITED_TIMEOUTS) &&
+    equalBytes(pending.hash, hash ?? pending.hash)
   );
+}
+
+function keepForRelays({ view }: PbftState, signed: Verified<Outline>): void {
+  view.rebuilt.set(signed.message.header.height, signed);
+  for (const height of view.rebuilt.keys()) {
+    if (view.rebuilt.size <= AHEAD_BLOCKS) break;
+    view.rebuilt.delete(height);
+  }
+}
+
+/** [LANE-10] Asks for relayed outlines if an honest member has voted for the next block, and its proposal is late. */
+export function noticeLacking(s: PbftState): void {
+  const { view, now } = s;
+  const { viewTimeoutMs } = s.parameters;
+  const height = plus.height(tip(s).height, 1);
+  const isVoted = (hash: Block['hash']) => view.votes.voters('prepare', height, hash).length > s.quorums.f;
+  const isLacking = view.base === null && !view.proposed.has(height) && view.votes.hashes(height).some(isVoted);
+  view.lackingSince = isLacking ? (view.lackingSince ?? now) : null;
+  const waitMs = busyMs(s) + (view.outlines.has(height) ? viewTimeoutMs : viewTimeoutMs / 8);
+  if (view.lackingSince === null || !s.out.hasCome(view.lackingSince + waitMs, now)) return;
+  if (now >= view.lackingUntil) s.heartbeatAt = now;
+  view.lackingUntil = now + LACKING_TIMEOUTS * viewTimeoutMs;
+}
+
+/** [LANE-10] Relays each outline once to the peers that ask for outlines, within the budget. */
+export function relayOutlines(s: PbftState): void {
+  const { rebuilt, relayedTo, number } = s.view;
+  for (const [peer, { status, connected }] of s.peers) {
+    if (!connected || status?.report?.lacksOutlines !== true || status.view !== number) continue;
+    for (let height = Math.max(status.height, relayedTo.get(peer) ?? 0) + 1; ; height++) {
+      const signed = rebuilt.get(height);
+      if (signed === undefined || !hasBudget(s, peer, 'repeat')) break;
+      repeat(s, peer, signed);
+      relayedTo.set(peer, height);
+    }
+  }
 }

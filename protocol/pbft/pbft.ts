@@ -46,7 +46,8 @@
 //   suspicion.ts, timers.ts         when a primary is too slow; heartbeats and retransmission
 //   accuse.ts                       evidence (proof of equivocation)
 //   quarantine.ts                   non-voting recovery after amnesia; own-signatures.ts detects amnesia
-//   outline.ts, rounds.ts           compact blocks, and the limits on bodies that some member lacks
+//   lanes.ts, broadcast.ts          how bundles reach all members, and when the primary owes them
+//   outline.ts                      proposals that only name their bundles
 //   placement.ts, geography.ts      moving the primary near the users
 //   reads.ts                        a member's part in a linearizable read
 //   wants.ts, explain.ts            which messages are worth verifying; what the replica waits for
@@ -59,16 +60,17 @@ import { byzantineQuorums } from '../base/quorum.ts';
 import { SendWindow } from '../base/send-window.ts';
 import { asHeight, asMillis, asView, type Hash, type Height, type Millis, type ReplicaId } from '../base/types.ts';
 import type { Core } from '../core.ts';
-import { Bodies } from '../engine/bodies.ts';
+import { Budget } from '../engine/budget.ts';
 import { CatchUp } from '../engine/catch-up.ts';
 import type { ChainState } from '../engine/chain-state.ts';
 import { Checkpoints } from '../engine/checkpoints.ts';
 import { adoptState, type CheckpointState } from '../engine/deliver.ts';
 import { heedDisks } from '../engine/disk-low.ts';
-import { Forwarder } from '../engine/forward.ts';
 import { CoreOutbox } from '../engine/outbox.ts';
-import { trailingBlocksMax } from '../engine/pacing.ts';
+import { Pacing, trailingBlocksMax } from '../engine/pacing.ts';
+import { Paths, probe } from '../engine/paths.ts';
 import { Pool } from '../engine/pool.ts';
+import { SendQueue } from '../engine/send-queue.ts';
 import { noStalls } from '../engine/stalls.ts';
 import { type CoreOptions, type CoreRecovery, startOf } from '../engine/start.ts';
 import { Turnout } from '../engine/turnout.ts';
@@ -76,11 +78,13 @@ import { Tally } from '../engine/votes.ts';
 import type { BundleExplanation, Explanation, HeightExplanation } from '../explanation.ts';
 import type { SnapshotRefusal } from '../recording/snapshot.ts';
 import { type ProtocolInput, Shell } from '../shell.ts';
-import type { Holding, ReplicaMessage, ReplicaPledge, Verified } from '../wire/replica-messages.ts';
+import type { ReplicaMessage, ReplicaPledge, Verified } from '../wire/replica-messages.ts';
 import { isOtherNewView, isOtherViewChange, onShownVotes, proofIn, show } from './accuse.ts';
+import { forgetPeer, hasRoomFor, onBatch, onReport, sendOwn } from './broadcast.ts';
 import { decideFetched, forgetUndecided, giveUpChain, noteCommitCertificate } from './chain.ts';
 import { explain } from './explain.ts';
 import { explainBundle, explainHeight } from './explain-subject.ts';
+import { drop, Lanes, nameOf } from './lanes.ts';
 import { enterView, onNewView, reachBase, reachDecided } from './new-view.ts';
 import {
   acceptProposals,
@@ -91,17 +95,17 @@ import {
   onPrePrepare,
   onVote,
   prepareAccepted,
+  takeAhead,
 } from './normal-case.ts';
-import { awaitsBodies, rebuildOutlines } from './outline.ts';
+import { awaitsBodies, noticeLacking, rebuildOutlines, relayOutlines } from './outline.ts';
 import { inheritPlacement, onDistance, Placement, remeasure, wantsDistance } from './placement.ts';
 import { propose } from './propose.ts';
 import { onFetchStanding, onReadmitted, onStanding } from './quarantine.ts';
 import { answerReads, onRead } from './reads.ts';
 import { recover } from './recover.ts';
-import { noteLacked } from './rounds.ts';
 import { isPrimary, type PbftPeer, type PbftState, peerOf, primaryOf } from './state.ts';
 import { forgive, inheritSuspicion, keepAccount, Suspicion } from './suspicion.ts';
-import { onTime, onTransferRequest, retransmitTo, sendBundles, statusOf, wakeAt } from './timers.ts';
+import { onTime, onTransferRequest, reportEarly, statusOf, wakeAt } from './timers.ts';
 import { activeView } from './view.ts';
 import {
   followPrimary,
@@ -111,7 +115,6 @@ import {
   leaveSuspected,
   onRefusedPledge,
   onViewChange,
-  showNewView,
 } from './view-change.ts';
 import { isNeeded, mayComplete, tellsNews, wantsProposal, wantsVote } from './wants.ts';
 
@@ -133,7 +136,10 @@ export class Pbft extends Shell implements Core {
     inheritSuspicion(s, before.s);
     inheritPlacement(s, before.s);
     if (s.chainState.document.ownChanges === undefined) return;
-    Object.assign(s, { carrying: before.s.carrying, probed: before.s.probed, turnout: before.s.turnout });
+    Object.assign(s, { lanes: before.s.lanes, probed: before.s.probed, turnout: before.s.turnout });
+    // [EPO-15] A batch under a replaced key cannot be relayed, so its owner sends the bundles again.
+    for (const batch of s.lanes.held.values())
+      if (!equalBytes(s.members[batch.owner]!.publicKey, before.s.members[batch.owner]!.publicKey)) drop(s, batch); // a member
     s.turnout.beginEpoch(s.chainState.height);
   }
 
@@ -155,11 +161,14 @@ export class Pbft extends Shell implements Core {
       leaveContradicted,
       followViewChanges,
       followPrimary,
+      reportEarly,
       advance,
+      noticeLacking,
+      relayOutlines,
       countTurnout,
       leaveSuspected,
       onTime,
-      sendBundles,
+      sendOwn,
       propose,
       answerReads,
     ])
@@ -175,19 +184,11 @@ export class Pbft extends Shell implements Core {
     return peerOf(this.s, replica);
   }
 
-  protected override get primaryForOffers(): ReplicaId {
-    return this.primary;
-  }
-
-  protected override receive(signed: Verified<ReplicaMessage>): void {
-    // [PBFT-HB-1] Offers use the other connection, so they arrive while TCP repeats a lost heartbeat.
-    if (signed.kind === 'offer' && signed.sender === this.primary && this.peer(signed.sender).status?.active === true)
-      this.s.primaryHeardAt = this.s.now;
-    super.receive(signed);
-  }
-
-  protected override afterHolding({ lacked }: Holding): void {
-    noteLacked(this.s, lacked);
+  protected override receive(signed: Verified<ReplicaMessage>, via?: ReplicaId): void {
+    // [EPO-13] Lanes outlast an own change, so a report counts in any epoch.
+    if (signed.kind === 'status' && signed.message.report !== undefined && signed.sender !== this.s.self)
+      onReport(this.s, signed.sender, signed.message.report);
+    super.receive(signed, via);
   }
 
   protected onInput(input: ProtocolInput): void {
@@ -202,7 +203,7 @@ export class Pbft extends Shell implements Core {
         return this.#onConnected(input.peer);
       case 'disconnected':
         s.turnout.members.delete(input.peer);
-        return;
+        return forgetPeer(s, input.peer);
       case 'transfer-leadership':
         return onTransferRequest(s);
       case 'leading':
@@ -220,11 +221,14 @@ export class Pbft extends Shell implements Core {
     // The primary could not reach this replica until now.
     if (replica === primaryOf(s, s.view.number)) s.primaryHeardAt = s.now;
     s.out.say(replica, statusOf(s));
-    retransmitTo(s, replica);
+    // [LINK-3] A connection that is full from the start would never show its bare round trip.
+    probe(s, [replica]);
+    forgetPeer(s, replica);
+    this.peer(replica).owed.add('reports').add('votes');
     for (const proof of s.proofs.values()) show(s, [replica], proof); // ACC-6
   }
 
-  protected onMessage(signed: Verified<ReplicaMessage>): void {
+  protected onMessage(signed: Verified<ReplicaMessage>, via?: ReplicaId): void {
     const { s } = this;
     const { kind, sender, message } = signed;
     switch (kind) {
@@ -232,7 +236,11 @@ export class Pbft extends Shell implements Core {
         if (sender === primaryOf(s, s.view.number)) s.primaryHeardAt = s.now;
         return onPrePrepare(s, signed);
       case 'outline':
-        return onOutline(s, signed);
+        return onOutline(s, signed, via ?? sender);
+      case 'batch':
+        // [PBFT-HB-1] Batches use the other connection, so they arrive while TCP repeats a lost heartbeat.
+        if (via === undefined && sender === this.primary && this.peer(sender).status?.active) s.primaryHeardAt = s.now;
+        return onBatch(s, signed, via !== undefined);
       case 'prepare':
       case 'commit':
         return onVote(s, signed);
@@ -253,7 +261,8 @@ export class Pbft extends Shell implements Core {
         });
         if (sender === primaryOf(s, s.view.number) && message.view === s.view.number && message.active)
           s.primaryHeardAt = s.now;
-        return showNewView(s, sender, message);
+        if (message.report?.newViewFrom === s.self) this.peer(sender).owed.add('new-view'); // PBFT-NV-5
+        return;
       case 'fetch-standing':
         return onFetchStanding(s, signed);
       case 'standing':
@@ -318,6 +327,8 @@ export class Pbft extends Shell implements Core {
       case 'pre-prepare':
       case 'outline':
         return wantsProposal(s, message);
+      case 'batch':
+        return message.bundles.length === 0 || hasRoomFor(s, sender, nameOf(s, sender, message), false);
       case 'view-change':
         return (
           message.view > (s.viewChanges.get(sender)?.message.view ?? -1) ||
@@ -391,7 +402,8 @@ const tick = (s: PbftState): void =>
 
 /** Reaches the base, accepts proposals, prepares and decides, as far as possible. */
 function advance(s: PbftState): void {
-  for (const signed of rebuildOutlines(s)) onPrePrepare(s, signed);
+  takeAhead(s);
+  for (const signed of rebuildOutlines(s)) onPrePrepare(s, signed, true);
   if (s.view.mode === 'active') {
     reachBase(s);
     if (s.view.base === null) acceptProposals(s);
@@ -447,10 +459,12 @@ function newState(options: CoreOptions, inherited: ChainState | null, now: Milli
     proofs: new Map(),
     early: new Map(),
     pool: new Pool(),
-    bodies: new Bodies(),
-    forwarder: new Forwarder(),
+    queue: new SendQueue(),
+    paths: new Paths(),
+    budget: new Budget(),
+    pacing: new Pacing(),
+    lanes: new Lanes(members.length),
     uplink: new SendWindow(),
-    carrying: new SendWindow(),
     suspicion: new Suspicion(now),
     placement: new Placement(),
     stalls: noStalls,

@@ -25,13 +25,11 @@
 
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
 import { asReplicaId, asView, type Millis, next, type ReplicaId, type View } from '../base/types.ts';
-import { livePeers } from '../engine/bodies.ts';
-import { busyMs } from '../engine/forward.ts';
+import { busyMs, livePeers, wasFull } from '../engine/paths.ts';
 import type { DistanceView } from '../explanation.ts';
 import { TRIP_MS_UNKNOWN } from '../wire/limits.ts';
 import type { Distances, Echo } from '../wire/replica-messages.ts';
 import { betterPrimary, type Geography, receiptTimes } from './geography.ts';
-import { wasFull } from './rounds.ts';
 import { isPrimary, type PbftState, primaryOf } from './state.ts';
 
 /** The time between two reports, and the least such time, which applies after a new connection. */
@@ -116,13 +114,13 @@ function ownTrips(s: PbftState): (number | null)[] {
 
 /** [PLACE-1] Sends this member's figures with a new challenge. */
 function report(s: PbftState, secret: Bytes): void {
-  const { placement, forwarder, now } = s;
+  const { placement, queue, now } = s;
   const figures = {
     tripsMs: ownTrips(s).map((ms) => ms ?? TRIP_MS_UNKNOWN),
-    load: Math.floor(LOAD.memory * (placement.reports.get(s.self)?.load ?? 0)) + forwarder.submitted,
+    load: Math.floor(LOAD.memory * (placement.reports.get(s.self)?.load ?? 0)) + queue.submitted,
     mayLead: now >= placement.declinesUntil && !wasFull(s) && !s.diskLow,
   };
-  forwarder.submitted = 0;
+  queue.submitted = 0;
   const challenge = s.sha256(concat(secret, placement.probe?.challenge ?? secret));
   placement.probe = { challenge, at: now, answered: new Set() };
   placement.reports.set(s.self, { ...figures, at: now });

@@ -1,212 +1,172 @@
-// The primary's part: which bundles (batches of transactions) go into the next block, and how each of them travels
-// (PBFT-PP-2, BODY-6, BODY-8, PACE-3). `propose` is the last rule of each step.
+// The primary's part: which bundles go into the next block, and when the block leaves (PBFT-PP-2, LANE-6, PACE-3). A
+// bundle is a client's signed list of transactions. `propose` is the last rule of each step.
 //
 // A primary proposes only after its vote guard (double-sign protection) has recorded that it leads the view. After a
 // restart it never leads that view again. So a proposal can leave at once, without waiting for a write, and still never
 // has a rival.
 //
-// Each member has a lane: the queue of the bundles that it has sent (engine/bodies.ts). The first lane fills the block
-// as far as it can, then the next one, and so on. The first lane that was served then goes to the end. So each member
-// gets at least one block in n, whatever the others send. Each bundle is tried against the chain state, so the block is
-// always valid.
-//
-// Each bundle is in the proposal either as its body or as its reference, which is a hash. The first row that applies
-// decides:
-//
-//   all live members hold it          reference
-//   the primary's uplink has room     body: the short way, with four delays from a member's user to the decision
-//   a quorum holds it                 reference, at the risk of the member that sent it
-//   otherwise                         the bundle waits
-//
-// A proposal with a reference is an outline (compact block), which has room for only a few small bodies. A large body
-// that its sender has offered to all is never sent again by the proposal.
-//
-// For a bundle *at risk*, some honest members may have to fetch the body, and the chain waits for them. Only a faulty
-// sender can cause that. So a block takes such bundles from one sender only, and that sender pays for the time that the
-// block loses (rounds.ts). No member's statement about another member counts here: a backup that falsely says that it
-// lacks a body makes no block slow.
+// The lanes (lanes.ts) get equal shares of each block, and take turns in being first. A lane offers its settled
+// batches, and unsettled ones within its credit. Each bundle is tried against the chain state, so the block is always
+// valid. The proposal travels as an outline, which only names the bundles (outline.ts).
 
 import { PROPOSED_INTERVALS } from '../base/bounds.ts';
-import { type Hex, plus, type ReplicaId } from '../base/types.ts';
+import { asReplicaId, hexOf, plus, type ReplicaId } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
-import {
-  BundleBatch,
-  bareTripMs,
-  bytesOf,
-  exchangeWith,
-  holds,
-  leaveLanes,
-  livePeers,
-  referenceOf,
-} from '../engine/bodies.ts';
-import { sessionKey } from '../engine/client-sessions.ts';
-import { isSmallBlockDue, type Pace } from '../engine/pacing.ts';
+import { blockTransactionsMax } from '../chain/genesis.ts';
+import { BLOCK_OPENINGS_MAX, sessionKey } from '../engine/client-sessions.ts';
+import { isSmallBlockDue } from '../engine/pacing.ts';
+import { bareTripMs, wasFull } from '../engine/paths.ts';
 import { blockClock } from '../engine/wall-clock.ts';
-import { OUTLINE_BODIES_MAX, OUTLINE_BODY_BYTES_MAX } from '../wire/limits.ts';
-import { accept } from './chain.ts';
-import { eagerDepth, noteRisk, type Risk, riskLimit, wasFull } from './rounds.ts';
+import type { Outline } from '../wire/replica-messages.ts';
+import { isSomeoneFull, paced } from './broadcast.ts';
+import { accept, NEAR } from './chain.ts';
+import {
+  batchesOf,
+  creditOf,
+  type HeldBatch,
+  isOlder,
+  isSettled,
+  laneOf,
+  noteOrdered,
+  STUCK_TIMEOUTS,
+} from './lanes.ts';
 import { type PbftState, tip } from './state.ts';
-
-/** A block with this many bytes of bodies is worth its votes at any depth. */
-const WORTHWHILE_BYTES = 48 << 10;
 
 /** A round is three messages: the proposal, the prepares and the commits. */
 const TRIPS_PER_ROUND = 1.5;
+/** [PACE-6] The bytes of an outline and a commit on the uplink. */
+const BLOCK_BYTES = 830;
 
 /** The bundles of the next block. */
 interface Choice {
-  readonly batch: BundleBatch;
-  /** The bundles that travel as bodies. */
-  readonly carried: SignedBundle[];
-  risk: Risk | null;
-  /** True if another member's bundles were left out only because a block has one risk. */
-  hasRival: boolean;
-  /** The first member that was served. */
-  first: ReplicaId | null;
+  /** Each bundle with its batch. */
+  readonly bundles: Map<SignedBundle, HeldBatch>;
+  /** The share of a block that they fill, by the limit that they come nearest to. */
+  share: number;
 }
 
 /** [PBFT-PP-2] [PBFT-PP-6] [PBFT-PP-7] Proposes what the lanes hold, as far as the window allows. */
 export function propose(s: PbftState): void {
-  if (!s.view.leading || s.view.mode !== 'active' || s.view.base !== null) return;
+  const { view } = s;
+  if (!view.leading || view.mode !== 'active' || view.base !== null) return;
   const { window, checkpointInterval } = s.parameters;
-  const { lanes } = s.bodies;
-  while (s.mayPropose && lanes.size > 0 && s.chain.length < window && !s.chainState.endsEpoch(s.chain)) {
+  while (s.mayPropose && s.chain.length < window && !s.chainState.endsEpoch(s.chain)) {
     const height = plus.height(tip(s).height, 1);
     if (height > s.checkpoints.anchorHeight + PROPOSED_INTERVALS * checkpointInterval) return;
-    const choice = choose(s);
-    const { batch, carried, risk, first } = choice;
-    s.mayPropose = first !== null && (isWorthwhile(s, choice) || isSmallBlockDue(s, paceOf(s, choice)));
-    if (!s.mayPropose || first === null) return;
+    const { bundles, share } = choose(s);
+    const [first] = bundles.values();
+    s.mayPropose = first !== undefined && (share >= 1 / 2 || maySendSmall(s));
+    if (!s.mayPropose || first === undefined) return;
     // All are valid.
-    const extension = s.chainState.build(s.chain, { bundles: batch.bundles, time: blockClock(s), proposer: s.self })!;
-    // The lane that was served first goes to the end.
-    const lane = lanes.get(first)!; // it was served
-    lanes.delete(first);
-    lanes.set(first, lane);
-    s.bodies.proposedAt = s.now;
+    const extension = s.chainState.build(s.chain, {
+      bundles: [...bundles.keys()],
+      time: blockClock(s),
+      proposer: s.self,
+    })!;
+    s.lanes.first = first.owner + 1;
+    s.pacing.proposedAt = s.now;
+    view.pacedAt = paced(s, view.pacedAt, BLOCK_BYTES, wasFull(s, 1) ? 1 / 8 : 1 / 4);
     accept(s, extension, { broadcast: false });
-    // [EPO-8] A control transaction has pushed the other bundles out.
-    const bodies =
-      extension.next === null ? carried : carried.filter((bundle) => extension.block.bundles.includes(bundle));
-    sayProposal(s, extension.block, bodies, 'all');
-    if (bodies.length > 0) s.carrying.sent(height, bytesOf(bodies) * (s.members.length - 1), s.now);
-    if (risk !== null) noteRisk(s, height, risk);
+    view.sent.set(height, outlineFor(s, extension.block, bundles));
+    sayProposal(s, extension.block, 'all');
   }
 }
 
-/**
- * [PACE-3] True if the block is worth its votes however many are undecided.
- * A block of references can wait until it is half full.
- */
-function isWorthwhile(s: PbftState, { batch: { bundles }, carried, hasRival }: Choice): boolean {
-  const { parameters, bodies } = s;
-  const waiting = [...bodies.lanes.values()].reduce((sum, { size }) => sum + size, 0);
-  return (
-    (hasRival && eagerDepth(s) > 1) ||
-    bytesOf(carried) >= WORTHWHILE_BYTES ||
-    2 * bytesOf(bundles) >= parameters.blockBytesMax ||
-    (waiting > bundles.length && 2 * bundles.length >= parameters.blockBundlesMax)
-  );
+/** Returns the content of a block's outline. [EPO-8] A control transaction may have pushed chosen bundles out. */
+function outlineFor(s: PbftState, block: Block, chosen: Choice['bundles']): Pick<Outline, 'batches' | 'picks'> {
+  const offsets = new Map<HeldBatch, number>();
+  let count = 0;
+  const picks = block.bundles.map((bundle) => {
+    const batch = chosen.get(bundle)!; // the block has only chosen bundles
+    const offset = offsets.get(batch) ?? count;
+    offsets.set(batch, offset);
+    count = Math.max(count, offset + batch.bundles.length);
+    noteOrdered(s, batch);
+    return offset + batch.open.get(hexOf(bundle.digest))!; // it is open
+  });
+  return { batches: [...offsets.keys()].map(({ name }) => name), picks };
 }
 
-/**
- * [PACE-4] Returns the pace for a small block. Pacing is off if some uplink is full, which shows in bundles that travel
- * by reference. More blocks would then only take the room of the bodies.
- */
-function paceOf(s: PbftState, { batch, carried }: Choice): Pace {
-  const hasRoom = !wasFull(s) && 2 * bytesOf(carried) >= bytesOf(batch.bundles);
-  return { eagerDepth: eagerDepth(s), bareRoundMs: hasRoom ? TRIPS_PER_ROUND * bareTripMs(s) : 0 };
+/** [PACE-3] [PACE-6] True if a small block may leave now. Near members save votes by waiting, and far ones would lose a round. */
+function maySendSmall(s: PbftState): boolean {
+  return isSmallBlockDue(s, {
+    eagerDepth: s.view.nearRounds >= NEAR.rounds ? 1 : 2,
+    bareRoundMs: TRIPS_PER_ROUND * bareTripMs(s),
+    notBefore: s.chain.length > 0 || isSomeoneFull(s) ? Math.ceil(s.view.pacedAt) : 0,
+  });
 }
 
-/** [BODY-6] Fills a block from the lanes. */
+/** [LANE-6] Returns the batches of a lane that may be proposed: the settled ones, and then those within the credit. */
+function readyIn(s: PbftState, owner: ReplicaId): HeldBatch[] {
+  const batches = batchesOf(s, owner).filter(({ stuckAt }) => !isOlder(s, stuckAt, STUCK_TIMEOUTS.proposed));
+  const ready = batches.filter((batch) => isSettled(s, batch));
+  const unsettled = s.now < laneOf(s, owner).creditAt ? [] : batches.filter((batch) => !isSettled(s, batch));
+  let credit = unsettled.reduce((rest, { isLent, bytes }) => (isLent ? rest - bytes : rest), creditOf(s));
+  for (const batch of unsettled) {
+    if (!batch.isLent && batch.open.size > 0) credit -= batch.bytes;
+    if (batch.isLent || credit >= 0) ready.push(batch);
+  }
+  return ready.filter(({ open }) => [...open.keys()].some((digest) => !s.view.taken.has(digest)));
+}
+
+/** [LANE-6] Fills a block from the lanes. The lane with the smallest share so far gives the next batch. */
 function choose(s: PbftState): Choice {
-  const { chainState, parameters, bodies, uplink, carrying } = s;
-  const batch = new BundleBatch(parameters, parameters.blockBytesMax, parameters.blockBundlesMax);
-  const choice: Choice = { batch, carried: [], risk: null, hasRival: false, first: null };
-  const tryNext = chainState.draft(s.chain);
-  const holders = livePeers(s).map((peer) => exchangeWith(s, peer));
-  // The bytes of bodies that the uplink can now take to every backup.
-  const room = (Math.max(carrying.bytesMax, uplink.bytesMax) - carrying.bytes - uplink.bytes) / (s.members.length - 1);
-  let carriedBytes = 0;
-  /**
-   * Bundles that came before their predecessors, by session and sequence number.
-   * A client may spread its session over the members.
-   */
+  const { parameters, members } = s;
+  const choice: Choice = { bundles: new Map(), share: 0 };
+  const tryNext = s.chainState.draft(s.chain);
+  let used = { bytes: 0, transactions: 0, openings: 0 };
+  /** Bundles that came before their predecessors. A client may spread its session over the members. */
   const early = new Map<string, Parameters<typeof take>>();
 
-  /**
-   * True if the proposal can carry this body. An outline takes a few small ones, and a whole block any forwarded ones.
-   */
-  const mayCarry = ({ payload }: SignedBundle, isOffered: boolean): boolean => {
-    const bytes = carriedBytes + payload.length;
-    if (bytes > room) return false;
-    const isSmall = bytes <= OUTLINE_BODY_BYTES_MAX && choice.carried.length < OUTLINE_BODIES_MAX;
-    return isSmall || (!isOffered && choice.carried.length === batch.bundles.length);
-  };
-  let mayRisk: ReturnType<typeof riskLimit> | undefined;
-  /** Adds the bundle if it is ready and valid. Returns false if the rest of its lane must wait for another block. */
-  function take(sender: ReplicaId, reference: Hex, isOffered: boolean): boolean {
-    const { bundle } = bodies.kept.get(reference)!; // a reference leaves the lanes with its body
-    // First, how would the bundle travel? The table at the top of this file has the cases.
-    const held = holders.filter((each) => holds(s, each, reference)).length;
-    const isHeld = held >= s.quorums.quorum - 1;
-    const isCarried = !(isHeld && held === holders.length) && mayCarry(bundle, isOffered);
-    if (!isCarried && !isHeld) return true;
-    const isRisk = !isCarried && held < holders.length;
-    // With more bodies than an outline can carry, the block must travel whole, and can take no reference.
-    const isWhole = carriedBytes > OUTLINE_BODY_BYTES_MAX || choice.carried.length > OUTLINE_BODIES_MAX;
-    // Second, has the block room for the bundle, and for its risk?
-    const { length } = bundle.payload;
-    const none = { sender, bytes: 0, largest: 0 };
-    const risk = choice.risk ?? none;
-    if (isRisk) mayRisk ??= riskLimit(s);
-    choice.hasRival ||= isRisk && risk.sender !== sender && mayRisk?.(none, length) === true;
-    if (isRisk && (risk.sender !== sender || !mayRisk?.(risk, length))) return false;
-    if (!batch.fits(bundle) || (!isCarried && isWhole)) return false;
-    // Third, is the bundle valid here? `tryNext` takes a valid bundle into the draft, so this check comes last.
-    const problem = s.pool.isPaused(bundle) ? 'disk-low' : tryNext(bundle);
-    // Its check is expensive, and an honest sender offers it again.
-    if (problem === 'block-control') leaveLanes(s, reference);
-    if (problem === 'block-bundle-out-of-sequence')
-      early.set(`${sessionKey(bundle)}:${bundle.sequence}`, [sender, reference, isOffered]);
-    if (problem !== null) return true;
-    batch.add(bundle);
-    choice.first ??= sender;
-    if (isCarried) {
-      carriedBytes += length;
-      choice.carried.push(bundle);
+  /** Adds the bundle if it is valid. Returns false if the block has no room for it. */
+  function take(batch: HeldBatch, bundle: SignedBundle): boolean {
+    const bytes = used.bytes + bundle.payload.length;
+    const transactions = used.transactions + bundle.transactions.length;
+    const openings = used.openings + Number(bundle.sequence === 1);
+    const share = Math.max(
+      bytes / parameters.blockBytesMax,
+      transactions / blockTransactionsMax(parameters),
+      openings / BLOCK_OPENINGS_MAX,
+      (choice.bundles.size + 1) / parameters.blockBundlesMax,
+    );
+    if (share > 1 && choice.bundles.size > 0) {
+      choice.share = 1;
+      return false;
     }
-    if (isRisk) choice.risk = { sender, bytes: risk.bytes + length, largest: Math.max(risk.largest, length) };
+    const problem = s.pool.isPaused(bundle) ? 'disk-low' : tryNext(bundle);
+    // Its check is expensive, so it is not repeated before the next heartbeat.
+    if (problem === 'block-control') s.view.refused.add(hexOf(bundle.digest));
+    if (problem === 'block-bundle-out-of-sequence')
+      early.set(`${sessionKey(bundle)}:${bundle.sequence}`, [batch, bundle]);
+    if (problem !== null) return true;
+    choice.bundles.set(bundle, batch);
+    choice.share = Math.max(choice.share, share);
+    used = { bytes, transactions, openings };
     const successor = early.size === 0 ? undefined : early.get(`${sessionKey(bundle)}:${bundle.sequence + 1}`);
-    if (successor !== undefined) take(...successor);
-    return true;
+    return successor === undefined || take(...successor);
   }
 
-  for (const [sender, lane] of bodies.lanes)
-    for (const [reference, isOffered] of lane) if (!take(sender, reference, isOffered)) break;
+  const owners = members.map(({ id }) => asReplicaId((id + s.lanes.first) % members.length));
+  const lanes = owners
+    .map((owner) => ({ ready: readyIn(s, owner), blocks: 0 }))
+    .filter(({ ready }) => ready.length > 0);
+  while (lanes.length > 0) {
+    const lane = lanes.reduce((a, b) => (b.blocks < a.blocks ? b : a));
+    const batch = lane.ready.shift()!; // an empty lane is removed
+    const before = choice.bundles.size;
+    const open = [...batch.open].filter(([digest]) => !s.view.taken.has(digest) && !s.view.refused.has(digest));
+    const fits = open.every(([, index]) => take(batch, batch.bundles[index]!)); // an index of the batch
+    if (choice.bundles.size > before) lane.blocks += batch.blocks;
+    if (!fits || lane.ready.length === 0) lanes.splice(lanes.indexOf(lane), 1);
+  }
   return choice;
 }
 
-/** [BODY-6] Sends a proposal with these bodies. If they are not all of its bundles, it travels as an outline. */
-function sayProposal(
-  s: PbftState,
-  block: Block,
-  carried: readonly SignedBundle[],
-  to: 'all' | readonly ReplicaId[],
-): void {
-  const message = { kind: 'pre-prepare', epoch: s.epoch, view: s.view.number, block } as const;
-  if (carried.length === block.bundles.length) return s.out.say(to, message);
-  const references = block.bundles.map((bundle) => referenceOf(s.sha256, bundle));
-  s.out.say(to, { ...message, outline: { references, bundles: carried } });
-}
-
-/**
- * [PBFT-HB-2] Retransmits a proposal by reference, to the peers that have not voted for it.
- * They ask for the bodies that they lack.
- */
-export function retransmitProposal(s: PbftState, block: Block, to: ReplicaId | 'all'): void {
-  const voters = s.view.votes.voters('prepare', block.header.height, block.hash);
-  const peers = to === 'all' ? [...s.peers.keys()].filter((peer) => !voters.includes(peer)) : [to];
-  if (peers.length > 0) sayProposal(s, block, [], peers);
+/** Sends the outline of a block, if this replica has proposed the block in this view. Returns true if it has. */
+export function sayProposal(s: PbftState, block: Block, to: 'all' | ReplicaId): boolean {
+  const outline = s.view.sent.get(block.header.height);
+  if (outline !== undefined)
+    s.out.say(to, { kind: 'pre-prepare', epoch: s.epoch, view: s.view.number, block, outline });
+  return outline !== undefined;
 }

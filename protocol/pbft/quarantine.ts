@@ -90,7 +90,9 @@ import { horizonAbove } from '../base/bounds.ts';
 import type { Epoch, Height, Millis, ReplicaId, View } from '../base/types.ts';
 import { asHeight, asView, plus } from '../base/types.ts';
 import type { RecoveredLog } from '../chain/log-records.ts';
+import { hasBudget, spend } from '../engine/budget.ts';
 import type { QuarantineStart } from '../engine/start.ts';
+import { certificateBytesMax } from '../wire/certificate.ts';
 import type { FetchStanding, StandingMessage, Verified } from '../wire/replica-messages.ts';
 import { noteCommitCertificate } from './chain.ts';
 import { decodeHardState } from './hard-state.ts';
@@ -224,6 +226,8 @@ export function onFetchStanding(s: PbftState, { message, sender }: Verified<Fetc
   if (s.quarantine !== null) return;
   // Limit the rate: the answer is large, and the sender may be faulty.
   if (peer.standingShownAt !== null && s.now - peer.standingShownAt < s.parameters.heartbeatMs) return;
+  if (!hasBudget(s, sender, 'repeat')) return;
+  spend(s, sender, 'repeat', 3 * certificateBytesMax(s.quorums.quorum));
   peer.standingShownAt = s.now;
   const asked = s.viewChanges.get(sender) ?? null;
   s.out.say(sender, {

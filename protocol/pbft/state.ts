@@ -9,7 +9,6 @@
 
 import { horizonAbove } from '../base/bounds.ts';
 import type { Certificate } from '../base/certificate.ts';
-import type { SendWindow } from '../base/send-window.ts';
 import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { Extension } from '../engine/chain-state.ts';
@@ -18,6 +17,7 @@ import type { Turnout } from '../engine/turnout.ts';
 import type { Tally } from '../engine/votes.ts';
 import { primaryIn } from '../epoch/document.ts';
 import type { PbftMessage, ShownVotes, Verified, ViewChange } from '../wire/replica-messages.ts';
+import type { Lanes } from './lanes.ts';
 import type { OwnSignatures } from './own-signatures.ts';
 import type { Placement } from './placement.ts';
 import type { Quarantine } from './quarantine.ts';
@@ -26,8 +26,10 @@ import type { Suspicion } from './suspicion.ts';
 import type { ViewState } from './view.ts';
 
 export interface PbftPeer extends SharedPeer {
-  /** When the peer was last sent the current new-view. */
-  shownNewViewAt: Millis | null;
+  /** [BUDGET-1] The retransmissions to the peer that wait for the budget. */
+  readonly owed: Set<'new-view' | 'votes' | 'reports'>;
+  /** When the peer was last asked for its new-view. */
+  askedAt: number;
   /** When the peer was last sent a `standing` message. */
   standingShownAt: Millis | null;
   /** When the peer was last shown a primary's prepare (ACC-5). */
@@ -78,8 +80,7 @@ export interface PbftState extends SharedState {
   // ---- pool and timers
   readonly suspicion: Suspicion;
   readonly placement: Placement;
-  /** [BODY-6] The send window of the bodies in this replica's proposals, by height. */
-  readonly carrying: SendWindow;
+  readonly lanes: Lanes;
   readonly peers: Map<ReplicaId, PbftPeer>;
   /** Which peers vote, for explain.ts and placement.ts. */
   readonly turnout: Turnout;
@@ -88,7 +89,7 @@ export interface PbftState extends SharedState {
   primaryHeardAt: Millis;
   /** When `headCertificate` last rose, a view began, or a block began to wait after none had. */
   movedAt: Millis;
-  /** [LINK-3] The time and the decided height of the last empty offer. */
+  /** [LINK-3] The time and the decided height of the last probe. */
   probed: { readonly at: Millis; readonly height: Height };
   heartbeatAt: Millis;
   sweptAt: Millis;
@@ -105,7 +106,8 @@ export function peerOf(s: PbftState, replica: ReplicaId): PbftPeer {
       heard: null,
       status: null,
       wallAheadMs: null,
-      shownNewViewAt: null,
+      owed: new Set(),
+      askedAt: 0,
       standingShownAt: null,
       proposalShownAt: null,
     };
@@ -147,6 +149,9 @@ export function isWaiting({ chain, view, chainState, headCertificate }: PbftStat
 
 /** Votes and proposals above this height are ignored, which bounds their memory. */
 export const horizonOf = (s: PbftState): Height => horizonAbove(s.chainState.height, s.parameters);
+
+/** [LANE-10] A replica that is at most this many blocks behind keeps the outlines and votes for later. */
+export const AHEAD_BLOCKS = 256;
 
 /** True if this replica and its connected peers form a quorum. Timers that blame others run only then. */
 export function seesQuorum(s: PbftState): boolean {

@@ -11,11 +11,11 @@
 // so all others join and leave too. So faulty backups can neither end a view, nor lure a replica out of it alone. This
 // is Bracha's amplification, as in Prime (Amir et al., IEEE TDSC 2011, section 4.2.3).
 //
-// A replica's own reasons are mainly these: the primary is silent, proposes nothing, does not open its view, or is late
+// A replica's own reasons are mainly these: the primary is silent, decides nothing, does not open its view, or is late
 // too often. A primary is *late* while something has waited for longer than the *allowance*. That is either an
-// undecided block, or the first bundle (batch of transactions) that this replica has sent (engine/forward.ts). One
-// account adds up the late time, and subtracts half of the other time. A full account is a suspicion. So no bundle
-// waits longer than the allowance and the account together, and a primary is on time for two thirds of its reign.
+// undecided block, or a batch of bundles that is due in some member's lane (lanes.ts).
+// One account adds up the late time, and subtracts half of the other time. A full account is a suspicion. So no
+// batch waits longer than the allowance and the account together, and a primary is on time for two thirds of its reign.
 //
 // The allowance follows from the round trips to the other backups, and from this replica's own processor. The primary
 // can at most make it follow a farther backup. The account belongs to the primary and not to the epoch, so a new epoch
@@ -30,8 +30,9 @@
 // docs/explain/progress.md follows one example from a left-out bundle to the new view.
 
 import type { Millis, ReplicaId } from '../base/types.ts';
-import { forgetShortestTrips, neededTripMs, roundTrips } from '../engine/bodies.ts';
-import { busyMs, owedSince } from '../engine/forward.ts';
+import { busyMs, forgetShortestTrips, leastRate, roundTrips } from '../engine/paths.ts';
+import { certificateBytesMax } from '../wire/certificate.ts';
+import { timeLanes } from './lanes.ts';
 import { barPrimary, isMoving } from './placement.ts';
 import { isPrimary, isWaiting, type PbftState, primaryOf, seesQuorum } from './state.ts';
 
@@ -44,9 +45,7 @@ const ALLOWED = { timeoutsMin: 0.6, timeoutsMax: 4, roundTrips: 3.5 } as const;
 const PATIENCE_TIMEOUTS = 15;
 /** The timeout doubles at most this many times. */
 const DOUBLINGS_MAX = 4;
-/** After a late bundle, the primary stays late for up to this many T, until a bundle is decided in time. */
-const STANDS_TIMEOUTS = 2;
-/** A late bundle and a deposition are remembered for this many T. */
+/** A deposition is remembered for this many T. */
 const MEMORY_TIMEOUTS = 120;
 /**
  * A member that needs the next view to vote again waits this many T,
@@ -101,6 +100,19 @@ function hasDeposedHonest({ suspicion, quorums, parameters, now }: PbftState): b
   return recent.length > quorums.f;
 }
 
+/** [PBFT-VC-1] Returns how long the copies of a new-view take at U, in ms. Each view-change has two certificates. */
+export const newViewMs = (s: PbftState): number =>
+  (s.peers.size * s.quorums.quorum * 2 * certificateBytesMax(s.quorums.quorum)) / leastRate(s);
+
+/**
+ * [PACE-1] Returns the round trip by which the primary is judged, in ms. The primary's own does not count. A backup
+ * beyond the nearest quorum counts only as far as votes take that long, which they do if near members withhold theirs.
+ */
+function neededTripMs(s: PbftState): number {
+  const { quorumMs, farthestMs } = roundTrips(s, primaryOf(s, s.view.number));
+  return Math.max(quorumMs, Math.min(farthestMs, s.pacing.votingMs));
+}
+
 /** [PACE-1] Returns how long a bundle or block may wait, in whole ms. */
 function allowanceOf(s: PbftState): number {
   const { viewTimeoutMs } = s.parameters;
@@ -115,16 +127,10 @@ function allowanceOf(s: PbftState): number {
  * Runs before the inputs, while the state is still that of the elapsed time.
  */
 export function keepAccount(s: PbftState): void {
-  const { suspicion, forwarder, now } = s;
-  const { viewTimeoutMs } = s.parameters;
+  const { suspicion, now } = s;
   const passed = now - suspicion.keptTo;
-  const lateTimeouts = (now - (forwarder.lateAt ?? Number.NEGATIVE_INFINITY)) / viewTimeoutMs;
-  const overMs = Math.max(0, Math.min(passed, now - (suspicion.since ?? now) - suspicion.allowedMs));
-  // A late bundle keeps the primary late until the next decision.
-  // Otherwise it could be a little late with every bundle.
-  const late = lateTimeouts < STANDS_TIMEOUTS ? passed : overMs;
-  // After a late bundle, an empty lane earns nothing. Otherwise pauses between bundles would clear the account.
-  const earned = lateTimeouts < MEMORY_TIMEOUTS && forwarder.lane.size === 0 ? 0 : (passed - late) / 2;
+  const late = Math.max(0, Math.min(passed, now - (suspicion.since ?? now) - suspicion.allowedMs));
+  const earned = (passed - late) / 2;
   suspicion.lateMs = Math.max(0, Math.min(PATIENCE_TIMEOUTS * timeoutOf(s), suspicion.lateMs + late - earned));
   suspicion.keptTo = now;
 }
@@ -132,10 +138,10 @@ export function keepAccount(s: PbftState): void {
 /** [STALL-1] Moves every clock that blames the primary on by this replica's own stall. */
 export function forgive(s: PbftState, ms: number): void {
   const later = (at: number) => Math.min(s.now, at + ms) as Millis; // a time
-  const { view, suspicion, forwarder } = s;
+  const { view, suspicion, lanes } = s;
   s.primaryHeardAt = later(s.primaryHeardAt);
   s.movedAt = later(s.movedAt);
-  forwarder.servedUntil = later(Math.max(forwarder.servedUntil, suspicion.since ?? 0));
+  lanes.excusedUntil = later(Math.max(lanes.excusedUntil, suspicion.since ?? 0));
   suspicion.lateMs = Math.max(0, suspicion.lateMs - ms);
   if (view.quorumAskedAt !== null) view.quorumAskedAt = later(view.quorumAskedAt);
 }
@@ -145,14 +151,14 @@ export function forgive(s: PbftState, ms: number): void {
  * Null if nothing waits, or if this replica cannot tell.
  */
 function waitingSince(s: PbftState): number | null {
+  const owed = timeLanes(s);
   // [PBFT-CU-9] A replica that is far behind cannot know which of its bundles are decided.
   const isBehind = s.catchUp.believed(s) > s.chainState.height + (s.catchUp.active ? 0 : s.parameters.window);
   if (s.view.mode !== 'active' || isBehind || !seesQuorum(s)) {
-    s.forwarder.servedUntil = s.now;
+    s.lanes.excusedUntil = s.now;
     s.movedAt = s.now;
     return null;
   }
-  const owed = owedSince(s, s.suspicion.allowedMs);
   if (isWaiting(s)) return Math.min(s.movedAt, owed ?? s.now);
   return owed;
 }
@@ -162,17 +168,14 @@ function faultOf(s: PbftState): string | null {
   const { view, suspicion, now } = s;
   const timeout = timeoutOf(s);
   if (view.mode === 'changing') {
-    const isOver = now > (view.quorumAskedAt ?? now) + timeout + roundTrips(s).quorumMs;
+    const isOver = now > (view.quorumAskedAt ?? now) + timeout + roundTrips(s).quorumMs + newViewMs(s);
     return isOver ? 'the new primary did not open its view in time' : null;
   }
   if (isPrimary(s)) return null;
   if (now - s.primaryHeardAt > timeout) return 'no heartbeat of the primary';
   if (suspicion.lateMs >= lateMsMax(s)) return 'the primary is too often late';
-  // A proposed block may wait for bodies, through no fault of the primary. It has no reason to propose nothing.
-  const idleSince = Math.max(s.movedAt, suspicion.since ?? now);
-  const isProposed = s.chain.length > 0 || view.outlined.has(s.chainState.height + 1) || view.base !== null;
-  const isIdle = !isProposed && now - idleSince > timeout + suspicion.allowedMs;
-  return isIdle ? 'something waits and nothing is proposed' : null;
+  const stillMs = now - Math.max(s.movedAt, suspicion.since ?? now);
+  return stillMs > timeout + suspicion.allowedMs ? 'something waits and nothing is decided' : null;
 }
 
 /** [PBFT-VC-6] True if a member has waited long enough for the later view in which it can vote again. */
@@ -248,6 +251,7 @@ export function noteViewEnds(s: PbftState): void {
     suspicion.isPassing = true;
   }
   barPrimary(s, isBlamed);
+  s.lanes.excusedUntil = now;
   Object.assign(suspicion, { lateMs: 0, since: null, waitingSince: null });
 }
 

@@ -5,59 +5,83 @@
 // which peers learn that they have missed blocks or a view. A connection may lose messages, so a replica without
 // progress sends its votes again. Those are the messages that it has already signed, so they need no new write.
 
+import { QUEUE_MS } from '../base/send-window.ts';
 import { asView, type Millis, next, plus, type ReplicaId } from '../base/types.ts';
-import { connectedPeers, offer } from '../engine/bodies.ts';
+import { adaptBudget, hasBudget, repeat, spend } from '../engine/budget.ts';
 import { sweep } from '../engine/deliver.ts';
-import { forwardBundles, nextForwardingAt } from '../engine/forward.ts';
+import { connectedPeers, probe, roundTrips, wasFull } from '../engine/paths.ts';
 import { ownWall } from '../engine/wall-clock.ts';
-import { baseOf } from './new-view.ts';
+import { encodePayload } from '../wire/codec.ts';
+import type { Status } from '../wire/replica-messages.ts';
+import { allNews, paced, type ReportedNames, repeatNews, spreadBatches, takeNews } from './broadcast.ts';
+import { sweepLanes } from './lanes.ts';
 import { fetchWithheld } from './normal-case.ts';
 import { declineLead, tendPlacement } from './placement.ts';
-import { retransmitProposal } from './propose.ts';
+import { sayProposal } from './propose.ts';
 import { onQuarantineTime } from './quarantine.ts';
-import { isPrimary, isWaiting, type PbftState, primaryOf, seesQuorum } from './state.ts';
+import { isPrimary, isWaiting, type PbftPeer, type PbftState, primaryOf, seesQuorum } from './state.ts';
 import { noteProgress, timeoutOf } from './suspicion.ts';
-import { startViewChange } from './view-change.ts';
+import { askForNewView, startViewChange } from './view-change.ts';
+
+/** The bytes of a status without its report, on the uplink, and about the payload of an outline. */
+const SMALL_BYTES = 330;
 
 export function onTime(s: PbftState): void {
   heartbeat(s);
   if (s.quarantine !== null) onQuarantineTime(s, s.quarantine);
   retransmit(s);
+  for (const [to, { owed }] of s.peers) if (owed.size > 0 && hasBudget(s, to, 'repeat')) sendOwed(s, to, owed);
   sweep(s);
 }
 
-/**
- * [REQ-1] Sends pooled bundles to the primary, also between views. A replica that waits for a view alone must still
- * reach the others' primary.
- */
-export function sendBundles(s: PbftState): void {
-  const { since, allowedMs } = s.suspicion;
-  // [REQ-6] An adoption serves to make this replica time the primary. That is needless while the primary is late here.
-  forwardBundles(s, primaryOf(s, s.view.number), allowedMs, s.now - (since ?? s.now) <= allowedMs);
+/** [LANE-3] Spreads the batches, and sends a status early if they wait for it. Such statuses get a tenth of U. */
+export function reportEarly(s: PbftState): void {
+  if (!spreadBatches(s) || s.now >= s.heartbeatAt) return;
+  s.out.say('all', withReport(s, takeNews(s)));
+  s.lanes.reportedAt = paced(s, s.lanes.reportedAt, SMALL_BYTES, wasFull(s, 1) ? 1 / 40 : 1 / 10);
+}
+
+/** [LANE-3] Returns this replica's status, with a report unless that would be empty. */
+function withReport(
+  s: PbftState,
+  { held, passed, wanted }: ReportedNames,
+  newViewFrom: ReplicaId | null = null,
+): Status {
+  const report = { held, passed, wanted, wasFull: wasFull(s), lacksOutlines: s.now < s.view.lackingUntil, newViewFrom };
+  const isEmpty = held.length + passed.length + wanted.length === 0 && newViewFrom === null;
+  return isEmpty && !report.wasFull && !report.lacksOutlines ? statusOf(s) : { ...statusOf(s), report };
+}
+
+/** [LINK-3] [BUDGET-2] Measures the round trips: once in T while bundles are ordered, and more often for the budget. */
+function measurePaths(s: PbftState): void {
+  const { viewTimeoutMs } = s.parameters;
+  const sinceMs = s.now - s.probed.at;
+  if (sinceMs < Math.min(viewTimeoutMs, roundTrips(s).quorumMs + QUEUE_MS)) return;
+  const isBusy =
+    s.suspicion.since !== null ||
+    s.paths.awaited.size + s.budget.debts.size > 0 ||
+    (s.chainState.height > s.probed.height && s.now - s.decidedAt < viewTimeoutMs);
+  if (!adaptBudget(s) && !(isBusy && sinceMs >= viewTimeoutMs)) return;
+  s.probed = { at: s.now, height: s.chainState.height };
+  probe(s, connectedPeers(s));
 }
 
 /** [PBFT-HB-1] If a heartbeat is due, sends this replica's status to all, and does the other periodic work. */
 function heartbeat(s: PbftState): void {
   if (s.now < s.heartbeatAt) return;
-  const { heartbeatMs, viewTimeoutMs } = s.parameters;
-  s.heartbeatAt = plus.millis(s.now, heartbeatMs);
-  s.out.say('all', statusOf(s));
+  s.heartbeatAt = plus.millis(s.now, s.parameters.heartbeatMs);
+  sweepLanes(s);
+  repeatNews(s);
+  s.out.say('all', withReport(s, takeNews(s), askForNewView(s)));
   if (s.suspicion.since === null && isViewWorking(s)) noteProgress(s);
-  // [LINK-3] An empty offer measures the round trips. They matter only while bundles are ordered.
-  const isBusy =
-    s.suspicion.since !== null ||
-    s.bodies.awaited.size > 0 ||
-    (s.chainState.height > s.probed.height && s.now - s.decidedAt < viewTimeoutMs);
-  if (isBusy && s.now - s.probed.at >= viewTimeoutMs) {
-    s.probed = { at: s.now, height: s.chainState.height };
-    offer(s, [], { to: connectedPeers(s) });
-  }
+  measurePaths(s);
   // [PBFT-HB-3] Faulty members may have sent their commits to the primary alone.
   const primary = primaryOf(s, s.view.number);
   const isAhead = (s.peers.get(primary)?.status?.height ?? 0) > (s.headCertificate?.height ?? s.chainState.height);
   if (isAhead && isWaiting(s) && s.now - s.movedAt > s.suspicion.allowedMs / 2)
     s.out.say(primary, { kind: 'fetch-standing', epoch: s.epoch, nonce: new Uint8Array(32) });
-  // The end of a pause, or a silent member, can make bundles ready.
+  // Time alone can make bundles ready.
+  s.view.refused.clear();
   s.mayPropose = true;
   fetchWithheld(s);
   s.checkpoints.sayResumed(s);
@@ -121,30 +145,29 @@ function retransmit(s: PbftState): void {
   const acceptedAt = s.view.phases.get(plus.height(s.chainState.height, 1))?.acceptedAt ?? 0;
   if (!stuck || s.now - Math.max(s.view.resentAt, s.decidedAt, acceptedAt) < pause) return;
   s.view.resentAt = s.now;
-  retransmitTo(s, 'all');
+  for (const { connected, owed } of s.peers.values()) if (connected) owed.add('votes');
 }
 
-/**
- * Retransmits what a peer may lack of this view: the view-change or new-view, proposals, votes and checkpoint votes.
- */
-export function retransmitTo(s: PbftState, to: ReplicaId | 'all'): void {
-  if (s.view.mode === 'changing') {
-    if (s.view.ownViewChange !== null) s.out.resend.push({ to, signed: s.view.ownViewChange });
-  } else {
-    if (s.view.newView !== null && (to !== 'all' || isPrimary(s))) s.out.resend.push({ to, signed: s.view.newView });
-    if (s.view.leading) {
-      // Blocks up to the base were proposed in an older view, perhaps by this replica. The new-view covers them.
-      const base = s.view.newView === null ? 0 : (baseOf(s.view.newView.message)?.certificate.height ?? 0);
-      for (const { block } of s.chain) if (block.header.height > base) retransmitProposal(s, block, to);
-    }
-    for (const votes of s.view.pledged.values()) for (const signed of votes) s.out.resend.push({ to, signed });
+/** [PBFT-HB-2] [BUDGET-1] Retransmits what the peer is owed: the new-view, the reports, or the messages of this view. */
+function sendOwed(s: PbftState, to: ReplicaId, owed: PbftPeer['owed']): void {
+  const { view } = s;
+  if (owed.delete('new-view') && view.newView !== null) repeat(s, to, view.newView);
+  if (owed.delete('reports') && s.lanes.held.size + s.lanes.wants.size > 0) {
+    const status = withReport(s, allNews(s));
+    s.out.say(to, status);
+    spend(s, to, 'repeat', encodePayload(status).length);
   }
-  for (const signed of s.checkpoints.ownVotes(s.self)) s.out.resend.push({ to, signed });
+  if (!owed.delete('votes')) return;
+  if (view.ownViewChange !== null) repeat(s, to, view.ownViewChange);
+  for (const { block } of s.chain) {
+    const hasVoted = view.votes.of('prepare', block.header.height, to) !== undefined;
+    if (!hasVoted && sayProposal(s, block, to)) spend(s, to, 'repeat', SMALL_BYTES + block.bundles.length);
+  }
+  for (const signed of [...[...view.pledged.values()].flat(), ...s.checkpoints.ownVotes(s.self)]) repeat(s, to, signed);
 }
 
 /** Returns the next time at which a rule may have something to do. */
 export function wakeAt(s: PbftState): Millis {
-  const deadlines = [s.primaryHeardAt + timeoutOf(s) + 1, ...[...s.view.outlines.values()].map(({ askAt }) => askAt)];
-  // The least of some times.
-  return Math.min(s.heartbeatAt, nextForwardingAt(s), ...deadlines.filter((at) => at > s.now)) as Millis;
+  const silentAt = s.primaryHeardAt + timeoutOf(s) + 1;
+  return (silentAt > s.now ? Math.min(s.heartbeatAt, silentAt) : s.heartbeatAt) as Millis; // one of two times
 }

@@ -27,13 +27,14 @@
 import { assert } from '../base/assert.ts';
 import { asView, next, type ReplicaId, type View } from '../base/types.ts';
 import type { Evidence } from '../core.ts';
-import type { NewView, ReplicaPledge, Status, Verified, ViewChange } from '../wire/replica-messages.ts';
+import { roundTrips } from '../engine/paths.ts';
+import type { NewView, ReplicaPledge, Verified, ViewChange } from '../wire/replica-messages.ts';
 import { compareViewChange, keepProposals } from './accuse.ts';
 import { giveUpChain } from './chain.ts';
 import { persistHardState } from './hard-state.ts';
 import { isMoving } from './placement.ts';
-import { isPrimary, type PbftState, peerOf, primaryOf } from './state.ts';
-import { judgePrimary, noteViewEnds, suspecting } from './suspicion.ts';
+import { isPrimary, type PbftState, primaryOf } from './state.ts';
+import { judgePrimary, newViewMs, noteViewEnds, suspecting } from './suspicion.ts';
 import { changingView, type ViewState } from './view.ts';
 
 /**
@@ -107,11 +108,7 @@ export function onRefusedPledge(s: PbftState, pledge: ReplicaPledge): void {
 export function onViewChange(s: PbftState, signed: Verified<ViewChange>): void {
   const { message, sender } = signed;
   compareViewChange(s, signed);
-  if (message.view < s.view.number || (message.view === s.view.number && s.view.mode === 'active')) {
-    // [PBFT-NV-5] The sender asks for a view that has begun or is over. Send it the proof.
-    if (s.view.mode === 'active') resendNewView(s, sender);
-    return;
-  }
+  if (message.view < s.view.number || (message.view === s.view.number && s.view.mode === 'active')) return;
   const before = s.viewChanges.get(sender);
   if (before !== undefined && before.message.view >= message.view) return;
   s.viewChanges.set(sender, String(message.view), signed);
@@ -147,19 +144,22 @@ export function followViewChanges(s: PbftState): void {
   s.out.pledge(newView);
 }
 
-/** [PBFT-NV-5] Sends the current new-view to a peer whose status shows that it has not entered the view. */
-export function showNewView(s: PbftState, to: ReplicaId, status: Status): void {
-  if (status.view > s.view.number || (status.view === s.view.number && status.active)) return;
-  resendNewView(s, to);
-}
-
-/** Sends the current new-view, at most once in two heartbeats: a new-view is large, and the peer may be faulty. */
-function resendNewView(s: PbftState, to: ReplicaId): void {
-  const peer = peerOf(s, to);
-  if (s.view.newView === null) return;
-  if (peer.shownNewViewAt !== null && s.now - peer.shownNewViewAt < 2 * s.parameters.heartbeatMs) return;
-  peer.shownNewViewAt = s.now;
-  s.out.resend.push({ to, signed: s.view.newView });
+/**
+ * [PBFT-NV-5] Returns the peer that this heartbeat asks for its new-view, or null.
+ * A new-view is large, so only one peer is asked at a time, and only after the primary's own copy has had its time.
+ */
+export function askForNewView(s: PbftState): ReplicaId | null {
+  const { view, now } = s;
+  const lowest = view.mode === 'active' ? view.number + 1 : view.number;
+  const ahead = [...s.peers].filter(
+    ([, { connected, status }]) => connected && status?.active && status.view >= lowest,
+  );
+  const [first] = ahead.sort(([, a], [, b]) => a.askedAt - b.askedAt);
+  view.askAt = first === undefined ? null : (view.askAt ?? now + newViewMs(s));
+  if (first === undefined || now < (view.askAt ?? now)) return null;
+  view.askAt = now + s.parameters.heartbeatMs + roundTrips(s).quorumMs;
+  first[1].askedAt = now;
+  return first[0];
 }
 
 /**

@@ -6,11 +6,9 @@
 
 import type { Certificate } from '../base/certificate.ts';
 import type { Quorums } from '../base/quorum.ts';
-import type { Epoch, Height, Millis, ReplicaId, View } from '../base/types.ts';
-import type { SignedBundle } from '../chain/bundle.ts';
+import type { Epoch, Hash, Height, Hex, Millis, ReplicaId, View } from '../base/types.ts';
 import { VoteBox } from '../engine/votes.ts';
 import type { NewView, Outline, PrePrepare, Verified, ViewChange, Vote } from '../wire/replica-messages.ts';
-import type { Risk } from './rounds.ts';
 
 /** The certified block from which a view starts. */
 export interface ViewBase {
@@ -19,13 +17,11 @@ export interface ViewBase {
   readonly certificate: Certificate;
 }
 
-export interface PendingOutline {
-  readonly signed: Verified<Outline>;
-  /** The first bodies of the block, as far as they are here. */
-  readonly found: SignedBundle[];
-  /** When the missing bodies are asked for next, and who was asked so far. */
-  askAt: number;
-  readonly asked: ReplicaId[];
+interface PendingOutline {
+  readonly hash: Hash;
+  readonly since: Millis;
+  /** By the peer that has sent it. Null once that copy was tried. */
+  readonly copies: Map<ReplicaId, Verified<Outline> | null>;
 }
 
 /** A rule may read every field in both modes. To write a field of one mode, the rule must first check the mode. */
@@ -48,17 +44,27 @@ interface AnyView {
   readonly proposals: Map<Height, Verified<PrePrepare>>;
   /** The primary's proposals in this view, by height, to detect a second one. */
   readonly proposed: Map<Height, Verified<PrePrepare>>;
-  /** [BODY-7] Outlines that wait for bodies, by height. */
+  /** [LANE-7] Outlines that wait for batches, by height. */
   readonly outlines: Map<Height, PendingOutline>;
-  /** The undecided heights whose blocks came as outlines. */
-  readonly outlined: Set<number>;
-  /**
-   * [BODY-8] At the primary, by height:
-   * the member whose bodies some backup may lack, their bytes, and whether a backup has asked for one.
-   */
-  readonly risks: Map<Height, Risk & { isAsked: boolean }>;
-  /** [BODY-9] At the primary: until then, no large bundle at risk is proposed, because the chain has just stalled. */
-  largeAt: number;
+  /** [LANE-10] Messages that came from above the horizon, by height, and then by their kind and peer. */
+  readonly ahead: Map<Height, Map<string, { readonly signed: Verified<Outline | Vote>; readonly from: ReplicaId }>>;
+  /** [LANE-7] The time at which the proposals that came with their bundles are paid. */
+  wholeAt: number;
+  /** [LANE-10] Since when the next proposal is missing, and until when this replica asks for relayed outlines. */
+  lackingSince: Millis | null;
+  lackingUntil: number;
+  /** [LANE-10] The latest correct outlines by height, and the last height that each peer was sent. */
+  readonly rebuilt: Map<number, Verified<Outline>>;
+  readonly relayedTo: Map<ReplicaId, number>;
+  /** [PBFT-NV-5] When this replica next asks for a new-view. Null while no peer has one that it lacks. */
+  askAt: number | null;
+  /** At the primary: the outlines of the undecided blocks, and the digests of their bundles. */
+  readonly sent: Map<Height, Pick<Outline, 'batches' | 'picks'>>;
+  readonly taken: Set<Hex>;
+  /** At the primary: the control transactions that no block could hold since the last heartbeat. */
+  readonly refused: Set<Hex>;
+  /** [PACE-6] At the primary: the pace of small blocks. */
+  pacedAt: number;
   /** [PACE-3] At the primary: the short rounds, less the others. */
   nearRounds: number;
   /** [PBFT-VC-7] Why this replica suspects the primary, and when that was last true. Null if it does not. */
@@ -121,9 +127,17 @@ function emptyView({ epoch, quorums, now }: Host, number: View): Omit<ActiveView
     proposals: new Map(),
     proposed: new Map(),
     outlines: new Map(),
-    outlined: new Set(),
-    risks: new Map(),
-    largeAt: 0,
+    ahead: new Map(),
+    wholeAt: 0,
+    lackingSince: null,
+    lackingUntil: 0,
+    rebuilt: new Map(),
+    relayedTo: new Map(),
+    askAt: null,
+    sent: new Map(),
+    taken: new Set(),
+    refused: new Set(),
+    pacedAt: 0,
     nearRounds: 0,
     suspected: null,
     isBarred: false,

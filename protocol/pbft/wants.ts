@@ -11,7 +11,8 @@ import { equalBytes } from '../../crypto/bytes.ts';
 import type { ReplicaId } from '../base/types.ts';
 import type { Outline, PrePrepare, ReplicaMessage, Status, Vote } from '../wire/replica-messages.ts';
 import { proposalAgainst } from './accuse.ts';
-import { horizonOf, type PbftState, primaryOf, tip } from './state.ts';
+import { laneOf, nameOf } from './lanes.ts';
+import { AHEAD_BLOCKS, horizonOf, type PbftState, primaryOf, tip } from './state.ts';
 
 /**
  * [LOOP-2] True if the vote is still needed for a quorum,
@@ -66,11 +67,18 @@ export function mayComplete(s: PbftState, vote: Vote, sender: ReplicaId, others:
 /** True if the status needs a step now. The status of a peer that is unchanged or behind can wait. */
 export function tellsNews(
   s: PbftState,
-  { epoch, view, active, height, stable, lowest, suspects }: Status,
+  { epoch, view, active, height, stable, lowest, suspects, report }: Status,
   sender: ReplicaId,
 ): boolean {
   const known = s.peers.get(sender)?.status;
-  if (known === null || known === undefined || s.view.mode !== 'active' || s.quarantine !== null) return true;
+  if (
+    report !== undefined ||
+    known === null ||
+    known === undefined ||
+    s.view.mode !== 'active' ||
+    s.quarantine !== null
+  )
+    return true;
   const isAhead = height > s.chainState.height || stable > s.checkpoints.stableHeight;
   const isChanged = active !== known.active || lowest !== known.lowest || suspects !== known.suspects;
   return epoch !== s.epoch || view !== s.view.number || isChanged || isAhead;
@@ -87,7 +95,8 @@ export function wantsProposal(s: PbftState, proposal: PrePrepare | Outline): boo
   if (view < s.view.number || height <= s.chainState.height) return false;
   if (view > s.view.number || s.view.mode !== 'active') return true;
   const known = s.view.proposed.get(height);
-  return height <= horizonOf(s) && (known === undefined || !equalBytes(known.message.block.hash, block.hash));
+  const heightMax = proposal.kind === 'outline' ? s.chainState.height + AHEAD_BLOCKS : horizonOf(s);
+  return height <= heightMax && (known === undefined || !equalBytes(known.message.block.hash, block.hash));
 }
 
 /**
@@ -109,11 +118,15 @@ export function isNeeded(s: PbftState, message: ReplicaMessage, sender: ReplicaI
     }
     case 'outline': {
       const { height } = message.header;
-      const isNew = height <= tip(s).height + 2 * s.parameters.window && !s.view.outlined.has(height);
+      const isNew = height <= tip(s).height + 2 * s.parameters.window && !s.view.outlines.has(height);
       return isCurrent && isNew && sender === primaryOf(s, message.view);
     }
-    case 'holding':
-      return message.lacked.length === 0 && (s.bodies.exchanges.get(sender)?.holdingsDue ?? 0) > 0;
+    case 'status':
+      return message.report !== undefined && laneOf(s, sender).reportsDue > 0;
+    case 'ack':
+      return s.paths.byPeer.get(sender)?.unacknowledged.some(({ flight }) => flight === message.flight) === true;
+    case 'batch':
+      return s.lanes.wants.has(nameOf(s, sender, message));
     case 'view-change':
       return !isCurrent && (message.view === s.view.number || message.view === s.view.number + 1);
     case 'new-view':

@@ -122,12 +122,11 @@ export function openFrame(frame: Frame, context: OpenContext): SignedMessage<Rep
  * epoch that the frame names. Returns null for a member's `forward`, which names none. Returns undefined if no epoch
  * could excuse the frame. Never throws.
  */
-export function epochOfFrame({ kind, payload, sender }: Frame, context: VerifyContext): Epoch | null | undefined {
+export function epochOfFrame({ kind, payload }: Frame, context: VerifyContext): Epoch | undefined {
   if (!isReplicaKind(kind)) return undefined;
   const message = decodeReplicaPayload(kind, payload, { ...wireContext(context), parameters: storedParameters });
   if (isRefusal(message)) return undefined;
-  const isForward = message.kind === 'forward' && memberOf(sender, context.members) !== undefined;
-  return epochIn(message) ?? (isForward ? null : undefined);
+  return epochIn(message) ?? undefined;
 }
 
 /** Returns the epoch that a message or its content names. Null if there is none. Never throws. */
@@ -139,11 +138,11 @@ export function epochIn(message: ReplicaMessage): Epoch | null {
 }
 
 /**
- * [EPO-13] True if a message of epoch `named` counts in `epoch`. A large offer may travel for longer than a short epoch
+ * [EPO-13] True if a message of epoch `named` counts in `epoch`. A large batch may travel for longer than a short epoch
  * lasts. Never throws.
  */
 export const countsIn = (epoch: Epoch, named: Epoch, kind: string): boolean =>
-  named === epoch || (named < epoch && (kind === 'offer' || kind === 'holding'));
+  named === epoch || (named < epoch && (kind === 'batch' || kind === 'ack'));
 
 /**
  * [WIRE-19] Verifies a message from `openFrame`: the sender's signature, and the signatures and certificates inside. It
@@ -224,8 +223,7 @@ export type BundleVerification = Pick<VerifyContext, 'crypto' | 'chainId' | 'doc
 
 function verifyInside(message: ReplicaMessage, context: VerifyContext): VerifyRefusal | null {
   switch (message.kind) {
-    case 'forward':
-    case 'offer':
+    case 'batch':
       return verifyBundles(message.bundles, message.kind, context);
     case 'pre-prepare':
     case 'block-data':
@@ -234,7 +232,7 @@ function verifyInside(message: ReplicaMessage, context: VerifyContext): VerifyRe
       return verifyBundles(message.block.bundles, message.kind, context);
     case 'outline':
       return equalBytes(message.header.chainId, context.chainId)
-        ? verifyBundles(message.bundles, message.kind, context)
+        ? null
         : refuseVerify('chain-mismatch', message.kind, 'header.chainId');
     case 'accept':
     case 'fast-accept': {
@@ -271,7 +269,7 @@ function verifyInside(message: ReplicaMessage, context: VerifyContext): VerifyRe
  */
 function verifyBundles(
   bundles: readonly SignedBundle[],
-  kind: 'forward' | 'offer' | 'outline' | 'pre-prepare' | 'block-data',
+  kind: 'batch' | 'pre-prepare' | 'block-data',
   context: VerifyContext,
 ): VerifyRefusal | null {
   if (!isByzantine(context.protocol)) return null; // CFT-W-2

@@ -18,12 +18,9 @@ export function describeMessage(message: ReplicaMessage): string {
   if (message.kind === 'prepare' || message.kind === 'commit') parts.push(short(message.hash));
   if (message.kind === 'status' && !message.active) parts.push('between views');
   if (message.kind === 'status' && message.suspects) parts.push('suspects the primary');
-  if (message.kind === 'forward') parts.push(`${message.bundles.length} bundles`);
-  if (message.kind === 'offer')
-    parts.push(`${message.number}: ${message.bundles.length} bundles, ${message.references.length} references`);
-  if (message.kind === 'holding') parts.push(`${message.held.length}, lacking ${message.lacked.length}`);
+  if (message.kind === 'batch') parts.push(`${message.bundles.length} bundles`);
   if (message.kind === 'outline')
-    parts.push(`height ${message.header.height}, ${message.references.length} bundles`, short(message.hash));
+    parts.push(`height ${message.header.height}, ${message.picks.length} bundles`, short(message.hash));
   if (message.kind === 'blocks') parts.push(`${message.blocks.length} blocks`);
   if (message.kind === 'fetch-blocks') parts.push(`${message.from} to ${message.to}`);
   if (message.kind === 'fetch-state' || message.kind === 'state-chunk') parts.push(`chunk ${message.chunk}`);

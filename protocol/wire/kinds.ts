@@ -10,7 +10,6 @@ import type { ReplicaMessage } from './replica-messages.ts';
 
 export const kindNumbers = {
   status: 1,
-  forward: 2,
   'fetch-blocks': 3,
   blocks: 4,
   'fetch-block': 5,
@@ -20,8 +19,8 @@ export const kindNumbers = {
   'checkpoint-proof': 9,
   'fetch-state': 10,
   'state-chunk': 11,
-  offer: 12,
-  holding: 13,
+  batch: 14,
+  ack: 15,
   'pre-prepare': 16,
   prepare: 17,
   commit: 18,

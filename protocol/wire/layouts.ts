@@ -7,9 +7,9 @@
 // Each kind also has scan limits, which fit its largest honest message. They apply before anything is decoded, so a
 // peer cannot make a replica decode a megabyte as a vote.
 
-import { type Bytes, fromHex } from '../../crypto/bytes.ts';
+import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { encodeMsgpack, type ScanLimits } from '../base/msgpack.ts';
-import { asReplicaId, asWallTime, type Height, type Hex, hexOf } from '../base/types.ts';
+import { asReplicaId, asWallTime, type Height } from '../base/types.ts';
 import { type EpochInclusion, HEADER_BYTES, LOG_LEAF_BYTES } from '../chain/block.ts';
 import { CERTIFICATE_VALUES_MAX, certificate, checkpointCertificate, checkpointFields } from './certificate.ts';
 import {
@@ -26,7 +26,15 @@ import { type ListBounds, MEMBERS_MAX } from './fields.ts';
 import { PAYLOAD_BYTES_MAX } from './frame.ts';
 import * as limit from './limits.ts';
 import type { WireRefusal } from './refusal.ts';
-import type { AcceptedMessage, AcceptedValue, ReplicaMessage, ShownVotes, WorkingSet } from './replica-messages.ts';
+import type {
+  AcceptedMessage,
+  AcceptedValue,
+  BatchName,
+  ReplicaMessage,
+  Report,
+  ShownVotes,
+  WorkingSet,
+} from './replica-messages.ts';
 import {
   bytes,
   epoch,
@@ -101,9 +109,26 @@ export const nonce = bytes(32);
 export const header = bytes(HEADER_BYTES);
 export const links = list(header, { max: limit.LINKS_MAX });
 const hashes = (max: number) => list(bytes(32), { max });
-// A Hex is valid.
-const reference: Field<Hex> = { read: (f, name) => hexOf(f.hash(name)), write: (hex) => fromHex(hex)! };
-export const references = (max = limit.REFERENCES_MAX) => list(reference, { max });
+/** Batch names, without any gap between them. */
+export const names: Field<readonly BatchName[]> = {
+  read(f, name) {
+    const joined = f.bytes(name, 0, limit.NAME_BYTES * limit.NAMES_MAX);
+    if (joined.length % limit.NAME_BYTES !== 0) f.problem.note('payload-malformed', name);
+    const nameAt = (at: number) => toHex(joined.subarray(at * limit.NAME_BYTES, (at + 1) * limit.NAME_BYTES));
+    return Array.from({ length: joined.length / limit.NAME_BYTES }, (_, at) => nameAt(at));
+  },
+  write: (list) => fromHex(list.join(''))!, // names are hex
+};
+const report = nullable(
+  new Tuple<Report>({
+    held: names,
+    passed: names,
+    wanted: names,
+    wasFull: flag,
+    lacksOutlines: flag,
+    newViewFrom: nullable(replica),
+  }),
+);
 const time = scalar((f, name) => asWallTime(f.uint(name)));
 const ballot = { epoch: epoch(), ballot: view(1) };
 const term = { epoch: epoch(), term: view(1) };
@@ -140,8 +165,7 @@ const answeredReceipts = list(receipt, { max: 1 });
 type AnyMessage = ReplicaMessage | ClientMessage | GatewayMessage;
 /** replica-payloads.ts and client-payloads.ts have the code for these kinds. */
 type NestingKind =
-  | 'forward'
-  | 'offer'
+  | 'batch'
   | 'outline'
   | 'blocks'
   | 'block-data'
@@ -168,14 +192,12 @@ const layouts: { readonly [K in FlatKind]: Layout<AnyMessage & { kind: K }> } = 
     voting: flag,
     diskLow: flag,
     suspects: flag,
+    report: {
+      read: (f, name) => report.read(f, name, null) ?? undefined,
+      write: (value) => report.write(value ?? null),
+    },
   },
-  holding: {
-    epoch: epoch(),
-    offeredBy: replica,
-    seen: uint(),
-    held: references(2 * limit.FORWARD_BUNDLES_MAX),
-    lacked: references(),
-  },
+  ack: { epoch: epoch(), flight: uint() },
   'fetch-blocks': { from: height(1), to: scalar((f, name, { from }) => f.height(name, from)) },
   'fetch-block': { height: height(1), hash },
   checkpoint: checkpointFields,
@@ -308,7 +330,7 @@ export const frameLimits: ScanLimits = {
 /** Returns the scan limits for a kind, which are enough for its largest honest message. */
 function limitsOf(kind: FlatKind): ScanLimits {
   switch (kind) {
-    case 'status':
+    case 'ack':
     case 'fetch-blocks':
     case 'fetch-block':
     case 'checkpoint':
@@ -325,8 +347,8 @@ function limitsOf(kind: FlatKind): ScanLimits {
       return { bytesMax: 256, depthMax: 3, valuesMax: 13 };
     case 'distances':
       return { bytesMax: 64 + 3 * MEMBERS_MAX, depthMax: 2, valuesMax: 6 + MEMBERS_MAX };
-    case 'holding':
-      return { bytesMax: 64 + 2 * 34 * limit.REFERENCES_MAX, depthMax: 2, valuesMax: 7 + 2 * limit.REFERENCES_MAX };
+    case 'status':
+      return { bytesMax: 256 + 3 * limit.NAME_BYTES * limit.NAMES_MAX, depthMax: 2, valuesMax: 19 };
     case 'checkpoint-proof':
       return { bytesMax: 16_384, depthMax: 4, valuesMax: 2 + CERTIFICATE_VALUES_MAX };
     case 'state-chunk':

@@ -13,10 +13,12 @@ import { MEMBERS_MAX } from './fields.ts';
  * [REQ-1] Bundles in one message.
  * They have no more transactions than a block may have, and their payloads stay below half a frame.
  */
-export const FORWARD_BUNDLES_MAX = 256;
+export const BATCH_BUNDLES_MAX = 128;
 
-/** References in one list: those of the largest block. */
-export const REFERENCES_MAX = 2048;
+/** [LANE-1] The bytes of a batch's name. */
+export const NAME_BYTES = 16;
+/** Names in one list, and bundles in one outline: those of the largest block. */
+export const NAMES_MAX = 2048;
 
 export const CHANGES_MAX = 32;
 
@@ -53,13 +55,6 @@ export const EPOCH_PROOFS_MAX = 64;
 export const EPOCH_PROOFS_BYTES_MAX = 256 << 10;
 /** Hashes of a range proof: two for each level. */
 export const RANGE_PROOF_HASHES_MAX = 106;
-
-/**
- * [BODY-6] The bodies that may travel in an outline, and their payload bytes.
- * An outline shares a connection with the votes.
- */
-export const OUTLINE_BODIES_MAX = 32;
-export const OUTLINE_BODY_BYTES_MAX = 4096;
 
 /** [PLACE-1] The round trip that a member reports if it has measured none, or a longer one. */
 export const TRIP_MS_UNKNOWN = 10_000;

@@ -9,7 +9,7 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Certificate, SignatureOf, VotePhase } from '../base/certificate.ts';
-import type { Epoch, Hash, Height, Hex, ReplicaId, View, WallTime } from '../base/types.ts';
+import type { Epoch, Hash, Height, ReplicaId, View, WallTime } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 
@@ -37,36 +37,46 @@ export interface Status {
   readonly diskLow: boolean;
   /** [PBFT-VC-7] True if the sender suspects the primary of `view`. Always false in crash-fault mode. */
   readonly suspects: boolean;
+  /** Absent if the sender has nothing to report, and in crash-fault mode. */
+  readonly report?: Report | undefined;
 }
 
-/** Bundles forwarded to a possible proposer. Each carries its client's signature, so the sender need not be trusted. */
-export interface Forward {
-  readonly kind: 'forward';
-  readonly bundles: readonly SignedBundle[];
+/** [LANE-1] The hash that names a batch, as 32 hex digits. */
+export type BatchName = string;
+
+/** [LANE-3] A PBFT member's news about batches, and its requests. */
+export interface Report {
+  readonly held: readonly BatchName[];
+  readonly passed: readonly BatchName[];
+  readonly wanted: readonly BatchName[];
+  /** [PACE-6] True if the sender's uplink was full lately. */
+  readonly wasFull: boolean;
+  /** [LANE-10] True if the other backups should relay the primary's outlines. */
+  readonly lacksOutlines: boolean;
+  /** [PBFT-NV-5] The member that should send its new-view, or null. */
+  readonly newViewFrom: ReplicaId | null;
 }
 
-/** [BODY-3] Bodies to keep, and references to bodies that the receiver should have. Answered by `holding`. */
-export interface Offer {
-  readonly kind: 'offer';
+/** [REQ-1] Bundles of the signer's users, each with its client's signature. Without bundles, a probe (LINK-3). */
+export interface Batch {
+  readonly kind: 'batch';
   readonly epoch: Epoch;
-  /** Rises with each offer of the sender, from 1 at each start. */
+  /** Sorts the signer's lane. 0 in crash-fault mode. */
   readonly number: number;
-  /** True if the primary has left these bundles unordered, so that every replica should adopt them (REQ-6). */
-  readonly isOverdue: boolean;
-  readonly references: readonly Hex[];
+  /** [LINK-1] The number that the receiver acknowledges. 0 asks for no acknowledgement. */
+  readonly flight: number;
   readonly bundles: readonly SignedBundle[];
 }
 
-/** [BODY-4] The bodies that the sender has, and those that it asks `offeredBy` for. Not binding. */
-export interface Holding {
-  readonly kind: 'holding';
+/** [LINK-1] Says that the receiver's batches up to this flight have arrived. Not binding. */
+export interface Ack {
+  readonly kind: 'ack';
   readonly epoch: Epoch;
-  readonly offeredBy: ReplicaId;
-  /** The number of the last offer that came from `offeredBy`. */
-  readonly seen: number;
-  readonly held: readonly Hex[];
-  readonly lacked: readonly Hex[];
+  readonly flight: number;
 }
+
+/** A catch-up request. */
+export type FetchRequest = FetchBlock | FetchBlocks | FetchCheckpoint | FetchState;
 
 /** Asks for decided blocks from..to, both included; answered by `blocks`, as many as fit. */
 export interface FetchBlocks {
@@ -159,9 +169,8 @@ export interface StateChunk {
 
 export type SharedMessage =
   | Status
-  | Forward
-  | Offer
-  | Holding
+  | Batch
+  | Ack
   | FetchBlocks
   | Blocks
   | FetchBlock
@@ -181,18 +190,17 @@ export interface PrePrepare {
   readonly view: View;
   readonly block: Block;
   /** Only in a core's output. If set, the caller signs the proposal as usual, and sends `outlineOf` it instead. */
-  readonly outline?: Pick<Outline, 'references' | 'bundles'>;
+  readonly outline?: Pick<Outline, 'batches' | 'picks'>;
 }
 
-/** [BODY-6] A proposal with a reference in place of each bundle. It has the signature of the pre-prepare. */
+/** [LANE-7] A proposal that only names its bundles. It has the signature of the pre-prepare. */
 export interface Outline extends Pick<Block, 'header' | 'headerBytes' | 'hash'> {
   readonly kind: 'outline';
   readonly epoch: Epoch;
   readonly view: View;
-  /** One for each bundle of the block. */
-  readonly references: readonly Hex[];
-  /** The bodies that travel with the proposal. The header covers them, as it does the others. */
-  readonly bundles: readonly SignedBundle[];
+  readonly batches: readonly BatchName[];
+  /** For each bundle of the block: its index among the bundles of those batches, counted through all of them. */
+  readonly picks: readonly number[];
 }
 
 /** Returns the outline that travels in place of this message, or null if the message travels as it is. */

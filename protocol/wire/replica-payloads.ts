@@ -28,22 +28,15 @@ import { decodeBundle, type WireContext } from './encode-bundle.ts';
 import { type Fields, MEMBERS_MAX } from './fields.ts';
 import { PAYLOAD_BYTES_MAX } from './frame.ts';
 import type { ReplicaKind } from './kinds.ts';
-import { decodeFlat, encodeFlat, frameLimits, header, links, nonce, references } from './layouts.ts';
-import {
-  BLOCKS_MAX,
-  FORWARD_BUNDLES_MAX,
-  OUTLINE_BODIES_MAX,
-  OUTLINE_BODY_BYTES_MAX,
-  REFERENCES_MAX,
-  VIEW_CHANGE_BYTES_MAX,
-} from './limits.ts';
+import { decodeFlat, encodeFlat, frameLimits, header, links, names, nonce } from './layouts.ts';
+import { BATCH_BUNDLES_MAX, BLOCKS_MAX, NAME_BYTES, NAMES_MAX, VIEW_CHANGE_BYTES_MAX } from './limits.ts';
 import { isRefusal, refuse, type WireRefusal } from './refusal.ts';
 import type {
   AppendEntries,
+  Batch,
   Blocks,
   CertifiedBlock,
   NewView,
-  Offer,
   Outline,
   ReplicaMessage,
   SignedMessage,
@@ -51,7 +44,7 @@ import type {
   ViewChange,
   Vote,
 } from './replica-messages.ts';
-import { bytes, decodeFields, epoch, flag, list, nullable, replica, Tuple, uint, view } from './table.ts';
+import { bytes, decodeFields, epoch, list, nullable, replica, Tuple, uint, view } from './table.ts';
 
 /** A view-change inside another message, as it was signed. It is opened once the outer message is well formed. */
 type SignedPayload = Omit<SignedMessage<ViewChange>, 'message'>;
@@ -74,16 +67,12 @@ const standing = new Tuple<Omit<StandingMessage, 'asked'> & { readonly asked: Si
   stable: nullable(checkpointCertificate),
   asked: nullable(signedPayload),
 });
-const offerHead = new Tuple<Omit<Offer, 'bundles'>>({
-  epoch: epoch(),
-  number: uint(undefined, 1),
-  isOverdue: flag,
-  references: references(FORWARD_BUNDLES_MAX),
-});
-const outlineHead = new Tuple<Pick<Outline, 'view' | 'headerBytes' | 'references'>>({
+const batchHead = new Tuple<Omit<Batch, 'bundles'>>({ epoch: epoch(), number: uint(), flight: uint() });
+const outline = new Tuple<Pick<Outline, 'view' | 'headerBytes' | 'batches' | 'picks'>>({
   view: view(),
   headerBytes: header,
-  references: references(),
+  batches: names,
+  picks: list(uint(NAMES_MAX * BATCH_BUNDLES_MAX), { max: NAMES_MAX }),
 });
 const blocksTail = nullable(new Tuple<NonNullable<Blocks['tail']>>({ links, certificate }));
 
@@ -95,11 +84,10 @@ export function encodeReplicaPayload(message: ReplicaMessage): Bytes {
       const size = 1 + uintBytes(epoch) + uintBytes(view) + uintBytes(height) + binBytes(32);
       return new Writer(size).array(4).uint(epoch).uint(view).uint(height).bin(hash).done();
     }
-    case 'forward':
-      return writeBody(new Writer(1 + bodyBytes(message.bundles)).array(1), message.bundles).done();
-    case 'offer':
-    case 'outline': {
-      const head = encodeMsgpack(message.kind === 'offer' ? offerHead.write(message) : outlineHead.write(message));
+    case 'outline':
+      return encodeMsgpack(outline.write(message));
+    case 'batch': {
+      const head = encodeMsgpack(batchHead.write(message));
       return writeBody(
         new Writer(1 + head.length + bodyBytes(message.bundles)).array(2).raw(head),
         message.bundles,
@@ -168,13 +156,8 @@ function blockLimits(parameters: Parameters, bytes: number, depthMax: number, va
   };
 }
 
-const forwardLimits = { bytesMax: PAYLOAD_BYTES_MAX, depthMax: 3, valuesMax: 2 + 3 * FORWARD_BUNDLES_MAX };
-const offerLimits = { ...forwardLimits, valuesMax: 7 + 4 * FORWARD_BUNDLES_MAX };
-const outlineLimits = {
-  bytesMax: 290 + 34 * REFERENCES_MAX + OUTLINE_BODY_BYTES_MAX + 72 * OUTLINE_BODIES_MAX,
-  depthMax: 3,
-  valuesMax: 6 + REFERENCES_MAX + 3 * OUTLINE_BODIES_MAX,
-};
+const batchLimits = { bytesMax: PAYLOAD_BYTES_MAX, depthMax: 3, valuesMax: 6 + 3 * BATCH_BUNDLES_MAX };
+const outlineLimits = { bytesMax: 290 + (NAME_BYTES + 5) * NAMES_MAX, depthMax: 2, valuesMax: 5 + NAMES_MAX };
 const newViewLimits = { bytesMax: PAYLOAD_BYTES_MAX, depthMax: 3, valuesMax: 4 + 4 * MEMBERS_MAX };
 const standingLimits = { bytesMax: 2 * VIEW_CHANGE_BYTES_MAX, depthMax: 4, valuesMax: 8 + 3 * CERTIFICATE_VALUES_MAX };
 
@@ -191,14 +174,10 @@ export function decodeReplicaPayload(
     case 'prepare':
     case 'commit':
       return fastVote(kind, payload) ?? decodeFlat(kind, payload);
-    case 'forward':
-      return decodeFields(kind, payload, forwardLimits, 1, (f) => withBundles({ kind }, f, context));
-    case 'offer':
-      return decodeFields(kind, payload, offerLimits, 2, (f) =>
-        withBundles({ ...offerHead.read(f, 'head'), kind }, f, context),
-      );
+    case 'batch':
+      return decodeFields(kind, payload, batchLimits, 2, (f) => readBatch(f, context));
     case 'outline':
-      return decodeFields(kind, payload, outlineLimits, 2, (f) => readOutline(f, context));
+      return decodeFields(kind, payload, outlineLimits, 4, (f) => readOutline(f, context));
     case 'blocks':
       return decodeFields(kind, payload, frameLimits, 2, (f) => readBlocks(f, context));
     case 'block-data':
@@ -251,13 +230,10 @@ function fastVote(kind: Vote['kind'], payload: Bytes): Vote | undefined {
  * [REQ-1] Stops decoding as soon as there are too many transactions.
  * A member could send 300,000 one-byte transactions in a frame.
  */
-function withBundles<M extends { readonly kind: 'forward' | 'offer' | 'outline' }>(
-  message: M,
-  f: Fields,
-  context: WireContext,
-): (M & { readonly bundles: readonly SignedBundle[] }) | WireRefusal {
-  const { kind } = message;
-  const items = readBundleItems(f, kind === 'outline' ? OUTLINE_BODIES_MAX : FORWARD_BUNDLES_MAX);
+function readBatch(f: Fields, context: WireContext): Batch | WireRefusal {
+  const kind = 'batch';
+  const head = batchHead.read(f, 'head');
+  const items = readBundleItems(f, BATCH_BUNDLES_MAX);
   const bundles: SignedBundle[] = [];
   let transactions = 0;
   for (const item of f.problem.found === undefined ? items : []) {
@@ -268,16 +244,22 @@ function withBundles<M extends { readonly kind: 'forward' | 'offer' | 'outline' 
     if (transactions > blockTransactionsMax(context.parameters))
       return refuse('field-out-of-range', kind, 'bundles.transactions');
   }
-  return { ...message, bundles };
+  return { ...head, kind, bundles };
 }
 
 function readOutline(f: Fields, context: WireContext): Outline | WireRefusal {
-  const fields = withBundles({ ...outlineHead.read(f, 'head'), kind: 'outline' as const }, f, context);
-  if (isRefusal(fields)) return fields;
+  const fields = outline.readInline(f);
   const header = decodeHeader(fields.headerBytes);
   if (header === undefined) return refuse('payload-malformed', 'outline', 'headerBytes');
-  if (header.bundleCount !== fields.references.length) return refuse('block-body-mismatch', 'outline', 'bundleCount');
-  return { ...fields, epoch: header.epoch, header, hash: blockHash(context.sha256, fields.headerBytes) };
+  if (header.bundleCount !== fields.picks.length || fields.batches.length > fields.picks.length)
+    return refuse('block-body-mismatch', 'outline', 'bundleCount');
+  return {
+    ...fields,
+    kind: 'outline',
+    epoch: header.epoch,
+    header,
+    hash: blockHash(context.sha256, fields.headerBytes),
+  };
 }
 
 function readBlocks(f: Fields, context: WireContext): ReplicaMessage | WireRefusal {

@@ -19,9 +19,7 @@ import type { Message } from './payload.ts';
  */
 export function signedPart(message: Message, payload: Bytes): Bytes {
   switch (message.kind) {
-    case 'forward':
-      return withBundles(new Uint8Array(0), message.bundles);
-    case 'offer': {
+    case 'batch': {
       // The head is a whole MessagePack value, so its end is certain.
       return withBundles(payload.subarray(0, payload.length - bodyBytes(message.bundles)), message.bundles);
     }

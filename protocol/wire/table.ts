@@ -63,7 +63,10 @@ export class Tuple<M> implements Field<M> {
 
   /** Reads the fields from the array that `f` is in, and adds them to `into`. */
   readInline(f: Fields, into: Record<string, unknown> = {}): M {
-    for (const [name, field] of this.#fields) into[name] = field.read(f, name, into);
+    for (const [name, field] of this.#fields) {
+      const value = field.read(f, name, into);
+      if (value !== undefined) into[name] = value;
+    }
     return into as M; // the layout names every field
   }
 

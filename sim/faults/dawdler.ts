@@ -81,11 +81,9 @@ export class Dawdler {
       if (input.type === 'bundle') return this.#released.has(input.bundle) || this.#keep([input.bundle]) ? [input] : [];
       if (input.type !== 'message') return [input];
       const { message } = input.signed;
-      if (message.kind !== 'forward' && message.kind !== 'offer') return [input];
+      if (message.kind !== 'batch' || input.via !== undefined) return message.kind === 'batch' ? [] : [input];
       const bundles = message.bundles.filter((bundle) => this.#keep([bundle]));
-      return bundles.length === 0 && message.kind === 'forward'
-        ? []
-        : [{ type: 'message', signed: heardInstead(input.signed, { ...message, bundles }) }];
+      return [{ type: 'message', signed: heardInstead(input.signed, { ...message, bundles }) }];
     });
   }
 

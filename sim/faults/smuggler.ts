@@ -1,14 +1,12 @@
-// Faulty members and clients that misuse the separate bodies of PBFT (protocol/engine/bodies.ts). A member offers the
+// Faulty members and clients that misuse the separate bodies of PBFT (protocol/pbft/lanes.ts). A member offers the
 // bodies of its bundles to its peers (batch dissemination), so that a proposal can be an outline (compact block) which
 // only names them. A smuggler makes the replicas disagree about who holds which body.
 //
 // The injector starts one lie of `SMUGGLINGS` for a whole run. All messages are well formed and correctly signed. There
 // is no special check: the chain must stay safe and keep its bounds of progress.
 
-import { native } from '../../crypto/native.ts';
 import { bundleSigningBytes } from '../../protocol/chain/bundle.ts';
-import { referenceOf } from '../../protocol/engine/bodies.ts';
-import { outlineOf, type ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
+import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
 import { SimClient, validForIn } from '../users/clients.ts';
 import type { Cluster } from '../world/cluster.ts';
 import { standInKey } from '../world/signatures.ts';
@@ -41,25 +39,7 @@ export function smuggle(cluster: Cluster, liar: number, how: Smuggling): void {
   };
   const lie = (to: number, message: ReplicaMessage): ReplicaMessage | null => {
     if (message.kind === 'prepare' || message.kind === 'commit') return how === 'no-vote' ? null : message;
-    if (message.kind === 'pre-prepare' && (how === 'withholds' || how === 'trickles')) {
-      const references = message.block.bundles.map((bundle) => referenceOf(native.sha256, bundle));
-      return outlineOf({ ...message, outline: { references, bundles: [] } });
-    }
-    if ((message.kind !== 'offer' && message.kind !== 'forward') || message.bundles.length === 0) return message;
-    if (message.kind === 'forward') {
-      const { bundles } = message;
-      const offer = {
-        kind: 'offer',
-        epoch: node.epoch.epoch,
-        number: 1,
-        isOverdue: false,
-        references: [],
-        bundles,
-      } as const;
-      for (const peer of cluster.live())
-        if (peer !== liar && lie(peer, offer) !== null) cluster.inject(liar, peer, offer);
-      return null;
-    }
+    if (message.kind !== 'batch' || message.bundles.length === 0) return message;
     if (how === 'late' || how === 'trickles') return later(to, message);
     const isLeftOut = how === 'withholds' || how === (to === cluster.primary ? 'backups-only' : 'primary-only');
     return isLeftOut ? null : message;

@@ -158,7 +158,7 @@ export function lookOf(run: Run, flight: Pick<Flight, 'signed' | 'isRepeat' | 't
   if (message.kind === 'view-change' && flight.to !== message.view % frameAt(run, flight.at).members)
     return look('aside');
   switch (message.kind) {
-    case 'forward':
+    case 'batch':
       return carrying('', blockName(message));
     case 'paxos-prepare':
       return look('label', `prepare ${message.ballot}`);

@@ -47,7 +47,7 @@ function describeFlight(run: Run, { from, signed: { message } }: Flight): string
   const sender = nameOf(from);
   const isFast = run.script.protocol === 'fast-paxos';
   switch (message.kind) {
-    case 'forward':
+    case 'batch':
       return `${sender} passes the payment on to the ${isByzantine(run.script.protocol) ? 'primary' : 'leader'}.`;
     case 'paxos-prepare':
       return `Phase 1: the proposer ${sender} asks the acceptors for promises, in ballot ${message.ballot}.`;

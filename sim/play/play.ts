@@ -360,7 +360,7 @@ class Player {
     let said = kind === 'promise' ? `promise ${message.ballot}` : describeMessage(message as ReplicaMessage);
     if (kind === 'pre-prepare' || kind === 'prepare')
       said = vote(message.view, 'block' in message ? message.block.hash : message.hash);
-    if (kind === 'forward') said += message.bundles.map(({ digest }) => toHex(digest));
+    if (kind === 'batch') said += message.bundles.map(({ digest }) => toHex(digest));
     const name = `${way} ${'epoch' in message ? message.epoch : ''} ${said}`;
     return this.#said.size === this.#said.add(name).size;
   }

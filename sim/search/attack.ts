@@ -9,9 +9,9 @@ import type { Random } from '../random.ts';
 
 /** The kinds of messages that a lie can concern. */
 export const SUBJECTS = {
-  bodies: ['forward', 'offer'],
+  bodies: ['batch'],
   proposals: ['pre-prepare', 'outline'],
-  acknowledgements: ['holding'],
+  acknowledgements: ['ack'],
   commits: ['commit'],
   votes: ['prepare', 'commit', 'checkpoint'],
   views: ['view-change', 'new-view'],

@@ -18,10 +18,10 @@
 //   fetch               it asks the victims for the latest blocks, again and again
 
 import { native } from '../../crypto/native.ts';
-import { asHeight, asReplicaId, asView, type Hex } from '../../protocol/base/types.ts';
+import { asHeight, asView } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import type { Input } from '../../protocol/core.ts';
-import { referenceOf } from '../../protocol/engine/bodies.ts';
+import { nameOf } from '../../protocol/pbft/lanes.ts';
 import { outlineOf, type ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
 import { Changes } from '../faults/changes.ts';
 import { SimClient, validForIn } from '../users/clients.ts';
@@ -44,6 +44,7 @@ export class Liars {
   readonly #honest: readonly number[];
   /** The inputs that a lie has already delayed. */
   readonly #late = new WeakSet<Input>();
+  readonly #lacked = new Set<string>();
   #sessions = 0;
 
   /** From now on, the `faulty` members tell these lies. */
@@ -87,6 +88,20 @@ export class Liars {
   #say(liar: number, to: number, message: ReplicaMessage): ReplicaMessage | null {
     let said = message;
     let delayMs = 0;
+    if (said.kind === 'status' && said.report !== undefined && this.#lacked.size > 0) {
+      const { held, passed, wanted } = said.report;
+      const isTold = (name: string) => !this.#lacked.has(name);
+      const lacked = [...held, ...passed].filter((name) => !isTold(name));
+      said = {
+        ...said,
+        report: {
+          ...said.report,
+          held: held.filter(isTold),
+          passed: passed.filter(isTold),
+          wanted: [...wanted, ...lacked],
+        },
+      };
+    }
     for (const lie of this.#lies.filter((each) => message.kind === 'distances' && this.#tells(liar, each)))
       said = this.#falseDistances(lie, said);
     for (const lie of this.#aimedAt(liar, to)) {
@@ -119,7 +134,8 @@ export class Liars {
     const { message, sender } = input.signed;
     let delayMs = 0;
     for (const lie of this.#aimedAt(liar, sender)) {
-      if (lie.how === 'claim-lack') this.#claim(liar, sender, { lacked: referencesIn(message) });
+      if (lie.how === 'claim-lack' && message.kind === 'batch' && message.bundles.length > 0)
+        this.#lacked.add(nameOf(native, sender, message));
       if (lie.how === 'ignore' && concerns(lie, message)) return false;
       if (lie.how === 'hear-late' && concerns(lie, message)) delayMs += lie.ms;
     }
@@ -127,19 +143,6 @@ export class Liars {
     this.#late.add(input);
     this.#cluster.after(delayMs, () => this.#cluster.nodes[liar]!.input(input));
     return false;
-  }
-
-  #claim(liar: number, to: number, { lacked = [], seen = 0 }: Claim): void {
-    if (lacked.length === 0 && seen === 0) return;
-    const { epoch } = this.#cluster.nodes[liar]!.epoch;
-    this.#cluster.inject(liar, to, {
-      kind: 'holding',
-      epoch,
-      offeredBy: asReplicaId(to),
-      seen,
-      held: [],
-      lacked,
-    });
   }
 
   #repeat(liar: number, lie: Lie): void {
@@ -156,16 +159,16 @@ export class Liars {
     const tell = (peers: readonly number[], message: ReplicaMessage) => {
       for (const peer of peers) if (peer !== liar) cluster.inject(liar, peer, message);
     };
-    const offer = (peers: readonly number[], isOverdue: boolean) =>
-      tell(peers, { kind: 'offer', epoch, number: 1, isOverdue, references: [], bundles: [this.#bundle(liar, lie)] });
+    const offer = (peers: readonly number[]) =>
+      tell(peers, { kind: 'batch', epoch, number: cluster.now, flight: 0, bundles: [this.#bundle(liar, lie)] });
     if (Math.max(pool.bytes, cluster.network.uplinks[liar]!.waitingBytes) > BACKLOG_BYTES_MAX) return;
     if (lie.how === 'pad') cluster.submit(liar, this.#bundle(liar, lie));
     if (lie.how === 'smuggle') {
       const others = cluster.live().filter((id) => !victims.includes(id));
-      offer(others, false);
+      offer(others);
     }
-    if (lie.how === 'claim-overdue') offer(victims, true);
-    if (lie.how === 'claim-receipt') for (const peer of victims) this.#claim(liar, peer, { seen: 2 ** 40 });
+    if (lie.how === 'claim-overdue') offer(victims);
+    if (lie.how === 'claim-receipt') tell(victims, { kind: 'ack', epoch, flight: 2 ** 40 });
     if (lie.how === 'ask-view')
       tell(victims, { kind: 'view-change', epoch, view: asView(view + 1), commit: null, prepared: null });
     const hasRoom = (peer: number) => cluster.network.uplinks[peer]!.waitingBytes < BACKLOG_BYTES_MAX;
@@ -181,15 +184,5 @@ export class Liars {
   }
 }
 
-interface Claim {
-  readonly lacked?: readonly Hex[];
-  readonly seen?: number;
-}
-
 const concerns = ({ subject }: Lie, { kind }: ReplicaMessage): boolean =>
   SUBJECTS[subject].some((each) => each === kind);
-
-function referencesIn(message: ReplicaMessage): readonly Hex[] {
-  if (message.kind !== 'offer') return message.kind === 'outline' ? message.references : [];
-  return [...message.references, ...message.bundles.map((bundle) => referenceOf(native.sha256, bundle))];
-}

@@ -38,11 +38,10 @@ import {
   type Situation,
 } from '../../loop/role.ts';
 import { FetchServer } from '../../loop/server.ts';
-import { UplinkWatch } from '../../loop/uplink-watch.ts';
 import { assert } from '../../protocol/base/assert.ts';
 import { undecidedMax } from '../../protocol/base/bounds.ts';
 import { isByzantine } from '../../protocol/base/modes.ts';
-import type { Epoch, ReplicaId } from '../../protocol/base/types.ts';
+import { asReplicaId, type Epoch, type ReplicaId } from '../../protocol/base/types.ts';
 import type { Block } from '../../protocol/chain/block.ts';
 import { contiguousFrom } from '../../protocol/chain/gaps.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
@@ -69,7 +68,7 @@ import type {
 } from '../../protocol/wire/replica-messages.ts';
 import { RetentionPins } from '../../storage/retention-pins.ts';
 import { fail, type ResourceUse } from '../checks/checks.ts';
-import { memberIn } from '../membership.ts';
+import { memberIn, nodeOf } from '../membership.ts';
 import { SimClock } from './clock.ts';
 import { SimDisk } from './disk.ts';
 import type { Content, SimGuard } from './guard.ts';
@@ -177,9 +176,8 @@ export class SimReplica {
   readonly reads: Input[] = [];
   protected readonly world: Surroundings;
   readonly #server: FetchServer;
-  /** This field and the next four belong to the running core. */
+  /** This field and the next three belong to the running core. */
   #inbox: PeerInbox<Heard> | null = null;
-  #uplinks: UplinkWatch | null = null;
   #loop: Loop<Heard> | null = null;
   #persister: Persister | null = null;
   /** The writes in progress. */
@@ -313,7 +311,6 @@ export class SimReplica {
       },
       now: () => timeline.now,
       refused: () => {},
-      requested: () => {}, // answered as they come
       dropped: () => {},
     });
     const persister = this.persisterOf({
@@ -359,11 +356,12 @@ export class SimReplica {
       step: (inputs, now) => core.step([...this.reads.splice(0), ...(this.inputFilter?.(inputs) ?? inputs)], now),
       deliver: () => {}, // `observe` gets the blocks
       speak: (ready) => persister.take(ready),
+      serve: ({ to, request, bytesMax }, done) =>
+        done(this.#serve(asReplicaId(nodeOf(this.epoch, to)), request, bytesMax)),
       askLog: (request, take) => take(this.answer(request)),
       wake: () => this.wake(),
     });
     this.#inbox = inbox;
-    this.#uplinks = new UplinkWatch(core);
     this.#persister = persister;
     this.#loop = loop;
   }
@@ -479,27 +477,30 @@ export class SimReplica {
     else this.#loop?.input(input);
   }
 
-  /** Receives a message. Requests are answered at once; other messages wait for a turn, as in the daemon. */
+  /** Receives a message, which waits for a turn. A node that is no member here is answered at once, as a client is. */
   arrive(from: ReplicaId, signed: SignedMessage<ReplicaMessage>): void {
     if (this.core === null) return;
     const { message } = signed;
-    if (isRequest(message)) {
-      if (this.accepts(this.world.heard(this, signed) ?? signed) === null) return;
-      const answer = this.answer(message, from);
-      if (answer === null) return;
-      const signedFrame = this.world.sign(this.id, answer);
-      const waitMs = this.#uplinks?.answerDelayMs(from, this.world.timeline.now, () => signedFrame.payload.length) ?? 0;
-      const send = () => this.world.answer(this, from, signedFrame);
-      return waitMs > 0 ? this.#soon(waitMs, send) : send();
-    }
     const member = memberIn(this.epoch, from);
+    if (isRequest(message) && (member === null || this.world.heard(this, signed) === null)) {
+      if (this.accepts(signed) !== null) this.#serve(from, message);
+    }
     // A sender that is a member only of another epoch retransmits in that epoch.
-    if (member !== null) this.#loop?.frame({ from: member, frame: { signed, from } });
+    else if (member !== null) this.#loop?.frame({ from: member, frame: { signed, from } });
+  }
+
+  /** Sends a node the answer to its request, and returns the bytes of the answer. */
+  #serve(to: ReplicaId, request: FetchRequest, bytesMax?: number): number {
+    const answer = this.answer(request, to, bytesMax);
+    if (answer === null) return 0;
+    const signed = this.world.sign(this.id, answer);
+    this.world.answer(this, to, signed);
+    return signed.payload.length;
   }
 
   /** Answers a catch-up request from the disk. Null if the data is missing. */
-  answer(request: FetchRequest, from?: ReplicaId): FetchAnswer | null {
-    const answer = this.#server.answer(request, from, this.#uplinks?.answerBytesMax(this.world.timeline.now));
+  answer(request: FetchRequest, from?: ReplicaId, bytesMax?: number): FetchAnswer | null {
+    const answer = this.#server.answer(request, from, bytesMax);
     assert(!(answer instanceof Promise), 'a simulated disk answers at once');
     return answer;
   }
@@ -544,7 +545,6 @@ export class SimReplica {
     try {
       const ready = loop.turn(this.clock.now());
       if (ready === null) return;
-      this.#uplinks?.note(this.world.timeline.now);
       this.#ending = ready.ended;
       this.world.observe(this, ready);
       this.#persistSoon();

@@ -15,7 +15,7 @@ const peer = asReplicaId(2);
 function watching() {
   const idle: UplinkLoad = {
     isFull: false,
-    isOffering: false,
+    wasFull: false,
     waitingBytes: 0,
     bytesPerSecond: 160_000,
     bundleBytes: 1,
@@ -42,12 +42,12 @@ t.test('a burst is not reported, and a pause does not end a report', async (t) =
   for (let i = 0; i < 3; i++) t.same([pass(1_500, { isFull: true }), pass(1_500)], [false, false]);
   t.ok(pass(2_500, { isFull: true }));
   t.same([pass(4_000), pass(100, { isFull: true }), pass(4_000)], [true, true, true]);
-  t.notOk(pass(2_500, { isOffering: true }));
+  t.notOk(pass(2_500, { wasFull: true }));
 });
 
 t.test('[LINK-23] answers are paced for each peer, and only while ordering needs the uplink', async (t) => {
   const { pass, delay, size } = watching();
-  pass(100, { isOffering: true });
+  pass(100, { wasFull: true });
   t.same([delay(), delay()], [0, 0]);
   pass(100, { isFull: true });
   t.same([delay(), delay(), delay(), delay(primary)], [0, 500, 1_000, 0]);

@@ -18,7 +18,7 @@ t.setTimeout(0);
 /** The backlog is 10,000 bytes, and a bundle holds three requests of `post`. */
 const thin = {
   isFull: true,
-  isOffering: false,
+  wasFull: false,
   waitingBytes: 0,
   bytesPerSecond: 100_000,
   bundleBytes: 3_500,
@@ -116,7 +116,7 @@ function settledAt({ replica, gateway }: World): boolean {
 
 t.test('bundles are small if the uplink is full, or this replica sends them to all members', async (t) => {
   const sizeAt = (load: object) => new UplinkQueue({ uplink: () => ({ ...thin, ...load }) }).bundleBytes;
-  t.same([sizeAt({}), sizeAt({ isFull: false, isOffering: true }), sizeAt({ isFull: false })], [3_500, 3_500, 10_000]);
+  t.same([sizeAt({}), sizeAt({ isFull: false, wasFull: true }), sizeAt({ isFull: false })], [3_500, 3_500, 10_000]);
 });
 
 t.test('[LINK-32] addresses get equal bytes of the queue, and senders of the uplink', async (t) => {

@@ -60,7 +60,7 @@ t.test('the number of bundles follows the path, and they leave evenly', async (t
   t.same(await shape([512]), { flights: 64, gaps: [16] }, 'a very long one');
   t.same(await shape([30, 200]), { flights: 40, gaps: [10] }, 'the path has become longer');
   t.same(await shape([200], { lagMs: 20 }), { flights: 10, gaps: [40] }, 'a busy event loop');
-  t.same(await shape([200], { isOffering: true }), { flights: 8, gaps: [] }, 'links without room');
+  t.same(await shape([200], { wasFull: true }), { flights: 8, gaps: [] }, 'links without room');
 });
 
 t.test('a waiting request leaves after the gap, although nothing else happens', async (t) => {

@@ -256,7 +256,7 @@ class TestCore implements Core {
   uplink(): ReturnType<Core['uplink']> {
     return {
       isFull: false,
-      isOffering: false,
+      wasFull: false,
       waitingBytes: 0,
       bytesPerSecond: 1 << 30,
       bundleBytes: 1 << 18,

@@ -88,7 +88,7 @@ t.test('[REQ-1] [LINK-2] after a forward that is not proposed, all bundles are o
     const bundle = sized(solo);
     const lines = traffic(solo.all(...submitted(bundle)));
     decide(solo, bundle);
-    return [...lines, solo.core.uplink().isOffering];
+    return [...lines, solo.core.uplink().wasFull];
   };
   solo.wait(15 * T);
   t.strictSame(next(), ['1 bodies to 0,1,2', true]);
@@ -264,8 +264,8 @@ t.test('[LINK-4] the delay that a busy event loop explains is no queue, and make
 t.test('[LINK-5] a core reports its full uplink, and the bytes that wait for it', async (t) => {
   const solo = unanswered();
   const load = () => {
-    const { isFull, isOffering, waitingBytes } = solo.core.uplink();
-    return [isFull, isOffering, waitingBytes];
+    const { isFull, wasFull, waitingBytes } = solo.core.uplink();
+    return [isFull, wasFull, waitingBytes];
   };
   t.strictSame(load(), [false, false, 0]);
   const bundles = several(solo, 4, LARGE);

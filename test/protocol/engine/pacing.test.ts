@@ -45,9 +45,9 @@ t.test(
       cluster.run(70);
       for (const { id, core } of cluster.nodes) {
         const { peers, pace, phase } = core!.explain(); // none crashes
-        const { isFull, isOffering } = core!.uplink();
+        const { isFull, wasFull } = core!.uplink();
         if (peers.some(({ votes }) => votes?.silentSince !== null)) problems.add(`${id} finds a peer silent`);
-        if (isFull || isOffering) problems.add(`${id} leaves the short way`);
+        if (isFull || wasFull) problems.add(`${id} leaves the short way`);
         if (pace?.lateMs) problems.add(`${id} finds the primary late`);
         if (phase === 'catching-up') problems.add(`${id} catches up`);
       }

@@ -158,7 +158,7 @@ export class FakeReplica implements ReplicaPort {
   writingMs = () => 0;
   load: UplinkLoad = {
     isFull: false,
-    isOffering: false,
+    wasFull: false,
     waitingBytes: 0,
     bytesPerSecond: 1 << 30,
     bundleBytes: 1 << 20,

@@ -1,0 +1,59 @@
+// Brings a follower's pooled bundles to the leader, in crash-fault mode (LINK-2). The leader puts them into its own
+// pool (mempool). T is the view timeout.
+//
+// A new leader, or a new connection to the leader, gets all bundles again. A frame can also be lost, or find the
+// leader's pool full. So a bundle that stays unproposed leaves again, but only at a small, fixed rate.
+
+import { hexOf, type ReplicaId } from '../base/types.ts';
+import type { SignedBundle } from '../chain/bundle.ts';
+import { batchBytes, leastRate, sendBatch } from '../engine/paths.ts';
+import { costOf } from '../engine/pool-limits.ts';
+import { enqueue, nextToLeave, partOfShare, SendQueue, takeBatch } from '../engine/send-queue.ts';
+import type { CrashState } from './state.ts';
+
+/** [LINK-2] Sends the waiting bundles to the leader. `leader` is null if no bundles can leave now. */
+export function forwardBundles(s: CrashState, leader: ReplicaId | null): void {
+  const fresh = s.pool.takeFresh();
+  const isNew = leader !== s.forwarded.to;
+  s.forwarded.to = leader;
+  if (isNew) Object.assign(s.queue, new SendQueue());
+  if (leader === null || leader === s.self) return;
+  for (const bundle of isNew ? s.pool.waiting() : fresh) sendAgain(s, bundle);
+  if (s.now >= s.forwarded.repeatAt) repeatOldest(s);
+  while (nextToLeave(s) !== undefined) {
+    let cost = 0;
+    for (const { bundle } of s.queue.sent.values()) cost += costOf(bundle);
+    const bundles = takeBatch(s, partOfShare(s, { bundles: s.queue.sent.size, cost }), 1);
+    if (bundles.length === 0) return;
+    sendBatch(s, [leader], bundles);
+  }
+}
+
+function sendAgain(s: CrashState, bundle: SignedBundle): void {
+  s.queue.sent.delete(hexOf(bundle.digest));
+  enqueue(s, bundle);
+}
+
+/** [LINK-2] Queues the bundles again that have been unproposed for T/2, oldest first, at a sixteenth of U. */
+function repeatOldest(s: CrashState): void {
+  const { heartbeatMs, viewTimeoutMs } = s.parameters;
+  const proposed = new Set(s.chain.flatMap(({ block }) => block.bundles.map(({ digest }) => hexOf(digest))));
+  // A bundle in an open flight is still on its way.
+  const [flight] = s.uplink.flights.values();
+  const before = Math.min(s.now - viewTimeoutMs / 2, flight?.sentAt ?? s.now);
+  let ms = 0;
+  for (const [digest, { bundle, at }] of s.queue.sent) {
+    if (!s.pool.has(bundle.digest)) s.queue.sent.delete(digest);
+    else if (at < before && ms < heartbeatMs && !proposed.has(digest) && !s.pool.isPaused(bundle)) {
+      sendAgain(s, bundle);
+      ms += (16 * batchBytes([bundle])) / leastRate(s);
+    }
+  }
+  s.forwarded.repeatAt = s.now + Math.max(ms, heartbeatMs);
+}
+
+/** [LINK-2] Pools a peer's bundles, within that peer's share. */
+export function poolForwarded(s: CrashState, peer: ReplicaId, bundles: readonly SignedBundle[]): void {
+  for (const bundle of bundles) if (partOfShare(s, s.pool.usedBy(peer)) < 1) s.pool.admit(bundle, s, peer);
+  s.mayPropose = true;
+}

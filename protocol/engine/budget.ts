@@ -1,0 +1,126 @@
+// The one budget for all that a replica sends on request, or sends again (BUDGET-1 to BUDGET-3). U is the least uplink
+// of an honest member, and T is the view timeout.
+//
+// The problem. If a late message caused more messages, a full uplink would only get fuller. And a faulty peer can ask
+// for anything, as often as it likes. So all such traffic together gets a quarter of the uplink.
+//
+// A message leaves first, and is paid afterwards. Its bytes become a debt of its peer, and the next message of the same
+// use waits until that debt is small. The rate pays the debts: in equal parts for the peers, and within a peer in equal
+// parts for the uses. So no peer starves another, and a large answer does not hold up a vote.
+//
+// A quarter of U would make catch-up slow on fast links. So the rate rises while it is used up and no queue shows, and
+// falls back as soon as one does.
+//
+// Example: U is 5 Mbit/s, so the rate is 156 kB/s. A liar asks for blocks without end, and an honest peer wants relays.
+// Each gets 78 kB/s. If the honest peer also asks for blocks, its relays and its blocks get 39 kB/s each.
+
+import type { Millis, ReplicaId } from '../base/types.ts';
+import type { FetchRequest, ReplicaMessage, Verified } from '../wire/replica-messages.ts';
+import { FRAME_BYTES, leastRate, showsQueue, wasFull } from './paths.ts';
+import type { SharedState } from './state.ts';
+
+/** Relays of batches; relays for which the chain waits; answers to catch-up requests; and all small retransmissions. */
+export type Use = 'relay' | 'urgent' | 'answer' | 'repeat';
+
+/** A message may leave while the debt of its use is at most what the rate pays in this time. */
+const BURST_MS = 20;
+/** A range of blocks ends after the bytes that the rate pays in this time. */
+const ANSWER_MS = 200;
+/** A peer may have this many requests waiting, each for this many T. */
+const REQUESTS = { max: 32, timeouts: 8 } as const;
+/** [BUDGET-2] The factors by which the rate rises and falls, and the T after a full uplink in which it does not rise. */
+const ADAPTION = { rise: 1.5, fall: 1 / 2, calmTimeouts: 4 } as const;
+
+export class Budget {
+  /** The rate that this uplink has shown to have room for, in bytes per ms. It counts if it exceeds a quarter of U. */
+  bytesPerMs = 0;
+  /** The bytes that each peer owes for each use. No entry is empty or 0. */
+  debts = new Map<ReplicaId, Map<Use, number>>();
+  paidAt = 0;
+  /** True if a message has had to wait since the rate was last adapted. */
+  isShort = false;
+  /** Each peer's waiting catch-up requests by their content, oldest first. */
+  requests = new Map<ReplicaId, Map<string, { readonly request: FetchRequest; readonly at: Millis }>>();
+  /** The peers for which the caller reads an answer now. */
+  reading = new Set<ReplicaId>();
+}
+
+const rateOf = (s: SharedState): number => Math.max(leastRate(s) / 4, s.budget.bytesPerMs);
+
+/** Returns the rate at which each of a peer's debts is paid now. */
+const partOf = (s: SharedState, debts: ReadonlyMap<Use, number>): number =>
+  rateOf(s) / s.budget.debts.size / debts.size;
+
+/** [BUDGET-1] Pays the debts with the time since the last step. */
+export function payDebts(s: SharedState): void {
+  const { budget, now } = s;
+  for (const debts of now > budget.paidAt ? budget.debts.values() : []) {
+    const paid = (now - budget.paidAt) * partOf(s, debts);
+    for (const [use, bytes] of debts)
+      if (bytes > paid) debts.set(use, bytes - paid);
+      else debts.delete(use);
+  }
+  for (const [peer, debts] of budget.debts) if (debts.size === 0) budget.debts.delete(peer);
+  budget.paidAt = now;
+}
+
+/** [BUDGET-1] True if a message of this use may leave for the peer. Otherwise asks for a step at the time when it may. */
+export function hasBudget(s: SharedState, peer: ReplicaId, use: Use, debtMax = BURST_MS * rateOf(s)): boolean {
+  const debts = s.budget.debts.get(peer);
+  const excess = (debts?.get(use) ?? 0) - debtMax;
+  if (debts === undefined || excess <= 0) return true;
+  s.budget.isShort ||= use !== 'repeat';
+  return s.out.hasCome(s.now + excess / partOf(s, debts), s.now);
+}
+
+/** [BUDGET-1] Charges a message that leaves now. Returns the time at which it will be paid. */
+export function spend(s: SharedState, peer: ReplicaId, use: Use, bytes: number): number {
+  const debts = s.budget.debts.get(peer) ?? new Map<Use, number>();
+  const debt = (debts.get(use) ?? 0) + bytes + FRAME_BYTES;
+  s.budget.debts.set(peer, debts.set(use, debt));
+  return s.now + debt / partOf(s, debts);
+}
+
+/** Retransmits a signed message, and charges it. */
+export function repeat(s: SharedState, to: ReplicaId, signed: Verified<ReplicaMessage>): void {
+  s.out.resend.push({ to, signed });
+  spend(s, to, 'repeat', signed.payload.length);
+}
+
+/**
+ * [BUDGET-2] Adapts the rate to the queue that the last probe has shown.
+ * Returns true if the rate is in use beyond what is known to be safe, so that another probe must follow.
+ */
+export function adaptBudget(s: SharedState): boolean {
+  const { budget, uplink } = s;
+  const safe = Math.max(leastRate(s), Math.min(uplink.bytesPerMs, Math.max(0, ...uplink.rates))) / 4;
+  let rate = rateOf(s);
+  if (showsQueue(s)) rate *= ADAPTION.fall;
+  else if (budget.isShort && !wasFull(s, ADAPTION.calmTimeouts)) rate *= ADAPTION.rise;
+  const isUsed = budget.isShort || budget.debts.size > 0;
+  budget.bytesPerMs = Math.max(safe, rate);
+  budget.isShort = false;
+  return rate > safe && isUsed;
+}
+
+/** [BUDGET-3] Queues a catch-up request, unless the same one waits. */
+export function onRequest({ budget, now }: SharedState, peer: ReplicaId, request: FetchRequest, key: string): void {
+  const waiting = budget.requests.get(peer) ?? new Map();
+  if (waiting.size < REQUESTS.max) budget.requests.set(peer, waiting.set(key, { request, at: now }));
+}
+
+/** [BUDGET-3] Lets the caller answer each peer's oldest request, when the previous answer is paid. */
+export function serveRequests(s: SharedState): void {
+  const { requests, reading } = s.budget;
+  for (const [to, waiting] of requests) {
+    for (const [key, { request, at }] of waiting) {
+      if (reading.has(to) || !hasBudget(s, to, 'answer')) break;
+      waiting.delete(key);
+      // The peer has long since asked another member.
+      if (s.now - at > REQUESTS.timeouts * s.parameters.viewTimeoutMs) continue;
+      reading.add(to);
+      s.out.serve.push({ to, request, bytesMax: Math.ceil((ANSWER_MS * rateOf(s)) / requests.size) });
+    }
+    if (waiting.size === 0) requests.delete(to);
+  }
+}

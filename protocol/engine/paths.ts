@@ -1,0 +1,232 @@
+// Sends batches through the send window, and measures the path to each peer (LINK-1, LINK-3 to LINK-5). A batch is one
+// message with some bundles of a member's users. T is the view timeout.
+//
+// A *flight* is a batch that asks for an acknowledgement, with the batches since the previous flight. A light load
+// needs no acknowledgements, so it costs no extra frames. A *probe* is a flight without bundles.
+//
+// The delays of the acknowledgements show the round trips, and the queue on this replica's uplink. The queue drives
+// the send window (base/send-window.ts). Faulty peers can answer early or late, so no figure here depends on f peers
+// alone.
+//
+// Example: the shortest round trips to three peers are 40 ms, and their latest ones 41, 130 and 900 ms. With f = 1 the
+// queue counts as 90 ms, and the window shrinks.
+
+import { isByzantine } from '../base/modes.ts';
+import { QUEUE_MS, transferMs } from '../base/send-window.ts';
+import type { Millis, ReplicaId } from '../base/types.ts';
+import type { SignedBundle } from '../chain/bundle.ts';
+import type { SharedState } from './state.ts';
+
+/** The longest round trip between honest members that the bounds of progress assume. */
+export const ROUND_TRIP_MS_MAX = 350;
+/** The bytes that a frame takes on the uplink besides its payload: key, signature, and the headers of TLS and TCP. */
+export const FRAME_BYTES = 210;
+const SIGNATURE_BYTES = 70;
+/** A peer gets no more batches while it has not acknowledged this many bytes, and twice its part of the window. */
+const UNACKNOWLEDGED_BYTES_MIN = 1 << 20;
+/** [LINK-3] A peer's round trip is the least of this many measurements. */
+const DELAY_SAMPLES = 3;
+/** [LINK-1] A flight counts as lost after this many T. Under PBFT the answer to a probe clears it sooner. */
+const LOST_TIMEOUTS = { pbft: 20, crash: 2 } as const;
+/** [LINK-4] A message and its acknowledgement wait for this many turns of busy event loops. */
+const TURNS_PER_ROUND_TRIP = 4;
+/** [LINK-5] A full uplink is remembered for this many T. */
+const FULL_TIMEOUTS = 20;
+
+interface Path {
+  /** The flights that the peer has not acknowledged, oldest first, with the bytes of one copy. */
+  unacknowledged: { readonly flight: number; readonly bytes: number; readonly sentAt: Millis }[];
+  /** The times from the last three flights to their acknowledgements, and the shortest such time on this connection. */
+  delays: readonly number[];
+  baseMs: number;
+  /** The earliest time of the next acknowledgement to the peer. */
+  ackAt: number;
+}
+
+export class Paths {
+  byPeer = new Map<ReplicaId, Path>();
+  /** The number of the last flight, which is its key in the send window. */
+  flight = 0;
+  /** By flight in the send window: the acknowledgements that are still missing. */
+  awaited = new Map<number, number>();
+  /** The bytes that have left since the last flight, less a quarter of U. */
+  unasked = { bytes: 0, at: 0 };
+  /** By peer: the flight that this replica still has to acknowledge. */
+  acks = new Map<ReplicaId, number>();
+  /** [LINK-5] When the uplink was last full. */
+  fullAt = Number.NEGATIVE_INFINITY;
+  /** [LINK-4] How late this replica's event loop usually is. */
+  lagMs = 0;
+}
+
+export function pathTo({ paths }: SharedState, peer: ReplicaId): Path {
+  const known = paths.byPeer.get(peer);
+  if (known !== undefined) return known;
+  const path = { unacknowledged: [], delays: [], baseMs: Number.POSITIVE_INFINITY, ackAt: 0 };
+  paths.byPeer.set(peer, path);
+  return path;
+}
+
+/** Returns U, the least uplink of an honest member, in bytes per ms. */
+export const leastRate = ({ parameters }: SharedState): number => 125 * parameters.uplinkMbit;
+
+/** Returns the bytes that one copy of a batch takes on the uplink. */
+export const batchBytes = (bundles: readonly SignedBundle[]): number =>
+  bundles.reduce((sum, { payload }) => sum + payload.length + SIGNATURE_BYTES, FRAME_BYTES);
+
+/** [LINK-4] Returns the time that busy event loops add to a round trip, in ms. */
+export const busyMs = ({ paths }: SharedState): number => TURNS_PER_ROUND_TRIP * paths.lagMs;
+
+/** [LINK-5] True if the uplink was full within this many T. */
+export const wasFull = ({ paths, now, parameters }: SharedState, timeouts = FULL_TIMEOUTS): boolean =>
+  now - paths.fullAt < timeouts * parameters.viewTimeoutMs;
+
+export const connectedPeers = (s: SharedState): ReplicaId[] =>
+  [...s.peers.keys()].filter((id) => s.peers.get(id)!.connected); // a key of the map
+
+/** Returns the connected peers that were heard within the last T. */
+export const livePeers = (s: SharedState): ReplicaId[] =>
+  connectedPeers(s).filter((id) => s.now - (s.peers.get(id)!.heardAt ?? 0) <= s.parameters.viewTimeoutMs); // as above
+
+/** Forgets the path when a connection opens or closes, because frames may be lost, and the route may be another. */
+export function resetPath(s: SharedState, peer: ReplicaId): void {
+  onAck(s, peer, Number.POSITIVE_INFINITY);
+  s.paths.byPeer.delete(peer);
+  s.paths.acks.delete(peer);
+}
+
+/**
+ * [LINK-3] Resets each peer's shortest round trip to the least of its latest ones. A route can grow longer while its
+ * connection stays open, and the old value would make the new route look like a queue.
+ */
+export function forgetShortestTrips({ paths }: SharedState): void {
+  for (const path of paths.byPeer.values()) path.baseMs = Math.min(...path.delays);
+}
+
+/**
+ * [LINK-3] Returns the round trips to the nearest quorum and to the farthest live peer but `except`, in ms. Faulty
+ * peers can make the first no longer than an honest peer's.
+ * They could make the second as long as they like, so it has the assumed limit.
+ */
+export function roundTrips(s: SharedState, except?: ReplicaId): { quorumMs: number; farthestMs: number } {
+  const peers = livePeers(s).filter((peer) => pathTo(s, peer).delays.length > 0);
+  // Any member can make queues, by asking for blocks.
+  // So a queue counts only as far as the send windows of two members make one.
+  const msTo = (peer: ReplicaId) => Math.min(pathTo(s, peer).baseMs + 2 * QUEUE_MS, ...pathTo(s, peer).delays);
+  const others = peers.filter((peer) => peer !== except).map(msTo);
+  const sorted = peers.map(msTo).sort((a, b) => a - b);
+  // This replica is one member of the quorum, and the list counts from 0.
+  const quorumMs = sorted[s.quorums.quorum - 2];
+  if (quorumMs === undefined) return { quorumMs: ROUND_TRIP_MS_MAX, farthestMs: ROUND_TRIP_MS_MAX };
+  // The (f+1)th longest round trip is no longer than that to some honest peer.
+  const honestMs = sorted.at(-1 - s.quorums.f) ?? 0;
+  return { quorumMs, farthestMs: Math.min(Math.max(0, ...others), Math.max(ROUND_TRIP_MS_MAX, honestMs)) };
+}
+
+/** [LINK-3] Returns the round trip to the nearest quorum without any queue, in ms. 0 until a quorum is measured. */
+export function bareTripMs(s: SharedState): number {
+  const trips = livePeers(s).map((peer) => pathTo(s, peer).baseMs);
+  return trips.filter(Number.isFinite).sort((a, b) => a - b)[s.quorums.quorum - 2] ?? 0;
+}
+
+/** [LINK-1] Sends a batch to those of the peers that keep up. Returns its flight, or 0 if it asks for no answer. */
+export function sendBatch(
+  s: SharedState,
+  peers: readonly ReplicaId[],
+  bundles: readonly SignedBundle[],
+  number = 0,
+): number {
+  const { paths, uplink, now } = s;
+  const bytesMax = Math.max(UNACKNOWLEDGED_BYTES_MIN, (2 * uplink.bytesMax) / peers.length);
+  const to = peers.filter(
+    (peer) => pathTo(s, peer).unacknowledged.reduce((sum, { bytes }) => sum + bytes, 0) < bytesMax,
+  );
+  const earlier = Math.max(0, paths.unasked.bytes - ((now - paths.unasked.at) * leastRate(s)) / 4);
+  const bytes = Math.ceil(earlier) + batchBytes(bundles) * to.length;
+  const flight = bytes > uplink.bytesMax / 4 ? beginFlight(s, to, bytes) : 0;
+  paths.unasked = { bytes: flight === 0 ? bytes : 0, at: now };
+  s.out.say(to, { kind: 'batch', epoch: s.epoch, number, flight, bundles });
+  return flight;
+}
+
+/** [LINK-3] Measures the round trips to these peers. */
+export function probe(s: SharedState, to: readonly ReplicaId[]): void {
+  s.out.say(to, { kind: 'batch', epoch: s.epoch, number: 0, flight: beginFlight(s, to, 0), bundles: [] });
+}
+
+function beginFlight(s: SharedState, to: readonly ReplicaId[], bytes: number): number {
+  const flight = ++s.paths.flight;
+  for (const peer of to) pathTo(s, peer).unacknowledged.push({ flight, bytes: bytes / to.length, sentAt: s.now });
+  if (bytes === 0) return flight;
+  s.paths.awaited.set(flight, Math.max(1, Math.min(to.length, s.quorums.quorum - 1)));
+  s.uplink.sent(flight, bytes, s.now);
+  return flight;
+}
+
+/** Acknowledges the peers' flights, and gives up lost flights. A peer gets one acknowledgement in n ms at most. */
+export function tendPaths(s: SharedState): void {
+  const { paths, uplink, now } = s;
+  const { viewTimeoutMs } = s.parameters;
+  uplink.slackMs = Math.min(viewTimeoutMs, wasFull(s, 1) ? paths.lagMs : busyMs(s));
+  for (const [peer, flight] of paths.acks) {
+    if (!s.out.hasCome(pathTo(s, peer).ackAt, now)) continue;
+    s.out.say(peer, { kind: 'ack', epoch: s.epoch, flight });
+    pathTo(s, peer).ackAt = now + s.members.length;
+    paths.acks.delete(peer);
+  }
+  // [LINK-1] A long queue must not look like a loss, or the window would feed it.
+  const lostMs = LOST_TIMEOUTS[isByzantine(s.chainState.document.protocol) ? 'pbft' : 'crash'] * viewTimeoutMs;
+  for (const [flight, { sentAt, load }] of uplink.flights) {
+    if (now - sentAt <= lostMs + transferMs(load)) break;
+    uplink.forget(flight);
+    paths.awaited.delete(flight);
+  }
+  for (const { unacknowledged } of paths.byPeer.values())
+    while (now - (unacknowledged[0]?.sentAt ?? now) > lostMs + transferMs(uplink.bytes)) unacknowledged.shift();
+}
+
+/** [LINK-1] Notes that the peer has every flight up to `seen`. A flight leaves the window when a quorum has it. */
+export function onAck(s: SharedState, peer: ReplicaId, seen: number): void {
+  const { awaited } = s.paths;
+  const path = pathTo(s, peer);
+  const arrived = path.unacknowledged.filter(({ flight }) => flight <= seen);
+  path.unacknowledged = path.unacknowledged.slice(arrived.length);
+  for (const { flight, sentAt } of arrived) {
+    if (flight === seen) measure(s, path, s.now - sentAt);
+    const missing = awaited.get(flight) ?? 0;
+    if (missing > 1) awaited.set(flight, missing - 1);
+    if (missing !== 1) continue;
+    awaited.delete(flight);
+    // Only the newest flight's delay is known.
+    if (flight === seen) s.uplink.delivered(flight, s.now, queueMs(s));
+    else s.uplink.forget(flight);
+  }
+}
+
+/** [LINK-3] Notes the time from a flight to its acknowledgement by one peer. */
+function measure(s: SharedState, path: Path, ms: number): void {
+  const { uplink } = s;
+  path.delays = [...path.delays, ms].slice(-DELAY_SAMPLES);
+  path.baseMs = Math.min(ms, path.baseMs);
+  // If even the smallest window shows a delay, the route has grown longer, so the base moves towards the new delay.
+  if (uplink.isPathLonger && uplink.bytes <= 2 * uplink.bytesMax) path.baseMs += (ms - path.baseMs) / 4;
+  // [LINK-5] Votes and answers are outside the window, and can fill the uplink alone.
+  if (2 * uplink.bytes < uplink.bytesMax && showsQueue(s)) s.paths.fullAt = s.now;
+}
+
+/** True if the queue on the uplink is longer than the send window aims at. */
+export const showsQueue = (s: SharedState): boolean => queueMs(s) > QUEUE_MS + s.uplink.slackMs;
+
+/**
+ * [LINK-1] Returns the queue on the uplink, in ms.
+ * Each peer shows one, and f peers can make the (f+1)th shortest neither short nor long.
+ */
+function queueMs(s: SharedState): number {
+  const measured = [...s.paths.byPeer.values()].filter(({ delays }) => delays.length > 0);
+  const queueOf = ({ delays, baseMs, unacknowledged }: Path) => {
+    const waitingMs = s.now - (unacknowledged[0]?.sentAt ?? s.now);
+    return Math.max(delays.at(-1)!, waitingMs) - baseMs; // a measured peer has a delay
+  };
+  const queues = measured.map(queueOf).sort((a, b) => a - b);
+  return queues[s.quorums.oneHonest - 1] ?? 0;
+}

@@ -1,0 +1,148 @@
+// The pooled bundles that have not left this member yet, and how they form batches (REQ-1, REQ-4). A bundle is a
+// client's signed list of transactions, and the pool is the mempool. pbft/lanes.ts sends each batch to all members, and
+// crash/forward.ts sends it to the leader.
+//
+//   pool ──▶ waiting ──the send window has room──▶ sent ──▶ decided, or dropped from the pool
+//
+// Signed changes and grants leave first. Otherwise the oldest bundle alternates with the clients in turn, so that
+// neither a busy client nor a crowd of small ones can starve the other.
+
+import { toHex } from '../../crypto/bytes.ts';
+import { isByzantine } from '../base/modes.ts';
+import { QUEUE_MS } from '../base/send-window.ts';
+import { type Hex, hexOf, type Millis } from '../base/types.ts';
+import type { SignedBundle } from '../chain/bundle.ts';
+import { blockTransactionsMax } from '../chain/genesis.ts';
+import type { UplinkLoad } from '../explanation.ts';
+import { BLOCK_OPENINGS_MAX } from './client-sessions.ts';
+import { isSelfAuthorised } from './grants.ts';
+import { wasFull } from './paths.ts';
+import type { SharedState } from './state.ts';
+
+/** A batch of this many bytes is worth its frames and reports. */
+export const WORTHWHILE_BYTES = 8 << 10;
+/** However small a bundle is, it counts as at least this share of a block. Its signature costs more than its bytes. */
+const BLOCK_SHARE_MIN = 1 / 128;
+/** [LINK-1] This many flights may always be open, so that the uplink works while an acknowledgement travels. */
+const FLIGHTS_MIN = 2;
+/** [LANE-2] The room for the bundles of all peers together. Each peer has an equal share. */
+const STORE = { bundles: 6144, cost: 96 << 20 } as const;
+/** [LANE-2] The part of its share at a peer that a member fills, by the kind of its next bundle. */
+const SHARE_PART = { early: 1 / 4, usual: 1 / 2, urgent: 3 / 4 } as const;
+
+export class SendQueue {
+  /** Unsent bundles by digest, oldest first. `clients` has the same digests as a fair queue of the clients. */
+  waiting = new Map<Hex, SignedBundle>();
+  clients = new Map<string, Hex[]>();
+  /** [REQ-4] True if the oldest bundle leaves next, and false if the next client's does. */
+  isOldestNext = true;
+  waitingBytes = 0;
+  /** Signed changes and grants, which leave before all other bundles. */
+  urgent: SignedBundle[] = [];
+  /** The bundles that have left and are undecided, by digest, in the order of sending. */
+  sent = new Map<Hex, { readonly bundle: SignedBundle; readonly at: Millis }>();
+  /** [PLACE-1] The transactions of this member's users since its last report. */
+  submitted = 0;
+}
+
+/** [LANE-2] Returns the part of one peer's share of the room that so many bundles and bytes of memory take. */
+export const partOfShare = ({ members }: SharedState, { bundles, cost }: { bundles: number; cost: number }): number =>
+  (members.length - 1) * Math.max(bundles / STORE.bundles, cost / STORE.cost);
+
+/** Returns the share of a block that the bundle takes, by the limit that it comes nearest to. */
+export function blockShareOf({ parameters }: SharedState, { payload, transactions, sequence }: SignedBundle): number {
+  return Math.max(
+    payload.length / parameters.blockBytesMax,
+    transactions.length / blockTransactionsMax(parameters),
+    1 / parameters.blockBundlesMax,
+    sequence === 1 ? 1 / BLOCK_OPENINGS_MAX : BLOCK_SHARE_MIN,
+  );
+}
+
+/** Queues a pooled bundle for sending, unless it already waits or has left. */
+export function enqueue({ queue }: SharedState, bundle: SignedBundle): void {
+  const digest = hexOf(bundle.digest);
+  if (queue.sent.has(digest) || queue.waiting.has(digest)) return;
+  if (isSelfAuthorised(bundle) && bundle.sequence === 1) return void queue.urgent.push(bundle);
+  queue.waiting.set(digest, bundle);
+  queue.waitingBytes += bundle.payload.length;
+  const client = toHex(bundle.client);
+  const own = queue.clients.get(client);
+  if (own === undefined) queue.clients.set(client, [digest]);
+  else own.push(digest);
+}
+
+/** [REQ-4] Returns the next bundle to leave, and drops those before it that have left the pool. */
+export function nextToLeave({ queue, pool }: SharedState): SignedBundle | undefined {
+  const { urgent, waiting, clients } = queue;
+  while (urgent.length + waiting.size > 0) {
+    // If nothing is urgent, a bundle waits, and no client's list is empty.
+    const [digest] = queue.isOldestNext ? waiting.keys() : (clients.values().next().value ?? []);
+    const bundle = urgent[0] ?? waiting.get(digest!)!;
+    if (pool.has(bundle.digest)) return bundle;
+    take(queue, bundle);
+  }
+  return undefined;
+}
+
+/** Removes the next bundle to leave. It is the first one of its client. */
+function take(queue: SendQueue, bundle: SignedBundle): void {
+  if (queue.urgent.shift() !== undefined) return;
+  const client = toHex(bundle.client);
+  const rest = queue.clients.get(client)!; // the bundle waits
+  queue.waiting.delete(rest.shift()!); // as above
+  queue.waitingBytes -= bundle.payload.length;
+  queue.isOldestNext = !queue.isOldestNext;
+  queue.clients.delete(client);
+  if (rest.length > 0) queue.clients.set(client, rest);
+}
+
+/**
+ * [REQ-1] Takes the bundles of the next batch: one bundle, or several that fill at most `blocksMax` blocks.
+ * Takes none if the send window is full, or if this member has `filled` too large a part of its share at a peer.
+ */
+export function takeBatch(s: SharedState, filled: number, blocksMax: number): SignedBundle[] {
+  const { queue, uplink, paths } = s;
+  const bundles: SignedBundle[] = [];
+  if (filled >= SHARE_PART[queue.urgent.length > 0 ? 'urgent' : 'usual']) return bundles;
+  if (uplink.room <= 0 && paths.awaited.size >= FLIGHTS_MIN) {
+    paths.fullAt = s.now;
+    return bundles;
+  }
+  let bytes = 0;
+  let blocks = 0;
+  for (let bundle = nextToLeave(s); bundle !== undefined; bundle = nextToLeave(s)) {
+    bytes += bundle.payload.length;
+    blocks += blockShareOf(s, bundle);
+    if (bundles.length > 0 && (bytes > batchBytesMax(s) || blocks > blocksMax)) break;
+    take(queue, bundle);
+    // [LINK-40] Early bundles may never be ordered, so they leave room for the others. The pool reports them again.
+    if (filled >= SHARE_PART.early && s.pool.isEarly(bundle.digest)) continue;
+    bundles.push(bundle);
+    queue.sent.set(hexOf(bundle.digest), { bundle, at: s.now });
+  }
+  return bundles;
+}
+
+/** Returns how often a batch must be sent: to every other member under PBFT, and otherwise only to the leader. */
+const copiesOf = (s: SharedState): number => (isByzantine(s.chainState.document.protocol) ? s.members.length - 1 : 1);
+
+/** Returns the payload bytes of one batch: its copies take half of the queue that the send window aims at. */
+const batchBytesMax = (s: SharedState): number =>
+  Math.max(WORTHWHILE_BYTES, Math.floor((s.uplink.bytesPerMs * QUEUE_MS) / 2 / copiesOf(s)));
+
+/** [LINK-5] Returns the load of this member's uplink, by which the APIs size and delay new bundles. */
+export function uplinkLoad(s: SharedState): UplinkLoad {
+  return {
+    isFull: wasFull(s, 1),
+    wasFull: copiesOf(s) > 1 && wasFull(s),
+    waitingBytes: s.queue.waitingBytes,
+    bytesPerSecond: Math.ceil((1_000 * s.uplink.bytesPerMs) / copiesOf(s)),
+    bundleBytes: Math.min(s.parameters.bundleBytesMax, batchBytesMax(s)),
+    lagMs: s.paths.lagMs,
+  };
+}
+
+/** Returns when this pooled bundle left for another replica. Null if it has not. */
+export const forwardedAt = (s: SharedState, bundle: SignedBundle): Millis | null =>
+  s.queue.sent.get(hexOf(bundle.digest))?.at ?? null;

@@ -1,0 +1,336 @@
+// The reliable broadcast of batches: sending, reports, wants, relays and passes (LANE-1 to LANE-5). lanes.ts explains
+// the design. T is the view timeout, and U the least uplink of an honest member.
+//
+// A pass waits for this replica's relay to each peer that wants the batch. But a faulty peer could want every batch,
+// and so slow every lane. Only f lanes can be withheld from an honest peer. So only the f lanes in which a peer wants
+// the most bytes are *binding*: their relays leave first, and only their passes wait.
+//
+// A report has only the news since the last one. A frame can be lost, so each heartbeat repeats a few old entries, and
+// a new connection gets all of them.
+
+import type { ReplicaId } from '../base/types.ts';
+import { hasBudget, spend } from '../engine/budget.ts';
+import {
+  bareTripMs,
+  busyMs,
+  connectedPeers,
+  FRAME_BYTES,
+  leastRate,
+  livePeers,
+  pathTo,
+  ROUND_TRIP_MS_MAX,
+  sendBatch,
+  wasFull,
+} from '../engine/paths.ts';
+import { enqueue, nextToLeave, takeBatch, WORTHWHILE_BYTES } from '../engine/send-queue.ts';
+import { ownWall } from '../engine/wall-clock.ts';
+import { NAME_BYTES, NAMES_MAX } from '../wire/limits.ts';
+import type { Batch, BatchName, Report, Verified } from '../wire/replica-messages.ts';
+import {
+  batchBlocksMax,
+  batchesOf,
+  blocksIn,
+  creditOf,
+  forgetMissing,
+  type HeldBatch,
+  holdsUpChain,
+  isOlder,
+  isSettled,
+  laneOf,
+  leaveLane,
+  nameOf,
+  type Spread,
+  sizeOf,
+  store,
+} from './lanes.ts';
+import { AHEAD_BLOCKS, type PbftState, seesQuorum } from './state.ts';
+
+/** [LANE-2] The own lanes of all members together hold this many windows of blocks. A lane may always hold two blocks. */
+const LANE_SIZE = { windowsOfAll: 4, blocksMin: 2 } as const;
+/** [LANE-2] A lane takes wanted batches until it has this many times its share. */
+const WANTED_SHARES = 4;
+/** [LANE-3] The most entries that a heartbeat repeats, and the most wants in one report. */
+const REPORTED_MAX = { repeated: 8, wanted: 64 } as const;
+/** [LANE-5] If a peer has let a pass wait in silence, no pass waits for its report for this many T. */
+const SILENT_TIMEOUTS = 20;
+/** [PACE-6] After a pause, this many paced messages may follow the first without a gap. */
+const BURST = 3;
+
+export type ReportedNames = Pick<Report, 'held' | 'passed' | 'wanted'>;
+
+/** [PACE-6] True if some member says that its uplink was full lately. */
+export const isSomeoneFull = (s: PbftState): boolean =>
+  wasFull(s) || [...s.peers.values()].some(({ connected, status }) => connected && status?.report?.wasFull);
+
+/** [PACE-6] Returns when the next message may leave, if this one costs each peer `bytes`, within this part of U. */
+export function paced(s: PbftState, at: number, bytes: number, part: number): number {
+  const gapMs = (bytes * s.peers.size) / (part * leastRate(s));
+  return Math.max(Math.min(at, s.now), s.now - BURST * gapMs) + gapMs;
+}
+
+/** Returns what one batch of each lane costs a member for each peer: one frame, and two entries for each batch. */
+const overheadOf = (s: PbftState): number => FRAME_BYTES + 2 * NAME_BYTES * s.members.length;
+
+/** [LANE-1] Sends this member's waiting bundles to all, as far as its lane and the send window have room. */
+export function sendOwn(s: PbftState): void {
+  const { lanes, queue, self } = s;
+  const lane = laneOf(s, self);
+  const blocksMax = Math.max(LANE_SIZE.blocksMin, (LANE_SIZE.windowsOfAll * s.parameters.window) / s.members.length);
+  for (const bundle of s.pool.takeFresh()) enqueue(s, bundle);
+  while (nextToLeave(s) !== undefined && seesQuorum(s)) {
+    const { filled, blocks } = sizeOf(s, self);
+    if (blocks >= blocksMax && queue.urgent.length === 0) return;
+    const isPaced = queue.waitingBytes < WORTHWHILE_BYTES && (blocks > 0 || isSomeoneFull(s));
+    if (isPaced && !s.out.hasCome(lane.pacedAt, s.now)) return;
+    const bundles = takeBatch(s, filled, batchBlocksMax(s));
+    if (bundles.length === 0) return;
+    // The wall clock keeps the numbers rising across a restart.
+    const number = Math.max(lanes.number + 1, ownWall(s));
+    const flight = sendBatch(s, connectedPeers(s), bundles, number);
+    store(s, { name: nameOf(s, self, { number, bundles }), owner: self, signed: null, number, flight, bundles });
+    lanes.number = number;
+    lane.pacedAt = paced(s, lane.pacedAt, overheadOf(s), 1 / 6);
+  }
+}
+
+/** [LANE-2] True if the lane has room for the batch. A relay must be wanted, so that nobody can replay old batches. */
+export function hasRoomFor(s: PbftState, owner: ReplicaId, name: BatchName, isRelay: boolean): boolean {
+  if (s.lanes.held.has(name)) return false;
+  const { filled } = sizeOf(s, owner);
+  return s.lanes.wants.has(name) ? filled < WANTED_SHARES : !isRelay && filled < 1;
+}
+
+/** [LANE-1] Stores a peer's batch, and reports it. */
+export function onBatch(s: PbftState, signed: Verified<Batch>, isRelay: boolean): void {
+  const { sender: owner, message } = signed;
+  const { number, bundles } = message;
+  if (bundles.length === 0 || (bundles.length > 1 && blocksIn(s, bundles) > batchBlocksMax(s))) return;
+  const name = nameOf(s, owner, message);
+  if (!hasRoomFor(s, owner, name, isRelay)) return;
+  const batch = store(s, { name, owner, signed, number, flight: 0, bundles });
+  for (const peer of batch.wanters) if (!batch.holders.has(peer)) owe(s, batch, peer);
+  tell(s, batch);
+}
+
+// ---- reports --------------------------------------------------------------------------------------------------------
+
+/** Puts the batch into the next report. A pass says that the batch is held too. */
+function tell({ lanes: { news }, self }: PbftState, { name, passers, bytes }: HeldBatch): void {
+  news.held.delete(name);
+  (passers.has(self) ? news.passed : news.held).add(name);
+  news.bytes += bytes;
+}
+
+/** [LANE-3] Returns the news for a status to all, and forgets them. */
+export function takeNews({ lanes: { news } }: PbftState): ReportedNames {
+  const take = (names: Set<BatchName>, max = NAMES_MAX) =>
+    [...names].slice(0, max).filter((name) => names.delete(name));
+  news.bytes = 0;
+  return { held: take(news.held), passed: take(news.passed), wanted: take(news.wanted, REPORTED_MAX.wanted) };
+}
+
+/** [LANE-3] Returns all open entries, for a new connection. */
+export function allNews(s: PbftState): ReportedNames {
+  const batches = s.members.flatMap(({ id }) => batchesOf(s, id)).slice(0, NAMES_MAX);
+  const names = (isPassed: boolean) =>
+    batches.flatMap(({ name, passers }) => (passers.has(s.self) === isPassed ? name : []));
+  return { held: names(false), passed: names(true), wanted: [...s.lanes.wants.keys()].slice(0, REPORTED_MAX.wanted) };
+}
+
+/** [LANE-3] At each heartbeat: reports a few batches again that have been unsettled or due for a while. */
+export function repeatNews(s: PbftState): void {
+  const old = s.members
+    .flatMap(({ id }) => batchesOf(s, id))
+    .filter((batch) => isOlder(s, batch.toldAt, 1) && (batch.dueAt !== null || !isSettled(s, batch)));
+  for (const batch of old.sort((a, b) => a.toldAt - b.toldAt).slice(0, REPORTED_MAX.repeated)) {
+    batch.toldAt = s.now;
+    tell(s, batch);
+    // [LANE-4] With so few holders, nobody may want the batch.
+    if (
+      batch.owner === s.self &&
+      batch.open.size > 0 &&
+      batch.holders.size < s.quorums.quorum &&
+      isOlder(s, batch.at, 1)
+    )
+      for (const peer of livePeers(s)) if (!batch.holders.has(peer)) owe(s, batch, peer);
+  }
+}
+
+/** [LANE-3] Notes which batches a peer holds, has passed, and wants. */
+export function onReport(s: PbftState, peer: ReplicaId, { held, passed, wanted }: Report): void {
+  const { lanes, now } = s;
+  const lane = laneOf(s, peer);
+  lane.reportsDue = Math.max(-NAMES_MAX, lane.reportsDue - 1);
+  for (const name of [...held, ...passed]) {
+    const spread = spreadOf(s, name, peer);
+    const isMissing = lanes.missing.has(name);
+    if (isMissing || !(spread.holders.has(peer) || spread.wanters.has(peer))) spread.at = Math.max(spread.at, now);
+    spread.holders.add(peer);
+    lane.wanted.delete(name);
+    // [LANE-4] The batch is probably on its way.
+    if (isMissing && spread.holders.size > s.quorums.f) want(s, name, now + s.parameters.viewTimeoutMs / 4 + busyMs(s));
+  }
+  for (const name of passed) spreadOf(s, name, peer).passers.add(peer);
+  for (const name of wanted) {
+    spreadOf(s, name, peer).wanters.add(peer);
+    const batch = lanes.held.get(name);
+    if (batch !== undefined) owe(s, batch, peer);
+  }
+  s.mayPropose ||= passed.length > 0;
+}
+
+/** [LANE-2] Returns the reports about a batch that the peer names. Forgets the peer's oldest name if it has too many. */
+export function spreadOf(s: PbftState, name: BatchName, peer: ReplicaId): Spread {
+  const { held, missing, all } = s.lanes;
+  const batch = held.get(name);
+  if (batch !== undefined) return batch;
+  const { named } = laneOf(s, peer);
+  const [oldest = name] = named;
+  if (named.add(name).size > NAMES_MAX && named.delete(oldest) && !all.some((each) => each.named.has(oldest)))
+    forgetMissing(s, oldest);
+  const spread = missing.get(name) ?? { holders: new Set(), passers: new Set(), wanters: new Set(), at: s.now };
+  missing.set(name, spread);
+  return spread;
+}
+
+/** [LANE-4] Wants a missing batch from this time on, unless it is wanted sooner. */
+export function want({ lanes: { wants } }: PbftState, name: BatchName, at: number): void {
+  const known = wants.get(name);
+  if (known === undefined || (known.pauseMs === 0 && at < known.at)) wants.set(name, { at, pauseMs: 0 });
+}
+
+/** Forgets which batches the peer holds and wants, because it may have restarted. */
+export function forgetPeer(s: PbftState, peer: ReplicaId): void {
+  laneOf(s, peer).wanted.clear();
+  for (const { holders, owner } of s.lanes.held.values()) if (owner !== peer) holders.delete(peer);
+}
+
+// ---- passes and relays ----------------------------------------------------------------------------------------------
+
+/** [LANE-4] Queues a relay, unless a copy is on its way. */
+function owe(s: PbftState, { name, flight, relayedAt }: HeldBatch, peer: ReplicaId): void {
+  const isSent = pathTo(s, peer).unacknowledged.some((each) => each.flight === flight);
+  if (!isSent && isOlder(s, relayedAt.get(peer) ?? Number.NEGATIVE_INFINITY, 1)) laneOf(s, peer).wanted.add(name);
+}
+
+const wantedBy = (s: PbftState, peer: ReplicaId): HeldBatch[] =>
+  [...laneOf(s, peer).wanted].map((name) => s.lanes.held.get(name)!); // a dropped batch is not wanted
+
+/** [LANE-5] Returns the f lanes in which the peer wants the most bytes. */
+function bindingFor(s: PbftState, peer: ReplicaId): ReplicaId[] {
+  const sums = new Map<ReplicaId, number>();
+  for (const { owner, bytes } of wantedBy(s, peer)) sums.set(owner, (sums.get(owner) ?? 0) + bytes);
+  const largest = [...sums].sort((a, b) => b[1] - a[1]).slice(0, s.quorums.f);
+  return largest.map(([owner]) => owner);
+}
+
+/** [LANE-4] Sends the relays that the budget allows: the binding lanes in turn, and each lane's ordered batches first. */
+function relayTo(s: PbftState, peer: ReplicaId, binding: readonly ReplicaId[]): void {
+  const { wanted, served } = laneOf(s, peer);
+  while (wanted.size > 0) {
+    const batches = wantedBy(s, peer);
+    const urgent = batches.find((batch) => holdsUpChain(s, batch));
+    // The chain must not wait for long, so such relays may run ahead of the budget by the credit of f lanes.
+    const isUrgent = urgent !== undefined && hasBudget(s, peer, 'urgent', s.quorums.f * creditOf(s));
+    if (!isUrgent && !hasBudget(s, peer, 'relay')) return;
+    const turns = [...served];
+    const byPriority = (a: HeldBatch, b: HeldBatch) =>
+      Number(a.relayedAt.has(peer)) - Number(b.relayedAt.has(peer)) ||
+      Number(binding.includes(b.owner)) - Number(binding.includes(a.owner)) ||
+      turns.indexOf(a.owner) - turns.indexOf(b.owner) ||
+      Number(b.isLent) - Number(a.isLent) ||
+      Number(isSettled(s, a)) - Number(isSettled(s, b)) ||
+      a.number - b.number;
+    const batch = isUrgent ? urgent : batches.reduce((a, b) => (byPriority(a, b) <= 0 ? a : b));
+    const { name, owner, signed, number, bundles, relayedAt } = batch;
+    if (signed === null) s.out.say(peer, { kind: 'batch', epoch: s.epoch, number, flight: 0, bundles });
+    else s.out.resend.push({ to: peer, signed });
+    const paidAt = spend(s, peer, isUrgent ? 'urgent' : 'relay', batch.bytes);
+    if (!relayedAt.has(peer)) relayedAt.set(peer, paidAt);
+    wanted.delete(name);
+    served.delete(owner);
+    served.add(owner);
+  }
+}
+
+/** [LANE-5] True if a pass need not wait for this peer any longer. */
+function isServed(s: PbftState, batch: HeldBatch, peer: ReplicaId, isBinding: boolean): boolean {
+  if (batch.holders.has(peer)) return true;
+  const { viewTimeoutMs } = s.parameters;
+  const lane = laneOf(s, peer);
+  const relayedAt = batch.relayedAt.get(peer);
+  if (relayedAt !== undefined) return s.out.hasCome(relayedAt, s.now);
+  if (!batch.wanters.has(peer) && s.now >= lane.silentUntil) {
+    const reportMs = viewTimeoutMs + Math.min(ROUND_TRIP_MS_MAX, pathTo(s, peer).baseMs);
+    if (!s.out.hasCome((batch.quorumAt ?? s.now) + reportMs, s.now)) return false;
+    lane.silentUntil = s.now + SILENT_TIMEOUTS * viewTimeoutMs;
+  }
+  // In a binding lane, silence counts as a want.
+  if (isBinding) owe(s, batch, peer);
+  return !isBinding;
+}
+
+/** [LANE-5] Passes the batches of one lane. Returns true if the lane waits for reports. */
+function passLane(
+  s: PbftState,
+  owner: ReplicaId,
+  peers: () => readonly ReplicaId[],
+  binding: ReadonlyMap<ReplicaId, readonly ReplicaId[]>,
+): boolean {
+  const lane = laneOf(s, owner);
+  const mayPass = (batch: HeldBatch) =>
+    peers().filter((peer) => !isServed(s, batch, peer, binding.get(peer)?.includes(owner) === true)).length === 0 &&
+    // [PACE-6] Many tiny batches would fill the uplinks with reports.
+    (batch.bytes >= WORTHWHILE_BYTES || !isSomeoneFull(s) || s.out.hasCome(lane.pacedAt, s.now));
+  // Passes keep the order of the lane, because a bundle often needs the one before it.
+  let isNext = true;
+  let credit = s.now < lane.creditAt ? 0 : creditOf(s) / 2;
+  let isWaiting = false;
+  for (const batch of batchesOf(s, owner)) {
+    if (batch.holders.size >= s.quorums.quorum) batch.quorumAt ??= s.now;
+    if (!batch.passers.has(s.self)) {
+      const isVouched = batch.passers.size > s.quorums.f;
+      if (!isVouched && batch.quorumAt !== null) isNext &&= mayPass(batch);
+      if (isVouched || (batch.quorumAt !== null && isNext)) {
+        lane.pacedAt = paced(s, lane.pacedAt, overheadOf(s), 1 / 2);
+        batch.passers.add(s.self);
+        tell(s, batch);
+        s.mayPropose = true;
+      }
+    }
+    if (isSettled(s, batch) && batch.open.size === 0) leaveLane(s, batch);
+    if (isSettled(s, batch) && batch.orderedAt !== null) continue;
+    credit -= batch.bytes;
+    isWaiting ||=
+      credit < 0 ||
+      (batch.open.size > 0 &&
+        batch.orderedAt === null &&
+        s.out.hasCome(batch.toldAt + s.parameters.viewTimeoutMs / 8 + 2 * bareTripMs(s), s.now));
+  }
+  return isWaiting;
+}
+
+/** Wants, relays and passes batches. [LANE-3] Returns true if a status should leave now, before its heartbeat. */
+export function spreadBatches(s: PbftState): boolean {
+  const { lanes, now } = s;
+  const { news } = lanes;
+  // A replica that is far behind needs its part of the peers' budgets for blocks.
+  const isNear = lanes.wants.size > 0 && s.catchUp.believed(s) <= s.chainState.height + AHEAD_BLOCKS;
+  for (const [name, { at, pauseMs }] of isNear ? lanes.wants : []) {
+    if (!s.out.hasCome(at, now)) continue;
+    const nextMs = Math.max(s.parameters.viewTimeoutMs, 2 * pauseMs);
+    lanes.wants.set(name, { at: now + nextMs, pauseMs: nextMs });
+    news.wanted.add(name);
+  }
+  const binding = new Map<ReplicaId, ReplicaId[]>();
+  for (const peer of s.peers.keys()) if (laneOf(s, peer).wanted.size > 0) binding.set(peer, bindingFor(s, peer));
+  let live: ReplicaId[] | undefined;
+  const peers = () => (live ??= livePeers(s));
+  const waiting = s.members.filter(({ id }) => laneOf(s, id).names.length > 0 && passLane(s, id, peers, binding));
+  for (const [peer, owners] of binding) relayTo(s, peer, owners);
+  const isAwaited = waiting.length > 0 && news.held.size + news.passed.size > 0;
+  if (!isAwaited && news.wanted.size === 0) return false;
+  // Beside the bytes of large batches, a status costs little.
+  const isCheap = news.bytes >= WORTHWHILE_BYTES * s.members.length && !wasFull(s);
+  return isCheap || s.out.hasCome(lanes.reportedAt, now);
+}

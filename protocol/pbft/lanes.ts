@@ -1,0 +1,375 @@
+// Lanes: how bundles reach all members before they are ordered, and when the primary owes them (LANE-1 to LANE-9). A
+// bundle is a client's signed list of transactions. T is the view timeout, and U the least uplink of an honest member.
+//
+// Each member sends its users' bundles to all members, in *batches*. Its batches are its *lane*. A proposal only names
+// batches, so the primary's duty does not grow with the load (Amir et al., Prime, IEEE TDSC 2011).
+//
+// A faulty member can give a batch to some members only. So batches spread by reliable broadcast (Bracha, Information
+// and Computation 1987). Its messages are the reports in the statuses, which name the batches by their hashes:
+//
+//   held ──a quorum holds it, and every peer has it or has been sent it──▶ passed
+//        ──f+1 members have passed it───────────────────────────────────▶ passed ──a quorum has passed it──▶ settled
+//
+// A member that lacks a batch *wants* it, and each holder then relays it within the budget (engine/budget.ts). So a
+// withheld lane settles no faster than its victims get it. All honest members have a settled batch, or soon will.
+//
+// Settling takes two more message delays. So each lane has a *credit*: a few bytes that are ordered at once. A light
+// load stays within the credit, and a receipt takes four delays.
+//
+// The first settled batches of each lane are *due*, and every backup times them (suspicion.ts). If one honest backup
+// sees a batch settled, f+1 honest members have passed it, and so the primary soon sees it settled too. So a censored
+// member need not complain, and a liar cannot make an honest primary late.
+//
+// Invariants:
+//   - Agreement does not depend on lanes, because a backup votes only for a block whose bundles it has.
+//   - A batch bears its owner's signature, also as a relay. So a member can fill only its own lane.
+//   - Lanes do not depend on the view, and are in memory only. After a restart the peers report their batches again.
+//   - Lateness sends no batch. A batch travels again only to a member that lacks it.
+//
+// Example: of four members, node-3 sends 200 kB to all but node-2, which is more than the credit. node-2 hears that
+// node-0 and node-1 hold the batch, and wants it. They relay it, and pass it. Only then does the primary propose it.
+//
+// This file has the store and the clock. broadcast.ts has the reports and relays, propose.ts the primary's choice, and
+// outline.ts the backup's check.
+
+import { toHex } from '../../crypto/bytes.ts';
+import { LayoutWriter } from '../base/layout.ts';
+import { type Hex, hexOf, type Millis, type ReplicaId } from '../base/types.ts';
+import { hasExpired, type SignedBundle } from '../chain/bundle.ts';
+import { batchBytes, leastRate } from '../engine/paths.ts';
+import { costOf } from '../engine/pool-limits.ts';
+import { blockShareOf, enqueue, partOfShare } from '../engine/send-queue.ts';
+import { NAME_BYTES } from '../wire/limits.ts';
+import type { Batch, BatchName, Verified } from '../wire/replica-messages.ts';
+import type { PbftState } from './state.ts';
+
+/**
+ * [LANE-9] In T: for how long a stuck batch can become due again, is proposed, and is kept. Members find a batch stuck
+ * at different times, so each step leaves a margin.
+ */
+export const STUCK_TIMEOUTS = { due: 2, proposed: 4, kept: 6 } as const;
+/** [LANE-2] In T: how long a batch is kept when it is decided and settled, when it is only decided, and otherwise. */
+const KEPT_TIMEOUTS = { done: 2, decided: 8, unsettled: 20 } as const;
+/** [LANE-2] All lanes together have at most this many unsettled batches, because each batch costs reports. */
+const UNSETTLED_MAX = 1024;
+/** [LANE-6] A lane that has held up the chain has no credit for this many T. */
+const NO_CREDIT_TIMEOUTS = 120;
+
+/** The members' reports about one batch. */
+export interface Spread {
+  readonly holders: Set<ReplicaId>;
+  readonly passers: Set<ReplicaId>;
+  readonly wanters: Set<ReplicaId>;
+  /** The time of the last news. */
+  at: number;
+}
+
+export interface HeldBatch extends Spread, Pick<Batch, 'number' | 'flight' | 'bundles'> {
+  readonly name: BatchName;
+  readonly owner: ReplicaId;
+  /** The owner's message, for relays. Null in this replica's own lane. */
+  readonly signed: Verified<Batch> | null;
+  /** The size on the uplink, in memory, and as a share of a block. */
+  readonly bytes: number;
+  readonly cost: number;
+  readonly blocks: number;
+  /** The index of each bundle that a block may still hold, by its digest. */
+  readonly open: Map<Hex, number>;
+  /** [LANE-9] The bundles that have been orderable at each check since the batch is due. Null before the first. */
+  owed: Hex[] | null;
+  /** By peer: when this replica's relay has had the time to arrive. */
+  readonly relayedAt: Map<ReplicaId, number>;
+  /** When the batch arrived, or was last reported again. */
+  toldAt: number;
+  /** Since when a quorum holds the batch, a proposal names it, it is due, and no block can hold its bundles. */
+  quorumAt: Millis | null;
+  orderedAt: Millis | null;
+  dueAt: number | null;
+  stuckAt: Millis | null;
+  /** True if the batch was ordered on credit. */
+  isLent: boolean;
+  /** [LANE-9] True if the batch was stuck for so long that it is never due again. */
+  isGivenUp: boolean;
+}
+
+/** One member's lane, and this replica's broadcast with that member. */
+interface Lane {
+  /** The batches that are undecided or unsettled, by their numbers. */
+  names: BatchName[];
+  /** [LANE-6] The lane has no credit until then. */
+  creditAt: number;
+  /** [PACE-6] The pace of the lane's batches: of sending them in the own lane, and otherwise of passing them. */
+  pacedAt: number;
+  /** [LANE-4] The batches that the member waits for, and the lanes in the order in which their relays left. */
+  readonly wanted: Set<BatchName>;
+  readonly served: Set<ReplicaId>;
+  /** [LANE-2] The missing batches that the member has named, oldest first. */
+  readonly named: Set<BatchName>;
+  /** [LANE-5] Until then, no pass waits for the member's report. */
+  silentUntil: number;
+  /** [SHARE-1] How many more of the member's statuses are free. */
+  reportsDue: number;
+}
+
+export class Lanes {
+  /** By member. */
+  all: Lane[];
+  held = new Map<BatchName, HeldBatch>();
+  missing = new Map<BatchName, Spread>();
+  /** [LANE-4] When each missing batch is wanted next, and the pause after that. */
+  wants = new Map<BatchName, { readonly at: number; readonly pauseMs: number }>();
+  /** [LANE-3] The content of the next report, and the bytes of the batches in it. */
+  news = { held: new Set<BatchName>(), passed: new Set<BatchName>(), wanted: new Set<BatchName>(), bytes: 0 };
+  /** [LANE-3] The pace of early statuses. */
+  reportedAt = 0;
+  /** The number of the last own batch. */
+  number = 0;
+  /** [LANE-9] Own bundles whose batches were given up. They leave again when a block could hold them. */
+  parked = new Map<Hex, SignedBundle>();
+  /** [LANE-8] No clock counts the time before this. */
+  excusedUntil = 0;
+  /** [LANE-6] The lane that the next block serves first. */
+  first = 0;
+
+  constructor(members: number) {
+    this.all = Array.from({ length: members }, () => ({
+      names: [],
+      creditAt: 0,
+      pacedAt: 0,
+      wanted: new Set(),
+      served: new Set(),
+      named: new Set(),
+      silentUntil: 0,
+      reportsDue: 0,
+    }));
+  }
+}
+
+export const laneOf = (s: PbftState, member: ReplicaId): Lane => s.lanes.all[member]!; // each member has one
+
+/** Returns the member's batches that are undecided or unsettled, in their order. */
+export const batchesOf = (s: PbftState, member: ReplicaId): HeldBatch[] =>
+  laneOf(s, member).names.map((name) => s.lanes.held.get(name)!); // a lane names only held batches
+
+export const isSettled = (s: PbftState, { passers }: Spread): boolean => passers.size >= s.quorums.quorum;
+
+/** True if more than this many T have passed since the time. False for null. */
+export const isOlder = (s: PbftState, at: number | null, timeouts: number): boolean =>
+  at !== null && s.now - at > timeouts * s.parameters.viewTimeoutMs;
+
+/** [LANE-6] Returns the credit K in bytes: a quarter of U relays K bytes of f lanes to f members in T. */
+export const creditOf = (s: PbftState): number => (leastRate(s) * s.parameters.viewTimeoutMs) / 4 / s.quorums.f ** 2;
+
+/** [LANE-8] Returns the blocks of each lane that are due. All lanes together fill half a window. */
+const dueBlocks = (s: PbftState): number => s.parameters.window / s.members.length / 2;
+
+/** [LANE-1] Returns the largest share of a block that a batch of several bundles may take. */
+export const batchBlocksMax = (s: PbftState): number => Math.min(1, dueBlocks(s));
+
+/** True if a proposal has named the batch, and has been undecided for half the allowance. */
+export const holdsUpChain = (s: PbftState, { orderedAt, open }: HeldBatch): boolean =>
+  orderedAt !== null && open.size > 0 && s.now - orderedAt > s.suspicion.allowedMs / 2;
+
+/** [LANE-1] Returns the batch's name. It covers the signatures, because a client can sign one bundle twice. */
+export function nameOf(
+  { sha256 }: Pick<PbftState, 'sha256'>,
+  owner: ReplicaId,
+  { number, bundles }: Pick<Batch, 'number' | 'bundles'>,
+): BatchName {
+  const layout = new LayoutWriter(16 + 96 * bundles.length).u64(owner).u64(number);
+  for (const { digest, signature } of bundles) layout.bytes(digest, 32).bytes(signature, 64);
+  return toHex(sha256(layout.done()).subarray(0, NAME_BYTES));
+}
+
+/** [LANE-2] Returns the part of its share that a lane fills, and the blocks that its orderable batches fill. */
+export function sizeOf(s: PbftState, owner: ReplicaId): { filled: number; blocks: number } {
+  const used = { bundles: 0, cost: 0, unsettled: 0, blocks: 0 };
+  for (const batch of batchesOf(s, owner)) {
+    used.bundles += batch.bundles.length;
+    used.cost += batch.cost;
+    if (!isSettled(s, batch)) used.unsettled += 1;
+    if (batch.open.size > 0 && batch.stuckAt === null) used.blocks += batch.blocks;
+  }
+  const filled = Math.max(partOfShare(s, used), (used.unsettled * s.members.length) / UNSETTLED_MAX);
+  return { filled, blocks: used.blocks };
+}
+
+export const blocksIn = (s: PbftState, bundles: readonly SignedBundle[]): number =>
+  bundles.reduce((sum, bundle) => sum + blockShareOf(s, bundle), 0);
+
+/** [LANE-1] Puts a batch into its owner's lane. The owner counts as having passed it. */
+export function store(
+  s: PbftState,
+  fields: Pick<HeldBatch, 'name' | 'owner' | 'signed' | 'number' | 'flight' | 'bundles'>,
+): HeldBatch {
+  const { lanes, now } = s;
+  const { name, owner, signed, number, flight, bundles } = fields;
+  const known = lanes.missing.get(name);
+  const batch: HeldBatch = {
+    name,
+    owner,
+    signed,
+    number,
+    flight,
+    bundles,
+    holders: new Set(known?.holders).add(owner).add(s.self),
+    passers: new Set(known?.passers).add(owner),
+    wanters: new Set(known?.wanters),
+    at: now,
+    bytes: batchBytes(bundles),
+    cost: bundles.reduce((sum, bundle) => sum + costOf(bundle), 0),
+    blocks: blocksIn(s, bundles),
+    open: new Map(bundles.map(({ digest }, index) => [hexOf(digest), index])),
+    owed: null,
+    relayedAt: new Map(),
+    toldAt: now,
+    quorumAt: null,
+    orderedAt: null,
+    dueAt: null,
+    stuckAt: null,
+    isLent: false,
+    isGivenUp: false,
+  };
+  const isLater = (other: HeldBatch) => other.number > number || (other.number === number && other.name > name);
+  const later = batchesOf(s, owner).filter(isLater);
+  // [LANE-8] The primary serves the new batch first, so the owner must not blame it for the later ones.
+  for (const other of later) other.dueAt = null;
+  const { names } = laneOf(s, owner);
+  names.splice(names.length - later.length, 0, name);
+  if (known !== undefined) forgetMissing(s, name);
+  lanes.held.set(name, batch);
+  closeRuledOut(s, batch);
+  for (const lane of lanes.all) lane.reportsDue = Math.min(UNSETTLED_MAX / 4, lane.reportsDue + 2);
+  s.mayPropose = true;
+  return batch;
+}
+
+export function forgetMissing({ lanes }: PbftState, name: BatchName): void {
+  lanes.missing.delete(name);
+  lanes.wants.delete(name);
+  lanes.news.wanted.delete(name);
+  for (const { named } of lanes.all) named.delete(name);
+}
+
+/** [LANE-6] Notes that a proposal names the batch. */
+export function noteOrdered(s: PbftState, batch: HeldBatch): void {
+  batch.orderedAt = s.now;
+  batch.isLent = !isSettled(s, batch);
+}
+
+/** Closes the bundles of a decided block in every batch. */
+export function closeDecided(s: PbftState, bundles: readonly SignedBundle[]): void {
+  const decided = new Set(bundles.map(({ digest }) => hexOf(digest)));
+  for (const digest of decided) s.view.taken.delete(digest);
+  for (const { id } of s.members)
+    for (const { open } of batchesOf(s, id))
+      for (const digest of open.keys()) if (decided.has(digest)) open.delete(digest);
+}
+
+/** [LANE-9] Closes the bundles that no block can ever hold: they are expired, or will be before their number is free. */
+function closeRuledOut({ chainState, queue }: PbftState, { open, bundles }: HeldBatch): void {
+  for (const [digest, index] of open) {
+    const bundle = bundles[index]!; // an index of the batch
+    const isPassed = bundle.sequence < chainState.nextSequence([], bundle, bundle.validUntil);
+    if (!isPassed && !hasExpired(bundle, chainState.head.header)) continue;
+    open.delete(digest);
+    queue.sent.delete(digest);
+  }
+}
+
+/**
+ * [LANE-8] Starts the clocks of the due batches, and returns the earliest start. Null if no batch is due.
+ * [LANE-6] Also takes the credit of a lane that holds up the chain.
+ */
+export function timeLanes(s: PbftState): number | null {
+  let since: number | null = null;
+  for (const lane of s.lanes.all) {
+    let blocks = 0;
+    for (const name of lane.names) {
+      const batch = s.lanes.held.get(name)!; // a lane names only held batches
+      if (batch.isLent && batch.wanters.size > 0 && holdsUpChain(s, batch))
+        lane.creditAt = s.now + NO_CREDIT_TIMEOUTS * s.parameters.viewTimeoutMs;
+      const isWaiting = isSettled(s, batch) && batch.open.size > 0 && batch.stuckAt === null;
+      const isDue = isWaiting && (blocks === 0 || blocks + batch.blocks <= dueBlocks(s));
+      if (isWaiting) blocks += batch.blocks;
+      // One bundle can exceed the lane's part of a window, and then needs several windows.
+      const extraMs = s.suspicion.allowedMs * Math.max(0, batch.blocks / dueBlocks(s) / 2 - 1);
+      batch.dueAt = isDue ? (batch.dueAt ?? s.now + extraMs) : null;
+      if (batch.dueAt !== null) since = Math.min(since ?? s.now, batch.dueAt);
+    }
+  }
+  return since === null ? null : Math.max(since, s.lanes.excusedUntil);
+}
+
+/** [LANE-2] [LANE-9] At each heartbeat: finds the stuck batches, and forgets those that nobody needs. */
+export function sweepLanes(s: PbftState): void {
+  const { lanes } = s;
+  // To a replica that is behind, good bundles look too early.
+  const isLevel = s.catchUp.believed(s) <= s.chainState.height + s.parameters.window;
+  if (isLevel) for (const { id } of s.members) findStuck(s, id);
+  for (const [name, { at }] of lanes.missing) if (isOlder(s, at, KEPT_TIMEOUTS.unsettled)) forgetMissing(s, name);
+  for (const batch of lanes.held.values()) {
+    if (isOlder(s, batch.toldAt, 1)) closeRuledOut(s, batch);
+    if (isNeedless(s, batch)) drop(s, batch);
+  }
+  const tryNext = s.chainState.draft([], { isOneBlock: false });
+  for (const [digest, bundle] of lanes.parked) {
+    const isPooled = s.pool.has(bundle.digest);
+    if (isPooled && (s.pool.isPaused(bundle) || tryNext(bundle) !== null)) continue;
+    lanes.parked.delete(digest);
+    s.queue.sent.delete(digest);
+    if (isPooled) enqueue(s, bundle);
+  }
+}
+
+/** [LANE-9] Tries the due and the stuck batches of a lane against the chain state. */
+function findStuck(s: PbftState, owner: ReplicaId): void {
+  const tryNext = s.chainState.draft([], { isOneBlock: false });
+  for (const batch of batchesOf(s, owner)) {
+    const isDue = batch.dueAt !== null;
+    if (batch.isGivenUp || (!isDue && batch.stuckAt === null)) continue;
+    // A bundle that becomes orderable later gets a new clock. Otherwise its client could keep one clock running.
+    const owed = (batch.owed ?? [...batch.open.keys()]).filter((digest) => {
+      const bundle = batch.bundles[batch.open.get(digest) ?? -1];
+      return bundle !== undefined && !s.pool.isPaused(bundle) && tryNext(bundle) === null;
+    });
+    batch.owed = owed.length > 0 ? owed : null;
+    batch.stuckAt = owed.length > 0 ? null : (batch.stuckAt ?? s.now);
+    if (isOlder(s, batch.stuckAt, STUCK_TIMEOUTS.due)) giveUp(s, batch);
+  }
+}
+
+function isNeedless(s: PbftState, batch: HeldBatch): boolean {
+  const { name, at, open, stuckAt, flight } = batch;
+  if (isSettled(s, batch))
+    return open.size === 0
+      ? isOlder(s, at, KEPT_TIMEOUTS.done)
+      : batch.isGivenUp && isOlder(s, stuckAt, STUCK_TIMEOUTS.kept);
+  const isTravelling =
+    s.paths.awaited.has(flight) ||
+    (batch.quorumAt !== null && !batch.passers.has(s.self)) ||
+    s.members.some(({ id }) => laneOf(s, id).wanted.has(name) && !batch.relayedAt.has(id));
+  if (isTravelling) batch.at = Math.max(at, s.now);
+  return isOlder(s, batch.at, KEPT_TIMEOUTS[open.size === 0 ? 'decided' : 'unsettled']);
+}
+
+/** [LANE-9] Ends the batch's clock for good. Its owner sends the bundles again when a block could hold them. */
+function giveUp(s: PbftState, batch: HeldBatch): void {
+  if (batch.owner === s.self && !batch.isGivenUp)
+    for (const [digest, index] of batch.open) s.lanes.parked.set(digest, batch.bundles[index]!); // an index of the batch
+  batch.isGivenUp = true;
+}
+
+export function drop(s: PbftState, batch: HeldBatch): void {
+  giveUp(s, batch);
+  leaveLane(s, batch);
+  s.lanes.held.delete(batch.name);
+  for (const { wanted } of s.lanes.all) wanted.delete(batch.name);
+}
+
+/** Takes the batch out of its lane. It stays in the store until a sweep, for late reports and wants. */
+export function leaveLane(s: PbftState, batch: HeldBatch): void {
+  const lane = laneOf(s, batch.owner);
+  lane.names = lane.names.filter((name) => name !== batch.name);
+  batch.at = s.now;
+}
