@@ -16,7 +16,7 @@ import {
   timeline,
   traffic,
   unanswered,
-} from '../../support/core/offers.ts';
+} from '../../support/core/batches.ts';
 import { connected, disconnected, wants } from '../../support/core/pbft-kit.ts';
 import { heard, holding, referencesOf, type Solo, T, text } from '../../support/core/solo.ts';
 

@@ -14,7 +14,7 @@ import {
   submitted,
   traffic,
   unanswered,
-} from '../../support/core/offers.ts';
+} from '../../support/core/batches.ts';
 import { connected, disconnected, enter, replica } from '../../support/core/pbft-kit.ts';
 import { heard, holding, type Out, proposal, referencesOf, type Solo, T, text } from '../../support/core/solo.ts';
 

@@ -29,7 +29,7 @@ import {
   text,
   views,
 } from '../../support/core/cluster-world.ts';
-import { offer } from '../../support/core/offers.ts';
+import { offer } from '../../support/core/batches.ts';
 import { LIES, type LieName, lieIn, NEW_VIEW_FORGERIES } from '../../support/liars.ts';
 import { epoch, hashOf, outline } from '../../support/wire/fixtures.ts';
 

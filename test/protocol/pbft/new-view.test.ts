@@ -7,7 +7,7 @@ import type { Block } from '../../../protocol/chain/block.ts';
 import { baseOf } from '../../../protocol/pbft/new-view.ts';
 import type { PbftMessage, PrePrepare, ViewChange } from '../../../protocol/wire/replica-messages.ts';
 import { afterViews, begin, everywhere } from '../../support/core/cluster-world.ts';
-import { sized } from '../../support/core/offers.ts';
+import { sized } from '../../support/core/batches.ts';
 import {
   asking,
   bundle,

@@ -13,7 +13,7 @@ import { encodePayload, LINKS_MAX } from '../../../protocol/wire/codec.ts';
 import type { PrePrepare } from '../../../protocol/wire/replica-messages.ts';
 import { calm } from '../../../sim/world/cluster.ts';
 import { afterViews, begin, everywhere, orders, views } from '../../support/core/cluster-world.ts';
-import { sized, submitted } from '../../support/core/offers.ts';
+import { sized, submitted } from '../../support/core/batches.ts';
 import {
   asking,
   bundle,

@@ -3,7 +3,7 @@
 import t from 'tap';
 import { asReplicaId } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
-import { holdingsIn, offer, sized, submitted, traffic, unanswered } from '../../support/core/offers.ts';
+import { holdingsIn, offer, sized, submitted, traffic, unanswered } from '../../support/core/batches.ts';
 import {
   candidates,
   connected,

@@ -5,7 +5,7 @@ import { native } from '../../../crypto/native.ts';
 import { asReplicaId } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { Pbft } from '../../../protocol/pbft/pbft.ts';
-import { heldBy, newSession, offer, sized, traffic, unanswered } from '../../support/core/offers.ts';
+import { heldBy, newSession, offer, sized, traffic, unanswered } from '../../support/core/batches.ts';
 import { proposed, replica, submit, votes } from '../../support/core/pbft-kit.ts';
 import { heard, holding, type Out, referencesOf, type Solo, type Step, T } from '../../support/core/solo.ts';
 

@@ -10,7 +10,7 @@ import { Pbft } from '../../../protocol/pbft/pbft.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import { begin, between, everywhere, orders, views } from '../../support/core/cluster-world.ts';
 import { adding, controlFor, EpochWorld, start } from '../../support/core/epoch-world.ts';
-import { heldBy, offer, traffic } from '../../support/core/offers.ts';
+import { heldBy, offer, traffic } from '../../support/core/batches.ts';
 import { bundle, leave, near, replica, suspectedAfter, timed } from '../../support/core/pbft-kit.ts';
 import { heard, Solo, sentKinds, T, text } from '../../support/core/solo.ts';
 

@@ -3,7 +3,7 @@
 
 import t from 'tap';
 import { asHeight, asView } from '../../../protocol/base/types.ts';
-import { offersIn, sized, submitted, unanswered } from '../../support/core/offers.ts';
+import { offersIn, sized, submitted, unanswered } from '../../support/core/batches.ts';
 import {
   asking,
   bundle,

@@ -8,7 +8,7 @@ import { CoreOutbox } from '../../../protocol/engine/outbox.ts';
 import type { Status } from '../../../protocol/wire/replica-messages.ts';
 import type { Cluster } from '../../../sim/world/cluster.ts';
 import { afterViews, begin, between, everywhere, orders, started, views } from '../../support/core/cluster-world.ts';
-import { offer } from '../../support/core/offers.ts';
+import { offer } from '../../support/core/batches.ts';
 import {
   answering,
   asking,

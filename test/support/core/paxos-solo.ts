@@ -314,7 +314,7 @@ export class PaxosSolo {
         return [message.kind, message.ballot, `height=${message.height}`];
       case 'fetch-block':
         return ['fetch', this.#nameOf(message.hash)];
-      case 'forward':
+      case 'batch':
         return [message.kind, this.#contentOf(message.bundles)];
       default:
         return 'ballot' in message ? [message.kind, message.ballot] : [message.kind];

@@ -8,17 +8,18 @@ import { type Block, type BlockHeader, blockHash, encodeHeader } from '../../../
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { Genesis, GenesisDocument } from '../../../protocol/chain/genesis.ts';
 import type { Audience, Input, Ready } from '../../../protocol/core.ts';
-import { referenceOf } from '../../../protocol/engine/bodies.ts';
 import { ChainState, type Extension } from '../../../protocol/engine/chain-state.ts';
 import type { CoreRecovery } from '../../../protocol/engine/start.ts';
+import { nameOf } from '../../../protocol/pbft/lanes.ts';
 import { Pbft } from '../../../protocol/pbft/pbft.ts';
 import { encodePayload } from '../../../protocol/wire/codec.ts';
 import type {
-  Holding,
+  Batch,
   NewView,
   PrePrepare,
   ReplicaMessage,
   ReplicaPledge,
+  Report,
   Status,
   Verified,
   ViewChange,
@@ -67,7 +68,7 @@ export class Solo {
   readonly asked = new Map<ReplicaMessage['kind'], Audience>();
   /** Holds the core's writes. */
   readonly disk = new SimDisk();
-  /** The peers that acknowledge each offer at once, and hold what it names. Null: all. */
+  /** The peers that acknowledge and pass each batch of this replica at once. Null: all. */
   holders: readonly number[] | null = null;
 
   constructor({
@@ -125,21 +126,29 @@ export class Solo {
     for (let next: Step[] = inputs; all === undefined || next.length > 0; ) {
       const out = this.step(...next);
       next = out.pledges.map(({ pledge }): Step => ({ type: 'own', signed: said(this.self, pledge) }));
-      next.push(...this.#holdings(out));
+      next.push(...this.#answers(out));
       if (out.lead !== null) next.unshift({ type: 'leading', view: out.lead });
       all = all === undefined ? out : join(all, out);
     }
     return all;
   }
 
-  #holdings({ send }: Out): Step[] {
+  #answers({ send }: Out): Step[] {
     return send.flatMap(({ to, message }) => {
-      if (message.kind !== 'offer') return [];
-      const held = [...message.references, ...referencesOf(message.bundles)];
-      return (to === 'all' ? this.others : [to].flat())
-        .filter((peer) => this.holders?.includes(peer) ?? true)
-        .map((peer) => heard(peer, holding(this.self, { seen: message.number, held })));
+      if (message.kind !== 'batch') return [];
+      const { flight, bundles } = message;
+      const peers = (to === 'all' ? this.others : [to].flat()).filter((peer) => this.holders?.includes(peer) ?? true);
+      return [
+        ...(flight > 0 ? peers.map((peer) => heard(peer, { kind: 'ack', epoch, flight })) : []),
+        ...(bundles.length > 0 ? this.reports(peers, { passed: [batchName(this.self, message)] }) : []),
+      ];
     });
+  }
+
+  /** Returns a status with this report from each of the peers. */
+  reports(peers: readonly number[], more: Partial<Report>): Step[] {
+    const status = this.status({ report: report(more) });
+    return peers.map((peer) => heard(peer, status));
   }
 
   hear(sender: number, message: ReplicaMessage): Out {
@@ -247,6 +256,7 @@ export function join(a: Out, b: Out): Out {
     readmit: b.readmit ?? a.readmit,
     send: [...a.send, ...b.send],
     resend: [...a.resend, ...b.resend],
+    serve: [...a.serve, ...b.serve],
     deliver: [...a.deliver, ...b.deliver],
     admissions: [...a.admissions, ...b.admissions],
     reads: [...a.reads, ...b.reads],
@@ -274,15 +284,14 @@ export const viewChange = (
   view: number,
   { commit = null, prepared = null }: Partial<Pick<ViewChange, 'commit' | 'prepared'>> = {},
 ): ViewChange => ({ kind: 'view-change', epoch, view: asView(view), commit, prepared });
-export const referencesOf = (bundles: readonly SignedBundle[]) =>
-  bundles.map((bundle) => referenceOf(native.sha256, bundle));
-export const holding = (offeredBy: number, more: Partial<Holding> = {}): Holding => ({
-  kind: 'holding',
-  epoch,
-  offeredBy: asReplicaId(offeredBy),
-  seen: 0,
+export const batchName = (owner: number, batch: Batch) => nameOf(native, asReplicaId(owner), batch);
+export const report = (more: Partial<Report> = {}): Report => ({
   held: [],
-  lacked: [],
+  passed: [],
+  wanted: [],
+  wasFull: false,
+  lacksOutlines: false,
+  newViewFrom: null,
   ...more,
 });
 export const codes = (out: Out) => out.refusals.map(({ code }) => code);

@@ -1,0 +1,65 @@
+// Moves for the tests of lanes, with one PBFT core (solo.ts).
+
+import { asReplicaId, asView } from '../../../protocol/base/types.ts';
+import type { Block } from '../../../protocol/chain/block.ts';
+import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
+import type { Batch, BatchName, Outline, ReplicaMessage } from '../../../protocol/wire/replica-messages.ts';
+import { SimClient } from '../../../sim/users/clients.ts';
+import { standInKey } from '../../../sim/world/signatures.ts';
+import { batchName, epoch, heard, type Out, Solo, type Step, said } from './solo.ts';
+
+/** Returns a connected replica whose peers acknowledge nothing by themselves. */
+export function unanswered(self = 3, n = 4): Solo {
+  const solo = new Solo({ self, n });
+  solo.holders = [];
+  solo.all(...solo.others.map((id): Step => ({ type: 'connected', peer: asReplicaId(id) })));
+  return solo;
+}
+
+let sessions = 0;
+const key = standInKey('dora');
+
+/** Returns a client with a session that no other call has returned. */
+export const newSession = ({ genesis }: Pick<Solo, 'genesis'>): SimClient =>
+  new SimClient(genesis, 'dora', ++sessions, key);
+
+/** Returns the first bundle of a new session, with one transaction of this size. */
+export const sized = (solo: Pick<Solo, 'genesis'>, bytes = 1): SignedBundle =>
+  newSession(solo).bundle([new Uint8Array(bytes)]);
+
+export const submitted = (...bundles: SignedBundle[]): Step[] => bundles.map((bundle) => ({ type: 'bundle', bundle }));
+
+export const batch = (bundles: readonly SignedBundle[], more: Partial<Batch> = {}): Batch => ({
+  kind: 'batch',
+  epoch,
+  number: 1,
+  flight: 0,
+  bundles,
+  ...more,
+});
+
+/** The owner's batch arrives, and all peers pass it. */
+export const settled = (solo: Solo, owner: number, message: Batch): Step[] => [
+  heard(owner, message),
+  ...solo.reports(solo.others, { passed: [batchName(owner, message)] }),
+];
+
+/** The signer's message arrives through another peer. */
+export const relayed = (via: number, signer: number, message: ReplicaMessage): Step => ({
+  type: 'message',
+  signed: said(signer, message),
+  via: asReplicaId(via),
+});
+
+/** Returns the outline of a block that has the bundles of these batches, in their order. */
+export function outline({ bundles, ...block }: Block, batches: readonly BatchName[], view = 0): Outline {
+  return { kind: 'outline', epoch, view: asView(view), ...block, batches, picks: [...bundles.keys()] };
+}
+
+/** Returns the replica's own batches, without the probes. */
+export const batchesIn = ({ send }: Out): (Batch & { to: unknown })[] =>
+  send.flatMap(({ to, message }) => (message.kind === 'batch' && message.bundles.length > 0 ? { to, ...message } : []));
+
+/** Returns the names in one list of the replica's reports. */
+export const reported = ({ send }: Out, list: 'held' | 'passed' | 'wanted'): BatchName[] =>
+  send.flatMap(({ message }) => (message.kind === 'status' ? (message.report?.[list] ?? []) : []));
