@@ -25,7 +25,8 @@ const BLOCK_SHARE_MIN = 1 / 128;
 export const allowanceMs = (T: number, tripMs: number): number => Math.max(0.6 * T, T / 4 + 3.5 * tripMs);
 
 /**
- * Returns the bounds for bundles that take `bytes` on the wire.
+ * Returns the bounds for bundles that take `bytes` on the wire. SECURITY.md adds the transfers of a bundle's whole
+ * batch, but users cannot see a batch, so these bounds are a little stricter.
  * @param tripMs the longest round trip between two members, without queues
  */
 export function boundsOf({ members, parameters }: EpochDocument, tripMs: number, bytes: number) {
@@ -37,19 +38,20 @@ export function boundsOf({ members, parameters }: EpochDocument, tripMs: number,
   const A = allowanceMs(T, R);
   const relayMs = bytes / (U / (8 * f * f));
   const transferMs = Math.ceil(((n - 1) * bytes) / U + relayMs);
+  const newViewMs = (100 * n ** 3) / U;
   const blockShare = Math.max(bytes / blockBytesMax, 1 / blockBundlesMax, BLOCK_SHARE_MIN);
   return {
     /** Bound 1: the longest wait of a member's oldest bundle, behind this many faulty primaries in a row. */
     waitMs: (faultyPrimaries: number) => 20 * T * (faultyPrimaries + 1) + transferMs,
-    /** Bound 2: the rate of each member. */
-    bundlesPerMs: Math.min(1 / relayMs, window / (4 * n) / blockShare / A),
+    /** Bound 2: the rate of each member. A lane is owed W/(4n) blocks in each A, for 70 of 120 T. */
+    bundlesPerMs: Math.min(1 / relayMs, window / (7 * n) / blockShare / A),
     /** Bound 3: the median wait at a member that is not behind, and gets a bundle every `gapMs` on average. */
     medianMs: (gapMs: number) => T + 2 * R + 3 * heartbeatMs + transferMs + A + 2 * gapMs,
     /** Bound 4: the longest time from the first honest member's decision to the last one's. */
     behindMs: 6 * T + 2 * R + transferMs,
     /** Bound 5: the longest standstill in which this many primaries are tried, each with this timeout. */
     standstillMs: (primaries: number, timeoutMs: number) =>
-      primaries * (6 * T + 2 * (Math.min(timeoutMs, 16 * T) - T)) + transferMs,
+      primaries * (6 * T + 2 * (Math.min(timeoutMs, 16 * T) - T) + newViewMs) + transferMs,
   };
 }
 export type ProgressBounds = ReturnType<typeof boundsOf>;
