@@ -2,21 +2,20 @@
 // trials/slowed.ts uses the slow primary.
 //
 // A dawdling primary sends only valid messages, but delays its proposals. Only its input is overridden: while it leads,
-// its honest core receives bundles late, a few at a time, or never. So the other replicas have no invalid message to
+// its honest core receives batches late, one at a time, or never. So the other replicas have no invalid message to
 // refuse, and must notice the delay itself. `shirk` makes a member that neither leads nor votes.
 
 import { toHex } from '../../crypto/bytes.ts';
 import { asView } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
-import type { Input } from '../../protocol/core.ts';
-import { heardInstead } from '../signing-facts.ts';
+import type { Core, Input } from '../../protocol/core.ts';
 import type { Cluster } from '../world/cluster.ts';
 
 /**
- * Constant: releases all waiting bundles every `ms`.
+ * Constant: releases all waiting batches, and its own users' bundles, every `ms`.
  * Adaptive: the same, as late as possible without being replaced. Unlike a real attacker, it reads the other replicas'
- * measurements. Trickle: releases one bundle every `ms`.
- * Censor: drops the bundles of the first client that it sees.
+ * measurements. Trickle: releases one of them every `ms`.
+ * Censor: drops all that has a bundle of the first client that it sees.
  */
 export type Dawdling =
   | { readonly how: 'constant' | 'trickle'; readonly ms: number }
@@ -36,8 +35,9 @@ export class Dawdler {
   readonly #cluster: Cluster;
   readonly #id: number;
   readonly #dawdling: Dawdling;
-  readonly #released = new WeakSet<SignedBundle>();
-  #held: SignedBundle[] = [];
+  readonly #released = new WeakSet<Input | SignedBundle>();
+  /** By content, so that a relay does not wait twice. A batch is valid only for the core that received it. */
+  readonly #held = new Map<string, { readonly input: Input; readonly core: Core | null }>();
   #censored: string | null = null;
   #waitMs: number;
   #givenAt: number;
@@ -49,7 +49,7 @@ export class Dawdler {
     this.#dawdling = dawdling;
     this.#waitMs = 'ms' in dawdling ? dawdling.ms : ADAPTIVE_MS_MIN;
     this.#givenAt = cluster.now;
-    cluster.nodes[id]!.inputFilter = (inputs) => this.#filter(inputs);
+    cluster.nodes[id]!.inputFilter = (inputs) => (this.#leads ? inputs.filter((input) => this.#admits(input)) : inputs);
     const tick = () => {
       if (this.#over) return;
       this.#tick();
@@ -62,7 +62,7 @@ export class Dawdler {
   end(): void {
     this.#over = true;
     this.#cluster.nodes[this.#id]!.inputFilter = null;
-    this.#give(this.#held.length);
+    this.#give(this.#held.size);
   }
 
   /** The current delay. */
@@ -75,41 +75,30 @@ export class Dawdler {
     return explanation !== undefined && explanation.primary === explanation.self;
   }
 
-  #filter(inputs: readonly Input[]): readonly Input[] {
-    if (!this.#leads) return inputs;
-    return inputs.flatMap((input): Input[] => {
-      if (input.type === 'bundle') return this.#released.has(input.bundle) || this.#keep([input.bundle]) ? [input] : [];
-      if (input.type !== 'message') return [input];
-      const { message } = input.signed;
-      if (message.kind !== 'batch' || input.via !== undefined) return message.kind === 'batch' ? [] : [input];
-      const bundles = message.bundles.filter((bundle) => this.#keep([bundle]));
-      return [{ type: 'message', signed: heardInstead(input.signed, { ...message, bundles }) }];
-    });
-  }
-
-  /** True if the core gets these bundles now. Otherwise they wait for their release, or a censor drops them. */
-  #keep(bundles: readonly SignedBundle[]): boolean {
-    for (const bundle of bundles) {
-      if (this.#dawdling.how === 'censor') {
-        this.#censored ??= toHex(bundle.client);
-        return toHex(bundle.client) !== this.#censored;
-      }
-      this.#held.push(bundle);
+  /** True if the core gets this input now. Otherwise the input waits for its release, or a censor drops it. */
+  #admits(input: Input): boolean {
+    const message = input.type === 'message' ? input.signed.message : null;
+    const batched = message?.kind === 'batch' ? message.bundles : [];
+    const bundles = input.type === 'bundle' ? [input.bundle] : batched;
+    const [first] = bundles;
+    if (first === undefined || this.#released.has(input.type === 'bundle' ? first : input)) return true;
+    if (this.#dawdling.how === 'censor') {
+      this.#censored ??= toHex(first.client);
+      return bundles.every(({ client }) => toHex(client) !== this.#censored);
     }
+    const key = `${input.type === 'message' && input.signed.sender} ${bundles.map(({ digest }) => toHex(digest))}`;
+    if (!this.#held.has(key)) this.#held.set(key, { input, core: this.#cluster.nodes[this.#id]!.core });
     return false;
   }
 
   #tick(): void {
-    if (this.#cluster.nodes[this.#id]!.core === null) {
-      this.#held = [];
-      return;
-    }
-    if (!this.#leads) return this.#give(this.#held.length);
+    if (this.#cluster.nodes[this.#id]!.core === null) return this.#held.clear();
+    if (!this.#leads) return this.#give(this.#held.size);
     const { how } = this.#dawdling;
     if (this.#cluster.now - this.#givenAt < this.#waitMs) return;
     if (how === 'adaptive') this.#adapt();
     this.#givenAt = this.#cluster.now;
-    this.#give(how === 'trickle' ? 1 : this.#held.length);
+    this.#give(how === 'trickle' ? 1 : this.#held.size);
   }
 
   #adapt(): void {
@@ -123,9 +112,11 @@ export class Dawdler {
   }
 
   #give(count: number): void {
-    for (const bundle of this.#held.splice(0, count)) {
-      this.#released.add(bundle);
-      this.#cluster.submit(this.#id, bundle);
+    const node = this.#cluster.nodes[this.#id]!;
+    for (const [key, { input, core }] of [...this.#held].slice(0, count)) {
+      this.#held.delete(key);
+      this.#released.add(input.type === 'bundle' ? input.bundle : input);
+      if (input.type === 'bundle' || core === node.core) node.input(input);
     }
   }
 }

@@ -21,23 +21,13 @@ export const SUBJECTS = {
 } as const;
 
 const LIE_VALUES = {
-  /** liars.ts says what each does. */
+  /** liars.ts and false-reports.ts say what each does. */
   how: [
-    ...[
-      'withhold',
-      'withhold',
-      'delay',
-      'delay',
-      'ignore',
-      'ignore',
-      'hear-late',
-      'hear-late',
-      'pad',
-      'smuggle',
-      'smuggle',
-      'change-address',
-    ],
-    ...['claim-lack', 'claim-receipt', 'claim-overdue', 'claim-suspicion', 'claim-quarantine', 'ask-view', 'fetch'],
+    ...['withhold', 'withhold', 'withhold', 'withhold', 'delay', 'delay', 'ignore', 'ignore', 'hear-late', 'hear-late'],
+    ...['pad', 'pad', 'pad', 'smuggle', 'smuggle', 'whisper', 'splinter', 'misnumber', 'spoil', 'change-address'],
+    ...['ignore-credit', 'propose-whole', 'misname', 'claim-lack', 'claim-lack', 'claim-held', 'claim-passed'],
+    ...['want-new', 'want-old', 'invent', 'report-nothing', 'report-late', 'never-pass', 'claim-full', 'want-outlines'],
+    ...['want-view', 'claim-receipt', 'claim-suspicion', 'claim-quarantine', 'ask-view', 'fetch'],
     ...['claim-distance', 'claim-users'],
   ],
   /** Most of the protocol's time goes to bodies, proposals and votes, so these are drawn more often. */

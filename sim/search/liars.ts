@@ -1,15 +1,20 @@
 // Carries out the lies of an attack. A faulty member runs the ordinary core. The lies change what that core hears and
 // what leaves it, and add messages of their own. Every message is well formed, and is signed only with keys that the
-// faulty members have.
+// faulty members have. false-reports.ts lists the lies about reports.
 //
 //   withhold, delay     messages of one subject do not reach the victims, or reach them late
 //   ignore, hear-late   the same for the victims' messages to the faulty member
 //   pad                 a client of its own submits bundles to the faulty member
-//   smuggle             such bundles are offered to everybody except the victims, however full the uplink is
+//   smuggle             batches of such bundles go to everybody except the victims, however full the uplink is
+//   whisper             such batches go only to the victims and the other liars, as do those of the next three lies
+//   splinter            many tiny batches
+//   misnumber           batches whose numbers fall, and repeat
+//   spoil               bundles that are expired, valid for too long, rivals, or behind a gap that closes `ms` later
+//   ignore-credit       its core takes every batch for settled, and so passes and proposes it at once
+//   propose-whole       it sends whole blocks instead of outlines
+//   misname             its outlines name the wrong bundles
 //   change-address      its operator ends the epoch as often as the rules allow
-//   claim-lack          it says that it lacks every body that the victims name
-//   claim-receipt       it acknowledges the victims' offers before they arrive
-//   claim-overdue       it shows the victims bundles of its own, and says that the primary has left them out
+//   claim-receipt       it acknowledges the victims' batches before they arrive
 //   claim-suspicion     it says that the primary is at fault
 //   claim-quarantine    it says that it needs the next view to vote again
 //   claim-distance      it reports that the victims are far, and that all others are no distance away
@@ -17,17 +22,17 @@
 //   ask-view            it asks for the next view
 //   fetch               it asks the victims for the latest blocks, again and again
 
-import { native } from '../../crypto/native.ts';
 import { asHeight, asView } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import type { Input } from '../../protocol/core.ts';
-import { nameOf } from '../../protocol/pbft/lanes.ts';
 import { outlineOf, type ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
 import { Changes } from '../faults/changes.ts';
+import { heardInstead } from '../signing-facts.ts';
 import { SimClient, validForIn } from '../users/clients.ts';
 import type { Cluster } from '../world/cluster.ts';
 import { standInKey } from '../world/signatures.ts';
 import { type Lie, SUBJECTS } from './attack.ts';
+import { FalseReports } from './false-reports.ts';
 
 /**
  * A lie makes no more bundles while the faulty member's sockets or pool hold this many bytes.
@@ -36,6 +41,8 @@ import { type Lie, SUBJECTS } from './attack.ts';
 const BACKLOG_BYTES_MAX = 2 << 20;
 /** The least time between two acts for each byte of their bundles, in ms: 1 MB a second for each lie and member. */
 const MS_PER_BYTE = 1e-3;
+/** `splinter` sends a batch in this many ms. */
+const SPLINTER_MS = 10;
 
 export class Liars {
   readonly #cluster: Cluster;
@@ -44,7 +51,7 @@ export class Liars {
   readonly #honest: readonly number[];
   /** The inputs that a lie has already delayed. */
   readonly #late = new WeakSet<Input>();
-  readonly #lacked = new Set<string>();
+  readonly #reports: FalseReports;
   #sessions = 0;
 
   /** From now on, the `faulty` members tell these lies. */
@@ -53,9 +60,14 @@ export class Liars {
     this.#lies = lies;
     this.#faulty = faulty;
     this.#honest = cluster.live().filter((id) => !faulty.includes(id));
-    cluster.tamper = (from, to, message) => (faulty.includes(from) ? this.#say(from, to, message) : message);
+    this.#reports = new FalseReports(cluster);
+    cluster.tamper = (from, to, message) => {
+      if (message.kind === 'batch') this.#reports.see(from, message);
+      return faulty.includes(from) ? this.#say(from, to, message) : message;
+    };
     for (const liar of faulty) {
-      cluster.nodes[liar]!.inputFilter = (inputs) => inputs.filter((input) => this.#hears(liar, input));
+      cluster.nodes[liar]!.inputFilter = (inputs) =>
+        inputs.filter((input) => this.#hears(liar, input)).map((input) => this.#misheard(liar, input));
       for (const lie of lies) this.#repeat(liar, lie);
     }
     if (lies.some(({ how }) => how === 'change-address'))
@@ -88,23 +100,14 @@ export class Liars {
   #say(liar: number, to: number, message: ReplicaMessage): ReplicaMessage | null {
     let said = message;
     let delayMs = 0;
-    if (said.kind === 'status' && said.report !== undefined && this.#lacked.size > 0) {
-      const { held, passed, wanted } = said.report;
-      const isTold = (name: string) => !this.#lacked.has(name);
-      const lacked = [...held, ...passed].filter((name) => !isTold(name));
-      said = {
-        ...said,
-        report: {
-          ...said.report,
-          held: held.filter(isTold),
-          passed: passed.filter(isTold),
-          wanted: [...wanted, ...lacked],
-        },
-      };
-    }
-    for (const lie of this.#lies.filter((each) => message.kind === 'distances' && this.#tells(liar, each)))
-      said = this.#falseDistances(lie, said);
+    for (const lie of this.#lies.filter((each) => this.#tells(liar, each))) said = this.#toAll(lie, said);
     for (const lie of this.#aimedAt(liar, to)) {
+      if (said.kind === 'status') said = this.#reports.tell(said, lie, liar, to);
+      if (said.kind === 'pre-prepare' && said.outline !== undefined) {
+        const { outline, ...whole } = said;
+        if (lie.how === 'propose-whole') said = whole;
+        if (lie.how === 'misname') said = outlineOf({ ...whole, outline: { ...outline, picks: [0, 0] } }) ?? said;
+      }
       if (lie.how === 'withhold' && concerns(lie, message)) return null;
       if (lie.how === 'delay' && concerns(lie, message)) delayMs += lie.ms;
       if (lie.how === 'claim-suspicion' && said.kind === 'status') said = { ...said, suspects: true };
@@ -117,10 +120,12 @@ export class Liars {
   }
 
   /**
-   * Returns the report of distances with this lie in it. Every peer gets the same report, because a move needs the
+   * Returns the message with a lie that is about the victims, and that every peer hears. For example, a move needs the
    * belief of the primary and of its successors.
    */
-  #falseDistances(lie: Lie, message: ReplicaMessage): ReplicaMessage {
+  #toAll(lie: Lie, message: ReplicaMessage): ReplicaMessage {
+    if (message.kind === 'status' && lie.how === 'claim-lack')
+      return this.#reports.lacking(message, this.#victimsOf(lie));
     if (message.kind !== 'distances') return message;
     if (lie.how === 'claim-users') return { ...message, load: 2 ** 40, mayLead: true };
     if (lie.how !== 'claim-distance') return message;
@@ -134,8 +139,6 @@ export class Liars {
     const { message, sender } = input.signed;
     let delayMs = 0;
     for (const lie of this.#aimedAt(liar, sender)) {
-      if (lie.how === 'claim-lack' && message.kind === 'batch' && message.bundles.length > 0)
-        this.#lacked.add(nameOf(native, sender, message));
       if (lie.how === 'ignore' && concerns(lie, message)) return false;
       if (lie.how === 'hear-late' && concerns(lie, message)) delayMs += lie.ms;
     }
@@ -143,6 +146,14 @@ export class Liars {
     this.#late.add(input);
     this.#cluster.after(delayMs, () => this.#cluster.nodes[liar]!.input(input));
     return false;
+  }
+
+  /** Under `ignore-credit`, returns a peer's status as if the peer had passed every batch. */
+  #misheard(liar: number, input: Input): Input {
+    const lie = this.#lies.find((each) => each.how === 'ignore-credit' && this.#tells(liar, each));
+    if (lie === undefined || input.type !== 'message' || input.signed.message.kind !== 'status') return input;
+    const status = this.#reports.tell(input.signed.message, { ...lie, how: 'claim-passed' }, input.signed.sender, liar);
+    return { ...input, signed: heardInstead(input.signed, status) };
   }
 
   #repeat(liar: number, lie: Lie): void {
@@ -159,15 +170,26 @@ export class Liars {
     const tell = (peers: readonly number[], message: ReplicaMessage) => {
       for (const peer of peers) if (peer !== liar) cluster.inject(liar, peer, message);
     };
-    const offer = (peers: readonly number[]) =>
-      tell(peers, { kind: 'batch', epoch, number: cluster.now, flight: 0, bundles: [this.#bundle(liar, lie)] });
+    const send = (bundle: SignedBundle, peers = [...victims, ...this.#faulty], number = cluster.now) => {
+      const batch = { kind: 'batch', epoch, number, flight: 0, bundles: [bundle] } as const;
+      this.#reports.see(liar, batch);
+      tell(peers, batch);
+    };
+    const fresh = (bytes = lie.bytes) => this.#session(liar)(bytes);
     if (Math.max(pool.bytes, cluster.network.uplinks[liar]!.waitingBytes) > BACKLOG_BYTES_MAX) return;
-    if (lie.how === 'pad') cluster.submit(liar, this.#bundle(liar, lie));
-    if (lie.how === 'smuggle') {
-      const others = cluster.live().filter((id) => !victims.includes(id));
-      offer(others);
+    const others = cluster.live().filter((id) => !victims.includes(id));
+    if (lie.how === 'pad') cluster.submit(liar, fresh());
+    if (lie.how === 'smuggle') send(fresh(), others);
+    if (lie.how === 'whisper') send(fresh());
+    if (lie.how === 'splinter') for (let ms = 0; ms < lie.ms / 2; ms += SPLINTER_MS) send(fresh(2));
+    if (lie.how === 'misnumber') send(fresh(), undefined, 2 ** 30 - (this.#sessions >> 2));
+    if (lie.how === 'spoil') {
+      const next = this.#session(liar);
+      for (const validUntil of [height + 1, 2 ** 31]) send(this.#session(liar)(2, { validUntil }));
+      for (const bytes of [lie.bytes, 2]) send(next(bytes, { sequence: 2 }));
+      send(next(2, { sequence: 4 }));
+      cluster.after(lie.ms, () => send(next(2)));
     }
-    if (lie.how === 'claim-overdue') offer(victims);
     if (lie.how === 'claim-receipt') tell(victims, { kind: 'ack', epoch, flight: 2 ** 40 });
     if (lie.how === 'ask-view')
       tell(victims, { kind: 'view-change', epoch, view: asView(view + 1), commit: null, prepared: null });
@@ -176,11 +198,14 @@ export class Liars {
       tell(victims.filter(hasRoom), { kind: 'fetch-blocks', from: asHeight(Math.max(1, height - 30)), to: height });
   }
 
-  #bundle(liar: number, { bytes }: Lie): SignedBundle {
+  /** Opens a session of the liar's client. Returns a function that signs a bundle of about this size in it. */
+  #session(liar: number): (bytes: number, options?: Parameters<SimClient['bundle']>[1]) => SignedBundle {
     const { genesis, chain } = this.#cluster;
     const client = new SimClient(genesis, '', ++this.#sessions, standInKey(`liar-${liar}`));
-    const half = new Uint8Array(bytes >> 1);
-    return client.bundle([half, half], { validUntil: chain.size + validForIn(genesis) });
+    return (bytes, options) => {
+      const half = new Uint8Array(bytes >> 1);
+      return client.bundle([half, half], { validUntil: chain.size + validForIn(genesis), ...options });
+    };
   }
 }
 

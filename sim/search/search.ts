@@ -18,7 +18,7 @@
 //
 // The other files of this folder:
 //   attack.ts  what an attack is, and how it is drawn, varied and parsed
-//   liars.ts   carries out the lies in a cluster
+//   liars.ts   carries out the lies in a cluster, with false-reports.ts
 //   trial.ts   plays one attack, and measures its harm
 //   grid.ts    loads networks that have no faulty member
 //   stage.ts   the network of both

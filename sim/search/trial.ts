@@ -11,7 +11,7 @@
 //               otherwise how near an honest backup came to suspecting an honest primary
 //
 // A trial has these steps (T is the view timeout):
-//   1. Start the lies, and look after 24 T. A hasty trial ends here if the attack has done nearly no harm.
+//   1. Start the lies, and look after 24 T. A broken bound ends the trial here, and so does little harm if it is hasty.
 //   2. Give each faulty primary the time that the first bound allows for replacing it.
 //   3. Measure the users for 120 T.
 
@@ -170,7 +170,9 @@ export function tryAttack(attack: Attack, { isHasty = false, Replica }: TrialOpt
   new Liars(cluster, faulty, lies);
   const early = measure(GLANCE_MS);
   const isHarmless = BOUNDS.every((bound) => early.harm[bound].share < HARMLESS[bound]) && primaries.length === 1;
-  if (isHasty && isHarmless) return early;
+  // The verdicts on the other bounds depend on what follows.
+  const isBroken = worstOf([early.harm.behind, early.harm.standstill, early.harm.deposed]).share > 1;
+  if (isBroken || (isHasty && isHarmless)) return early;
   // Each faulty primary gets the time of the first bound.
   for (let led = 0; led < faulty.length && faulty.includes(primaries.at(-1)!); led++) {
     const count = primaries.length;

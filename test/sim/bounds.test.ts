@@ -61,7 +61,7 @@ const KNOWN: Record<string, Attack> = {
     { how: 'smuggle', victims: 'f', firstVictim: 1, bytes: 250_000 },
     { how: 'withhold', subject: 'votes' },
   ),
-  'a primary leaves out one member, and serves its adopters as late as it can': attackOf(
+  'a primary leaves out one member, and serves the others as late as it can': attackOf(
     { layout: 'continent', mbit: 20, users: 'together' },
     { how: 'ignore', victims: 'one', firstVictim: 2 },
     { how: 'hear-late', ms: 260 },
@@ -102,7 +102,7 @@ const KNOWN: Record<string, Attack> = {
 
 const known = Object.entries(KNOWN);
 for (const [name, attack] of casesOf(known, known.slice(0, 5)))
-  t.test(`PACE-2, BODY-8, PBFT-VC-8: the bounds hold if ${name}`, async (t) => {
+  t.test(`PACE-2, LANE-8, PBFT-VC-8: the bounds hold if ${name}`, async (t) => {
     const result = tryAttack(attack);
     t.same(brokenBy(result), [], JSON.stringify(result));
   });
@@ -124,13 +124,31 @@ for (const { n, ms, writeMsMax } of [
       },
     );
 
-/**
- * For each weakening, an attack of one lie. The search finds such attacks within minutes, which is too long for a test.
- */
+/** A primary with a fat uplink orders 2 MB of its own in a second, and helps nobody to catch up. */
+const FLOOD = [
+  { how: 'pad', bytes: 64_000, ms: 20 },
+  { how: 'pad', bytes: 60_000, ms: 20 },
+  { how: 'withhold', subject: 'answers' },
+] as const;
+const STARVE = { how: 'withhold', victims: 'one', firstVictim: 1 } as const;
+
+/** For each weakening, an attack that needs it. The search would take too long for a test. */
 const FOUND: Record<keyof typeof WEAKENINGS, Attack> = {
-  'PACE-1: the allowance is always the largest': attackOf({}, { how: 'hear-late', ms: 700 }),
-  'PACE-2: the account never fills': attackOf({}, { how: 'hear-late', ms: 700 }),
-  'REQ-6: nobody adopts an overdue bundle': attackOf({}, { how: 'ignore', victims: 'one' }),
+  'PACE-1: the allowance is 8 T': attackOf({}, { how: 'hear-late', ms: 3_000 }, { how: 'pad', ms: 700 }),
+  'PACE-2: the account never fills': attackOf({}, { how: 'hear-late', ms: 3_000 }, { how: 'pad', ms: 700 }),
+  'LANE-4: nobody wants a missing batch': attackOf({}, ...FLOOD, STARVE),
+  'LANE-5: a pass waits for no relay': attackOf({}, ...FLOOD, STARVE),
+  'LANE-7: a backup forgets what was ordered on credit': attackOf({}, ...FLOOD, STARVE, { how: 'ignore-credit' }),
+  'LANE-8: a backup times only its own lane': attackOf({}, { how: 'ignore', victims: 'one' }, { how: 'pad', ms: 700 }),
+  'LANE-9: unorderable bundles stay due': attackOf({ firstFaulty: 3 }, { how: 'spoil', ms: 3_000 }),
+  'LANE-10: nobody relays outlines': attackOf({}, ...FLOOD, { ...STARVE, subject: 'proposals' }),
+  'BUDGET-1: answers and relays cost nothing': attackOf(
+    { n: 7, firstFaulty: 3, loadPercent: 70 },
+    { how: 'fetch' },
+    { how: 'want-old' },
+    { how: 'withhold', subject: 'votes' },
+  ),
+  'PBFT-VC-1: a standstill is only lateness': attackOf({}, { how: 'withhold', subject: 'proposals' }),
   'PBFT-VC-6: readmissions follow each other without a gap': attackOf({ firstFaulty: 3 }, { how: 'claim-quarantine' }),
   'PBFT-VC-7: f suspicions are joined': attackOf({ firstFaulty: 3 }, { how: 'claim-suspicion' }),
 };
@@ -139,7 +157,7 @@ for (const [name, Replica] of casesOf(Object.entries(WEAKENINGS), []))
   t.test(`an attack breaks a bound only with this weakening: ${name}`, async (t) => {
     const attack = FOUND[name as keyof typeof WEAKENINGS]; // a key of the object
     t.notSame(brokenBy(tryAttack(attack, { Replica })), []);
-    t.same(brokenBy(tryAttack(attack)), []);
+    t.same(brokenBy(tryAttack(attack, { isHasty: true })), []);
   });
 
 if (runsIn('long'))

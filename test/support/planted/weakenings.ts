@@ -15,14 +15,30 @@ const spoiledBy = (spoil: (s: PbftState) => void): typeof SimReplica =>
   };
 
 export const WEAKENINGS = {
-  'PACE-1: the allowance is always the largest': spoiledBy((s) => {
-    s.suspicion.allowedMs = 4 * s.parameters.viewTimeoutMs;
+  'PACE-1: the allowance is 8 T': spoiledBy((s) => {
+    s.suspicion.allowedMs = 8 * s.parameters.viewTimeoutMs;
   }),
   'PACE-2: the account never fills': spoiledBy((s) => {
     s.suspicion.lateMs = 0;
   }),
-  'REQ-6: nobody adopts an overdue bundle': spoiledBy((s) => {
-    for (const { overdue } of s.bodies.exchanges.values()) overdue.clear();
+  'LANE-4: nobody wants a missing batch': spoiledBy((s) => s.lanes.wants.clear()),
+  'LANE-5: a pass waits for no relay': spoiledBy((s) => {
+    for (const { relayedAt } of s.lanes.held.values()) for (const peer of s.peers.keys()) relayedAt.set(peer, 0);
+  }),
+  'LANE-7: a backup forgets what was ordered on credit': spoiledBy((s) => {
+    for (const batch of s.lanes.held.values()) batch.isLent = false;
+  }),
+  'LANE-8: a backup times only its own lane': spoiledBy((s) => {
+    for (const batch of s.lanes.held.values()) if (batch.owner !== s.self) batch.dueAt = null;
+  }),
+  'LANE-9: unorderable bundles stay due': spoiledBy((s) => {
+    for (const batch of s.lanes.held.values())
+      if (batch.stuckAt !== null) Object.assign(batch, { stuckAt: null, dueAt: batch.quorumAt });
+  }),
+  'LANE-10: nobody relays outlines': spoiledBy((s) => s.view.rebuilt.clear()),
+  'BUDGET-1: answers and relays cost nothing': spoiledBy((s) => s.budget.debts.clear()),
+  'PBFT-VC-1: a standstill is only lateness': spoiledBy((s) => {
+    s.movedAt = s.now;
   }),
   'PBFT-VC-6: readmissions follow each other without a gap': spoiledBy((s) => {
     s.suspicion.readmitAt = 0;
