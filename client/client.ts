@@ -8,7 +8,7 @@
 // This class owns the connections to all members, and passes their messages to these parts:
 //   net/chain-view.ts    the highest certified block and the current primary
 //   net/epochs.ts        later epochs (reconfigurations), each proved by the epoch before it
-//   submit/pipeline.ts   signs bundles (batches) of transactions, and tracks each until its result is certain
+//   submit/pipeline.ts   signs bundles of transactions, and tracks each until its result is certain
 //   submit/find.ts       `prepare`, `send` and `find`, for callers that must survive their own crash
 //   follow/follow.ts     streams of verified blocks, each on a connection of its own
 // connect.ts creates a client. The folder ledger/ is independent of this class: it proves an application's state.
@@ -306,7 +306,7 @@ export class Client {
   }
 
   /**
-   * Submits one bundle (batch) of exactly these transactions. They are ordered next to each other in one block, or not
+   * Submits one bundle of exactly these transactions. They are ordered next to each other in one block, or not
    * at all.
    *
    * @throws {@link ClientError} `bundle-empty`, `bundle-too-large`, or a code of {@link Client.submit}.

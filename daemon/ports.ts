@@ -15,7 +15,7 @@
 // All parts share one thread with the votes. So a callback of these interfaces must not block, and no queue behind them
 // grows without a limit: `send` drops a frame, and `submit` returns false.
 //
-// Example: the gateway gives a client's bundle (a signed batch of transactions) to `submit`, and hears `admission` when
+// Example: the gateway gives a client's bundle (a signed list of transactions) to `submit`, and hears `admission` when
 // the pool (mempool) has it. The replica exchanges frames with its peers through `send` and `frame`. Then all
 // subscribers hear `decided`: the gateway makes the receipt, and the application executes the block.
 

@@ -49,7 +49,7 @@ export const seriesTable = {
   },
   synod_pool_bundles: {
     type: 'gauge',
-    help: 'The number of bundles (batches of transactions) that wait in the pool (mempool) to be ordered.',
+    help: 'The number of bundles (lists of transactions) that wait in the pool (mempool) to be ordered.',
   },
   synod_pool_bytes: { type: 'gauge', help: 'The payload bytes of the bundles that wait in the pool (mempool).' },
   synod_peers_connected: {
@@ -153,7 +153,7 @@ export const seriesTable = {
   synod_blocks_decided_total: { type: 'counter', help: 'Counts the blocks that this replica has decided.' },
   synod_bundles_decided_total: {
     type: 'counter',
-    help: 'Counts the bundles (batches of transactions) in decided blocks.',
+    help: 'Counts the bundles (lists of transactions) in decided blocks.',
   },
   synod_transactions_decided_total: {
     type: 'counter',

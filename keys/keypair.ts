@@ -11,7 +11,7 @@
 //
 // The signers:
 //   guard/guard.ts   a replica: votes, proposals and statements, with double-sign protection
-//   client-key.ts    a client: bundles (batches of transactions) and requests
+//   client-key.ts    a client: bundles (lists of transactions) and requests
 //   operator-key.ts  an operator: epoch changes (reconfigurations)
 //   issuer-key.ts    an issuer: grants (allowlist entries)
 //   reader-pass.ts   a node: the pass with which the commands in its folder read

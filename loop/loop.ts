@@ -14,7 +14,7 @@
 // Invariants:
 //   - A turn never waits for the disk or the network.
 //   - A vote is signed and counted only after its write is durable.
-//   - Every queue has a bound (limits.ts). A bundle (a client's batch of transactions) beyond the bound is refused, and
+//   - Every queue has a bound (limits.ts). A bundle (a client's list of transactions) beyond the bound is refused, and
 //     a frame beyond the bound is dropped.
 //   - After the epoch has ended, no turn runs. `leave` returns the waiting bundles and frames for the next epoch.
 //

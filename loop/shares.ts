@@ -12,13 +12,13 @@
 // A peer is throttled only while there is contention, mainly for a second after each vote of this replica. So an idle
 // replica serves a peer's catch-up at full speed. A debt of one peer never throttles another.
 //
-// The bodies of bundles (batches of transactions) are paid in advance, because nobody knows yet whether they will be
+// The bodies of bundles (lists of transactions) are paid in advance, because nobody knows yet whether they will be
 // ordered. A body is refunded when it is decided, unless another sender competes. All members judge alike, because a
 // batch that a quorum holds is ordered in any case.
 //
 // Time is measured, because a list of prices or rates for each kind of message would miss the next expensive one. A
 // peer only waits, and is never punished, because an honest member that catches up looks like one that only asks. In
-// the same way, a member that forwards for many clients looks like one that makes its bundles up. So valid bundles
+// the same way, a member that sends for many clients looks like one that makes its bundles up. So valid bundles
 // compete only with other bundles. SECURITY.md, "Limits of the shares", says what remains possible. The simulator has
 // the queues but no accounts, because work takes no time there.
 //

@@ -3,7 +3,7 @@
 //
 // A step has four parts:
 //   1. Account for this replica's own stalls, so that no timer blames a peer for them (STALL-1).
-//   2. Take all inputs in order. The shell handles bundles (batches of transactions), checkpoints and catch-up. The
+//   2. Take all inputs in order. The shell handles bundles (lists of transactions), checkpoints and catch-up. The
 //      protocol gets the other inputs through `onInput`, `onMessage` and `onPledge`.
 //   3. Run the protocol's rules once (`runRules`). So the votes of one step cause only one search for a quorum.
 //   4. Turn the outbox into the Ready, and compute the time of the next step.

@@ -8,7 +8,7 @@
 // A run has three phases:
 //   1. Safety. Everything may fail at once, even all replicas. The chain may stop, but no check of checks/ may fail.
 //   2. Liveness. The temporary faults end, and up to f replicas stay broken. The other replicas are called healed. They
-//      must end their quarantines (non-voting recovery after amnesia), order every submitted bundle (batch), and reach
+//      must end their quarantines (non-voting recovery after amnesia), order every submitted bundle, and reach
 //      one head.
 //   3. Trials. The run tests single promises, one after the other: a slow primary cannot slow the users down, a new
 //      client is served, a stopped member returns, and a signed epoch change (reconfiguration) is decided.

@@ -30,12 +30,12 @@ const define = () =>
     .option('--keep', "keep the network's directory, with the replicas' logs, when the demo ends")
     .option(
       '--bundle <n>',
-      'the number of transactions that the client sends in one batch (bundle)',
+      'the number of transactions that the client sends in one bundle',
       wholeNumber(1, 1024),
       12,
     )
     .addOption(
-      new Option('--pace <time>', 'the time between two batches; 0ms sends them as fast as possible')
+      new Option('--pace <time>', 'the time between two bundles; 0ms sends them as fast as possible')
         .argParser(duration)
         .default(40, '40ms'),
     )

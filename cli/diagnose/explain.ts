@@ -1,4 +1,4 @@
-// `synod explain`: shows how far a block, a bundle (batch) or a transaction has come, and what it waits for.
+// `synod explain`: shows how far a block, a bundle or a transaction has come, and what it waits for.
 //
 // Replicas know different things: only one may have refused a transaction, or hold it in its pool (mempool). So each
 // replica answers for itself. The most advanced answer is printed first, with the names of its sources unless all
@@ -29,13 +29,13 @@ const define = () =>
   askingCommand('explain')
     .summary('show how far a block or transaction has come, and what it waits for')
     .description(
-      'Show the current stage of one block, batch or transaction, such as in the mempool, proposed or decided, ' +
+      'Show the current stage of one block, bundle or transaction, such as in the mempool, proposed or decided, ' +
         'and what it is waiting for.',
     )
     .argument(
       '<subject>',
       'what to look up: a block height, the SHA-256 of a transaction as `synod submit` prints it, or the digest ' +
-        "of a client's batch (bundle) as `synod follow --json` prints it",
+        "of a client's bundle as `synod follow --json` prints it",
       parseSubject,
     )
     .addOption(timeoutOption("how long to wait for each replica's answer", '3s'))

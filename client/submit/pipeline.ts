@@ -1,4 +1,4 @@
-// The submitting side of a client: signs bundles (batches) in order, keeps several in flight, and tracks each one until
+// The submitting side of a client: signs bundles in order, keeps several in flight, and tracks each one until
 // its result is certain. The primary may drop a bundle, and any replica may lie about it, so a timeout proves nothing.
 //
 // Each bundle has a session, a sequence number and a last valid height. Replicas order a session's bundles in sequence,

@@ -7,7 +7,7 @@
 //
 //   - While blocks are being decided, each second pays 600 ms of debts. At other times clients may use the whole event
 //     loop.
-//   - Work that orders nothing, such as a query or a refused bundle (batch), is charged six times: the surcharge.
+//   - Work that orders nothing, such as a query or a refused bundle, is charged six times: the surcharge.
 //   - The payment is divided evenly among the addresses that owe something, and then among the accounts of each
 //     address. No debtor gets more than it owes, and the other debtors share the rest (max-min fairness).
 //   - A known key counts as an address of its own, weighted by the share in its grant (allowlist entry). On a closed

@@ -1,5 +1,5 @@
 // One authenticated client of the gateway. The connection checks the client's frames one by one, and reports what
-// becomes of its bundles (signed batches of transactions).
+// becomes of its bundles (signed lists of transactions).
 //
 // The transport only queues a frame here. round-robin.ts calls `step`, which handles one frame. The connection stops
 // reading its socket if too many frames wait, if its account owes too much time, or if the client does not read its

@@ -1,5 +1,5 @@
 // The gateway is the server of the client API, the WebSocket protocol that the SDK speaks. It takes authenticated
-// connections from the transport, and serves them from the replica and its log. Clients submit bundles (signed batches
+// connections from the transport, and serves them from the replica and its log. Clients submit bundles (signed lists
 // of transactions), get receipts, follow the chain and ask queries.
 //
 // Any key can connect, and the same thread must keep voting. So the gateway keeps three rules:

@@ -1,4 +1,4 @@
-// Passes the bundles (signed batches of transactions) that an observer takes on to the members, unchanged. The client
+// Passes the bundles (signed lists of transactions) that an observer takes on to the members, unchanged. The client
 // API, the HTTP API and the application all submit through `ReplicaPort.submit`, so this one relay serves all three.
 //
 // The problem: a refusal tells a user that a retry is safe. But a faulty member can refuse a bundle, keep its bytes,
@@ -22,11 +22,11 @@
 //
 // A proxy for HTTP requests would need tokens at the members, and would believe one member's answer. The SDK sends to
 // the primary alone at first, but a 202 should mean that an honest member holds the bundle, and a dead or lying member
-// should cost no timeout. The price is that f+1 members check each bundle, and each backup among them forwards it. A
+// should cost no timeout. The price is that f+1 members check each bundle, and each sends it to all its peers. A
 // bundle passes at most two observers.
 //
 // Example with four members: the primary says `pooled` and drops the bundle, and the second carrier is frozen. After a
-// pause the other two members get the bundle and pool it. They forward it, and replace a primary that ignores it.
+// pause the other two members get the bundle and pool it. They spread it, and replace a primary that ignores it.
 
 import type { Client } from '../../client/client.ts';
 import type { ReplicaConnection } from '../../client/net/replica-connection.ts';

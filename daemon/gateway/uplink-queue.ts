@@ -1,4 +1,4 @@
-// Divides a full uplink among the senders of bundles (signed batches of transactions). A sender is a connection of the
+// Divides a full uplink among the senders of bundles (signed lists of transactions). A sender is a connection of the
 // SDK, or a submitter of the HTTP API.
 //
 // The replica must send each bundle in its pool (mempool) to other members. If clients bring more than the uplink

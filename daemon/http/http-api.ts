@@ -18,7 +18,7 @@
 //
 // Example: POST /v1/transactions goes to transactions.ts, which reads the body (body.ts), parses it (submission.ts) and
 // checks for a repetition (idempotency.ts). The token's submitter (submitters.ts, submitter.ts) queues the request
-// (request-queue.ts), and signs a bundle (a batch) for several requests. When the block is decided, forms.ts makes the
+// (request-queue.ts), and signs a bundle for several requests. When the block is decided, forms.ts makes the
 // receipts.
 //
 // The GET routes are in reads.ts and tiled-log.ts (the log), app-routes.ts (the application), status.ts, why.ts and

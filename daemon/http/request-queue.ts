@@ -1,4 +1,4 @@
-// The HTTP requests that wait for a bundle (a batch) of one submitter (submitter.ts). This is a fair queue: addresses
+// The HTTP requests that wait for a bundle of one submitter (submitter.ts). This is a fair queue: addresses
 // get equal bytes of the bundles, by deficit round robin. The requests of one address keep their order.
 //
 // The queue also measures how fast it moves while it is not empty. From that rate, `waitMs` estimates how long a new

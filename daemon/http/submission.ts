@@ -1,6 +1,6 @@
 // Parses the untrusted body of POST /v1/transactions: one raw transaction, or JSON with a list in hex or base64.
 //
-// A `Submission` that this file returns fits into one bundle (a batch) under the given parameters. JSON.parse cannot be
+// A `Submission` that this file returns fits into one bundle under the given parameters. JSON.parse cannot be
 // interrupted, and is slow on hostile input. So a cheap scan first refuses a body with more commas or brackets than a
 // valid one can have.
 

@@ -1,4 +1,4 @@
-// Submits transactions from HTTP as bundles (batches), signed with one client key (submitters.ts). The submitter does
+// Submits transactions from HTTP as bundles, signed with one client key (submitters.ts). The submitter does
 // for an HTTP user what the SDK does for its caller. Requests that arrive together share a bundle and its signature.
 //
 // A request is a `Job`. It waits in the queue, is then *in flight* in a signed bundle, and ends in one of three ways:

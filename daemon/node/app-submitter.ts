@@ -1,5 +1,5 @@
 // [APP-40] Orders the transactions that this node's application submits, through a submitter like that of the HTTP API.
-// Each call sends one bundle (a batch), and tells the application how many of its transactions the answer covers.
+// Each call sends one bundle, and tells the application how many of its transactions the answer covers.
 //
 // The node signs with its replica key. A member's key may write because the epoch names it (GRANT-6), and an observer's
 // key needs a grant on a closed chain. The application is untrusted: it never sees the key, and it may submit no

@@ -1,4 +1,4 @@
-// The carry-over queue: bundles (batches) that waited when an epoch ended, on their way into the pool (mempool) of the
+// The carry-over queue: bundles that waited when an epoch ended, on their way into the pool (mempool) of the
 // next epoch (EPO-15). Each bundle is checked against the new epoch. If it is no longer valid, its client is told.
 //
 // A change from crash-fault mode to PBFT must check all signatures (CFT-W-2). For a full pool that takes a second, so

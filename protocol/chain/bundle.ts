@@ -1,4 +1,4 @@
-// A bundle (a batch) is one client's signed list of transactions. Replicas admit, order and deduplicate whole bundles,
+// A bundle is one client's signed list of transactions. Replicas admit, order and deduplicate whole bundles,
 // so one signature check serves many transactions. wire/encode-bundle.ts has the encoding.
 //
 // A bundle is ordered at most once, however often it is sent. Its sequence number must be the next one in its session,

@@ -1,4 +1,4 @@
-// Picks the bundles (batches of transactions) for the next slot, in every crash-fault protocol. `bundlesFor` returns
+// Picks the bundles (lists of transactions) for the next slot, in every crash-fault protocol. `bundlesFor` returns
 // null while a proposer must wait, for example for room in a window, or until a small block is due (engine/pacing.ts).
 //
 // Several slots are undecided at a time, and their bundles are still in the pool (mempool). So `extendChain` predicts

@@ -1,4 +1,4 @@
-// The value of a slot in crash-fault mode: a block that is not yet linked into the chain. A value has bundles (batches
+// The value of a slot in crash-fault mode: a block that is not yet linked into the chain. A value has bundles (lists
 // of transactions), a proposer and a time. It cannot name a parent, because Paxos may choose a slot before the lower
 // ones.
 //

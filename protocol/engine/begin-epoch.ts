@@ -1,4 +1,4 @@
-// Finds the epoch in which a replica starts, and decides which waiting bundles (batches of transactions) may follow
+// Finds the epoch in which a replica starts, and decides which waiting bundles (lists of transactions) may follow
 // into a new epoch. The daemon and the simulator call it before they create a core.
 //
 // One write stores an epoch's last decision together with the state and the document of the next epoch. So the log's

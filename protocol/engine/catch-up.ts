@@ -255,7 +255,7 @@ export class CatchUp {
 
   /**
    * [PBFT-CU-1] Compares heads and asks for what is missing. Called at every step. `awaitsBodies`:
-   * the next block lacks only bodies.
+   * the next block lacks only batches.
    */
   tick(host: CatchUpHost, awaitsBodies = false): void {
     this.#askForWants(host);

@@ -2,7 +2,7 @@
 // the ordering alone, and an application's state is not part of it. It has four parts:
 //   - the head, which is the last decided block;
 //   - the frontier of the Merkle tree over all blocks, which gives each header its log root;
-//   - the client sessions, which order each bundle (batch of transactions) at most once (client-sessions.ts);
+//   - the client sessions, which order each bundle (list of transactions) at most once (client-sessions.ts);
 //   - the grants, which are the allowlist of a permissioned network (grants.ts).
 //
 // Several blocks are undecided at a time, and a view change may discard them. So validation never changes the state. It

@@ -1,4 +1,4 @@
-// The limits of the pool (mempool), and the cost of a bundle (batch of transactions).
+// The limits of the pool (mempool), and the cost of a bundle (list of transactions).
 //
 // The cost is memory, and not bytes on the wire, because many tiny transactions take far more memory than their bytes.
 // pool.ts, pbft/lanes.ts and search.ts all count with this cost.

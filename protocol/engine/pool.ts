@@ -1,4 +1,4 @@
-// The pool (mempool): the undecided bundles for which this member is responsible. A bundle is a client's signed batch
+// The pool (mempool): the undecided bundles for which this member is responsible. A bundle is a client's signed list
 // of transactions. The pool holds the bundles of this member's own clients, and at a crash-fault leader those of its
 // peers. It is in memory only, and the pools of two members differ.
 //
@@ -398,7 +398,7 @@ export class Pool {
 
   /**
    * [LINK-40] Ends the wait of early bundles:
-   * forwards them anew if their gap is closed, or drops them if their session stands still.
+   * sends them again if their gap is closed, or drops them if their session stands still.
    */
   sweepEarly({
     now,

@@ -1,4 +1,4 @@
-// Finds a transaction by its SHA-256 among undecided bundles (batches), for `synod explain`. No index covers those
+// Finds a transaction by its SHA-256 among undecided bundles, for `synod explain`. No index covers those
 // bundles, so the search hashes each transaction.
 //
 // An unauthenticated client can cause a search, so the work is bounded. A transaction that is not found may therefore

@@ -1,4 +1,4 @@
-// Fast Paxos: Lamport (2006). It extends Multi-Paxos (multi.ts), in which a follower's bundle (batch of transactions)
+// Fast Paxos: Lamport (2006). It extends Multi-Paxos (multi.ts), in which a follower's bundle (list of transactions)
 // must first travel to the leader. Here the leader can *open* its ballot. Every replica then sends its values directly
 // to the acceptors, which saves one message delay.
 //

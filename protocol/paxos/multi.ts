@@ -4,7 +4,7 @@
 //
 // Basic Paxos needs both phases for each slot, and its proposers preempt each other. But phase 1 does not depend on the
 // value. So one replica, the leader, runs phase 1 once for all open slots. From then on it needs only phase 2, for many
-// slots at a time. The other replicas forward their bundles (batches of transactions) to the leader.
+// slots at a time. The other replicas forward their bundles (lists of transactions) to the leader.
 //
 //   follower ──a majority has no leader──▶ preparing ──a majority has promised──▶ leading: bound, then free
 //      ▲                                       │                                     │

@@ -135,7 +135,7 @@ export const acceptedAt = (s: PbftState, height: Height): Extension | undefined 
 
 /**
  * True if a block of this view waits for its commit certificate.
- * A certified block whose bodies are missing here does not count.
+ * A certified block whose batches are missing here does not count.
  */
 export function isWaiting({ chain, view, chainState, headCertificate }: PbftState): boolean {
   const heights = [

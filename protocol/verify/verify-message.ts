@@ -119,8 +119,7 @@ export function openFrame(frame: Frame, context: OpenContext): SignedMessage<Rep
 
 /**
  * [EPO-13] Tells whether a refused frame could be honest in another epoch, with other members or limits. Returns the
- * epoch that the frame names. Returns null for a member's `forward`, which names none. Returns undefined if no epoch
- * could excuse the frame. Never throws.
+ * epoch that the frame names. Returns undefined if no epoch could excuse the frame. Never throws.
  */
 export function epochOfFrame({ kind, payload }: Frame, context: VerifyContext): Epoch | undefined {
   if (!isReplicaKind(kind)) return undefined;

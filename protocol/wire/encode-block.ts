@@ -28,7 +28,7 @@ export function bodyBytes(bundles: readonly BundleBytes[]): number {
 }
 
 /**
- * Returns the bytes that one bundle adds to a body or a `forward`, without the list header.
+ * Returns the bytes that one bundle adds to a body or a `batch`, without the list header.
  * Used to keep frames within their limit.
  */
 export function bundleItemBytes(payloadBytes: number): number {

@@ -1,4 +1,4 @@
-// Encodes and decodes a bundle (a client's batch of transactions): [client, session, sequence, validUntil,
+// Encodes and decodes a bundle (a client's list of transactions): [client, session, sequence, validUntil,
 // [transaction, ...]], and then expiresAt if the bundle has one.
 //
 // The client signs the digest of exactly these bytes. So a decoded bundle keeps its payload, and replicas forward and

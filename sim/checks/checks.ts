@@ -10,7 +10,7 @@
 //   - For each replica: what it has signed at each position (such as phase, view and height), the views that it has
 //     left, and its highest commit. A replica must never contradict these, even after a restart.
 //   - For the cluster: one shared chain. The first honest decision at a height defines the block, and every later
-//     decision must equal it. No bundle (batch) is in the chain twice, and each session is in sequence.
+//     decision must equal it. No bundle is in the chain twice, and each session is in sequence.
 //
 // Example: node-2 sends a prepare for block A at view 1, height 5, and crashes. A bug loses the record of that vote,
 // and after the restart node-2 prepares block B there. The chain would fork only with more bad luck, but the checks

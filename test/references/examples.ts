@@ -73,7 +73,7 @@ const withoutApplication: readonly Example[] = [
   {
     title: 'Find a submission again',
     about:
-      'A bundle (a batch) holds the transactions of a request, and the answer to the request names its digest. ' +
+      'A bundle holds the transactions of a request, and the answer to the request names its digest. ' +
       'Without `receipts=none`, this answer has the receipts too.',
     command: ({ bundle }) => `curl -s "$API/v1/bundles/${bundle}?receipts=none"`,
   },

@@ -2,7 +2,7 @@
 // chain, and the primary is killed and restarted.
 //
 // The kill comes when half of the transactions are committed, and the restart after three quarters. The last bundle
-// (batch) waits for the kill, so that something is always left to order after the crash. All times are on the clock of
+// waits for the kill, so that something is always left to order after the crash. All times are on the clock of
 // `performance.now()`.
 
 import { setTimeout as sleep } from 'node:timers/promises';
