@@ -28,12 +28,7 @@ const define = () =>
     .option('--dir <dir>', "put the network's files into this new directory (default: a new directory in ./data)")
     .option('--once', 'exit after the checks, instead of leaving the network running until Ctrl-C')
     .option('--keep', "keep the network's directory, with the replicas' logs, when the demo ends")
-    .option(
-      '--bundle <n>',
-      'the number of transactions that the client sends in one bundle',
-      wholeNumber(1, 1024),
-      12,
-    )
+    .option('--bundle <n>', 'the number of transactions that the client sends in one bundle', wholeNumber(1, 1024), 12)
     .addOption(
       new Option('--pace <time>', 'the time between two bundles; 0ms sends them as fast as possible')
         .argParser(duration)
