@@ -157,7 +157,7 @@ function blockLimits(parameters: Parameters, bytes: number, depthMax: number, va
 }
 
 const batchLimits = { bytesMax: PAYLOAD_BYTES_MAX, depthMax: 3, valuesMax: 6 + 3 * BATCH_BUNDLES_MAX };
-const outlineLimits = { bytesMax: 290 + (NAME_BYTES + 5) * NAMES_MAX, depthMax: 2, valuesMax: 5 + NAMES_MAX };
+const outlineLimits = { bytesMax: 320 + (NAME_BYTES + 5) * NAMES_MAX, depthMax: 2, valuesMax: 5 + NAMES_MAX };
 const newViewLimits = { bytesMax: PAYLOAD_BYTES_MAX, depthMax: 3, valuesMax: 4 + 4 * MEMBERS_MAX };
 const standingLimits = { bytesMax: 2 * VIEW_CHANGE_BYTES_MAX, depthMax: 4, valuesMax: 8 + 3 * CERTIFICATE_VALUES_MAX };
 

@@ -63,11 +63,9 @@ const messages: readonly ReplicaMessage[] = [
     diskLow: false,
     suspects: false,
   },
-  { kind: 'forward', bundles: b1.bundles },
-  { kind: 'offer', epoch: fx.epoch, number: 1, isOverdue: false, references: [], bundles: b1.bundles },
-  { kind: 'holding', epoch: fx.epoch, offeredBy: asReplicaId(1), seen: 1, held: [], lacked: [] },
+  fx.batch(b1.bundles),
+  { kind: 'ack', epoch: fx.epoch, flight: 1 },
   fx.outline(b1, 2),
-  fx.outline(b1, 2, b1.bundles),
   { kind: 'fetch-blocks', from: asHeight(1), to: asHeight(9) },
   {
     kind: 'blocks',
@@ -119,7 +117,7 @@ t.test('[WIRE-53] each shown vote has the signature of the named member, for tha
 
 t.test('[WIRE-5] a small payload is copied out of its frame, and a large one is not', async (t) => {
   const isCopied = (bytes: number) => {
-    const frame = fx.frameOf({ kind: 'forward', bundles: [fx.bundle(1, [fx.filled(1, bytes)])] });
+    const frame = fx.frameOf(fx.batch([fx.bundle(1, [fx.filled(1, bytes)])]));
     return fx.must(openFrame(frame, context)).payload.buffer !== frame.payload.buffer;
   };
   t.strictSame([10, 20_000].map(isCopied), [true, false]);
@@ -157,11 +155,12 @@ t.test('WIRE-18 WIRE-19: a frame is accepted only from its sender, on its chain,
       `${message.kind} on another chain`,
     );
     // Changing any byte of the payload breaks either the signature or the format.
-    // [BODY-7] Only the header's body hash binds an outline's references.
-    const references = message.kind === 'outline' ? message.references : [];
-    const starts = references.map((reference) => Buffer.from(frame.payload).indexOf(reference, 0, 'hex'));
-    for (let i = 0; i < frame.payload.length; i += frame.payload.length > 600 ? 11 : 1) {
-      if (starts.some((start) => i >= start && i < start + 32)) continue;
+    // [LANE-7] Only the header's body hash binds an outline's batches and picks, which come last.
+    const signedBytes =
+      message.kind === 'outline'
+        ? Buffer.from(frame.payload).indexOf(message.batches[0]!, 0, 'hex')
+        : frame.payload.length;
+    for (let i = 0; i < signedBytes; i += frame.payload.length > 600 ? 11 : 1) {
       const payload = Uint8Array.from(frame.payload);
       payload[i]! ^= 1;
       if (codeOf(verifyFrame({ ...frame, payload }, context)) === 'ok')
@@ -207,7 +206,7 @@ t.test(
     const value = fx.block([forged, fx.bundle(2, [fx.text('b')])]);
     const head = { epoch: fx.epoch, term: asView(9), prev: asHeight(2), prevTerm: asView(1), decided: asHeight(1) };
     const carriers: readonly [VerifyContext, ReplicaMessage][] = [
-      [trusted, { kind: 'forward', bundles: [forged, good] }],
+      [trusted, fx.batch([forged, good])],
       [trusted, { kind: 'block-data', block: value }],
       [trusted, { kind: 'accept', epoch: fx.epoch, ballot: asView(5), value }],
       [
@@ -338,15 +337,12 @@ t.test('[WIRE-19] the checkpoint at the start of an epoch has a header of the ep
 t.test('WIRE-20: bundles and client messages', async (t) => {
   const [good] = b1.bundles as [SignedBundle];
   const forged: SignedBundle = { ...good, signature: fx.replicas[0]!.sign(good.payload) };
-  t.equal(verdict({ kind: 'forward', bundles: [good, forged] }), 'bundle-signature');
-  const offer = { kind: 'offer', epoch: fx.epoch, number: 1, isOverdue: false, references: [] } as const;
-  t.equal(verdict({ ...offer, bundles: [good, forged] }), 'bundle-signature');
+  t.equal(verdict(fx.batch([good, forged])), 'bundle-signature');
   const dirty = fx.block([forged]);
   t.equal(verdict({ kind: 'pre-prepare', epoch: fx.epoch, view: asView(0), block: dirty }), 'bundle-signature');
   t.equal(verdict({ kind: 'block-data', block: dirty }), 'bundle-signature');
-  t.equal(verdict(fx.outline(dirty, 0, [forged])), 'bundle-signature');
   t.equal(
-    verdict({ kind: 'forward', bundles: [forged] }, { bundleVerified: (bundle) => bundle === forged }),
+    verdict(fx.batch([forged]), { bundleVerified: (bundle) => bundle === forged }),
     'ok',
     'the pool answers for it',
   );
@@ -526,14 +522,13 @@ t.test('[WIRE-29] the checkpoint and the view-change in a standing hold', async 
   t.equal(code({ asked: { ...asked, sender: asReplicaId(1) } }), 'view-change-signature');
 });
 
-t.test("[EPO-13] another epoch excuses a frame that names it, or a member's forward", async (t) => {
+t.test('[EPO-13] another epoch excuses a frame that names it', async (t) => {
   const strict = { ...context, parameters: { ...fx.parameters, bundleTransactionsMax: 1 } };
   const epochOf = (message: Message, key?: fx.TestKey) => epochOfFrame(fx.frameOf(message, key), strict);
   const block = fx.block(first.bundles, { epoch: 3 });
-  const forward = { kind: 'forward', bundles: first.bundles } as const;
-  t.equal(epochOf(forward), null);
-  t.equal(epochOf(forward, fx.client), undefined);
-  t.equal(epochOfFrame({ ...fx.frameOf(forward), payload: noMsgpack }, strict), undefined);
+  const batch = fx.batch(first.bundles, { epoch: asEpoch(3) });
+  t.equal(epochOf(batch), 3);
+  t.equal(epochOfFrame({ ...fx.frameOf(batch), payload: noMsgpack }, strict), undefined);
   t.equal(epochOf({ kind: 'fetch-checkpoint' }), undefined);
   t.equal(epochOf({ kind: 'query-head' }), undefined);
   t.equal(epochOf({ kind: 'fetch-standing', epoch: asEpoch(3), nonce: other }), 3);

@@ -63,9 +63,9 @@ t.test('WIRE-4, A26: a minimal change to any field of any kind is refused, or gi
       // [VER-2] A hello with one more field is read as the hello without it.
       const meant = message.kind === 'hello' && field === '' && what === 'its last twice' ? frame.payload : payload;
       if (!equalBytes(encodePayload(decoded), meant)) t.fail(`${name}: read as something else than what was written`);
-      // [BODY-7] An outline's references and its choice of bodies are not signed.
+      // [LANE-7] An outline's batches and picks are not signed.
       // The header's body hash binds the rebuilt block.
-      if (message.kind === 'outline' && /^(0\.2(\.|$)|1$)/.test(field)) continue;
+      if (message.kind === 'outline' && /^[23](\.|$)/.test(field)) continue;
       // A third replica's changes do not affect what two replicas signed.
       if (isReplicaKind(message.kind) && !isRefusal(verifyFrame(received, fx.verifyContext)))
         t.fail(`${name}: passes with the signature of another message`);

@@ -15,11 +15,10 @@ import {
   protocols,
   quorumsAmong,
 } from '../../../protocol/base/modes.ts';
-import { asEpoch, asHeight, asReplicaId, asView, asWallTime, hexOf } from '../../../protocol/base/types.ts';
+import { asEpoch, asHeight, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
 import { encodeHeader } from '../../../protocol/chain/block.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { FRAME_BYTES_MAX, storedParameters } from '../../../protocol/chain/genesis.ts';
-import { BundleBatch } from '../../../protocol/engine/bodies.ts';
 import {
   ADMISSIONS_MAX,
   decodePayload,
@@ -32,7 +31,7 @@ import {
   type Message,
   STATE_CHUNK_BYTES_MAX,
 } from '../../../protocol/wire/codec.ts';
-import { OUTLINE_BODIES_MAX, OUTLINE_BODY_BYTES_MAX } from '../../../protocol/wire/limits.ts';
+import { BATCH_BUNDLES_MAX, NAME_BYTES, NAMES_MAX } from '../../../protocol/wire/limits.ts';
 import type {
   CheckpointCertificate,
   ReplicaMessage,
@@ -150,20 +149,19 @@ t.test('[PBFT-B-1] the largest message of every kind fits a frame, whatever the 
   t.strictSame(refused, []);
 });
 
-const references = (count: number) => hashes(count).map(hexOf);
-const offer = { kind: 'offer', epoch, number: 2 ** 53 - 1, isOverdue: true, references: references(256) } as const;
+const batchHead = { epoch, number: most, flight: most };
 
-t.test('[PBFT-B-1] the longest lists of references can be decoded', async (t) => {
-  const offeredBy = asReplicaId(127);
+t.test('[PBFT-B-1] the longest lists of bundles and names can be decoded', async (t) => {
   const headerBytes = encodeHeader({ ...block.header, bundleCount: limits.blockBundlesMax });
-  const lacked = references(limits.blockBundlesMax);
-  const overhead = fx.bundle(1, [fx.filled(1, 32)]).payload.length - 32;
-  const body = fx.bundle(1, [fx.filled(1, OUTLINE_BODY_BYTES_MAX / OUTLINE_BODIES_MAX - overhead)]);
-  const carried = new Array(OUTLINE_BODIES_MAX).fill(body);
+  const names = new Array<string>(NAMES_MAX).fill('01'.repeat(NAME_BYTES));
+  const picks = new Array<number>(limits.blockBundlesMax).fill(NAMES_MAX * BATCH_BUNDLES_MAX - 1);
+  const asks = { wasFull: true, lacksOutlines: true, newViewFrom: asReplicaId(127) };
+  const position = { epoch, view, height, hash, stable: height, lowest: height, time: asWallTime(most) };
+  const flags = { active: true, voting: true, diskLow: true, suspects: true };
   const messages: ReplicaMessage[] = [
-    { ...offer, bundles: new Array(256).fill(fx.bundle(1, [fx.filled(1)])) },
-    { kind: 'holding', epoch, offeredBy, seen: offer.number, held: references(512), lacked },
-    { ...fx.outline(fx.block([]), view, carried), headerBytes, references: lacked },
+    fx.batch(new Array(BATCH_BUNDLES_MAX).fill(fx.bundle(1, [fx.filled(1)])), batchHead),
+    { kind: 'status', ...position, ...flags, report: { held: names, passed: names, wanted: names, ...asks } },
+    { ...fx.outline(fx.block([]), view), headerBytes, batches: names, picks },
   ];
   for (const message of messages)
     t.notOk(isRefusal(decodePayload(message.kind, encodePayload(message), fx.wire)), message.kind);
@@ -186,8 +184,7 @@ t.test('[PBFT-B-1] messages whose size does not depend on the members also fit a
       decided: height,
       entry: { term: view, value: block },
     },
-    { kind: 'forward', bundles: bundles(256, 512 << 10) },
-    { ...offer, bundles: bundles(256, 512 << 10) },
+    fx.batch(bundles(BATCH_BUNDLES_MAX, limits.blockBytesMax), batchHead),
     { kind: 'state-chunk', height, chunk: 0xffff_ffff, ...chunk },
     { kind: 'state-here', height, chunk: 0xffff_ffff, found: chunk },
     { kind: 'admissions', admissions: Array.from({ length: ADMISSIONS_MAX }, () => admission) },
@@ -198,14 +195,10 @@ t.test('[PBFT-B-1] messages whose size does not depend on the members also fit a
     t.ok(defaultOptions[lane].queueBytesMax >= FRAME_BYTES_MAX, `the largest frame finds room in the ${lane} queue`);
 });
 
-t.test('[PBFT-B-1] a forward can be decoded in an epoch whose blocks hold few bundles', async (t) => {
+t.test('[PBFT-B-1] a batch can be decoded in an epoch whose blocks hold few bundles', async (t) => {
   const parameters = { ...fx.parameters, blockBundlesMax: 3 };
   const waiting = Array.from({ length: 8 }, (_, i) => fx.bundle(i + 1, [fx.filled(i + 1)]));
-  const batch = new BundleBatch(parameters, FRAME_BYTES_MAX);
-  for (const bundle of waiting) batch.add(bundle);
-  const message = { kind: 'forward', bundles: batch.bundles } as const;
-  t.ok(message.bundles.length > 3);
-  const read = decodePayload('forward', encodePayload(message), { ...fx.wire, parameters });
+  const read = decodePayload('batch', encodePayload(fx.batch(waiting)), { ...fx.wire, parameters });
   t.notOk('refused' in read && read.refused);
 });
 

@@ -340,7 +340,7 @@ t.test('WIRE-7: frames', async (t) => {
     t.strictSame(got, { refused, kind, field, msgpack: null }, name);
   expect('a later version', crafted(2, 68, payload, sender, signature), 'frame-version', null, 'version');
   expect('version 0', crafted(0, 68, payload, sender, signature), 'frame-version', null, 'version');
-  expect('an unknown kind', crafted(1, 15, payload, sender, signature), 'frame-kind-unknown', null, 'kind');
+  expect('an unknown kind', crafted(1, 2, payload, sender, signature), 'frame-kind-unknown', null, 'kind');
   expect('a kind of 2^53 - 1', crafted(1, 2 ** 53 - 1, payload, sender, signature), 'frame-kind-unknown', null, 'kind');
   expect('a word for a kind', crafted(1, 'status', payload, sender, signature), 'frame-malformed', null, 'kind');
   expect(
@@ -387,7 +387,6 @@ t.test('WIRE-7: frames', async (t) => {
 t.test('WIRE-7: every kind has one number, for ever', async (t) => {
   t.strictSame(kindNumbers, {
     status: 1,
-    forward: 2,
     'fetch-blocks': 3,
     blocks: 4,
     'fetch-block': 5,
@@ -397,8 +396,8 @@ t.test('WIRE-7: every kind has one number, for ever', async (t) => {
     'checkpoint-proof': 9,
     'fetch-state': 10,
     'state-chunk': 11,
-    offer: 12,
-    holding: 13,
+    batch: 14,
+    ack: 15,
     'pre-prepare': 16,
     prepare: 17,
     commit: 18,
@@ -618,6 +617,8 @@ const answersRefused = [
   answerWith(3, null),
 ];
 
+const reportOf = (heldBytes: number): WireValue => [bin(heldBytes), bin(0), bin(0), false, false, null];
+
 /** Every scalar field at its limits and beyond. */
 const bounds: readonly Bound[] = [
   ['status', 0, [0, max], [null, 'x', true, bin(1)]],
@@ -628,6 +629,8 @@ const bounds: readonly Bound[] = [
   ['status', 5, [0, max], ['']],
   ['status', 6, [0, max], [[]]],
   ['status', 7, [0, max], [null, 'x']],
+  ['status', 11, [null, ...[0, 16, 32_768].map(reportOf)], [[], ...[15, 17, 32_784].map(reportOf)]],
+  ['ack', 1, [0, max], [null]],
   ['fetch-blocks', 0, [1, max], [0, null]],
   ['fetch-blocks', 1, [1, max], [0, bin(8)]],
   ['fetch-block', 0, [1, max], [0]],
@@ -899,9 +902,12 @@ t.test('WIRE-8: lists have limits', async (t) => {
   t.equal(decode('receipts', [answerWith(0, 1), many(2, 0)]), 'field-out-of-range receipts', 'two for one question');
   t.equal(decode('follow-blocks', [many(4097, 0)]), 'field-out-of-range blocks');
   t.equal(decode('blocks', [many(4097, 0), null]), 'field-out-of-range blocks');
-  t.equal(decode('forward', [many(257, 0)]), 'field-out-of-range bundles');
+  t.equal(decode('batch', [[0, 0, 0], many(129, 0)]), 'field-out-of-range bundles');
   t.equal(decode('block-data', [empty[0], many(1025, 0)]), 'field-out-of-range bundles');
-  t.equal(decode('forward', [[[fx.bundle(1, [bin(1)]).payload, bin(63)]]]), 'field-out-of-range bundles.signature');
+  t.equal(
+    decode('batch', [[0, 0, 0], [[fx.bundle(1, [bin(1)]).payload, bin(63)]]]),
+    'field-out-of-range bundles.signature',
+  );
   const receipt = valuesOf('receipts', 1)[1] as WireValue[][];
   const change = (position: number, value: WireValue) => [
     null,
@@ -980,7 +986,7 @@ t.test('WIRE-2: hand-written encodings match the encoder at every length boundar
       const position = { epoch: asEpoch(a), view: asView(count), height: asHeight(a), hash };
       const rest = { stable: asHeight(count), lowest: asHeight(a), time: asWallTime(a), voting: a > 1, diskLow: a > 2 };
       const status = { kind: 'status' as const, ...position, active: a > 0, ...rest, suspects: count > 1 };
-      const values = [a, count, a > 0, a, hash, count, a, a, a > 1, a > 2, count > 1];
+      const values = [a, count, a > 0, a, hash, count, a, a, a > 1, a > 2, count > 1, null];
       t.strictSame(encodePayload(status), encodeMsgpack(values), `status ${a} ${count}`);
       const one = { replica: asReplicaId(a % 7), signature: new Uint8Array(64) };
       const signatures = Array.from({ length: a === 0 ? count : count % 300 }, () => one);
@@ -1159,10 +1165,7 @@ t.test('the sizes that senders compute are exact, and the largest messages fit i
     1 + 1 + certifiedBlockBytes(certified) + 1,
     encodePayload({ kind: 'blocks', blocks: [certified], tail: null }).length,
   );
-  t.equal(
-    1 + 1 + bundleItemBytes(first.bundles[0]!.payload.length),
-    encodePayload({ kind: 'forward', bundles: first.bundles }).length,
-  );
+  t.equal(1 + 4 + 1 + bundleItemBytes(first.bundles[0]!.payload.length), encodePayload(fx.batch(first.bundles)).length);
   // The largest block that a genesis allows: 2,048 bundles, 786,432 bytes of payload.
   t.ok(
     786_432 + 2048 * (bundleItemBytes(384) - 384) + 3 + 2 + 9 + HEADER_BYTES + 3 <= PAYLOAD_BYTES_MAX,
@@ -1237,8 +1240,7 @@ t.test('WIRE-4: a frame of a megabyte never takes much more memory than its size
     'blocks',
     'follow-blocks',
     'receipts',
-    'forward',
-    'offer',
+    'batch',
     'pre-prepare',
     'new-view',
     'state-chunk',

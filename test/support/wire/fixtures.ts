@@ -32,8 +32,8 @@ import {
 } from '../../../protocol/chain/block.ts';
 import { bundleSigningBytes, type SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { EpochSettings, Genesis, Parameters } from '../../../protocol/chain/genesis.ts';
-import { referenceOf } from '../../../protocol/engine/bodies.ts';
 import type { Explanation } from '../../../protocol/explanation.ts';
+import { nameOf } from '../../../protocol/pbft/lanes.ts';
 import { checkpointSigningBytes } from '../../../protocol/verify/checkpoint-note.ts';
 import { firstSpan, genesisEpoch, signingBytes, type VerifyContext } from '../../../protocol/verify/verify.ts';
 import type { WireReceipt } from '../../../protocol/wire/client-messages.ts';
@@ -46,6 +46,7 @@ import {
   type WireContext,
 } from '../../../protocol/wire/codec.ts';
 import type {
+  Batch,
   CheckpointCertificate,
   CheckpointContent,
   Outline,
@@ -210,22 +211,20 @@ export function certificate(
   };
 }
 
-export function outline(
-  { header, headerBytes, hash, bundles }: Block,
-  view = 0,
-  carried: readonly SignedBundle[] = [],
-): Outline {
-  const references = bundles.map((each) => referenceOf(sha256, each));
-  return {
-    kind: 'outline',
-    epoch: header.epoch,
-    view: asView(view),
-    header,
-    headerBytes,
-    hash,
-    references,
-    bundles: carried,
-  };
+export const batch = (bundles: readonly SignedBundle[], more: Partial<Batch> = {}): Batch => ({
+  kind: 'batch',
+  epoch,
+  number: 1,
+  flight: 0,
+  bundles,
+  ...more,
+});
+
+/** Returns the outline of a block whose bundles are one `batch` of replica 0. */
+export function outline({ header, headerBytes, hash, bundles }: Block, view = 0): Outline {
+  const batches = bundles.length === 0 ? [] : [nameOf({ sha256 }, asReplicaId(0), batch(bundles))];
+  const picks = bundles.map((_, index) => index);
+  return { kind: 'outline', epoch: header.epoch, view: asView(view), header, headerBytes, hash, batches, picks };
 }
 
 /** Returns the prepares of this replica for these blocks of one height. */

@@ -1,6 +1,6 @@
 // A message of every kind, with real signatures: for tests that must leave none out.
 
-import { asEpoch, asHeight, asReplicaId, asView, asWallTime, hexOf } from '../../../protocol/base/types.ts';
+import { asEpoch, asHeight, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
 import { thisBuild } from '../../../protocol/base/versions.ts';
 import { admissionCodes, type Message } from '../../../protocol/wire/codec.ts';
 import * as fx from './fixtures.ts';
@@ -12,37 +12,30 @@ export const [first, second, third] = blocks as [
   (typeof blocks)[0] & object,
 ];
 export const three = [0, 1, 2].map((i) => fx.viewChange(5, i, i === 2 ? null : first));
-const references = [1, 2].map((value) => hexOf(fx.hashOf(value)));
+const names = { held: ['01'.repeat(16), '02'.repeat(16)], passed: ['03'.repeat(16)], wanted: [] };
+const status = {
+  kind: 'status',
+  epoch: asEpoch(2),
+  view: asView(2 ** 40),
+  active: true,
+  height: asHeight(7),
+  hash: fx.hashOf(1),
+  stable: asHeight(0),
+  lowest: asHeight(1),
+  time: asWallTime(1_700_000_000_000),
+  voting: true,
+  diskLow: false,
+  suspects: true,
+} as const;
 
 /** One of each kind, at least; big numbers where they fit. */
 const answer = { question: 9, digest: fx.hashOf(8), lowest: asHeight(3), height: asHeight(12) };
 export const samples: readonly Message[] = [
-  {
-    kind: 'status',
-    epoch: asEpoch(2),
-    view: asView(2 ** 40),
-    active: true,
-    height: asHeight(7),
-    hash: fx.hashOf(1),
-    stable: asHeight(0),
-    lowest: asHeight(1),
-    time: asWallTime(1_700_000_000_000),
-    voting: true,
-    diskLow: false,
-    suspects: true,
-  },
-  { kind: 'forward', bundles: [...first.bundles, ...second.bundles] },
-  { kind: 'forward', bundles: [] },
-  { kind: 'offer', epoch: asEpoch(1), number: 2 ** 40, isOverdue: true, references, bundles: second.bundles },
-  { kind: 'offer', epoch: fx.epoch, number: 1, isOverdue: false, references: [], bundles: [] },
-  {
-    kind: 'holding',
-    epoch: asEpoch(1),
-    offeredBy: asReplicaId(127),
-    seen: 2 ** 40,
-    held: references,
-    lacked: [hexOf(fx.hashOf(3))],
-  },
+  status,
+  { ...status, report: { ...names, wasFull: true, lacksOutlines: false, newViewFrom: asReplicaId(127) } },
+  fx.batch([...first.bundles, ...second.bundles], { epoch: asEpoch(1), number: 2 ** 40, flight: 2 ** 33 }),
+  fx.batch([], { number: 0 }),
+  { kind: 'ack', epoch: asEpoch(1), flight: 2 ** 40 },
   { kind: 'fetch-blocks', from: asHeight(1), to: asHeight(2 ** 53 - 1) },
   {
     kind: 'blocks',
@@ -75,7 +68,6 @@ export const samples: readonly Message[] = [
   { kind: 'pre-prepare', epoch: first.header.epoch, view: asView(2 ** 33), block: first },
   { kind: 'pre-prepare', epoch: first.header.epoch, view: asView(0), block: fx.block([]) },
   fx.outline(first, 2 ** 33),
-  fx.outline(first, 1, first.bundles.slice(0, 1)),
   { kind: 'prepare', epoch: asEpoch(1), view: asView(2), height: asHeight(3), hash: fx.hashOf(4) },
   { kind: 'commit', epoch: asEpoch(1), view: asView(2), height: asHeight(3), hash: fx.hashOf(4) },
   three[0]!.message,
