@@ -98,9 +98,12 @@ function writeInput(input: Input, writer: GrowingWriter, large: Bytes[]): void {
     case 'message':
     case 'own': {
       const { sender, message, payload, signature } = input.signed;
-      writer.array(5).uint(TAG[input.type]).uint(sender).uint(kindNumbers[message.kind]);
+      const via = input.type === 'message' ? input.via : undefined;
+      writer.array(via === undefined ? 5 : 6);
+      writer.uint(TAG[input.type]).uint(sender).uint(kindNumbers[message.kind]);
       writePayload(payload, writer, large);
       writer.bin(signature);
+      if (via !== undefined) writer.uint(via);
       return;
     }
     case 'bundle':
@@ -153,13 +156,18 @@ const isList = (value: WireValue | undefined): value is readonly WireValue[] => 
 const isBytes = (value: WireValue | undefined): value is Bytes => value instanceof Uint8Array;
 
 function inputIn([tag, ...fields]: readonly WireValue[], behind: Behind, context: WireContext): Input | undefined {
-  const [first, second] = fields;
+  const [first, second, , , via] = fields;
   switch (tag) {
     case TAG.message:
     case TAG.own: {
       const signed = signedIn(fields, behind, context);
       if (signed === undefined) return undefined;
-      if (tag === TAG.message) return { type: 'message', signed: asVerified(signed) };
+      if (tag === TAG.message)
+        return {
+          type: 'message',
+          signed: asVerified(signed),
+          ...(typeof via === 'number' && { via: asReplicaId(via) }),
+        };
       const { message } = signed;
       return isPledge(message) ? { type: 'own', signed: asVerified({ ...signed, message }) } : undefined;
     }
