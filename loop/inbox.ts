@@ -21,7 +21,7 @@
 // prepares arrive before the next turn. The first is verified and completes the quorum, and the second is dropped
 // without a check. Only at a few sampled heights does the core want all votes (engine/turnout.ts).
 
-import { equalBytes } from '../crypto/bytes.ts';
+import { equalBytes, toHex } from '../crypto/bytes.ts';
 import type { Epoch, Hash, ReplicaId } from '../protocol/base/types.ts';
 import type { Core, Input } from '../protocol/core.ts';
 import { countsIn, epochIn } from '../protocol/verify/verify.ts';
@@ -112,6 +112,8 @@ export class PeerInbox<Frame> {
   /** The votes in the queue, and the votes that the current turn has verified. */
   readonly #waiting = new CastVotes();
   readonly #votes = new CastVotes();
+  /** The signatures of the batches that the current turn has verified. */
+  readonly #batches = new Set<string>();
   /** [EPO-22] Frames from peers that have already begun the next epoch. */
   readonly #early = new Map<ReplicaId, { readonly frames: Arrived<Frame>[]; bytes: number }>();
 
@@ -218,6 +220,7 @@ export class PeerInbox<Frame> {
     const began = now();
     this.#waiting.clear();
     this.#votes.clear();
+    this.#batches.clear();
     for (const input of inputs) {
       if (input.type !== 'own' || !isVote(input.signed.message)) continue;
       this.#votes.add(input.signed.message, input.signed.sender);
@@ -265,10 +268,11 @@ export class PeerInbox<Frame> {
   }
 
   /**
-   * Notes a verified vote or proposal. Returns false if this turn already has one from that sender at the same
+   * Notes a verified vote, proposal or batch. Returns false if this turn already has one from that sender at the same
    * position.
    */
-  #note({ message, sender }: SignedMessage<ReplicaMessage>): boolean {
+  #note({ message, sender, signature }: SignedMessage<ReplicaMessage>): boolean {
+    if (message.kind === 'batch') return this.#batches.size < this.#batches.add(toHex(signature)).size;
     if (isVote(message)) return this.#votes.add(message, sender);
     return (message.kind !== 'pre-prepare' && message.kind !== 'outline') || this.#votes.proposed(message, sender);
   }
@@ -299,6 +303,8 @@ export class PeerInbox<Frame> {
     if (key !== undefined && !isAnswer(opener.kindOf(frame))) return this.#keep(arrived);
     const signed = opener.open(arrived);
     if ('ofEpoch' in signed) return this.#ofOtherEpoch(arrived, signed.ofEpoch);
+    // [LANE-4] A relayed batch may bear a key that its owner has only in another epoch.
+    if ('refused' in signed && signed.refused === 'sender-unknown' && signed.kind === 'batch') return null;
     if ('refused' in signed) return this.#refuse(from, signed.refused, signed.kind);
     const epoch = epochIn(signed.message);
     if (epoch !== null && !countsIn(opener.epoch, epoch, signed.message.kind) && signed.message.kind !== 'status')

@@ -231,7 +231,7 @@ export abstract class Shell {
     const { kind, sender, message } = signed;
     // [LIVE-1] This replica's own log has answered.
     if (sender === s.self && signed.kind === 'block-data') return s.catchUp.onBlockData(s, signed);
-    if (sender === s.self) return;
+    if (sender === s.self && (kind !== 'batch' || via === undefined)) return;
     const peer = this.peer(via ?? sender);
     peer.heardAt = s.now;
     peer.heard = kind;

@@ -5,22 +5,26 @@
 // for anything, as often as it likes. So all such traffic together gets a quarter of the uplink.
 //
 // A message leaves first, and is paid afterwards. Its bytes become a debt of its peer, and the next message of the same
-// use waits until that debt is small. The rate pays the debts: in equal parts for the peers, and within a peer in equal
-// parts for the uses. So no peer starves another, and a large answer does not hold up a vote.
+// use waits until that debt is small. The rate pays the debts: in equal parts for the peers, and within a peer by the
+// weights of the uses. So no peer starves another, and a large answer does not hold up a vote.
 //
 // A quarter of U would make catch-up slow on fast links. So the rate rises while it is used up and no queue shows, and
 // falls back as soon as one does.
 //
 // Example: U is 5 Mbit/s, so the rate is 156 kB/s. A liar asks for blocks without end, and an honest peer wants relays.
-// Each gets 78 kB/s. If the honest peer also asks for blocks, its relays and its blocks get 39 kB/s each.
+// Each gets 78 kB/s. If the honest peer also asks for blocks, its relays get 69 kB/s, and its blocks 9 kB/s.
 
 import type { Millis, ReplicaId } from '../base/types.ts';
 import type { FetchRequest, ReplicaMessage, Verified } from '../wire/replica-messages.ts';
 import { FRAME_BYTES, leastRate, showsQueue, wasFull } from './paths.ts';
 import type { SharedState } from './state.ts';
 
-/** Relays of batches; relays for which the chain waits; answers to catch-up requests; and all small retransmissions. */
-export type Use = 'relay' | 'urgent' | 'answer' | 'repeat';
+/**
+ * The uses, with their weights in a peer's part: relays of batches; relays for which a block waits; answers to
+ * catch-up requests; and small retransmissions. Relays set the rate of a lane, so they get most.
+ */
+const WEIGHTS = { relay: 8, urgent: 6, answer: 1, repeat: 1 } as const;
+type Use = keyof typeof WEIGHTS;
 
 /** A message may leave while the debt of its use is at most what the rate pays in this time. */
 const BURST_MS = 20;
@@ -47,9 +51,9 @@ export class Budget {
 
 const rateOf = (s: SharedState): number => Math.max(leastRate(s) / 4, s.budget.bytesPerMs);
 
-/** Returns the rate at which each of a peer's debts is paid now. */
+/** Returns the rate at which a peer's debts are paid now, for each unit of their weights. */
 const partOf = (s: SharedState, debts: ReadonlyMap<Use, number>): number =>
-  rateOf(s) / s.budget.debts.size / debts.size;
+  rateOf(s) / s.budget.debts.size / [...debts.keys()].reduce((sum, use) => sum + WEIGHTS[use], 0);
 
 /** [BUDGET-1] Pays the debts with the time since the last step. */
 export function payDebts(s: SharedState): void {
@@ -57,7 +61,7 @@ export function payDebts(s: SharedState): void {
   for (const debts of now > budget.paidAt ? budget.debts.values() : []) {
     const paid = (now - budget.paidAt) * partOf(s, debts);
     for (const [use, bytes] of debts)
-      if (bytes > paid) debts.set(use, bytes - paid);
+      if (bytes > paid * WEIGHTS[use]) debts.set(use, bytes - paid * WEIGHTS[use]);
       else debts.delete(use);
   }
   for (const [peer, debts] of budget.debts) if (debts.size === 0) budget.debts.delete(peer);
@@ -70,7 +74,7 @@ export function hasBudget(s: SharedState, peer: ReplicaId, use: Use, debtMax = B
   const excess = (debts?.get(use) ?? 0) - debtMax;
   if (debts === undefined || excess <= 0) return true;
   s.budget.isShort ||= use !== 'repeat';
-  return s.out.hasCome(s.now + excess / partOf(s, debts), s.now);
+  return s.out.hasCome(s.now + excess / partOf(s, debts) / WEIGHTS[use], s.now);
 }
 
 /** [BUDGET-1] Charges a message that leaves now. Returns the time at which it will be paid. */
@@ -78,13 +82,13 @@ export function spend(s: SharedState, peer: ReplicaId, use: Use, bytes: number):
   const debts = s.budget.debts.get(peer) ?? new Map<Use, number>();
   const debt = (debts.get(use) ?? 0) + bytes + FRAME_BYTES;
   s.budget.debts.set(peer, debts.set(use, debt));
-  return s.now + debt / partOf(s, debts);
+  return s.now + debt / partOf(s, debts) / WEIGHTS[use];
 }
 
 /** Retransmits a signed message, and charges it. */
-export function repeat(s: SharedState, to: ReplicaId, signed: Verified<ReplicaMessage>): void {
+export function repeat(s: SharedState, to: ReplicaId, signed: Verified<ReplicaMessage>, use: Use = 'repeat'): void {
   s.out.resend.push({ to, signed });
-  spend(s, to, 'repeat', signed.payload.length);
+  spend(s, to, use, signed.payload.length);
 }
 
 /**

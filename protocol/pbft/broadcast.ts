@@ -27,6 +27,7 @@ import { ownWall } from '../engine/wall-clock.ts';
 import { NAME_BYTES, NAMES_MAX } from '../wire/limits.ts';
 import type { Batch, BatchName, Report, Verified } from '../wire/replica-messages.ts';
 import {
+  allBatches,
   batchBlocksMax,
   batchesOf,
   blocksIn,
@@ -37,11 +38,11 @@ import {
   isOlder,
   isSettled,
   laneOf,
-  leaveLane,
   nameOf,
   type Spread,
   sizeOf,
   store,
+  timeLanes,
 } from './lanes.ts';
 import { AHEAD_BLOCKS, type PbftState, seesQuorum } from './state.ts';
 
@@ -56,6 +57,7 @@ const SILENT_TIMEOUTS = 20;
 /** [PACE-6] After a pause, this many paced messages may follow the first without a gap. */
 const BURST = 3;
 
+type LivePeer = { readonly peer: ReplicaId; readonly binding: readonly ReplicaId[] };
 export type ReportedNames = Pick<Report, 'held' | 'passed' | 'wanted'>;
 
 /** [PACE-6] True if some member says that its uplink was full lately. */
@@ -109,6 +111,8 @@ export function onBatch(s: PbftState, signed: Verified<Batch>, isRelay: boolean)
   if (!hasRoomFor(s, owner, name, isRelay)) return;
   const batch = store(s, { name, owner, signed, number, flight: 0, bundles });
   for (const peer of batch.wanters) if (!batch.holders.has(peer)) owe(s, batch, peer);
+  // [LANE-8] The primary serves this batch first, so its owner must not blame the primary for the later ones.
+  for (const other of isRelay ? [] : batchesOf(s, owner)) if (other.number >= number) other.dueAt = null;
   tell(s, batch);
 }
 
@@ -131,7 +135,7 @@ export function takeNews({ lanes: { news } }: PbftState): ReportedNames {
 
 /** [LANE-3] Returns all open entries, for a new connection. */
 export function allNews(s: PbftState): ReportedNames {
-  const batches = s.members.flatMap(({ id }) => batchesOf(s, id)).slice(0, NAMES_MAX);
+  const batches = allBatches(s).slice(0, NAMES_MAX);
   const names = (isPassed: boolean) =>
     batches.flatMap(({ name, passers }) => (passers.has(s.self) === isPassed ? name : []));
   return { held: names(false), passed: names(true), wanted: [...s.lanes.wants.keys()].slice(0, REPORTED_MAX.wanted) };
@@ -139,9 +143,9 @@ export function allNews(s: PbftState): ReportedNames {
 
 /** [LANE-3] At each heartbeat: reports a few batches again that have been unsettled or due for a while. */
 export function repeatNews(s: PbftState): void {
-  const old = s.members
-    .flatMap(({ id }) => batchesOf(s, id))
-    .filter((batch) => isOlder(s, batch.toldAt, 1) && (batch.dueAt !== null || !isSettled(s, batch)));
+  const old = allBatches(s).filter(
+    (batch) => isOlder(s, batch.toldAt, 1) && (batch.dueAt !== null || !isSettled(s, batch)),
+  );
   for (const batch of old.sort((a, b) => a.toldAt - b.toldAt).slice(0, REPORTED_MAX.repeated)) {
     batch.toldAt = s.now;
     tell(s, batch);
@@ -164,7 +168,7 @@ export function onReport(s: PbftState, peer: ReplicaId, { held, passed, wanted }
   for (const name of [...held, ...passed]) {
     const spread = spreadOf(s, name, peer);
     const isMissing = lanes.missing.has(name);
-    if (isMissing || !(spread.holders.has(peer) || spread.wanters.has(peer))) spread.at = Math.max(spread.at, now);
+    if (isMissing) spread.at = now;
     spread.holders.add(peer);
     lane.wanted.delete(name);
     // [LANE-4] The batch is probably on its way.
@@ -176,6 +180,7 @@ export function onReport(s: PbftState, peer: ReplicaId, { held, passed, wanted }
     const batch = lanes.held.get(name);
     if (batch !== undefined) owe(s, batch, peer);
   }
+  lanes.reviewAt = 0;
   s.mayPropose ||= passed.length > 0;
 }
 
@@ -194,15 +199,17 @@ export function spreadOf(s: PbftState, name: BatchName, peer: ReplicaId): Spread
 }
 
 /** [LANE-4] Wants a missing batch from this time on, unless it is wanted sooner. */
-export function want({ lanes: { wants } }: PbftState, name: BatchName, at: number): void {
-  const known = wants.get(name);
-  if (known === undefined || (known.pauseMs === 0 && at < known.at)) wants.set(name, { at, pauseMs: 0 });
+export function want({ lanes }: PbftState, name: BatchName, at: number): void {
+  lanes.reviewAt = 0;
+  const known = lanes.wants.get(name);
+  if (known === undefined || (known.pauseMs === 0 && at < known.at)) lanes.wants.set(name, { at, pauseMs: 0 });
 }
 
 /** Forgets which batches the peer holds and wants, because it may have restarted. */
 export function forgetPeer(s: PbftState, peer: ReplicaId): void {
   laneOf(s, peer).wanted.clear();
-  for (const { holders, owner } of s.lanes.held.values()) if (owner !== peer) holders.delete(peer);
+  for (const { holders, passers, owner } of allBatches(s))
+    if (owner !== peer && holders.delete(peer)) passers.delete(peer);
 }
 
 // ---- passes and relays ----------------------------------------------------------------------------------------------
@@ -218,6 +225,7 @@ const wantedBy = (s: PbftState, peer: ReplicaId): HeldBatch[] =>
 
 /** [LANE-5] Returns the f lanes in which the peer wants the most bytes. */
 function bindingFor(s: PbftState, peer: ReplicaId): ReplicaId[] {
+  if (laneOf(s, peer).wanted.size === 0) return [];
   const sums = new Map<ReplicaId, number>();
   for (const { owner, bytes } of wantedBy(s, peer)) sums.set(owner, (sums.get(owner) ?? 0) + bytes);
   const largest = [...sums].sort((a, b) => b[1] - a[1]).slice(0, s.quorums.f);
@@ -246,7 +254,7 @@ function relayTo(s: PbftState, peer: ReplicaId, binding: readonly ReplicaId[]): 
     if (signed === null) s.out.say(peer, { kind: 'batch', epoch: s.epoch, number, flight: 0, bundles });
     else s.out.resend.push({ to: peer, signed });
     const paidAt = spend(s, peer, isUrgent ? 'urgent' : 'relay', batch.bytes);
-    if (!relayedAt.has(peer)) relayedAt.set(peer, paidAt);
+    if (!relayedAt.has(peer) && !s.out.hasCome(paidAt, s.now)) relayedAt.set(peer, paidAt);
     wanted.delete(name);
     served.delete(owner);
     served.add(owner);
@@ -271,15 +279,10 @@ function isServed(s: PbftState, batch: HeldBatch, peer: ReplicaId, isBinding: bo
 }
 
 /** [LANE-5] Passes the batches of one lane. Returns true if the lane waits for reports. */
-function passLane(
-  s: PbftState,
-  owner: ReplicaId,
-  peers: () => readonly ReplicaId[],
-  binding: ReadonlyMap<ReplicaId, readonly ReplicaId[]>,
-): boolean {
+function passLane(s: PbftState, owner: ReplicaId, peers: readonly LivePeer[], slowMs: number): boolean {
   const lane = laneOf(s, owner);
   const mayPass = (batch: HeldBatch) =>
-    peers().filter((peer) => !isServed(s, batch, peer, binding.get(peer)?.includes(owner) === true)).length === 0 &&
+    peers.every(({ peer, binding }) => isServed(s, batch, peer, binding.includes(owner))) &&
     // [PACE-6] Many tiny batches would fill the uplinks with reports.
     (batch.bytes >= WORTHWHILE_BYTES || !isSomeoneFull(s) || s.out.hasCome(lane.pacedAt, s.now));
   // Passes keep the order of the lane, because a bundle often needs the one before it.
@@ -298,14 +301,9 @@ function passLane(
         s.mayPropose = true;
       }
     }
-    if (isSettled(s, batch) && batch.open.size === 0) leaveLane(s, batch);
-    if (isSettled(s, batch) && batch.orderedAt !== null) continue;
-    credit -= batch.bytes;
-    isWaiting ||=
-      credit < 0 ||
-      (batch.open.size > 0 &&
-        batch.orderedAt === null &&
-        s.out.hasCome(batch.toldAt + s.parameters.viewTimeoutMs / 8 + 2 * bareTripMs(s), s.now));
+    const isUnordered = batch.open.size > 0 && batch.orderedAt === null;
+    if (isUnordered || !isSettled(s, batch)) credit -= batch.bytes;
+    isWaiting ||= credit < 0 || (isUnordered && s.out.hasCome(batch.toldAt + slowMs, s.now));
   }
   return isWaiting;
 }
@@ -322,12 +320,12 @@ export function spreadBatches(s: PbftState): boolean {
     lanes.wants.set(name, { at: now + nextMs, pauseMs: nextMs });
     news.wanted.add(name);
   }
-  const binding = new Map<ReplicaId, ReplicaId[]>();
-  for (const peer of s.peers.keys()) if (laneOf(s, peer).wanted.size > 0) binding.set(peer, bindingFor(s, peer));
-  let live: ReplicaId[] | undefined;
-  const peers = () => (live ??= livePeers(s));
-  const waiting = s.members.filter(({ id }) => laneOf(s, id).names.length > 0 && passLane(s, id, peers, binding));
-  for (const [peer, owners] of binding) relayTo(s, peer, owners);
+  const peers = livePeers(s).map((peer) => ({ peer, binding: bindingFor(s, peer) }));
+  // A batch within its credit is proposed in this time.
+  const slowMs = s.parameters.viewTimeoutMs / 8 + 2 * bareTripMs(s);
+  const waiting = s.members.filter(({ id }) => passLane(s, id, peers, slowMs));
+  for (const { peer, binding } of peers) relayTo(s, peer, binding);
+  timeLanes(s);
   const isAwaited = waiting.length > 0 && news.held.size + news.passed.size > 0;
   if (!isAwaited && news.wanted.size === 0) return false;
   // Beside the bytes of large batches, a status costs little.

@@ -44,10 +44,12 @@ import type { Batch, BatchName, Verified } from '../wire/replica-messages.ts';
 import type { PbftState } from './state.ts';
 
 /**
- * [LANE-9] In T: for how long a stuck batch can become due again, is proposed, and is kept. Members find a batch stuck
- * at different times, so each step leaves a margin.
+ * [LANE-9] In T: for how long later batches may build on a stuck one, it is proposed, and it is kept. Members find a
+ * batch stuck at different times, so each step leaves a margin.
  */
-export const STUCK_TIMEOUTS = { due: 2, proposed: 4, kept: 6 } as const;
+export const STUCK_TIMEOUTS = { expected: 2, proposed: 4, kept: 6 } as const;
+/** [LANE-9] A batch that has been due for this many T counts as stuck, because the other members may have lost it. */
+const DUE_TIMEOUTS_MAX = 60;
 /** [LANE-2] In T: how long a batch is kept when it is decided and settled, when it is only decided, and otherwise. */
 const KEPT_TIMEOUTS = { done: 2, decided: 8, unsettled: 20 } as const;
 /** [LANE-2] All lanes together have at most this many unsettled batches, because each batch costs reports. */
@@ -81,15 +83,13 @@ export interface HeldBatch extends Spread, Pick<Batch, 'number' | 'flight' | 'bu
   readonly relayedAt: Map<ReplicaId, number>;
   /** When the batch arrived, or was last reported again. */
   toldAt: number;
-  /** Since when a quorum holds the batch, a proposal names it, it is due, and no block can hold its bundles. */
+  /** Since when a quorum holds the batch, an undecided block names it, it is due, and it is stuck. */
   quorumAt: Millis | null;
   orderedAt: Millis | null;
   dueAt: number | null;
   stuckAt: Millis | null;
   /** True if the batch was ordered on credit. */
   isLent: boolean;
-  /** [LANE-9] True if the batch was stuck for so long that it is never due again. */
-  isGivenUp: boolean;
 }
 
 /** One member's lane, and this replica's broadcast with that member. */
@@ -124,9 +124,12 @@ export class Lanes {
   reportedAt = 0;
   /** The number of the last own batch. */
   number = 0;
-  /** [LANE-9] Own bundles whose batches were given up. They leave again when a block could hold them. */
-  parked = new Map<Hex, SignedBundle>();
-  /** [LANE-8] No clock counts the time before this. */
+  /** [LANE-9] Own bundles of stuck or lost batches. They leave again when a block could hold them. */
+  parked = new Map<Hex, { readonly bundle: SignedBundle; readonly at: Millis }>();
+  /** When the batches must be looked at again. Any news sets this to 0. */
+  reviewAt = 0;
+  /** [LANE-8] Since when some batch is due, and the time before which no clock counts. */
+  dueSince: number | null = null;
   excusedUntil = 0;
   /** [LANE-6] The lane that the next block serves first. */
   first = 0;
@@ -151,6 +154,8 @@ export const laneOf = (s: PbftState, member: ReplicaId): Lane => s.lanes.all[mem
 export const batchesOf = (s: PbftState, member: ReplicaId): HeldBatch[] =>
   laneOf(s, member).names.map((name) => s.lanes.held.get(name)!); // a lane names only held batches
 
+export const allBatches = (s: PbftState): HeldBatch[] => s.members.flatMap(({ id }) => batchesOf(s, id));
+
 export const isSettled = (s: PbftState, { passers }: Spread): boolean => passers.size >= s.quorums.quorum;
 
 /** True if more than this many T have passed since the time. False for null. */
@@ -167,8 +172,8 @@ const dueBlocks = (s: PbftState): number => s.parameters.window / s.members.leng
 export const batchBlocksMax = (s: PbftState): number => Math.min(1, dueBlocks(s));
 
 /** True if a proposal has named the batch, and has been undecided for half the allowance. */
-export const holdsUpChain = (s: PbftState, { orderedAt, open }: HeldBatch): boolean =>
-  orderedAt !== null && open.size > 0 && s.now - orderedAt > s.suspicion.allowedMs / 2;
+export const holdsUpChain = (s: PbftState, { orderedAt }: HeldBatch): boolean =>
+  orderedAt !== null && s.now - orderedAt > s.suspicion.allowedMs / 2;
 
 /** [LANE-1] Returns the batch's name. It covers the signatures, because a client can sign one bundle twice. */
 export function nameOf(
@@ -228,18 +233,16 @@ export function store(
     dueAt: null,
     stuckAt: null,
     isLent: false,
-    isGivenUp: false,
   };
   const isLater = (other: HeldBatch) => other.number > number || (other.number === number && other.name > name);
   const later = batchesOf(s, owner).filter(isLater);
-  // [LANE-8] The primary serves the new batch first, so the owner must not blame it for the later ones.
-  for (const other of later) other.dueAt = null;
   const { names } = laneOf(s, owner);
   names.splice(names.length - later.length, 0, name);
   if (known !== undefined) forgetMissing(s, name);
   lanes.held.set(name, batch);
   closeRuledOut(s, batch);
   for (const lane of lanes.all) lane.reportsDue = Math.min(UNSETTLED_MAX / 4, lane.reportsDue + 2);
+  lanes.reviewAt = 0;
   s.mayPropose = true;
   return batch;
 }
@@ -257,13 +260,20 @@ export function noteOrdered(s: PbftState, batch: HeldBatch): void {
   batch.isLent = !isSettled(s, batch);
 }
 
+/** [LANE-6] Notes that the batch's block is decided or discarded. A lane that has held it up loses its credit. */
+export function endOrder(s: PbftState, batch: HeldBatch): void {
+  if (batch.isLent && batch.wanters.size > 0 && holdsUpChain(s, batch))
+    laneOf(s, batch.owner).creditAt = s.now + NO_CREDIT_TIMEOUTS * s.parameters.viewTimeoutMs;
+  batch.orderedAt = null;
+}
+
 /** Closes the bundles of a decided block in every batch. */
 export function closeDecided(s: PbftState, bundles: readonly SignedBundle[]): void {
   const decided = new Set(bundles.map(({ digest }) => hexOf(digest)));
   for (const digest of decided) s.view.taken.delete(digest);
-  for (const { id } of s.members)
-    for (const { open } of batchesOf(s, id))
-      for (const digest of open.keys()) if (decided.has(digest)) open.delete(digest);
+  for (const batch of allBatches(s))
+    for (const digest of batch.open.keys()) if (decided.has(digest) && batch.open.delete(digest)) endOrder(s, batch);
+  timeLanes(s);
 }
 
 /** [LANE-9] Closes the bundles that no block can ever hold: they are expired, or will be before their number is free. */
@@ -277,33 +287,29 @@ function closeRuledOut({ chainState, queue }: PbftState, { open, bundles }: Held
   }
 }
 
-/**
- * [LANE-8] Starts the clocks of the due batches, and returns the earliest start. Null if no batch is due.
- * [LANE-6] Also takes the credit of a lane that holds up the chain.
- */
-export function timeLanes(s: PbftState): number | null {
-  let since: number | null = null;
-  for (const lane of s.lanes.all) {
+/** [LANE-8] Starts the clocks of the due batches. A batch that is settled and decided leaves its lane. */
+export function timeLanes(s: PbftState): void {
+  const { lanes, now } = s;
+  lanes.dueSince = null;
+  for (const { id } of s.members) {
     let blocks = 0;
-    for (const name of lane.names) {
-      const batch = s.lanes.held.get(name)!; // a lane names only held batches
-      if (batch.isLent && batch.wanters.size > 0 && holdsUpChain(s, batch))
-        lane.creditAt = s.now + NO_CREDIT_TIMEOUTS * s.parameters.viewTimeoutMs;
+    for (const batch of batchesOf(s, id)) {
+      if (isSettled(s, batch) && batch.open.size === 0) leaveLane(s, batch);
       const isWaiting = isSettled(s, batch) && batch.open.size > 0 && batch.stuckAt === null;
       const isDue = isWaiting && (blocks === 0 || blocks + batch.blocks <= dueBlocks(s));
       if (isWaiting) blocks += batch.blocks;
       // One bundle can exceed the lane's part of a window, and then needs several windows.
-      const extraMs = s.suspicion.allowedMs * Math.max(0, batch.blocks / dueBlocks(s) / 2 - 1);
-      batch.dueAt = isDue ? (batch.dueAt ?? s.now + extraMs) : null;
-      if (batch.dueAt !== null) since = Math.min(since ?? s.now, batch.dueAt);
+      if (isDue) batch.dueAt ??= now + s.suspicion.allowedMs * Math.max(0, batch.blocks / dueBlocks(s) / 2 - 1);
+      else batch.dueAt = null;
+      if (batch.dueAt !== null) lanes.dueSince = Math.min(lanes.dueSince ?? now, batch.dueAt);
     }
   }
-  return since === null ? null : Math.max(since, s.lanes.excusedUntil);
 }
 
 /** [LANE-2] [LANE-9] At each heartbeat: finds the stuck batches, and forgets those that nobody needs. */
 export function sweepLanes(s: PbftState): void {
   const { lanes } = s;
+  lanes.reviewAt = 0;
   // To a replica that is behind, good bundles look too early.
   const isLevel = s.catchUp.believed(s) <= s.chainState.height + s.parameters.window;
   if (isLevel) for (const { id } of s.members) findStuck(s, id);
@@ -312,63 +318,64 @@ export function sweepLanes(s: PbftState): void {
     if (isOlder(s, batch.toldAt, 1)) closeRuledOut(s, batch);
     if (isNeedless(s, batch)) drop(s, batch);
   }
-  const tryNext = s.chainState.draft([], { isOneBlock: false });
-  for (const [digest, bundle] of lanes.parked) {
+  const isOrderable = drafting(s);
+  for (const [digest, { bundle, at }] of lanes.parked) {
     const isPooled = s.pool.has(bundle.digest);
-    if (isPooled && (s.pool.isPaused(bundle) || tryNext(bundle) !== null)) continue;
+    if (isPooled && !(isOlder(s, at, STUCK_TIMEOUTS.expected) && isOrderable(bundle))) continue;
     lanes.parked.delete(digest);
     s.queue.sent.delete(digest);
     if (isPooled) enqueue(s, bundle);
   }
+  timeLanes(s);
 }
 
-/** [LANE-9] Tries the due and the stuck batches of a lane against the chain state. */
+/** Returns a function that tells whether blocks could hold a bundle, after those for which it has returned true. */
+function drafting({ chainState, pool }: PbftState): (bundle: SignedBundle) => boolean {
+  const tryNext = chainState.draft([], { isOneBlock: false });
+  return (bundle) => !pool.isPaused(bundle) && tryNext(bundle) === null;
+}
+
+/** [LANE-9] Tries the due batches of a lane against the chain state. A batch without an orderable bundle is stuck. */
 function findStuck(s: PbftState, owner: ReplicaId): void {
-  const tryNext = s.chainState.draft([], { isOneBlock: false });
+  const isOrderable = drafting(s);
   for (const batch of batchesOf(s, owner)) {
-    const isDue = batch.dueAt !== null;
-    if (batch.isGivenUp || (!isDue && batch.stuckAt === null)) continue;
-    // A bundle that becomes orderable later gets a new clock. Otherwise its client could keep one clock running.
-    const owed = (batch.owed ?? [...batch.open.keys()]).filter((digest) => {
-      const bundle = batch.bundles[batch.open.get(digest) ?? -1];
-      return bundle !== undefined && !s.pool.isPaused(bundle) && tryNext(bundle) === null;
-    });
-    batch.owed = owed.length > 0 ? owed : null;
-    batch.stuckAt = owed.length > 0 ? null : (batch.stuckAt ?? s.now);
-    if (isOlder(s, batch.stuckAt, STUCK_TIMEOUTS.due)) giveUp(s, batch);
+    const { open, bundles, stuckAt, dueAt } = batch;
+    if (stuckAt === null ? dueAt === null : isOlder(s, stuckAt, STUCK_TIMEOUTS.expected)) continue;
+    // A bundle that becomes orderable later is not owed. Otherwise its client could keep the clock running.
+    const tried = [...open].filter(([digest]) => stuckAt !== null || (batch.owed?.includes(digest) ?? true));
+    batch.owed = tried.flatMap(([digest, index]) => (isOrderable(bundles[index]!) ? digest : [])); // its own index
+    if (stuckAt === null && (batch.owed.length === 0 || isOlder(s, dueAt, DUE_TIMEOUTS_MAX))) giveUp(s, batch);
   }
 }
 
 function isNeedless(s: PbftState, batch: HeldBatch): boolean {
   const { name, at, open, stuckAt, flight } = batch;
   if (isSettled(s, batch))
-    return open.size === 0
-      ? isOlder(s, at, KEPT_TIMEOUTS.done)
-      : batch.isGivenUp && isOlder(s, stuckAt, STUCK_TIMEOUTS.kept);
+    return open.size === 0 ? isOlder(s, at, KEPT_TIMEOUTS.done) : isOlder(s, stuckAt, STUCK_TIMEOUTS.kept);
   const isTravelling =
     s.paths.awaited.has(flight) ||
     (batch.quorumAt !== null && !batch.passers.has(s.self)) ||
     s.members.some(({ id }) => laneOf(s, id).wanted.has(name) && !batch.relayedAt.has(id));
-  if (isTravelling) batch.at = Math.max(at, s.now);
+  if (isTravelling) batch.at = s.now;
   return isOlder(s, batch.at, KEPT_TIMEOUTS[open.size === 0 ? 'decided' : 'unsettled']);
 }
 
 /** [LANE-9] Ends the batch's clock for good. Its owner sends the bundles again when a block could hold them. */
 function giveUp(s: PbftState, batch: HeldBatch): void {
-  if (batch.owner === s.self && !batch.isGivenUp)
-    for (const [digest, index] of batch.open) s.lanes.parked.set(digest, batch.bundles[index]!); // an index of the batch
-  batch.isGivenUp = true;
+  batch.stuckAt = s.now;
+  for (const [digest, index] of batch.owner === s.self ? batch.open : [])
+    s.lanes.parked.set(digest, { bundle: batch.bundles[index]!, at: s.now }); // an index of the batch
 }
 
 export function drop(s: PbftState, batch: HeldBatch): void {
-  giveUp(s, batch);
+  if (batch.stuckAt === null) giveUp(s, batch);
   leaveLane(s, batch);
   s.lanes.held.delete(batch.name);
   for (const { wanted } of s.lanes.all) wanted.delete(batch.name);
 }
 
 /** Takes the batch out of its lane. It stays in the store until a sweep, for late reports and wants. */
-export function leaveLane(s: PbftState, batch: HeldBatch): void {
+function leaveLane(s: PbftState, batch: HeldBatch): void {
   const lane = laneOf(s, batch.owner);
   lane.names = lane.names.filter((name) => name !== batch.name);
   batch.at = s.now;

@@ -38,13 +38,11 @@ export function rebuildOutlines(s: PbftState): Verified<PrePrepare>[] {
       const batches = message.batches.map((name) => s.lanes.held.get(name)!); // as just checked
       if (!isWithinCredit(s, batches) && s.view.votes.quorumHash('prepare', height) === undefined) continue;
       copies.set(from, null);
-      const all = batches.flatMap(({ bundles }) => bundles);
-      const block = blockOf(
-        message.headerBytes,
-        message.picks.flatMap((index) => all[index] ?? []),
-        s,
-        'outline',
-      );
+      const all = batches.flatMap((batch) => batch.bundles.map((bundle) => ({ batch, bundle })));
+      const picked = message.picks.flatMap((index) => all[index] ?? []);
+      // A needless name could bring back an old batch of an honest lane.
+      const isExact = new Set(picked.map(({ batch }) => batch)).size === batches.length;
+      const block = blockOf(message.headerBytes, isExact ? picked.map(({ bundle }) => bundle) : [], s, 'outline');
       if (isRefusal(block)) {
         s.out.refuse(from, 'outline', block.refused);
         continue;
@@ -119,8 +117,8 @@ export function relayOutlines(s: PbftState): void {
     if (!connected || status?.report?.lacksOutlines !== true || status.view !== number) continue;
     for (let height = Math.max(status.height, relayedTo.get(peer) ?? 0) + 1; ; height++) {
       const signed = rebuilt.get(height);
-      if (signed === undefined || !hasBudget(s, peer, 'repeat')) break;
-      repeat(s, peer, signed);
+      if (signed === undefined || !hasBudget(s, peer, 'urgent')) break;
+      repeat(s, peer, signed, 'urgent');
       relayedTo.set(peer, height);
     }
   }

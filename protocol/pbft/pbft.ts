@@ -315,7 +315,8 @@ export class Pbft extends Shell implements Core {
   }
 
   override wants(message: ReplicaMessage, sender: ReplicaId, others?: ReadonlySet<ReplicaId>): boolean {
-    return sender !== this.s.self && super.wants(message, sender, others);
+    // [LANE-4] After a restart, a member needs its own batches back.
+    return (sender !== this.s.self || message.kind === 'batch') && super.wants(message, sender, others);
   }
 
   protected wantsMessage(message: ReplicaMessage, sender: ReplicaId, others?: ReadonlySet<ReplicaId>): boolean {

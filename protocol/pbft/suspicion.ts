@@ -32,7 +32,6 @@
 import type { Millis, ReplicaId } from '../base/types.ts';
 import { busyMs, forgetShortestTrips, leastRate, roundTrips } from '../engine/paths.ts';
 import { certificateBytesMax } from '../wire/certificate.ts';
-import { timeLanes } from './lanes.ts';
 import { barPrimary, isMoving } from './placement.ts';
 import { isPrimary, isWaiting, type PbftState, primaryOf, seesQuorum } from './state.ts';
 
@@ -151,7 +150,6 @@ export function forgive(s: PbftState, ms: number): void {
  * Null if nothing waits, or if this replica cannot tell.
  */
 function waitingSince(s: PbftState): number | null {
-  const owed = timeLanes(s);
   // [PBFT-CU-9] A replica that is far behind cannot know which of its bundles are decided.
   const isBehind = s.catchUp.believed(s) > s.chainState.height + (s.catchUp.active ? 0 : s.parameters.window);
   if (s.view.mode !== 'active' || isBehind || !seesQuorum(s)) {
@@ -159,6 +157,7 @@ function waitingSince(s: PbftState): number | null {
     s.movedAt = s.now;
     return null;
   }
+  const owed = s.lanes.dueSince === null ? null : Math.max(s.lanes.dueSince, s.lanes.excusedUntil);
   if (isWaiting(s)) return Math.min(s.movedAt, owed ?? s.now);
   return owed;
 }

@@ -36,7 +36,10 @@ export function onTime(s: PbftState): void {
 
 /** [LANE-3] Spreads the batches, and sends a status early if they wait for it. Such statuses get a tenth of U. */
 export function reportEarly(s: PbftState): void {
-  if (!spreadBatches(s) || s.now >= s.heartbeatAt) return;
+  if (!s.out.hasCome(Math.min(s.lanes.reviewAt, s.heartbeatAt), s.now)) return;
+  const isAwaited = spreadBatches(s);
+  s.lanes.reviewAt = s.out.awaitedAt;
+  if (!isAwaited || s.now >= s.heartbeatAt) return;
   s.out.say('all', withReport(s, takeNews(s)));
   s.lanes.reportedAt = paced(s, s.lanes.reportedAt, SMALL_BYTES, wasFull(s, 1) ? 1 / 40 : 1 / 10);
 }

@@ -126,7 +126,7 @@ export function isNeeded(s: PbftState, message: ReplicaMessage, sender: ReplicaI
     case 'ack':
       return s.paths.byPeer.get(sender)?.unacknowledged.some(({ flight }) => flight === message.flight) === true;
     case 'batch':
-      return s.lanes.wants.has(nameOf(s, sender, message));
+      return (s.lanes.missing.get(nameOf(s, sender, message))?.holders.size ?? 0) > s.quorums.f;
     case 'view-change':
       return !isCurrent && (message.view === s.view.number || message.view === s.view.number + 1);
     case 'new-view':
