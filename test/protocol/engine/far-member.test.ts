@@ -166,7 +166,7 @@ t.test(
   },
 );
 
-t.test('[LINK-23] a member that fetches all the time costs full uplinks little of their rate', async (t) => {
+t.test('[BUDGET-1] a member that fetches all the time costs full uplinks little of their rate', async (t) => {
   const prepare = (cluster: Cluster) => {
     const request = { kind: 'fetch-blocks', from: asHeight(1), to: asHeight(256) } as const;
     const far = asReplicaId(FAR);

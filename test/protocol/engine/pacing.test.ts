@@ -11,8 +11,12 @@ const WORLD: readonly Region[] = ['Frankfurt', 'Virginia', 'Tokyo', 'Singapore']
 const OUTLIER: readonly Region[] = ['Frankfurt', 'London', 'Paris', 'Tokyo'];
 
 /** Returns the median wait of the users at member 1, and the blocks in a second. */
-function served(regions: readonly Region[], perSecond: number, { protocol = 'pbft' as Protocol, lagMs = 0 } = {}) {
-  const { cluster, load } = spread(regions, { perSecond, at: [1], protocol });
+function served(
+  regions: readonly Region[],
+  perSecond: number,
+  { protocol = 'pbft' as Protocol, lagMs = 0, uplinkMbit = 5 } = {},
+) {
+  const { cluster, load } = spread(regions, { perSecond, at: [1], protocol, uplinkMbit });
   for (const node of cluster.nodes) node.input({ type: 'lag', ms: lagMs });
   cluster.run(2_000);
   const before = cluster.chain.size;
@@ -29,7 +33,8 @@ for (const protocol of ['pbft', 'raft', 'multi-paxos'] as const)
   });
 
 t.test('[PACE-4] the gap has a floor that follows n, and a late event loop makes fewer blocks', async (t) => {
-  const rested = served(OUTLIER, 200).blocksPerSecond;
+  // [PACE-6] On thin uplinks the gap is longer.
+  const rested = served(OUTLIER, 200, { uplinkMbit: 100 }).blocksPerSecond;
   t.ok(rested > 70 && rested <= 100, `${rested} blocks a second`);
   const late = served(WORLD, 80, { lagMs: 30 }).blocksPerSecond;
   t.ok(late <= 1_000 / (8 * 20) + 1, `${late} blocks a second`);
@@ -47,7 +52,7 @@ t.test(
         const { peers, pace, phase } = core!.explain(); // none crashes
         const { isFull, wasFull } = core!.uplink();
         if (peers.some(({ votes }) => votes?.silentSince !== null)) problems.add(`${id} finds a peer silent`);
-        if (isFull || wasFull) problems.add(`${id} leaves the short way`);
+        if (isFull || wasFull) problems.add(`${id} finds its uplink full`);
         if (pace?.lateMs) problems.add(`${id} finds the primary late`);
         if (phase === 'catching-up') problems.add(`${id} catches up`);
       }

@@ -13,6 +13,7 @@ import type { ReplicaMessage } from '../../../protocol/wire/replica-messages.ts'
 import { Rivals, spoilt } from '../../../sim/faults/rivals.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import { type Cluster, calm } from '../../../sim/world/cluster.ts';
+import { batch } from '../../support/core/batches.ts';
 import {
   begin,
   boundsOf,
@@ -29,7 +30,6 @@ import {
   text,
   views,
 } from '../../support/core/cluster-world.ts';
-import { offer } from '../../support/core/batches.ts';
 import { LIES, type LieName, lieIn, NEW_VIEW_FORGERIES } from '../../support/liars.ts';
 import { epoch, hashOf, outline } from '../../support/wire/fixtures.ts';
 
@@ -260,11 +260,10 @@ t.test('A6 a proposal kept from f replicas is fetched from the others', async (t
 t.test('A6 a proposal kept from f + 1 replicas causes a view change', async (t) => {
   for (const n of [4, 7]) {
     const { cluster, client } = begin({ n, realSignatures: true });
-    const { T, idle, VC } = boundsOf(cluster);
+    const { idle, VC } = boundsOf(cluster);
     cluster.tamper = (from, to, message) =>
       from === 0 && message.kind === 'pre-prepare' && to >= n - faultsOf(n) - 1 ? null : message;
-    // [REQ-6] The others lack the body when it is first called overdue. They adopt it at the next call, 4 T later.
-    ordered(t, cluster, { client, at: 1, ids: others(cluster, 0), bound: idle + 4 * T + VC(0), what: `n = ${n}` });
+    ordered(t, cluster, { client, at: 1, ids: others(cluster, 0), bound: idle + VC(0), what: `n = ${n}` });
   }
 });
 
@@ -542,10 +541,10 @@ t.test('A12 a bundle with an invalid signature is refused by all replicas alike'
     const { idle, VC } = boundsOf(cluster);
     const good = client.bundle([text('good')]);
     const bad: SignedBundle = { ...good, signature: good.signature.map((byte, i) => (i === 5 ? byte ^ 1 : byte)) };
-    // A faulty backup offers the bundle to all replicas.
-    for (const to of others(cluster, 2)) cluster.inject(2, to, offer([bad]));
+    // A faulty backup sends the bundle to all replicas.
+    for (const to of others(cluster, 2)) cluster.inject(2, to, batch([bad]));
     cluster.run(50);
-    t.equal(cluster.refusals.filter(({ code, kind }) => code === 'bundle-signature' && kind === 'offer').length, n - 1);
+    t.equal(cluster.refusals.filter(({ code, kind }) => code === 'bundle-signature' && kind === 'batch').length, n - 1);
     t.strictSame(started(cluster), [], 'nobody is blamed for not ordering it');
     // A faulty primary puts the bundle into a block.
     cluster.tamper = (from, _, message) =>
@@ -601,7 +600,7 @@ t.test('A13 a replayed bundle executes once, before and after its session is for
 });
 
 t.test('A14 a client that floods leaves the others at least half their throughput; all bounds hold', async (t) => {
-  // REQ-4, REQ-5
+  // REQ-4, LANE-8
   for (const n of [4, 7]) {
     const count = (flooding: boolean) => {
       const { cluster, client } = begin({ n, parameters: { blockBundlesMax: 4 } });

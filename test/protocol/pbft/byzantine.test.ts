@@ -29,8 +29,10 @@ import { SimClient } from '../../../sim/users/clients.ts';
 import { Cluster, calm } from '../../../sim/world/cluster.ts';
 import { keyPair } from '../../../sim/world/signatures.ts';
 import { openLogStore } from '../../../storage/log-store.ts';
+import { UPLINK } from '../../support/core/batches.ts';
 import { fillOtherBuckets } from '../../support/core/full-table.ts';
 import { saidByHonest } from '../../support/core/said.ts';
+import { report, Solo } from '../../support/core/solo.ts';
 import { load, torment } from '../../support/core/torment.ts';
 import { MemoryDisk } from '../../support/memory-disk.ts';
 
@@ -203,7 +205,7 @@ t.test('PBFT-NV-2, GEN-1: two valid new-views of one primary stop no honest repl
   // Only the liar receives the prepares for blocks 1 and 2 of view 0. One replica never sees the blocks.
   cluster.crash(liar);
   cluster.tamper = (_from, to, message) => {
-    if (message.kind === 'prepare' || message.kind === 'forward') return null;
+    if (message.kind === 'prepare') return null;
     return to === misled && (message.kind === 'pre-prepare' || message.kind === 'block-data') ? null : message;
   };
   for (const name of ['x1', 'x2']) {
@@ -255,7 +257,7 @@ t.test('PBFT-NV-2, GEN-1: two valid new-views of one primary stop no honest repl
 
 // ---- clients --------------------------------------------------------------------------------------------------------
 
-t.test('REQ-5, SES-5: no client breaks a primary by filling the session table', async (t) => {
+t.test('LANE-9, SES-5: no client breaks a primary by filling the session table', async (t) => {
   const emptyOtherBuckets = fillOtherBuckets(t, 0);
   const cluster = begin();
   const client = keyPair('mallory').publicKey;
@@ -320,7 +322,7 @@ t.test('REQ-4: bundles behind a gap do not fill the pool', async (t) => {
 });
 
 t.test(
-  'REQ-4, REQ-5: a client that floods one session causes no view change, and its other session is served',
+  'REQ-4, LANE-8: a client that floods one session causes no view change, and its other session is served',
   async (t) => {
     const cluster = begin({ parameters: { blockBundlesMax: 16 } });
     const flooding = new SimClient(cluster.genesis, 'mallory', 1);
@@ -343,14 +345,12 @@ t.test(
   },
 );
 
-t.test('REQ-5, A5: a primary that leaves out one client is replaced at a low rate too', async (t) => {
+t.test('LANE-8, A5: a primary that leaves out one client is replaced at a low rate too', async (t) => {
   const cluster = begin();
   const victim = new SimClient(cluster.genesis, 'victim').bundle([text('v')], { validUntil: 4_000 });
   // The primary never receives the bundle, which looks as if it dropped it.
   cluster.tamper = (_from, to, message) =>
-    to === 0 && (message.kind === 'forward' || message.kind === 'offer')
-      ? { ...message, bundles: message.bundles.filter(({ digest }) => toHex(digest) !== toHex(victim.digest)) }
-      : message;
+    to === 0 && message.kind === 'batch' && message.bundles.length > 0 ? null : message;
   submitTo(cluster, [1, 2, 3], victim);
   const other = new SimClient(cluster.genesis, 'other');
   const five = () => {
@@ -368,7 +368,7 @@ t.test('REQ-5, A5: a primary that leaves out one client is replaced at a low rat
 
 // ---- small requests, large answers ----------------------------------------------------------------------------------
 
-t.test('PBFT-NV-5: a new-view is retransmitted at intervals, not for each request', async (t) => {
+t.test('PBFT-NV-5, BUDGET-1: a new-view is retransmitted within the budget, not for each request', async (t) => {
   const cluster = begin();
   cluster.crash(0);
   cluster.submit(1, new SimClient(cluster.genesis, 'alice').bundle([text('1')]));
@@ -376,14 +376,16 @@ t.test('PBFT-NV-5: a new-view is retransmitted at intervals, not for each reques
   t.ok(cluster.until(inViewOne, 10 * T));
   let shown = 0;
   cluster.tamper = (_from, to, message) => {
-    if (to === 0 && message.kind === 'new-view') shown += 1;
+    if (to === 0 && message.kind === 'new-view') shown += encodePayload(message).length;
     return message;
   };
   const puppet = new Puppet(cluster, 0);
-  for (let i = 0; i < 1_000; i++) puppet.askFor([1], 1);
-  cluster.run(2 * HEARTBEAT);
-  t.ok(shown > 0, 'it is shown');
-  t.ok(shown <= 2, `${shown} times for a thousand requests`);
+  const request = new Solo().status({ report: report({ newViewFrom: asReplicaId(1) }) });
+  for (let ms = 0; ms < HEARTBEAT; ms++) {
+    puppet.say([1], request);
+    cluster.run(1);
+  }
+  t.ok(shown > 0 && shown <= (HEARTBEAT * UPLINK) / 4, `${shown} bytes for a hundred requests`);
 });
 
 t.test(

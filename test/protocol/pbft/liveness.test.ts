@@ -29,7 +29,7 @@ const timeouts = (cluster: Cluster, ids: readonly number[]) => ids.map((id) => e
 const areTogether = (cluster: Cluster, ids: readonly number[]) =>
   new Set(views(cluster, ids)).size === 1 && ids.every((id) => explain(cluster, id).phase === 'idle');
 
-const LARGE: readonly string[] = ['new-view', 'pre-prepare', 'forward', 'blocks', 'block-data'];
+const LARGE: readonly string[] = ['new-view', 'pre-prepare', 'outline', 'batch', 'blocks', 'block-data'];
 
 /** Drops large messages for this long, so that every view fails. */
 function plague(cluster: Cluster, ms: number): void {
@@ -162,11 +162,10 @@ t.test('LIVE-1, A37: a long chain that a silent primary kept from one replica co
     cluster.tamper = (from, to, message) => {
       if (to === 0 && message.kind === 'commit') return null;
       if (from !== 0) return message;
-      return unheard.includes(message.kind) || (to === 3 && message.kind === 'pre-prepare') ? null : message;
+      return unheard.includes(message.kind) || (to === 3 && LARGE.includes(message.kind)) ? null : message;
     };
-    // [PACE-3] The primary proposes a small block above two undecided ones only if more bundles wait.
-    const bundles = Array.from({ length: window + 1 }, () => client.bundle([text('x')], { validUntil: 1_000 }));
-    cluster.inject(1, 0, { kind: 'forward', bundles });
+    const bundles = Array.from({ length: window }, () => client.bundle([text('x')], { validUntil: 1_000 }));
+    for (const bundle of bundles) cluster.submit(0, bundle);
     t.ok(
       cluster.until(() => [1, 2].every((id) => explain(cluster, id).inFlight === window), 2 * T),
       `${window} blocks are accepted`,

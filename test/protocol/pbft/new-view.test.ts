@@ -5,9 +5,9 @@ import { type Bytes, equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
 import { baseOf } from '../../../protocol/pbft/new-view.ts';
-import type { PbftMessage, PrePrepare, ViewChange } from '../../../protocol/wire/replica-messages.ts';
+import type { PrePrepare, ViewChange } from '../../../protocol/wire/replica-messages.ts';
+import { outline, receive } from '../../support/core/batches.ts';
 import { afterViews, begin, everywhere } from '../../support/core/cluster-world.ts';
-import { sized } from '../../support/core/batches.ts';
 import {
   asking,
   bundle,
@@ -33,7 +33,6 @@ import {
   codes,
   heard,
   history,
-  join,
   type Out,
   other,
   proposal,
@@ -362,17 +361,14 @@ t.test('PBFT-NV-4: a new view keeps the blocks under a certificate, and forgets 
   t.strictSame([solo.prepares().at(-1), records.filter(({ type }) => type === 'block').length], ['2/3', 1]);
 });
 
-t.test('PBFT-NV-5: a replica in an older view is sent the new-view', async (t) => {
+t.test('PBFT-NV-5: the new-view goes only to a peer that asks this replica for it', async (t) => {
   const solo = new Solo().connect();
   const newView = solo.newView(1);
   solo.hear(1, newView);
   const shown = (out: Out) => resentKinds(out, 'new-view').map(({ to }) => to);
-  t.strictSame(shown(solo.hear(0, solo.status({ view: asView(0) }))), [0], 'a status of an older view');
-  t.strictSame(shown(solo.hear(2, solo.status({ active: false }))), [2], 'one that waits for this view');
-  t.strictSame(shown(solo.hear(2, solo.status())), [], 'not one that is in it');
-  t.strictSame(shown(solo.hear(0, viewChange(1))), [], 'and not at once again');
-  solo.wait(200);
-  const asked = solo.hear(0, viewChange(1));
+  t.strictSame(shown(solo.all(heard(0, solo.status({ view: asView(0) })), heard(2, viewChange(1)))), []);
+  t.strictSame(shown(solo.all(...solo.reports([0], { newViewFrom: asReplicaId(2) }))), []);
+  const asked = solo.all(...solo.reports([0], { newViewFrom: asReplicaId(3) }));
   t.strictSame(shown(asked), [0], 'one that asks for it');
   const { signature } = resentKinds(asked, 'new-view')[0]!.signed;
   t.ok(equalBytes(signature, signatureOf(1)), 'as its primary signed it');
@@ -385,47 +381,29 @@ t.test('PBFT-NV-5: a replica in an older view is sent the new-view', async (t) =
   t.equal(behind.view, '5');
 });
 
-t.test('PBFT-NV-5: the new-view goes only to a peer that is behind, every other heartbeat at most', async (t) => {
-  const solo = replica({ now: 10 });
-  const shown = (message: PbftMessage) => solo.hear(1, message).resend.length;
-  t.equal(shown(viewChange(0)), 0);
-  enter(solo, 2);
-  t.equal(shown(solo.status()) + shown(solo.status({ view: asView(3), active: false })), 0);
-  for (const behind of [
-    solo.status({ active: false }),
-    solo.status({ view: asView(1) }),
-    viewChange(1),
-    viewChange(2),
-  ]) {
-    t.equal(shown(behind), 1);
-    solo.wait(199);
-    t.equal(shown(behind), 0);
-    solo.now += 1;
-  }
+t.test('PBFT-NV-5: a replica that lacks the new-view asks the members of that view, one at a time', async (t) => {
+  const solo = replica();
+  const asked = (view: number, active: boolean) =>
+    solo
+      .wait(T, { ahead: { view: asView(view), active } })
+      .send.flatMap(({ message }) => (message.kind === 'status' ? (message.report?.newViewFrom ?? []) : []));
+  t.strictSame([asked(0, true), asked(1, false)], [[], []]);
+  t.strictSame(asked(1, true).slice(0, 3), [0, 1, 2]);
+  enter(solo, 1);
+  t.strictSame(asked(1, true), []);
 });
 
-t.test("PBFT-NV-6: a new primary gets the members' own bundles, and proposes those of abandoned blocks", async (t) => {
-  const solo = new Solo().connect();
-  const block = solo.block();
-  const pooled = sized(solo);
-  solo.hear(0, proposal(block));
-  solo.all({ type: 'bundle', bundle: pooled });
-  const out = join(solo.hear(1, solo.newView(1)), solo.wait(100));
-  const handed = sentKinds(out, 'forward').flatMap(({ to, message }) =>
-    message.kind === 'forward' && to === 1 ? message.bundles.map(({ digest }) => toHex(digest)) : [],
-  );
-  t.strictSame(handed, [toHex(pooled.digest)], 'not those of the block, which its proposer may have padded');
-
+t.test('LANE-6: a new primary proposes the batches of abandoned blocks', async (t) => {
   const leads = new Solo({ self: 1 }).connect();
   const lost = leads.block();
-  leads.hear(0, proposal(lost));
+  leads.hear(0, outline(lost, [receive(leads, 0, lost.bundles)]));
   const opened = leads.all(heard(2, viewChange(1)), heard(3, viewChange(1)));
   const [again] = sentKinds(opened, 'pre-prepare').map(({ message }) => (message as PrePrepare).block);
   t.ok(equalBytes(again!.bundles[0]!.digest, lost.bundles[0]!.digest), 'the bundle of the abandoned block');
   t.equal(again!.header.proposer, 1);
 });
 
-t.test('PBFT-NV-6: in its next view a primary proposes again what was given up', async (t) => {
+t.test('LANE-6: in its next view a primary proposes again what was given up', async (t) => {
   const solo = replica();
   lead(solo);
   solo.all(bundle(solo));
@@ -433,11 +411,11 @@ t.test('PBFT-NV-6: in its next view a primary proposes again what was given up',
   t.match(statusOf(solo), { view: 7, active: true });
 });
 
-t.test('PBFT-NV-6: bundles of blocks that a view change gave up are ordered later, once', async (t) => {
+t.test('LANE-6: bundles of blocks that a view change gave up are ordered later, once', async (t) => {
   const { cluster, client } = begin({ n: 7 });
   cluster.tamper = (_, __, message) => (message.kind === 'prepare' || message.kind === 'commit' ? null : message);
   const bundles = [1, 2, 3].map((i) => client.bundle([text(`${i}`)]));
-  // Only the primary has the bundles, so the others get them only in proposals.
+  // The bundles are in the lane of the primary, which crashes.
   for (const bundle of bundles) cluster.submit(0, bundle);
   cluster.run(100);
   cluster.crash(0);

@@ -12,8 +12,8 @@ import { ChainState } from '../../../protocol/engine/chain-state.ts';
 import { encodePayload, LINKS_MAX } from '../../../protocol/wire/codec.ts';
 import type { PrePrepare } from '../../../protocol/wire/replica-messages.ts';
 import { calm } from '../../../sim/world/cluster.ts';
+import { batch } from '../../support/core/batches.ts';
 import { afterViews, begin, everywhere, orders, views } from '../../support/core/cluster-world.ts';
-import { sized, submitted } from '../../support/core/batches.ts';
 import {
   asking,
   bundle,
@@ -191,7 +191,7 @@ t.test('PBFT-PP-2: proposals in order, each on top of the last accepted one', as
 t.test('PBFT-PP-2: a primary goes W blocks ahead and no further', async (t) => {
   const solo = new Solo({ self: 0, parameters: { window: 3, blockBundlesMax: 1 } }).connect();
   const bundles = Array.from({ length: 6 }, () => solo.client.bundle([text('x')]));
-  const out = solo.hear(1, { kind: 'forward', bundles });
+  const out = solo.all(...bundles.map((each, number) => heard(1, batch([each], { number }))));
   const blocks = sentKinds(out, 'pre-prepare').map(({ message }) => (message as PrePrepare).block);
   t.strictSame(
     blocks.map(({ header }) => header.height),
@@ -199,22 +199,6 @@ t.test('PBFT-PP-2: a primary goes W blocks ahead and no further', async (t) => {
   );
   const more = solo.decide(blocks[0]!);
   t.equal(sentKinds(more, 'pre-prepare').length, 1, 'one decided, one more proposed');
-});
-
-t.test('PBFT-PP-2: above two undecided blocks a primary proposes only 48 KiB or more', async (t) => {
-  for (const short of [0, 1]) {
-    const solo = replica({ self: 0 });
-    // LINK-1: quick rounds open the send window.
-    for (const bytes of [24_000, 40_000]) solo.decide(proposed(solo.all(...submitted(sized(solo, bytes))))[0]!);
-    t.strictSame(
-      ['bob', 'carol'].flatMap((name) => proposedHeights(solo.all(bundle(solo, name)))),
-      [3, 4],
-    );
-    const holding = (bytes: number) => solo.client.bundle([new Uint8Array(bytes)], { sequence: 1 });
-    const overhead = holding(1000).payload.length - 1000;
-    const out = solo.all({ type: 'bundle', bundle: holding(48 * 1024 - overhead - short) });
-    t.strictSame(proposedHeights(out), short === 0 ? [5] : []);
-  }
 });
 
 t.test(
@@ -291,7 +275,7 @@ t.test("PBFT-PP-5: a proposal is its primary's prepare", async (t) => {
 t.test('PBFT-PP-6: no proposal before the guard remembers the lead; none and no vote after a restart', async (t) => {
   const solo = new Solo({ self: 0 });
   const bundle = solo.client.bundle([text('x')]);
-  const first = solo.step({ type: 'bundle', bundle });
+  const first = solo.step(...solo.others.map(connected), { type: 'bundle', bundle });
   t.equal(first.lead, 0, 'the lead is asked for');
   t.equal(sentKinds(first, 'pre-prepare').length, 0, 'and not yet used');
   t.equal(sentKinds(solo.step({ type: 'leading', view: asView(4) }), 'pre-prepare').length, 0, 'nor with another view');

@@ -1,9 +1,18 @@
-// A backup's side of proposals that name bodies by reference. propose.test.ts has the primary's side.
+// A backup's side of proposals that only name their bundles. propose.test.ts has the primary's side.
 
 import t from 'tap';
 import { asReplicaId } from '../../../protocol/base/types.ts';
-import type { Block } from '../../../protocol/chain/block.ts';
-import { holdingsIn, offer, sized, submitted, traffic, unanswered } from '../../support/core/batches.ts';
+import {
+  batch,
+  CREDIT,
+  outline,
+  receive,
+  relayed,
+  reported,
+  sized,
+  submitted,
+  unanswered,
+} from '../../support/core/batches.ts';
 import {
   candidates,
   connected,
@@ -14,96 +23,100 @@ import {
   suspectedAfter,
   votes,
 } from '../../support/core/pbft-kit.ts';
-import { altered, codes, heard, referencesOf, type Solo, T } from '../../support/core/solo.ts';
-import { outline } from '../../support/wire/fixtures.ts';
+import {
+  altered,
+  batchName,
+  codes,
+  heard,
+  history,
+  type Out,
+  proposal,
+  resentKinds,
+  type Solo,
+  sentKinds,
+  T,
+} from '../../support/core/solo.ts';
 
 t.setTimeout(0);
 
 const blockOf = (solo: Solo, ...sizes: number[]) => solo.block({ bundles: sizes.map((bytes) => sized(solo, bytes)) });
 
-t.test("[BODY-7] an outline is the primary's prepare at once, and a proposal when its bodies are here", async (t) => {
+const MISSING = ['ff'.repeat(16)];
+
+t.test("[LANE-7] an outline is the primary's prepare at once, and a proposal when its batches are here", async (t) => {
   const solo = unanswered();
   const block = blockOf(solo, 1, 1);
-  t.strictSame(codes(solo.hear(1, outline(block))), ['not-primary']);
-  solo.hear(1, offer(block.bundles.slice(0, 1)));
-  solo.hear(0, outline(block));
+  const late = batch(block.bundles.slice(1));
+  const message = outline(block, [receive(solo, 1, block.bundles.slice(0, 1)), batchName(2, late)]);
+  t.strictSame(codes(solo.hear(1, message)), ['not-primary']);
+  solo.hear(0, message);
   t.strictSame([solo.prepares(), candidates(solo, 1).length], [[], 1]);
-  solo.hear(2, offer(block.bundles.slice(1)));
+  solo.hear(2, late);
   t.strictSame(solo.prepares(), ['0/1']);
   solo.all(...votes('prepare', block, 0, [1]));
   t.strictSame(solo.commits(), ['0/1']);
 
   const witness = unanswered();
-  witness.hear(0, outline(block));
-  t.strictSame(culprits(witness.hear(0, outline(altered(block, { proposer: asReplicaId(1) })))), [0]);
+  witness.hear(0, message);
+  t.strictSame(culprits(witness.hear(0, outline(altered(block, { proposer: asReplicaId(1) }), MISSING))), [0]);
 });
 
-t.test('[BODY-7] references that do not match the header end the view', async (t) => {
-  for (const indexes of [
+t.test('[LANE-7] an outline is refused unless the named batches give exactly the bundles of its header', async (t) => {
+  for (const picks of [
     [1, 0],
     [0, 0],
     [0, 2],
+    [0, 3],
   ]) {
-    const solo = unanswered();
+    const solo = near();
     const block = blockOf(solo, 1, 1);
-    const bodies = [...block.bundles, sized(solo)];
-    solo.hear(1, offer(bodies));
-    solo.hear(0, { ...outline(block), references: referencesOf(indexes.map((at) => bodies[at]!)) });
-    t.strictSame([solo.prepares(), solo.view], [[], '1?'], `${indexes}`);
+    const out = solo.hear(0, { ...outline(block, [receive(solo, 1, [...block.bundles, sized(solo)])]), picks });
+    t.strictSame([solo.prepares(), codes(out).length], [[], 1], `${picks}`);
+    t.not(suspectedAfter(solo, 2 * T), null);
+  }
+  const solo = near();
+  const block = blockOf(solo, 1, 1);
+  const names = block.bundles.map((bundle) => receive(solo, 1, [bundle]));
+  solo.hear(0, outline(block, names.slice(0, 1)));
+  t.strictSame(solo.prepares(), [], 'a batch that is here, but not named');
+});
+
+t.test('[LANE-7] beyond twice the credit, a vote waits for an honest pass or for a prepared block', async (t) => {
+  for (const release of ['pass', 'prepares']) {
+    const solo = near();
+    const blocks = [1, 2, 3].map(() => blockOf(solo, CREDIT - 1_000));
+    const names = blocks.map((block) => {
+      const name = receive(solo, 0, block.bundles);
+      solo.hear(0, outline(block, [name]));
+      return name;
+    });
+    solo.decide(blocks[0]!);
+    t.strictSame(solo.prepares(), ['0/1', '0/2'], 'a decision gives no credit back');
+    solo.all(...(release === 'pass' ? solo.reports([1], { passed: names.slice(0, 1) }) : votes('prepare', blocks[2]!)));
+    t.equal(solo.prepares().at(-1), '0/3', release);
   }
 });
 
-t.test('[BODY-7] an outline may carry some of its bodies', async (t) => {
-  const solo = unanswered();
-  const block = blockOf(solo, 1, 1);
-  solo.hear(1, offer(block.bundles.slice(0, 1)));
-  solo.hear(0, { ...outline(block), bundles: block.bundles.slice(1) });
-  t.strictSame(solo.prepares(), ['0/1']);
+t.test('[LANE-7] a primary cannot avoid the credit by sending whole blocks', async (t) => {
+  const solo = near();
+  for (let i = 0; i < 6; i++) solo.hear(0, proposal(blockOf(solo, CREDIT)));
+  t.ok(solo.prepares().length <= 2, `${solo.prepares()}`);
+});
+
+t.test('[LANE-4] [LANE-7] a missing batch of a proposal is wanted soon, and the whole block much later', async (t) => {
+  const solo = near();
+  const block = blockOf(solo, 1);
+  const outs = [solo.all(heard(0, outline(block, MISSING)), ...votes('prepare', block)), solo.wait(T / 2)];
+  t.strictSame(
+    outs.map((out) => reported(out, 'wanted')),
+    [[], MISSING],
+  );
+  t.strictSame([...outs, solo.wait(T)].flatMap(fetches), []);
+  t.equal(fetches(solo.wait(2 * T))[0], 1);
 });
 
 t.test(
-  '[BODY-7] missing bodies are asked of a voter, then of the primary, and then the block is fetched',
-  async (t) => {
-    const asked = (preparedBy: number[]) => {
-      const solo = unanswered();
-      const block = blockOf(solo, 1, 62_000);
-      solo.hear(1, offer(block.bundles.slice(0, 1)));
-      const when: string[] = [];
-      let out = solo.all(heard(0, outline(block)), ...votes('prepare', block, 0, preparedBy));
-      for (let ms = 0; ms <= 3.5 * T; ms += 50, out = solo.wait(50)) {
-        for (const { to, offeredBy, lacked } of holdingsIn(out))
-          when.push(`${ms}: ${lacked.length} of ${offeredBy}, to ${to}`);
-        if (fetches(out).length > 0) return [...when, `${ms}: the block`];
-      }
-      return when;
-    };
-    // The first wait is T/8 and half a round trip. The others are T/4, a round trip, and two copies at 5 Mbit/s.
-    t.strictSame(asked([]), ['250: 1 of 0, to 0', '950: 1 of 0, to 0', '1650: 1 of 0, to 0']);
-    t.strictSame(asked([1, 2]), [
-      '250: 1 of 1, to 1,0',
-      '950: 1 of 0, to 0',
-      '1650: 1 of 2, to 2,0',
-      '1650: the block',
-    ]);
-  },
-);
-
-t.test('[BODY-7] a voter that has not answered is skipped for later blocks', async (t) => {
-  const holderAfter = (ms: number) => {
-    const solo = unanswered();
-    const blocks = [1, 2, 3, 4].map(() => blockOf(solo, 1));
-    const propose = (block: Block) => solo.all(heard(0, outline(block)), ...votes('prepare', block, 0, [1, 2]));
-    propose(blocks[0]!);
-    solo.wait(ms);
-    solo.hear(2, offer(blocks[0]!.bundles));
-    propose(blocks[3]!);
-    return holdingsIn(solo.wait(250)).map(({ offeredBy }) => offeredBy);
-  };
-  t.strictSame([holderAfter(250), holderAfter(2 * T)], [[1], [2]]);
-});
-
-t.test(
-  '[BODY-7] [PACE-1] withheld bodies gain the primary no time, whatever their size, and nor does a repeated outline',
+  '[LANE-7] [PBFT-VC-1] a withheld batch gains the primary no time, and nor does a repeated outline',
   async (t) => {
     for (const [bytes, isHere] of [
       [1, false],
@@ -112,18 +125,60 @@ t.test(
     ] as const) {
       const solo = near();
       const block = blockOf(solo, bytes);
-      solo.hear(0, outline(block));
-      t.equal(suspectedAfter(solo, 10 * T), null);
-      solo.all(heard(0, outline(block)), ...(isHere ? [heard(1, offer(block.bundles))] : []));
-      t.equal(suspectedAfter(solo, 6 * T), 5 * T);
+      const late = batch(block.bundles);
+      const message = heard(0, outline(block, [batchName(1, late)]));
+      solo.all(message);
+      t.equal(suspectedAfter(solo, T), null);
+      solo.all(message, ...(isHere ? [heard(1, late)] : []));
+      t.not(suspectedAfter(solo, T), null);
     }
   },
 );
 
+const asksForOutlines = ({ send }: Out) =>
+  send.some(({ message }) => message.kind === 'status' && message.report?.lacksOutlines);
+
+t.test(
+  '[LANE-10] a backup that sees only votes asks for outlines, and a false relay keeps out no true one',
+  async (t) => {
+    const solo = near();
+    const block = blockOf(solo, 1);
+    const message = outline(block, [receive(solo, 1, block.bundles)]);
+    solo.all(...votes('prepare', block, 0, [1]));
+    t.notOk(asksForOutlines(solo.wait(T / 2)), 'one voter may lie');
+    solo.all(...votes('prepare', block, 0, [2]));
+    t.ok(asksForOutlines(solo.wait(T / 2)));
+    t.match(solo.all(relayed(1, 0, outline(block, [receive(solo, 1)]))).refusals, [{ from: 1 }]);
+    solo.all(relayed(2, 0, message));
+    t.strictSame([solo.prepares(), solo.view], [['0/1'], '0']);
+  },
+);
+
+t.test('[LANE-10] each outline is relayed once, and only to a peer that asks', async (t) => {
+  const solo = near();
+  const receivers = (out: Out) => resentKinds(out, 'outline').map(({ to }) => to);
+  const propose = (block = solo.block()) => solo.hear(0, outline(block, [receive(solo, 1, block.bundles)]));
+  const ask = () => solo.all(...solo.reports([2], { lacksOutlines: true }));
+  t.strictSame([propose(), ask(), ask(), propose()].map(receivers), [[], [2], [], [2]]);
+});
+
+t.test('[LANE-10] a backup that has waited for one batch decides the later blocks from their outlines', async (t) => {
+  const solo = near({ parameters: { window: 2 } });
+  const blocks = history(solo, 20);
+  const late = batch(blocks[0]!.bundles);
+  for (const block of blocks) {
+    const name = block === blocks[0] ? batchName(1, late) : receive(solo, 2, block.bundles);
+    solo.all(heard(0, outline(block, [name])), ...votes('prepare', block), ...votes('commit', block));
+  }
+  solo.all(relayed(2, 1, late));
+  solo.wait(100);
+  t.equal(solo.core.explain().height, 20);
+});
+
 t.test('[PACE-1] a block with a commit certificate waits no more, although its bodies are missing here', async (t) => {
   const solo = unanswered();
   const block = blockOf(solo, 1);
-  solo.hear(0, outline(block));
+  solo.hear(0, outline(block, MISSING));
   t.match(solo.core.explain().pace, { owedSince: solo.now });
   solo.all(...votes('commit', block));
   t.match(solo.core.explain(), { height: 0, pace: { owedSince: null } });
@@ -133,6 +188,6 @@ t.test('[PBFT-HB-2] a proposal is retransmitted as an outline', async (t) => {
   const solo = unanswered(0);
   const [block] = proposed(solo.all(...submitted(sized(solo))));
   solo.all(...votes('prepare', block!, 0, [1]));
-  t.strictSame(traffic(solo.all(connected(2))), ['0 references to 2', 'outline of 1 to 2']);
-  t.strictSame(traffic(solo.wait(T / 2)), ['outline of 1 to 2,3']);
+  const receivers = (out: Out) => sentKinds(out, 'pre-prepare').map(({ to, message }) => 'outline' in message && to);
+  t.strictSame([solo.all(connected(2)), solo.wait(T / 2)].map(receivers), [[2], [2, 3]]);
 });

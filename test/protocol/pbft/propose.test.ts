@@ -1,164 +1,106 @@
-// Which bundles a PBFT primary proposes, when it does so, and whether they travel as bodies or as references.
+// Which bundles a PBFT primary proposes, and when it does so.
 
 import t from 'tap';
-import { native } from '../../../crypto/native.ts';
-import { asReplicaId } from '../../../protocol/base/types.ts';
-import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
-import { Pbft } from '../../../protocol/pbft/pbft.ts';
-import { heldBy, newSession, offer, sized, traffic, unanswered } from '../../support/core/batches.ts';
-import { proposed, replica, submit, votes } from '../../support/core/pbft-kit.ts';
-import { heard, holding, type Out, referencesOf, type Solo, type Step, T } from '../../support/core/solo.ts';
+import { batch, CREDIT, newSession, settled, several, sized } from '../../support/core/batches.ts';
+import { near, proposed, replica, submit } from '../../support/core/pbft-kit.ts';
+import { batchName, heard, type Out, T, text } from '../../support/core/solo.ts';
 
 t.setTimeout(0);
 
-/** A new primary's send window has no room for three copies of a body of this size. */
+/** The credit covers two batches of this size. */
 const LARGE = 30_000;
 
-const several = (solo: Solo, count: number, bytes = 1) => Array.from({ length: count }, () => sized(solo, bytes));
 const sizes = (out: Out) => proposed(out).map(({ bundles }) => bundles.length);
-/** The sender offers the bundles, and these other backups hold them. */
-const offered = (sender: number, bundles: readonly SignedBundle[], holders: readonly number[]): Step[] => [
-  heard(sender, offer(bundles)),
-  ...heldBy(holders, bundles, sender),
-];
 
-t.test('BODY-6: a small bundle travels as its body, unless all live members hold it', async (t) => {
-  const solo = unanswered(0);
-  const everywhere = sized(solo);
-  const lacked = sized(solo);
-  const out = solo.all(...offered(1, [everywhere], [2, 3]), ...offered(2, [lacked], [1]));
-  t.match(
-    out.send.flatMap(({ message }) => (message.kind === 'pre-prepare' ? [message.outline] : [])),
-    [{ references: referencesOf([everywhere, lacked]), bundles: { length: 1, 0: lacked } }],
-  );
-  t.strictSame(traffic(solo.hear(3, { kind: 'forward', bundles: [sized(solo)] })), ['block of 1 to all']);
-});
-
-t.test('BODY-6: a bundle that the uplink has no room for is proposed when a quorum holds it', async (t) => {
-  const solo = unanswered(0);
-  const other = sized(solo, LARGE);
-  const bundle = sized(solo, LARGE);
-  t.strictSame(traffic(solo.hear(1, offer([other, bundle]))), []);
-  t.strictSame(traffic(solo.all(...heldBy([1], [bundle], 1))), [], 'the same holder again');
-  const out = solo.all(...heldBy([2], [bundle], 1));
-  t.strictSame([traffic(out), proposed(out)[0]?.bundles], [['outline of 1 to all'], [bundle]]);
-});
-
-t.test('BODY-6: bodies leave the send window when their block is prepared', async (t) => {
-  const solo = unanswered(0);
-  const out = solo.hear(1, { kind: 'forward', bundles: several(solo, 3, 10_000) });
-  t.strictSame(traffic(out), ['block of 2 to all']);
-  const afterPrepareOf = (peer: number) => {
-    solo.all(...votes('prepare', proposed(out)[0]!, 0, [peer]));
-    return traffic(solo.wait(100));
-  };
-  t.strictSame([1, 2].map(afterPrepareOf), [[], ['block of 1 to all']]);
-});
-
-t.test('BODY-6: the lanes take turns, and each is served in its order', async (t) => {
-  const solo = replica({ self: 0, parameters: { blockBundlesMax: 2 } });
-  const a = several(solo, 4);
-  const b = several(solo, 3);
-  const c = several(solo, 1);
-  const out = solo.all(...[a, b, c].map((bundles, i) => heard(i + 1, { kind: 'forward', bundles })));
+t.test('LANE-6: a proposal names its batches, and picks each valid bundle once', async (t) => {
+  const solo = replica({ self: 0 });
+  const [shared, other] = several(solo, 2);
+  const batches = [batch([shared!]), batch([shared!, other!])];
+  const out = solo.all(...batches.map((each, i) => heard(i + 1, each)));
   t.strictSame(
-    proposed(out).map(({ bundles }) => referencesOf(bundles)),
-    [a.slice(0, 2), b.slice(0, 2), [c[0]!, a[2]!]].map(referencesOf),
+    out.send.flatMap(({ message }) => (message.kind === 'pre-prepare' ? [message.outline] : [])),
+    [{ batches: batches.map((each, i) => batchName(i + 1, each)), picks: [0, 2] }],
   );
 });
 
-t.test('BODY-6: a rival that only the primary has does not hold up a bundle that a quorum holds', async (t) => {
+t.test('LANE-6: unsettled batches are proposed within the credit, which only settling gives back', async (t) => {
+  const solo = replica({ self: 0 });
+  const batches = several(solo, 4, LARGE).map((bundle, number) => batch([bundle], { number }));
+  const out = solo.all(...batches.map((each) => heard(1, each)));
+  t.strictSame([out, solo.decide(proposed(out)[0]!), solo.wait(T)].map(sizes), [[2], [], []]);
+  t.strictSame(sizes(solo.all(...settled(solo, 1, batches[0]!))), [1]);
+  t.strictSame(
+    sizes(solo.all(...settled(solo, 1, batch([sized(solo, 2 * CREDIT)])))),
+    [1],
+    'a settled batch needs none',
+  );
+});
+
+t.test('LANE-6: the lanes share each block equally, and each is served in its order', async (t) => {
+  const solo = replica({ self: 0, parameters: { blockBundlesMax: 3 } });
+  const lanes = [5, 3, 1].map((count) => several(solo, count));
+  const inputs = lanes.flatMap((lane, i) => lane.map((bundle, number) => heard(i + 1, batch([bundle], { number }))));
+  const blocks = proposed(solo.all(...inputs.reverse()));
+  const places = blocks.map(({ bundles }) => bundles.map((bundle) => lanes.flat().indexOf(bundle)));
+  t.strictSame(places, [
+    [0, 5, 8],
+    [6, 1, 7],
+    [2, 3, 4],
+  ]);
+});
+
+t.test('LANE-6: a session that is spread over the lanes fits into one block', async (t) => {
+  const solo = replica({ self: 0 });
+  t.strictSame(
+    sizes(solo.all(...[3, 2, 1].map((owner) => heard(owner, batch([solo.client.bundle([text('x')])]))))),
+    [3],
+  );
+});
+
+t.test('LANE-6: a rival that only the primary has does not hold up a settled bundle', async (t) => {
   for (const kind of ['payload', 'signature']) {
-    const solo = unanswered(0);
+    const solo = replica({ self: 0 });
     const session = newSession(solo);
-    const bundle = session.bundle([new Uint8Array(LARGE)]);
+    const bundle = session.bundle([new Uint8Array(CREDIT)]);
     const rival =
       kind === 'payload'
-        ? session.bundle([new Uint8Array(LARGE + 1)], { sequence: 1 })
+        ? session.bundle([new Uint8Array(CREDIT + 1)], { sequence: 1 })
         : { ...bundle, signature: new Uint8Array(64) };
-    solo.hear(3, offer([rival]));
-    t.strictSame(proposed(solo.all(...offered(1, [bundle], [2])))[0]?.bundles, [bundle], `another ${kind}`);
+    solo.hear(1, batch([rival]));
+    const [block] = proposed(solo.all(...settled(solo, 1, batch([bundle], { number: 2 }))));
+    t.ok(block?.bundles[0] === bundle, `another ${kind}`);
   }
 });
 
-t.test('BODY-8: a block holds bundles that a member may lack from only one sender', async (t) => {
-  const blocksIf = (holders: number[]) => {
-    const solo = unanswered(0);
-    return sizes(solo.all(...[1, 2].flatMap((sender) => offered(sender, several(solo, 2, LARGE), holders))));
-  };
-  t.strictSame([blocksIf([1, 2]), blocksIf([1, 2, 3])], [[2, 2], [4]]);
-});
-
-t.test('BODY-8: a sender pauses only if its block was slow while a backup lacked a body', async (t) => {
-  const after = (ms: number, isLacked: boolean, sender = 1, holders = [1, 2]) => {
-    const solo = unanswered(0);
-    const bundles = [sized(solo, LARGE)];
-    const [block] = proposed(solo.all(...offered(1, bundles, [2])));
-    if (isLacked) solo.hear(3, holding(2, { lacked: referencesOf(bundles) }));
+t.test('LANE-6: a lane loses its credit only if its block was slow while a backup wanted the batch', async (t) => {
+  const hasCredit = ({ ms = T, wanters = [3], owner = 1, laterMs = 0 }) => {
+    const solo = near({ self: 0 });
+    const first = batch([sized(solo)]);
+    const [block] = proposed(solo.hear(1, first));
+    solo.all(...solo.reports(wanters, { wanted: [batchName(1, first)] }));
     solo.wait(ms);
     solo.decide(block!);
-    const isProposed = sizes(solo.all(...offered(sender, [sized(solo, LARGE)], holders))).length > 0;
-    // The block loses 75 ms, beyond one and a half of the assumed round trip. The pause is six times as long.
-    return isProposed ? 'at once' : [400, 100].map((wait) => sizes(solo.wait(wait)).length).join();
+    solo.wait(laterMs);
+    return sizes(solo.hear(owner, batch([sized(solo)], { number: 2 }))).length > 0;
   };
-  t.equal(after(600, true), '0,1');
-  t.equal(after(600, false), 'at once', 'nobody lacked a body');
-  t.equal(after(T, true), 'at once', 'the false claim of a backup makes no block slow');
-  t.equal(after(600, true, 2), 'at once', 'another sender');
-  t.equal(after(600, true, 1, [2, 3]), 'at once', 'all members hold the next bundle');
+  t.notOk(hasCredit({ laterMs: 10 * T }));
+  t.ok(hasCredit({ wanters: [] }), 'nobody lacked the batch');
+  t.ok(hasCredit({ ms: 50 }), 'the false claim of a backup makes no block slow');
+  t.ok(hasCredit({ owner: 2 }), 'another lane');
+  t.ok(hasCredit({ laterMs: 121 * T }), 'much later');
 });
 
-t.test(
-  'BODY-9: bundles that a member may lack are proposed no faster than the uplink could send their copies',
-  async (t) => {
-    const solo = unanswered(0);
-    const bundles = several(solo, 14, LARGE);
-    // Three copies of a bundle take 144 ms at 5 Mbit/s. The sender has saved up one allowance, which is 1,350 ms here.
-    const first = solo.all(...offered(1, bundles, [2]));
-    t.strictSame(sizes(first), [10]);
-    t.strictSame(sizes(solo.decide(proposed(first)[0]!)), []);
-    t.strictSame(
-      [50, 50].map((ms) => sizes(solo.wait(ms))),
-      [[], [1]],
-    );
-    t.strictSame(sizes(solo.all(...heldBy([3], bundles, 1))), [3], 'no limit if all members hold them');
-  },
-);
-
-t.test('BODY-9: no such bundle is proposed while an earlier block with such bundles is slow', async (t) => {
-  const sizesAfter = (ms: number) => {
-    const solo = unanswered(0);
-    solo.all(...offered(1, [sized(solo, LARGE)], [2]));
-    solo.wait(ms);
-    return sizes(solo.all(...offered(2, [sized(solo, LARGE)], [1])));
+t.test('PACE-6: small blocks keep a gap if a member says that its uplink is full', async (t) => {
+  const blocksIn60Ms = (wasFull: boolean) => {
+    const solo = near({ self: 0 });
+    solo.all(...solo.reports([2], { wasFull }));
+    for (let number = 0; number < 60; number++, solo.now++)
+      for (const block of proposed(solo.hear(1, batch([sized(solo)], { number })))) solo.decide(block);
+    return solo.core.explain().height;
   };
-  // A round may take T/4 and two of the assumed round trips.
-  t.strictSame([825, 826].map(sizesAfter), [[1], []]);
-});
-
-t.test('BODY-9: after a long stall, no sender gets a very large bundle at risk for as long again', async (t) => {
-  // Three copies of this size take longer than T at the first rate.
-  const VERY_LARGE = 120_000;
-  const holders = [3, 4, 5, 6, 7];
-  const afterStall = (bytes: number) => {
-    const solo = unanswered(0, 10);
-    const bundles = [sized(solo, VERY_LARGE)];
-    const [block] = proposed(solo.all(...offered(1, bundles, holders)));
-    solo.hear(9, holding(3, { lacked: referencesOf(bundles) }));
-    solo.wait(2_000);
-    solo.decide(block!);
-    const restored = Pbft.restore(
-      { genesis: solo.genesis, self: asReplicaId(0), sha256: native.sha256 },
-      solo.core.snapshot(),
-    );
-    if ('refused' in restored) throw new Error(restored.problem);
-    Object.assign(solo, { core: restored });
-    // The block has lost 1,475 ms beyond one and a half of the assumed round trip: more than the allowance.
-    const outs = [solo.all(...offered(2, [sized(solo, bytes)], holders)), solo.wait(1_400), solo.wait(200)];
-    return ['at once', 'too soon', 'after the gap'][outs.findIndex((out) => sizes(out).length > 0)];
-  };
-  t.equal(afterStall(VERY_LARGE), 'after the gap');
-  t.equal(afterStall(LARGE), 'at once');
+  const paced = blocksIn60Ms(true);
+  t.ok(paced > 1 && paced < 20, `${paced}`);
+  t.equal(blocksIn60Ms(false), 60);
 });
 
 t.test(
@@ -172,6 +114,7 @@ t.test(
           solo.wait(ms);
           solo.decide(block!);
         }
+      solo.wait(100);
       return [submit(solo), submit(solo), submit(solo)].flat().length;
     };
     t.equal(depthAfter([63, 20]), 2, 'too few rounds to tell');
@@ -185,7 +128,7 @@ t.test('PACE-3: a block that is half full waits for no other block', async (t) =
   const solo = replica({ self: 0, parameters: { blockBytesMax: 256 << 10 } });
   t.equal([submit(solo), submit(solo)].flat().length, 2);
   t.strictSame(
-    [1, 2].map(() => sizes(solo.all(...offered(1, several(solo, 3, LARGE), [2, 3])))),
+    [1, 2].map(() => sizes(solo.all(...settled(solo, 1, batch(several(solo, 3, LARGE)))))),
     [[], [6]],
   );
 });

@@ -1,4 +1,4 @@
-// How PBFT replicas forward bundles, and notice a primary that leaves one out. engine/pool.test.ts has the pool alone.
+// How PBFT replicas take bundles, and notice a primary that leaves one out. engine/pool.test.ts has the pool alone.
 
 import t from 'tap';
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';
@@ -8,42 +8,22 @@ import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { Input } from '../../../protocol/core.ts';
 import { Pbft } from '../../../protocol/pbft/pbft.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
+import { batchesIn } from '../../support/core/batches.ts';
 import { begin, between, everywhere, orders, views } from '../../support/core/cluster-world.ts';
 import { adding, controlFor, EpochWorld, start } from '../../support/core/epoch-world.ts';
-import { heldBy, offer, traffic } from '../../support/core/batches.ts';
-import { bundle, leave, near, replica, suspectedAfter, timed } from '../../support/core/pbft-kit.ts';
-import { heard, Solo, sentKinds, T, text } from '../../support/core/solo.ts';
+import { bundle, connected, leave, near, replica, suspectedAfter, timed } from '../../support/core/pbft-kit.ts';
+import { heard, Solo, T, text } from '../../support/core/solo.ts';
 
 t.setTimeout(0);
 
-t.test('REQ-1, REQ-6: a bundle goes to the primary at once, then to all, and is then called overdue', async (t) => {
-  const solo = near();
-  const bundle = solo.client.bundle([text('x')]);
-  t.strictSame(traffic(solo.all({ type: 'bundle', bundle })), ['1 forwarded to 0']);
-  t.strictSame(
-    traffic(solo.wait(T)).filter((line) => line.startsWith('1')),
-    ['1 bodies to 0,1,2', '1 references to 0,1,2, overdue'],
-  );
-
-  const primary = new Solo({ self: 0 }).connect();
-  t.strictSame(traffic(primary.hear(3, { kind: 'forward', bundles: [bundle] })), ['block of 1 to all']);
-});
-
-t.test("REQ-6: a backup times another member's bundle only if it is overdue and a quorum holds it", async (t) => {
-  const isSuspected = (isOverdue: boolean, holders: number[]) => {
-    const solo = near({ self: 2 });
-    const bundles = [solo.client.bundle([text('x')])];
-    solo.all(heard(3, offer(bundles, { isOverdue })), ...heldBy(holders, bundles, 3));
-    return suspectedAfter(solo, 5 * T) !== null;
-  };
-  t.strictSame([isSuspected(true, [1]), isSuspected(true, []), isSuspected(false, [0, 1])], [true, false, false]);
-});
-
-t.test('REQ-1: a backup forwards a bundle also between views, and a primary forwards none', async (t) => {
+t.test('REQ-1: a bundle goes to all members at once, also from the primary and between views', async (t) => {
   const between = replica();
   leave(between);
-  const forwarded = (solo: Solo) => sentKinds(solo.all(bundle(solo)), 'forward').length;
-  t.strictSame([replica(), replica({ self: 0 }), between].map(forwarded), [1, 0, 1]);
+  const receivers = (solo: Solo) =>
+    batchesIn(solo.all(bundle(solo)))
+      .map(({ to }) => to)
+      .join();
+  t.strictSame([replica(), replica({ self: 0 }), between].map(receivers), ['0,1,2', '1,2,3', '0,1,2']);
 });
 
 t.test('REQ-1, A5: a primary that leaves out one client is replaced; the others are ordered meanwhile', async (t) => {
@@ -55,7 +35,7 @@ t.test('REQ-1, A5: a primary that leaves out one client is replaced; the others 
       inputs.flatMap((input): Input[] => {
         if (input.type !== 'message') return [input];
         const { sender, message } = input.signed;
-        if (message.kind !== 'forward' && message.kind !== 'offer') return [input];
+        if (message.kind !== 'batch') return [input];
         const bundles = message.bundles.filter(({ digest }) => !equalBytes(digest, victim.digest));
         return [heard(sender, { ...message, bundles })];
       }),
@@ -90,7 +70,7 @@ t.test('REQ-2: only bundles that are valid in the next block are timed', async (
   t.equal(suspectedAfter(late, 5 * T), null, 'nobody can order an expired bundle');
 });
 
-t.test('REQ-5: a bundle is timed from the start of the view', async (t) => {
+t.test('LANE-8: a bundle is timed from the start of the view', async (t) => {
   const solo = near();
   timed(solo);
   solo.wait(T);
@@ -134,7 +114,7 @@ t.test('REQ-3: an expired bundle is reported within T', async (t) => {
   t.strictSame(solo.wait(T).admissions, [{ digest: expiring.digest, code: 'expired' }]);
 });
 
-t.test('REQ-5, A4: a primary that skips a bundle is suspected within 16 T, even if its blocks are full', async (t) => {
+t.test('LANE-8, A4: a primary that skips a bundle is suspected within 16 T, even if its blocks are full', async (t) => {
   for (const blockBundlesMax of [1, 64]) {
     const solo = near({ parameters: { blockBundlesMax } });
     timed(solo);
@@ -145,7 +125,7 @@ t.test('REQ-5, A4: a primary that skips a bundle is suspected within 16 T, even 
 });
 
 t.test(
-  'REQ-5, EPO-2: a primary proposes nothing if its only bundle is a control transaction past its last height',
+  'LANE-6, EPO-2: a primary proposes nothing if its only bundle is a control transaction past its last height',
   async (t) => {
     const world = new EpochWorld();
     const draft = { changes: [adding('e')], by: ['a', 'b', 'c'], joins: { e: 0 }, body: { validUntil: asHeight(1) } };
@@ -153,6 +133,7 @@ t.test(
     const core = new Pbft(options, { log: null, guard: { view: asView(0), led: null, lock: null } }, asMillis(start));
     core.step(
       [
+        ...[1, 2, 3].map(connected),
         { type: 'leading', view: asView(0) },
         { type: 'bundle', bundle: world.bundle('x') },
       ],

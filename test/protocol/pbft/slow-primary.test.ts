@@ -5,13 +5,14 @@
 import t from 'tap';
 import { toHex } from '../../../crypto/bytes.ts';
 import type { GenesisDocument } from '../../../protocol/chain/genesis.ts';
+import type { Input } from '../../../protocol/core.ts';
 import { Pbft } from '../../../protocol/pbft/pbft.ts';
 import { Dawdler } from '../../../sim/faults/dawdler.ts';
 import { Random } from '../../../sim/random.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import { Cluster } from '../../../sim/world/cluster.ts';
 import { fair } from '../../../sim/world/network.ts';
-import { heard, T, viewChange } from '../../support/core/solo.ts';
+import { T, viewChange } from '../../support/core/solo.ts';
 
 // Takes much longer when the whole suite runs in parallel.
 t.setTimeout(0);
@@ -134,7 +135,7 @@ t.test('A4, PBFT-VC-7: one replica alone cannot have a primary replaced by calli
 
 // ---- A5 -------------------------------------------------------------------------------------------------------------
 
-t.test('A5, REQ-6: a primary that leaves out one client is replaced, at any rate and size of blocks', async (t) => {
+t.test('A5, LANE-8: a primary that leaves out one client is replaced, at any rate and size of blocks', async (t) => {
   for (const load of [FEW, { clients: 2, ahead: 4 }, { clients: 12, ahead: 1 }]) {
     const { cluster, tally } = begin({ load });
     new Dawdler(cluster, 0, { how: 'censor' });
@@ -152,28 +153,16 @@ t.test('A5, REQ-6: a primary that leaves out one client is replaced, at any rate
 t.test('A5, PACE-1: a primary that always delays one session of a client is replaced', async (t) => {
   const { cluster } = begin({ load: { clients: 1, ahead: 1 } });
   const slow = [1, 2].map((session) => new SimClient(cluster.genesis, 'victim', session));
-  const held = new Set<string>();
-  // Every bundle of the second session is delayed by 3 T.
+  // Every batch with a bundle of the second session is delayed by 3 T.
   const node = cluster.nodes[0]!;
-  const released = new Set<string>();
+  const delayed = new Set<Input>();
   node.inputFilter = (inputs) =>
-    inputs.flatMap((input) => {
-      if (input.type !== 'message') return [input];
-      const { sender, message } = input.signed;
-      if (message.kind !== 'forward' && message.kind !== 'offer') return [input];
-      const late = message.bundles.filter(({ session, digest }) => session === 2 && !released.has(toHex(digest)));
-      for (const bundle of late) {
-        const name = toHex(bundle.digest);
-        if (held.has(name)) continue;
-        held.add(name);
-        cluster.after(3 * T, () => {
-          released.add(name);
-          node.input({ type: 'bundle', bundle });
-        });
-      }
-      if (late.length === 0) return [input];
-      const bundles = message.bundles.filter((bundle) => !late.includes(bundle));
-      return [heard(sender, { ...message, bundles })];
+    inputs.filter((input) => {
+      if (input.type !== 'message' || input.signed.kind !== 'batch' || delayed.delete(input)) return true;
+      if (!input.signed.message.bundles.some(({ session }) => session === 2)) return true;
+      delayed.add(input);
+      cluster.after(3 * T, () => node.input(input));
+      return false;
     });
   const open: (string | null)[] = [null, null];
   const more = () => {

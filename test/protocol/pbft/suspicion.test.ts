@@ -3,7 +3,7 @@
 
 import t from 'tap';
 import { asHeight, asView } from '../../../protocol/base/types.ts';
-import { offersIn, sized, submitted, unanswered } from '../../support/core/batches.ts';
+import { ack, flightIn, unanswered } from '../../support/core/batches.ts';
 import {
   asking,
   bundle,
@@ -25,7 +25,7 @@ import {
   timeout,
   undecided,
 } from '../../support/core/pbft-kit.ts';
-import { history, holding, type Solo, T } from '../../support/core/solo.ts';
+import { history, type Solo, T } from '../../support/core/solo.ts';
 
 t.setTimeout(0);
 
@@ -49,11 +49,11 @@ function measured(trips: readonly number[]): Solo {
   const solo = unanswered();
   solo.wait(T);
   solo.all(...proposals([solo.block()]));
-  const [probe] = offersIn(solo.wait(100));
+  const flight = flightIn(solo.wait(100));
   const sentAt = solo.now;
   for (const [peer, ms] of [...trips.entries()].sort(([, a], [, b]) => a - b)) {
     solo.wait(sentAt + ms - solo.now);
-    solo.hear(peer, holding(solo.self, { seen: probe!.number }));
+    solo.hear(peer, ack(flight));
   }
   return solo;
 }
@@ -122,15 +122,15 @@ t.test('PACE-1: a replica counts no wait while it is behind, or sees no quorum',
 });
 
 t.test(
-  'PACE-1, PACE-2: a block that stays undecided fills the account after 15 T, whatever else is proposed',
+  'PBFT-VC-1: a standstill is suspected after the timeout and the allowance, whatever else is proposed',
   async (t) => {
     for (const name of ['an accepted block', 'a missing base']) {
       const solo = near();
       undecided[name]!(solo);
-      t.equal(suspectedAfter(solo, 10 * T), null, name);
+      t.equal(suspectedAfter(solo, T), null, name);
       const { view } = solo.core.explain();
       solo.all(...proposals([solo.block()], view));
-      t.equal(suspectedAfter(solo, 6 * T), 5 * T, name);
+      t.equal(suspectedAfter(solo, T), ALLOWED + 50, name);
     }
   },
 );
@@ -168,29 +168,6 @@ t.test(
   },
 );
 
-t.test(
-  'PACE-2: a late bundle keeps the primary late for 2 T, and the account then waits for the next bundle',
-  async (t) => {
-    const solo = near();
-    const order = (ms: number) => {
-      const bundles = [sized(solo)];
-      solo.all(...submitted(...bundles));
-      const block = solo.block({ bundles });
-      solo.all(...proposals([block]));
-      solo.wait(ms);
-      solo.decide(block);
-    };
-    const lateAfter = (ms: number) => {
-      solo.wait(ms);
-      return paceOf(solo).lateMs;
-    };
-    order(ALLOWED + 100);
-    t.strictSame([0, 2 * T, 20 * T].map(lateAfter), [100, 1_050, 1_050]);
-    order(0);
-    t.equal(lateAfter(T), 1_050 - T / 2);
-  },
-);
-
 t.test('STALL-1, PACE-2: an own stall is taken off the account', async (t) => {
   const solo = near();
   round(solo, ALLOWED + 1_000);
@@ -203,13 +180,7 @@ t.test('STALL-1, PACE-2: an own stall is taken off the account', async (t) => {
 t.test('PBFT-VC-1: a primary that proposes nothing is suspected after the timeout and the allowance', async (t) => {
   const solo = near();
   solo.all(bundle(solo));
-  const began = solo.now;
-  solo.wait(T);
-  // [REQ-5] The bundle's clock starts again when the bundle is offered to all.
-  const owedSince = paceOf(solo).owedSince!;
-  t.ok(owedSince - began <= T / 2);
-  suspectedAfter(solo, 3 * T);
-  t.equal(solo.now - owedSince, T + ALLOWED + 50);
+  t.equal(suspectedAfter(solo, 3 * T), T + ALLOWED + 50);
 
   const gap = near();
   undecided['a proposal above a gap']!(gap);

@@ -7,8 +7,8 @@ import type { Input } from '../../../protocol/core.ts';
 import { CoreOutbox } from '../../../protocol/engine/outbox.ts';
 import type { Status } from '../../../protocol/wire/replica-messages.ts';
 import type { Cluster } from '../../../sim/world/cluster.ts';
+import { batch } from '../../support/core/batches.ts';
 import { afterViews, begin, between, everywhere, orders, started, views } from '../../support/core/cluster-world.ts';
-import { offer } from '../../support/core/batches.ts';
 import {
   answering,
   asking,
@@ -50,12 +50,12 @@ t.test('PBFT-VC-1, PBFT-HB-1: a silent primary is suspected after T, unless it s
   t.strictSame([...solo.prepares(), ...solo.commits()], [], 'and nothing is voted for any more');
 });
 
-t.test('PBFT-HB-1: an offer of an active primary counts as its heartbeat', async (t) => {
+t.test('PBFT-HB-1: a batch of an active primary counts as its heartbeat', async (t) => {
   const after = (sender: number, active: boolean) => {
     const solo = replica();
     solo.hear(sender, solo.status({ active }));
     solo.wait(300, { alive: [2] });
-    solo.hear(sender, offer([]));
+    solo.hear(sender, batch([]));
     return suspectedAfter(solo, 2 * T, silentPrimary);
   };
   t.strictSame([after(0, true), after(0, false), after(1, true)], [T + 50, 250, 250]);
@@ -204,32 +204,35 @@ t.test('PBFT-HB-2: pledges and proposals are retransmitted on connect, and to al
   const backup = new Solo().connect();
   const block = backup.block();
   backup.all(heard(0, proposal(block)), heard(1, vote('prepare', block)));
-  const votes = (out: Out, to: number | 'all') =>
+  const votes = (out: Out, to: number) =>
     out.resend.filter((again) => again.to === to).map(({ signed }) => signed.message.kind);
   t.strictSame(votes(backup.all({ type: 'connected', peer: asReplicaId(2) }), 2), ['prepare', 'commit']);
-  t.strictSame(votes(backup.wait(T / 2 - 50), 'all'), [], 'not while it may still move');
-  t.strictSame(votes(backup.wait(100), 'all'), ['prepare', 'commit']);
+  t.strictSame(votes(backup.wait(T / 2 - 50), 1), [], 'not while it may still move');
+  t.strictSame(votes(backup.wait(100), 1), ['prepare', 'commit']);
 
   const primary = new Solo({ self: 0 }).connect();
   primary.all({ type: 'bundle', bundle: primary.client.bundle([text('x')]) });
   const again = primary.all({ type: 'connected', peer: asReplicaId(2) });
   t.strictSame(
     sentKinds(again, 'pre-prepare').map(({ to }) => to),
-    [[2]],
+    [2],
   );
-  t.ok(sentKinds(primary.wait(T), 'pre-prepare').some(({ to }) => `${to}` === '1,2,3'));
+  t.strictSame(
+    sentKinds(primary.wait(T / 2), 'pre-prepare').map(({ to }) => to),
+    [1, 2, 3],
+  );
 
   const asking = new Solo().connect();
   depose(asking);
   t.strictSame(votes(asking.all({ type: 'connected', peer: asReplicaId(2) }), 2), ['view-change']);
-  t.strictSame(votes(asking.wait(T / 2, { alive: [1, 2] }), 'all'), ['view-change']);
+  t.strictSame(votes(asking.wait(T / 2, { alive: [1, 2] }), 1), ['view-change']);
 });
 
-t.test('PBFT-HB-2: each kind of pledge is retransmitted every T/2 while it waits', async (t) => {
+t.test('PBFT-HB-2: each pledge but a new-view is retransmitted every T/2 while it waits', async (t) => {
   const cases: readonly [string[], (solo: Solo) => unknown][] = [
     [['view-change'], leave],
     [['prepare'], (solo) => [enter(solo, 4), solo.all(...proposals([solo.block()], 4))]],
-    [['new-view'], (solo) => lead(solo, solo.certificate('prepare', solo.block()))],
+    [[], (solo) => lead(solo, solo.certificate('prepare', solo.block()))],
     [['checkpoint'], (solo) => history(solo, 4).map((block) => solo.decide(block))],
     [[], lead],
     [[], (solo) => [leave(solo), solo.step(...asking(2))]],
@@ -239,7 +242,10 @@ t.test('PBFT-HB-2: each kind of pledge is retransmitted every T/2 while it waits
     leftAfter(solo, 100);
     begin(solo);
     const resent = [249, 1, 249, 1].map((ms) =>
-      solo.wait(ms, { alive: [0] }).resend.map(({ signed }) => signed.message.kind),
+      solo
+        .wait(ms, { alive: [0] })
+        .resend.filter(({ to }) => to === 1)
+        .map(({ signed }) => signed.message.kind),
     );
     t.strictSame(resent, [[], kinds, [], kinds]);
   }

@@ -208,10 +208,7 @@ t.test('GEN-3: no proposal, vote or commit of a view is carried into the next on
   const third = solo.block();
   solo.all(...proposals([first, third]), ...votes('prepare', first));
   enter(solo, 4);
-  t.strictSame(
-    solo.all(connected(1)).resend.map(({ signed }) => signed.message.kind),
-    ['new-view'],
-  );
+  t.strictSame(solo.all(connected(1)).resend, []);
   solo.all(...proposals([first, second], 4));
   t.strictSame([solo.prepares(), solo.commits()], [['0/1', '4/1', '4/2'], ['0/1']]);
   solo.all(...votes('prepare', first, 4));

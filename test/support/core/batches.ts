@@ -6,7 +6,11 @@ import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { Batch, BatchName, Outline, ReplicaMessage } from '../../../protocol/wire/replica-messages.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import { standInKey } from '../../../sim/world/signatures.ts';
-import { batchName, epoch, heard, type Out, Solo, type Step, said } from './solo.ts';
+import { batchName, epoch, heard, type Out, Solo, type Step, said, T } from './solo.ts';
+
+/** U in bytes per ms, and the credit of a lane in bytes, for four members with the default parameters. */
+export const UPLINK = 625;
+export const CREDIT = (UPLINK * T) / 4;
 
 /** Returns a connected replica whose peers acknowledge nothing by themselves. */
 export function unanswered(self = 3, n = 4): Solo {
@@ -27,6 +31,9 @@ export const newSession = ({ genesis }: Pick<Solo, 'genesis'>): SimClient =>
 export const sized = (solo: Pick<Solo, 'genesis'>, bytes = 1): SignedBundle =>
   newSession(solo).bundle([new Uint8Array(bytes)]);
 
+export const several = (solo: Solo, count: number, bytes = 1): SignedBundle[] =>
+  Array.from({ length: count }, () => sized(solo, bytes));
+
 export const submitted = (...bundles: SignedBundle[]): Step[] => bundles.map((bundle) => ({ type: 'bundle', bundle }));
 
 export const batch = (bundles: readonly SignedBundle[], more: Partial<Batch> = {}): Batch => ({
@@ -37,6 +44,15 @@ export const batch = (bundles: readonly SignedBundle[], more: Partial<Batch> = {
   bundles,
   ...more,
 });
+
+let lastNumber = 0;
+
+/** The replica gets the owner's next batch. Returns its name. */
+export function receive(solo: Solo, owner: number, bundles: readonly SignedBundle[] = [sized(solo)]): BatchName {
+  const message = batch(bundles, { number: ++lastNumber });
+  solo.hear(owner, message);
+  return batchName(owner, message);
+}
 
 /** The owner's batch arrives, and all peers pass it. */
 export const settled = (solo: Solo, owner: number, message: Batch): Step[] => [
@@ -63,3 +79,9 @@ export const batchesIn = ({ send }: Out): (Batch & { to: unknown })[] =>
 /** Returns the names in one list of the replica's reports. */
 export const reported = ({ send }: Out, list: 'held' | 'passed' | 'wanted'): BatchName[] =>
   send.flatMap(({ message }) => (message.kind === 'status' ? (message.report?.[list] ?? []) : []));
+
+/** Returns the flight of the replica's first batch or probe. */
+export const flightIn = ({ send }: Out): number =>
+  send.flatMap(({ message }) => (message.kind === 'batch' ? message.flight : []))[0]!;
+
+export const ack = (flight: number): ReplicaMessage => ({ kind: 'ack', epoch, flight });

@@ -37,11 +37,11 @@ export interface Bounds {
   /** VC(f): the worst wait behind f faulty primaries in a row, once the first of them was given up. */
   VC(f: number): number;
   /**
-   * [REQ-6] [PBFT-VC-1] The time until all suspect a primary that proposes nothing,
+   * [LANE-8] [PBFT-VC-1] The time until all suspect a primary that proposes nothing,
    * if one member has a bundle and no round trip is measured yet.
    */
   readonly idle: number;
-  /** [PACE-2] The time until all suspect a primary that is always late, such as one whose block stays undecided. */
+  /** [PACE-2] The time until all suspect a primary that is always late. */
   readonly late: number;
 }
 

@@ -28,11 +28,15 @@ interface Users {
   /** The members that have users. Default: all. */
   readonly at?: readonly number[];
   readonly protocol?: Protocol;
+  readonly uplinkMbit?: number;
 }
 
-export function spread(regions: readonly Region[], { perSecond, at = [...regions.keys()], protocol = 'pbft' }: Users) {
+export function spread(
+  regions: readonly Region[],
+  { perSecond, at = [...regions.keys()], protocol = 'pbft', ...parameters }: Users,
+) {
   const trips = tripsBetween(regions);
-  const cluster = new Cluster({ n: regions.length, protocol, history: false });
+  const cluster = new Cluster({ n: regions.length, protocol, parameters, history: false });
   cluster.faults = { delayMs: [0, 0], loss: 0, repeat: 0, writeMs: [2, 2], inOrder: true };
   cluster.network.distanceMs = (from, to) => Math.round(trips[from]![to]! / 2); // ids of members
   const shape = {

@@ -1,0 +1,136 @@
+// Which batches the primary owes, and from when. broadcast.test.ts has their way to the members. T is 500 ms.
+
+import t from 'tap';
+import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
+import {
+  batch,
+  batchesIn,
+  CREDIT,
+  newSession,
+  receive,
+  settled,
+  several,
+  sized,
+  submitted,
+} from '../../support/core/batches.ts';
+import { begin, everywhere, started } from '../../support/core/cluster-world.ts';
+import { near, suspectedAfter } from '../../support/core/pbft-kit.ts';
+import { type Solo, T, text } from '../../support/core/solo.ts';
+
+t.setTimeout(0);
+
+const pace = (solo: Solo) => solo.core.explain().pace!;
+const decide = (solo: Solo, ...bundles: SignedBundle[]) => solo.decide(solo.block({ bundles }));
+const settle = (solo: Solo, number: number, ...bundles: SignedBundle[]) =>
+  solo.all(...settled(solo, 1, batch(bundles, { number })));
+const inSequence = (solo: Solo, count: number) => {
+  const session = newSession(solo);
+  return Array.from({ length: count }, () => session.bundle([text('x')]));
+};
+
+t.test("[LANE-8] a backup times another member's batch from when a quorum has passed it", async (t) => {
+  const solo = near();
+  const names = [receive(solo, 1)];
+  solo.all(...solo.reports([0, 2], { held: names }));
+  t.equal(suspectedAfter(solo, 5 * T), null);
+  solo.all(...solo.reports([2], { passed: names }));
+  t.equal(pace(solo).owedSince, solo.now);
+  t.not(suspectedAfter(solo, 3 * T), null);
+});
+
+t.test('[LANE-8] only the head of a lane is due, and later batches do not pay for it', async (t) => {
+  const solo = near({ parameters: { window: 2, blockBundlesMax: 4 } });
+  const lane = several(solo, 4);
+  const began = solo.now;
+  for (const [number, bundle] of lane.entries()) settle(solo, number, bundle);
+  solo.wait(200);
+  decide(solo, lane[1]!, lane[2]!);
+  t.equal(pace(solo).owedSince, began);
+  decide(solo, lane[0]!);
+  t.equal(pace(solo).owedSince, solo.now);
+});
+
+t.test('[LANE-8] an owner that numbers its batches backwards cannot make the primary late', async (t) => {
+  const solo = near();
+  settle(solo, 100, sized(solo));
+  for (const [i, bundle] of several(solo, 10).entries()) {
+    settle(solo, 99 - i, bundle);
+    solo.wait(100);
+    decide(solo, bundle);
+  }
+  t.equal(pace(solo).lateMs, 0);
+});
+
+t.test('[LANE-9] a bundle that no block can hold is not due, and does not hide the next batch', async (t) => {
+  const unorderable: Record<string, (solo: Solo) => SignedBundle> = {
+    'behind a gap': (solo) => solo.client.bundle([text('x')], { sequence: 3 }),
+    'of an unknown session': (solo) => inSequence(solo, 2)[1]!,
+    'a rival': (solo) => solo.client.bundle([text('rival')], { sequence: 1 }),
+    decided: (solo) => solo.chain[0]!.block.bundles[0]!,
+    expired: (solo) => newSession(solo).bundle([text('x')], { validUntil: 1 }),
+    'valid for too long': (solo) => newSession(solo).bundle([text('x')], { validUntil: 1e9 }),
+  };
+  for (const [name, make] of Object.entries(unorderable)) {
+    const solo = near({ parameters: { blockBundlesMax: 1 } });
+    const block = solo.block();
+    settle(solo, 1, make(solo));
+    solo.decide(block);
+    solo.wait(2 * T);
+    t.has(pace(solo), { owedSince: null, lateMs: 0 }, name);
+    settle(solo, 2, sized(solo));
+    t.equal(pace(solo).owedSince, solo.now, name);
+  }
+});
+
+t.test('[LANE-9] a client that closes one gap after another cannot keep a clock running', async (t) => {
+  const solo = near();
+  const pairs = Array.from({ length: 10 }, () => inSequence(solo, 2));
+  settle(solo, 1, ...pairs.map(([, second]) => second!));
+  let ready: SignedBundle[] = [];
+  for (const [first, second] of pairs) {
+    decide(solo, ...ready, first!);
+    ready = [second!];
+    solo.wait(100);
+  }
+  t.equal(pace(solo).lateMs, 0);
+});
+
+t.test(
+  '[LANE-9] [REQ-2] a bundle is due when its gap closes, and after a long gap its owner sends it again',
+  async (t) => {
+    for (const [ms, copies] of [
+      [T, 0],
+      [7 * T, 1],
+    ] as const) {
+      const solo = near();
+      const [first, second, third] = inSequence(solo, 3);
+      decide(solo, first!);
+      solo.all(...submitted(third!));
+      t.strictSame(batchesIn(solo.wait(ms)), []);
+      const closedAt = solo.now;
+      t.equal([decide(solo, second!), solo.wait(T)].flatMap(batchesIn).length, copies);
+      t.ok((pace(solo).owedSince ?? 0) >= closedAt);
+    }
+  },
+);
+
+t.test('[LANE-4] [LANE-10] a member that is denied batches or outlines keeps up without whole blocks', async (t) => {
+  for (const [liar, victim, kinds] of [
+    [1, 2, ['batch']],
+    [1, 0, ['batch']],
+    [0, 2, ['batch', 'pre-prepare', 'outline']],
+  ] as [number, number, string[]][]) {
+    const { cluster } = begin();
+    cluster.tamper = (from, to, message) => {
+      if (message.kind === 'blocks' || message.kind === 'block-data') return null;
+      return from === liar && to === victim && kinds.includes(message.kind) ? null : message;
+    };
+    const isOrdered = (bytes: number) => {
+      const bundle = sized(cluster, bytes);
+      cluster.submit(liar, bundle);
+      return cluster.until(() => everywhere(cluster, bundle), 4 * T);
+    };
+    t.ok([1, CREDIT, 1, CREDIT].every(isOrdered), `${liar} keeps ${kinds} from ${victim}`);
+    t.strictSame(started(cluster), []);
+  }
+});
