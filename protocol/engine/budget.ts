@@ -41,7 +41,8 @@ export class Budget {
   /** The bytes that each peer owes for each use. No entry is empty or 0. */
   debts = new Map<ReplicaId, Map<Use, number>>();
   paidAt = 0;
-  /** True if a message has had to wait since the rate was last adapted. */
+  /** True if a message has left, and if one has had to wait, since the rate was last adapted. */
+  isUsed = false;
   isShort = false;
   /** Each peer's waiting catch-up requests by their content, oldest first. */
   requests = new Map<ReplicaId, Map<string, { readonly request: FetchRequest; readonly at: Millis }>>();
@@ -79,6 +80,7 @@ export function hasBudget(s: SharedState, peer: ReplicaId, use: Use, debtMax = B
 
 /** [BUDGET-1] Charges a message that leaves now. Returns the time at which it will be paid. */
 export function spend(s: SharedState, peer: ReplicaId, use: Use, bytes: number): number {
+  s.budget.isUsed = true;
   const debts = s.budget.debts.get(peer) ?? new Map<Use, number>();
   const debt = (debts.get(use) ?? 0) + bytes + FRAME_BYTES;
   s.budget.debts.set(peer, debts.set(use, debt));
@@ -101,8 +103,9 @@ export function adaptBudget(s: SharedState): boolean {
   let rate = rateOf(s);
   if (showsQueue(s)) rate *= ADAPTION.fall;
   else if (budget.isShort && !wasFull(s, ADAPTION.calmTimeouts)) rate *= ADAPTION.rise;
-  const isUsed = budget.isShort || budget.debts.size > 0;
+  const isUsed = budget.isUsed || budget.debts.size > 0;
   budget.bytesPerMs = Math.max(safe, rate);
+  budget.isUsed = false;
   budget.isShort = false;
   return rate > safe && isUsed;
 }
