@@ -36,7 +36,7 @@ export function boundsOf({ members, parameters }: EpochDocument, tripMs: number,
   const U = BYTES_PER_MS_OF_MBIT * uplinkMbit;
   const R = Math.max(tripMs + QUEUE_MS, f > 1 ? IMITATED_TRIP_MS : 0);
   const A = allowanceMs(T, R);
-  const relayMs = bytes / (U / (8 * f * f));
+  const relayMs = bytes / (U / (16 * f * f));
   const transferMs = Math.ceil(((n - 1) * bytes) / U + relayMs);
   const newViewMs = (100 * n ** 3) / U;
   const blockShare = Math.max(bytes / blockBytesMax, 1 / blockBundlesMax, BLOCK_SHARE_MIN);
