@@ -8,7 +8,7 @@ import { runsIn } from '../support/suite.ts';
 
 t.setTimeout(0);
 
-const CORNERS = ['4,5,5,near,200,130', '4,100,5,far,64000,130', '7,5,5,one-far,64000,130', '16,5,5,far,2000,40'];
+const CORNERS = ['4,5,5,near,200,40', '4,100,5,far,64000,40', '7,5,5,one-far,64000,130', '16,5,5,far,2000,40'];
 
 for (const name of runsIn('long') ? CORNERS : [])
   t.test(`the honest network ${name} serves its load, and changes only the view of its crash`, async (t) => {

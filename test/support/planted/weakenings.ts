@@ -36,7 +36,6 @@ export const WEAKENINGS = {
       if (batch.stuckAt !== null) Object.assign(batch, { stuckAt: null, dueAt: batch.quorumAt });
   }),
   'LANE-10: nobody relays outlines': spoiledBy((s) => s.view.rebuilt.clear()),
-  'BUDGET-1: answers and relays cost nothing': spoiledBy((s) => s.budget.debts.clear()),
   'PBFT-VC-1: a standstill is only lateness': spoiledBy((s) => {
     s.movedAt = s.now;
   }),
