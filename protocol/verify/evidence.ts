@@ -179,9 +179,10 @@ export function evidenceAfterEnd(
  */
 export function asPledge(signed: SignedMessage<ReplicaMessage>): SignedMessage<PbftPledge> | null {
   const { sender, message, payload, signature } = signed;
-  if (message.kind === 'pre-prepare') {
-    const { epoch, view, block } = message;
-    const vote = { kind: 'prepare', epoch, view, height: block.header.height, hash: block.hash } as const;
+  if (message.kind === 'pre-prepare' || message.kind === 'outline') {
+    const { epoch, view } = message;
+    const { header, hash } = message.kind === 'outline' ? message : message.block;
+    const vote = { kind: 'prepare', epoch, view, height: header.height, hash } as const;
     return { sender, message: vote, payload: encodeReplicaPayload(vote), signature };
   }
   switch (message.kind) {
