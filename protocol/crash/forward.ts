@@ -2,7 +2,7 @@
 // pool (mempool). T is the view timeout.
 //
 // A new leader, or a new connection to the leader, gets all bundles again. A frame can also be lost, or find the
-// leader's pool full. So a bundle that stays unproposed leaves again, but only at a small, fixed rate.
+// leader's pool full. So a bundle that stays undecided leaves again, but only at a small, fixed rate.
 
 import { hexOf, type ReplicaId } from '../base/types.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
@@ -34,17 +34,16 @@ function sendAgain(s: CrashState, bundle: SignedBundle): void {
   enqueue(s, bundle);
 }
 
-/** [LINK-2] Queues the bundles again that have been unproposed for T/2, oldest first, at a sixteenth of U. */
+/** [LINK-2] Queues the bundles again that have been undecided for T/2, oldest first, at a sixteenth of U. */
 function repeatOldest(s: CrashState): void {
   const { heartbeatMs, viewTimeoutMs } = s.parameters;
-  const proposed = new Set(s.chain.flatMap(({ block }) => block.bundles.map(({ digest }) => hexOf(digest))));
   // A bundle in an open flight is still on its way.
   const [flight] = s.uplink.flights.values();
   const before = Math.min(s.now - viewTimeoutMs / 2, flight?.sentAt ?? s.now);
   let ms = 0;
   for (const [digest, { bundle, at }] of s.queue.sent) {
     if (!s.pool.has(bundle.digest)) s.queue.sent.delete(digest);
-    else if (at < before && ms < heartbeatMs && !proposed.has(digest) && !s.pool.isPaused(bundle)) {
+    else if (at < before && ms < heartbeatMs && !s.pool.isPaused(bundle)) {
       sendAgain(s, bundle);
       ms += (16 * batchBytes([bundle])) / leastRate(s);
     }
