@@ -5,7 +5,7 @@
 // stolen keys, are counted in the script. The last level cannot be won, on purpose: a win there would be a bug in
 // synod's audit.
 
-import { isPaid } from '../../sim/play/moment.ts';
+import { isPaid, proposedIn } from '../../sim/play/moment.ts';
 import type { Run } from '../../sim/play/play.ts';
 import type { Verb } from '../../sim/play/script.ts';
 import { list } from '../format.ts';
@@ -39,12 +39,9 @@ const convicted = ({ culprits }: Run): string => list(culprits.map(({ member }) 
 function hasShownTwo({ flights, frames, ms }: Run): boolean {
   const { stolen } = frames.at(-1)!;
   const arrived = flights.filter(({ to, lost, until }) => !lost && until < ms && !stolen.includes(to));
-  const shown = arrived.flatMap(({ signed: { message } }) =>
-    message.kind === 'pre-prepare' && message.view === 0 && message.block.header.height === 1
-      ? message.block.hash.join()
-      : [],
-  );
-  return new Set(shown).size > 1;
+  const shown = arrived.flatMap(({ signed }) => proposedIn(signed.message) ?? []);
+  const first = shown.filter(({ view, header }) => view === 0 && header.height === 1);
+  return new Set(first.map(({ hash }) => hash.join())).size > 1;
 }
 
 function forkHint(run: Run): string {

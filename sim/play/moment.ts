@@ -7,19 +7,25 @@
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { hasLeader, isByzantine, type Protocol, quorumsAmong } from '../../protocol/base/modes.ts';
 import { fastQuorum } from '../../protocol/base/quorum.ts';
-import type { ReplicaPledge } from '../../protocol/wire/replica-messages.ts';
+import type { Outline, ReplicaMessage, ReplicaPledge } from '../../protocol/wire/replica-messages.ts';
 import { blockName, payeeOf, shortNameOf } from './payments.ts';
 import { DELAY_MS, type Flight, FRAME_MS, type PlayFrame, type Run, SILENCE_MS } from './play.ts';
 
 /** A timer is shown once a heartbeat is overdue. An auxiliary counts as awake for as long after a vote. */
 const QUIET_MS = 300;
 /** A message of the leader with one of these kinds sets a follower's timer back. */
-const SIGNS_OF_LIFE = ['status', 'pre-prepare', 'new-view', 'accept', 'append-entries'];
+const SIGNS_OF_LIFE = ['status', 'pre-prepare', 'outline', 'new-view', 'accept', 'append-entries'];
 
 export const nameOf = (id: number): string => `node-${id}`;
 export const frameAt = ({ frames }: Run, at: number): PlayFrame => frames[Math.floor(at / FRAME_MS)] ?? frames.at(-1)!;
 export const flightsAt = ({ flights }: Run, at: number) => flights.filter((each) => each.at <= at && at < each.until);
 export const contentOf = ({ names }: Run, hash: Bytes): string => names.get(toHex(hash)) ?? 'a block';
+
+/** Returns the block that a PBFT message proposes, or null. An honest primary sends an outline, and the thief a block. */
+export function proposedIn(message: ReplicaMessage): Pick<Outline, 'view' | 'header' | 'hash'> | null {
+  if (message.kind === 'pre-prepare') return { view: message.view, ...message.block };
+  return message.kind === 'outline' ? message : null;
+}
 
 export interface ReplicaMoment {
   /** In the words of the protocol's paper. */
@@ -134,8 +140,8 @@ function describePledge({ script }: Run, pledge: ReplicaPledge): string {
 
 export interface MessageLook {
   /**
-   * A `first` vote is a prepare of PBFT. `aside` is a view-change to another replica than the next primary.
-   * `minor` is for heartbeats, repeats and requests for copies.
+   * A `first` vote is a prepare of PBFT. `aside` is a view-change to another replica than the next primary,
+   * or a batch beside its proposal. `minor` is for heartbeats, probes, repeats and requests for copies.
    */
   readonly shape: 'label' | 'refusal' | 'first' | 'vote' | 'aside' | 'minor';
   /** Two lines of words, each of at most 22 characters. Either may be empty. */
@@ -145,6 +151,13 @@ export interface MessageLook {
   readonly value: string;
   readonly isInvented: boolean;
 }
+
+/** True if a proposal leaves for the same replica at the same moment. One arrow then stands for both messages. */
+const isBesideProposal = ({ flights }: Run, { signed, to, at }: Pick<Flight, 'signed' | 'to' | 'at'>): boolean =>
+  flights.some(
+    (each) =>
+      each.at === at && each.to === to && each.signed.sender === signed.sender && proposedIn(each.signed.message),
+  );
 
 export function lookOf(run: Run, flight: Pick<Flight, 'signed' | 'isRepeat' | 'to' | 'at'>): MessageLook {
   const { message } = flight.signed;
@@ -159,7 +172,8 @@ export function lookOf(run: Run, flight: Pick<Flight, 'signed' | 'isRepeat' | 't
     return look('aside');
   switch (message.kind) {
     case 'batch':
-      return carrying('', blockName(message));
+      if (message.bundles.length === 0) return look('minor');
+      return isBesideProposal(run, flight) ? look('aside') : carrying('', blockName(message));
     case 'paxos-prepare':
       return look('label', `prepare ${message.ballot}`);
     case 'promise': {
@@ -188,6 +202,8 @@ export function lookOf(run: Run, flight: Pick<Flight, 'signed' | 'isRepeat' | 't
       return message.blocks[0] ? carrying('copy of ', blockName(message.blocks[0].block)) : look('minor');
     case 'pre-prepare':
       return proposal('', message.block.hash);
+    case 'outline':
+      return proposal('', message.hash);
     case 'view-change':
     case 'new-view': {
       const asked = message.kind === 'new-view' ? message.viewChanges.map((each) => each.message) : [message];
@@ -255,11 +271,11 @@ export function tallyAt(run: Run, at: number): { readonly need: number; readonly
     const { message } = signed;
     // The thief rewrites what a victim tells a liar.
     if (sentAt > at || (stolen.includes(to) && !stolen.includes(from))) continue;
-    const block = message.kind === 'pre-prepare' ? { ...message.block.header, hash: message.block.hash } : null;
+    const block = proposedIn(message);
     const ofKind = message.kind === counted ? message : null;
     const cast = ofKind !== null && 'positions' in ofKind ? ofKind.positions[0] : ofKind;
     // A proposal counts as its primary's prepare.
-    const vote = block ?? cast;
+    const vote = block === null ? cast : { height: block.header.height, hash: block.hash };
     if (!vote || !('hash' in vote) || ('slot' in vote ? vote.slot : vote.height) !== 1) continue;
     const name = contentOf(run, vote.hash);
     votes.set(name, [...new Set([...(votes.get(name) ?? []), from])]);

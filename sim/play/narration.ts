@@ -43,12 +43,13 @@ export function narrationAt(run: Run, at: number): string {
   return first === undefined ? 'The replicas wait for a payment.' : `${first.owner} is paid.`;
 }
 
-function describeFlight(run: Run, { from, signed: { message } }: Flight): string | null {
+function describeFlight(run: Run, { from, signed: { message, sender: signer } }: Flight): string | null {
   const sender = nameOf(from);
   const isFast = run.script.protocol === 'fast-paxos';
   switch (message.kind) {
     case 'batch':
-      return `${sender} passes the payment on to the ${isByzantine(run.script.protocol) ? 'primary' : 'leader'}.`;
+      if (message.bundles.length === 0) return null;
+      return `${sender} passes the payment on to ${isByzantine(run.script.protocol) ? 'the other replicas' : 'the leader'}.`;
     case 'paxos-prepare':
       return `Phase 1: the proposer ${sender} asks the acceptors for promises, in ballot ${message.ballot}.`;
     case 'promise':
@@ -79,6 +80,8 @@ function describeFlight(run: Run, { from, signed: { message } }: Flight): string
       return `${sender} sends decided blocks to a replica that lacks them.`;
     case 'pre-prepare':
       return `The primary ${sender} proposes “${contentOf(run, message.block.hash)}”.`;
+    case 'outline':
+      return `The primary ${nameOf(signer)} proposes “${contentOf(run, message.hash)}”.`;
     case 'prepare':
       return 'First vote: each replica signs the block that it was shown.';
     case 'commit':

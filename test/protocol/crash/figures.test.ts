@@ -60,7 +60,8 @@ function measure(protocol: Protocol, n: number, what: 'delays' | 'writes', at: '
   let messages = 0;
   let toAuxiliary = 0;
   cluster.tamper = (_, receiver, message) => {
-    if (!QUIET.has(message.kind)) {
+    const isProbe = message.kind === 'ack' || (message.kind === 'batch' && message.bundles.length === 0);
+    if (!QUIET.has(message.kind) && !isProbe) {
       messages += 1;
       if (!mains.includes(receiver)) toAuxiliary += 1;
     }
@@ -135,8 +136,8 @@ t.test('the race of the playground counts what the table says', async (t) => {
     const cells = new RegExp(`^\\| \`${protocol}\` \\| \\d.*`, 'm').exec(readFileSync(page, 'utf8'))![0].split('|');
     const [delays, writes, messages] = [6, 7, 9].map((column) => Number(cells[column]));
     const run = play(raceScript('well', protocol));
-    // The table counts the messages from the leader on.
-    const forwarded = Number(!['basic-paxos', 'fast-paxos'].includes(protocol));
+    // The table counts the messages from the leader on. Under PBFT a batch goes to all, from any member.
+    const forwarded = Number(!['pbft', 'basic-paxos', 'fast-paxos'].includes(protocol));
     t.has(countsAt(run, run.ms), { delays, writes, messages: messages! + forwarded }, protocol);
   }
 });
