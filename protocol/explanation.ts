@@ -235,7 +235,7 @@ export interface Pooled {
   /** The sequence number that the session needs next. Lower numbers are ordered first. */
   readonly nextSequence: number;
   readonly validUntil: Height;
-  /** When the bundle left for the primary. Null if it has not, or if this replica is the primary. */
+  /** When the bundle left in a batch: for all members under PBFT, and otherwise for the leader. Null if it has not. */
   readonly forwardedAt: Millis | null;
 }
 

@@ -25,7 +25,8 @@ export function describeInput(input: Input, nameOf: NameOf): Told {
     case 'message': {
       const { sender, message } = input.signed;
       const from = nameOf(sender);
-      return { what, kind: message.kind, from, words: `${from}: ${describeMessage(message)}` };
+      const via = input.via === undefined ? '' : `, relayed by ${nameOf(input.via)}`;
+      return { what, kind: message.kind, from, words: `${from}${via}: ${describeMessage(message)}` };
     }
     case 'own': {
       const { message } = input.signed;
@@ -52,7 +53,7 @@ export function describeInput(input: Input, nameOf: NameOf): Told {
     case 'transfer-leadership':
       return { what, words: 'a command or a shutdown: if it leads, it must transfer leadership' };
     case 'answered':
-      return { what, peer: nameOf(input.peer), words: `${input.bytes} bytes have answered ${nameOf(input.peer)}` };
+      return { what, peer: nameOf(input.peer), words: `answered ${nameOf(input.peer)} with ${input.bytes} bytes` };
     case 'lag':
       return { what, ms: input.ms, words: `its event loop is usually ${input.ms} ms late` };
     case 'stalled':
@@ -117,6 +118,8 @@ export function describeEffects(ready: Ready, nameOf: NameOf): Told[] {
       kind: each.signed.message.kind,
       words: `retransmits ${describeMessage(each.signed.message)} ${to(each.to)}`,
     });
+  for (const { request, to: whom } of ready.serve)
+    told.push({ what: 'serve', kind: request.kind, words: `answers ${describeMessage(request)} of ${nameOf(whom)}` });
   if (ready.records.length > 0) told.push({ what: 'records', words: `writes ${describeRecords(ready.records)}` });
   return told;
 }

@@ -162,8 +162,8 @@ function describeForwarding({ primary, self }: BundleFacts, { forwardedAt }: Poo
   if (primary === null) return 'no view is active, so there is no primary';
   const name = formatter.nameOf(primary);
   if (primary === self) return `${name} is the primary and has not proposed it`;
-  if (forwardedAt === null) return `not forwarded to ${name}, the primary`;
-  return `forwarded to ${name}, the primary, ${age(formatter.at - forwardedAt)} ago`;
+  if (forwardedAt === null) return `not sent to ${name}, the primary`;
+  return `sent to ${name}, the primary, ${age(formatter.at - forwardedAt)} ago`;
 }
 
 const ago = (refused: BundleFacts['refused'], formatter: Formatter): string =>

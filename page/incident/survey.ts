@@ -146,8 +146,8 @@ export class Survey {
     const waiting = this.#waiting;
     for (const input of inputs) {
       const message = input.type === 'message' ? input.signed.message : null;
-      const forwarded = message?.kind === 'batch' ? message.bundles : [];
-      const bundles = input.type === 'bundle' ? [input.bundle] : forwarded;
+      const sent = message?.kind === 'batch' ? message.bundles : [];
+      const bundles = input.type === 'bundle' ? [input.bundle] : sent;
       for (const { digest } of bundles)
         if (waiting.size < WAITING_MAX && !waiting.has(toHex(digest))) waiting.set(toHex(digest), now);
     }

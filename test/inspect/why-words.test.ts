@@ -775,11 +775,11 @@ t.test('a bundle in words', async (t) => {
   t.match(words({}), /^neither a bundle nor a transaction of this digest waits here/);
   t.equal(
     words({ stage: 'pooled', pool }),
-    'this bundle waits in the pool for 2.0 s, behind 3 bundles, valid until block 900; not forwarded to north, the primary',
+    'this bundle waits in the pool for 2.0 s, behind 3 bundles, valid until block 900; not sent to north, the primary',
   );
   t.match(
     words({ stage: 'pooled', pool: { ...pool, nextSequence: 2, forwardedAt: ago(100) as never } }),
-    /; its session needs number 2 first, this is 4; forwarded to north, the primary, 100 ms ago$/,
+    /; its session needs number 2 first, this is 4; sent to north, the primary, 100 ms ago$/,
   );
   t.match(words({ stage: 'pooled', pool, primary: null }), /; no view is active, so there is no primary$/);
   t.match(words({ stage: 'pooled', pool, self: asReplicaId(0) }), /; north is the primary and has not proposed it$/);

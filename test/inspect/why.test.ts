@@ -316,7 +316,7 @@ t.test('PACE-2: a primary that is always late is named, from long before its fal
 t.test('a certified block is withheld from one: that block', async (t) => {
   const { cluster, client } = begin();
   cluster.tamper = (_, to, message) =>
-    to === 3 && ['pre-prepare', 'block-data', 'blocks'].includes(message.kind) ? null : message;
+    to === 3 && ['pre-prepare', 'outline', 'block-data', 'blocks'].includes(message.kind) ? null : message;
   t.ok(order(cluster, client, [0, 1, 2]));
   cluster.run(T + 100);
   const { causes } = network(cluster);
@@ -453,7 +453,7 @@ t.test('a prepared height: its commits', async (t) => {
 t.test('a height that is committed and not here, and one that is pruned', async (t) => {
   const { cluster, client } = begin();
   cluster.tamper = (_, to, message) =>
-    to === 3 && ['pre-prepare', 'block-data', 'blocks'].includes(message.kind) ? null : message;
+    to === 3 && ['pre-prepare', 'outline', 'block-data', 'blocks'].includes(message.kind) ? null : message;
   t.ok(order(cluster, client, [0, 1, 2]));
   cluster.run(100);
   t.match(cluster.nodes[3]!.core!.explainHeight(asHeight(2)), { stage: 'committed' });
