@@ -21,6 +21,7 @@ import { blockHash, encodeHeader } from '../protocol/chain/block.ts';
 import type { Bundle, SignedBundle } from '../protocol/chain/bundle.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
 import { ChainState } from '../protocol/engine/chain-state.ts';
+import { BLOCK_OPENINGS_MAX } from '../protocol/engine/client-sessions.ts';
 import { signingBytes } from '../protocol/verify/verify.ts';
 import {
   decodeBundle,
@@ -31,6 +32,7 @@ import {
   isRefusal,
 } from '../protocol/wire/codec.ts';
 import type { Kind } from '../protocol/wire/kinds.ts';
+import { BATCH_BUNDLES_MAX } from '../protocol/wire/limits.ts';
 import type { ReplicaMessage } from '../protocol/wire/replica-messages.ts';
 import { pause } from './harness/task.ts';
 
@@ -80,11 +82,14 @@ class Member {
     return decoded;
   }
 
-  forwards(frames: number, bundles: number, more: () => Partial<Bundle> = () => ({})): ReplicaMessage[] {
-    return many(frames, (i) => ({
+  /** Returns `count` bundles, of which `perBlock` fill a block, in the largest batches that a lane takes (LANE-1). */
+  batches(count: number, perBlock: number, more: () => Partial<Bundle> = () => ({})): ReplicaMessage[] {
+    const { parameters, members } = this.genesis.initial;
+    const bundles = Math.max(1, Math.floor(perBlock * Math.min(1, parameters.window / members.length / 2)));
+    return many(Math.ceil(count / bundles), (i) => ({
       kind: 'batch',
       epoch,
-      number: Date.now(),
+      number: Date.now() + i,
       flight: 0,
       bundles: many(bundles, (j) => this.bundle(i * bundles + j, more())),
     }));
@@ -117,11 +122,11 @@ class Member {
 
 /** Each attack is a list of messages or raw frames, which are sent again and again. */
 const attacks = {
-  'dead-forwards': (m) => m.forwards(20, 256, () => ({ validUntil: asHeight(2 ** 40) })),
-  'gap-forwards': (m) => m.forwards(40, 256, () => ({ session: randomInt(2 ** 47), sequence: 2 })),
-  'valid-forwards': (m) => m.forwards(80, 256),
-  'new-sessions': (m) => m.forwards(60, 256, () => ({ session: randomInt(2 ** 47), sequence: 1 })),
-  'large-forwards': (m) => m.forwards(400, 2, () => ({ transactions: new Array(1_000).fill(randomBytes(200)) })),
+  'dead-batches': (m) => m.batches(5_120, BATCH_BUNDLES_MAX, () => ({ validUntil: asHeight(2 ** 40) })),
+  'gap-batches': (m) => m.batches(10_240, BATCH_BUNDLES_MAX, () => ({ session: randomInt(2 ** 47), sequence: 2 })),
+  'valid-batches': (m) => m.batches(20_480, BATCH_BUNDLES_MAX),
+  'new-sessions': (m) => m.batches(15_360, BLOCK_OPENINGS_MAX, () => ({ session: randomInt(2 ** 47), sequence: 1 })),
+  'large-batches': (m) => m.batches(800, 2, () => ({ transactions: new Array(1_000).fill(randomBytes(200)) })),
   proposals: (m) => many(8, (i) => ({ kind: 'pre-prepare', epoch, view: m.ownView, block: m.block(2 ** 30 + i) })),
   votes: (m) =>
     many(8_000, (i) => ({ kind: 'prepare', epoch, view: m.ownView, height: asHeight(2 ** 30 + i), hash: anyHash() })),
@@ -141,7 +146,7 @@ const attacks = {
       return chunk % 2 === 0 ? { kind: 'fetch-checkpoint' } : { kind: 'fetch-state', height, chunk };
     }),
   answers: (m) => [{ kind: 'block-data', block: m.block(1) }],
-  'unknown-kinds': () => [Uint8Array.of(0x95, 1, 15, 0xc4, 0)],
+  'unknown-kinds': () => [Uint8Array.of(0x95, 1, 2, 0xc4, 0)],
   connections: () => [],
 } satisfies Record<string, (member: Member) => (ReplicaMessage | Bytes)[]>;
 
