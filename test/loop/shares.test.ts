@@ -23,8 +23,19 @@ import { encodeFrame, encodePayload } from '../../protocol/wire/codec.ts';
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
 import { SimClient } from '../../sim/users/clients.ts';
 import { settingOf } from '../../sim/world/setting.ts';
-import { offer, sized } from '../support/core/offers.ts';
-import { altered, epoch, other, proposal, Solo, said, text, viewChange, vote } from '../support/core/solo.ts';
+import { batch, sized } from '../support/core/batches.ts';
+import {
+  altered,
+  batchName,
+  epoch,
+  other,
+  proposal,
+  Solo,
+  said,
+  text,
+  viewChange,
+  vote,
+} from '../support/core/solo.ts';
 
 t.setTimeout(0);
 
@@ -59,9 +70,9 @@ class World {
     };
     const document = genesisEpoch(native.sha256, genesis);
     this.verify = { ...document, crypto: { ...native, verify }, epoch, span: firstSpan, quorum, document };
-    this.shares = new PeerShares({ core, self: asReplicaId(self), faultyMax: 1, now, stopwatch });
+    this.shares = new PeerShares({ core, faultyMax: 1, now, stopwatch });
     const refused = (_: number, code: string) => this.refusals.push(code);
-    this.inbox = frameInbox({ core, shares: this.shares, verify: this.verify, meter, now, refused, requested() {} });
+    this.inbox = frameInbox({ core, shares: this.shares, verify: this.verify, meter, now, refused });
   }
 
   frame(sender: number, message: ReplicaMessage): Bytes {
@@ -118,7 +129,6 @@ class World {
   }
 }
 
-const forward = (bundles: readonly SignedBundle[]): ReplicaMessage => ({ kind: 'forward', bundles });
 const nonce = new Uint8Array(32);
 
 t.test('[SHARE-1] [SHARE-2] a member that floods gets its share, whatever it sends', async (t) => {
@@ -190,7 +200,7 @@ t.test(
     const block = world.solo.block();
     world.turn();
     world.shares.charge(one, 'bulk', 2 * SHARE_LIMITS.creditMs);
-    world.push(1, offer(world.bundles('waits', 1)));
+    world.push(1, batch(world.bundles('waits', 1)));
     world.push(1, vote('prepare', block));
     t.strictSame(
       world.turn().map(({ kind }) => kind),
@@ -207,36 +217,29 @@ t.test(
   },
 );
 
-t.test('[SHARE-4] valid bundles of a backup take all the time that no other source wants', async (t) => {
-  const partOf = (othersPerTurn: number, votes = true) => {
-    const world = new World(0);
+t.test('[SHARE-4] decided bundles take all the time that no other source wants', async (t) => {
+  const partOf = ({ self = 3, sender = 1, othersPerTurn = 0, votes = true, isDecided = true }) => {
+    const world = new World(self);
     const client = new SimClient(world.solo.genesis, 'many');
-    const next = () => world.frame(1, forward(Array.from({ length: 8 }, () => client.bundle([text('x')]))));
     const others = new Array<SignedBundle>(othersPerTurn).fill(world.bundles('other', 1)[0]!);
-    return world.flood(1, next, { votes, beforeTurn: () => world.shares.offered(asReplicaId(0), others) });
-  };
-  t.ok(partOf(0) > 0.9, 'alone');
-  t.ok(partOf(1) <= SHARE_LIMITS.share.bulk, 'beside a client of the primary');
-  t.ok(partOf(1, false) <= SHARE_LIMITS.share.bulk, 'also while blocks are slow');
-  t.ok(partOf(200) > 0.9, 'beside others that ask for as much');
-});
-
-t.test('[SHARE-4] a backup charges offered bodies in advance, and refunds the decided ones', async (t) => {
-  const partOf = (isDecided: boolean) => {
-    const world = new World(3);
-    const client = new SimClient(world.solo.genesis, 'many');
-    const offered: SignedBundle[] = [];
+    const sent: SignedBundle[] = [];
     const next = () => {
-      offered.push(...Array.from({ length: 8 }, () => client.bundle([text('x')])));
-      return world.frame(1, offer(offered.slice(-8)));
+      sent.push(...Array.from({ length: 8 }, () => client.bundle([text('x')])));
+      return world.frame(sender, batch(sent.slice(-8)));
     };
     const beforeTurn = () => {
-      if (isDecided) world.shares.decided(offered.splice(0, offered.length - 8 * world.inbox.size));
+      world.shares.offered(asReplicaId(self), others);
+      if (isDecided) world.shares.decided(sent.splice(0, sent.length - 8 * world.inbox.size));
     };
-    return world.flood(1, next, { beforeTurn });
+    return world.flood(sender, next, { votes, beforeTurn });
   };
-  t.ok(partOf(false) <= SHARE_LIMITS.share.bulk, 'bodies that are never ordered');
-  t.ok(partOf(true) > 0.9, 'bodies that are ordered');
+  const { bulk } = SHARE_LIMITS.share;
+  t.ok(partOf({}) > 0.9, 'alone');
+  t.ok(partOf({ isDecided: false }) <= bulk, 'bodies that are never ordered');
+  t.ok(partOf({ othersPerTurn: 1 }) <= bulk, 'beside a client of this replica');
+  t.ok(partOf({ self: 0, othersPerTurn: 1, votes: false }) <= bulk, 'also at the primary, and while blocks are slow');
+  t.ok(partOf({ othersPerTurn: 200 }) > 0.9, 'beside others that ask for as much');
+  t.ok(partOf({ sender: 0, othersPerTurn: 1 }) > 0.9, 'the primary always gets its refund');
 });
 
 t.test('[SHARE-4] a copy takes nobody’s refund, and a small body refunds only its own price', async (t) => {
@@ -244,20 +247,27 @@ t.test('[SHARE-4] a copy takes nobody’s refund, and a small body refunds only 
   const { shares } = world;
   const pay = (peer: typeof one, bundles: SignedBundle[]) =>
     shares.charge(peer, 'bulk', shares.bodies(peer, bundles, SHARE_LIMITS.creditMs));
-  const owing = () => [one, two].map((peer) => shares.isInDebt(peer, 'bulk'));
+  const primary = asReplicaId(0);
+  const owing = () => [one, primary].map((peer) => shares.isInDebt(peer, 'bulk'));
   const small = world.bundles('small', 3);
   shares.voted();
   pay(one, small);
-  pay(two, [...small, sized(world.solo, 120_000)]);
+  pay(primary, [...small, sized(world.solo, 120_000)]);
   t.strictSame(owing(), [true, true]);
   shares.decided(small);
   t.strictSame(owing(), [false, true]);
 });
 
-t.test('[SHARE-4] a forward costs a backup no signature check', async (t) => {
-  const world = new World(3);
-  world.push(1, forward(world.bundles('misdirected', 100)));
-  t.strictSame([world.turn(), world.checks], [[], 0]);
+t.test('[SHARE-4] the owner of a batch pays for a needed relay, and the relaying peer for any other', async (t) => {
+  const owing = (holders: number[]) => {
+    const world = new World(3);
+    const message = batch(world.bundles('relayed', 100));
+    world.solo.all(...world.solo.reports(holders, { held: [batchName(1, message)] }));
+    world.inbox.push({ from: two, frame: world.frame(1, message) });
+    world.turn();
+    return [one, two].filter((peer) => world.shares.isInDebt(peer, 'bulk'));
+  };
+  t.strictSame([owing([0, 2]), owing([2])], [[one], [two]]);
 });
 
 t.test('[SHARE-1] only the view-change for the next view is free', async (t) => {

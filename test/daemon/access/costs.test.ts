@@ -20,7 +20,9 @@ import {
 import { decodePayload, encodePayload } from '../../../protocol/wire/codec.ts';
 import type { ReplicaMessage } from '../../../protocol/wire/replica-messages.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
+import { batch, batchesIn, submitted } from '../../support/core/batches.ts';
 import { adding, controlFor, EpochWorld, opened, rekey, replicaKey } from '../../support/core/epoch-world.ts';
+import { Solo } from '../../support/core/solo.ts';
 
 /** The native implementation, with a count of the signatures and keys that it was asked about. */
 function counting(): { readonly crypto: Crypto; taken(): number } {
@@ -119,7 +121,7 @@ t.test('[EPO-13] a peer is blamed for a forged control transaction, and not for 
   const { epoch, chainState } = world;
   const { crypto, taken } = counting();
   const said = (bundles: readonly SignedBundle[]) => {
-    const code = codeOf(epoch, crypto, { kind: 'forward', bundles });
+    const code = codeOf(epoch, crypto, batch(bundles));
     return [code, taken()];
   };
   const early = world.bundle(controlFor(later.epoch, { changes, by, joins }));
@@ -171,30 +173,21 @@ t.test('looking for a transaction costs a bounded number of hashes, however smal
   }
 });
 
-t.test('[REQ-1] bundles are forwarded in messages that are cheap to check', async (t) => {
+t.test('[REQ-1] bundles leave in batches that are cheap to check', async (t) => {
   // A block holds 4,096 transactions, so that this limit binds before the send window does.
   const parameters = { blockBytesMax: 1 << 17, bundleBytesMax: 1 << 16, transactionBytesMax: 1 << 15 };
-  const { genesis, epoch: document } = new EpochWorld(undefined, { parameters });
+  const { genesis } = new EpochWorld(undefined, { parameters });
   const context = { sha256: native.sha256, parameters: genesis.initial.parameters };
   const client = new SimClient(genesis, 'alice');
   const tiny = Array.from({ length: 1024 }, () => Uint8Array.of(1));
   const bundles = Array.from({ length: 5 }, () => client.bundle(tiny));
-  const whole = decodePayload('forward', encodePayload({ kind: 'forward', bundles }), context);
+  const whole = decodePayload('batch', encodePayload(batch(bundles)), context);
   t.match(whole, { refused: 'field-out-of-range', field: 'bundles.transactions' }, 'more than a block may have');
 
-  const core = makeCore(
-    { genesis, document, self: asReplicaId(1), sha256: native.sha256 },
-    { log: null, guard: { view: asView(0), led: null, lock: null } },
-    asMillis(1),
-  );
-  const { send } = core.step(
-    bundles.map((bundle) => ({ type: 'bundle', bundle })),
-    asMillis(2),
-  );
-  const sizes = send.flatMap(({ message }) => {
-    if (message.kind !== 'forward') return [];
-    t.notOk('refused' in decodePayload('forward', encodePayload(message), context));
-    return [message.bundles.length];
+  const out = new Solo({ genesis }).connect().all(...submitted(...bundles));
+  const sizes = batchesIn(out).map((message) => {
+    t.notOk('refused' in decodePayload('batch', encodePayload(message), context));
+    return message.bundles.length;
   });
   t.strictSame(sizes, [4, 1]);
 });

@@ -664,7 +664,7 @@ t.test('synod replay: a line for each step, a part of them, the state, and JSON'
   const lines = (await replay(file)).stdout.trimEnd().split('\n');
   t.equal(lines.length, 8 + 4);
   t.match(lines[0], /^1\.1 \d\d:\d\d:\d\d\.\d{3} view 0 height 0: durable: it leads view 0 => /);
-  t.match(lines[1], /node-1 connected => sends offer 1: .*; sends status view 0 height 0 to node-1/);
+  t.match(lines[1], /node-1 connected => sends status view 0 height 0 to node-1; sends batch 0 bundles to node-1/);
   t.match(
     lines[4],
     /a client: bundle of 1 transactions, session \d+, sequence 1, [0-9a-f]{8} => .*pledges prepare view 0 height 1/,
@@ -694,6 +694,7 @@ t.test('synod replay: a line for each step, a part of them, the state, and JSON'
     causes: [
       { what: 'admission', code: 'pooled' },
       { what: 'pledge', kind: 'prepare' },
+      { what: 'send', kind: 'batch' },
       { what: 'send', kind: 'pre-prepare' },
     ],
   });

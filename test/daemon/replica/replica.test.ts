@@ -63,6 +63,7 @@ import type {
 import { settingOf } from '../../../sim/world/setting.ts';
 import { StorageError } from '../../../storage/errors.ts';
 import { type LogStore, openLogStore } from '../../../storage/log-store.ts';
+import { batch } from '../../support/core/batches.ts';
 import { altered, epoch, other, proposal, Solo, said, viewChange, vote } from '../../support/core/solo.ts';
 import { eventually } from '../../support/eventually.ts';
 import { MemoryDisk, type WriteFate } from '../../support/memory-disk.ts';
@@ -319,8 +320,8 @@ class Stage {
   };
   readonly #logger: Logger = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };
 
-  static async open(test: { teardown(end: () => unknown): void }, n = 4): Promise<Stage> {
-    const stage = new Stage(n);
+  static async open(test: { teardown(end: () => unknown): void }, n = 4, parameters = {}): Promise<Stage> {
+    const stage = new Stage(n, parameters);
     const onWrite = () =>
       stage.slowDisk ? new Promise<WriteFate>((resolve) => stage.#writes.push(resolve)) : ('durable' as const);
     const { log } = await openLogStore(new MemoryDisk({ onWrite }).open(), {
@@ -344,8 +345,8 @@ class Stage {
     return stage;
   }
 
-  private constructor(n: number) {
-    this.solo = new Solo({ n, self: this.self });
+  private constructor(n: number, settings: object) {
+    this.solo = new Solo({ n, self: this.self, parameters: settings });
     this.keys = settingOf(n).keys;
     this.network = new TestNetwork(this);
     this.guard = new TestGuard(this);
@@ -631,11 +632,11 @@ t.test('[EPO-13] [EPO-22] messages of another epoch are skipped, and kept for th
   t.strictSame([stage.network.punished, core.heard.flat()], [[], []]);
   replica.frame(asReplicaId(1), carried(0));
   await eventually('a stranger to this epoch is punished', () => stage.network.punished.length === 1);
-  // This exceeds the epoch's limits, but the sender may be in another epoch. A block names its epoch.
+  // A block exceeds these limits, and a batch does not.
   const block = stage.solo.block();
   const { parameters } = stage.verify;
   Object.assign(stage.verify, { parameters: { ...parameters, blockBundlesMax: 0 } });
-  replica.frame(asReplicaId(2), stage.frame(2, { kind: 'forward', bundles: block.bundles }));
+  replica.frame(asReplicaId(2), stage.frame(2, batch(block.bundles)));
   replica.frame(asReplicaId(0), stage.frame(0, proposal(block)));
   await eventually('the block is refused, and the bundles are not', () => stage.network.punished.length === 2);
   t.match(stage.network.punished[1], { peer: 0 });
@@ -663,7 +664,7 @@ t.test('[EPO-23] any frame under the key of a later epoch is kept for that epoch
   const said = [
     under({ ...vote('commit', block), epoch: asEpoch(1) }),
     under({ ...status(), epoch: asEpoch(1) }),
-    under({ kind: 'forward', bundles: block.bundles }),
+    under(batch(block.bundles)),
     under({ kind: 'fetch-blocks', from: height, to: height }),
     under({ kind: 'fetch-checkpoint' }),
     under({ ...vote('commit', block), epoch: asEpoch(7) }),
@@ -850,7 +851,7 @@ t.test('[LOOP-2] no needed vote is dropped unread, in whichever order a liar sen
   const completes = (phase: VotePhase, ...turns: readonly Frames[]): boolean => {
     const { core } = new Solo({ n }).connect();
     const parts = { core: core as unknown as Core, verify: context, meter }; // the core receives only its own kinds
-    const inbox = frameInbox({ ...parts, now: () => performance.now(), refused() {}, requested() {} });
+    const inbox = frameInbox({ ...parts, now: () => performance.now(), refused() {} });
     for (const frames of turns) {
       for (const [from, bytes] of frames) inbox.push({ from: asReplicaId(from), frame: bytes });
       while (inbox.size > 0) {
@@ -990,9 +991,9 @@ t.test("[LIVE-1] the log answers a core's request to itself, and a failed read e
   );
 });
 
-t.test('requests are bounded for each peer separately (PBFT-CU-1)', async (t) => {
+t.test('[BUDGET-3] the log is read for one request of each peer at a time (PBFT-CU-1)', async (t) => {
   const stage = await Stage.open(t);
-  const replica = stage.replica(t, new TestCore());
+  const replica = stage.replica(t, stage.solo.connect().core, new Clock({ wall: () => stage.solo.now }));
   const block = stage.solo.block();
   const { header, headerBytes, hash, bundles } = block;
   let reads = 0;
@@ -1005,28 +1006,28 @@ t.test('requests are bounded for each peer separately (PBFT-CU-1)', async (t) =>
     await opened;
     return { header: headerBytes, body: encodeBody(bundles) };
   };
-  const { requestsPerPeerMax } = LOOP_LIMITS;
   const ask = async (from: number, count: number) => {
     const bytes = stage.frame(from, { kind: 'fetch-block', height: header.height, hash });
     for (let i = 0; i < count; i++) replica.frame(asReplicaId(from), bytes);
     await eventually('the queue of frames is empty', () => replica.queueDepths().frames === 0);
     await turns();
   };
-  const answered = (to: number) => stage.network.sent.filter((each) => each.to === to).length;
-  await ask(1, requestsPerPeerMax + 10);
-  t.equal(reads, requestsPerPeerMax);
-  await ask(2, 3);
-  t.equal(reads, requestsPerPeerMax + 3);
+  const answers = () => stage.network.names.filter((name) => name === 'block-data').length;
+  await ask(1, 1);
+  await ask(1, 10);
+  t.equal(reads, 1);
+  await ask(2, 1);
+  t.equal(reads, 2);
   open();
-  await eventually('both peers have their answers', () => answered(1) + answered(2) === requestsPerPeerMax + 3);
-  await ask(1, 4);
-  await eventually('peer 1 has one more answer', () => answered(1) === requestsPerPeerMax + 4);
-  t.equal(answered(2), 3, 'answered, it may ask again');
+  await eventually('the waiting request is answered too', () => answers() === 3);
+  await turns();
+  t.equal(reads, 3, 'its copies are not');
   t.strictSame(stage.network.punished, []);
 });
 
 t.test('[SHARE-1] a peer pays for the blocks that it fetches, and for each new connection', async (t) => {
-  const stage = await Stage.open(t);
+  // On such an uplink the budget of answers does not bind first.
+  const stage = await Stage.open(t, 4, { uplinkMbit: 100_000 });
   // Work takes no time, so only prices count, and no debt is paid.
   let now = 0;
   performance.now = () => now;

@@ -221,7 +221,7 @@ t.test('A31 two changes of the members, by two leaders, while the first is still
   for (const protocol of ['raft', 'multi-paxos'] as const) {
     const { cluster, leader: s1 } = begin(protocol, { n: 4, spare: 1, operators: true });
     const operators = new Operators(cluster);
-    const carries = (kind: string) => kind === 'append-entries' || kind === 'accept' || kind === 'forward';
+    const carries = (kind: string) => kind === 'append-entries' || kind === 'accept' || kind === 'batch';
     const add = operators.add(4);
     const remove = operators.remove(s1);
     cluster.tamper = (from, _to, message) => (from === s1 && carries(message.kind) ? null : message);

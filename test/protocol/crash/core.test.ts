@@ -134,14 +134,14 @@ t.test('each role says what it waits for, and from whom', async (t) => {
 
 t.test('REQ-1: a follower forwards a bundle to each new leader, and a leader proposes it', async (t) => {
   const solo = follower();
-  t.same(solo.take(submit(solo)), ['0: forward']);
+  t.same(solo.take(submit(solo)), ['0: batch']);
   t.same(
     solo.outs.at(-1)?.admissions.map(({ digest }) => digest),
     [bundleOf(solo).digest],
   );
-  t.same(solo.wait(HEARTBEAT, leading(1, 2)), ['1: forward']);
+  t.same(solo.wait(HEARTBEAT, leading(1, 2)), ['1: batch']);
   const proposed = ['self: holds 2 in term 2', '0,1: entry 2'];
-  t.same(leader().take(heard(0, solo.sent('forward')[0]!)), proposed);
+  t.same(leader().take(heard(0, solo.sent('batch')[0]!)), proposed);
   t.same(leader().take(leading(0, 3), submit(solo)), proposed, 'a leader forwards nothing');
 });
 

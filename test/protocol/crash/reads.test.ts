@@ -18,6 +18,7 @@ import { Linearizability } from '../../../sim/checks/linearizability.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import { Cluster } from '../../../sim/world/cluster.ts';
 import { settingOf } from '../../../sim/world/setting.ts';
+import { batch } from '../../support/core/batches.ts';
 import { CrashSolo, chainOf, connected, heard, plain, stateOf } from '../../support/core/crash-solo.ts';
 import { multi, follower as paxosFollower, leader as paxosLeader } from '../../support/core/paxos-solo.ts';
 import {
@@ -342,7 +343,7 @@ t.test('CFT-RP-4: pending reads are bounded; without read points, reads are refu
 
 t.test('CFT-RP-4: an auxiliary takes no bundles and has no part in reads', async (t) => {
   const solo = new CrashSolo(chainOf('cheap-paxos'));
-  const forward = heard(0, { kind: 'forward', bundles: [bundleOf(solo)] });
+  const forward = heard(0, batch([bundleOf(solo)]));
   t.same(solo.take(submit(solo), forward, query(0, 1), { type: 'read', id: 7 }), []);
   t.equal(solo.core.explain().pool.bundles, 0);
   t.same(readPoints(solo), [{ id: 7, refused: 'reads-unsupported' }]);

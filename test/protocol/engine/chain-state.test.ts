@@ -225,7 +225,7 @@ t.test('BLK-6: a block holds at least one bundle', async (t) => {
 
 // ---- sessions -------------------------------------------------------------------------------------------------------
 
-t.test('REQ-5: a primary omits only the bundles that would make its block invalid', async (t) => {
+t.test('a primary omits only the bundles that would make its block invalid', async (t) => {
   const chainState = newChainState();
   const client = new SimClient(genesis, 'picky');
   const at = (sequence: number, validUntil = 30) => client.bundle([text(`s${sequence}`)], { sequence, validUntil });

@@ -256,15 +256,13 @@ t.test('REQ-4, SES-1, SES-2: picked bundles are valid in the block they are pick
   t.equal(tight.pick().length, 2, 'within the bytes of a block');
 });
 
-t.test('REQ-6: an adopted bundle finds room beyond its client’s share, and counts for its source', async (t) => {
+t.test('LINK-2: a forwarded bundle counts for its source, and for its client’s share', async (t) => {
   const { admit, pool, state } = world({ clientPoolPercent: 1, bundleBytesMax: 524_288, bundleTransactionsMax: 4096 });
   const [first, second] = [1, 2].map((sequence) => bundle(1, { sequence, bytes: 100, transactions: 4096 }));
   const peer = asReplicaId(2);
   admit(first!);
-  t.strictSame(
-    [false, true].map((isAdopted) => pool.admit(second!, state, peer, isAdopted)),
-    ['client-quota', 'pooled'],
-  );
+  t.equal(pool.admit(second!, state, peer), 'client-quota');
+  t.equal(pool.admit(bundle(2), state, peer), 'pooled');
   t.strictSame([pool.usedBy(peer).bundles, pool.usedBy(null).bundles], [1, 1]);
 });
 

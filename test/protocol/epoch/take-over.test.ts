@@ -9,8 +9,8 @@ import type { Change } from '../../../protocol/epoch/control.ts';
 import { decodeEpoch, encodeEpoch, primaryIn } from '../../../protocol/epoch/document.ts';
 import { Pbft } from '../../../protocol/pbft/pbft.ts';
 import { EpochChain } from '../../../protocol/verify/epoch-chain.ts';
+import { batch, newSession, reported, sized, submitted } from '../../support/core/batches.ts';
 import { controlFor, EpochWorld, genesisWith, remove, set, sha256 } from '../../support/core/epoch-world.ts';
-import { holdingsIn, newSession, offer, sized, submitted } from '../../support/core/offers.ts';
 import { connected, replica, votes } from '../../support/core/pbft-kit.ts';
 import { epoch, heard, history, proposal, type Solo, said, small, T, viewChange } from '../../support/core/solo.ts';
 
@@ -103,13 +103,14 @@ t.test('[PBFT-VC-8] an epoch does not give the lead back to a primary whose view
   t.strictSame(begins(1), [0, true], 'its block was decided under its successor');
 });
 
-t.test('[EPO-13] an offer of an earlier epoch counts, and one of a later epoch does not', async (t) => {
+t.test('[EPO-13] a batch of an earlier epoch counts, and one of a later epoch does not', async (t) => {
   const solo = backup();
   solo.decide(ending(solo, move));
   const { core } = goOn(solo);
   const isHeld = (of: number) => {
-    const out = core.step([heard(1, offer([sized(solo)], { epoch: asEpoch(of) }))], asMillis(solo.now));
-    return holdingsIn(out)[0]?.held.length === 1;
+    solo.now += solo.genesis.initial.parameters.heartbeatMs;
+    const out = core.step([heard(1, batch([sized(solo)], { epoch: asEpoch(of) }))], asMillis(solo.now));
+    return reported(out, 'held').length === 1;
   };
   t.strictSame([0, 1, 2].map(isHeld), [true, true, false]);
 });

@@ -209,7 +209,7 @@ t.test('FST-A-2: a replica proposes nothing if the leader is silent or the ballo
   const r = follower();
   r.wait(T + 1);
   t.equal(r.submit('a'), '');
-  t.equal(r.hear(1, 'prepare 6', 'status 6 active'), 'forward a to 1; promise 6 to 1');
+  t.equal(r.hear(1, 'prepare 6', 'status 6 active'), 'batch a to 1; promise 6 to 1');
   t.equal(r.waits, 'pre-prepare 1: 0/1 without 1');
 });
 

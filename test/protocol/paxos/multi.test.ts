@@ -133,7 +133,7 @@ t.test('PXS-M-3, REQ-1: a replica follows only an active owner of a ballot that 
   t.equal(r.submit('a'), '');
   r.wait(HEARTBEAT);
   t.equal(r.status?.active, false);
-  t.equal(r.hear(1, 'status 4 active'), 'forward a to 1');
+  t.equal(r.hear(1, 'status 4 active'), 'batch a to 1');
   r.wait(HEARTBEAT);
   t.equal(r.status?.active, true);
 });

@@ -21,14 +21,13 @@ import { Pbft } from '../../../protocol/pbft/pbft.ts';
 import { decodeStep, digestOf, encodeStep } from '../../../protocol/recording/recording.ts';
 import { decodeSnapshot, encodeSnapshot } from '../../../protocol/recording/snapshot.ts';
 import { SNAPSHOT_VERSION } from '../../../protocol/recording/snapshot-writer.ts';
-import { Dawdler } from '../../../sim/faults/dawdler.ts';
 import { reshapeIn } from '../../../sim/faults/truthful-liar.ts';
 import { Random, randomFrom } from '../../../sim/random.ts';
 import { simulate } from '../../../sim/run.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import { Operators } from '../../../sim/users/operators.ts';
 import { Cluster } from '../../../sim/world/cluster.ts';
-import { sized } from '../../support/core/offers.ts';
+import { relayed, sized } from '../../support/core/batches.ts';
 import { epoch, heard, Solo, said, text } from '../../support/core/solo.ts';
 import { newTally, twinned } from '../../support/core/twin.ts';
 import { LIES, lieIn } from '../../support/liars.ts';
@@ -188,7 +187,7 @@ t.test('also while bodies travel apart, and an outline waits for them', async (t
   const cluster = new Cluster({ seed: 1, Replica: twinned(tally, { seed: 1, every: 1 }) });
   cluster.run(20);
   // Replica 3 gets bodies only by asking the primary.
-  cluster.tamper = (from, to, message) => (message.kind === 'offer' && from !== 0 && to === 3 ? null : message);
+  cluster.tamper = (from, to, message) => (message.kind === 'batch' && from !== 0 && to === 3 ? null : message);
   const submit = (id: number, bytes: number) => {
     const bundle = sized(cluster, bytes);
     cluster.submit(id, bundle);
@@ -217,18 +216,6 @@ t.test('also while disk space is low', async (t) => {
   const cluster = new Cluster({ Replica: twinned(tally, { seed: 1, every: 1 }) });
   for (const node of cluster.nodes) node.input({ type: 'disk', isLow: true });
   t.doesNotThrow(() => cluster.run(400));
-});
-
-t.test('also if a primary receives only a part of a message', async (t) => {
-  const Replica = twinned(newTally(), { seed: 3, every: 5 });
-  const cluster = new Cluster({ seed: 9, Replica });
-  const [alice, bob] = ['alice', 'bob'].map((name) => new SimClient(cluster.genesis, name));
-  cluster.run(20);
-  new Dawdler(cluster, 0, { how: 'censor' });
-  const bundles = [alice!, bob!].map((client) => client.bundle([text('together')])); // as named above
-  for (const bundle of bundles) cluster.submit(1, bundle);
-  t.ok(cluster.until(() => cluster.has(0, bundles[1]!), 1_000));
-  t.notOk(cluster.has(0, bundles[0]!), 'it leaves out the first client');
 });
 
 for (const protocol of protocols.filter((name) => name !== 'pbft'))
@@ -266,10 +253,10 @@ t.test('the coverage of the runs above', async (t) => {
     ['chainState.grants', 'view.contradicted', 'view.largeAt'],
     'every other field of the state was more than one thing in snapshots',
   );
-  const messages = 'status forward offer holding outline blocks block-data checkpoint checkpoint-proof state-chunk';
+  const messages = 'status batch ack outline blocks block-data checkpoint checkpoint-proof state-chunk';
   const heardKinds = `${messages} pre-prepare prepare commit view-change new-view shown-votes`.split(' ');
   const own = 'prepare commit checkpoint view-change new-view'.split(' ');
-  const types = ['bundle', 'connected', 'disconnected', 'retained', 'leading', 'stalled', 'wall'];
+  const types = ['bundle', 'answered', 'connected', 'disconnected', 'retained', 'leading', 'stalled', 'wall'];
   for (const name of [...heardKinds.map((k) => `message ${k}`), ...own.map((k) => `own ${k}`), ...types])
     t.ok(tally.inputs.has(name), name);
 });
@@ -476,6 +463,7 @@ t.test('FLR-3: malformed snapshots and steps are refused without throwing', asyn
   t.notOk('refused' in Pbft.restore(options, snapshot));
   const inputs = [
     heard(0, solo.status()),
+    relayed(0, 1, prepare()),
     { type: 'bundle', bundle: solo.client.bundle([new Uint8Array(5_000)]) },
     { type: 'connected', peer: asReplicaId(1) },
     { type: 'refused', pledge: said(3, prepare()).message },

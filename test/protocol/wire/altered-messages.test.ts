@@ -95,11 +95,13 @@ t.test('GEN-1, A10: mutated and old messages, signed by one replica, break no ot
   /** The first and last payloads sent of each kind. */
   const said = new Map<Kind, Uint8Array[]>();
   cluster.tamper = (_, __, message) => {
-    const sent = outlineOf(message) ?? message;
-    const payloads = said.get(sent.kind) ?? [];
-    payloads.push(encodePayload(sent));
-    if (payloads.length > 4) payloads.splice(2, 1);
-    said.set(sent.kind, payloads);
+    // A liar may also send a proposal whole.
+    for (const sent of new Set([message, outlineOf(message) ?? message])) {
+      const payloads = said.get(sent.kind) ?? [];
+      payloads.push(encodePayload(sent));
+      if (payloads.length > 4) payloads.splice(2, 1);
+      said.set(sent.kind, payloads);
+    }
     return message;
   };
   // Cover all kinds: checkpoints, blocks and state for a replica that was away, and a view change.
@@ -129,7 +131,7 @@ t.test('GEN-1, A10: mutated and old messages, signed by one replica, break no ot
   cluster.tamper = hiding(recording);
   for (let i = 0; i < 3; i++) orders(cluster, client, { at: 1, ms: 2_000 });
   cluster.tamper = recording;
-  // A bundle that exceeds the send window is offered, and proposed in an outline.
+  // A bundle that exceeds the send window is acknowledged, and reported.
   const large = client.bundle([new Uint8Array(40_000), new Uint8Array(40_000)]);
   cluster.submit(1, large);
   if (!cluster.until(() => everywhere(cluster, large), 5_000)) return t.fail('stuck');

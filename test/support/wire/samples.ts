@@ -34,7 +34,7 @@ export const samples: readonly Message[] = [
   status,
   { ...status, report: { ...names, wasFull: true, lacksOutlines: false, newViewFrom: asReplicaId(127) } },
   fx.batch([...first.bundles, ...second.bundles], { epoch: asEpoch(1), number: 2 ** 40, flight: 2 ** 33 }),
-  fx.batch([], { number: 0 }),
+  fx.batch([]),
   { kind: 'ack', epoch: asEpoch(1), flight: 2 ** 40 },
   { kind: 'fetch-blocks', from: asHeight(1), to: asHeight(2 ** 53 - 1) },
   {
