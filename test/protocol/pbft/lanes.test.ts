@@ -7,15 +7,18 @@ import {
   batchesIn,
   CREDIT,
   newSession,
-  receive,
+  receive, outline, relayed,
   settled,
   several,
   sized,
   submitted,
 } from '../../support/core/batches.ts';
 import { begin, everywhere, started } from '../../support/core/cluster-world.ts';
-import { near, suspectedAfter } from '../../support/core/pbft-kit.ts';
-import { type Solo, T, text } from '../../support/core/solo.ts';
+import { asHeight, asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
+import { Pbft } from '../../../protocol/pbft/pbft.ts';
+import { controlFor, genesisWith, replicaKey, sha256 } from '../../support/core/epoch-world.ts';
+import { connected, near, suspectedAfter } from '../../support/core/pbft-kit.ts';
+import { batchName, heard, history, small, type Solo, T, text } from '../../support/core/solo.ts';
 
 t.setTimeout(0);
 
@@ -61,6 +64,17 @@ t.test('[LANE-8] an owner that numbers its batches backwards cannot make the pri
   t.equal(pace(solo).lateMs, 0);
 });
 
+t.test("[LANE-8] a primary cannot restart a lane's clock by relaying an old batch", async (t) => {
+  const solo = near();
+  const began = solo.now;
+  settle(solo, 9, sized(solo));
+  solo.wait(200);
+  const block = solo.block();
+  const old = batch(block.bundles);
+  solo.all(heard(0, outline(block, [batchName(1, old)])), relayed(0, 1, old));
+  t.strictSame([solo.prepares(), pace(solo).owedSince], [['0/1'], began]);
+});
+
 t.test('[LANE-9] a bundle that no block can hold is not due, and does not hide the next batch', async (t) => {
   const unorderable: Record<string, (solo: Solo) => SignedBundle> = {
     'behind a gap': (solo) => solo.client.bundle([text('x')], { sequence: 3 }),
@@ -95,24 +109,40 @@ t.test('[LANE-9] a client that closes one gap after another cannot keep a clock 
   t.equal(pace(solo).lateMs, 0);
 });
 
-t.test(
-  '[LANE-9] [REQ-2] a bundle is due when its gap closes, and after a long gap its owner sends it again',
-  async (t) => {
-    for (const [ms, copies] of [
-      [T, 0],
-      [7 * T, 1],
-    ] as const) {
-      const solo = near();
-      const [first, second, third] = inSequence(solo, 3);
-      decide(solo, first!);
-      solo.all(...submitted(third!));
-      t.strictSame(batchesIn(solo.wait(ms)), []);
-      const closedAt = solo.now;
-      t.equal([decide(solo, second!), solo.wait(T)].flatMap(batchesIn).length, copies);
-      t.ok((pace(solo).owedSince ?? 0) >= closedAt);
-    }
-  },
-);
+t.test('[LANE-9] [REQ-2] when its gap has closed, a bundle is sent once more, and is then due', async (t) => {
+  for (const ms of [T, 7 * T]) {
+    const solo = near();
+    const [first, second, third] = inSequence(solo, 3);
+    decide(solo, first!);
+    solo.all(...submitted(third!));
+    t.strictSame(batchesIn(solo.wait(ms)), []);
+    const closedAt = solo.now;
+    t.equal([decide(solo, second!), solo.wait(3 * T)].flatMap(batchesIn).length, 1);
+    t.ok((pace(solo).owedSince ?? 0) >= closedAt);
+  }
+});
+
+t.test('[EPO-15] lanes outlast an own change, but not the batches under a replaced key', async (t) => {
+  const isDueAfterwards = (owner: number) => {
+    const { genesis } = genesisWith(['a', 'b', 'c', 'd'], { parameters: small });
+    const solo = near({ genesis });
+    for (const block of history(solo, small.checkpointInterval)) solo.decide(block);
+    solo.all(...settled(solo, owner, batch([sized(solo)])));
+    const change = { change: 'replace-replica-key', name: 'b', publicKey: replicaKey('new').publicKey } as const;
+    const control = controlFor(solo.chainState.document, { changes: [change], by: ['b'], joins: { new: 4 } });
+    decide(solo, newSession(solo).bundle([control]));
+    const chainState = solo.core.successor!;
+    const core = new Pbft(
+      { genesis, document: chainState.document, self: asReplicaId(solo.self), sha256 },
+      { log: null, inherited: { chainState, lowest: asHeight(1) }, guard: { view: asView(0), led: null, lock: null } },
+      asMillis(solo.now),
+    );
+    core.takeOver(solo.core);
+    for (const ms of [0, 100]) core.step(solo.others.map(connected), asMillis(solo.now + ms));
+    return core.explain().pace!.owedSince !== null;
+  };
+  t.strictSame([2, 1].map(isDueAfterwards), [true, false]);
+});
 
 t.test('[LANE-4] [LANE-10] a member that is denied batches or outlines keeps up without whole blocks', async (t) => {
   for (const [liar, victim, kinds] of [

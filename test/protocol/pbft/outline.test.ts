@@ -135,6 +135,14 @@ t.test(
   },
 );
 
+t.test('[LANE-4] a restarted member takes its own batch back from a peer', async (t) => {
+  const solo = near();
+  const block = blockOf(solo, 1);
+  const own = batch(block.bundles);
+  solo.all(heard(0, outline(block, [batchName(solo.self, own)])), relayed(1, solo.self, own));
+  t.strictSame(solo.prepares(), ['0/1']);
+});
+
 const asksForOutlines = ({ send }: Out) =>
   send.some(({ message }) => message.kind === 'status' && message.report?.lacksOutlines);
 
