@@ -223,7 +223,8 @@ export class Pbft extends Shell implements Core {
     s.out.say(replica, statusOf(s));
     // [LINK-3] A connection that is full from the start would never show its bare round trip.
     probe(s, [replica]);
-    forgetPeer(s, replica);
+    // [EPO-15] A new epoch announces the old connections again, which must not stop the clocks of the lanes.
+    if (this.peer(replica).status !== null) forgetPeer(s, replica);
     this.peer(replica).owed.add('reports').add('votes');
     for (const proof of s.proofs.values()) show(s, [replica], proof); // ACC-6
   }
