@@ -96,11 +96,11 @@ export function resetPath(s: SharedState, peer: ReplicaId): void {
 }
 
 /**
- * [LINK-3] Resets each peer's shortest round trip to the least of its latest ones. A route can grow longer while its
+ * [LINK-3] Resets each peer's shortest round trip to its latest one. A route can grow longer while its
  * connection stays open, and the old value would make the new route look like a queue.
  */
 export function forgetShortestTrips({ paths }: SharedState): void {
-  for (const path of paths.byPeer.values()) path.baseMs = Math.min(...path.delays);
+  for (const path of paths.byPeer.values()) path.baseMs = path.delays.at(-1) ?? path.baseMs;
 }
 
 /**

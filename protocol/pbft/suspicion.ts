@@ -59,10 +59,14 @@ export class Suspicion {
   /** [PACE-1] The allowance in ms, and since when something waits. Both are as of the last step. */
   allowedMs = 0;
   since: number | null = null;
+  /** [PBFT-VC-4] When this replica last had its own reason to suspect the current primary. */
+  faultAt: Millis | null = null;
   /** [PBFT-VC-4] Views that have failed in a row. */
   failed = 0;
   /** When each member was last deposed, the latest last. */
   deposed = new Map<ReplicaId, Millis>();
+  /** [LINK-3] When suspicions last ended a view of this replica. A primary rarely sees their reason. */
+  oustedAt: Millis | null = null;
   /** [PBFT-VC-8] True while views change for another reason than a fault, so that deposed members are skipped. */
   isPassing = false;
   /**
@@ -94,8 +98,8 @@ export const timeoutOf = ({ suspicion, quorums, parameters }: PbftState): number
  * [PACE-1] True if more than f primaries were deposed lately.
  * One of them was honest, so the allowance is too short for this network.
  */
-function hasDeposedHonest({ suspicion, quorums, parameters, now }: PbftState): boolean {
-  const recent = [...suspicion.deposed.values()].filter((at) => now - at < MEMORY_TIMEOUTS * parameters.viewTimeoutMs);
+function hasDeposedHonest({ suspicion, quorums, parameters, now }: PbftState, deposed = suspicion.deposed): boolean {
+  const recent = [...deposed.values()].filter((at) => now - at < MEMORY_TIMEOUTS * parameters.viewTimeoutMs);
   return recent.length > quorums.f;
 }
 
@@ -218,7 +222,9 @@ export function judgePrimary(s: PbftState): void {
   if (s.quarantine !== null) return; // REC-1
   if (!seesQuorum(s)) return restTimers(s);
   const primary = primaryOf(s, view.number);
-  const reason = faultOf(s) ?? reasonWithoutFault(s, primary);
+  const fault = faultOf(s);
+  if (fault !== null) suspicion.faultAt = now;
+  const reason = fault ?? reasonWithoutFault(s, primary);
   if (reason === null && view.mode === 'active') {
     suspicion.isPassing = false;
     suspicion.deposed.delete(primary);
@@ -237,21 +243,28 @@ export function noteViewEnds(s: PbftState): void {
   const { suspicion, now } = s;
   const primary = primaryOf(s, s.view.number);
   const isSilent = s.view.mode === 'active' && !isPrimary(s) && now - s.primaryHeardAt > timeoutOf(s) / 2;
-  const isBlamed = isSilent || faultOf(s) !== null || suspicion.lateMs > lateMsMax(s) / 4 || s.accused.has(primary);
+  // On long paths a standstill is often over before the suspicions have met.
+  const isRecent = suspicion.faultAt !== null && now - suspicion.faultAt <= 2 * timeoutOf(s);
+  const isBlamed =
+    isSilent || isRecent || faultOf(s) !== null || suspicion.lateMs > lateMsMax(s) / 4 || s.accused.has(primary);
   if (isBlamed) {
     suspicion.failed = Math.min(suspicion.failed + 1, s.quorums.f + DOUBLINGS_MAX);
     suspicion.deposed.delete(primary);
     suspicion.deposed.set(primary, now);
-    if (hasDeposedHonest(s)) forgetShortestTrips(s);
   } else if (suspecting(s) >= s.quorums.oneHonest && !isMoving(s)) {
     // A faulty member may have told only a few others that it waits.
     // So any view change without a fault counts as one for it.
     suspicion.readmitAt = now + READMISSION.gapTimeouts * s.parameters.viewTimeoutMs;
     suspicion.isPassing = true;
   }
+  const isOusted = isPrimary(s) && suspecting(s) >= s.quorums.oneHonest && !isMoving(s);
+  if (isOusted) suspicion.oustedAt = now;
+  const fallen = new Map(suspicion.deposed);
+  if (suspicion.oustedAt !== null) fallen.set(s.self, suspicion.oustedAt);
+  if ((isBlamed || isOusted) && hasDeposedHonest(s, fallen)) forgetShortestTrips(s);
   barPrimary(s, isBlamed);
   s.lanes.excusedUntil = now;
-  Object.assign(suspicion, { lateMs: 0, since: null, waitingSince: null });
+  Object.assign(suspicion, { lateMs: 0, since: null, faultAt: null, waitingSince: null });
 }
 
 /** [PBFT-VC-4] Halves the failed views. Call it when a block is decided, and at each heartbeat while nothing waits. */

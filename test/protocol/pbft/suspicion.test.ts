@@ -284,6 +284,20 @@ t.test(
   },
 );
 
+t.test('PBFT-VC-4: a view has failed even if its standstill ended just before the suspicions met', async (t) => {
+  const solo = near();
+  for (const view of [4, 8]) {
+    enter(solo, view);
+    const block = solo.block();
+    solo.all(...proposals([block], view));
+    suspectedAfter(solo, 2 * T);
+    solo.decide(block, view);
+    solo.all(...suspicions(solo));
+    solo.all(bundle(solo));
+  }
+  t.equal(timeout(solo), 2 * T);
+});
+
 t.test('PBFT-VC-4: suspicions do not end a view that no quorum has asked for', async (t) => {
   const solo = replica();
   leave(solo);
@@ -384,7 +398,10 @@ t.test(
       return saysSuspects(enter(solo, view));
     };
     const silence = (ms: number) => (solo: Solo) => solo.wait(ms, silentPrimary);
-    const lateness = (ms: number) => (solo: Solo) => round(solo, ALLOWED + ms);
+    const lateness = (ms: number) => (solo: Solo) => {
+      round(solo, ALLOWED + ms + 2 * T);
+      solo.wait(4 * T);
+    };
     t.strictSame([isSuspected(silence(T / 2)), isSuspected(silence(T / 2 + 1))], [false, true]);
     t.strictSame(
       [isSuspected(lateness(1_800)), isSuspected(lateness(1_801))],
