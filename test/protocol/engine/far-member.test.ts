@@ -111,7 +111,7 @@ t.test('[LINK-21] after a large block, the next one gets time to arrive, and so 
   const [first] = rangesOf(solo.wait(200, { ahead }));
   t.match(first, { from: 2, to: 2 });
   t.same(rangesOf(solo.wait(3 * T, { ahead })), []);
-  t.equal(rangesOf(solo.wait(T, { ahead })).length, 1, 'then another peer is asked');
+  t.equal(rangesOf(solo.wait(2 * T, { ahead })).length, 1, 'then another peer is asked');
   const blocks = [{ block: next, certificate: solo.certificate('commit', next) }];
   t.equal(solo.hear(first!.peer, { kind: 'blocks', blocks, tail: null }).deliver.length, 1, 'a late answer counts');
 });

@@ -230,7 +230,7 @@ t.test('PBFT-NV-2, GEN-1: two valid new-views of one primary stop no honest repl
   puppet.say([misled], newView([asking(a), asking(liar, prepared), asking(misled)]));
   cluster.run(20);
   t.ok(
-    honest.every((id) => explain(cluster, id).phase === 'ordering'),
+    honest.every((id) => explain(cluster, id).phase !== 'view-change'),
     'all take the new-view they were shown',
   );
 

@@ -1,24 +1,26 @@
 // Which batches the primary owes, and from when. broadcast.test.ts has their way to the members. T is 500 ms.
 
 import t from 'tap';
+import { asHeight, asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
+import { Pbft } from '../../../protocol/pbft/pbft.ts';
 import {
   batch,
   batchesIn,
   CREDIT,
   newSession,
-  receive, outline, relayed,
+  outline,
+  receive,
+  relayed,
   settled,
   several,
   sized,
   submitted,
 } from '../../support/core/batches.ts';
 import { begin, everywhere, started } from '../../support/core/cluster-world.ts';
-import { asHeight, asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
-import { Pbft } from '../../../protocol/pbft/pbft.ts';
 import { controlFor, genesisWith, replicaKey, sha256 } from '../../support/core/epoch-world.ts';
 import { connected, near, suspectedAfter } from '../../support/core/pbft-kit.ts';
-import { batchName, heard, history, small, type Solo, T, text } from '../../support/core/solo.ts';
+import { batchName, heard, history, type Solo, small, T, text } from '../../support/core/solo.ts';
 
 t.setTimeout(0);
 

@@ -156,7 +156,9 @@ t.test('PBFT-VC-6: an honest lone replica is followed after at most 64 T, whatev
 
 t.test('LIVE-1, A37: a long chain that a silent primary kept from one replica costs one view change', async (t) => {
   for (const window of [8, 64]) {
-    const { cluster, client } = begin({ parameters: { window, blockBundlesMax: 1, checkpointInterval: 128 } });
+    const { cluster, client } = begin({
+      parameters: { window, uplinkMbit: 100, blockBundlesMax: 1, checkpointInterval: 128 },
+    });
     const { VC } = boundsOf(cluster);
     const unheard: readonly string[] = ['commit', 'blocks', 'block-data'];
     cluster.tamper = (from, to, message) => {
