@@ -57,15 +57,19 @@ export function tryCell({ n, mbit, uplinkMbit, layout, bytes, crashPercent }: Gr
   const copiesMs = ((n - 1) * bundleWireBytes(bytes)) / (BYTES_PER_MS_OF_MBIT * mbit);
   const settleMs = Math.ceil(500 + 3 * cluster.network.longestTripMs + copiesMs);
   const measuredMs = Math.ceil(2_000 + 3 * cluster.network.longestTripMs + 6 * copiesMs);
-  const members = cluster.live();
-  const shape = { members, bundlesPerSecond: n, bytes, key: standInKey('users'), random: new Random(n) };
-  const load = new OpenLoad(cluster, shape);
+  const users = { bytes, key: standInKey('users'), random: new Random(n) };
+  const load = new OpenLoad(cluster, { ...users, members: cluster.live(), bundlesPerSecond: 1 });
   const lines: string[] = [];
   let best = 0;
 
+  /** Sets the load of the running members, and returns their limit in bundles a second. */
+  const offer = (percent: number): number => {
+    const limit = (1_000 * cluster.live().length) / copiesMs;
+    load.change({ members: cluster.live(), bundlesPerSecond: (percent / 100) * limit });
+    return limit;
+  };
   const step = (percent: number, crashes: number): string | null => {
-    const limit = (1_000 * shape.members.length) / copiesMs;
-    shape.bundlesPerSecond = (percent / 100) * limit;
+    const limit = offer(percent);
     cluster.run(settleMs);
     const { rate, offered, medianMs } = load.measure(measuredMs);
     const served = Math.round((100 * rate) / limit);
@@ -81,7 +85,7 @@ export function tryCell({ n, mbit, uplinkMbit, layout, bytes, crashPercent }: Gr
   };
   const crash = (): string | null => {
     cluster.crash(0);
-    shape.members = members.slice(1);
+    offer(crashPercent);
     const ms = load.bounds.standstillMs(2, cluster.latestEpoch.parameters.viewTimeoutMs);
     return cluster.until(() => load.primaries.length > 1, ms) ? step(crashPercent, 1) : 'no block follows the crash';
   };

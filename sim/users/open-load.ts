@@ -21,7 +21,6 @@ import type { Cluster } from '../world/cluster.ts';
 import { WIRE_BYTES_PER_BYTE } from '../world/uplink.ts';
 import { SimClient, validForIn } from './clients.ts';
 
-/** The caller may change the rate, and remove members, while the users arrive. */
 export interface LoadShape {
   /** The nodes that have users. */
   readonly members: readonly number[];
@@ -69,7 +68,7 @@ export class OpenLoad {
   /** The views that honest members have asked for. */
   readonly viewChanges: { readonly member: number; readonly view: number; readonly reason: string }[] = [];
   readonly #cluster: Cluster;
-  readonly #shape: LoadShape;
+  #shape: LoadShape;
   /** By node number. */
   readonly #queues: readonly MemberQueue[];
   #height: number;
@@ -92,7 +91,13 @@ export class OpenLoad {
         this.#reached(member, block.header.height);
       }
     };
-    this.#arrive(0);
+    this.#arrive(shape, 0);
+  }
+
+  /** Changes the load at once, without waiting for the next user of the old load. */
+  change(fields: Pick<LoadShape, 'members' | 'bundlesPerSecond'>): void {
+    this.#shape = { ...this.#shape, ...fields };
+    this.#arrive(this.#shape, 0);
   }
 
   stop(): void {
@@ -101,8 +106,8 @@ export class OpenLoad {
   }
 
   /** Virtual time has whole milliseconds, so `restMs` carries the fraction to the next user. */
-  #arrive(restMs: number): void {
-    if (this.#isStopped) return;
+  #arrive(shape: LoadShape, restMs: number): void {
+    if (this.#isStopped || shape !== this.#shape) return;
     const { members, bundlesPerSecond, bytes, random } = this.#shape;
     const member = random.pick(members);
     const queue = this.#queues[member]!;
@@ -110,7 +115,7 @@ export class OpenLoad {
     if (queue.open.size === 0) queue.oldestSince = this.#cluster.now;
     if (queue.open.size * bytes <= QUEUE_BYTES_MAX) this.#submit(member, this.#cluster.now);
     const ms = restMs + random.exponential(1e6 / bundlesPerSecond) / 1e3;
-    this.#cluster.after(Math.floor(ms), () => this.#arrive(ms % 1));
+    this.#cluster.after(Math.floor(ms), () => this.#arrive(shape, ms % 1));
   }
 
   #submit(member: number, at: number): void {
