@@ -89,7 +89,8 @@ t.test(
   'A4, PACE-1, PACE-2: a primary that is always late is replaced within 20 T, and one that is often late within 120 T',
   async (t) => {
     for (const [n, dawdling, bound] of [
-      [4, { how: 'constant', ms: 1.4 * T }, 120 * T],
+      // [LANE-8] A batch settles in 0.4 T here, so this primary is late for half of the time.
+      [4, { how: 'constant', ms: 2 * T }, 120 * T],
       [4, { how: 'trickle', ms: 0.5 * T }, BOUND_MS],
       [7, { how: 'trickle', ms: 0.5 * T }, BOUND_MS],
     ] as const) {
