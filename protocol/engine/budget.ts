@@ -1,4 +1,4 @@
-// The one budget for all that a replica sends on request, or sends again (BUDGET-1 to BUDGET-3). U is the least uplink
+// The one budget for all that a replica sends on request, or sends again (BUDGET-1 to BUDGET-4). U is the least uplink
 // of an honest member, and T is the view timeout.
 //
 // The problem. If a late message caused more messages, a full uplink would only get fuller. And a faulty peer can ask
@@ -14,6 +14,7 @@
 // Example: U is 5 Mbit/s, so the rate is 156 kB/s. A liar asks for blocks without end, and an honest peer wants relays.
 // Each gets 78 kB/s. If the honest peer also asks for blocks, its relays get 69 kB/s, and its blocks 9 kB/s.
 
+import { QUEUE_MS } from '../base/send-window.ts';
 import type { Millis, ReplicaId } from '../base/types.ts';
 import type { FetchRequest, ReplicaMessage, Verified } from '../wire/replica-messages.ts';
 import { FRAME_BYTES, leastRate, showsQueue, wasFull } from './paths.ts';
@@ -41,6 +42,11 @@ export class Budget {
   /** The bytes that each peer owes for each use. No entry is empty or 0. */
   debts = new Map<ReplicaId, Map<Use, number>>();
   paidAt = 0;
+  /** When the last relay or answer has left, if it has the whole uplink. */
+  freeAt = 0;
+  /** [BUDGET-4] The time that own batches still have to leave to such messages, and the end of that pause. */
+  yieldMs = 0;
+  yieldsUntil = 0;
   /** True if a message has left, and if one has had to wait, since the rate was last adapted. */
   isUsed = false;
   isShort = false;
@@ -73,18 +79,38 @@ export function payDebts(s: SharedState): void {
 export function hasBudget(s: SharedState, peer: ReplicaId, use: Use, debtMax = BURST_MS * rateOf(s)): boolean {
   const debts = s.budget.debts.get(peer);
   const excess = (debts?.get(use) ?? 0) - debtMax;
-  if (debts === undefined || excess <= 0) return true;
+  // Large messages leave one after another, so that each blocks its connection only briefly.
+  const freeAt = use === 'relay' || use === 'answer' ? s.budget.freeAt - BURST_MS : 0;
+  if (debts === undefined || excess <= 0) return s.out.hasCome(freeAt, s.now);
   s.budget.isShort ||= use !== 'repeat';
   return s.out.hasCome(s.now + excess / partOf(s, debts) / WEIGHTS[use], s.now);
 }
 
-/** [BUDGET-1] Charges a message that leaves now. Returns the time at which it will be paid. */
+/** [BUDGET-1] Charges a message that leaves now. Returns when it will have left behind the send window, and be paid. */
 export function spend(s: SharedState, peer: ReplicaId, use: Use, bytes: number): number {
   s.budget.isUsed = true;
   const debts = s.budget.debts.get(peer) ?? new Map<Use, number>();
   const debt = (debts.get(use) ?? 0) + bytes + FRAME_BYTES;
   s.budget.debts.set(peer, debts.set(use, debt));
-  return s.now + debt / partOf(s, debts) / WEIGHTS[use];
+  // Headers and votes take up to a quarter of the uplink, which leaves three times the rate.
+  const ms = use === 'repeat' ? 0 : bytes / rateOf(s) / 3;
+  s.budget.freeAt = Math.max(s.budget.freeAt, s.now) + ms;
+  if (s.uplink.bytes > 2 * s.uplink.bytesMax) s.budget.yieldMs += ms;
+  else s.budget.yieldsUntil = Math.max(s.budget.yieldsUntil, s.now - QUEUE_MS) + ms;
+  return s.now + s.uplink.bytes / rateOf(s) / 3 + debt / partOf(s, debts) / WEIGHTS[use];
+}
+
+/**
+ * [BUDGET-4] True while own batches leave the uplink to the budget. Batches that exceed the send window keep all
+ * connections busy, and busy connections get equal shares. So one that also carries relays would fall ever further behind.
+ */
+export function yieldsUplink({ budget, uplink, out, now }: SharedState): boolean {
+  if (budget.yieldMs > QUEUE_MS) {
+    if (uplink.bytes > 0) return true;
+    budget.yieldsUntil = Math.max(budget.yieldsUntil, now) + budget.yieldMs;
+    budget.yieldMs = 0;
+  }
+  return !out.hasCome(budget.yieldsUntil, now);
 }
 
 /** Retransmits a signed message, and charges it. */

@@ -274,7 +274,7 @@ export class CatchUp {
     // [LINK-21] Votes usually arrive shortly after the status, and large blocks some time later, so wait for them.
     const near = goal <= horizonAbove(height, host.parameters) && !this.#announced;
     const isSoon = host.now - this.#behind.since < VOTES_HEARTBEATS * host.parameters.heartbeatMs + transitMs(host);
-    if (near && (isSoon || awaitsBodies)) return;
+    if ((near && isSoon) || (awaitsBodies && !this.#announced)) return;
     this.#ask(host, goal);
   }
 

@@ -23,7 +23,7 @@ import type { SharedState } from './state.ts';
 export const WORTHWHILE_BYTES = 8 << 10;
 /** However small a bundle is, it counts as at least this share of a block. Its signature costs more than its bytes. */
 const BLOCK_SHARE_MIN = 1 / 128;
-/** [LINK-1] This many flights may always be open, so that the uplink works while an acknowledgement travels. */
+/** [LINK-1] This many flights may be open, so that the uplink works while an acknowledgement travels. */
 const FLIGHTS_MIN = 2;
 /** [LANE-2] The room for the bundles of all peers together. Each peer has an equal share. */
 const STORE = { bundles: 6144, cost: 96 << 20 } as const;
@@ -105,7 +105,7 @@ export function takeBatch(s: SharedState, filled: number, blocksMax: number): Si
   const { queue, uplink, paths } = s;
   const bundles: SignedBundle[] = [];
   if (filled >= SHARE_PART[queue.urgent.length > 0 ? 'urgent' : 'usual']) return bundles;
-  if (uplink.room <= 0 && paths.awaited.size >= FLIGHTS_MIN) {
+  if (uplink.room <= 0 && (paths.awaited.size >= FLIGHTS_MIN || s.budget.debts.size > 0)) {
     paths.fullAt = s.now;
     return bundles;
   }

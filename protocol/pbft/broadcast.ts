@@ -9,7 +9,7 @@
 // a new connection gets all of them.
 
 import type { ReplicaId } from '../base/types.ts';
-import { hasBudget, spend } from '../engine/budget.ts';
+import { hasBudget, spend, yieldsUplink } from '../engine/budget.ts';
 import {
   bareTripMs,
   busyMs,
@@ -79,7 +79,7 @@ export function sendOwn(s: PbftState): void {
   const lane = laneOf(s, self);
   const blocksMax = Math.max(LANE_SIZE.blocksMin, (LANE_SIZE.windowsOfAll * s.parameters.window) / s.members.length);
   for (const bundle of s.pool.takeFresh()) enqueue(s, bundle);
-  while (nextToLeave(s) !== undefined && seesQuorum(s)) {
+  while (nextToLeave(s) !== undefined && seesQuorum(s) && !yieldsUplink(s)) {
     const { filled, blocks } = sizeOf(s, self);
     if (blocks >= blocksMax && queue.urgent.length === 0) return;
     const isPaced = queue.waitingBytes < WORTHWHILE_BYTES && (blocks > 0 || isSomeoneFull(s));
@@ -232,21 +232,22 @@ function bindingFor(s: PbftState, peer: ReplicaId): ReplicaId[] {
   return largest.map(([owner]) => owner);
 }
 
-/** [LANE-4] Sends the relays that the budget allows: the binding lanes in turn, and each lane's ordered batches first. */
+/** [LANE-4] Sends the relays that the budget allows: first for ordered batches, and then the binding lanes in turn. */
 function relayTo(s: PbftState, peer: ReplicaId, binding: readonly ReplicaId[]): void {
   const { wanted, served } = laneOf(s, peer);
   while (wanted.size > 0) {
     const batches = wantedBy(s, peer);
-    const urgent = batches.find((batch) => holdsUpChain(s, batch));
-    // The chain must not wait for long, so such relays may run ahead of the budget by the credit of f lanes.
-    const isUrgent = urgent !== undefined && hasBudget(s, peer, 'urgent', s.quorums.f * creditOf(s));
+    const blocking = batches.find((batch) => holdsUpChain(s, batch));
+    const urgent =
+      blocking ?? batches.find((batch) => batch.isLent && !isSettled(s, batch) && binding.includes(batch.owner));
+    // The chain must not wait for long, so its relays may run ahead of the budget by the credit of f lanes.
+    const isUrgent = urgent !== undefined && hasBudget(s, peer, 'urgent', blocking && s.quorums.f * creditOf(s));
     if (!isUrgent && !hasBudget(s, peer, 'relay')) return;
     const turns = [...served];
     const byPriority = (a: HeldBatch, b: HeldBatch) =>
       Number(a.relayedAt.has(peer)) - Number(b.relayedAt.has(peer)) ||
       Number(binding.includes(b.owner)) - Number(binding.includes(a.owner)) ||
       turns.indexOf(a.owner) - turns.indexOf(b.owner) ||
-      Number(b.isLent) - Number(a.isLent) ||
       Number(isSettled(s, a)) - Number(isSettled(s, b)) ||
       a.number - b.number;
     const batch = isUrgent ? urgent : batches.reduce((a, b) => (byPriority(a, b) <= 0 ? a : b));
@@ -275,7 +276,9 @@ function isServed(s: PbftState, batch: HeldBatch, peer: ReplicaId, isBinding: bo
   }
   // In a binding lane, silence counts as a want.
   if (isBinding) owe(s, batch, peer);
-  return !isBinding;
+  // Otherwise the owner's copy is on its way, and gets its time.
+  const copiesMs = batch.wanters.has(peer) ? (batch.bytes * s.peers.size) / leastRate(s) : 0;
+  return !isBinding && s.out.hasCome((batch.quorumAt ?? s.now) + copiesMs, s.now);
 }
 
 /** [LANE-5] Passes the batches of one lane. Returns true if the lane waits for reports. */

@@ -169,7 +169,7 @@ export const creditOf = (s: PbftState): number => (leastRate(s) * s.parameters.v
 const dueBlocks = (s: PbftState): number => s.parameters.window / s.members.length / 2;
 
 /** [LANE-1] Returns the largest share of a block that a batch of several bundles may take. */
-export const batchBlocksMax = (s: PbftState): number => Math.min(1, dueBlocks(s));
+export const batchBlocksMax = (s: PbftState): number => Math.min(1 / 2, dueBlocks(s));
 
 /** True if a proposal has named the batch, and has been undecided for half the allowance. */
 export const holdsUpChain = (s: PbftState, { orderedAt }: HeldBatch): boolean =>

@@ -32,6 +32,7 @@
 import type { Millis, ReplicaId } from '../base/types.ts';
 import { busyMs, forgetShortestTrips, leastRate, roundTrips } from '../engine/paths.ts';
 import { certificateBytesMax } from '../wire/certificate.ts';
+import { allBatches } from './lanes.ts';
 import { barPrimary, isMoving } from './placement.ts';
 import { isPrimary, isWaiting, type PbftState, primaryOf, seesQuorum } from './state.ts';
 
@@ -42,6 +43,8 @@ import { isPrimary, isWaiting, type PbftState, primaryOf, seesQuorum } from './s
 const ALLOWED = { timeoutsMin: 0.6, timeoutsMax: 4, roundTrips: 3.5 } as const;
 /** The allowance and a full account are this many T together. */
 const PATIENCE_TIMEOUTS = 15;
+/** [PBFT-VC-1] If a member lacks a batch of an undecided block, the relays get this many T. */
+const RELAY_TIMEOUTS = 2;
 /** The timeout doubles at most this many times. */
 const DOUBLINGS_MAX = 4;
 /** A deposition is remembered for this many T. */
@@ -178,7 +181,13 @@ function faultOf(s: PbftState): string | null {
   if (now - s.primaryHeardAt > timeout) return 'no heartbeat of the primary';
   if (suspicion.lateMs >= lateMsMax(s)) return 'the primary is too often late';
   const stillMs = now - Math.max(s.movedAt, suspicion.since ?? now);
-  return stillMs > timeout + suspicion.allowedMs ? 'something waits and nothing is decided' : null;
+  const overMs = stillMs - timeout - suspicion.allowedMs;
+  if (overMs <= 0) return null;
+  const awaitsRelays =
+    view.outlines.size > 0 || allBatches(s).some(({ orderedAt, wanters }) => orderedAt !== null && wanters.size > 0);
+  return awaitsRelays && overMs <= RELAY_TIMEOUTS * s.parameters.viewTimeoutMs
+    ? null
+    : 'something waits and nothing is decided';
 }
 
 /** [PBFT-VC-6] True if a member has waited long enough for the later view in which it can vote again. */
