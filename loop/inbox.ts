@@ -4,7 +4,7 @@
 // A frame passes these stages:
 //   1. `push` puts the frame into its sender's queue for votes, or into that for bulk data. A full queue drops the
 //      frame, and the peer retransmits it later.
-//   2. A vote or a status is decoded at once, to see whether it needs a turn of the loop. A vote waits until it can
+//   2. A vote, a status or a small batch is decoded at once, to see whether it needs a turn. A vote waits until it can
 //      complete a quorum (LOOP-1). This cuts the steps for a block from six to three.
 //   3. `take` serves the queues for one turn, and drops each frame that the core does not want.
 //   4. The signatures of the remaining frames are verified. An invalid frame is refused with a code. Every other
@@ -76,7 +76,8 @@ export interface InboxParts<Frame> {
 }
 
 /** Small, frequent kinds. They are decoded on arrival, to see whether a turn is due. */
-const mayWait: Partial<Record<string, true>> = { prepare: true, commit: true, status: true };
+const mayWait: Partial<Record<string, true>> = { prepare: true, commit: true, status: true, batch: true };
+const SMALL_BYTES = 8 << 10;
 
 const nobody: ReadonlySet<ReplicaId> = new Set();
 
@@ -206,6 +207,7 @@ export class PeerInbox<Frame> {
   #glance(arrived: Arrived<Frame>, kind = ''): SignedMessage<ReplicaMessage> | 'unwanted' | null {
     const { opener, core } = this.#parts;
     if (core.presses === undefined || arrived.key !== undefined || mayWait[kind] === undefined) return null;
+    if (opener.sizeOf(arrived.frame) > SMALL_BYTES) return null;
     const signed = opener.open(arrived);
     if (!('message' in signed)) return null;
     const { message, sender } = signed;

@@ -91,7 +91,8 @@ export function sendOwn(s: PbftState): void {
     const flight = sendBatch(s, connectedPeers(s), bundles, number);
     store(s, { name: nameOf(s, self, { number, bundles }), owner: self, signed: null, number, flight, bundles });
     lanes.number = number;
-    lane.pacedAt = paced(s, lane.pacedAt, overheadOf(s), 1 / 6);
+    // Each batch costs every member a signature check, so a busy processor makes fewer.
+    lane.pacedAt = paced(s, lane.pacedAt, overheadOf(s), 1 / 6) + s.paths.lagMs;
   }
 }
 
@@ -325,11 +326,12 @@ export function spreadBatches(s: PbftState): boolean {
   }
   const peers = livePeers(s).map((peer) => ({ peer, binding: bindingFor(s, peer) }));
   // A batch within its credit is proposed in this time.
-  const slowMs = s.parameters.viewTimeoutMs / 8 + 2 * bareTripMs(s);
+  const slowMs = s.parameters.viewTimeoutMs / 8 + 2 * bareTripMs(s) + busyMs(s);
   const waiting = s.members.filter(({ id }) => passLane(s, id, peers, slowMs));
   for (const { peer, binding } of peers) relayTo(s, peer, binding);
   timeLanes(s);
-  const isAwaited = waiting.length > 0 && news.held.size + news.passed.size > 0;
+  lanes.awaitsReports = waiting.length > 0;
+  const isAwaited = lanes.awaitsReports && news.held.size + news.passed.size > 0;
   if (!isAwaited && news.wanted.size === 0) return false;
   // Beside the bytes of large batches, a status costs little.
   const isCheap = news.bytes >= WORTHWHILE_BYTES * s.members.length && !wasFull(s);

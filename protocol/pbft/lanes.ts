@@ -54,8 +54,8 @@ const DUE_TIMEOUTS_MAX = 60;
 const KEPT_TIMEOUTS = { done: 2, decided: 8, unsettled: 20 } as const;
 /** [LANE-2] All lanes together have at most this many unsettled batches, because each batch costs reports. */
 const UNSETTLED_MAX = 1024;
-/** [LANE-6] A lane that has held up the chain has no credit for this many T. */
-const NO_CREDIT_TIMEOUTS = 120;
+/** [LANE-6] A lane that has held up a block has no credit for this many times f times the block's wait, up to 120 T. */
+const NO_CREDIT = { factor: 12, timeoutsMax: 120 } as const;
 
 /** The members' reports about one batch. */
 export interface Spread {
@@ -128,6 +128,8 @@ export class Lanes {
   parked = new Map<Hex, { readonly bundle: SignedBundle; readonly at: Millis }>();
   /** When the batches must be looked at again. Any news sets this to 0. */
   reviewAt = 0;
+  /** [LOOP-1] True if some batch waited for reports at the last review. */
+  awaitsReports = false;
   /** [LANE-8] Since when some batch is due, and the time before which no clock counts. */
   dueSince: number | null = null;
   excusedUntil = 0;
@@ -262,8 +264,10 @@ export function noteOrdered(s: PbftState, batch: HeldBatch): void {
 
 /** [LANE-6] Notes that the batch's block is decided or discarded. A lane that has held it up loses its credit. */
 export function endOrder(s: PbftState, batch: HeldBatch): void {
+  const lane = laneOf(s, batch.owner);
+  const ms = NO_CREDIT.factor * s.quorums.f * (s.now - (batch.orderedAt ?? s.now));
   if (batch.isLent && batch.wanters.size > 0 && holdsUpChain(s, batch))
-    laneOf(s, batch.owner).creditAt = s.now + NO_CREDIT_TIMEOUTS * s.parameters.viewTimeoutMs;
+    lane.creditAt = Math.max(lane.creditAt, s.now + Math.min(ms, NO_CREDIT.timeoutsMax * s.parameters.viewTimeoutMs));
   batch.orderedAt = null;
 }
 

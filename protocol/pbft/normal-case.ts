@@ -33,7 +33,7 @@ import type { Block } from '../chain/block.ts';
 import { SEGMENT_MAX } from '../chain/provable.ts';
 import type { BlockProblem } from '../engine/chain-state.ts';
 import { noteVotingTime } from '../engine/pacing.ts';
-import { roundTrips } from '../engine/paths.ts';
+import { busyMs, roundTrips } from '../engine/paths.ts';
 import { timeProblem } from '../engine/wall-clock.ts';
 import type { Outline, PbftMessage, PrePrepare, Verified, Vote } from '../wire/replica-messages.ts';
 import { accuse, compareWithProposal, countedVote, voteOfProposal } from './accuse.ts';
@@ -105,7 +105,7 @@ export function onOutline(s: PbftState, signed: Verified<Outline>, from: Replica
     if (s.lanes.held.has(name)) continue;
     spreadOf(s, name, sender);
     // [LANE-4] A batch usually travels beside its proposal.
-    want(s, name, s.now + s.parameters.viewTimeoutMs / 8 + s.paths.lagMs + roundTrips(s).quorumMs / 2);
+    want(s, name, s.now + s.parameters.viewTimeoutMs / 8 + busyMs(s) + roundTrips(s).quorumMs / 2);
   }
 }
 

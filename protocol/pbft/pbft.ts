@@ -116,7 +116,7 @@ import {
   onRefusedPledge,
   onViewChange,
 } from './view-change.ts';
-import { isNeeded, mayComplete, tellsNews, wantsProposal, wantsVote } from './wants.ts';
+import { awaitsLanes, isNeeded, mayComplete, tellsNews, wantsProposal, wantsVote } from './wants.ts';
 
 export class Pbft extends Shell implements Core {
   protected readonly s: PbftState;
@@ -372,6 +372,8 @@ export class Pbft extends Shell implements Core {
         return s.view.mode !== 'active' || message.view !== s.view.number || mayComplete(s, message, sender, others);
       case 'status':
         return tellsNews(s, message, sender);
+      case 'batch':
+        return message.flight > 0 || isPrimary(s) || awaitsLanes(s);
       default:
         return true;
     }

@@ -64,6 +64,9 @@ export function mayComplete(s: PbftState, vote: Vote, sender: ReplicaId, others:
   return count >= s.quorums.quorum;
 }
 
+/** True if a batch or a report may end a wait. Otherwise both can wait for the next outline or heartbeat. */
+export const awaitsLanes = ({ lanes, view }: PbftState): boolean => lanes.awaitsReports || view.outlines.size > 0;
+
 /** True if the status needs a step now. The status of a peer that is unchanged or behind can wait. */
 export function tellsNews(
   s: PbftState,
@@ -71,14 +74,8 @@ export function tellsNews(
   sender: ReplicaId,
 ): boolean {
   const known = s.peers.get(sender)?.status;
-  if (
-    report !== undefined ||
-    known === null ||
-    known === undefined ||
-    s.view.mode !== 'active' ||
-    s.quarantine !== null
-  )
-    return true;
+  if (known === null || known === undefined || s.view.mode !== 'active' || s.quarantine !== null) return true;
+  if (report && (awaitsLanes(s) || report.wanted.length > 0 || report.lacksOutlines)) return true;
   const isAhead = height > s.chainState.height || stable > s.checkpoints.stableHeight;
   const isChanged = active !== known.active || lowest !== known.lowest || suspects !== known.suspects;
   return epoch !== s.epoch || view !== s.view.number || isChanged || isAhead;
