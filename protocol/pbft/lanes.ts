@@ -357,6 +357,8 @@ function isNeedless(s: PbftState, batch: HeldBatch): boolean {
   if (isSettled(s, batch))
     return open.size === 0 ? isOlder(s, at, KEPT_TIMEOUTS.done) : isOlder(s, stuckAt, STUCK_TIMEOUTS.kept);
   const isTravelling =
+    // After a partition, the backups still need the batches of this primary's open proposals.
+    (s.view.leading && batch.orderedAt !== null && open.size > 0) ||
     s.paths.awaited.has(flight) ||
     (batch.quorumAt !== null && !batch.passers.has(s.self)) ||
     s.members.some(({ id }) => laneOf(s, id).wanted.has(name) && !batch.relayedAt.has(id));
