@@ -140,7 +140,9 @@ t.test('PBFT-CU-2: catch-up by blocks past peers that lie or withhold', async (t
     return { ...message, blocks: message.blocks.map(({ block }) => ({ block, certificate: null })) };
   };
   cluster.boot(6);
-  t.ok(cluster.until(() => cluster.height(6) === cluster.height(0), 3 * T));
+  // Each liar costs a timeout and the time of an answer at a quarter of the uplink, up to the next heartbeat.
+  const liarMs = 1.5 * T + cluster.genesis.initial.parameters.heartbeatMs;
+  t.ok(cluster.until(() => cluster.height(6) === cluster.height(0), 2 * liarMs));
   t.ok(orders(cluster, client));
   t.ok(cluster.refusals.some(({ code }) => code === 'chain-uncertified'));
   t.equal(cluster.delivered[6]!.length, 41, 'every block, in order');
@@ -181,7 +183,8 @@ t.test('PBFT-CU-4: blocks under a commit certificate are fetched by hash up to t
 });
 
 t.test('PBFT-CU-4: a core keeps no body of a decided block, and does not grow with the chain', async (t) => {
-  const solo = replica();
+  // Without stable checkpoints, a shorter interval would stop the chain.
+  const solo = replica({ parameters: { checkpointInterval: 512 } });
   const sizeAfter = (count: number) => {
     for (const block of history(solo, count)) {
       solo.all(...proposals([block]), ...votes('prepare', block));
@@ -192,6 +195,7 @@ t.test('PBFT-CU-4: a core keeps no body of a decided block, and does not grow wi
   // The core keeps the last 128 prepares of the primary (ACC-5).
   // The log tree has as many peaks at height 386 as at 388.
   t.equal(sizeAfter(386), sizeAfter(2));
+  t.equal(solo.core.explain().height, 388);
   solo.decide(solo.block({ bundles: [solo.client.bundle([text('a decided transaction')])] }));
   t.notOk(Buffer.from(solo.core.snapshot()).includes('a decided transaction'));
 });
