@@ -27,7 +27,7 @@ import { simulate } from '../../../sim/run.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import { Operators } from '../../../sim/users/operators.ts';
 import { Cluster } from '../../../sim/world/cluster.ts';
-import { relayed, sized } from '../../support/core/batches.ts';
+import { batch, relayed, sized } from '../../support/core/batches.ts';
 import { epoch, heard, Solo, said, text } from '../../support/core/solo.ts';
 import { newTally, twinned } from '../../support/core/twin.ts';
 import { LIES, lieIn } from '../../support/liars.ts';
@@ -117,6 +117,16 @@ t.test('also across the end of an epoch that is decided but not yet durable', as
     cluster.submit(0, bundle);
     t.ok(cluster.until(() => cluster.live().every((id) => cluster.has(id, bundle)), 5_000));
   }
+});
+
+t.test('also while the primary remembers a change that it has refused', async (t) => {
+  const cluster = new Cluster({ operators: true, Replica: twinned(tally, { seed: 1, every: 1 }) });
+  cluster.run(20);
+  const change = new Operators(cluster).bundle([{ change: 'set-parameter', parameter: 'window', value: 2 }]);
+  cluster.submit(1, change);
+  t.ok(cluster.until(() => cluster.nodes.every((node) => node.epoch.epoch === 1), 2_000));
+  cluster.inject(1, 0, batch([new SimClient(cluster.genesis, 'alice').bundle([...change.transactions])]));
+  t.ok(cluster.until(() => tally.moved.has('view.refused'), 500));
 });
 
 t.test('also if the last block of an epoch is decided after its proposer was deposed', async (t) => {
@@ -246,11 +256,10 @@ for (const protocol of protocols.filter((name) => name !== 'pbft'))
 t.test('the coverage of the runs above', async (t) => {
   const still = [...tally.first.keys()].filter((path) => !tally.moved.has(path)).sort();
   // These chains are open: grants.test.ts takes grants through a snapshot.
-  // The second field is settled inside every step: see leaveContradicted.
-  // The third needs ten members and a long stall: propose.test.ts takes it through a snapshot.
+  // The other two are settled inside every step: see sendOwn and leaveContradicted. The next test has fresh bundles.
   t.same(
     still,
-    ['chainState.grants', 'view.contradicted', 'view.largeAt'],
+    ['chainState.grants', 'pool.fresh', 'view.contradicted'],
     'every other field of the state was more than one thing in snapshots',
   );
   const messages = 'status batch ack outline blocks block-data checkpoint checkpoint-proof state-chunk';
@@ -305,7 +314,6 @@ const NOT_DUMPED: Readonly<Record<string, readonly string[]>> = {
 const NO_STATE = [
   ...[
     'Audit',
-    'BundleBatch',
     'ChainVerifier',
     'Cursor',
     'Fields',
