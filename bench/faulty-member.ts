@@ -85,7 +85,7 @@ class Member {
   /** Returns `count` bundles, of which `perBlock` fill a block, in the largest batches that a lane takes (LANE-1). */
   batches(count: number, perBlock: number, more: () => Partial<Bundle> = () => ({})): ReplicaMessage[] {
     const { parameters, members } = this.genesis.initial;
-    const bundles = Math.max(1, Math.floor(perBlock * Math.min(1, parameters.window / members.length / 2)));
+    const bundles = Math.max(1, Math.floor(perBlock * Math.min(1 / 2, parameters.window / members.length / 2)));
     return many(Math.ceil(count / bundles), (i) => ({
       kind: 'batch',
       epoch,
