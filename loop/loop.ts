@@ -28,7 +28,6 @@
 //   shares.ts                  limits the time that one peer can take from this replica
 //   persister.ts, pending.ts   persist, then send; group commit
 //   server.ts, reading.ts      answer catch-up requests from the log, when the core's budget allows it
-//   uplink-watch.ts            tells the diagnosis whether the uplink stays full
 //   role.ts                    decides whether a node runs this loop as a member, or only observes
 
 import { asHeight, asMillis, type Height, type Millis, type ReplicaId } from '../protocol/base/types.ts';

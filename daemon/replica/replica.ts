@@ -34,7 +34,6 @@ import { type Left, Loop } from '../../loop/loop.ts';
 import { run, timed } from '../../loop/reading.ts';
 import { FetchServer } from '../../loop/server.ts';
 import { PeerShares, SHARE_LIMITS, SHARE_PRICES } from '../../loop/shares.ts';
-import { UplinkWatch } from '../../loop/uplink-watch.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import { asMillis, type Hash, type Height, type Millis, type ReplicaId } from '../../protocol/base/types.ts';
@@ -55,6 +54,7 @@ import { LoopLag } from './loop-lag.ts';
 import { Speaker } from './persist-then-send.ts';
 import type { StepRecorder } from './recorder.ts';
 import { stopwatch } from './stopwatch.ts';
+import { UplinkWatch } from './uplink-watch.ts';
 
 /** How often a drain or a transfer of leadership checks whether it has finished. */
 const CHECK_MS = 10;

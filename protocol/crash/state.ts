@@ -8,7 +8,7 @@ import { horizonAbove } from '../base/bounds.ts';
 import { checkpointQuorum, quorumsOf } from '../base/modes.ts';
 import { SendWindow } from '../base/send-window.ts';
 import { asHeight, type Hash, type Height, type Millis, type ReplicaId } from '../base/types.ts';
-import { Budget } from '../engine/budget.ts';
+import { UplinkBudget } from '../engine/budget.ts';
 import { CatchUp } from '../engine/catch-up.ts';
 import type { ChainState, Extension } from '../engine/chain-state.ts';
 import { Checkpoints } from '../engine/checkpoints.ts';
@@ -94,7 +94,7 @@ export function newState(
     pool: new Pool(),
     queue: new SendQueue(),
     paths: new Paths(),
-    budget: new Budget(),
+    budget: new UplinkBudget(),
     pacing: new Pacing(),
     forwarded: { to: null, repeatAt: 0 },
     uplink: new SendWindow(),

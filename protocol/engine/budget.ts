@@ -36,7 +36,7 @@ const REQUESTS = { max: 32, timeouts: 8 } as const;
 /** [BUDGET-2] The factors by which the rate rises and falls, and the T after a full uplink in which it does not rise. */
 const ADAPTION = { rise: 1.5, fall: 1 / 2, calmTimeouts: 4 } as const;
 
-export class Budget {
+export class UplinkBudget {
   /** The rate that this uplink has shown to have room for, in bytes per ms. It counts if it exceeds a quarter of U. */
   bytesPerMs = 0;
   /** The bytes that each peer owes for each use. No entry is empty or 0. */
@@ -95,7 +95,7 @@ export function spend(s: SharedState, peer: ReplicaId, use: Use, bytes: number):
   // Headers and votes take up to a quarter of the uplink, which leaves three times the rate.
   const ms = use === 'repeat' ? 0 : bytes / rateOf(s) / 3;
   s.budget.freeAt = Math.max(s.budget.freeAt, s.now) + ms;
-  if (s.uplink.bytes > 2 * s.uplink.bytesMax) s.budget.yieldMs += ms;
+  if (wasFull(s) && s.uplink.bytes > 2 * s.uplink.bytesMax) s.budget.yieldMs += ms;
   else s.budget.yieldsUntil = Math.max(s.budget.yieldsUntil, s.now - QUEUE_MS) + ms;
   return s.now + s.uplink.bytes / rateOf(s) / 3 + debt / partOf(s, debts) / WEIGHTS[use];
 }

@@ -13,7 +13,7 @@ import type { Block } from '../chain/block.ts';
 import type { Parameters } from '../chain/genesis.ts';
 import type { StallsView } from '../explanation.ts';
 import type { Status } from '../wire/replica-messages.ts';
-import type { Budget } from './budget.ts';
+import type { UplinkBudget } from './budget.ts';
 import type { CatchUp } from './catch-up.ts';
 import type { ChainState, Extension } from './chain-state.ts';
 import type { Checkpoints } from './checkpoints.ts';
@@ -61,7 +61,7 @@ export interface SharedState {
   readonly pool: Pool;
   readonly queue: SendQueue;
   readonly paths: Paths;
-  readonly budget: Budget;
+  readonly budget: UplinkBudget;
   readonly pacing: Pacing;
   /** The send window of this member's batches, by their flights. */
   readonly uplink: SendWindow;

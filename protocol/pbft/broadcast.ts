@@ -25,7 +25,7 @@ import {
 import { enqueue, nextToLeave, takeBatch, WORTHWHILE_BYTES } from '../engine/send-queue.ts';
 import { ownWall } from '../engine/wall-clock.ts';
 import { NAME_BYTES, NAMES_MAX } from '../wire/limits.ts';
-import type { Batch, BatchName, Report, Verified } from '../wire/replica-messages.ts';
+import type { BatchName, BundleBatch, LaneReport, Verified } from '../wire/replica-messages.ts';
 import {
   allBatches,
   batchBlocksMax,
@@ -58,7 +58,7 @@ const SILENT_TIMEOUTS = 20;
 const BURST = 3;
 
 type LivePeer = { readonly peer: ReplicaId; readonly binding: readonly ReplicaId[] };
-export type ReportedNames = Pick<Report, 'held' | 'passed' | 'wanted'>;
+export type ReportedNames = Pick<LaneReport, 'held' | 'passed' | 'wanted'>;
 
 /** [PACE-6] True if some member says that its uplink was full lately. */
 export const isSomeoneFull = (s: PbftState): boolean =>
@@ -79,10 +79,12 @@ export function sendOwn(s: PbftState): void {
   const lane = laneOf(s, self);
   const blocksMax = Math.max(LANE_SIZE.blocksMin, (LANE_SIZE.windowsOfAll * s.parameters.window) / s.members.length);
   for (const bundle of s.pool.takeFresh()) enqueue(s, bundle);
-  while (nextToLeave(s) !== undefined && seesQuorum(s) && !yieldsUplink(s)) {
+  while (nextToLeave(s) !== undefined && seesQuorum(s)) {
     const { filled, blocks } = sizeOf(s, self);
     if (blocks >= blocksMax && queue.urgent.length === 0) return;
-    const isPaced = queue.waitingBytes < WORTHWHILE_BYTES && (blocks > 0 || isSomeoneFull(s));
+    const isSmall = queue.waitingBytes < WORTHWHILE_BYTES;
+    if (!isSmall && wasFull(s) && yieldsUplink(s)) return;
+    const isPaced = isSmall && (blocks > 0 || isSomeoneFull(s));
     if (isPaced && !s.out.hasCome(lane.pacedAt, s.now)) return;
     const bundles = takeBatch(s, filled, batchBlocksMax(s));
     if (bundles.length === 0) return;
@@ -104,7 +106,7 @@ export function hasRoomFor(s: PbftState, owner: ReplicaId, name: BatchName, isRe
 }
 
 /** [LANE-1] Stores a peer's batch, and reports it. */
-export function onBatch(s: PbftState, signed: Verified<Batch>, isRelay: boolean): void {
+export function onBatch(s: PbftState, signed: Verified<BundleBatch>, isRelay: boolean): void {
   const { sender: owner, message } = signed;
   const { number, bundles } = message;
   if (bundles.length === 0 || (bundles.length > 1 && blocksIn(s, bundles) > batchBlocksMax(s))) return;
@@ -162,7 +164,7 @@ export function repeatNews(s: PbftState): void {
 }
 
 /** [LANE-3] Notes which batches a peer holds, has passed, and wants. */
-export function onReport(s: PbftState, peer: ReplicaId, { held, passed, wanted }: Report): void {
+export function onReport(s: PbftState, peer: ReplicaId, { held, passed, wanted }: LaneReport): void {
   const { lanes, now } = s;
   const lane = laneOf(s, peer);
   lane.reportsDue = Math.max(-NAMES_MAX, lane.reportsDue - 1);

@@ -40,7 +40,7 @@ import { batchBytes, leastRate } from '../engine/paths.ts';
 import { costOf } from '../engine/pool-limits.ts';
 import { blockShareOf, enqueue, partOfShare } from '../engine/send-queue.ts';
 import { NAME_BYTES } from '../wire/limits.ts';
-import type { Batch, BatchName, Verified } from '../wire/replica-messages.ts';
+import type { BatchName, BundleBatch, Verified } from '../wire/replica-messages.ts';
 import type { PbftState } from './state.ts';
 
 /**
@@ -66,11 +66,11 @@ export interface Spread {
   at: number;
 }
 
-export interface HeldBatch extends Spread, Pick<Batch, 'number' | 'flight' | 'bundles'> {
+export interface HeldBatch extends Spread, Pick<BundleBatch, 'number' | 'flight' | 'bundles'> {
   readonly name: BatchName;
   readonly owner: ReplicaId;
   /** The owner's message, for relays. Null in this replica's own lane. */
-  readonly signed: Verified<Batch> | null;
+  readonly signed: Verified<BundleBatch> | null;
   /** The size on the uplink, in memory, and as a share of a block. */
   readonly bytes: number;
   readonly cost: number;
@@ -181,7 +181,7 @@ export const holdsUpChain = (s: PbftState, { orderedAt }: HeldBatch): boolean =>
 export function nameOf(
   { sha256 }: Pick<PbftState, 'sha256'>,
   owner: ReplicaId,
-  { number, bundles }: Pick<Batch, 'number' | 'bundles'>,
+  { number, bundles }: Pick<BundleBatch, 'number' | 'bundles'>,
 ): BatchName {
   const layout = new LayoutWriter(16 + 96 * bundles.length).u64(owner).u64(number);
   for (const { digest, signature } of bundles) layout.bytes(digest, 32).bytes(signature, 64);

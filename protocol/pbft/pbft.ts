@@ -60,7 +60,7 @@ import { byzantineQuorums } from '../base/quorum.ts';
 import { SendWindow } from '../base/send-window.ts';
 import { asHeight, asMillis, asView, type Hash, type Height, type Millis, type ReplicaId } from '../base/types.ts';
 import type { Core } from '../core.ts';
-import { Budget } from '../engine/budget.ts';
+import { UplinkBudget } from '../engine/budget.ts';
 import { CatchUp } from '../engine/catch-up.ts';
 import type { ChainState } from '../engine/chain-state.ts';
 import { Checkpoints } from '../engine/checkpoints.ts';
@@ -465,7 +465,7 @@ function newState(options: CoreOptions, inherited: ChainState | null, now: Milli
     pool: new Pool(),
     queue: new SendQueue(),
     paths: new Paths(),
-    budget: new Budget(),
+    budget: new UplinkBudget(),
     pacing: new Pacing(),
     lanes: new Lanes(members.length),
     uplink: new SendWindow(),

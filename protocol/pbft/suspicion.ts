@@ -184,7 +184,8 @@ function faultOf(s: PbftState): string | null {
   const overMs = stillMs - timeout - suspicion.allowedMs;
   if (overMs <= 0) return null;
   const awaitsRelays =
-    view.outlines.size > 0 || allBatches(s).some(({ orderedAt, wanters }) => orderedAt !== null && wanters.size > 0);
+    [...view.outlines.values()].some(({ copies }) => [...copies.values()].some((copy) => copy !== null)) ||
+    allBatches(s).some(({ orderedAt, wanters }) => orderedAt !== null && wanters.size > 0);
   return awaitsRelays && overMs <= RELAY_TIMEOUTS * s.parameters.viewTimeoutMs
     ? null
     : 'something waits and nothing is decided';

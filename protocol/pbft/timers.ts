@@ -36,7 +36,7 @@ export function onTime(s: PbftState): void {
 
 /** [LANE-3] Spreads the batches, and sends a status early if they wait for it. Such statuses get a tenth of U. */
 export function reportEarly(s: PbftState): void {
-  if (!s.out.hasCome(Math.min(s.lanes.reviewAt, s.heartbeatAt), s.now)) return;
+  if (s.now < s.heartbeatAt && !s.out.hasCome(s.lanes.reviewAt, s.now)) return;
   const isAwaited = spreadBatches(s);
   s.lanes.reviewAt = s.out.awaitedAt;
   if (!isAwaited || s.now >= s.heartbeatAt) return;

@@ -30,8 +30,8 @@ import type {
   AcceptedMessage,
   AcceptedValue,
   BatchName,
+  LaneReport,
   ReplicaMessage,
-  Report,
   ShownVotes,
   WorkingSet,
 } from './replica-messages.ts';
@@ -120,7 +120,7 @@ export const names: Field<readonly BatchName[]> = {
   write: (list) => fromHex(list.join(''))!, // names are hex
 };
 const report = nullable(
-  new Tuple<Report>({
+  new Tuple<LaneReport>({
     held: names,
     passed: names,
     wanted: names,

@@ -38,14 +38,14 @@ export interface Status {
   /** [PBFT-VC-7] True if the sender suspects the primary of `view`. Always false in crash-fault mode. */
   readonly suspects: boolean;
   /** Absent if the sender has nothing to report, and in crash-fault mode. */
-  readonly report?: Report | undefined;
+  readonly report?: LaneReport | undefined;
 }
 
 /** [LANE-1] The hash that names a batch, as 32 hex digits. */
 export type BatchName = string;
 
 /** [LANE-3] A PBFT member's news about batches, and its requests. */
-export interface Report {
+export interface LaneReport {
   readonly held: readonly BatchName[];
   readonly passed: readonly BatchName[];
   readonly wanted: readonly BatchName[];
@@ -58,7 +58,7 @@ export interface Report {
 }
 
 /** [REQ-1] Bundles of the signer's users, each with its client's signature. Without bundles, a probe (LINK-3). */
-export interface Batch {
+export interface BundleBatch {
   readonly kind: 'batch';
   readonly epoch: Epoch;
   /** Sorts the signer's lane. 0 in crash-fault mode. */
@@ -169,7 +169,7 @@ export interface StateChunk {
 
 export type SharedMessage =
   | Status
-  | Batch
+  | BundleBatch
   | Ack
   | FetchBlocks
   | Blocks

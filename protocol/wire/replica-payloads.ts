@@ -33,8 +33,8 @@ import { BATCH_BUNDLES_MAX, BLOCKS_MAX, NAME_BYTES, NAMES_MAX, VIEW_CHANGE_BYTES
 import { isRefusal, refuse, type WireRefusal } from './refusal.ts';
 import type {
   AppendEntries,
-  Batch,
   Blocks,
+  BundleBatch,
   CertifiedBlock,
   NewView,
   Outline,
@@ -67,7 +67,7 @@ const standing = new Tuple<Omit<StandingMessage, 'asked'> & { readonly asked: Si
   stable: nullable(checkpointCertificate),
   asked: nullable(signedPayload),
 });
-const batchHead = new Tuple<Omit<Batch, 'bundles'>>({ epoch: epoch(), number: uint(), flight: uint() });
+const batchHead = new Tuple<Omit<BundleBatch, 'bundles'>>({ epoch: epoch(), number: uint(), flight: uint() });
 const outline = new Tuple<Pick<Outline, 'view' | 'headerBytes' | 'batches' | 'picks'>>({
   view: view(),
   headerBytes: header,
@@ -230,7 +230,7 @@ function fastVote(kind: Vote['kind'], payload: Bytes): Vote | undefined {
  * [REQ-1] Stops decoding as soon as there are too many transactions.
  * A member could send 300,000 one-byte transactions in a frame.
  */
-function readBatch(f: Fields, context: WireContext): Batch | WireRefusal {
+function readBatch(f: Fields, context: WireContext): BundleBatch | WireRefusal {
   const kind = 'batch';
   const head = batchHead.read(f, 'head');
   const items = readBundleItems(f, BATCH_BUNDLES_MAX);

@@ -6,7 +6,6 @@
 
 import { byzantineQuorums } from '../../protocol/base/quorum.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
-import { BYTES_PER_MS_OF_MBIT } from '../world/uplink.ts';
 
 /** The median and the rate are promised over this many T. */
 export const MEASURED_TIMEOUTS = 120;
@@ -33,7 +32,7 @@ export function boundsOf({ members, parameters }: EpochDocument, tripMs: number,
   const { viewTimeoutMs: T, heartbeatMs, uplinkMbit, window, blockBytesMax, blockBundlesMax } = parameters;
   const n = members.length;
   const { f } = byzantineQuorums(n);
-  const U = BYTES_PER_MS_OF_MBIT * uplinkMbit;
+  const U = 125 * uplinkMbit; // bytes per ms
   const R = Math.max(tripMs + QUEUE_MS, f > 1 ? IMITATED_TRIP_MS : 0);
   const A = allowanceMs(T, R);
   const relayMs = bytes / (U / (16 * f * f));

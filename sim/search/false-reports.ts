@@ -15,11 +15,18 @@ import { native } from '../../crypto/native.ts';
 import { asReplicaId } from '../../protocol/base/types.ts';
 import { nameOf } from '../../protocol/pbft/lanes.ts';
 import { NAME_BYTES, NAMES_MAX } from '../../protocol/wire/limits.ts';
-import type { Batch, BatchName, Report, Status } from '../../protocol/wire/replica-messages.ts';
+import type { BatchName, BundleBatch, LaneReport, Status } from '../../protocol/wire/replica-messages.ts';
 import type { Cluster } from '../world/cluster.ts';
 import type { Lie } from './attack.ts';
 
-const NO_REPORT: Report = { held: [], passed: [], wanted: [], wasFull: false, lacksOutlines: false, newViewFrom: null };
+const NO_REPORT: LaneReport = {
+  held: [],
+  passed: [],
+  wanted: [],
+  wasFull: false,
+  lacksOutlines: false,
+  newViewFrom: null,
+};
 /** A report has one invented name for this many of the lie's bytes. */
 const BYTES_PER_INVENTION = 2_000;
 
@@ -27,7 +34,7 @@ const joined = (a: readonly BatchName[], b: readonly BatchName[]) => [...new Set
 
 export class FalseReports {
   readonly #cluster: Cluster;
-  readonly #seen = new WeakSet<Batch>();
+  readonly #seen = new WeakSet<BundleBatch>();
   readonly #owners = new Map<BatchName, number>();
   /** All batches of the trial, oldest first, and how many of them each lie has named on each connection. */
   readonly #batches: { readonly name: BatchName; readonly at: number }[] = [];
@@ -38,7 +45,7 @@ export class FalseReports {
   }
 
   /** Notes a batch that leaves a member. A relay is the same object, so the first sender is the owner. */
-  see(sender: number, batch: Batch): void {
+  see(sender: number, batch: BundleBatch): void {
     if (batch.bundles.length === 0 || this.#seen.has(batch)) return;
     this.#seen.add(batch);
     const name = nameOf(native, asReplicaId(sender), batch);
@@ -59,7 +66,7 @@ export class FalseReports {
   tell(status: Status, { how, ms, bytes }: Lie, from: number, to: number): Status {
     const { report = NO_REPORT } = status;
     const { held, passed, wanted } = report;
-    const changed = (fields: Partial<Report>) => ({ ...status, report: { ...report, ...fields } });
+    const changed = (fields: Partial<LaneReport>) => ({ ...status, report: { ...report, ...fields } });
     const aged = (ageMs: number) => this.#takeNames(`${how} ${ms} ${from} ${to}`, ageMs);
     if (how === 'claim-held') return changed({ held: joined(held, aged(0)) });
     if (how === 'claim-passed') return changed({ passed: joined(passed, aged(0)) });

@@ -98,6 +98,31 @@ const KNOWN: Record<string, Attack> = {
     { n: 7, layout: 'far' },
     { how: 'hear-late', ms: 3_000, role: 'primary' },
   ),
+  'two of seven withhold large batches from two peers, whose connections are full (BUDGET-4)': attackOf(
+    { n: 7, firstFaulty: 1, loadPercent: 600 },
+    { how: 'pad', ms: 120, bytes: 250_000 },
+    { how: 'withhold', victims: 'f' },
+    { how: 'claim-suspicion' },
+    { how: 'withhold', subject: 'votes', spellMs: 5_000 },
+    { how: 'withhold', subject: 'answers' },
+  ),
+  'a backup gives its whole credit to a busy primary alone, and does not vote': attackOf(
+    { firstFaulty: 1, loadPercent: 70 },
+    { how: 'smuggle', victims: 'f+1', firstVictim: 1, ms: 120, bytes: 64_000 },
+    { how: 'withhold', subject: 'votes' },
+    { how: 'claim-suspicion' },
+    { how: 'claim-lack' },
+    { how: 'withhold' },
+  ),
+  'a primary withholds outlines, and both large batches and those on credit': attackOf(
+    { loadPercent: 40 },
+    { how: 'pad', ms: 20, bytes: 2_000 },
+    { how: 'pad', bytes: 250_000 },
+    { how: 'withhold', victims: 'f' },
+    { how: 'withhold', subject: 'proposals', victims: 'f' },
+    { how: 'withhold', subject: 'answers' },
+    { how: 'claim-lack' },
+  ),
 };
 
 const known = Object.entries(KNOWN);

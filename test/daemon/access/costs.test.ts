@@ -189,5 +189,5 @@ t.test('[REQ-1] bundles leave in batches that are cheap to check', async (t) => 
     t.notOk('refused' in decodePayload('batch', encodePayload(message), context));
     return message.bundles.length;
   });
-  t.strictSame(sizes, [4, 1]);
+  t.strictSame(sizes, [2, 2, 1]);
 });

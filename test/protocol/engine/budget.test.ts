@@ -55,12 +55,14 @@ t.test('[BUDGET-1] on a full uplink the peers share a quarter of U equally, howe
   }
 });
 
-t.test('[BUDGET-1] a large answer holds up neither a vote nor a relay to the same peer', async (t) => {
+t.test('[BUDGET-1] [BUDGET-4] a large answer holds up no vote, and a relay only until it has left', async (t) => {
   const solo = near();
   solo.all(...proposals([solo.block()]), request(2));
   const wanted = [receive(solo, 1)];
-  const out = solo.all(answered(2, 1 << 20), connected(2), request(2), ...solo.reports([2], { wanted }));
-  t.strictSame([out.serve, resentKinds(out, 'prepare').length, resentKinds(out, 'batch').length], [[], 1, 1]);
+  const out = solo.all(answered(2, 150_000), connected(2), request(2), ...solo.reports([2], { wanted }));
+  t.strictSame([out.serve, resentKinds(out, 'prepare').length, resentKinds(out, 'batch').length], [[], 1, 0]);
+  const later = solo.wait(400);
+  t.strictSame([later.serve, resentKinds(later, 'batch').length], [[], 1], 'the answer is not paid yet');
 });
 
 t.test('[BUDGET-1] a peer gains no budget by connecting again', async (t) => {

@@ -90,14 +90,14 @@ t.test('[LINK-1] lost flights leave the window after 20 T, or when a later probe
   t.strictSame([waitsAfter(19, []), waitsAfter(22, []), waitsAfter(2, [1, 2])], [true, false, false]);
 });
 
-t.test('[REQ-1] a batch holds no more than a block does', async (t) => {
+t.test('[REQ-1] a batch holds no more than half a block', async (t) => {
   const limits = { blockBytesMax: 2048, bundleBytesMax: 1024, transactionBytesMax: 700, bundleTransactionsMax: 30 };
   const solo = near({ parameters: limits });
   const sizes = (bundles: SignedBundle[]) =>
     [solo.all(...submitted(...bundles)), solo.wait(100)].flatMap(batchesIn).map((each) => each.bundles.length);
-  t.strictSame(sizes(several(solo, 3, 700)), [2, 1]);
-  const dense = Array.from({ length: 3 }, () => newSession(solo).bundle(new Array(30).fill(text('x'))));
-  t.strictSame(sizes(dense), [2, 1], '64 transactions');
+  t.strictSame(sizes(several(solo, 3, 400)), [2, 1]);
+  const dense = Array.from({ length: 3 }, () => newSession(solo).bundle(new Array(15).fill(text('x'))));
+  t.strictSame(sizes(dense), [2, 1], 'a block has 64 transactions');
 });
 
 t.test('[REQ-4] the oldest bundle and the clients in turn leave alternately', async (t) => {

@@ -116,7 +116,7 @@ t.test('[LANE-4] [LANE-7] a missing batch of a proposal is wanted soon, and the 
 });
 
 t.test(
-  '[LANE-7] [PBFT-VC-1] a withheld batch gains the primary no time, and nor does a repeated outline',
+  '[LANE-7] [PBFT-VC-1] a withheld batch gains the primary only the time for relays, however large it is',
   async (t) => {
     for (const [bytes, isHere] of [
       [1, false],
@@ -130,7 +130,7 @@ t.test(
       solo.all(message);
       t.equal(suspectedAfter(solo, T), null);
       solo.all(message, ...(isHere ? [heard(1, late)] : []));
-      t.not(suspectedAfter(solo, T), null);
+      t.not(suspectedAfter(solo, isHere ? T : 3 * T), null);
     }
   },
 );

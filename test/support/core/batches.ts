@@ -3,7 +3,7 @@
 import { asReplicaId, asView } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
-import type { Batch, BatchName, Outline, ReplicaMessage } from '../../../protocol/wire/replica-messages.ts';
+import type { BatchName, BundleBatch, Outline, ReplicaMessage } from '../../../protocol/wire/replica-messages.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import { standInKey } from '../../../sim/world/signatures.ts';
 import { batchName, epoch, heard, type Out, Solo, type Step, said, T } from './solo.ts';
@@ -36,7 +36,7 @@ export const several = (solo: Solo, count: number, bytes = 1): SignedBundle[] =>
 
 export const submitted = (...bundles: SignedBundle[]): Step[] => bundles.map((bundle) => ({ type: 'bundle', bundle }));
 
-export const batch = (bundles: readonly SignedBundle[], more: Partial<Batch> = {}): Batch => ({
+export const batch = (bundles: readonly SignedBundle[], more: Partial<BundleBatch> = {}): BundleBatch => ({
   kind: 'batch',
   epoch,
   number: 1,
@@ -55,7 +55,7 @@ export function receive(solo: Solo, owner: number, bundles: readonly SignedBundl
 }
 
 /** The owner's batch arrives, and all peers pass it. */
-export const settled = (solo: Solo, owner: number, message: Batch): Step[] => [
+export const settled = (solo: Solo, owner: number, message: BundleBatch): Step[] => [
   heard(owner, message),
   ...solo.reports(solo.others, { passed: [batchName(owner, message)] }),
 ];
@@ -73,7 +73,7 @@ export function outline({ bundles, ...block }: Block, batches: readonly BatchNam
 }
 
 /** Returns the replica's own batches, without the probes. */
-export const batchesIn = ({ send }: Out): (Batch & { to: unknown })[] =>
+export const batchesIn = ({ send }: Out): (BundleBatch & { to: unknown })[] =>
   send.flatMap(({ to, message }) => (message.kind === 'batch' && message.bundles.length > 0 ? { to, ...message } : []));
 
 /** Returns the names in one list of the replica's reports. */

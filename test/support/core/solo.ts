@@ -14,12 +14,12 @@ import { nameOf } from '../../../protocol/pbft/lanes.ts';
 import { Pbft } from '../../../protocol/pbft/pbft.ts';
 import { encodePayload } from '../../../protocol/wire/codec.ts';
 import type {
-  Batch,
+  BundleBatch,
+  LaneReport,
   NewView,
   PrePrepare,
   ReplicaMessage,
   ReplicaPledge,
-  Report,
   Status,
   Verified,
   ViewChange,
@@ -146,7 +146,7 @@ export class Solo {
   }
 
   /** Returns a status with this report from each of the peers. */
-  reports(peers: readonly number[], more: Partial<Report>): Step[] {
+  reports(peers: readonly number[], more: Partial<LaneReport>): Step[] {
     const status = this.status({ report: report(more) });
     return peers.map((peer) => heard(peer, status));
   }
@@ -284,8 +284,8 @@ export const viewChange = (
   view: number,
   { commit = null, prepared = null }: Partial<Pick<ViewChange, 'commit' | 'prepared'>> = {},
 ): ViewChange => ({ kind: 'view-change', epoch, view: asView(view), commit, prepared });
-export const batchName = (owner: number, batch: Batch) => nameOf(native, asReplicaId(owner), batch);
-export const report = (more: Partial<Report> = {}): Report => ({
+export const batchName = (owner: number, batch: BundleBatch) => nameOf(native, asReplicaId(owner), batch);
+export const report = (more: Partial<LaneReport> = {}): LaneReport => ({
   held: [],
   passed: [],
   wanted: [],

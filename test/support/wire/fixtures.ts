@@ -46,7 +46,7 @@ import {
   type WireContext,
 } from '../../../protocol/wire/codec.ts';
 import type {
-  Batch,
+  BundleBatch,
   CheckpointCertificate,
   CheckpointContent,
   Outline,
@@ -211,7 +211,7 @@ export function certificate(
   };
 }
 
-export const batch = (bundles: readonly SignedBundle[], more: Partial<Batch> = {}): Batch => ({
+export const batch = (bundles: readonly SignedBundle[], more: Partial<BundleBatch> = {}): BundleBatch => ({
   kind: 'batch',
   epoch,
   number: 1,

@@ -1,7 +1,7 @@
 // Follows the core's report on its uplink over time. The diagnosis reports an uplink only if it stays full, because
 // short bursts are normal.
 
-import type { Core } from '../protocol/core.ts';
+import type { Core } from '../../protocol/core.ts';
 
 export const UPLINK_LIMITS = {
   /** An uplink is reported once it has been full for this long, with no longer break than `breakMs`. */

@@ -1,12 +1,12 @@
 // Full uplinks over time: the report and its diagnosis.
 
 import t from 'tap';
-import { diagnose } from '../../inspect/why/diagnosis.ts';
-import { healthStatusOf, judge } from '../../inspect/why/health.ts';
-import { diagnoseNetwork } from '../../inspect/why/network.ts';
-import { UplinkWatch } from '../../loop/uplink-watch.ts';
-import type { UplinkLoad } from '../../protocol/explanation.ts';
-import { begin, codesOf, T } from '../support/core/why-cluster.ts';
+import { UplinkWatch } from '../../../daemon/replica/uplink-watch.ts';
+import { diagnose } from '../../../inspect/why/diagnosis.ts';
+import { healthStatusOf, judge } from '../../../inspect/why/health.ts';
+import { diagnoseNetwork } from '../../../inspect/why/network.ts';
+import type { UplinkLoad } from '../../../protocol/explanation.ts';
+import { begin, codesOf, T } from '../../support/core/why-cluster.ts';
 
 function watching() {
   const idle: UplinkLoad = {
