@@ -10,8 +10,8 @@
 //   - It could keep its outlines from them, and whole blocks would cost too much. So a backup that sees only the votes
 //     says so, and the other backups then relay the outlines.
 //
-// The signature covers only the header, so a relayed outline may name the wrong bundles. Such an outline is dropped,
-// and does not keep out that of another peer.
+// The signature covers only the header, so an outline can be altered on its way. A wrong outline is dropped without
+// blame, and does not keep out that of another peer.
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { type Height, plus } from '../base/types.ts';
@@ -43,10 +43,7 @@ export function rebuildOutlines(s: PbftState): Verified<PrePrepare>[] {
       // A needless name could bring back an old batch of an honest lane.
       const isExact = new Set(picked.map(({ batch }) => batch)).size === batches.length;
       const block = blockOf(message.headerBytes, isExact ? picked.map(({ bundle }) => bundle) : [], s, 'outline');
-      if (isRefusal(block)) {
-        s.out.refuse(from, 'outline', block.refused);
-        continue;
-      }
+      if (isRefusal(block)) continue;
       for (const batch of batches) noteOrdered(s, batch);
       keepForRelays(s, signed);
       const whole = { kind: 'pre-prepare', epoch: message.epoch, view: message.view, block } as const;

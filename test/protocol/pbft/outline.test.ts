@@ -61,7 +61,7 @@ t.test("[LANE-7] an outline is the primary's prepare at once, and a proposal whe
   t.strictSame(culprits(witness.hear(0, outline(altered(block, { proposer: asReplicaId(1) }), MISSING))), [0]);
 });
 
-t.test('[LANE-7] an outline is refused unless the named batches give exactly the bundles of its header', async (t) => {
+t.test('[LANE-7] an outline is dropped without blame unless the named batches give exactly the bundles of its header', async (t) => {
   for (const picks of [
     [1, 0],
     [0, 0],
@@ -71,7 +71,7 @@ t.test('[LANE-7] an outline is refused unless the named batches give exactly the
     const solo = near();
     const block = blockOf(solo, 1, 1);
     const out = solo.hear(0, { ...outline(block, [receive(solo, 1, [...block.bundles, sized(solo)])]), picks });
-    t.strictSame([solo.prepares(), codes(out).length], [[], 1], `${picks}`);
+    t.strictSame([solo.prepares(), codes(out).length], [[], 0], `${picks}`);
     t.not(suspectedAfter(solo, 2 * T), null);
   }
   const solo = near();
