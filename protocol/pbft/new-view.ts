@@ -144,7 +144,7 @@ function pathTo(s: PbftState, view: ActiveView, certificate: Certificate): Block
  * Returns undefined if a block is missing, 'apart' if the path misses the head.
  */
 function walkBack(s: PbftState, certificate: Certificate, inTransit = false): Block[] | 'apart' | undefined {
-  const holders = certificate.signatures.map((by) => by.replica);
+  const holders = certificate.signatures.map((by) => by.replica).filter((id) => !s.accused.has(id));
   const path: Block[] = [];
   let wanted = certificate.hash;
   for (let at: number = certificate.height; at > s.chainState.height; at--) {
