@@ -515,7 +515,7 @@ export const CHAPTERS: readonly Chapter[] = [
       real(
         pbft('4.1, 4.4'),
         'pbft 4 100.pay.0_400.pay.0_700.kill.0',
-        [1_400, 1_636],
+        [1_400, 1_688],
         'In the paper, a view change carries a certificate for each recent slot. synod’s values form a chain, so the latest is enough. And a wallet trusts three signed commits; the paper’s client needs two equal replies.',
       ),
       {

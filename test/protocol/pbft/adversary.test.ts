@@ -543,7 +543,8 @@ t.test('A12 a bundle with an invalid signature is refused by all replicas alike'
     const bad: SignedBundle = { ...good, signature: good.signature.map((byte, i) => (i === 5 ? byte ^ 1 : byte)) };
     // A faulty backup sends the bundle to all replicas.
     for (const to of others(cluster, 2)) cluster.inject(2, to, batch([bad]));
-    cluster.run(50);
+    // [LOOP-1] A backup verifies a small batch with its next step.
+    cluster.run(50 + boundsOf(cluster).heartbeat);
     t.equal(cluster.refusals.filter(({ code, kind }) => code === 'bundle-signature' && kind === 'batch').length, n - 1);
     t.strictSame(started(cluster), [], 'nobody is blamed for not ordering it');
     // A faulty primary puts the bundle into a block.

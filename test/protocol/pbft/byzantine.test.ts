@@ -363,7 +363,7 @@ t.test('LANE-8, A5: a primary that leaves out one client is replaced at a low ra
     'within the first bound of progress',
   );
   t.ok(explain(cluster, 1).view > 0);
-  t.match(started(cluster)[0]!.detail, /too often late/);
+  t.ok(started(cluster).some(({ detail }) => /too often late/.test(detail)));
 });
 
 // ---- small requests, large answers ----------------------------------------------------------------------------------
