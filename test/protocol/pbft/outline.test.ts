@@ -61,25 +61,28 @@ t.test("[LANE-7] an outline is the primary's prepare at once, and a proposal whe
   t.strictSame(culprits(witness.hear(0, outline(altered(block, { proposer: asReplicaId(1) }), MISSING))), [0]);
 });
 
-t.test('[LANE-7] an outline is dropped without blame unless the named batches give exactly the bundles of its header', async (t) => {
-  for (const picks of [
-    [1, 0],
-    [0, 0],
-    [0, 2],
-    [0, 3],
-  ]) {
+t.test(
+  '[LANE-7] an outline is dropped without blame unless the named batches give exactly the bundles of its header',
+  async (t) => {
+    for (const picks of [
+      [1, 0],
+      [0, 0],
+      [0, 2],
+      [0, 3],
+    ]) {
+      const solo = near();
+      const block = blockOf(solo, 1, 1);
+      const out = solo.hear(0, { ...outline(block, [receive(solo, 1, [...block.bundles, sized(solo)])]), picks });
+      t.strictSame([solo.prepares(), codes(out).length], [[], 0], `${picks}`);
+      t.not(suspectedAfter(solo, 2 * T), null);
+    }
     const solo = near();
     const block = blockOf(solo, 1, 1);
-    const out = solo.hear(0, { ...outline(block, [receive(solo, 1, [...block.bundles, sized(solo)])]), picks });
-    t.strictSame([solo.prepares(), codes(out).length], [[], 0], `${picks}`);
-    t.not(suspectedAfter(solo, 2 * T), null);
-  }
-  const solo = near();
-  const block = blockOf(solo, 1, 1);
-  const names = block.bundles.map((bundle) => receive(solo, 1, [bundle]));
-  solo.hear(0, outline(block, names.slice(0, 1)));
-  t.strictSame(solo.prepares(), [], 'a batch that is here, but not named');
-});
+    const names = block.bundles.map((bundle) => receive(solo, 1, [bundle]));
+    solo.hear(0, outline(block, names.slice(0, 1)));
+    t.strictSame(solo.prepares(), [], 'a batch that is here, but not named');
+  },
+);
 
 t.test('[LANE-7] beyond twice the credit, a vote waits for an honest pass or for a prepared block', async (t) => {
   for (const release of ['pass', 'prepares']) {
@@ -156,7 +159,7 @@ t.test(
     t.notOk(asksForOutlines(solo.wait(T / 2)), 'one voter may lie');
     solo.all(...votes('prepare', block, 0, [2]));
     t.ok(asksForOutlines(solo.wait(T / 2)));
-    t.match(solo.all(relayed(1, 0, outline(block, [receive(solo, 1)]))).refusals, [{ from: 1 }]);
+    t.strictSame(solo.all(relayed(1, 0, outline(block, [receive(solo, 1)]))).refusals, []);
     solo.all(relayed(2, 0, message));
     t.strictSame([solo.prepares(), solo.view], [['0/1'], '0']);
   },
