@@ -290,8 +290,9 @@ t.test('a transaction expires on a quiet, closed chain, through an observer', as
 
   const times = new Set<number>();
   // Each question has an expiry that has just passed, so each asks for a block.
+  // The observer's reading of the quorum's clock lags by the delay of a message, so the expiry needs a margin.
   await eventually('two blocks have proved an expiry', async () => {
-    const fate = await ledger.fate(expiring(Date.now() - 1));
+    const fate = await ledger.fate(expiring(Date.now() - 1_000));
     if (fate.status === 'never') times.add(fate.time);
     return times.size === 2;
   });
