@@ -37,23 +37,25 @@ import { asReplicaId, hexOf, plus } from '../base/types.ts';
 import type { Block, BlockHeader } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import type { Core } from '../core.ts';
+import { CatchUp } from '../engine/catch-up.ts';
 import type { Extension } from '../engine/chain-state.ts';
 import { adoptState, type CheckpointState, deliver, endEpoch, sweep } from '../engine/deliver.ts';
 import { heedDisks } from '../engine/disk-low.ts';
+import { explainBundle } from '../engine/explain.ts';
 import { decoded, hardStateIn, inherit, isOfOtherEpoch, recoverChainState } from '../engine/recover.ts';
 import type { CoreOptions, CoreRecovery } from '../engine/start.ts';
-import type { SharedPeer } from '../engine/state.ts';
+import { type SharedPeer, statusWith } from '../engine/state.ts';
 import { blockClock } from '../engine/wall-clock.ts';
 import type { BundleExplanation, Explanation, HeightExplanation, UplinkLoad, Wait } from '../explanation.ts';
 import { type ProtocolInput, Shell } from '../shell.ts';
 import { encodeStoredBlock } from '../wire/codec.ts';
 import type { ReplicaMessage, Verified } from '../wire/replica-messages.ts';
-import { explainBundle, explainHeight, explainOf } from './explain.ts';
+import { explainHeight, explainOf } from './explain.ts';
 import { forgetSent, loadOf, noteChosen } from './feed.ts';
 import { forwardBundles, poolForwarded } from './forward.ts';
 import { beginTransfer, type Lead, transferLeadership } from './leadership-transfer.ts';
 import type { ReadContext } from './reads.ts';
-import { type CrashState, heardWithin, horizonOf, newState, peerOf, statusOf } from './state.ts';
+import { type CrashState, heardWithin, horizonOf, newState, peerOf } from './state.ts';
 import { chained, makeValue } from './value.ts';
 
 export abstract class CrashCore extends Shell implements Core {
@@ -61,11 +63,12 @@ export abstract class CrashCore extends Shell implements Core {
 
   constructor(options: CoreOptions, { inherited }: CoreRecovery, now: Millis) {
     super(now);
-    this.s = newState(options, inherited?.chainState ?? null, now, {
+    const catchUp = new CatchUp({
       noteCertificate: () => {},
       decideFetched: (block) => this.#decideFetched(block),
       install: (state) => this.#install(state),
     });
+    this.s = newState(options, inherited?.chainState ?? null, now, catchUp);
   }
 
   // ---- what each protocol is ----------------------------------------------------------------------------------------
@@ -338,7 +341,7 @@ export abstract class CrashCore extends Shell implements Core {
   }
 
   #sayStatus(to: ReplicaId | 'all'): void {
-    this.s.out.say(to, statusOf(this.s, { view: this.ballot, active: this.active }));
+    this.s.out.say(to, statusWith(this.s, { view: this.ballot, active: this.active, voting: true, suspects: false }));
   }
 
   /** [PBFT-HB-2] Without progress, retransmits messages that a connection may have lost. */
@@ -393,7 +396,8 @@ export abstract class CrashCore extends Shell implements Core {
   }
 
   explainBundle(digest: Hash): BundleExplanation {
-    return explainBundle(this.s, digest);
+    const undecided = [...this.s.known.values()].map(({ block }) => block);
+    return explainBundle(this.s, digest, undecided);
   }
 
   protected override get ownState() {

@@ -76,6 +76,8 @@ const forbidden = (chainState: ChainState, chain: readonly Extension[], bundle: 
 const followsGap = (session: Queue, { sequence }: SignedBundle, next: number) =>
   sequence > next && (session.bySequence.get(sequence - 1)?.isEarly ?? true);
 
+type Dropped = { readonly digest: Hash; readonly code: AdmissionCode };
+
 interface PoolHost {
   readonly now: Millis;
   readonly chainState: ChainState;
@@ -345,8 +347,8 @@ export class Pool {
   }
 
   /** Removes a decided block's bundles. Also drops and returns the bundles that conflict with them (REQ-3). */
-  settle(bundles: readonly SignedBundle[], now: Millis): { readonly digest: Hash; readonly code: AdmissionCode }[] {
-    const dropped: { digest: Hash; code: AdmissionCode }[] = [];
+  settle(bundles: readonly SignedBundle[], now: Millis): Dropped[] {
+    const dropped: Dropped[] = [];
     for (const bundle of bundles) {
       const own = this.#entries.get(hex(bundle.digest));
       if (own !== undefined) this.#remove(own);
@@ -366,12 +368,9 @@ export class Pool {
    * Drops bundles that have expired or whose sequence number is used.
    * Takes linear time, so it runs periodically and not for each block.
    */
-  sweep(
-    chainState: ChainState,
-    chain: readonly Extension[] = [],
-  ): { readonly digest: Hash; readonly code: AdmissionCode }[] {
+  sweep(chainState: ChainState, chain: readonly Extension[] = []): Dropped[] {
     const nextHeight = plus.height(chainState.height, 1);
-    const dropped: { digest: Hash; code: AdmissionCode }[] = [];
+    const dropped: Dropped[] = [];
     const drop = (entry: PoolEntry, code: AdmissionCode) => {
       this.#remove(entry);
       dropped.push({ digest: entry.bundle.digest, code });
@@ -400,15 +399,10 @@ export class Pool {
    * [LINK-40] Ends the wait of early bundles:
    * sends them again if their gap is closed, or drops them if their session stands still.
    */
-  sweepEarly({
-    now,
-    chainState,
-    chain,
-    parameters,
-  }: PoolHost): { readonly digest: Hash; readonly code: AdmissionCode }[] {
+  sweepEarly({ now, chainState, chain, parameters }: PoolHost): Dropped[] {
     const nextHeight = plus.height(chainState.height, 1);
     const early = [...this.#entries.values()].filter(({ isEarly }) => isEarly);
-    const dropped: { digest: Hash; code: AdmissionCode }[] = [];
+    const dropped: Dropped[] = [];
     for (const entry of early.sort((a, b) => a.bundle.sequence - b.bundle.sequence)) {
       const { bundle, session } = entry;
       const waitedMs = now - Math.max(entry.arrivedAt, session.advancedAt ?? 0);

@@ -6,22 +6,34 @@
 
 import type { Sha256 } from '../../crypto/provider.ts';
 import type { Certificate } from '../base/certificate.ts';
+import { checkpointQuorum, quorumsOf } from '../base/modes.ts';
 import type { Quorums } from '../base/quorum.ts';
-import type { SendWindow } from '../base/send-window.ts';
-import type { Epoch, Height, Hex, Member, Millis, ReplicaId } from '../base/types.ts';
+import { SendWindow } from '../base/send-window.ts';
+import {
+  asHeight,
+  type Epoch,
+  type Height,
+  type Hex,
+  type Member,
+  type Millis,
+  type ReplicaId,
+} from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { Parameters } from '../chain/genesis.ts';
 import type { StallsView } from '../explanation.ts';
 import type { Status } from '../wire/replica-messages.ts';
-import type { UplinkBudget } from './budget.ts';
+import { UplinkBudget } from './budget.ts';
 import type { CatchUp } from './catch-up.ts';
 import type { ChainState, Extension } from './chain-state.ts';
-import type { Checkpoints } from './checkpoints.ts';
-import type { CoreOutbox } from './outbox.ts';
-import type { Pacing } from './pacing.ts';
-import type { Paths } from './paths.ts';
-import type { Pool } from './pool.ts';
-import type { SendQueue } from './send-queue.ts';
+import { Checkpoints } from './checkpoints.ts';
+import { CoreOutbox } from './outbox.ts';
+import { Pacing } from './pacing.ts';
+import { Paths } from './paths.ts';
+import { Pool } from './pool.ts';
+import { SendQueue } from './send-queue.ts';
+import { noStalls } from './stalls.ts';
+import { type CoreOptions, startOf } from './start.ts';
+import { ownWall } from './wall-clock.ts';
 
 export interface SharedPeer {
   connected: boolean;
@@ -42,6 +54,8 @@ export interface SharedState {
   readonly sha256: Sha256;
   now: Millis;
   decidedAt: Millis;
+  heartbeatAt: Millis;
+  sweptAt: Millis;
   /** How far the wall clock is ahead of `now` (engine/wall-clock.ts). */
   wallAheadMs: number;
   stalls: StallsView;
@@ -67,4 +81,59 @@ export interface SharedState {
   readonly uplink: SendWindow;
   /** True after a bundle arrived or the chain advanced. Proposals wait for this flag instead of a timer. */
   mayPropose: boolean;
+}
+
+export const newPeer = (): SharedPeer => ({
+  connected: false,
+  heardAt: null,
+  heard: null,
+  status: null,
+  wallAheadMs: null,
+});
+
+/** Returns the state at the start of an epoch, before anything is recovered from the log. It has no peers yet. */
+export function newSharedState(options: CoreOptions, inherited: ChainState | null, now: Millis, catchUp: CatchUp) {
+  const chainState = startOf(options, inherited);
+  const { epoch, members, parameters, start } = chainState.document;
+  const quorums = quorumsOf(chainState.document);
+  const votes = { ...quorums, quorum: checkpointQuorum(chainState.document, quorums.quorum) };
+  return {
+    members,
+    parameters,
+    epoch,
+    self: options.self,
+    quorums,
+    sha256: options.sha256,
+    now,
+    decidedAt: now,
+    heartbeatAt: now,
+    sweptAt: now,
+    wallAheadMs: 0,
+    stalls: noStalls,
+    out: new CoreOutbox(),
+    chainState,
+    checkpoints: new Checkpoints(votes, parameters.checkpointInterval, start.height),
+    catchUp,
+    lowest: asHeight(1),
+    diskLow: false,
+    known: new Map(),
+    headCertificate: null,
+    chain: [],
+    peers: new Map(),
+    pool: new Pool(),
+    queue: new SendQueue(),
+    paths: new Paths(),
+    budget: new UplinkBudget(),
+    pacing: new Pacing(),
+    uplink: new SendWindow(),
+    mayPropose: true,
+  } satisfies SharedState;
+}
+
+/** Returns the heartbeat message, with the fields that only the protocol knows. */
+export function statusWith(s: SharedState, own: Pick<Status, 'view' | 'active' | 'voting' | 'suspects'>): Status {
+  const { epoch, lowest, diskLow } = s;
+  const { height, head } = s.chainState;
+  const stable = s.checkpoints.stableHeight;
+  return { kind: 'status', epoch, height, hash: head.hash, stable, lowest, time: ownWall(s), diskLow, ...own };
 }

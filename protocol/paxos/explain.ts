@@ -7,8 +7,9 @@
 
 import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
 import type { Election } from '../crash/election.ts';
-import { latest, nextOf, openSince, waitForLeader, waitForProposal, waitOf } from '../crash/explain.ts';
+import { nextOf, openSince, waitForLeader, waitForProposal, waitOf } from '../crash/explain.ts';
 import type { CrashState } from '../crash/state.ts';
+import { latest } from '../engine/explain.ts';
 import type { Wait } from '../explanation.ts';
 import type { Proposer } from './proposer.ts';
 

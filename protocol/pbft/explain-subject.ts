@@ -5,12 +5,11 @@
 // block or bundle the caller must ask the log.
 
 import { equalBytes } from '../../crypto/bytes.ts';
-import { type Hash, type Height, plus, type ReplicaId } from '../base/types.ts';
+import type { Hash, Height, ReplicaId } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
-import type { SignedBundle } from '../chain/bundle.ts';
-import { findTransaction } from '../engine/search.ts';
-import { forwardedAt } from '../engine/send-queue.ts';
+import { explainBundle } from '../engine/explain.ts';
 import type { BundleExplanation, Candidate, HeightExplanation } from '../explanation.ts';
+import { allBatches } from './lanes.ts';
 import { acceptedAt, hexOf, type PbftState } from './state.ts';
 
 export function explainHeight(s: PbftState, height: Height): HeightExplanation {
@@ -61,55 +60,9 @@ const contents = ({ header }: Block): NonNullable<Candidate['block']> => ({
 
 const rising = (replicas: readonly ReplicaId[]): ReplicaId[] => [...replicas].sort((a, b) => a - b);
 
-export function explainBundle(s: PbftState, digest: Hash): BundleExplanation {
-  const found = bundleWith(s, digest);
-  if (found === undefined) return { digest: null, transaction: null, height: null, pool: null };
-  const { bundle, transaction } = found;
-  const position = s.pool.position(bundle.digest);
-  const next = plus.height(s.chainState.height, 1);
-  return {
-    digest: bundle.digest,
-    transaction,
-    height: heightOf(s, bundle.digest),
-    pool:
-      position === undefined
-        ? null
-        : {
-            ...position,
-            forwardedAt: forwardedAt(s, bundle),
-            session: bundle.session,
-            sequence: bundle.sequence,
-            nextSequence: s.chainState.nextSequence(s.chain, bundle, next),
-            validUntil: bundle.validUntil,
-          },
-  };
-}
-
-/** Finds a bundle in the pool or in an undecided block, by its digest or by that of one of its transactions. */
-function bundleWith(s: PbftState, digest: Hash): { bundle: SignedBundle; transaction: number | null } | undefined {
-  const pooled = s.pool.get(digest);
-  if (pooled !== undefined) return { bundle: pooled, transaction: null };
-  for (const bundle of undecided(s)) if (equalBytes(bundle.digest, digest)) return { bundle, transaction: null };
-  return findTransaction(s.sha256, undecidedAndWaiting(s), digest);
-}
-
-function* undecidedAndWaiting(s: PbftState): Generator<SignedBundle> {
-  yield* undecided(s);
-  yield* s.pool.waiting();
-  for (const { bundles, open } of s.lanes.held.values()) for (const index of open.values()) yield bundles[index]!; // its own
-}
-
-function* blocks(s: PbftState): Generator<Block> {
-  for (const { block } of s.chain) yield block;
-  for (const { message } of s.view.proposals.values()) yield message.block;
-}
-
-function* undecided(s: PbftState): Generator<SignedBundle> {
-  for (const block of blocks(s)) yield* block.bundles;
-}
-
-function heightOf(s: PbftState, digest: Hash): Height | null {
-  for (const block of blocks(s))
-    if (block.bundles.some((bundle) => equalBytes(bundle.digest, digest))) return block.header.height;
-  return null;
+/** Returns the progress of a bundle that is accepted, proposed, pooled or in a lane. */
+export function explainUndecided(s: PbftState, digest: Hash): BundleExplanation {
+  const proposals = [...s.view.proposals.values()].map(({ message }) => message.block);
+  const open = allBatches(s).flatMap(({ bundles, open }) => [...open.values()].map((index) => bundles[index]!)); // its own
+  return explainBundle(s, digest, [...s.chain.map(({ block }) => block), ...proposals], open);
 }

@@ -7,10 +7,10 @@
 // wait.
 
 import { PROPOSED_INTERVALS } from '../base/bounds.ts';
-import { asHeight, asMillis, asView, type Height, type Millis, plus, type ReplicaId } from '../base/types.ts';
-import { explainDisks } from '../engine/disk-low.ts';
+import { asMillis, asView, type Height, type Millis, plus, type ReplicaId } from '../base/types.ts';
+import { explainShared, latest } from '../engine/explain.ts';
 import { explainClock } from '../engine/wall-clock.ts';
-import type { CatchUpView, ClockView, Explanation, PaceView, Wait } from '../explanation.ts';
+import type { ClockView, Explanation, PaceView, Wait } from '../explanation.ts';
 import { timeProblemOf } from './normal-case.ts';
 import { explainDistance } from './placement.ts';
 import { boundOf, type Quarantine } from './quarantine.ts';
@@ -23,42 +23,17 @@ const HEARTBEATS_MISSED_MAX = 3;
 
 export function explain(s: PbftState): Explanation {
   return {
-    at: s.now,
-    epoch: s.epoch,
-    view: s.view.number,
+    ...explainShared(s, s.view.number, (peer) => s.turnout.of(peer, s.now, s.parameters.viewTimeoutMs)),
     primary: primaryOf(s, s.view.number),
-    self: s.self,
     phase: phaseOf(s),
-    height: s.chainState.height,
-    hash: s.chainState.head.hash,
-    stable: s.checkpoints.stableHeight,
-    highestSeen: highestSeen(s),
-    pool: { bundles: s.pool.bundles, bytes: s.pool.bytes },
     inFlight: s.chain.length,
     waits: waitsOf(s),
     viewChanges: s.viewChangeCount,
     timeoutMs: timeoutOf(s),
-    baseTimeoutMs: s.parameters.viewTimeoutMs,
-    quorum: s.quorums.quorum,
-    window: s.parameters.window,
-    catchUp: catchUpOf(s),
     clock: clockOf(s),
     pace: paceOf(s),
     distance: explainDistance(s),
-    stalls: s.stalls,
-    disks: explainDisks(s),
     proven: [...s.accused].sort((a, b) => a - b),
-    peers: [...s.peers]
-      .sort(([a], [b]) => a - b)
-      .map(([replica, peer]) => ({
-        replica,
-        connected: peer.connected,
-        height: peer.status?.height ?? asHeight(0),
-        view: peer.status?.view ?? s.view.number,
-        heardAt: peer.heardAt,
-        heard: peer.heard,
-        votes: s.turnout.of(replica, s.now, s.parameters.viewTimeoutMs),
-      })),
   };
 }
 
@@ -67,16 +42,6 @@ function phaseOf(s: PbftState): Explanation['phase'] {
   if (s.catchUp.active) return 'catching-up';
   if (s.view.mode === 'changing') return 'view-change';
   return s.chain.length > 0 || s.view.base !== null || s.pool.bundles > 0 ? 'ordering' : 'idle';
-}
-
-function highestSeen(s: PbftState): Height {
-  return asHeight(Math.max(s.chainState.height, s.catchUp.believed(s)));
-}
-
-/** A block that is decided by votes also counts as progress. */
-function catchUpOf(s: PbftState): CatchUpView | null {
-  const view = s.catchUp.view(s);
-  return view === null ? null : { ...view, since: latest(view.since, s.decidedAt) };
 }
 
 function clockOf(s: PbftState): ClockView {
@@ -189,5 +154,3 @@ function wait(
 function waitFor(s: PbftState, { missing, ...rest }: Waited & { readonly missing: readonly ReplicaId[] }): Wait {
   return { ...rest, view: s.view.number, have: 0, need: 1, missing };
 }
-
-const latest = (...times: readonly Millis[]): Millis => Math.max(...times) as Millis; // the latest of branded numbers

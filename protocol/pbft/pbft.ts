@@ -56,23 +56,16 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import { equalBytes } from '../../crypto/bytes.ts';
 import { InvariantViolation, unreachable } from '../base/assert.ts';
 import { ACCEPTED_MAX } from '../base/bounds.ts';
-import { byzantineQuorums } from '../base/quorum.ts';
-import { SendWindow } from '../base/send-window.ts';
 import { asHeight, asMillis, asView, type Hash, type Height, type Millis, type ReplicaId } from '../base/types.ts';
 import type { Core } from '../core.ts';
-import { UplinkBudget } from '../engine/budget.ts';
 import { CatchUp } from '../engine/catch-up.ts';
 import type { ChainState } from '../engine/chain-state.ts';
-import { Checkpoints } from '../engine/checkpoints.ts';
 import { adoptState, type CheckpointState } from '../engine/deliver.ts';
 import { heedDisks } from '../engine/disk-low.ts';
-import { CoreOutbox } from '../engine/outbox.ts';
-import { Pacing, trailingBlocksMax } from '../engine/pacing.ts';
-import { Paths, probe } from '../engine/paths.ts';
-import { Pool } from '../engine/pool.ts';
-import { SendQueue } from '../engine/send-queue.ts';
-import { noStalls } from '../engine/stalls.ts';
-import { type CoreOptions, type CoreRecovery, startOf } from '../engine/start.ts';
+import { trailingBlocksMax } from '../engine/pacing.ts';
+import { probe } from '../engine/paths.ts';
+import type { CoreOptions, CoreRecovery } from '../engine/start.ts';
+import { newSharedState } from '../engine/state.ts';
 import { Turnout } from '../engine/turnout.ts';
 import { Tally } from '../engine/votes.ts';
 import type { BundleExplanation, Explanation, HeightExplanation } from '../explanation.ts';
@@ -83,7 +76,7 @@ import { isOtherNewView, isOtherViewChange, onShownVotes, proofIn, show } from '
 import { forgetPeer, hasRoomFor, onBatch, onReport, sendOwn } from './broadcast.ts';
 import { decideFetched, forgetUndecided, giveUpChain, noteCommitCertificate } from './chain.ts';
 import { explain } from './explain.ts';
-import { explainBundle, explainHeight } from './explain-subject.ts';
+import { explainHeight, explainUndecided } from './explain-subject.ts';
 import { drop, Lanes, nameOf } from './lanes.ts';
 import { enterView, onNewView, reachBase, reachDecided } from './new-view.ts';
 import {
@@ -388,7 +381,7 @@ export class Pbft extends Shell implements Core {
   }
 
   explainBundle(digest: Hash): BundleExplanation {
-    return explainBundle(this.s, digest);
+    return explainUndecided(this.s, digest);
   }
 
   /**
@@ -424,34 +417,17 @@ function advance(s: PbftState): void {
 }
 
 function newState(options: CoreOptions, inherited: ChainState | null, now: Millis): PbftState {
-  const { self, sha256 } = options;
-  const chainState = startOf(options, inherited);
-  const { epoch, members, parameters } = chainState.document;
-  const quorums = byzantineQuorums(members.length);
+  const catchUp = new CatchUp({
+    noteCertificate: (certificate) => noteCommitCertificate(s, certificate),
+    decideFetched: (block, certificate) => decideFetched(s, block, certificate),
+    install: (state) => installState(s, state),
+  });
+  const shared = newSharedState(options, inherited, now, catchUp);
+  const { members, self, chainState } = shared;
   const s: PbftState = {
-    members,
-    parameters,
-    epoch,
-    self,
-    quorums,
-    sha256,
-    now,
-    wallAheadMs: 0,
+    ...shared,
     cutOff: null,
-    out: new CoreOutbox(),
-    chainState,
-    headCertificate: null,
-    checkpoints: new Checkpoints(quorums, parameters.checkpointInterval, chainState.document.start.height),
-    catchUp: new CatchUp({
-      noteCertificate: (certificate) => noteCommitCertificate(s, certificate),
-      decideFetched: (block, certificate) => decideFetched(s, block, certificate),
-      install: (state) => installState(s, state),
-    }),
-    lowest: asHeight(1),
-    diskLow: false,
-    view: activeView({ epoch, quorums, now }, asView(0), null),
-    chain: [],
-    known: new Map(),
+    view: activeView(shared, asView(0), null),
     proposedBefore: [],
     prepared: null,
     quarantine: null,
@@ -462,25 +438,13 @@ function newState(options: CoreOptions, inherited: ChainState | null, now: Milli
     accused: new Set(),
     proofs: new Map(),
     early: new Map(),
-    pool: new Pool(),
-    queue: new SendQueue(),
-    paths: new Paths(),
-    budget: new UplinkBudget(),
-    pacing: new Pacing(),
     lanes: new Lanes(members.length),
-    uplink: new SendWindow(),
     suspicion: new Suspicion(now),
     placement: new Placement(),
-    stalls: noStalls,
-    peers: new Map(),
     turnout: new Turnout(),
     primaryHeardAt: now,
-    decidedAt: now,
     movedAt: now,
     probed: { at: now, height: chainState.document.start.height },
-    heartbeatAt: now,
-    sweptAt: now,
-    mayPropose: true,
   };
   for (const member of members) if (member.id !== self) peerOf(s, member.id);
   return s;

@@ -12,7 +12,7 @@ import type { Certificate } from '../base/certificate.ts';
 import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { Extension } from '../engine/chain-state.ts';
-import type { SharedPeer, SharedState } from '../engine/state.ts';
+import { newPeer, type SharedPeer, type SharedState } from '../engine/state.ts';
 import type { Turnout } from '../engine/turnout.ts';
 import type { Tally } from '../engine/votes.ts';
 import { primaryIn } from '../epoch/document.ts';
@@ -91,8 +91,6 @@ export interface PbftState extends SharedState {
   movedAt: Millis;
   /** [LINK-3] The time and the decided height of the last probe. */
   probed: { readonly at: Millis; readonly height: Height };
-  heartbeatAt: Millis;
-  sweptAt: Millis;
 }
 
 export const primaryOf = (s: PbftState, view: View): ReplicaId => primaryIn(s.chainState.document, view);
@@ -100,17 +98,7 @@ export const primaryOf = (s: PbftState, view: View): ReplicaId => primaryIn(s.ch
 export function peerOf(s: PbftState, replica: ReplicaId): PbftPeer {
   let peer = s.peers.get(replica);
   if (peer === undefined) {
-    peer = {
-      connected: false,
-      heardAt: null,
-      heard: null,
-      status: null,
-      wallAheadMs: null,
-      owed: new Set(),
-      askedAt: 0,
-      standingShownAt: null,
-      proposalShownAt: null,
-    };
+    peer = { ...newPeer(), owed: new Set(), askedAt: 0, standingShownAt: null, proposalShownAt: null };
     s.peers.set(replica, peer);
   }
   return peer;

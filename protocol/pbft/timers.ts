@@ -10,7 +10,7 @@ import { asView, type Millis, next, plus, type ReplicaId } from '../base/types.t
 import { adaptBudget, hasBudget, repeat, spend } from '../engine/budget.ts';
 import { sweep } from '../engine/deliver.ts';
 import { connectedPeers, probe, roundTrips, wasFull } from '../engine/paths.ts';
-import { ownWall } from '../engine/wall-clock.ts';
+import { statusWith } from '../engine/state.ts';
 import { encodePayload } from '../wire/codec.ts';
 import type { Status } from '../wire/replica-messages.ts';
 import { allNews, paced, type ReportedNames, repeatNews, spreadBatches, takeNews } from './broadcast.ts';
@@ -106,22 +106,14 @@ function isViewWorking(s: PbftState): boolean {
 export function statusOf(s: PbftState) {
   const awaited = s.quarantine?.terms?.view ?? -1;
   const isAlone = s.view.mode === 'changing' && s.view.quorumAskedAt === null;
-  return {
-    kind: 'status',
-    epoch: s.epoch,
+  return statusWith(s, {
     // [REC-5] In quarantine, report the awaited view: this replica takes no part in lower ones.
     view: asView(Math.max(s.view.number, awaited + 1)),
     // A primary in quarantine leads nobody.
     active: s.view.mode === 'active' && s.view.number > awaited && !(s.quarantine !== null && isPrimary(s)),
-    height: s.chainState.height,
-    hash: s.chainState.head.hash,
-    stable: s.checkpoints.stableHeight,
-    lowest: s.lowest,
-    time: ownWall(s),
     voting: s.quarantine === null && !isAlone,
-    diskLow: s.diskLow,
     suspects: s.view.suspected !== null,
-  } as const;
+  });
 }
 
 /** [STALL-2] Transfers leadership on the operator's command, or before a planned stop. */

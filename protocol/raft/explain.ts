@@ -5,8 +5,9 @@
 
 import { type Height, next, type ReplicaId, type View } from '../base/types.ts';
 import type { Election } from '../crash/election.ts';
-import { latest, nextOf, openSince, waitForLeader, waitForProposal, waitOf } from '../crash/explain.ts';
+import { nextOf, openSince, waitForLeader, waitForProposal, waitOf } from '../crash/explain.ts';
 import type { CrashState } from '../crash/state.ts';
+import { latest } from '../engine/explain.ts';
 import type { Wait } from '../explanation.ts';
 
 export interface RaftStatus {

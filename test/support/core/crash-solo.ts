@@ -12,6 +12,7 @@ import type { Core, Input, Ready } from '../../../protocol/core.ts';
 import { makeCore } from '../../../protocol/cores.ts';
 import { type CrashState, newState } from '../../../protocol/crash/state.ts';
 import { chained, makeValue } from '../../../protocol/crash/value.ts';
+import { CatchUp } from '../../../protocol/engine/catch-up.ts';
 import { ChainState, STATE_CHUNKS } from '../../../protocol/engine/chain-state.ts';
 import { checkpointContentOf } from '../../../protocol/engine/checkpoints.ts';
 import type { CoreOptions, CoreRecovery } from '../../../protocol/engine/start.ts';
@@ -244,7 +245,7 @@ const NOW = 10_000;
 export function stateOf(genesis = plain): CrashState {
   const self = asReplicaId(2);
   const actions = { noteCertificate() {}, decideFetched() {}, install() {} };
-  const s = newState({ genesis, self, sha256 }, null, asMillis(NOW), actions);
+  const s = newState({ genesis, self, sha256 }, null, asMillis(NOW), new CatchUp(actions));
   while (s.chainState.height < 5)
     s.chainState.apply(s.chainState.build([], { bundles: [], time: asWallTime(0), proposer: self })!);
   return s;
