@@ -22,8 +22,8 @@ export const ROUND_TRIP_MS_MAX = 350;
 /** The bytes that a frame takes on the uplink besides its payload: key, signature, and the headers of TLS and TCP. */
 export const FRAME_BYTES = 210;
 const SIGNATURE_BYTES = 70;
-/** A peer gets no more batches while it has not acknowledged this many bytes, and twice its part of the window. */
-const UNACKNOWLEDGED_BYTES_MIN = 1 << 20;
+/** A peer gets no more batches while this many bytes are overdue, and twice its part of the window. */
+const OVERDUE_BYTES_MIN = 1 << 20;
 /** [LINK-3] A peer's round trip is the least of this many measurements. */
 const DELAY_SAMPLES = 3;
 /** [LINK-1] A flight counts as lost after this many T. Under PBFT the answer to a probe clears it sooner. */
@@ -129,6 +129,12 @@ export function bareTripMs(s: SharedState): number {
   return trips.filter(Number.isFinite).sort((a, b) => a - b)[s.quorums.quorum - 2] ?? 0;
 }
 
+/** Returns the bytes that a peer has not acknowledged within its round trip. A long path alone holds many more. */
+function overdueBytes({ now }: SharedState, { unacknowledged, baseMs }: Path): number {
+  const dueAt = now - Math.min(baseMs, ROUND_TRIP_MS_MAX);
+  return unacknowledged.reduce((sum, { bytes, sentAt }) => (sentAt <= dueAt ? sum + bytes : sum), 0);
+}
+
 /** [LINK-1] Sends a batch to those of the peers that keep up. Returns its flight, or 0 if it asks for no answer. */
 export function sendBatch(
   s: SharedState,
@@ -137,10 +143,8 @@ export function sendBatch(
   number = 0,
 ): number {
   const { paths, uplink, now } = s;
-  const bytesMax = Math.max(UNACKNOWLEDGED_BYTES_MIN, (2 * uplink.bytesMax) / peers.length);
-  const to = peers.filter(
-    (peer) => pathTo(s, peer).unacknowledged.reduce((sum, { bytes }) => sum + bytes, 0) < bytesMax,
-  );
+  const bytesMax = Math.max(OVERDUE_BYTES_MIN, (2 * uplink.bytesMax) / peers.length);
+  const to = peers.filter((peer) => overdueBytes(s, pathTo(s, peer)) < bytesMax);
   const earlier = Math.max(0, paths.unasked.bytes - ((now - paths.unasked.at) * leastRate(s)) / 4);
   const bytes = Math.ceil(earlier) + batchBytes(bundles) * to.length;
   const flight = bytes > uplink.bytesMax / 4 ? beginFlight(s, to, bytes) : 0;

@@ -1,7 +1,7 @@
 // The limits of the pool (mempool), and the cost of a bundle (list of transactions).
 //
 // The cost is memory, and not bytes on the wire, because many tiny transactions take far more memory than their bytes.
-// pool.ts, pbft/lanes.ts and search.ts all count with this cost.
+// pool.ts, pbft/lanes.ts and explain.ts all count with this cost.
 
 import type { SignedBundle } from '../chain/bundle.ts';
 
