@@ -82,6 +82,7 @@ export function enterView(s: PbftState, signed: Verified<NewView>): void {
   const base = baseOf(signed.message);
   entered.base = base !== null && base.certificate.height > s.chainState.height ? base : null;
   forgetUnreachable(s);
+  for (const height of s.rebuilt.keys()) if (height > (base?.certificate.height ?? 0)) s.rebuilt.delete(height);
   persistHardState(s);
   s.out.events.push({ type: 'view-entered', view, primary: primaryOf(s, view) });
   // Send a status now, so that peers that are behind learn of the view.

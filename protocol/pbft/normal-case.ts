@@ -40,7 +40,7 @@ import { accuse, compareWithProposal, countedVote, voteOfProposal } from './accu
 import { spreadOf, want } from './broadcast.ts';
 import { accept, decide, noteCommitCertificate } from './chain.ts';
 import { baseOf } from './new-view.ts';
-import { awaitsBodies, takesWhole } from './outline.ts';
+import { awaitsBodies, leadsToBase, takesWhole } from './outline.ts';
 import {
   AHEAD_BLOCKS,
   acceptedAt,
@@ -88,14 +88,17 @@ export function onPrePrepare(s: PbftState, signed: Verified<PrePrepare>, isRebui
 export function onOutline(s: PbftState, signed: Verified<Outline>, from: ReplicaId): void {
   const { message, sender } = signed;
   const { height } = message.header;
-  if (message.view < s.view.number || height <= s.chainState.height) return;
+  const isEarlier = message.view < s.view.number;
+  if ((isEarlier && !leadsToBase(s, message)) || height <= s.chainState.height) return;
   // PBFT-PP-1. Any prepare has the signature of an outline, so the peer that brings it is to blame.
   if (sender !== primaryOf(s, message.view)) return s.out.refuse(from, message.kind, 'not-primary');
   if (message.view > s.view.number || s.view.mode !== 'active')
     return from === sender ? keepForLater(s, signed) : undefined;
-  if (from !== sender && (s.view.lackingUntil === 0 || height <= baseHeight(s))) return;
-  if (height > horizonOf(s)) return keepAhead(s, height, signed, from);
-  onVote(s, voteOfProposal(signed));
+  if (!isEarlier) {
+    if (from !== sender && (s.view.lackingUntil === 0 || height <= baseHeight(s))) return;
+    if (height > horizonOf(s)) return keepAhead(s, height, signed, from);
+    onVote(s, voteOfProposal(signed));
+  }
   const pending = s.view.outlines.get(height) ?? { hash: message.hash, since: s.now, copies: new Map() };
   if (s.view.proposed.has(height) || pending.copies.has(from)) return;
   if (!isWaiting(s)) s.movedAt = s.now;

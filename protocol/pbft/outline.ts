@@ -8,14 +8,15 @@
 //   - It could order batches that they lack, faster than the relays flow. So a backup accepts only twice the credit of
 //     a lane, unless an honest member has passed the batches.
 //   - It could keep its outlines from them, and whole blocks would cost too much. So a backup that sees only the votes
-//     says so, and the other backups then relay the outlines.
+//     says so, and the other backups then relay the outlines. They also do so after that primary's view has ended.
 //
 // The signature covers only the header, so an outline can be altered on its way. A wrong outline is dropped without
 // blame, and does not keep out that of another peer.
 
 import { equalBytes } from '../../crypto/bytes.ts';
-import { type Height, plus } from '../base/types.ts';
+import { type Height, hexOf, plus } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
+import { SEGMENT_MAX } from '../chain/provable.ts';
 import { hasBudget, repeat } from '../engine/budget.ts';
 import { busyMs } from '../engine/paths.ts';
 import { blockOf, encodePayload, isRefusal } from '../wire/codec.ts';
@@ -36,7 +37,9 @@ export function rebuildOutlines(s: PbftState): Verified<PrePrepare>[] {
       if (signed === null || !signed.message.batches.every((name) => s.lanes.held.has(name))) continue;
       const { message, sender, signature } = signed;
       const batches = message.batches.map((name) => s.lanes.held.get(name)!); // as just checked
-      if (!isWithinCredit(s, batches) && s.view.votes.quorumHash('prepare', height) === undefined) continue;
+      const isEarlier = message.view < s.view.number;
+      if (!isEarlier && !isWithinCredit(s, batches) && s.view.votes.quorumHash('prepare', height) === undefined)
+        continue;
       copies.set(from, null);
       const all = batches.flatMap((batch) => batch.bundles.map((bundle) => ({ batch, bundle })));
       const picked = message.picks.flatMap((index) => all[index] ?? []);
@@ -44,6 +47,10 @@ export function rebuildOutlines(s: PbftState): Verified<PrePrepare>[] {
       const isExact = new Set(picked.map(({ batch }) => batch)).size === batches.length;
       const block = blockOf(message.headerBytes, isExact ? picked.map(({ bundle }) => bundle) : [], s, 'outline');
       if (isRefusal(block)) continue;
+      if (isEarlier) {
+        if (leadsToBase(s, message)) s.known.set(hexOf(block.hash), { block, stored: false });
+        continue;
+      }
       for (const batch of batches) noteOrdered(s, batch);
       keepForRelays(s, signed);
       const whole = { kind: 'pre-prepare', epoch: message.epoch, view: message.view, block } as const;
@@ -80,26 +87,30 @@ export function awaitsBodies(s: PbftState, height: Height, hash?: Block['hash'])
   const pending = s.view.outlines.get(height);
   return (
     pending !== undefined &&
+    height > (s.view.base?.certificate.height ?? 0) &&
     !isOlder(s, pending.since, AWAITED_TIMEOUTS) &&
     equalBytes(pending.hash, hash ?? pending.hash)
   );
 }
 
-function keepForRelays({ view }: PbftState, signed: Verified<Outline>): void {
-  view.rebuilt.set(signed.message.header.height, signed);
-  for (const height of view.rebuilt.keys()) {
-    if (view.rebuilt.size <= AHEAD_BLOCKS) break;
-    view.rebuilt.delete(height);
-  }
+function keepForRelays({ rebuilt }: PbftState, signed: Verified<Outline>): void {
+  rebuilt.set(signed.message.header.height, signed);
+  const [oldest = 0] = rebuilt.keys();
+  if (rebuilt.size > AHEAD_BLOCKS) rebuilt.delete(oldest);
 }
 
-/** [LANE-10] Asks for relayed outlines if an honest member has voted for the next block, and its proposal is late. */
+/** [LANE-10] True if this outline of an earlier view may show a block that is missing on the path to the base. */
+export const leadsToBase = (s: PbftState, { header: { height }, hash }: Outline): boolean =>
+  height <= Math.min(s.view.base?.certificate.height ?? 0, s.chainState.height + SEGMENT_MAX) &&
+  !s.known.has(hexOf(hash));
+
+/** [LANE-10] Asks for relayed outlines if an honest member has voted for the next block, and that block is late. */
 export function noticeLacking(s: PbftState): void {
   const { view, now } = s;
   const { viewTimeoutMs } = s.parameters;
   const height = plus.height(tip(s).height, 1);
   const isVoted = (hash: Block['hash']) => view.votes.voters('prepare', height, hash).length > s.quorums.f;
-  const isLacking = view.base === null && !view.proposed.has(height) && view.votes.hashes(height).some(isVoted);
+  const isLacking = view.base !== null || (!view.proposed.has(height) && view.votes.hashes(height).some(isVoted));
   view.lackingSince = isLacking ? (view.lackingSince ?? now) : null;
   const waitMs = busyMs(s) + (view.outlines.has(height) ? viewTimeoutMs : viewTimeoutMs / 8);
   if (view.lackingSince === null || !s.out.hasCome(view.lackingSince + waitMs, now)) return;
@@ -109,11 +120,12 @@ export function noticeLacking(s: PbftState): void {
 
 /** [LANE-10] Relays each outline once to the peers that ask for outlines, within the budget. */
 export function relayOutlines(s: PbftState): void {
-  const { rebuilt, relayedTo, number } = s.view;
+  const { relayedTo, number } = s.view;
   for (const [peer, { status, connected }] of s.peers) {
-    if (!connected || status?.report?.lacksOutlines !== true || status.view !== number) continue;
+    if (!connected || status?.report?.lacksOutlines !== true || status.view !== number || s.view.mode !== 'active')
+      continue;
     for (let height = Math.max(status.height, relayedTo.get(peer) ?? 0) + 1; ; height++) {
-      const signed = rebuilt.get(height);
+      const signed = s.rebuilt.get(height);
       if (signed === undefined || !hasBudget(s, peer, 'urgent')) break;
       repeat(s, peer, signed, 'urgent');
       relayedTo.set(peer, height);

@@ -428,6 +428,7 @@ function newState(options: CoreOptions, inherited: ChainState | null, now: Milli
     ...shared,
     cutOff: null,
     view: activeView(shared, asView(0), null),
+    rebuilt: new Map(),
     proposedBefore: [],
     prepared: null,
     quarantine: null,

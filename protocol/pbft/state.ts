@@ -16,7 +16,7 @@ import { newPeer, type SharedPeer, type SharedState } from '../engine/state.ts';
 import type { Turnout } from '../engine/turnout.ts';
 import type { Tally } from '../engine/votes.ts';
 import { primaryIn } from '../epoch/document.ts';
-import type { PbftMessage, ShownVotes, Verified, ViewChange } from '../wire/replica-messages.ts';
+import type { Outline, PbftMessage, ShownVotes, Verified, ViewChange } from '../wire/replica-messages.ts';
 import type { Lanes } from './lanes.ts';
 import type { OwnSignatures } from './own-signatures.ts';
 import type { Placement } from './placement.ts';
@@ -53,6 +53,8 @@ export interface PbftState extends SharedState {
    * The pool reads it here, in every protocol.
    */
   chain: Extension[];
+  /** [LANE-10] The latest correct outlines, by height. Those of earlier views lie at or below this view's base. */
+  readonly rebuilt: Map<number, Verified<Outline>>;
   /** [ACC-5] The primaries' prepares at the latest positions that were decided or left, oldest first. */
   proposedBefore: readonly ShownVotes[];
   /** The highest prepared certificate ever held, by view, then height. The guard's file holds it. Never goes back. */

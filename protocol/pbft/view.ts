@@ -53,8 +53,7 @@ interface AnyView {
   /** [LANE-10] Since when the next proposal is missing, and until when this replica asks for relayed outlines. */
   lackingSince: Millis | null;
   lackingUntil: number;
-  /** [LANE-10] The latest correct outlines by height, and the last height that each peer was sent. */
-  readonly rebuilt: Map<number, Verified<Outline>>;
+  /** [LANE-10] The height of the last outline that each peer was sent. */
   readonly relayedTo: Map<ReplicaId, number>;
   /** [PBFT-NV-5] When this replica next asks for a new-view. Null while no peer has one that it lacks. */
   askAt: number | null;
@@ -131,7 +130,6 @@ function emptyView({ epoch, quorums, now }: Host, number: View): Omit<ActiveView
     wholeAt: 0,
     lackingSince: null,
     lackingUntil: 0,
-    rebuilt: new Map(),
     relayedTo: new Map(),
     askAt: null,
     sent: new Map(),

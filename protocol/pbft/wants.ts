@@ -12,6 +12,7 @@ import type { ReplicaId } from '../base/types.ts';
 import type { Outline, PrePrepare, ReplicaMessage, Status, Vote } from '../wire/replica-messages.ts';
 import { proposalAgainst } from './accuse.ts';
 import { laneOf, nameOf } from './lanes.ts';
+import { leadsToBase } from './outline.ts';
 import { AHEAD_BLOCKS, horizonOf, type PbftState, primaryOf, tip } from './state.ts';
 
 /**
@@ -89,7 +90,8 @@ export function wantsProposal(s: PbftState, proposal: PrePrepare | Outline): boo
   const { view } = proposal;
   const block = proposal.kind === 'outline' ? proposal : proposal.block;
   const { height } = block.header;
-  if (view < s.view.number || height <= s.chainState.height) return false;
+  if (height <= s.chainState.height) return false;
+  if (view < s.view.number) return proposal.kind === 'outline' && leadsToBase(s, proposal);
   if (view > s.view.number || s.view.mode !== 'active') return true;
   const known = s.view.proposed.get(height);
   const heightMax = proposal.kind === 'outline' ? s.chainState.height + AHEAD_BLOCKS : horizonOf(s);

@@ -202,3 +202,21 @@ t.test('[PBFT-HB-2] a proposal is retransmitted as an outline', async (t) => {
   const receivers = (out: Out) => sentKinds(out, 'pre-prepare').map(({ to, message }) => 'outline' in message && to);
   t.strictSame([solo.all(connected(2)), solo.wait(T / 2)].map(receivers), [[2], [2, 3]]);
 });
+
+t.test('[LANE-10] relayed outlines of an earlier view lead to the base, and to nothing above it', async (t) => {
+  const solo = near();
+  const blocks = history(solo, 3);
+  const outlines = blocks.map((block) => outline(block, [receive(solo, 1, block.bundles)]));
+  solo.hear(1, solo.newView(1, [{ prepared: solo.certificate('prepare', blocks[1]!) }]));
+  t.ok(asksForOutlines(solo.wait(T / 2)));
+  solo.all(...outlines.map((message) => relayed(2, 0, message)));
+  t.strictSame(solo.prepares(), ['1/2']);
+});
+
+t.test('[LANE-10] a new view keeps the outlines up to its base for relays', async (t) => {
+  const solo = near();
+  const blocks = history(solo, 3);
+  for (const block of blocks) solo.hear(0, outline(block, [receive(solo, 1, block.bundles)]));
+  solo.hear(1, solo.newView(1, [{ prepared: solo.certificate('prepare', blocks[1]!) }]));
+  t.equal(resentKinds(solo.all(...solo.reports([2], { lacksOutlines: true })), 'outline').length, 2);
+});
