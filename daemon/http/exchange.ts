@@ -10,7 +10,7 @@ import type { Account } from '../access/budget.ts';
 import type { AccessRole } from '../access/roles.ts';
 import type { Bearer } from '../access/tokens.ts';
 import type { OpenRequest } from '../telemetry/service-meter.ts';
-import type { Problem } from './problem.ts';
+import { isRetryable, type Problem } from './problem.ts';
 
 export interface Reply<Body = unknown> {
   /** Never set. It carries the type of a JSON body to the table of routes. */
@@ -103,8 +103,10 @@ export function json<const Body extends object>(
   return { status, contentType: 'application/json', body: `${JSON.stringify(value)}\n`, headers };
 }
 
-export function problemReply({ status, code, message, field, retryAfterSeconds }: Problem): Reply {
-  const error = { code, message, ...(field === undefined ? {} : { field }) };
+/** Returns the answer for a problem. A request whose method is unknown counts as a submission. */
+export function problemReply(problem: Problem, method = 'POST'): Reply {
+  const { status, code, message, field, retryAfterSeconds, mayBeOrdered = false } = problem;
+  const error = { code, message, field, ...(method === 'POST' && { mayBeOrdered, retryable: isRetryable(problem) }) };
   if (status === 401) return json(status, { error }, { 'www-authenticate': 'Bearer' });
   return json(status, { error }, retryAfterSeconds === undefined ? {} : { 'retry-after': String(retryAfterSeconds) });
 }

@@ -75,7 +75,7 @@ export class HostNames {
 export function preflightReply({ method, headers }: IncomingMessage): Reply | null {
   if (method !== 'OPTIONS' || headers.origin === undefined) return null;
   const allowed = {
-    'access-control-allow-headers': 'authorization, content-type, idempotency-key',
+    'access-control-allow-headers': 'authorization, content-type',
     'access-control-allow-private-network': 'true',
     'access-control-max-age': '600',
   };

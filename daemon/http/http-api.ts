@@ -16,10 +16,9 @@
 //     node.
 //   - An error in a handler is logged and answered as `internal`. The client never sees its cause.
 //
-// Example: POST /v1/transactions goes to transactions.ts, which reads the body (body.ts), parses it (submission.ts) and
-// checks for a repetition (idempotency.ts). The token's submitter (submitters.ts, submitter.ts) queues the request
-// (request-queue.ts), and signs a bundle for several requests. When the block is decided, forms.ts makes the
-// receipts.
+// Example: POST /v1/transactions goes to transactions.ts, which reads the body (body.ts) and parses it (submission.ts).
+// The token's submitter (submitters.ts, submitter.ts) queues the request (request-queue.ts), and signs a bundle for
+// several requests. When the block is decided, forms.ts makes the receipts.
 //
 // The GET routes are in reads.ts and tiled-log.ts (the log), app-routes.ts (the application), status.ts, why.ts and
 // events.ts (diagnosis), and page.ts (the console). parameters.ts and schemas.ts describe the input and output of the
@@ -243,7 +242,7 @@ export class HttpApi {
     server.on('clientError', (error: NodeJS.ErrnoException, socket: Duplex) => {
       // No second answer to one request.
       if (this.#answered.has(socket)) socket.destroy();
-      else refuseConnection(error, socket);
+      else refuseConnection(error, socket, Boolean(this.#connections.get(socket)?.size));
     });
     return server;
   }
@@ -363,13 +362,13 @@ export class HttpApi {
         'route' in matched
           ? await this.#ask(listener, matched.route, { request, gone, address, account, ...matched })
           : (this.#names.refuse(request.headers) ?? preflightReply(request) ?? matched.problem);
-      reply = isFault(answer) ? problemReply(this.#unlessDamaged(answer)) : answer;
+      reply = isFault(answer) ? problemReply(this.#unlessDamaged(answer), request.method) : answer;
       if (!('route' in matched) && matched.allow !== null && reply.status === 405)
         reply = { ...reply, headers: { ...reply.headers, allow: matched.allow } };
     } catch (error) {
       // A read error or a bug. Log the cause, but do not show it to the client.
       this.#options.onError?.(error, name);
-      reply = problemReply(this.#unlessDamaged(problem('internal')));
+      reply = problemReply({ ...this.#unlessDamaged(problem('internal')), mayBeOrdered: true }, request.method);
     }
     for (const [name, value] of this.#names.corsHeaders(request)) response.setHeader(name, value);
     if (request.method === 'POST' ? reply.status >= 400 : NOT_ADMITTED.includes(reply.status))
@@ -495,9 +494,10 @@ export class HttpApi {
     this.#answered.add(response.req.socket);
     const room = role === 'read' || role === 'submit' ? 'chain' : role;
     let reply = full;
-    if (this.#answersBytes[room] + sizeOf(reply) > this.#limits.answersBytesMax)
-      reply =
-        reply.lean?.() ?? problemReply(problem('busy', 'too many answers are being read', { retryAfterSeconds: 1 }));
+    if (this.#answersBytes[room] + sizeOf(reply) > this.#limits.answersBytesMax) {
+      const busy = problem('busy', 'too many answers are being read', { retryAfterSeconds: 1, mayBeOrdered: true });
+      reply = reply.lean?.() ?? problemReply(busy, response.req.method);
+    }
     const bytes = sizeOf(reply);
     this.#answersBytes[room] += bytes;
     void gone.then(() => {
@@ -543,13 +543,14 @@ function connectionProblem({ code }: NodeJS.ErrnoException): Problem {
 }
 
 /** Answers a parse error or a timeout. Node has no response object then, so this writes raw HTTP. */
-function refuseConnection(error: NodeJS.ErrnoException, socket: Duplex): void {
+function refuseConnection(error: NodeJS.ErrnoException, socket: Duplex, hasOpenRequest: boolean): void {
   if (!socket.writable || error.code === 'ECONNRESET') {
     socket.destroy();
     return;
   }
   const refused = connectionProblem(error);
-  const { status, body } = problemReply(refused);
+  // The client takes this for the answer to its oldest open request.
+  const { status, body } = problemReply({ ...refused, mayBeOrdered: hasOpenRequest });
   socket.end(
     `HTTP/1.1 ${status} ${refused.code}\r\ncontent-type: application/json\r\ncontent-length: ${Buffer.byteLength(String(body))}\r\nconnection: close\r\n\r\n${String(body)}`,
     () => socket.destroy(),

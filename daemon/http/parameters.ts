@@ -1,4 +1,4 @@
-// The parameters of the routes, in paths, queries and headers, and the functions that parse them. The handlers parse by
+// The parameters of the routes, in paths and queries, and the functions that parse them. The handlers parse by
 // the limits and defaults in this table, and openapi.ts publishes the same table. The `about` texts reach users.
 //
 // A parser returns a `Problem` that names the field, and never throws.
@@ -10,7 +10,6 @@ import { type Problem, problem } from './problem.ts';
 export interface RouteParameter {
   readonly name: string;
   readonly about: string;
-  readonly isHeader?: true;
   /** An integer has a `min`. */
   readonly min?: number;
   readonly max?: number;
@@ -43,13 +42,6 @@ export const parameters = {
     name: 'receipts',
     choices: ['each', 'none'],
     about: 'A receipt for each transaction, or only positions.',
-  },
-  idempotencyKey: {
-    name: 'Idempotency-Key',
-    isHeader: true,
-    pattern: /^[\x21-\x7e]{1,128}$/,
-    about:
-      'A repeated request with the same key and body joins the first one. This process remembers the keys of waiting requests and 1,024 more, but not across restarts. If more arrive, the token with the most keys loses its oldest.',
   },
   digest: { name: 'digest', pattern: /^[0-9a-f]{64}$/, about: 'SHA-256 of the bundle.' },
   first: { name: 'first', min: 0, fallback: 0, about: 'Index in the bundle of the first transaction asked for.' },
@@ -118,10 +110,7 @@ export const parameters = {
 } as const satisfies Record<string, RouteParameter>;
 
 /** Returns the part of a request that carries the parameter, on the route with this path. */
-export function locationOf(path: string, { name, isHeader }: RouteParameter): 'header' | 'path' | 'query' {
-  if (isHeader) return 'header';
-  return path.includes(`{${name}}`) ? 'path' : 'query';
-}
+export const locationOf = (path: string, { name }: RouteParameter) => (path.includes(`{${name}}`) ? 'path' : 'query');
 
 /** Refuses repeated and unknown parameters, so that a misspelt one is not silently ignored. */
 export function parseQuery(text: string, known: readonly string[]): ReadonlyMap<string, string> | Problem {

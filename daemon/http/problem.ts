@@ -1,5 +1,6 @@
 // The errors of the HTTP API. Every error is answered as `{"error": {"code", "message", "field"?}}`, with the status
-// from this table. The OpenAPI document lists the same texts.
+// from this table. An error of a submission also has `mayBeOrdered` and `retryable`. The OpenAPI document lists the
+// same texts.
 //
 // Programs decide by the code, which never changes its meaning. Messages are for people and may change.
 
@@ -15,10 +16,7 @@ export const problems = {
   'block-not-found': [404, 'the block is not decided yet'],
   'block-pruned': [410, 'this node no longer has the block; ask one that keeps more'],
   'bundle-not-found': [404, 'this node does not know the bundle; use the whole `location` of the 202 to learn more'],
-  'bundle-pending': [
-    404,
-    'the bundle is not decided at this node, and may still be; do not send it again, but ask again',
-  ],
+  'bundle-pending': [404, 'the bundle is not decided at this node, and may still be; ask again'],
   'bundle-expired': [410, 'this node claims that the bundle was never ordered and never will be; send it again'],
   'bundle-pruned': [410, 'this node lacks blocks that may hold the bundle; ask one that keeps more'],
   'checkpoint-not-found': [404, 'this epoch has no signed checkpoint here yet: ask again after more blocks'],
@@ -41,8 +39,6 @@ export const problems = {
   'transaction-too-large': [413, 'a transaction is larger than `transactionBytesMax`'],
   'transactions-too-many': [413, 'there are more transactions than `bundleTransactionsMax`'],
   'bundle-too-large': [413, 'the transactions together are larger than `bundleBytesMax`'],
-  'idempotency-key-invalid': [400, '1 to 128 printable ASCII characters'],
-  'idempotency-key-reused': [422, 'this key was used with another body'],
   busy: [503, 'this node takes no more at the moment, or is an observer that is cut off or behind; see /readyz'],
   'client-quota': [429, 'too many transactions from this HTTP API wait to be ordered'],
   'pool-full': [503, 'too many bundles wait to be ordered'],
@@ -103,9 +99,11 @@ export interface Problem {
   readonly field?: string;
   /** The client may try again after this many seconds. */
   readonly retryAfterSeconds?: number;
+  /** True if a submission has failed, and its transactions may be ordered all the same. */
+  readonly mayBeOrdered?: boolean;
 }
 
-type Details = Partial<Pick<Problem, 'field' | 'retryAfterSeconds'>>;
+type Details = Partial<Pick<Problem, 'field' | 'retryAfterSeconds' | 'mayBeOrdered'>>;
 
 export function problem(code: ProblemCode, message: string = problems[code][1], more: Details = {}): Problem {
   return { status: problems[code][0], code, message, ...more };
@@ -113,3 +111,7 @@ export function problem(code: ProblemCode, message: string = problems[code][1], 
 
 /** Returns the problem with the message of the table. */
 export const plainProblem = (code: ProblemCode, more: Details): Problem => problem(code, undefined, more);
+
+/** True if the same request can succeed later or at another node, without any change. */
+export const isRetryable = ({ status, code }: Problem): boolean =>
+  [408, 429, 500, 503].includes(status) || code === 'request-malformed';

@@ -90,8 +90,8 @@ const transactions = [
   route('postTransactions', 'submit', '/v1/transactions', {
     summary: 'Submits transactions. They go into one block, consecutively and in this order.',
     description:
-      'After 202 they may still be ordered, so do not send them again, but ask at `location`. After 503 a retry is safe.',
-    parameters: [parameters.wait, parameters.timeout, parameters.receipts, parameters.epoch, parameters.idempotencyKey],
+      'Without an answer, after 202, or after a `retryable` error, send the same bytes again to any node. They may then be ordered twice, so a ledger applies each signer and id once.',
+    parameters: [parameters.wait, parameters.timeout, parameters.receipts, parameters.epoch],
     body: { 'application/json': schemas.submission, [BYTES]: binary('The bytes of one transaction.') },
     answer: schemas.committed,
     accepted: schemas.underWay,
@@ -110,8 +110,6 @@ const transactions = [
       'transaction-empty',
       'transaction-too-large',
       'transactions-too-many',
-      'idempotency-key-invalid',
-      'idempotency-key-reused',
       'not-granted',
       'control-refused',
       'grant-refused',

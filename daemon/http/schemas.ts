@@ -43,6 +43,14 @@ export const error = z.object({
     code: z.enum(Object.keys(problems) as ProblemCode[]),
     message: text,
     field: text.optional().describe('Which part of the request is to blame.'),
+    mayBeOrdered: z
+      .boolean()
+      .optional()
+      .describe('In every error of a submission: false if this request has ordered nothing, and never will.'),
+    retryable: z
+      .boolean()
+      .optional()
+      .describe('In every error of a submission: true if the same request can succeed later, or at another node.'),
   }),
 });
 

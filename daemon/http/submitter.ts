@@ -205,7 +205,6 @@ export class Submitter implements ReceiptWaiter, BundleSender {
   /** Withdraws a request, unless it is already in a bundle. */
   withdraw(job: Job): void {
     const open = job as OpenJob; // `submit` makes every job
-    // Answer the requests that joined this job, and free its Idempotency-Key.
     if (this.#queueOf(open.address).delete(open)) refuse(open, 'busy');
   }
 

@@ -2,11 +2,11 @@
 // The request is parsed, checked against the grants, admitted by the application, and queued in its submitter
 // (submitter.ts).
 //
-// The status tells the user whether a retry is safe:
-//   200    The transactions are decided. If the receipts would need too much memory, the answer leaves them out.
-//   202    They are in a signed bundle and may still be ordered. Do not send them again; ask at `location`,
-//          which gives a final answer after `expiresAt` (reads.ts).
-//   503    They were not ordered and never will be. A retry is safe.
+// A sender that got no answer sends the same bytes again, to any node. No node filters such repeats: a faulty member
+// can order old bytes again anyway, so the ledger must apply each signer and id once.
+//   200       The transactions are decided. If the receipts would need too much memory, the answer leaves them out.
+//   202       They are in a signed bundle and may still be ordered. `location` gives a final answer after `expiresAt`.
+//   an error  `mayBeOrdered` says whether this request may still take effect, and `retryable` whether to try again.
 //
 // So a timeout has two answers. A request that is still queued is withdrawn, and gets 503. A request that is already in
 // a bundle cannot be withdrawn, and gets 202.
@@ -24,7 +24,6 @@ import { outcomesForm } from './app-routes.ts';
 import { withBody } from './body.ts';
 import { type Exchange, isFault, json, whenSolvent } from './exchange.ts';
 import { type BundleSlice, committedForm, receiptsFit } from './forms.ts';
-import { IdempotencyKeys } from './idempotency.ts';
 import { choice, integer, parameters } from './parameters.ts';
 import { type Problem, plainProblem, problem } from './problem.ts';
 import { parseSubmission } from './submission.ts';
@@ -50,9 +49,6 @@ export interface TransactionsOptions {
 
 export class Transactions {
   readonly #options: TransactionsOptions;
-  /** A repeated request joins the job of the first one, whose outcome counts once. */
-  readonly #countedJobs = new WeakSet<Job>();
-  readonly #keys = new IdempotencyKeys();
 
   constructor(options: TransactionsOptions) {
     this.#options = options;
@@ -79,8 +75,7 @@ export class Transactions {
     if (isFault(job)) return job;
     void job.committed.then((found) => {
       counted?.end('refused' in found ? found.refused : SERVED);
-      if (!counted || 'refused' in found || found.delivered === null || this.#countedJobs.has(job)) return;
-      this.#countedJobs.add(job);
+      if (!counted || 'refused' in found || found.delivered === null) return;
       this.#options.app?.countOutcome(counted, found.delivered, found.firstInBundle, job.transactions.length);
     });
     let timer: NodeJS.Timeout | undefined;
@@ -104,23 +99,19 @@ export class Transactions {
     }
   }
 
-  /** [BUD-6] Parses and queues a body, and charges for it. A body that orders nothing new pays the surcharge. */
+  /** [BUD-6] Parses and queues a body, and charges for it. A body that orders nothing pays the surcharge. */
   async #submit(
     submitter: Submitter,
     body: Bytes,
-    { request: { headers }, query, address, account, bearer }: Exchange,
+    { request: { headers }, query, address, account }: Exchange,
     waitMs: number,
   ): Promise<Job | Problem> {
     const { prices } = account;
     let micros = prices.frame + passesPerByte * body.length * prices.byte;
-    const inVain = (answer: Job | Problem) => {
+    const inVain = (answer: Problem) => {
       account.surcharge(micros);
       return answer;
     };
-    const key = headers['idempotency-key'];
-    const owner = bearer?.clientKey ?? '';
-    const known = this.#keys.find(owner, key, () => digestOf(body, headers['content-type']));
-    if (known !== null) return inVain(known);
     const submission = parseSubmission(body, headers['content-type'], this.#options.parameters());
     if (isFault(submission)) return inVain(submission);
     if (query.get('wait') === 'outcome' && submission.transactions.length > OUTCOMES_MAX)
@@ -135,8 +126,6 @@ export class Transactions {
       account.charge(micros);
       micros = prices.frame;
       verdict = await verdict;
-      const meanwhile = this.#keys.find(owner, key, () => digestOf(body, headers['content-type']));
-      if (meanwhile !== null) return inVain(meanwhile);
     }
     if (verdict === 'busy')
       return inVain(
@@ -146,7 +135,6 @@ export class Transactions {
     const job = submitter.submit(submission, address, waitMs);
     if ('refused' in job) return inVain(refusal(job));
     account.charge(micros);
-    this.#keys.keep(owner, key, () => digestOf(body, headers['content-type']), job);
     return job;
   }
 
@@ -228,14 +216,7 @@ function underWay(status: 'accepted' | 'pending', { submitter, job }: Following)
 
 function refusal({ refused, retryAfterSeconds = 1 }: Refused): Problem {
   if (refused === 'app-refused')
-    return problem(refused, "the members' application refuses a transaction of the bundle");
+    return problem(refused, "the members' application refuses a transaction of the bundle", { mayBeOrdered: true });
   const isFinal = refused === 'control-refused' || refused === 'grant-refused' || refused === 'not-granted';
   return plainProblem(refused, isFinal ? {} : { retryAfterSeconds });
-}
-
-function digestOf(body: Bytes, contentType: string | undefined): string {
-  return createHash('sha256')
-    .update(body)
-    .update(contentType ?? '')
-    .digest('hex');
 }

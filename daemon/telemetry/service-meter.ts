@@ -59,7 +59,7 @@ const KNOWN = { ms: 300_000, max: 4_096 };
 /** An operator's change is also refused if another copy of it has just succeeded. */
 const OF_CHANGE = /^(control|grant)-refused$/;
 /** Anybody can get these errors at will, so they count only for a user with a name. */
-const SELF_MADE = /^(busy|client-quota|(body|bundle|content|idempotency|query|request|transactions?)-)/;
+const SELF_MADE = /^(busy|client-quota|(body|bundle|content|query|request|transactions?)-)/;
 const RECENT_MS = 10_000;
 /** The weight of each answer in a user's shares, and the shares of retries and of failures that are reported. */
 const SHARE = { weight: 1 / 8, retries: 0.3, failures: 0.75 };

@@ -6,10 +6,10 @@ import { openapiText, routeTable } from '../../daemon/http/routes.ts';
 import { examplesOf } from './examples.ts';
 import { code, formatJson, page, sentences, table } from './markdown.ts';
 
-function valuesOf({ choices, min, max, fallback, isHeader }: RouteParameter): string {
+function valuesOf({ choices, min, max, fallback }: RouteParameter): string {
   if (choices !== undefined) return ` (${choices.map(code).join(' or ')})`;
   if (max !== undefined) return ` (${min} to ${max}, default ${fallback})`;
-  return isHeader ? ' (header)' : '';
+  return '';
 }
 
 const operations: readonly Operation[] = Object.values(routeTable).flat();
@@ -31,6 +31,7 @@ export const httpPage = (): string =>
         'and every node serves it at `/v1/openapi.json`. ' +
         'Hashes, keys and signatures are lower-case hex. ' +
         'An error is `{"error": {"code", "message", "field"?}}`, with a [stable code](errors.md#http). ' +
+        'An error of a submission also has `mayBeOrdered` and `retryable`. ' +
         'A role may need a [token](../how-to/tokens.md); `public` never does.',
     ),
     '## Routes',

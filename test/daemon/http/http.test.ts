@@ -9,10 +9,9 @@ import t from 'tap';
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { Account } from '../../../daemon/access/budget.ts';
 import { receiptsFit } from '../../../daemon/http/forms.ts';
-import { IdempotencyKeys } from '../../../daemon/http/idempotency.ts';
 import { problems } from '../../../daemon/http/problem.ts';
 import { openapiText } from '../../../daemon/http/routes.ts';
-import { type Job, Submitter } from '../../../daemon/http/submitter.ts';
+import { Submitter } from '../../../daemon/http/submitter.ts';
 import { ACCEPTORS } from '../../../daemon/transport/acceptors.ts';
 import { asEpoch, asHeight, asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
@@ -185,19 +184,19 @@ t.test('HTTP: concurrent requests share bundles; accepted, pending, refused, wit
   t.equal((await moved).status, 200);
 });
 
-t.test('HTTP: an Idempotency-Key joins the first request', async (t) => {
+t.test('HTTP: each error of a submission says whether it may be ordered, and whether a retry can help', async (t) => {
   const { replica, url } = await world(t);
-  const headers = { ...jsonType, 'idempotency-key': 'k-1' };
-  const first = await post(`${url}/v1/transactions?wait=accepted`, hex('once'), headers);
-  const second = post(`${url}/v1/transactions`, hex('once'), headers);
-  t.equal(codeOf(await post(`${url}/v1/transactions`, hex('twice'), headers)), 'idempotency-key-reused');
-  t.equal(
-    codeOf(await post(`${url}/v1/transactions`, hex('x'), { ...jsonType, 'idempotency-key': 'ä b' })),
-    'idempotency-key-invalid',
-  );
-  await replica.decide([replica.submitted]);
-  t.equal((await second).body.bundle, first.body.bundle);
-  t.equal(replica.submitted.length, 1);
+  const errorOf = async (body: string, at = url) =>
+    (await post(`${at}/v1/transactions?wait=accepted`, body)).body.error;
+  t.has(await errorOf('{'), { code: 'body-not-json', mayBeOrdered: false, retryable: false });
+  replica.verdict = () => 'pool-full';
+  t.has(await errorOf(hex('a')), { code: 'pool-full', mayBeOrdered: false, retryable: true });
+  replica.verdict = () => 'app-refused';
+  t.has(await errorOf(hex('b')), { code: 'app-refused', mayBeOrdered: true, retryable: false });
+
+  const full = await world(t, { http: { answersBytesMax: 1 } });
+  t.has(await errorOf(hex('c'), full.url), { code: 'busy', mayBeOrdered: true, retryable: true });
+  t.equal(full.replica.submitted.length, 1, 'only the answer has found no room');
 });
 
 // ---- a refused transaction is not ordered, so a retry orders it once
@@ -239,7 +238,7 @@ t.test('HTTP: a bundle ordered in blocks that this replica lacks is never sent a
   t.strictSame(textsOf(replica.submitted).sort(), names, 'each was sent once');
 });
 
-t.test('HTTP: a withdrawn request also releases its Idempotency-Key', async (t) => {
+t.test('HTTP: a withdrawn request is never ordered', async (t) => {
   const { replica, url } = await world(t);
   replica.verdict = () => undefined;
   const open: Promise<Answer>[] = [];
@@ -247,15 +246,10 @@ t.test('HTTP: a withdrawn request also releases its Idempotency-Key', async (t) 
     open.push(post(`${url}/v1/transactions?timeout=60000`, hex(`w${i}`)));
     await eventually(`bundle ${i} is submitted`, () => replica.submitted.length === i + 1);
   }
-  const headers = { ...jsonType, 'idempotency-key': 'late' };
-  const taken = await Promise.all([
-    post(`${url}/v1/transactions?timeout=60000`, hex('late'), headers),
-    post(`${url}/v1/transactions?timeout=300`, hex('late'), headers),
-  ]);
-  t.strictSame(taken.map(codeOf), ['busy', 'busy'], 'whoever joined it does not wait in vain');
+  t.equal(codeOf(await post(`${url}/v1/transactions?timeout=300`, hex('late'))), 'busy');
   await replica.decide([replica.submitted]);
   for (const answer of await Promise.all(open)) t.strictSame(outcomeOf(answer), [200, 'committed']);
-  const again = post(`${url}/v1/transactions?timeout=60000`, hex('late'), headers);
+  const again = post(`${url}/v1/transactions?timeout=60000`, hex('late'));
   await eventually('the ninth bundle is submitted', () => replica.submitted.length === 9);
   await replica.decide([replica.submitted.slice(8)]);
   t.strictSame(outcomeOf(await again), [200, 'committed']);
@@ -269,9 +263,7 @@ t.test('HTTP: a bundle whose outcome is unknown is not refused, and its sequence
   for (const code of ['sequence-passed', 'expired'] as const) {
     log.findBundle = () => Promise.reject(new StorageError('storage-read-failed'));
     replica.verdict = () => code;
-    const headers = { ...jsonType, 'idempotency-key': code };
-    t.strictSame(outcomeOf(await post(`${url}/v1/transactions?timeout=60000`, hex(code), headers)), [202, 'pending']);
-    t.strictSame(outcomeOf(await post(`${url}/v1/transactions`, hex(code), headers)), [202, 'pending'], 'by its key');
+    t.strictSame(outcomeOf(await post(`${url}/v1/transactions?timeout=60000`, hex(code))), [202, 'pending']);
     log.findBundle = find;
     replica.verdict = () => 'pooled';
     const next = post(`${url}/v1/transactions`, hex(`after ${code}`));
@@ -836,35 +828,6 @@ t.test('[HTTP-4] HTTP: scrapes are bounded for each connection, and wait only fo
   await eventually('the scrape waits', () => account.waiting === 1);
   now += 1e6;
   t.equal((await held).status, 200);
-});
-
-t.test('HTTP: a flood of idempotency keys displaces only those of its own token', async (t) => {
-  const keys = new IdempotencyKeys();
-  const jobOf = (end: Job['committed']): Job => ({
-    transactions: [],
-    accepted: end,
-    committed: end,
-    position: null,
-    isNamed: false,
-  });
-  const waiting = jobOf(new Promise(() => {}));
-  const job = jobOf(
-    Promise.resolve({
-      digest: bundleOf().digest,
-      firstInBundle: 0,
-      delivered: null,
-      life: { above: 0, validUntil: 1, expiresAt: 1 },
-    }),
-  );
-  const digest = () => '';
-  keys.keep('shop', '0', digest, job);
-  keys.keep('flood', 'waits', digest, waiting);
-  for (let i = 0; i < 2000; i++) keys.keep('flood', String(i), digest, job);
-  await turn();
-  t.equal(keys.find('shop', '0', digest), job);
-  t.equal(keys.find('flood', '976', digest), null);
-  t.equal(keys.find('flood', '977', digest), job);
-  t.equal(keys.find('flood', 'waits', digest), waiting, 'the key of a waiting request stays');
 });
 
 t.test('HTTP-4: pipelined requests are bounded for all connections together', async (t) => {

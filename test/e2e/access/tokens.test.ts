@@ -208,7 +208,7 @@ t.test('[AUTH-3] a token submits under its printed key until it is revoked', asy
   t.match((await command('list')).stdout, new RegExp(`shop +read,submit .* ${shop.clientKey}`));
   for (const { token, clientKey } of [shop, await new Tokens(at('node-0', 'data')).create('other', ['submit'])]) {
     await reaches((await grant(fromHex(clientKey)!)).height);
-    const headers = { ...bearing(token), 'content-type': 'application/octet-stream', 'idempotency-key': 'same' };
+    const headers = { ...bearing(token), 'content-type': 'application/octet-stream' };
     const response = await fetch(`${base}/v1/transactions?timeout=60000`, { method: 'POST', headers, body: 'x' });
     t.match(await blockAt(JSON.parse(await response.text()).height), { bundles: [{ client: clientKey }] });
   }

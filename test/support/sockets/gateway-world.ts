@@ -11,7 +11,7 @@ import { Gateway, type GatewayOptions } from '../../../daemon/gateway/gateway.ts
 import type { GatewayLimits } from '../../../daemon/gateway/limits.ts';
 import { HttpApi, type HttpListen } from '../../../daemon/http/http-api.ts';
 import type { HttpLimits } from '../../../daemon/http/limits.ts';
-import type { ReadPoint, ReplicaEvents, ReplicaPort } from '../../../daemon/ports.ts';
+import type { AdmissionResult, ReadPoint, ReplicaEvents, ReplicaPort } from '../../../daemon/ports.ts';
 import type { EvidenceSource } from '../../../daemon/replica/evidence-book.ts';
 import { Metrics } from '../../../daemon/telemetry/metrics.ts';
 import { Reporter } from '../../../daemon/telemetry/reporter.ts';
@@ -23,7 +23,7 @@ import { SecretKey } from '../../../keys/keypair.ts';
 import type { Certificate } from '../../../protocol/base/certificate.ts';
 import { asHeight, asReplicaId, asView, type Hash, type Height } from '../../../protocol/base/types.ts';
 import { blockHash, decodeHeader } from '../../../protocol/chain/block.ts';
-import { type AdmissionCode, bundleSigningBytes, type SignedBundle } from '../../../protocol/chain/bundle.ts';
+import { bundleSigningBytes, type SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { Genesis, Parameters } from '../../../protocol/chain/genesis.ts';
 import type { Grant } from '../../../protocol/chain/grant.ts';
 import type { CoreEvent, Decided, EpochEnd } from '../../../protocol/core.ts';
