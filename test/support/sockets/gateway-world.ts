@@ -90,7 +90,7 @@ export class FakeReplica implements ReplicaPort {
   readonly blocks: Decided[] = [];
   /** The result of submit, and the verdict; undefined: no verdict comes. */
   takes = true;
-  verdict: (bundle: SignedBundle) => AdmissionCode | undefined = () => 'pooled';
+  verdict: (bundle: SignedBundle) => AdmissionResult | undefined = () => 'pooled';
   lists: Grants = [];
   explanation: Explanation;
   unproposed: HeightExplanation = { height: asHeight(0), stage: 'unknown', view: asView(0), candidates: [] };
@@ -137,7 +137,7 @@ export class FakeReplica implements ReplicaPort {
   point: ReadPoint = { refused: 'reads-unsupported' };
   readPoint = () => Promise.resolve(this.point);
 
-  admit(digest: Hash, code: AdmissionCode): void {
+  admit(digest: Hash, code: AdmissionResult): void {
     for (const events of this.#subscribers) events.admission?.(digest, code);
   }
 
