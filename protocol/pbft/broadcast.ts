@@ -235,14 +235,20 @@ function bindingFor(s: PbftState, peer: ReplicaId): ReplicaId[] {
   return largest.map(([owner]) => owner);
 }
 
+/** [LANE-4] Returns the batch at which this holder's part of a list begins. So the rates of all holders add up. */
+function ownPartOf({ self }: PbftState, batches: readonly HeldBatch[]): HeldBatch | undefined {
+  const others = [...(batches[0]?.holders ?? [])].filter((id) => id !== self && id !== batches[0]?.owner);
+  return batches[Math.floor((batches.length * others.filter((id) => id < self).length) / (others.length + 1))];
+}
+
 /** [LANE-4] Sends the relays that the budget allows: first for ordered batches, and then the binding lanes in turn. */
 function relayTo(s: PbftState, peer: ReplicaId, binding: readonly ReplicaId[]): void {
   const { wanted, served } = laneOf(s, peer);
   while (wanted.size > 0) {
     const batches = wantedBy(s, peer);
     const blocking = batches.find((batch) => holdsUpChain(s, batch));
-    const urgent =
-      blocking ?? batches.find((batch) => batch.isLent && !isSettled(s, batch) && binding.includes(batch.owner));
+    const lent = batches.filter((batch) => batch.isLent && !isSettled(s, batch) && binding.includes(batch.owner));
+    const urgent = blocking ?? ownPartOf(s, lent);
     // The chain must not wait for long, so its relays may run ahead of the budget by the credit of f lanes.
     const isUrgent = urgent !== undefined && hasBudget(s, peer, 'urgent', blocking && s.quorums.f * creditOf(s));
     if (!isUrgent && !hasBudget(s, peer, 'relay')) return;

@@ -126,7 +126,8 @@ export function relayOutlines(s: PbftState): void {
       continue;
     for (let height = Math.max(status.height, relayedTo.get(peer) ?? 0) + 1; ; height++) {
       const signed = s.rebuilt.get(height);
-      if (signed === undefined || !hasBudget(s, peer, 'urgent')) break;
+      // Outlines may run further ahead than batches, which could otherwise take the whole part.
+      if (signed === undefined || !hasBudget(s, peer, 'urgent', 2 * s.quorums.f * creditOf(s))) break;
       repeat(s, peer, signed, 'urgent');
       relayedTo.set(peer, height);
     }
