@@ -7,7 +7,7 @@
 import { closeDebugger, takeSignals } from '../daemon/signals.ts';
 
 const args = process.argv.slice(2);
-takeSignals({ hold: args[0] === 'start' });
+takeSignals({ hold: args[0] === 'start' || args[0] === 'observe' });
 // Import only now, because loading takes a while and a signal may arrive meanwhile.
 const { run } = await import('./program.ts');
 closeDebugger();

@@ -49,6 +49,7 @@ const groups: Record<string, Record<string, () => Promise<CommandUnknownOpts>>> 
     token: async () => (await import('./node/token.ts')).tokenCommand(),
     app: async () => (await import('./app/app.ts')).appCommand(),
     start: async () => (await import('./node/start.ts')).startCommand(),
+    observe: async () => (await import('./node/observe.ts')).observeCommand(),
     probe: async () => (await import('./node/probe.ts')).probeCommand(),
     'transfer-leadership': async () => (await import('./node/transfer-leadership.ts')).transferLeadershipCommand(),
   },

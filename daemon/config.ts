@@ -124,6 +124,13 @@ const httpSchema = z.strictObject({
       'A submission over HTTP expires after this many seconds. After a 202, its user learns by then whether it ' +
         'was ordered. A short time can refuse submissions that only wait for a change of leader.',
     ),
+  signWithNodeKey: z
+    .boolean()
+    .optional()
+    .describe(
+      "If this is true, the node's own key signs the submissions that have no token, so its grant covers them. " +
+        'Use it only on an observer whose HTTP API listens on loopback.',
+    ),
   roles: roleSettingsSchema
     .optional()
     .describe(

@@ -11,7 +11,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { Command, Option } from 'commander';
 import { native } from '../../crypto/native.ts';
-import { checkAgainstGenesis, loadGenesis } from '../../daemon/config.ts';
+import { checkAgainstGenesis, loadGenesis, type NodeConfig } from '../../daemon/config.ts';
 import { exitNow } from '../../daemon/exit.ts';
 import type { Life } from '../../daemon/node/life.ts';
 import { appModule } from '../../daemon/own-files.ts';
@@ -25,7 +25,7 @@ import { announceDefault, findNode, namesNoTarget, nodeArgument } from '../share
 import { CONFIG_FILE } from '../shared/network-files.ts';
 import { collected } from '../shared/options.ts';
 
-interface Options {
+interface Options extends Partial<Pick<NodeConfig, 'http'>> {
   readonly app?: string;
   readonly appOption?: readonly string[];
   readonly appSocket?: string;
@@ -100,7 +100,8 @@ function complain(error: unknown): number {
   return absent.includes(errnoOf(error) ?? '') ? EXIT.failure : exit;
 }
 
-async function start(
+/** Runs the node at this path until it ends. The options override its config. */
+export async function start(
   path: string | undefined,
   { observe: asObserver, withParent, app, appOption, ...overrides }: Options,
 ): Promise<void> {

@@ -59,6 +59,8 @@ import { type NodeContext, openContext, openServices } from './services.ts';
 const progressMs = 2_000;
 /** The pause before a retry, if no node is reachable or none has usable data. */
 const pauseMs = 1_000;
+/** The pause before a key that may not read is tried again. */
+const grantPauseMs = 3_000;
 /** The interval for comparing epochs again. Nodes with a different history may have been unreachable before. */
 const compareEveryMs = 60_000;
 /** The least time between two stable checkpoints. Each question keeps the asked node from pruning for ten seconds. */
@@ -336,6 +338,7 @@ async function follow(following: Following): Promise<boolean> {
     if (signal.aborted || isThere() || isIdle) return isIdle;
     if (!(error instanceof ClientError)) throw error;
     if (error.code === 'history-fork') throw forkedHistory(observer.head.epoch ?? 0, observer.height);
+    if (error.code === 'read-refused') return await awaitGrant(following, client);
     logger.warn({ height: observer.height, code: error.code, error: error.message }, 'cannot follow from here');
     if (error.code !== 'pruned' || !(await takeCheckpoint(following))) await later(pauseMs, signal);
   } finally {
@@ -344,6 +347,14 @@ async function follow(following: Following): Promise<boolean> {
     await client.close();
   }
   return isIdle;
+}
+
+/** Says what the observer's key lacks, and pauses. */
+async function awaitGrant({ config, logger, signal }: Following, client: Client): Promise<false> {
+  const remedy = `synod grant add ${toHex(client.publicKey)} --name ${config.member} --key ISSUER-KEY`;
+  logger.warn({ code: 'read-refused', remedy }, 'waiting for a grant, or for an entry in `clients` at the members');
+  await later(grantPauseMs, signal);
+  return false;
 }
 
 /** [LOG-22] Yields each certified block with the uncertified ones below it, because the log takes only those together. */

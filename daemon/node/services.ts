@@ -246,7 +246,7 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
     resources.use(
       await HttpApi.listen({
         ...role.http,
-        signer: clientSigner(SecretKey.generate(), context.genesis.chainId),
+        signer: clientSigner(config.http.signWithNodeKey ? nodeKey() : SecretKey.generate(), context.genesis.chainId),
         isLogDamaged: () => damage.has('log'),
         access,
         app,
