@@ -40,6 +40,7 @@ import { LINKS_MAX } from '../protocol/wire/codec.ts';
 import type { ReplicaAddress, SourceAddress } from './connect.ts';
 import { ClientError, refuseUnknown } from './errors.ts';
 import { type ClientEventName, Emitter, type Listener } from './events.ts';
+import { type DeliveredTransaction, type DeliverRequest, deliver } from './follow/delivery.ts';
 import { type FollowRequest, FollowStream } from './follow/follow.ts';
 import { ChainView } from './net/chain-view.ts';
 import { closedError, EpochLearner, learnProofs, learnTimeoutMs } from './net/epochs.ts';
@@ -427,6 +428,17 @@ export class Client {
     );
     this.#streams.add(stream);
     return stream;
+  }
+
+  /**
+   * Yields the users' transactions after a position, verified and in order, and waits for new ones. The client stores
+   * no position: save each one together with the effect of its transaction.
+   *
+   * @throws {@link ClientError} `position-invalid`, `position-foreign`, or a code of {@link Client.follow}.
+   */
+  deliver(request: DeliverRequest): AsyncGenerator<DeliveredTransaction, void> {
+    refuseUnknown(request, { after: true, to: true, onStatus: true });
+    return deliver(this, request);
   }
 
   /**

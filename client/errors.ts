@@ -57,6 +57,7 @@ export const clientErrors = {
   'fix-call': {
     'option-invalid': 'an option is out of its range',
     'option-unknown': 'there is no such option; use one of the known names',
+    'position-invalid': 'give `start`, or a position exactly as it was delivered',
     'query-refused':
       'the node says that the application refuses the question, for the reason in `details.because`; check the path and the data',
     'submit-refused':
@@ -104,6 +105,8 @@ export const clientErrors = {
     'receipt-invalid': 'the receipt proves nothing in this chain; check the file and the genesis',
     'epoch-fork':
       'replicas prove two histories with keys of an epoch that has ended; give the epochs of a replica that you trust',
+    'position-foreign':
+      'the position is of another chain, or a recovery has dropped its block; check the genesis document, or build the state again from `start`',
     'history-fork':
       'a block that was verified earlier is not in the certified chain: it is from another network, or somebody has signed two histories',
   },

@@ -34,6 +34,7 @@ export { type Accepted, Client, type ClientHead } from './client.ts';
 export { type ConnectRequest, connect, type ReplicaAddress, type SourceAddress } from './connect.ts';
 export { ClientError, type ClientErrorCode, type ErrorAction, type ErrorDetails } from './errors.ts';
 export type { ClientEventName, ClientEvents, Listener } from './events.ts';
+export type { DeliveredTransaction, DeliverRequest } from './follow/delivery.ts';
 export type { FollowRequest, FollowStream } from './follow/follow.ts';
 export type { FollowedBlock } from './follow/follow-chain.ts';
 export { chainIdOf, dropEpochs, verifyReceipt } from './genesis.ts';

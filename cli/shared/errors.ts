@@ -70,11 +70,6 @@ export const complaints = {
   'not-in-time': [unreachable, 'no receipt came in time; the transaction may still be ordered'],
   'transfer-failed': [failure, 'the node does not run, or no other member has taken the lead; run `synod why`'],
   'probe-failed': [failure, 'the node is not alive or not ready; run `synod why`'],
-  'state-invalid': [usage, 'the file of `follow --state` is damaged or of another network'],
-  'state-other-history': [
-    notProved,
-    'the chain does not extend the block that `follow --state` has saved; keep that file, and ask the operators',
-  ],
   'chain-empty': [failure, 'there is no block to export'],
   'blocks-missing': [
     failure,
@@ -304,6 +299,8 @@ const clientExits: Readonly<Partial<Record<ClientErrorCode, number>>> = {
   'no-quorum': EXIT.unreachable,
   'genesis-mismatch': EXIT.usage,
   'not-a-node': EXIT.usage,
+  'position-invalid': EXIT.usage,
+  'position-foreign': EXIT.notProved,
   'history-fork': EXIT.notProved,
   'receipt-invalid': EXIT.notProved,
 };

@@ -38,7 +38,7 @@ export async function servePage(port: number, more: readonly Route[] = []): Prom
   const server = createServer((request, response) => {
     void answer(request, new Promise((resolve) => response.once('close', resolve)))
       .catch((error) => problem('internal', String(error)))
-      .then((reply) => writeReply(response, isFault(reply) ? problemReply(reply) : reply));
+      .then((reply) => writeReply(response, isFault(reply) ? problemReply(reply, 'GET') : reply));
   });
   server.maxConnections = CONNECTIONS_MAX;
   await once(server.listen(port, HOST), 'listening');

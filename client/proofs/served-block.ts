@@ -15,6 +15,7 @@ import { bodyMarks } from '../../protocol/chain/transaction-tree.ts';
 import { certificateOf, type EpochChain, verifyDecided } from '../../protocol/verify/verify.ts';
 import { inclusionOf, receiptSchema } from '../../protocol/verify/verify-receipt.ts';
 import { decodeBundle, encodeBundlePayload } from '../../protocol/wire/encode-bundle.ts';
+import { systemIndexes } from '../follow/delivery.ts';
 import { bytesOf, hexSchema } from '../ledger/state-statement.ts';
 
 const { links, certificate, inclusion } = receiptSchema.shape;
@@ -29,6 +30,10 @@ const bundleSchema = z.strictObject({
   expiresAt: count.optional().describe('Present if the bundle also expires by time, in ms since 1970.'),
   signature: hexSchema.length(128).describe("The client's signature."),
   transactions: z.array(z.string().min(2)).min(1),
+  system: z
+    .array(count)
+    .optional()
+    .describe("The indexes of synod's own transactions, if any: changes, grants and no-ops."),
 });
 export const blockSchema = headedSchema.strict().extend({
   kind: z.literal('block'),
@@ -86,14 +91,14 @@ export function verifyServedBlock(form: z.output<typeof blockSchema>, context: S
   const mismatch = { refused: 'block-body-mismatch', field: 'bundles' } as const;
   const limits = { sha256: crypto.sha256, parameters: storedParameters };
   const bundles: SignedBundle[] = [];
-  for (const { digest, client, validUntil, signature, transactions: texts, ...numbers } of form.bundles) {
+  for (const { digest, client, validUntil, signature, transactions: texts, system, ...numbers } of form.bundles) {
     const transactions = texts.map(form.encoding === 'hex' ? fromLowerHex : fromBase64);
     if (!transactions.every((bytes) => bytes !== undefined)) return mismatch;
     const parts = { client: bytesOf(client), validUntil: asHeight(validUntil), transactions };
     const payload = encodeBundlePayload({ ...numbers, ...parts });
     const bundle = decodeBundle({ payload, signature: bytesOf(signature) }, limits);
     if ('refused' in bundle) return bundle;
-    if (toHex(bundle.digest) !== digest) return mismatch;
+    if (toHex(bundle.digest) !== digest || system?.join() !== systemIndexes(transactions)?.join()) return mismatch;
     bundles.push(bundle);
   }
   const { bodyHash, transactionRoot } = bodyMarks(crypto.sha256, bundles);

@@ -29,6 +29,7 @@
 import { randomBytes } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
 import { setTimeout as pause } from 'node:timers/promises';
+import { isForApp } from '../../client/follow/delivery.ts';
 import { questionFields } from '../../client/ledger/answer-forms.ts';
 import type { Question } from '../../client/ledger/ask-node.ts';
 import type { FreshAnswer } from '../../client/ledger/freshness.ts';
@@ -63,7 +64,7 @@ import { APP_FAILURES, type OpenRequest, resultOfApp, SERVED, WITHDRAWN } from '
 import { Agreement } from './agreement.ts';
 import { type AppProcess, type Bill, resultsOf } from './app-process.ts';
 import { HighWaterMarks } from './certified.ts';
-import { Executor, type ExecutorParts, hex, isForApp, orderedBlock, ownIndexes } from './executor.ts';
+import { Executor, type ExecutorParts, hex, orderedBlock, ownIndexes } from './executor.ts';
 import { FairQueue } from './fair-queue.ts';
 import { Fallback } from './healing/fallback.ts';
 import { Healer } from './healing/healer.ts';

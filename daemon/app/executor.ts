@@ -24,6 +24,7 @@
 // `open` returns height 490, and the log still has the blocks from 480 on. The executor continues with block 491.
 
 import { setTimeout as pause } from 'node:timers/promises';
+import { isForApp, systemIndexes } from '../../client/follow/delivery.ts';
 import type { StateAtHeight } from '../../client/ledger/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { AppProgress, AppTrouble } from '../../inspect/why/diagnosis.ts';
@@ -33,9 +34,7 @@ import { asHeight } from '../../protocol/base/types.ts';
 import { appAt, skippedAt, UNNAMED } from '../../protocol/chain/app.ts';
 import { type Block, decodeHeader } from '../../protocol/chain/block.ts';
 import { contiguousFrom } from '../../protocol/chain/gaps.ts';
-import { isGrant } from '../../protocol/chain/grant.ts';
-import { isFiller } from '../../protocol/engine/filler.ts';
-import { type EpochChain, type EpochDocument, isControl } from '../../protocol/verify/verify.ts';
+import type { EpochChain, EpochDocument } from '../../protocol/verify/verify.ts';
 import { isDamage, reasonOf } from '../../storage/errors.ts';
 import type { NodeConfig } from '../config.ts';
 import type { DamageRecord } from '../damage.ts';
@@ -71,13 +70,9 @@ const STUCK_MS = 10_000;
 /** The note of the chain binding is renewed this often. */
 const NOTE_MS = 10_000;
 
-/** False for synod's own transactions: control transactions, fillers (no-ops) and grants. */
-export const isForApp = (transaction: Bytes): boolean =>
-  !isControl(transaction) && !isFiller(transaction) && !isGrant(transaction);
-
 /** Returns the indexes of synod's own transactions in a block. */
 export const ownIndexes = ({ bundles }: Block): number[] =>
-  bundles.flatMap(({ transactions }) => transactions).flatMap((each, index) => (isForApp(each) ? [] : index));
+  systemIndexes(bundles.flatMap(({ transactions }) => transactions)) ?? [];
 
 /** [APP-29] [APP-47] Returns a block for the application's process, which leaves out the skipped transactions. */
 export function orderedBlock(

@@ -45,21 +45,21 @@ export interface FollowSourceOptions {
 
 export class FollowSource {
   readonly #options: FollowSourceOptions;
-  readonly #recent: FrameCache;
+  readonly recent: FrameCache;
   readonly #spent = new SpentBytes();
 
   constructor(options: FollowSourceOptions) {
     this.#options = options;
-    this.#recent = new FrameCache({ blocksMax: options.recentBlocksMax, bytesMax: options.recentBytesMax });
+    this.recent = new FrameCache({ blocksMax: options.recentBlocksMax, bytesMax: options.recentBytesMax });
   }
 
   push(blocks: readonly Decided[]): void {
-    this.#recent.push(blocks);
+    this.recent.push(blocks);
   }
 
   /** Forgets the cached frames when another epoch has begun, because this replica's key may have changed. */
   enter(): void {
-    this.#recent.dropFrames();
+    this.recent.dropFrames();
   }
 
   head(): Height {
@@ -80,7 +80,7 @@ export class FollowSource {
     const { from, to, headersOnly, endsAtTo } = wanted;
     const { followBytesMax: bytesMax, followBlocksMax: blocksMax, reader, signer } = this.#options;
     const range = { from, to, bytesMax, blocksMax };
-    const recent = this.#recent.range(range);
+    const recent = this.recent.range(range);
     const found =
       recent?.map((each) => followed(each, headersOnly)) ??
       (await reader.followed({ ...range, headersOnly, toCertificate: true }));
@@ -97,7 +97,7 @@ export class FollowSource {
     // A frame that was made before its epoch ended has no inclusion proofs.
     const inclusions = withProof.filter(({ inclusion }) => inclusion).length;
     const key = `${from}:${blocks.length}:${links.length}:${headersOnly}:${inclusions}`;
-    const frame = recent === undefined ? signFrame() : this.#recent.frame(key, signFrame);
+    const frame = recent === undefined ? signFrame() : this.recent.frame(key, signFrame);
     // The data from the log and the frame become garbage as soon as the frame is sent.
     if (recent === undefined) this.#spent.add(frame.length);
     const { prices } = account;
@@ -109,7 +109,7 @@ export class FollowSource {
 
   async #linksAbove(height: Height): Promise<readonly StreamedBlock[]> {
     const head = this.head();
-    const recent = this.#recent.range({
+    const recent = this.recent.range({
       from: asHeight(height + 1),
       to: head,
       bytesMax: Number.MAX_SAFE_INTEGER,

@@ -95,6 +95,7 @@ export class Gateway {
   readonly tracker: ReceiptTracker;
   readonly refusals: RecentRefusals;
   readonly reader: LogReader;
+  readonly recent: FollowSource['recent'];
   readonly uplink: UplinkQueue;
   readonly now: () => number;
   readonly #parts: GatewayParts;
@@ -154,6 +155,7 @@ export class Gateway {
       signer: this.#signer,
       head: () => replica.head().height,
     });
+    this.recent = source.recent;
     this.#parts = {
       app: options.app,
       service: options.service,

@@ -6,6 +6,7 @@
 //
 // Like the store, the reader throws if the log is inconsistent. No client can cause that error.
 
+import type { DeliveredBlock } from '../../client/follow/delivery.ts';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { Steps } from '../../crypto/tree.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
@@ -15,6 +16,7 @@ import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { storedParameters } from '../../protocol/chain/genesis.ts';
 import type { StoredBlock } from '../../protocol/chain/log-records.ts';
 import { bodyMarks, prepareTransactionTree, stepCostOf } from '../../protocol/chain/transaction-tree.ts';
+import { known } from '../../protocol/engine/recover.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { StreamedBlock } from '../../protocol/wire/client-messages.ts';
 import {
@@ -90,6 +92,15 @@ export class LogReader {
       headerBytes: stored.bytes.header,
       bundles: headersOnly ? null : bundlesOf(stored),
       certificate: certificateOf(stored.certificate),
+    }));
+  }
+
+  /** Like `followed`, but with decoded headers and bundles. The store has checked their bytes. */
+  async decoded(wanted: RangeWanted & DecidedRangeQuery): Promise<DeliveredBlock[]> {
+    return (await this.followed(wanted)).map(({ headerBytes, bundles }) => ({
+      header: decodeHeader(headerBytes)!, // it was written as one
+      hash: blockHash(this.#wire.sha256, headerBytes),
+      bundles: bundles?.map((each) => known(decodeBundle(each, this.#wire))) ?? null,
     }));
   }
 

@@ -6,6 +6,7 @@
 //
 // A query and a list of results are only this node's claim. Proofs and outcomes come with the statements of a quorum.
 
+import { isForApp } from '../../client/follow/delivery.ts';
 import type { Question } from '../../client/ledger/ask-node.ts';
 import { factsIn } from '../../client/ledger/certified-state.ts';
 import { fateQuestion, readTransaction } from '../../client/ledger/fate.ts';
@@ -19,7 +20,7 @@ import { asHeight } from '../../protocol/base/types.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { Account } from '../access/budget.ts';
 import type { AppService } from '../app/app-service.ts';
-import { hex, isForApp } from '../app/executor.ts';
+import { hex } from '../app/executor.ts';
 import { deferred } from '../deferred.ts';
 import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
 import { WITHDRAWN } from '../telemetry/service-meter.ts';

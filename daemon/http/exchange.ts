@@ -69,6 +69,8 @@ export interface Route {
   readonly path: string;
   /** Query parameters; any other is refused. */
   readonly query: readonly string[];
+  /** True if the route hands out new blocks to many readers. It pays the plain price, and charges for its own answers. */
+  readonly isFeed?: boolean;
   answer(exchange: Exchange): RouteResult;
 }
 

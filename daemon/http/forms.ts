@@ -5,6 +5,7 @@
 // the bytes. Each receipt is a complete file for `synod verify`, and therefore repeats the
 // certificate and the epoch proofs.
 
+import { systemIndexes } from '../../client/follow/delivery.ts';
 import { describeOffence } from '../../client/proofs/offences.ts';
 import { headerForm } from '../../client/proofs/served-block.ts';
 import { toBase64 } from '../../crypto/base64.ts';
@@ -48,6 +49,7 @@ function bundlesForm(block: Block, encoding: Encoding) {
     expiresAt,
     signature: toHex(signature),
     transactions: transactions.map((transaction) => encoded(transaction, encoding)),
+    system: systemIndexes(transactions),
   }));
 }
 

@@ -20,9 +20,9 @@
 // The token's submitter (submitters.ts, submitter.ts) queues the request (request-queue.ts), and signs a bundle for
 // several requests. When the block is decided, forms.ts makes the receipts.
 //
-// The GET routes are in reads.ts and tiled-log.ts (the log), app-routes.ts (the application), status.ts, why.ts and
-// events.ts (diagnosis), and page.ts (the console). parameters.ts and schemas.ts describe the input and output of the
-// routes, and openapi.ts makes the OpenAPI document from them.
+// The GET routes are in deliver.ts, reads.ts and tiled-log.ts (the log), app-routes.ts (the application), status.ts,
+// why.ts and events.ts (diagnosis), and page.ts (the console). parameters.ts and schemas.ts describe the input and
+// output of the routes, and openapi.ts makes the OpenAPI document from them.
 
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
@@ -50,6 +50,7 @@ import type { Reporter } from '../telemetry/reporter.ts';
 import { ANONYMOUS, kindOfQuery, resultOfApp, SERVED, WITHDRAWN } from '../telemetry/service-meter.ts';
 import { ACCEPTORS, Acceptors } from '../transport/acceptors.ts';
 import { addressGroup } from '../transport/admission.ts';
+import { Deliveries } from './deliver.ts';
 import { Events } from './events.ts';
 import {
   type Exchange,
@@ -69,7 +70,7 @@ import { type Problem, problem } from './problem.ts';
 import { BlockRoutes } from './reads.ts';
 import { matchRoute } from './router.ts';
 import { type MetricsSource, routesOf } from './routes.ts';
-import { LoopHealth, type NodeInfo } from './status.ts';
+import { LoopHealth, type NodeInfo, notReady } from './status.ts';
 import { Submitters } from './submitters.ts';
 import { Transactions } from './transactions.ts';
 import { Why } from './why.ts';
@@ -84,7 +85,7 @@ const USER_ROUTES: Partial<Record<RequestKind, RegExp>> = {
   receipt: /^\/v1\/transactions/,
   fate: /^\/v1\/(fates|outcomes|results)/,
   value: /^\/v1\/(query|proofs|list)/,
-  block: /^\/v1\/(blocks|bundles|read-point|log\/tile)/,
+  block: /^\/v1\/(blocks|bundles|deliver|read-point|log\/tile)/,
 };
 
 /** The statuses with which a request is refused before its route sees it. Each may have cost the lookup of a token. */
@@ -135,9 +136,10 @@ export class HttpApi {
   readonly #limits: HttpLimits;
   readonly #served: readonly Route[];
   readonly #events: Events;
+  readonly #deliveries: Deliveries;
   readonly #servers: ReadonlyMap<HttpListener, Server>;
   readonly #acceptors = new Acceptors();
-  /** Each function writes one answer to a submission. Oldest first. */
+  /** Each function writes one answer to a submission or a waiting reader. Oldest first. */
   readonly #due: (() => void)[] = [];
   readonly #names: HostNames;
   readonly #submitters: Submitters;
@@ -190,7 +192,10 @@ export class HttpApi {
     const report = () => ({ ...options.feed.report(), draining: this.#draining });
     this.#requests = new PoolShares(Math.min(limits.requestsMax, limits.connectionsMax), SHARE_FACTOR);
     this.#events = new Events(options.feed, (error) => options.onError?.(error, '/v1/events'));
+    const isReady = () => notReady(report(), replica.document) === null;
+    this.#deliveries = new Deliveries({ replica, reader, recent: gateway.recent, epochs, isReady });
     this.routes = routesOf({
+      deliveries: this.#deliveries,
       events: this.#events,
       app,
       replica,
@@ -257,6 +262,7 @@ export class HttpApi {
   drain(): void {
     this.#draining = true;
     this.#submitters.drain();
+    this.#deliveries.drain();
   }
 
   /** Gives open requests a moment to finish, then closes. */
@@ -373,7 +379,7 @@ export class HttpApi {
     for (const [name, value] of this.#names.corsHeaders(request)) response.setHeader(name, value);
     if (request.method === 'POST' ? reply.status >= 400 : NOT_ADMITTED.includes(reply.status))
       await this.#payRefusal(request, account);
-    const status = this.#send(response, reply, 'route' in matched ? matched.route.role : 'public', gone);
+    const status = this.#send(response, reply, 'route' in matched ? matched.route : { role: 'public' }, gone);
     const { meter } = this.#options;
     meter.count('synod_http_requests_total', { route: name, status: String(status) });
     meter.observe('synod_http_request_ms', performance.now() - startedAt, { route: name });
@@ -381,7 +387,7 @@ export class HttpApi {
 
   /** While the log is damaged, a final "no" may be untrue in a moment. */
   #unlessDamaged(found: Problem): Problem {
-    const isDoubtful = /^((block|bundle|tile)-(pruned|not-found)|bundle-expired|internal)$/.test(found.code);
+    const isDoubtful = /^((block|bundle|position|tile)-(pruned|not-found)|bundle-expired|internal)$/.test(found.code);
     return isDoubtful && this.#options.isLogDamaged?.()
       ? problem('damaged', undefined, { retryAfterSeconds: 1 })
       : found;
@@ -482,14 +488,21 @@ export class HttpApi {
     const { account } = exchange;
     if (account.waiting >= WAITING_PART_MAX * this.#limits.requestsMax)
       return problem('busy', 'too many requests from this address', { retryAfterSeconds: 1 });
-    await whenSolvent(account, () => account.surcharge(account.prices.lookup));
+    const { frame, lookup } = account.prices;
+    await whenSolvent(account, () => (route.isFeed ? account.charge(frame) : account.surcharge(lookup)));
     const answer = await route.answer(exchange);
-    if (!isFault(answer)) account.surcharge(ANSWER_PASSES * answer.body.length * account.prices.byte);
+    if (isFault(answer) && route.isFeed) account.surcharge(lookup);
+    if (!isFault(answer) && !route.isFeed) account.surcharge(ANSWER_PASSES * answer.body.length * account.prices.byte);
     return answer;
   }
 
   /** Returns the status of the answer. */
-  #send(response: ServerResponse, full: Reply, role: Route['role'], gone: Promise<void>): number {
+  #send(
+    response: ServerResponse,
+    full: Reply,
+    { role, isFeed }: Pick<Route, 'role' | 'isFeed'>,
+    gone: Promise<void>,
+  ): number {
     if (response.destroyed) return full.status;
     this.#answered.add(response.req.socket);
     const room = role === 'read' || role === 'submit' ? 'chain' : role;
@@ -508,7 +521,7 @@ export class HttpApi {
         if (this.#closing !== null) response.setHeader('connection', 'close');
         writeReply(response, reply);
       });
-    if (role !== 'submit') write();
+    if (role !== 'submit' && !isFeed) write();
     else if (this.#due.push(write) === 1) setImmediate(() => this.#writeDue());
     return reply.status;
   }

@@ -9,7 +9,7 @@ import { type ProblemCode, problems } from './problem.ts';
 import * as schemas from './schemas.ts';
 
 /** The description of a route. */
-export interface Operation extends Pick<Route, 'role' | 'method' | 'path'> {
+export interface Operation extends Pick<Route, 'role' | 'method' | 'path' | 'isFeed'> {
   readonly id: string;
   readonly summary: string;
   readonly description?: string;
@@ -19,8 +19,8 @@ export interface Operation extends Pick<Route, 'role' | 'method' | 'path'> {
   /** The answer with status 200, and its content type if that is not JSON. */
   readonly answer: z.ZodType;
   readonly type?: string;
-  /** The answer with status 202. */
-  readonly accepted?: z.ZodType;
+  /** The meaning of status 202, whose answer has the same schema. */
+  readonly accepted?: string;
   /** The codes beyond those of every route, and of every role. */
   readonly problems?: readonly ProblemCode[];
 }
@@ -78,6 +78,10 @@ function components() {
       if (jsonSchema.additionalProperties === false && zodSchema !== schemas.submission)
         delete jsonSchema.additionalProperties;
       if (jsonSchema.minimum === Number.MIN_SAFE_INTEGER) delete jsonSchema.minimum;
+      // Without a format, generators choose 32 bits.
+      const types = [jsonSchema.type].flat();
+      if (types.includes('integer')) jsonSchema.format = 'int64';
+      if (types.includes('number')) jsonSchema.format = 'double';
     },
   });
   return mapValues(converted.schemas, ({ $schema, $id, ...schema }) => schema);
@@ -98,7 +102,7 @@ function operationOf(operation: Operation, tag: string) {
   });
   const responses: Record<number, ReturnType<typeof response> & { headers?: object }> = {
     200: response(answer, undefined, type),
-    ...(accepted && { 202: { ...response(accepted), headers: location } }),
+    ...(accepted && { 202: { ...response(answer, accepted), headers: location } }),
   };
   const codes = [...(role === 'public' ? [] : everyRole), ...everyRoute, ...(operation.problems ?? [])];
   for (const status of new Set(codes.map((code) => problems[code][0]))) {
@@ -124,6 +128,6 @@ function parameterOf(path: string, parameter: RouteParameter) {
   const schema =
     min === undefined
       ? { type: 'string', enum: choices, default: choices?.[0], pattern: pattern?.source }
-      : { type: 'integer', minimum: min, maximum: max, default: fallback };
+      : { type: 'integer', format: 'int64', minimum: min, maximum: max, default: fallback };
   return { name, in: found, required: found === 'path', description: about, schema };
 }

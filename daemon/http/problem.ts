@@ -15,6 +15,12 @@ export const problems = {
   'not-found': [404, 'see /v1/openapi.json for what is here'],
   'block-not-found': [404, 'the block is not decided yet'],
   'block-pruned': [410, 'this node no longer has the block; ask one that keeps more'],
+  'position-invalid': [400, 'give `start`, or a position exactly as it was delivered'],
+  'position-foreign': [
+    409,
+    'the position is of another chain, or a recovery has dropped its block; check the node, or build the state again from `start`',
+  ],
+  'position-pruned': [410, 'this node lacks the blocks at the position; ask one that keeps more'],
   'bundle-not-found': [404, 'this node does not know the bundle; use the whole `location` of the 202 to learn more'],
   'bundle-pending': [404, 'the bundle is not decided at this node, and may still be; ask again'],
   'bundle-expired': [410, 'this node claims that the bundle was never ordered and never will be; send it again'],

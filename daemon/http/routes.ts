@@ -20,6 +20,7 @@ import { hostTime } from '../quorum-clock.ts';
 import type { EvidenceSource } from '../replica/evidence-book.ts';
 import type { Reporter } from '../telemetry/reporter.ts';
 import { appFate, appList, appOutcomes, appProof, appQuery, appResults, appStatement } from './app-routes.ts';
+import type { Deliveries } from './deliver.ts';
 import type { Events } from './events.ts';
 import { type Exchange, json, type Route, type RouteResult } from './exchange.ts';
 import { evidenceForm, grantsForm } from './forms.ts';
@@ -47,6 +48,7 @@ export interface RouteParts {
   readonly events: Events;
   readonly why: Why;
   readonly transactions: Transactions;
+  readonly deliveries: Deliveries;
   readonly health: LoopHealth;
   readonly metrics: MetricsSource;
   readonly node: NodeInfo;
@@ -60,14 +62,13 @@ export interface RouteParts {
 }
 
 /** Returns a row of the table. The compiler holds the JSON that `handle` returns against the row's schemas. */
-function route<Ok extends z.ZodType, Accepted extends z.ZodType = z.ZodNever>(
+function route<Ok extends z.ZodType>(
   id: string,
   role: Route['role'],
   path: string,
   row: Omit<Operation, 'id' | 'role' | 'method' | 'path'> & {
     readonly answer: Ok;
-    readonly accepted?: Accepted;
-    readonly handle: (parts: RouteParts, exchange: Exchange) => RouteResult<NoInfer<JsonOf<Ok> | JsonOf<Accepted>>>;
+    readonly handle: (parts: RouteParts, exchange: Exchange) => RouteResult<NoInfer<JsonOf<Ok>>>;
   },
 ) {
   return { id, role, method: row.body ? 'POST' : 'GET', path, ...row } as const;
@@ -93,8 +94,8 @@ const transactions = [
       'Without an answer, after 202, or after a `retryable` error, send the same bytes again to any node. They may then be ordered twice, so a ledger applies each signer and id once.',
     parameters: [parameters.wait, parameters.timeout, parameters.receipts, parameters.epoch],
     body: { 'application/json': schemas.submission, [BYTES]: binary('The bytes of one transaction.') },
-    answer: schemas.committed,
-    accepted: schemas.underWay,
+    answer: schemas.submitted,
+    accepted: 'Taken, but not known here to be decided.',
     problems: [
       ...([
         'request-malformed',
@@ -124,6 +125,15 @@ const transactions = [
       'sessions-full',
     ],
     handle: ({ transactions }, exchange) => transactions.post(exchange),
+  }),
+  route('deliver', 'read', '/v1/deliver', {
+    summary: "The users' transactions after a position, in order. Waits if there are none.",
+    description: 'The answer has no proof, so ask a node that you run yourself, such as that of `synod observe`.',
+    parameters: [parameters.after, parameters.transactions, parameters.patience],
+    answer: schemas.delivery,
+    problems: ['position-invalid', 'position-foreign', 'position-pruned', 'draining'],
+    isFeed: true,
+    handle: ({ deliveries }, exchange) => deliveries.answer(exchange),
   }),
   route('getBundle', 'read', '/v1/bundles/{digest}', {
     summary: 'The position of a decided bundle, with receipts.',
@@ -226,7 +236,7 @@ const replica = [
     description: 'After 202 the transaction may still be applied, so do not sign the same payment again.',
     parameters: [parameters.signed, parameters.atLeast, parameters.epoch],
     answer: schemas.fate,
-    accepted: schemas.openFate,
+    accepted: 'The fate is not known yet.',
     problems: [...appProblems, 'app-refused', 'fate-pruned'],
     handle: ({ app, epochs }, exchange) => appFate(app, exchange, epochs),
   }),
@@ -366,7 +376,8 @@ export function openapiText(): string {
 export const routesOf = (parts: RouteParts): readonly Route[] =>
   Object.values(routeTable)
     .flat()
-    .map(({ role, method, path, parameters = [], handle }) => ({
+    .map(({ role, method, path, parameters = [], isFeed = false, handle }) => ({
+      isFeed,
       role,
       method,
       path,

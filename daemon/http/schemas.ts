@@ -2,6 +2,8 @@
 // users through the OpenAPI document. Each export becomes a named schema of that document, so renaming an export
 // renames a type in generated clients.
 //
+// A route has one schema for 200 and 202, because a generated Java client reads both into the same class.
+//
 // The node never parses with these schemas. submission.ts parses the only request body by hand, to bound the cost.
 
 import { z } from 'zod';
@@ -65,11 +67,11 @@ export const submission = z.strictObject({ encoding, transactions: z.array(text.
 const slice = { bundle: hash.describe('Digest of the bundle.'), firstInBundle: count, transactionCount: int.min(1) };
 
 export const certifiedAnswer = freshAnswerSchema;
-export const { outcomes, fate } = answerForms;
+export const { outcomes } = answerForms;
 export const list = answerForms.list.extend({ fresh: freshAnswerSchema.shape.fresh });
-export const openFate = z.object({
-  status: z.literal('unknown'),
-  until: count.describe('The expiry, in milliseconds since 1970. Ask again after that time at the latest.'),
+export const fate = answerForms.fate.partial().extend({
+  status: z.literal('unknown').optional().describe('With 202, the answer has only this field and `until`.'),
+  until: count.optional().describe('The expiry, in milliseconds since 1970. Ask again after that time at the latest.'),
 });
 
 export const committed = z.object({
@@ -92,14 +94,38 @@ export const committed = z.object({
     .describe("With wait=outcome: the request's transactions that lack an outcome here. Ask GET /v1/outcomes/{hash}."),
 });
 
-export const underWay = z
-  .object({
-    status: z.enum(['accepted', 'pending']),
-    ...slice,
-    expiresAt: count.describe('In ms since 1970. After this time, the location gives a final answer.'),
-    location: text,
-  })
-  .describe('Accepted, but not known here to be decided. Ask any node at the location.');
+export const submitted = committed
+  .partial({ height: true, time: true, blockHash: true, firstTransaction: true })
+  .extend({
+    status: z
+      .enum(['committed', 'accepted', 'pending'])
+      .describe('`committed` comes with 200, and with the fields of the block.'),
+    expiresAt: count
+      .optional()
+      .describe('With 202, in ms since 1970. After this time, the location gives a final answer.'),
+    location: text.optional().describe('With 202: the path at which any node tells what has become of the bundle.'),
+  });
+
+export const deliveredTransaction = z.object({
+  position: text.describe('Give this as `after` to go on after this transaction.'),
+  height: count,
+  time: int.describe('The agreed time of the block, in milliseconds since 1970. It never runs back.'),
+  submitter: publicKey.describe(
+    'The key that has signed the bundle: of a node, a token or a client. It proves no user.',
+  ),
+  data: text.meta({ format: 'byte', description: 'The bytes of the transaction, in base64.' }),
+});
+
+export const delivery = z.object({
+  transactions: z.array(deliveredTransaction),
+  next: text.describe(
+    "The position after this page. Store it together with the page's effects, also of an empty page.",
+  ),
+  current: z
+    .boolean()
+    .describe('False if this node is cut off or behind, so that newer transactions may exist. /readyz says why.'),
+  head: count.describe("The height of this node's last block."),
+});
 
 export const header = z.object({
   height: count,
@@ -360,5 +386,5 @@ export const progress = z
   .union([heightExplanation, bundleExplanation])
   .describe('If the item is unknown, the stage says so.');
 
-export const alive = z.object({ alive: z.literal(true), eventLoopDelayMs: z.object({ median: int, max: int }) });
-export const ready = z.object({ ready: z.literal(true), height: count, view: count });
+export const alive = z.object({ alive: z.boolean(), eventLoopDelayMs: z.object({ median: int, max: int }) });
+export const ready = z.object({ ready: z.boolean(), height: count, view: count });

@@ -6,6 +6,7 @@
 // application's index of transactions, the core, the recent refusals, and finally the newest blocks. The searches are
 // bounded, so `unknown` does not prove that the transaction was never ordered.
 
+import { isForApp } from '../../client/follow/delivery.ts';
 import { equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { type Diagnosis, diagnose, isBetweenViews, type Report } from '../../inspect/why/diagnosis.ts';
 import { diagnosisForm } from '../../inspect/why/form.ts';
@@ -20,7 +21,6 @@ import { costOf } from '../../protocol/engine/pool-limits.ts';
 import type { Candidate } from '../../protocol/explanation.ts';
 import type { Account } from '../access/budget.ts';
 import type { AppService } from '../app/app-service.ts';
-import { isForApp } from '../app/executor.ts';
 import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
 import type { RecentRefusals } from '../gateway/refused.ts';
 import type { ReplicaPort } from '../ports.ts';

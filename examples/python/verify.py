@@ -24,7 +24,7 @@ VOTES = dict(epoch=int, view=int, height=int, hash=bytes, _phase='prepare',
              signatures=[dict(replica=int, signature=bytes)])
 DECIDED_BY = dict(links=[bytes], certificate=VOTES, _inclusion=dict(nextLeaf=bytes, path=[bytes]))
 BUNDLE = dict(digest=bytes, client=bytes, session=int, sequence=int, validUntil=int, _expiresAt=int, signature=bytes,
-              transactions=[str])
+              _system=[int], transactions=[str])
 RECEIPT = dict(DECIDED_BY, kind='receipt', chainId=bytes, header=bytes, index=int, proof=[bytes], transaction=str,
                _trust='crash-fault', _epochs=[bytes], _recoveries=[bytes])
 OUTCOMES = dict(ANSWER, kind='outcomes', _outcomes=object)
@@ -272,6 +272,9 @@ class Chain:
                       list(map(decode, bundle['transactions']))]
             digest = sha256(packed(fields + ([bundle['expiresAt']] if 'expiresAt' in bundle else [])))
             need(digest.hex() == bundle['digest'] and len(bundle['signature']) == 128, 'a bundle is another one')
+            system = [index for index, each in enumerate(fields[4])
+                      if each == tag('filler') or each[:16] in (tag('control'), tag('grant'))]
+            need(bundle.get('system') == (system or None), "a bundle marks other transactions as synod's own")
             body += [digest, unhex(bundle['signature'])]
         need(sha256(tag('body'), *body) == block.bodyHash, 'the bundles are not those of the block')
         return dict(facts, kind='block', hash=block.hash.hex(), transactions=block.transactionCount)

@@ -125,34 +125,20 @@ tap.test('a network under every command', async (t) => {
   });
 
   await t.test('follow: delivers in order, and resumes where it stopped', async (t) => {
-    const blockSchema = z.object({
-      height: z.int(),
-      bundles: z.array(z.object({ transactions: z.array(z.string()) })),
-    });
-    const follow = async (to: number) => {
-      const { code, stdout } = await synod(
-        ['follow', ...net, '--from', 'oldest', '--to', String(to), '--json', '--state', 'place'],
-        dir,
-      );
-      t.equal(code, 0);
-      return stdout.split('\n').flatMap((line) => (line === '' ? [] : [blockSchema.parse(JSON.parse(line))]));
-    };
+    const lineSchema = z.object({ position: z.string(), data: z.string() });
     const head = Math.max(...(await settled()));
-    const blocks = [...(await follow(1)), ...(await follow(head))];
+    const follow = async (after: string) => {
+      const { code, stdout } = await synod(['follow', ...net, '--after', after, '--to', String(head), '--json'], dir);
+      t.equal(code, 0);
+      return stdout.split('\n').flatMap((line) => (line === '' ? [] : [lineSchema.parse(JSON.parse(line))]));
+    };
+    const all = await follow('start');
     t.strictSame(
-      blocks.map(({ height }) => height),
-      Array.from({ length: head }, (_, index) => index + 1),
-      'each block once',
-    );
-    const transactions = blocks.flatMap(({ bundles }) => bundles.flatMap((bundle) => bundle.transactions));
-    t.strictSame(
-      transactions.map((text) => Buffer.from(text, 'base64').toString()),
+      all.map(({ data }) => Buffer.from(data, 'base64').toString()),
       ['hello\n', ...lines],
     );
-    t.equal(
-      (await synod(['follow', ...net, '--from', 'oldest', '--to', String(head), '--state', 'place'], dir)).stdout,
-      '',
-    );
+    t.strictSame(await follow(all[1]!.position), all.slice(2));
+    t.strictSame(await follow(all.at(-1)!.position), []);
     // The reader leaves at once; whether a block was written by then or not, that is no failure.
     const cut = begun(t, ['follow', ...net, '--from', 'oldest', '--json'], dir);
     await cut.printed(/height/);

@@ -22,6 +22,8 @@ const unknown = 'ab'.repeat(32);
 const answers = (bundle: string): Record<string, number> => ({
   [`/v1/bundles/${bundle}`]: 200,
   [`/v1/bundles/${unknown}`]: 404,
+  '/v1/deliver': 200,
+  '/v1/deliver?after=x': 400,
   '/v1/blocks': 200,
   '/v1/blocks?limit=0': 400,
   '/v1/blocks/1': 200,
@@ -155,6 +157,8 @@ t.test('the proofs of a ledger', async (t) => {
   const fate = `fates/${Buffer.from(transaction).toString('hex')}`;
   for (const path of [`outcomes/${hash}`, 'outcomes', 'proofs/state?data=00', 'list?prefix=lot', fate])
     t.equal((await described(`${url}/v1/${path}`)).status, 200, path);
+  const unsent = seller.sign(ledger.chainId, {}, { nonce: 9, expires: Date.now() + 3_600_000 });
+  t.equal((await described(`${url}/v1/fates/${Buffer.from(unsent).toString('hex')}`)).status, 202);
 });
 
 t.test('answers that an honest PBFT network does not give', async (t) => {

@@ -83,12 +83,12 @@ t.test('GRANT-1 GRANT-6: grant, revoke offline, end a quarantine, and open the c
   await says('status', /the chain is open/);
 
   // The file has room for the first block and a half.
-  const follow = 'follow --network net --from oldest --to 3 --json --state place'.split(' ');
+  const follow = (from: number) => `follow --network net --from ${from} --to 3 --json`.split(' ');
   const appending = (limit = '') => ({ cwd, through: ['sh', '-c', `${limit}exec "$@" >>ledger`, 'sh'] });
-  t.match(await synod(follow, appending('ulimit -f 2;')), { code: 1, stderr: /EFBIG.*\[output\]/ });
+  t.match(await synod(follow(1), appending('ulimit -f 2;')), { code: 1, stderr: /EFBIG.*\[output\]/ });
   t.match(readFileSync(join(cwd, 'ledger'), 'utf8'), /^\{"height":1,.*\}\n$/, 'no half line stays');
   appendFileSync(join(cwd, 'ledger'), '{"height":2,"left by a power loss');
-  t.match(await synod(follow, appending()), { code: 0 });
+  t.match(await synod(follow(2), appending()), { code: 0 });
   t.match(readFileSync(join(cwd, 'ledger'), 'utf8'), /loss\n\{"height":2,.*\}\n\{"height":3,.*\}\n$/);
 
   t.same(stage.troubles, []);

@@ -3,10 +3,10 @@
 // Suite: long, 6 s.
 
 import t from 'tap';
+import { isForApp } from '../../../client/follow/delivery.ts';
 import { type Bytes, concat, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { Budget } from '../../../daemon/access/budget.ts';
-import { isForApp } from '../../../daemon/app/executor.ts';
 import { ClientSlots } from '../../../daemon/transport/client-slots.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { protocols } from '../../../protocol/base/modes.ts';

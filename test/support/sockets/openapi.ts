@@ -1,5 +1,6 @@
 // Fetches from the HTTP API, and throws unless openapi.json describes the answer: its status, its type and every field.
 
+import { appendFileSync } from 'node:fs';
 import { Ajv2020 } from 'ajv/dist/2020.js';
 import type { Route } from '../../../daemon/http/exchange.ts';
 import { matchRoute } from '../../../daemon/http/router.ts';
@@ -7,6 +8,7 @@ import { openapiText } from '../../../daemon/http/routes.ts';
 
 type Content = Record<string, { schema: { format?: string } }>;
 interface Operation {
+  readonly operationId: string;
   readonly requestBody?: { content: Content };
   readonly responses: Record<string, { description: string; content: Content }>;
 }
@@ -16,7 +18,11 @@ const { paths, components } = JSON.parse(openapiText(), (key, value) => {
   if (key === '$ref') return `api${value}`;
   return value?.type === 'object' && value.properties ? { additionalProperties: false, ...value } : value;
 }) as { paths: Record<string, Record<string, Operation>>; components: object };
-const ajv = new Ajv2020({ allErrors: true, keywords: ['components'], formats: { binary: true } });
+const ajv = new Ajv2020({
+  allErrors: true,
+  keywords: ['components'],
+  formats: { binary: true, byte: true, int64: true, double: true },
+});
 ajv.addSchema({ components }, 'api');
 
 const routes = Object.entries(paths).flatMap(([path, methods]) =>
@@ -61,7 +67,7 @@ export async function described(url: string, sent?: Buffer | object) {
   const method = sent === undefined ? 'GET' : 'POST';
   const matched = matchRoute(routes, method, new URL(url).pathname);
   if (!('route' in matched)) throw new Error(`${method} ${url} is not in openapi.json`);
-  const { requestBody, responses } = paths[matched.route.path]![method.toLowerCase()]!;
+  const { operationId, requestBody, responses } = paths[matched.route.path]![method.toLowerCase()]!;
   const headers = new Headers();
   const encode = (body: unknown) => (Buffer.isBuffer(body) ? body : Buffer.from(JSON.stringify(body)));
   const upload = sent === undefined ? null : encode(sent);
@@ -76,5 +82,8 @@ export async function described(url: string, sent?: Buffer | object) {
   if (status >= 400 && !responses[status]!.description.includes(`\`${body.error.code}\``))
     throw new Error(`${status} from ${url}: openapi.json does not list ${body.error.code} there`);
   if (status === 200) unseen.delete(`${method} ${matched.route.path}`);
+  // e2e/own-ledger.test.ts gives these lines to the generated clients.
+  if (process.env.SYNOD_ANSWERS && response.headers.get('content-type') === 'application/json')
+    appendFileSync(process.env.SYNOD_ANSWERS, `${operationId} ${status} ${JSON.stringify(body)}\n`);
   return { status, body, bytes };
 }

@@ -1,0 +1,213 @@
+// GET /v1/deliver: one page of the users' transactions after a position (client/follow/delivery.ts). If there are none,
+// the request waits for a block (long polling). The node keeps nothing about a reader between two requests.
+//
+// A page comes from one of two places:
+//   memory    The newest blocks. All readers at one position share one page, and pay the plain price for their copy.
+//   the log   Older blocks. The page is made for one reader, in a turn of its own, and that reader pays the surcharge.
+//
+// Invariants:
+//   - A page follows its position without a gap. If a block is missing here, the answer is an error.
+//   - A page has at most `limit` transactions, and ends with the one that reaches 512 KiB.
+//   - An empty page with `current` means that this node is ready, and has nothing after the position.
+//
+// Example: 1,000 readers wait after block 7. Block 8 has only a filler (no-op), so they go on waiting. Block 9 has a
+// payment. The first reader makes the page, and the others get the same bytes.
+
+import {
+  type DeliveredBlock,
+  type LogPosition,
+  liesIn,
+  parsePosition,
+  positionsIn,
+  START,
+  transactionsAfter,
+} from '../../client/follow/delivery.ts';
+import { BoundedCache } from '../../crypto/cache.ts';
+import { mainsOf } from '../../protocol/base/modes.ts';
+import { asHeight, type JsonOf } from '../../protocol/base/types.ts';
+import { describeLack, lacks } from '../../protocol/chain/gaps.ts';
+import type { EpochChain } from '../../protocol/verify/verify.ts';
+import { ownTurn } from '../access/budget.ts';
+import type { LogReader } from '../gateway/log-reader.ts';
+import type { FrameCache } from '../gateway/recent-blocks.ts';
+import type { ReplicaPort } from '../ports.ts';
+import { SERVED } from '../telemetry/service-meter.ts';
+import { type Exchange, isFault, json, type Reply, whenSolvent } from './exchange.ts';
+import { encoded } from './forms.ts';
+import { ANSWER_PASSES } from './limits.ts';
+import { integer, parameters } from './parameters.ts';
+import { type Problem, plainProblem, problem } from './problem.ts';
+import type { delivery } from './schemas.ts';
+
+const PAGE = { bytesMax: 512 << 10, blocksMax: 256 } as const;
+/** So many pages are shared, each until the next block or for this time. So `current` is never older. */
+const SHARED = { pagesMax: 16, ms: 100 } as const;
+/** No event says that a decided block has reached the log, so a reader that needs the block looks again this often. */
+const WRITE_MS = 50;
+
+interface Page {
+  readonly reply: Reply<JsonOf<typeof delivery>>;
+  readonly next: string;
+  /** `ahead`: the node has later blocks. `level`: it has none. Both mean that the page is empty. */
+  readonly state: 'filled' | 'ahead' | 'level';
+}
+
+interface Wanted {
+  readonly after: string;
+  readonly position: LogPosition;
+  readonly limit: number;
+}
+
+export interface DeliveriesParts {
+  readonly replica: ReplicaPort;
+  readonly reader: LogReader;
+  readonly recent: Pick<FrameCache, 'range'>;
+  readonly epochs: EpochChain;
+  /** True if /readyz answers 200. */
+  readonly isReady: () => boolean;
+}
+
+export class Deliveries {
+  readonly #parts: DeliveriesParts;
+  /** Each function wakes one reader. */
+  readonly #waiting = new Set<() => void>();
+  #shared: { readonly pages: BoundedCache<Page | Problem>; readonly isReady: boolean } | null = null;
+  #draining = false;
+
+  constructor(parts: DeliveriesParts) {
+    this.#parts = parts;
+    parts.replica.subscribe({ decided: () => this.#wakeAll() });
+  }
+
+  /** Answers the waiting readers and all later ones with `draining`. */
+  drain(): void {
+    this.#draining = true;
+    this.#wakeAll();
+  }
+
+  async answer(exchange: Exchange) {
+    const { query, gone, request, account, counted, isRevoked } = exchange;
+    const limit = integer(query.get('limit'), parameters.transactions);
+    const waitMs = integer(query.get('timeout'), parameters.patience);
+    if (isFault(limit)) return limit;
+    if (isFault(waitMs)) return waitMs;
+    const until = performance.now() + waitMs;
+    for (let after = query.get('after') ?? START; !this.#draining; ) {
+      const head = this.#parts.replica.head().height;
+      const page = await whenSolvent(account, () => this.#page(after, limit, exchange));
+      if (isFault(page)) return page;
+      // A wait for the next block is no delay of the service.
+      counted?.end(SERVED);
+      const leftMs = until - performance.now();
+      if (page.state === 'filled' || leftMs <= 0 || request.socket.destroyed) {
+        if (page.state !== 'filled') account.surcharge(account.prices.lookup);
+        account.charge(ANSWER_PASSES * page.reply.body.length * account.prices.byte);
+        return isRevoked?.() ? problem('token-unknown') : page.reply;
+      }
+      const isStill = page.next === after && head === this.#parts.replica.head().height;
+      if (isStill) await this.#nextBlock(page.state === 'ahead' ? WRITE_MS : leftMs, gone);
+      after = page.next;
+    }
+    return plainProblem('draining', { retryAfterSeconds: 1 });
+  }
+
+  /** Resolves at the next block, after `ms`, or when the reader has gone. */
+  #nextBlock(ms: number, gone: Promise<void>): Promise<void> {
+    return new Promise((resolve) => {
+      const wake = () => {
+        clearTimeout(timer);
+        this.#waiting.delete(wake);
+        resolve();
+      };
+      const timer = setTimeout(wake, Math.ceil(ms));
+      this.#waiting.add(wake);
+      void gone.then(wake);
+    });
+  }
+
+  #wakeAll(): void {
+    this.#shared = null;
+    for (const wake of this.#waiting) wake();
+  }
+
+  get #now() {
+    if (this.#shared === null) setTimeout(() => (this.#shared = null), SHARED.ms).unref();
+    this.#shared ??= { pages: new BoundedCache(SHARED.pagesMax), isReady: this.#parts.isReady() };
+    return this.#shared;
+  }
+
+  async #page(after: string, limit: number, exchange: Exchange): Promise<Page | Problem> {
+    const { replica, recent, epochs } = this.#parts;
+    const { self, document } = replica;
+    exchange.account.charge(exchange.account.prices.frame / 4);
+    const key = `${limit} ${after}`;
+    const shared = this.#now.pages.get(key);
+    if (shared !== undefined) return shared;
+    const position = parsePosition(after, epochs);
+    if (typeof position === 'string') return plainProblem(position, { field: 'after' });
+    if (self < document.members.length && !mainsOf(document).includes(self))
+      return problem('position-pruned', 'an auxiliary keeps no log; ask another node');
+    const wanted = { after, position, limit };
+    const range = { from: asHeight(Math.max(1, position.height)), to: replica.head().height };
+    const cached = range.from > range.to ? [] : recent.range({ ...PAGE, ...range, bytesMax: Number.POSITIVE_INFINITY });
+    // After a state transfer, the cache ends below the head.
+    const isWhole = cached !== undefined && range.from + cached.length > range.to;
+    if (!isWhole) return exchange.account.run(() => this.#read(wanted, exchange));
+    const blocks = cached.map(({ block }) => block);
+    const page = this.#pageOf(wanted, blocks, exchange);
+    this.#now.pages.set(key, page);
+    return page;
+  }
+
+  /** Makes a page from the log. */
+  async #read(wanted: Wanted, exchange: Exchange): Promise<Page | Problem> {
+    const { reader } = this.#parts;
+    const { height, count } = wanted.position;
+    const { account, request } = exchange;
+    if (request.socket.destroyed) return problem('request-malformed');
+    // If the position's block is used up, its body must not fill the page's room.
+    const own = height === 0 ? [] : await reader.decoded({ ...PAGE, from: height, to: height, headersOnly: true });
+    const isUsedUp = height === 0 || own[0]?.header.transactionCount === count;
+    const from = asHeight(isUsedUp ? height + 1 : height);
+    const blocks = from > reader.head() ? [] : await reader.decoded({ ...PAGE, from, to: reader.head() });
+    const { lookup, frame, byte } = account.prices;
+    account.surcharge(blocks.reduce((sum, { header }) => sum + frame / 4 + 2 * header.payloadBytes * byte, lookup));
+    if (blocks.length === 0 && lacks(reader.extent, from))
+      return problem('position-pruned', describeLack(reader.extent, from), { field: 'after' });
+    await ownTurn();
+    return this.#pageOf(wanted, isUsedUp ? [...own, ...blocks] : blocks, exchange);
+  }
+
+  /** Returns the page from consecutive blocks, of which the first is the position's own. */
+  #pageOf(
+    { after, position, limit }: Wanted,
+    blocks: readonly DeliveredBlock[],
+    { account }: Exchange,
+  ): Page | Problem {
+    if (position.height > 0 && blocks[0] !== undefined && !liesIn(position, blocks[0]))
+      return plainProblem('position-foreign', { field: 'after' });
+    const { transactions, next = after } = fill(position, limit, blocks);
+    account.charge(transactions.length * account.prices.transaction);
+    const head = this.#parts.replica.head().height;
+    const reached = blocks.at(-1)?.header.height ?? Math.max(0, position.height - 1);
+    const isFilled = transactions.length > 0;
+    const current = this.#now.isReady && position.height <= head && (isFilled || reached >= head);
+    const reply = json(200, { transactions, next, current, head });
+    const emptyState = reached < head ? 'ahead' : 'level';
+    return { reply: { ...reply, body: Buffer.from(reply.body) }, next, state: isFilled ? 'filled' : emptyState };
+  }
+}
+
+/** Returns the transactions of a page, and its last position. Without blocks there is no such position. */
+function fill(position: LogPosition, limit: number, blocks: readonly DeliveredBlock[]) {
+  const transactions = [];
+  let bytes = 0;
+  for (const block of blocks)
+    for (const each of transactionsAfter(position, block)) {
+      transactions.push({ ...each, data: encoded(each.data, 'base64') });
+      bytes += each.data.length;
+      if (transactions.length >= limit || bytes >= PAGE.bytesMax) return { transactions, next: each.position };
+    }
+  const last = blocks.at(-1);
+  return { transactions, next: last && positionsIn(last)(last.header.transactionCount) };
+}

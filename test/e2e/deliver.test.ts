@@ -1,0 +1,97 @@
+// The ordering service on real networks: Deliver under every protocol, and `synod observe`.
+// Suite: long, split, 40 s.
+
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { membersMin, protocols } from '../../protocol/base/modes.ts';
+import { eventually } from '../support/eventually.ts';
+import { EpochNet, freePort } from '../support/hosts/epoch-net.ts';
+import { Program } from '../support/program.ts';
+import { pageAt, readAll } from '../support/sockets/delivery.ts';
+import { described } from '../support/sockets/openapi.ts';
+import { casesOf, runsIn } from '../support/suite.ts';
+import { testdir } from '../support/testdir.ts';
+
+t.setTimeout(0);
+
+/** Sends the text until it is ordered, as the lesson prescribes. */
+const order = (url: string, text: string) =>
+  eventually(`${text} is ordered`, async () => {
+    const answer = await described(`${url}/v1/transactions`, Buffer.from(text)).catch(() => null);
+    return answer?.status === 200;
+  });
+
+function observe(net: EpochNet, ...options: string[]): Program {
+  const program = new Program(['observe', 'net/genesis.json', 'net/own', ...options], { cwd: net.dir });
+  net.nodes.set('own', program);
+  return program;
+}
+
+for (const protocol of casesOf(protocols, ['pbft']))
+  t.test(
+    `${protocol}: members, an observer and the SDK deliver one sequence, across an epoch and a crash`,
+    async (t) => {
+      const net = new EpochNet(t, testdir(t));
+      await net.ok('init', 'net', '--unencrypted', '--protocol', protocol, '--param', 'viewTimeoutMs=2000');
+      const names = Array.from({ length: membersMin(protocol) }, (_, i) => `node-${i}`);
+      const mains = protocol === 'cheap-paxos' ? names.slice(0, 2) : names;
+      for (const name of names) net.start(name);
+      await observe(net, '--port', `${await freePort()}`).printed('observing');
+      const own = net.api('own');
+      await order(own, 'one');
+      await net.inEpoch(0, mains);
+      const operators = names.slice(0, 3).map((name) => `net/operators/${name}.key`);
+      await net.submit('node-0', await net.change('node-0', operators, ['param', 'set', 'blockBundlesMax=512']));
+      await net.inEpoch(1, mains);
+      await net.kill(['own', 'node-1']);
+      net.start('node-1');
+      await observe(net).printed('observing');
+      await order(own, 'two');
+      await net.inEpoch(1, mains);
+
+      const all = await eventually('all nodes deliver the same', async () => {
+        const [first, ...others] = await Promise.all(['own', ...mains].map((name) => readAll(net.api(name))));
+        return others.every((each) => JSON.stringify(each) === JSON.stringify(first)) && first!.length > 1 && first;
+      });
+      t.strictSame([...new Set(all.map(({ data }) => atob(data)))], ['one', 'two']);
+      const { position, height } = all.at(-1)!;
+      const follow = (after: string) =>
+        net.synod('follow', '--network', 'net', '--after', after, '--to', `${height}`, '--json');
+      t.equal((await follow('start')).stdout, all.map((each) => `${JSON.stringify(each)}\n`).join(''));
+      t.match(await follow(position.replace(/.{16}$/, '0'.repeat(16))), {
+        code: 3,
+        stdout: /^$/,
+        stderr: /position-foreign/,
+      });
+      if (protocol === 'cheap-paxos') await t.rejects(readAll(net.api('node-2')), /an auxiliary keeps no log/);
+
+      await eventually('the observer is current', async () => (await pageAt(own, position)).current);
+      // Frozen members keep their connections, so they look most like a quiet chain.
+      for (const name of names) net.nodes.get(name)?.child.kill('SIGSTOP');
+      await eventually('the observer is cut off', async () => !(await pageAt(own, position)).current);
+    },
+  );
+
+if (runsIn('long'))
+  t.test('on a closed chain an observer waits for one grant, and then reads and submits without a token', async (t) => {
+    const net = new EpochNet(t, testdir(t));
+    await net.ok('keys', 'generate', 'issuer.key', '--unencrypted');
+    await net.ok('init', 'net', '--unencrypted', '--protocol', 'raft', '--issuer', 'issuer.key');
+    for (const name of ['node-0', 'node-1']) net.start(name);
+    t.match(await observe(net, '--source', 'nowhere').ended, { code: 2, stderr: /--source: .*\[usage\]/ });
+    t.notOk(existsSync(join(net.dir, 'net/own')));
+    const observer = observe(net, '--port', `${await freePort()}`);
+    await observer.printed(/synod grant add .* --key/);
+    const [, command = '', key] = /synod (grant add (\w+) .* --key) /.exec(observer.stdout) ?? [];
+    await net.ok(...command.split(' '), 'issuer.key', '--network', 'net', '--timeout', '180s');
+    await order(net.api('own'), 'one');
+    t.match((await pageAt(net.api('own'), 'start', 'timeout=60000')).transactions, [
+      { data: btoa('one'), submitter: key },
+    ]);
+    t.equal(net.config('own').retainBlocks, 'all');
+    t.equal((await observer.end('SIGTERM')).code, 0);
+
+    await net.ok('init', 'other', '--unencrypted');
+    t.match(await net.synod('observe', 'other/genesis.json', 'net/own'), { code: 2, stderr: /another chain/ });
+  });
