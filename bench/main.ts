@@ -24,6 +24,7 @@
 //   siege.ts, attacks.ts, faulty-member.ts    the rate under attack
 //   delays.ts, distance.ts, sweeps.ts         slow and thin links, and comparisons with CometBFT and etcd
 //   application.ts, evm.ts, state.ts          the cost of applications (state.ts is a program of its own)
+//   readers.ts                                the delivery of transactions by HTTP
 //   capacity.ts                               the resources that a host needs
 //   targets.ts, report.ts, figures.ts         the targets, the tables and the drawings
 
@@ -47,6 +48,7 @@ import { measureFloors } from './floors.ts';
 import { makeDirectory, removeDirectory } from './harness/cluster.ts';
 import { isIsolated, isolate } from './harness/hosts.ts';
 import { hotSpots } from './harness/hot-spots.ts';
+import { measureReaders } from './readers.ts';
 import { asJson, asTables, describeMachine, loadNow, type RunResult, revisionNow } from './report.ts';
 import { runScenario, type Scenario, type ScenarioResult } from './scenarios.ts';
 import { measureCrowd, measureFaultyMember, measureSiege } from './siege.ts';
@@ -66,6 +68,7 @@ const parts = [
   'siege',
   'member',
   'crowd',
+  'readers',
   'application',
   'capacity',
   'evm',
@@ -79,6 +82,7 @@ const skippedInHaste: readonly string[] = [
   'siege',
   'member',
   'crowd',
+  'readers',
   'application',
   'capacity',
   'distance',
@@ -207,6 +211,7 @@ async function bench(options: Options): Promise<void> {
     say('capacity');
     process.stdout.write(`${await measureCapacity(seconds)}\n\n`);
   }
+  if (wants('readers')) process.stdout.write(`${await measureReaders(seconds)}\n\n`);
   // It needs geth, so it runs only if it is named.
   if (only?.includes('evm')) process.stdout.write(`${await measureEvm(seconds, say)}\n\n`);
   if (wants('member'))
@@ -215,7 +220,7 @@ async function bench(options: Options): Promise<void> {
     );
   // Those tables need no floors.
   if (
-    only?.every((part) => ['capacity', 'member', 'evm', 'distance', ...SWEEPS].includes(part)) &&
+    only?.every((part) => ['capacity', 'readers', 'member', 'evm', 'distance', ...SWEEPS].includes(part)) &&
     options.json === undefined
   )
     return;

@@ -33,7 +33,7 @@ type User = (transaction: Uint8Array) => Promise<unknown>;
 
 const whole = (value: number): string => value.toFixed(0);
 
-async function withCluster(
+export async function withCluster(
   measure: (cluster: BenchCluster) => Promise<string>,
   viewTimeoutMs: number | null = null,
 ): Promise<string> {
@@ -50,7 +50,7 @@ async function withCluster(
   return await measure(cluster).finally(() => cluster.stop());
 }
 
-function clientOf({ directory }: BenchCluster): Promise<Client> {
+export function clientOf({ directory }: BenchCluster): Promise<Client> {
   const { genesis, replicas } = findNetwork({ network: directory });
   return connect({ genesis, replicas, key: SecretKey.generate() });
 }
