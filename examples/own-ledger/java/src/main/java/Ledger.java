@@ -1,0 +1,106 @@
+import static java.nio.charset.StandardCharsets.ISO_8859_1;
+
+import java.nio.file.*;
+import java.security.*;
+import java.security.spec.X509EncodedKeySpec;
+import java.sql.*;
+import java.util.*;
+import java.util.regex.Pattern;
+import org.openapitools.client.*;
+import org.openapitools.client.api.TransactionsApi;
+import org.openapitools.client.model.Submission;
+
+/** A ledger that synod orders. docs/learn/own-ledger.md explains it. */
+public class Ledger {
+  static final Pattern PAYMENT = Pattern.compile("(([a-z]{1,32}) ([a-z0-9-]{1,64}) ([a-z]{1,32}) ([0-9]{1,9})) ([0-9a-f]{128})");
+  static final HexFormat HEX = HexFormat.of();
+  static final ApiClient CLIENT = new ApiClient().setReadTimeout(30_000);
+  static Connection db;
+
+  /** Sends the same bytes until some node says that they are ordered. Returns their height. */
+  static long submit(List<String> urls, byte[] data) throws Exception {
+    var body = new Submission().encoding(Submission.EncodingEnum.HEX).addTransactionsItem(HEX.formatHex(data));
+    for (; ; Thread.sleep(1000)) {
+      try {
+        var node = new TransactionsApi(CLIENT.setBasePath(urls.get(new Random().nextInt(urls.size()))));
+        var answer = node.postTransactionsWithHttpInfo(body, null, 5000L, "none", null);
+        if (answer.getStatusCode() == 200) return answer.getData().getHeight();
+      } catch (ApiException error) {
+        var text = Objects.toString(error.getResponseBody());
+        if (text.startsWith("{") && !org.openapitools.client.model.Error.fromJson(text).getError().getRetryable()) throw error;
+      }
+      System.err.println("not ordered yet; sending again");
+    }
+  }
+
+  /** Runs a statement, and returns its first value. Returns null if there is none. */
+  static String sql(String text, Object... values) throws SQLException {
+    try (var statement = db.prepareStatement(text)) {
+      for (int i = 0; i < values.length; i++) statement.setObject(i + 1, values[i]);
+      var rows = statement.execute() ? statement.getResultSet() : null;
+      return rows != null && rows.next() ? rows.getString(1) : null;
+    }
+  }
+
+  static boolean isSigned(String key, String payment, String signature) throws GeneralSecurityException {
+    var encoded = new X509EncodedKeySpec(HEX.parseHex("302a300506032b6570032100" + key)); // RFC 8410
+    var verifier = Signature.getInstance("Ed25519");
+    verifier.initVerify(KeyFactory.getInstance("Ed25519").generatePublic(encoded));
+    verifier.update(("own-ledger " + payment).getBytes(ISO_8859_1));
+    try {
+      return verifier.verify(HEX.parseHex(signature));
+    } catch (SignatureException malformed) {
+      return false;
+    }
+  }
+
+  /** Applies a payment. Anybody can have any bytes ordered, so all other bytes are ignored. */
+  static void apply(byte[] data) throws Exception {
+    var match = PAYMENT.matcher(new String(data, ISO_8859_1));
+    if (!match.matches()) return;
+    String payment = match.group(1), signer = match.group(2), id = match.group(3), payee = match.group(4);
+    long amount = Long.parseLong(match.group(5));
+    var key = sql("SELECT key FROM accounts WHERE name = ?", signer);
+    if (key == null || sql("SELECT 1 FROM payments WHERE signer = ? AND id = ?", signer, id) != null) return;
+    if (!isSigned(key, payment, match.group(6))) return;
+    var credit = "UPDATE accounts SET balance = balance + ? WHERE name = ? RETURNING name";
+    var outcome = "refused";
+    long balance = Long.parseLong(sql("SELECT balance FROM accounts WHERE name = ?", signer));
+    if (amount <= balance && sql(credit, amount, payee) != null) {
+      sql(credit, -amount, signer);
+      outcome = "paid";
+    }
+    // A refusal uses the id too. Otherwise a replay could pay later.
+    sql("INSERT INTO payments VALUES (?, ?, ?)", signer, id, outcome);
+    System.out.println(outcome + " " + payment);
+  }
+
+  static void run(String url, String path) throws Exception {
+    db = DriverManager.getConnection("jdbc:sqlite:" + path);
+    for (var statement : Files.readString(Path.of("schema.sql")).strip().split(";")) sql(statement);
+    for (var line : Files.readAllLines(Path.of("accounts.txt")))
+      sql("INSERT OR IGNORE INTO accounts VALUES (?, ?, ?)", (Object[]) line.split(" "));
+    db.setAutoCommit(false);
+    for (var observer = new TransactionsApi(CLIENT.setBasePath(url)); ; ) {
+      try {
+        var page = observer.deliver(sql("SELECT position FROM reader"), null, null);
+        if (!page.getCurrent()) System.err.println("the observer is cut off or behind");
+        for (var transaction : page.getTransactions()) apply(transaction.getData());
+        sql("UPDATE reader SET position = ?", page.getNext());
+        db.commit(); // The balances, the used ids and the position change together, or not at all.
+      } catch (ApiException error) {
+        if (error.getCode() / 100 == 4) throw error;
+        System.err.println("the observer is away");
+        Thread.sleep(1000);
+      }
+    }
+  }
+
+  public static void main(String[] args) throws Exception {
+    if (args.length == 3 && args[0].equals("run")) run(args[1], args[2]);
+    if (args.length < 2 || !args[0].equals("send"))
+      throw new IllegalArgumentException("usage: Ledger run URL DATABASE, or Ledger send URL... < PAYMENTS");
+    for (var lines = new Scanner(System.in); lines.hasNextLine(); )
+      System.out.println("ordered in block " + submit(List.of(args).subList(1, args.length), lines.nextLine().getBytes(ISO_8859_1)));
+  }
+}

@@ -1,0 +1,101 @@
+"""A ledger that synod orders. docs/learn/own-ledger.md explains it.
+
+    python3 python/ledger.py run URL DATABASE  applies the log, as the observer at URL delivers it
+    python3 python/ledger.py send URL...       submits each line of standard input
+"""
+import base64
+import http.client
+import json
+import random
+import re
+import sqlite3
+import sys
+import time
+from pathlib import Path
+from urllib.error import HTTPError
+from urllib.request import Request, urlopen
+
+from cryptography.exceptions import InvalidSignature
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
+
+PAYMENT = re.compile(r'(([a-z]{1,32}) ([a-z0-9-]{1,64}) ([a-z]{1,32}) ([0-9]{1,9})) ([0-9a-f]{128})')
+
+
+def call(url, data=None):
+    """Returns the status and the JSON of the answer. The status is 0 if no answer has come."""
+    try:
+        try:
+            answer = urlopen(Request(url, data, {'content-type': 'application/octet-stream'}), timeout=30)
+        except HTTPError as error:
+            answer = error
+        return answer.status, json.load(answer)
+    except (OSError, ValueError, http.client.HTTPException):
+        return 0, {}
+
+
+def submit(urls, data):
+    """Sends the same bytes until some node says that they are ordered. Returns their height."""
+    while True:
+        status, answer = call(f'{random.choice(urls)}/v1/transactions?receipts=none&timeout=5000', data)
+        if status == 200:
+            return answer['height']
+        if 'error' in answer and not answer['error']['retryable']:
+            sys.exit(answer['error'])
+        print('not ordered yet; sending again', file=sys.stderr)
+        time.sleep(1)
+
+
+def apply(db, data):
+    """Applies a payment. Anybody can have any bytes ordered, so all other bytes are ignored."""
+    match = PAYMENT.fullmatch(data.decode('latin-1'))
+    if not match:
+        return
+    payment, signer, id, payee, amount, signature = match.groups()
+    account = db.execute('SELECT key, balance FROM accounts WHERE name = ?', [signer]).fetchone()
+    if not account or db.execute('SELECT 1 FROM payments WHERE signer = ? AND id = ?', [signer, id]).fetchone():
+        return
+    try:
+        key = Ed25519PublicKey.from_public_bytes(bytes.fromhex(account[0]))
+        key.verify(bytes.fromhex(signature), f'own-ledger {payment}'.encode())
+    except InvalidSignature:
+        return
+    credit = 'UPDATE accounts SET balance = balance + ? WHERE name = ?'
+    outcome = 'refused'
+    if int(amount) <= account[1] and db.execute(credit, [int(amount), payee]).rowcount == 1:
+        db.execute(credit, [-int(amount), signer])
+        outcome = 'paid'
+    # A refusal uses the id too. Otherwise a replay could pay later.
+    db.execute('INSERT INTO payments VALUES (?, ?, ?)', [signer, id, outcome])
+    print(outcome, payment, flush=True)
+
+
+def run(url, path):
+    db = sqlite3.connect(path)
+    db.executescript(Path('schema.sql').read_text())
+    with db:
+        for line in Path('accounts.txt').read_text().splitlines():
+            db.execute('INSERT OR IGNORE INTO accounts VALUES (?, ?, ?)', line.split())
+    while True:
+        [position] = db.execute('SELECT position FROM reader').fetchone()
+        status, page = call(f'{url}/v1/deliver?after={position}')
+        if 400 <= status < 500:
+            sys.exit(page['error'])
+        if status != 200 or not page['current']:
+            print('the observer is away, cut off or behind', file=sys.stderr)
+        if status != 200:
+            time.sleep(1)
+            continue
+        with db:  # The balances, the used ids and the position change together, or not at all.
+            for transaction in page['transactions']:
+                apply(db, base64.b64decode(transaction['data']))
+            db.execute('UPDATE reader SET position = ?', [page['next']])
+
+
+match sys.argv[1:]:
+    case ['run', url, path]:
+        run(url, path)
+    case ['send', *urls] if urls:
+        for line in sys.stdin:
+            print('ordered in block', submit(urls, line.strip().encode()), flush=True)
+    case _:
+        sys.exit(__doc__)
