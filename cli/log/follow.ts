@@ -7,8 +7,8 @@
 import { createReadStream, fstatSync } from 'node:fs';
 import { text as wholeText } from 'node:stream/consumers';
 import { InvalidArgumentError, Option } from 'commander';
-import { systemIndexes } from '../../client/follow/delivery.ts';
 import type { Client, FollowedBlock } from '../../client/index.ts';
+import { systemIndexes } from '../../client/system.ts';
 import { toBase64 } from '../../crypto/base64.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { visibleBytes } from '../../crypto/exact-text.ts';

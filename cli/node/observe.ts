@@ -90,7 +90,7 @@ async function createObserver(folder: string, { genesis, document }: LoadedGenes
     throw usageError('the genesis document has no addresses', "Give a node's address with --source.");
   const secret = SecretKey.generate();
   const open = { access: 'open' } as const;
-  const config = files.json({
+  const config = {
     genesis: files.GENESIS_FILE,
     member: `observer-${toHex(secret.publicKey.subarray(0, 4))}`,
     key: files.REPLICA_KEY_FILE,
@@ -101,15 +101,15 @@ async function createObserver(folder: string, { genesis, document }: LoadedGenes
     sources: Object.fromEntries(source.map((url, index) => [`source-${index}`, url])),
     retainBlocks: 'all',
     log: { format: 'pretty' },
-  } satisfies NodeConfigDocument);
-  const checked = loadConfig(folder, new TextDecoder().decode(config));
+  } satisfies NodeConfigDocument;
+  const checked = loadConfig(folder, JSON.stringify(config));
   if ('refused' in checked) throw usageError(`--source: give ${checked.problem}`);
   await fillFolder(resolve(folder), async (draft) => {
     const copy = join(draft, files.GENESIS_FILE);
     mkdirSync(join(draft, files.DATA_DIRECTORY), { mode: 0o700 });
     writeFileSync(copy, document);
     if (genesis.recoveries) writeFileSync(recoveriesFile(copy), `${genesis.recoveries.map(toHex).join('\n')}\n`);
-    writeFileSync(join(draft, files.CONFIG_FILE), config);
+    writeFileSync(join(draft, files.CONFIG_FILE), files.json(config));
     await writeKeyFile(join(draft, files.REPLICA_KEY_FILE), secret, null);
     await files.createSignState(dataPaths(join(draft, files.DATA_DIRECTORY)).signState, secret, genesis);
   });

@@ -10,11 +10,9 @@
 import { type Bytes, equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { asEpoch, asHash, asHeight, type Epoch, type Hash, type Height } from '../../protocol/base/types.ts';
 import type { Block } from '../../protocol/chain/block.ts';
-import { isGrant } from '../../protocol/chain/grant.ts';
-import { isFiller } from '../../protocol/engine/filler.ts';
-import { isControl } from '../../protocol/epoch/control.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { ClientError } from '../errors.ts';
+import { isForApp } from '../system.ts';
 import type { FollowRequest, FollowStream } from './follow.ts';
 
 /** The position before the first transaction of any chain. */
@@ -39,7 +37,7 @@ export interface DeliverRequest extends Pick<FollowRequest, 'to' | 'onStatus'> {
   readonly after: string;
 }
 
-export interface LogPosition {
+export interface ReaderPosition {
   readonly epoch: Epoch;
   readonly height: Height;
   /** This many transactions of the block lie before the position, including synod's own. */
@@ -48,17 +46,6 @@ export interface LogPosition {
 }
 
 export type DeliveredBlock = Pick<Block, 'header' | 'hash'> & { readonly bundles: Block['bundles'] | null };
-
-/** False for synod's own transactions: control transactions, fillers (no-ops) and grants. */
-export const isForApp = (transaction: Bytes): boolean =>
-  !isControl(transaction) && !isFiller(transaction) && !isGrant(transaction);
-
-/** Returns the indexes of synod's own transactions in a list, or undefined if it has none. */
-export function systemIndexes(transactions: readonly Bytes[]): number[] | undefined {
-  return transactions.every(isForApp)
-    ? undefined
-    : transactions.flatMap((each, index) => (isForApp(each) ? [] : index));
-}
 
 const prefixOf = (chainId: Bytes): string => toHex(chainId.subarray(0, 4));
 
@@ -70,7 +57,10 @@ export function positionsIn({ header, hash }: DeliveredBlock): (count: number) =
 }
 
 /** Returns the position in a text, or why it is none in this chain. `liesIn` must still check it against its block. */
-export function parsePosition(text: string, epochs: EpochChain): LogPosition | 'position-invalid' | 'position-foreign' {
+export function parsePosition(
+  text: string,
+  epochs: EpochChain,
+): ReaderPosition | 'position-invalid' | 'position-foreign' {
   if (text === START) return { ...epochs.at(asEpoch(0))!.start, epoch: asEpoch(0), count: 0 }; // always known
   const [, chain, epoch, height, count, hash] = POSITION.exec(text) ?? [];
   if (hash === undefined) return 'position-invalid';
@@ -84,11 +74,11 @@ export function parsePosition(text: string, epochs: EpochChain): LogPosition | '
 }
 
 /** True if the position is one of this block. */
-export const liesIn = (position: LogPosition, { header, hash }: DeliveredBlock): boolean =>
+export const liesIn = (position: ReaderPosition, { header, hash }: DeliveredBlock): boolean =>
   equalBytes(position.hash, hash) && position.count <= header.transactionCount;
 
 /** Yields the users' transactions of a block that lie after the position. */
-export function* transactionsAfter(after: LogPosition, block: DeliveredBlock): Generator<DeliveredTransaction> {
+export function* transactionsAfter(after: ReaderPosition, block: DeliveredBlock): Generator<DeliveredTransaction> {
   const { height, time } = block.header;
   const skipped = height === after.height ? after.count : 0;
   const positionAt = positionsIn(block);

@@ -15,8 +15,8 @@ import { bodyMarks } from '../../protocol/chain/transaction-tree.ts';
 import { certificateOf, type EpochChain, verifyDecided } from '../../protocol/verify/verify.ts';
 import { inclusionOf, receiptSchema } from '../../protocol/verify/verify-receipt.ts';
 import { decodeBundle, encodeBundlePayload } from '../../protocol/wire/encode-bundle.ts';
-import { systemIndexes } from '../follow/delivery.ts';
 import { bytesOf, hexSchema } from '../ledger/state-statement.ts';
+import { systemIndexes } from '../system.ts';
 
 const { links, certificate, inclusion } = receiptSchema.shape;
 export const headedSchema = z.object({ headerBytes: hexSchema, links: links.default([]), certificate, inclusion });

@@ -29,7 +29,6 @@
 import { randomBytes } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
 import { setTimeout as pause } from 'node:timers/promises';
-import { isForApp } from '../../client/follow/delivery.ts';
 import { questionFields } from '../../client/ledger/answer-forms.ts';
 import type { Question } from '../../client/ledger/ask-node.ts';
 import type { FreshAnswer } from '../../client/ledger/freshness.ts';
@@ -40,6 +39,7 @@ import {
   statedIn,
   statementPayload,
 } from '../../client/ledger/state-statement.ts';
+import { isForApp } from '../../client/system.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { BoundedCache } from '../../crypto/cache.ts';

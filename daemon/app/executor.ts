@@ -24,8 +24,8 @@
 // `open` returns height 490, and the log still has the blocks from 480 on. The executor continues with block 491.
 
 import { setTimeout as pause } from 'node:timers/promises';
-import { isForApp, systemIndexes } from '../../client/follow/delivery.ts';
 import type { StateAtHeight } from '../../client/ledger/state-statement.ts';
+import { isForApp, systemIndexes } from '../../client/system.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { AppProgress, AppTrouble } from '../../inspect/why/diagnosis.ts';
 import type { OrderedBlock, Position } from '../../ledger/application.ts';

@@ -6,7 +6,6 @@
 //
 // A query and a list of results are only this node's claim. Proofs and outcomes come with the statements of a quorum.
 
-import { isForApp } from '../../client/follow/delivery.ts';
 import type { Question } from '../../client/ledger/ask-node.ts';
 import { factsIn } from '../../client/ledger/certified-state.ts';
 import { fateQuestion, readTransaction } from '../../client/ledger/fate.ts';
@@ -15,6 +14,7 @@ import { pageIn } from '../../client/ledger/list-page.ts';
 import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
 import { fateIn } from '../../client/ledger/proven-fate.ts';
 import { readSigned } from '../../client/ledger/user-transaction.ts';
+import { isForApp } from '../../client/system.ts';
 import { type Bytes, fromHex } from '../../crypto/bytes.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';

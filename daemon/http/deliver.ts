@@ -15,10 +15,10 @@
 
 import {
   type DeliveredBlock,
-  type LogPosition,
   liesIn,
   parsePosition,
   positionsIn,
+  type ReaderPosition,
   START,
   transactionsAfter,
 } from '../../client/follow/delivery.ts';
@@ -54,7 +54,7 @@ interface Page {
 
 interface Wanted {
   readonly after: string;
-  readonly position: LogPosition;
+  readonly position: ReaderPosition;
   readonly limit: number;
 }
 
@@ -199,7 +199,7 @@ export class Deliveries {
 }
 
 /** Returns the transactions of a page, and its last position. Without blocks there is no such position. */
-function fill(position: LogPosition, limit: number, blocks: readonly DeliveredBlock[]) {
+function fill(position: ReaderPosition, limit: number, blocks: readonly DeliveredBlock[]) {
   const transactions = [];
   let bytes = 0;
   for (const block of blocks)

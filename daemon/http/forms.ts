@@ -5,9 +5,9 @@
 // the bytes. Each receipt is a complete file for `synod verify`, and therefore repeats the
 // certificate and the epoch proofs.
 
-import { systemIndexes } from '../../client/follow/delivery.ts';
 import { describeOffence } from '../../client/proofs/offences.ts';
 import { headerForm } from '../../client/proofs/served-block.ts';
+import { systemIndexes } from '../../client/system.ts';
 import { toBase64 } from '../../crypto/base64.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native as crypto } from '../../crypto/native.ts';

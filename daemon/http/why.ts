@@ -6,7 +6,7 @@
 // application's index of transactions, the core, the recent refusals, and finally the newest blocks. The searches are
 // bounded, so `unknown` does not prove that the transaction was never ordered.
 
-import { isForApp } from '../../client/follow/delivery.ts';
+import { isForApp } from '../../client/system.ts';
 import { equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { type Diagnosis, diagnose, isBetweenViews, type Report } from '../../inspect/why/diagnosis.ts';
 import { diagnosisForm } from '../../inspect/why/form.ts';

@@ -3,7 +3,7 @@
 // Suite: long, 6 s.
 
 import t from 'tap';
-import { isForApp } from '../../../client/follow/delivery.ts';
+import { isForApp } from '../../../client/system.ts';
 import { type Bytes, concat, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { Budget } from '../../../daemon/access/budget.ts';
