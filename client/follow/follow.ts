@@ -240,7 +240,10 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
       if (now >= this.#nextAttemptAt) this.#choose(now);
       return;
     }
-    this.#source.tick(now);
+    const source = this.#source;
+    source.tick(now);
+    // The tick has ended a silent connection.
+    if (source !== this.#source) return;
     // The replica accepts only the client's main connection, or went down before this one opened.
     // No event would report that.
     if (this.#source.state !== 'open' && now - this.#dialledAt > settings.withholdMs) {

@@ -833,6 +833,17 @@ t.test('a replica that falls silent in a stream is replaced, without a gap or a 
   t.same(heights(await take(stream, 4)), range(21, 24), 'noticed at the head as well, where nothing is withheld');
 });
 
+t.test('a stream survives if its last source falls silent', async (t) => {
+  const { log, replicas, connect } = await cluster(t);
+  log.uncertified = (height) => height < 4;
+  log.grow(4);
+  for (const replica of replicas) replica.silentAbove = 0;
+  const next = (await connect({ silenceMsMax: 300, withholdMs: 60_000 })).follow({ from: 1 }).next();
+  await eventually('a replica is asked again', () => replicas.some(({ fellSilent }) => fellSilent > 1));
+  for (const replica of replicas) replica.silentAbove = Number.POSITIVE_INFINITY;
+  t.equal((await next).value?.header.height, 1);
+});
+
 const streamLies: Readonly<Record<string, (honest: api.StreamedBlock, made: Block) => api.StreamedBlock>> = {
   'a body changed': (honest) => ({
     ...honest,
