@@ -154,11 +154,14 @@ function sendOwed(s: PbftState, to: ReplicaId, owed: PbftPeer['owed']): void {
   }
   if (!owed.delete('votes')) return;
   if (view.ownViewChange !== null) repeat(s, to, view.ownViewChange);
-  for (const { block } of s.chain) {
+  // On a full uplink the messages are probably only late, and copies of a whole window would keep them late.
+  const blocksMax = wasFull(s, 1) ? 1 : Number.POSITIVE_INFINITY;
+  for (const { block } of s.chain.slice(0, blocksMax)) {
     const hasVoted = view.votes.of('prepare', block.header.height, to) !== undefined;
     if (!hasVoted && sayProposal(s, block, to)) spend(s, to, 'repeat', SMALL_BYTES + block.bundles.length);
   }
-  for (const signed of [...[...view.pledged.values()].flat(), ...s.checkpoints.ownVotes(s.self)]) repeat(s, to, signed);
+  const votes = [...view.pledged.values()].slice(0, blocksMax).flat();
+  for (const signed of [...votes, ...s.checkpoints.ownVotes(s.self)]) repeat(s, to, signed);
 }
 
 /** Returns the next time at which a rule may have something to do. */

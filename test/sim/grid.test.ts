@@ -10,7 +10,10 @@ t.setTimeout(0);
 
 const CORNERS = ['4,5,5,near,200,40', '4,100,5,far,64000,40', '7,5,5,one-far,64000,130', '16,5,5,near,64000,40'];
 
-for (const name of casesOf([...CORNERS, '16,5,5,far,2000,40', '4,100,5,one-far,64000,130'], CORNERS))
+for (const name of casesOf(
+  [...CORNERS, '16,5,5,far,2000,40', '4,100,5,one-far,64000,130', '16,5,5,near,200,40'],
+  CORNERS,
+))
   t.test(`the honest network ${name} serves its load, and changes only the view of its crash`, async (t) => {
     const { failure, lines } = tryCell(CELLS.find((cell) => nameOfCell(cell) === name)!); // a corner is a cell
     t.equal(failure, null, lines.join('; '));
