@@ -28,10 +28,10 @@ mkdirSync(at('empty'));
 process.chdir(at('empty'));
 t.teardown(() => process.chdir('/'));
 
-/** These commands make new networks or read single files. `dev` takes --network, but no default. */
+/** These commands make new networks or nodes, or read single files. `dev` takes --network, but no default. */
 const nowhere =
   `demo, playground, init, keys show, keys encrypt, keys decrypt, genesis assemble, genesis show, genesis accept,
-  genesis join, sim, member promote, control combine, restore, app serve, completion`.split(/,\s+/);
+  genesis join, observe, sim, member promote, control combine, restore, app serve, completion`.split(/,\s+/);
 
 /** Every other command, with the arguments that it cannot do without. */
 const lines: Readonly<Record<string, readonly string[]>> = {
