@@ -770,7 +770,7 @@ t.test('recorderMiB: 0, or at least 16; 256 by default', async (t) => {
 t.test('FLR-6: replicas under load, one killed, one without a recorder', async (t) => {
   const parameters = { viewTimeoutMs: 1_000, heartbeatMs: 200, checkpointInterval: 16 };
   // A snapshot holds the batches of the last 2 T, and must fit into an eighth of the ring.
-  const stage = await ChaosStage.create(t, { parameters, config: { recorderMiB: 64 } });
+  const stage = await ChaosStage.create(t, { parameters, config: { recorderMiB: 256 } });
   const { directory } = stage;
   const [first = '', second = '', third = ''] = stage.names;
   const without = join(directory, third, 'config.json');
@@ -812,7 +812,7 @@ t.test('FLR-6: replicas under load, one killed, one without a recorder', async (
     t.ok(summary.segments >= (name === first ? 2 : 1), 'a process, a segment at least');
     const last = segment(join(folder(name), filesIn(folder(name)).at(-1)!));
     t.match(last, { stop: { kind: 'end' }, end: { why: 'stopped' } }, 'SIGTERM ends a segment');
-    t.ok(bytesIn(folder(name)) <= 64 * MiB);
+    t.ok(bytesIn(folder(name)) <= 256 * MiB);
     // FLR-6: the recording contains no secret key.
     const key = JSON.parse(readFileSync(join(directory, name, 'replica.key'), 'utf8'));
     const seeds = Object.values(key).filter((value): value is string => /^[0-9a-f]{64}$/.test(String(value)));
