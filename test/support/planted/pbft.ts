@@ -745,7 +745,7 @@ export const PLANTED: readonly PlantedBug[] = [
     Replica: SlowIsNeverJudged,
     seed: 2,
     seedsMax: 20,
-    by: ['nobody-is-slowed', 'nobody-waits-long'],
+    by: ['nobody-is-slowed', 'nobody-waits-long', 'standstill-ends'],
   },
   {
     name: 'nobody counts who votes',
