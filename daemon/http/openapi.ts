@@ -37,7 +37,10 @@ const everyRoute: readonly ProblemCode[] = ['query-invalid', 'busy', 'damaged', 
 const everyRole: readonly ProblemCode[] = ['token-missing', 'token-unknown', 'role-missing', 'role-not-served'];
 const location = { location: { description: 'Where the receipt will be.', schema: { type: 'string' } } };
 const retryAfter = {
-  'retry-after': { description: 'Seconds to wait before a retry.', schema: { type: 'integer', minimum: 1 } },
+  'retry-after': {
+    description: 'Seconds to wait before a retry.',
+    schema: { type: 'integer', format: 'int64', minimum: 1 },
+  },
 };
 
 const mapValues = <From, To>(record: Readonly<Record<string, From>>, map: (value: From) => To) =>

@@ -9,7 +9,7 @@
 import { z } from 'zod';
 import { encodeEpochsFile } from '../../client/proofs/epochs-file.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
-import { tellIncidents, toldIncidentsSchema } from '../../inspect/reports/incidents.ts';
+import { tellIncidents } from '../../inspect/reports/incidents.ts';
 import { notReadyCodes, type Report } from '../../inspect/why/diagnosis.ts';
 import type { JsonOf } from '../../protocol/base/types.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
@@ -293,7 +293,7 @@ const replica = [
   }),
   route('getIncidents', 'read', '/v1/incidents', {
     summary: 'The troubles that this node has seen in the last days: when, what users got, and the cause.',
-    answer: toldIncidentsSchema,
+    answer: schemas.incidents,
     handle: ({ reporter }) => json(200, tellIncidents(new Map([['', reporter.incidents]]), 1, hostTime())),
   }),
   route('getExplanation', 'read', '/v1/explain/{subject}', {

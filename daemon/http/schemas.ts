@@ -25,6 +25,7 @@ export {
   networkSnapshotSchema as snapshot,
   updateSchema as update,
 } from '../../inspect/reports/feed.ts';
+export { toldIncidentsSchema as incidents } from '../../inspect/reports/incidents.ts';
 
 const int = z.int();
 const count = int.min(0);

@@ -955,3 +955,15 @@ t.test('openapi.json describes exactly the routes, their parameters and the code
     'every code stands at a route',
   );
 });
+
+t.test(
+  'HTTP: every integer of openapi.json has 64 bits, because some generated clients cut a larger value silently',
+  async (t) => {
+    const narrow: string[] = [];
+    JSON.parse(openapiText(), (name, schema) => {
+      if ([schema?.type].flat().includes('integer') && schema.format !== 'int64') narrow.push(name);
+      return schema;
+    });
+    t.strictSame(narrow, []);
+  },
+);
