@@ -48,6 +48,8 @@ function watchWaiters(
     head = Math.max(...honest.map((id) => cluster.height(id)));
     const away = epoch.members.length - working.length;
     if (!isByzantine(epoch.protocol) || away > quorumsOf(epoch).f) return look([], away);
+    // An outage lasts until the links are timely again, which may be long after the fault has ended.
+    if (cluster.now < cluster.network.blockedUntil) return look([], away);
     const waiters = working.flatMap((id) => {
       const core = cluster.nodes[id]!.core!; // a working member runs
       const { oldest } = core.explainPool();

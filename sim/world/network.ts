@@ -93,6 +93,8 @@ export class SimNetwork {
   messages = 0;
   /** Lost because a link was full. */
   overflowed = 0;
+  /** Until this time a message that a fault has delayed holds up all later ones on its link. */
+  blockedUntil = 0;
   /** If set, receives each departing message with its delay. */
   watch: ((from: ReplicaId, to: ReplicaId, signed: SignedMessage<ReplicaMessage>, ms: number) => void) | null = null;
   /** By node number. */
@@ -216,6 +218,7 @@ export class SimNetwork {
     if (line !== null && !weather.reorder) {
       at = Math.max(at, line.lastAt);
       line.lastAt = at;
+      if (weather.delayMs > 0) this.blockedUntil = Math.max(this.blockedUntil, at);
     }
     this.watch?.(connection.from, connection.to, signed, at - this.#timeline.now);
     const flip = weather.corrupt > 0 && random.chance(weather.corrupt) ? random.next() : null;
