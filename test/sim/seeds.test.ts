@@ -91,3 +91,12 @@ t.test(
       for (const [protocol, count] of epochs) t.ok(count > FAMILY_SEEDS.length / 5, `${protocol}: ${count} changes`);
   },
 );
+
+t.test(
+  'an outage lasts while its delayed messages block the links',
+  { skip: only === null ? false : 'one seed' },
+  async (t) => {
+    const run: SimulationOptions = { seed: 1340134379, protocol: 'pbft', n: null, ms: 30_000, realSignatures: null };
+    await simulateAll([run].values(), { jobs: 1, done: ({ failure }) => void t.equal(failure, null) });
+  },
+);
