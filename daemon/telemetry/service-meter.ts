@@ -63,6 +63,8 @@ const SELF_MADE = /^(busy|client-quota|(body|bundle|content|query|request|transa
 const RECENT_MS = 10_000;
 /** The weight of each answer in a user's shares, and the shares of retries and of failures that are reported. */
 const SHARE = { weight: 1 / 8, retries: 0.3, failures: 0.75 };
+/** A user is named if so many of its reads have been open at every look for this long. */
+const CROWD = { reads: 16, ms: 1_000 };
 const BURST_MS = 100;
 const SAMPLES = { min: 3, max: 5 };
 /** One sample a second is kept, so the past covers about ten busy minutes. */
@@ -147,6 +149,7 @@ export class ServiceMeter {
   readonly #known = new BoundedCache<{ readonly name: string; readonly at: number }>(KNOWN.max);
   #orderedAt: number | null = null;
   #writes: Samples = [];
+  #crowdedSince: number | undefined;
 
   /** `now` is a monotonic clock, in milliseconds. */
   constructor(meter: Pick<Meter, 'count' | 'observe'>, viewTimeoutMs: () => number, now = () => performance.now()) {
@@ -202,6 +205,7 @@ export class ServiceMeter {
     this.#writes = [...recent(this.#writes, now), { at: now, ms: writingMs }];
     return {
       waitingMs,
+      ...this.#readers(now),
       quietMs: this.#orderedAt === null ? null : Math.round(now - this.#orderedAt),
       writeMs: Math.max(...this.#writes.map(({ ms }) => ms)),
       requests: [...this.#tallies].map(([kind, { users, latest, usualMs }]) => ({
@@ -211,6 +215,13 @@ export class ServiceMeter {
         users: this.#list(users, now, kind === 'outcome' ? OUTCOME_MEMORY_MS : MEMORY_MS),
       })),
     };
+  }
+
+  #readers(now: number): Pick<ServiceFigures, 'readers'> {
+    const users = (['fate', 'value', 'block'] as const).flatMap((kind) => [...(this.#tallies.get(kind)?.users ?? [])]);
+    const [most] = users.filter(([, { open }]) => open >= CROWD.reads).sort(([, a], [, b]) => b.open - a.open);
+    this.#crowdedSince = most && (this.#crowdedSince ?? now);
+    return most && now - this.#crowdedSince! >= CROWD.ms ? { readers: { name: most[0], open: most[1].open } } : {};
   }
 
   /** Returns a sample of the users. It is taken by name, so all nodes list the same users. */

@@ -38,6 +38,7 @@ import { blockHash, decodeHeader } from '../../protocol/chain/block.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { describeDamage, remedyFor, WITHOUT_PROMISES } from '../why/damage.ts';
+import { isFault } from '../why/diagnosis.ts';
 import { healthStatusOf, type Judgement, judge, type ToldCause } from '../why/health.ts';
 import { marginFor } from '../why/margin.ts';
 import { reasonOf } from '../why/reasons.ts';
@@ -188,14 +189,16 @@ export class Overview {
     // A member that only this health checker cannot use comes last, because the network is not affected.
     const unheard = found.causes.filter(({ code }) => code === 'recording-missing');
     const said = found.causes.filter((each) => !unheard.includes(each));
+    const isLast = (cause: { code: string }) =>
+      !isFault(cause) && (cause.code === 'uplink-full' || /served|idle/.test(found.code));
     const isFirst = ({ code }: Finding) => code === 'fork' || (code !== 'accused' && !found.isOutage);
     const causes = [
       ...findings.filter(isFirst).map(toldOf),
       ...[...answers].flatMap(([name, { problem }]) => (problem === WITHOUT_PROMISES ? toldOf(observingOf(name)) : [])),
-      ...said.filter(({ code }) => code !== 'uplink-full'),
+      ...said.filter((cause) => !isLast(cause)),
       ...findings.filter((each) => !isFirst(each)).map(toldOf),
       ...unheard.flatMap(({ who }) => who).map((name) => toldOf(unheardOf(name, answers))),
-      ...said.filter(({ code }) => code === 'uplink-full'),
+      ...said.filter(isLast),
     ];
     // Only a proof overrules what users get.
     const fork = { code: 'stopped', words: 'no receipt can be trusted', isOutage: true } as const;

@@ -44,6 +44,8 @@ export type ReplicaCause =
   | About<'throttled'>
   /** The uplinks of these members stay full. This limits the rate, and is no fault. */
   | About<'uplink-full'>
+  /** The user `name` keeps `open` reads waiting at this node. This is no fault either. */
+  | (About<'readers-wait'> & { readonly name: string; readonly open: number })
   /** This member's uplink carries `mbit` Mbit/s, which is well below the chain's `uplinkMbit`. */
   | (About<'uplink-slow'> & NonNullable<Report['slowUplink']>)
   /** A part of this node's stored data is damaged. */
@@ -259,7 +261,8 @@ export function notReadyOf(causes: readonly Cause[], { explanation: { at, baseTi
 }
 
 /** False for a cause that leaves a replica healthy. */
-export const isFault = ({ code }: Cause): boolean => code !== 'uplink-full';
+export const isFault = ({ code }: { readonly code: string }): boolean =>
+  code !== 'uplink-full' && code !== 'readers-wait';
 
 export function diagnose(report: Report): Diagnosis {
   const { explanation, draining } = report;
@@ -274,6 +277,8 @@ export function diagnose(report: Report): Diagnosis {
   if (report.slowUplink)
     causes.push({ code: 'uplink-slow', who: [explanation.self], since: null, ...report.slowUplink });
   else if (report.isUplinkFull) causes.push({ code: 'uplink-full', who: [explanation.self], since: null });
+  if (report.service?.readers)
+    causes.push({ code: 'readers-wait', who: [explanation.self], since: null, ...report.service.readers });
   const answering = explanation.peers.filter((peer) => answers(explanation, peer));
   return {
     state: stateOf(explanation, causes),
@@ -628,6 +633,7 @@ export function actionFor(cause: Cause): Action | null {
 const plainActions: readonly (readonly [ActionCode, ...CauseCode[]])[] = [
   ['start', 'unreachable', 'member-away'],
   ['connect', 'split', 'cut-off', 'observer-cut-off', 'link-down'],
+  ['spread', 'readers-wait'],
   ['widen', 'uplink-full'],
   ['uplink', 'uplink-slow'],
   ['disk', 'disk-slow'],

@@ -472,6 +472,8 @@ const RANK = {
   symptom: 3,
   /** A lone root cause during an outage, if all root causes together concern too few members to explain it. */
   loneRootBesideOutage: 4,
+  /** Every stall makes reads wait, so readers explain a trouble only if nothing else does. */
+  readers: 4.5,
   vagueAnswer: 5,
   /** Nothing waits for this cause. */
   aside: 6,
@@ -483,6 +485,7 @@ const RANK = {
 
 /** Returns a lower number for a more important cause. */
 function rankOf({ cause, isClaim }: NamedCause, service: ServiceCode): number {
+  if (cause.code === 'readers-wait' && service !== 'served' && service !== 'idle') return RANK.readers;
   if (!isFault(cause)) return RANK.noFault;
   if (isClaim) return RANK.claim;
   if (asideCodes.includes(cause.code) || (cause.code === 'disk-low' && !isDiskStop(cause))) return RANK.aside;
@@ -524,7 +527,7 @@ export function healthStatusOf({ code, words, isOutage, causes, margin }: Judgem
   const action = first?.action?.words ?? null;
   const told = (level: 'well' | 'warning' | 'stopped', headline: string) => ({ level, headline, action });
   const isServed = code === 'idle' || code === 'served';
-  if (first?.code === 'uplink-full' && isServed)
+  if (first !== undefined && !isFault(first) && isServed)
     return told('well', `at capacity: users are served, and ${first.words}`);
   // Nobody counts the users that know only an absent member.
   const except = first?.code === 'member-away' && !first.isClaim ? `not at ${listed(first.who)}: ` : '';

@@ -42,6 +42,10 @@ export const serviceSchema = z.object({
   waitingMs: count.describe('The wait of the oldest submission that could be ordered.'),
   quietMs: count.nullable().describe('The time since a block with submissions was decided here.'),
   writeMs: count.describe('The longest synced write of the last seconds.'),
+  readers: z
+    .object({ name, open: count })
+    .optional()
+    .describe('The user with most waiting reads, if many keep waiting.'),
   requests: z.array(requestsSchema).max(requestKinds.length),
 });
 

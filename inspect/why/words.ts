@@ -257,6 +257,8 @@ function describeWithoutReasons(cause: Cause, formatter: Formatter): string {
     }
     case 'throttled':
       return `the messages of ${who()} cost more than a member's share, and are throttled`;
+    case 'readers-wait':
+      return `the readers of the user ${cause.name} keep ${cause.open} reads waiting at ${who()}`;
     case 'uplink-full':
       return `the ${cause.who.length === 1 ? `uplink of ${who()} is` : `uplinks of ${who()} are`} full`;
     case 'uplink-slow':
@@ -320,6 +322,7 @@ const remedies = {
   clock: 'set the clock of {all} (NTP)',
   replace: 'replace {all}: add another member first, then remove {all} (`synod member add`, `synod member remove`)',
   stop: 'stop the second process of {all}; if its operator did not start it, replace the key (`synod member rotate`)',
+  spread: 'give a heavy reader a token of its own, or move the readers of {all} to observers',
   widen: 'nothing is broken; for a higher rate, give {all} more bandwidth, or submit through other members',
   uplink: 'give {all} more bandwidth, or lower the parameter (`synod param set uplinkMbit=N`)',
   rebuild:

@@ -305,6 +305,10 @@ const sentences: readonly (readonly [Cause, string])[] = [
     { code: 'log-pinned', who: ids(2), since: null, stage: 'durable', height: 7 },
     'the log of east exceeds its limits, because the application has not stored the blocks above height 7',
   ],
+  [
+    { code: 'readers-wait', who: ids(2), since: null, name: 'shop', open: 200 },
+    'the readers of the user shop keep 200 reads waiting at east',
+  ],
   [{ code: 'uplink-full', who: ids(2), since: null }, 'the uplink of east is full'],
   [{ code: 'uplink-full', who: ids(1, 2), since: null }, 'the uplinks of south and east are full'],
   [
@@ -426,6 +430,7 @@ t.test('each cause in words, and each has an action or none on purpose', async (
     stalled: 'disk',
     'member-away': 'start',
     throttled: 'look',
+    'readers-wait': 'spread',
     'uplink-full': 'widen',
     'uplink-slow': 'uplink',
     'not-voting': 'look',
