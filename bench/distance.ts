@@ -91,11 +91,10 @@ async function measureSynod(hosts: readonly Host[], { seconds, warmupSeconds }: 
     args: ['--app', modulePath('examples/accounts/ledger.ts')],
   });
   const genesis = readFileSync(join(cluster.directory, 'genesis.json'));
-  // Each transfer has a new sender, so that none waits for another's nonce.
-  // Its proved outcome is that the sender has no money.
+  // Each transfer has a new sender. Its proved outcome is that the sender has no money.
   const transfer = () => {
     const user = new UserKey(randomBytes(32));
-    return user.sign(cluster.genesis.chainId, { to: user.id, amount: 1 }, { nonce: 0 });
+    return user.sign(cluster.genesis.chainId, { to: user.id, amount: 1 }, { id: 'first' });
   };
   const receipt: Ask = async (member) => {
     const text = await post(member, '/v1/transactions', transfer());

@@ -23,7 +23,8 @@
 //   failover.ts, epochs.ts, catch-up.ts       a crashed primary, an epoch change, and a new node
 //   siege.ts, attacks.ts, faulty-member.ts    the rate under attack
 //   delays.ts, distance.ts, sweeps.ts         slow and thin links, and comparisons with CometBFT and etcd
-//   application.ts, evm.ts, state.ts          the cost of applications (state.ts is a program of its own)
+//   payments.ts, execution.ts                 signed payments up to their proved outcomes, and their execution
+//   evm.ts, state.ts                          other costs of applications (state.ts is a program of its own)
 //   readers.ts                                the delivery of transactions by HTTP
 //   capacity.ts                               the resources that a host needs
 //   targets.ts, report.ts, figures.ts         the targets, the tables and the drawings
@@ -34,13 +35,13 @@ import { Command, Option } from 'commander';
 import { END_SIGNALS } from '../cli/shared/cluster.ts';
 import { wholeNumber } from '../cli/shared/options.ts';
 import { membersMin, type Protocol, protocols } from '../protocol/base/modes.ts';
-import { measureApplication } from './application.ts';
 import { measureCapacity } from './capacity.ts';
 import { type CatchUpResult, measureCatchUp } from './catch-up.ts';
 import { type DelaysResult, measureDelays } from './delays.ts';
 import { distanceTable, measureDistance, type Placement, placements } from './distance.ts';
 import { type EpochsResult, measureEpochs } from './epochs.ts';
 import { measureEvm } from './evm.ts';
+import { measureExecution } from './execution.ts';
 import { type FailoverResult, measureFailover } from './failover.ts';
 import { MEMBER_ATTACKS, type MemberAttack } from './faulty-member.ts';
 import { drawResults } from './figures.ts';
@@ -48,6 +49,7 @@ import { measureFloors } from './floors.ts';
 import { makeDirectory, removeDirectory } from './harness/cluster.ts';
 import { isIsolated, isolate } from './harness/hosts.ts';
 import { hotSpots } from './harness/hot-spots.ts';
+import { measurePayments } from './payments.ts';
 import { measureReaders } from './readers.ts';
 import { asJson, asTables, describeMachine, loadNow, type RunResult, revisionNow } from './report.ts';
 import { runScenario, type Scenario, type ScenarioResult } from './scenarios.ts';
@@ -69,7 +71,8 @@ const parts = [
   'member',
   'crowd',
   'readers',
-  'application',
+  'payments',
+  'execution',
   'capacity',
   'evm',
   'distance',
@@ -83,7 +86,8 @@ const skippedInHaste: readonly string[] = [
   'member',
   'crowd',
   'readers',
-  'application',
+  'payments',
+  'execution',
   'capacity',
   'distance',
   ...SWEEPS,
@@ -212,6 +216,8 @@ async function bench(options: Options): Promise<void> {
     process.stdout.write(`${await measureCapacity(seconds)}\n\n`);
   }
   if (wants('readers')) process.stdout.write(`${await measureReaders(seconds)}\n\n`);
+  if (wants('payments')) process.stdout.write(`${await measurePayments(seconds)}\n\n`);
+  if (wants('execution')) process.stdout.write(`${measureExecution(seconds)}\n\n`);
   // It needs geth, so it runs only if it is named.
   if (only?.includes('evm')) process.stdout.write(`${await measureEvm(seconds, say)}\n\n`);
   if (wants('member'))
@@ -220,7 +226,9 @@ async function bench(options: Options): Promise<void> {
     );
   // Those tables need no floors.
   if (
-    only?.every((part) => ['capacity', 'readers', 'member', 'evm', 'distance', ...SWEEPS].includes(part)) &&
+    only?.every((part) =>
+      ['capacity', 'readers', 'payments', 'execution', 'member', 'evm', 'distance', ...SWEEPS].includes(part),
+    ) &&
     options.json === undefined
   )
     return;
@@ -261,7 +269,6 @@ async function bench(options: Options): Promise<void> {
   }
   const siege = wants('siege') ? `\n${await measureSiege(seconds, say)}\n` : '';
   const crowd = wants('crowd') ? `\n${await measureCrowd(seconds)}\n` : '';
-  const application = wants('application') ? `\n${await measureApplication(seconds)}\n` : '';
   const result: RunResult = {
     startedAt,
     machine: describeMachine(loadBefore),
@@ -273,7 +280,7 @@ async function bench(options: Options): Promise<void> {
     delays,
   };
   const targets = targetsOf(result);
-  process.stdout.write(asTables(result, targets) + siege + crowd + application);
+  process.stdout.write(asTables(result, targets) + siege + crowd);
   if (profileDirectory !== null) process.stdout.write(`\n${hotSpots(profileDirectory)}`);
   if (options.json !== undefined) {
     mkdirSync(dirname(resolve(options.json)), { recursive: true });

@@ -64,7 +64,6 @@ export const clientErrors = {
       'the node says that it refuses the transaction; a faulty node may order it anyway, and submitting the same bytes again is safe',
     'transaction-invalid':
       "the bytes are no transaction that a user has signed for this chain, and nothing was sent; check the genesis document, or give the ledger's own `read`",
-    'id-reused': 'this id belongs to a transaction with another body, and nothing was sent; use a new id',
     'state-misused': 'the application has called its State in a wrong way',
     'value-invalid': 'a ledger may store and report only plain JSON; check the value before that',
     'limit-passed': 'the ledger has passed a limit of LEDGER_LIMITS; check sizes first, and scan a long range in parts',

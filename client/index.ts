@@ -49,6 +49,7 @@ export {
 } from './ledger/certified-query.ts';
 export { type CertifiedState, type KnownHistory, verifyState } from './ledger/certified-state.ts';
 export type {
+  ConflictFate,
   ExecutedFate,
   Fate,
   NeverFate,
@@ -66,13 +67,14 @@ export type { OutcomesRequest, StreamStatus } from './ledger/outcome-stream.ts';
 export { verifyFateProof } from './ledger/proven-fate.ts';
 export { type ProvenList, verifyListProof } from './ledger/proven-list.ts';
 export {
+  type ProvedAt,
   type ProvenOutcome,
   verifyOutcomeProof,
   verifyOutcomesProof,
 } from './ledger/proven-outcome.ts';
 export { type ProvenValue, verifyValueProof } from './ledger/proven-value.ts';
 export type { Refusal } from './ledger/refusal.ts';
-export type { JournalStorage, SendOptions, SentFate, Signer, UserSender } from './ledger/sender.ts';
+export type { SendOptions, Signer, UserSender } from './ledger/sender.ts';
 export { readSigned, type Signed, type TransactionReader } from './ledger/user-transaction.ts';
 export type { ReplicaStatus } from './net/replica-connection.ts';
 export { type MessageSocket, type OpenSocket, openWebSocket, type SocketEvents } from './net/socket.ts';

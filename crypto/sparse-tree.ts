@@ -15,7 +15,8 @@
 import type { Bytes } from './bytes.ts';
 import type { BoundedCache } from './cache.ts';
 import { Frontier, type FrontierState, frontierFrom } from './frontier.ts';
-import { merkleRoot } from './merkle.ts';
+import { merkleRoot, type RangeClaim } from './merkle.ts';
+import { nodeHash } from './merkle-node.ts';
 import type { Sha256 } from './provider.ts';
 
 /**
@@ -85,6 +86,37 @@ export async function sparseRangeProof(tree: SparseTree, { start, end }: Range, 
   const siblings = siblingsOf(end - 1, size).filter((sibling) => sibling.start >= end);
   const right = await Promise.all(siblings.map((sibling) => rootOf(tree, sibling)));
   return right.every((hash) => hash !== null) ? [...left.state().hashes.toReversed(), ...right] : null;
+}
+
+/**
+ * Given the proof of a range, returns a function that gives the range proof of any one leaf in it.
+ * Throws if the proof has the wrong length.
+ */
+export function leafProver({
+  sha256,
+  leaves,
+  start,
+  size,
+  proof,
+}: Omit<RangeClaim, 'root'>): (index: number) => Bytes[] {
+  const around = (first: number, last: number) => [
+    ...siblingsOf(first, size).filter((sibling) => sibling.end <= first),
+    ...siblingsOf(last, size).filter((sibling) => sibling.start > last),
+  ];
+  const given = around(start, start + leaves.length - 1);
+  if (given.length !== proof.length || !(start + leaves.length <= size)) throw new RangeError('no proof of this range');
+  const roots = new Map(given.map((each, at) => [`${each.start}-${each.end}`, proof[at]!]));
+  const rootOver = (from: number, to: number): Bytes => {
+    const key = `${from}-${to}`;
+    const middle = from + 2 ** (Math.ceil(Math.log2(to - from)) - 1);
+    if (!roots.has(key))
+      roots.set(
+        key,
+        to - from === 1 ? leaves[from - start]! : nodeHash(sha256, rootOver(from, middle), rootOver(middle, to)),
+      );
+    return roots.get(key)!;
+  };
+  return (index) => around(index, index).map((each) => rootOver(each.start, each.end));
 }
 
 /** The leaves below each hash of an inclusion proof, from the leaf up. */

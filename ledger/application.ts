@@ -59,7 +59,10 @@ export interface Application {
    * `execute` may still get transactions that `admit` refuses.
    */
   admit?(transaction: Uint8Array): Eventually<'valid' | Refusal>;
-  /** Answers `GET /v1/query/PATH` from the current state. `path` has no leading slash. */
+  /**
+   * Answers `GET /v1/query/PATH` from the current state. `path` has no leading slash.
+   * The node may give the same answer to equal questions until the next block.
+   */
   query?(path: string, data: Uint8Array): Eventually<Answer | Refusal>;
   /**
    * Runs last in a clean stop, for up to 15 seconds. Then synod kills every process that the application has started.
@@ -303,6 +306,6 @@ export interface SampleContext {
   readonly chainId: Uint8Array;
   /** Returns a whole number from 0 up to, but without, `below`. The check's seed decides it. */
   random(below: number): number;
-  /** Signs the body with this user's next nonce, and with an expiry that no block of the check reaches. */
+  /** Signs the body with a new id, for the time of the block that the check is making. */
   sign(user: UserKey, body: Readonly<Record<string, unknown>>): Uint8Array;
 }

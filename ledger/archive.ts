@@ -3,7 +3,6 @@
 // from a snapshot fills in the earlier outcomes (outcome-rows.ts). It gets no earlier results or positions, because no
 // hash covers those, so a source could lie about them.
 
-import { hash } from 'node:crypto';
 import type { OrderedBlock, Result } from './application.ts';
 import { CheckedTable } from './checked-table.ts';
 import { OutcomeRows } from './outcome-rows.ts';
@@ -14,18 +13,11 @@ import { entryOf, type Occurrence, TransactionIndex } from './transaction-index.
 /** Each block drops the rows of at most this many old blocks. */
 const DROPPED_BLOCKS_MAX = 16;
 
-/**
- * Returns the name under which the index finds the transaction that has used this nonce.
- * The index keeps the start of a name, and this one is the end of a hash. So no bytes can be chosen to have this name.
- */
-export const nonceHash = (signer: string, nonce: number): string => hash('sha256', `${nonce} ${signer}`).slice(32);
-
-/** An outcome as JSON. If it is that of a transaction, also its position, its hash, and its `nonceHash`. */
+/** An outcome as JSON. If it is that of a transaction, also its position and its hash. */
 export interface OutcomeLine {
   readonly line: string;
   readonly position?: number;
   readonly hash?: string;
-  readonly nonce?: string;
 }
 
 export class Archive {
@@ -60,9 +52,6 @@ export class Archive {
         position,
       );
     });
-    outcomes.forEach(({ position, nonce }, offset) => {
-      if (position !== undefined) entries.push(entryOf(nonce!, true, height, position, first + offset));
-    });
     this.index.add(height, entries, lowest);
     const codes = results.map((each) => (each === 'applied' ? 0 : each.refused));
     this.#results.put(height, `${first}\n${JSON.stringify(codes)}`);
@@ -76,10 +65,9 @@ export class Archive {
 
   /** Stores and indexes the true outcomes of a batch. `height` and `head` are those of the present state. */
   fill(batch: string | null, head: string, height: number, lowest: number): void {
-    const entries = this.outcomes.fill(batch, head, lowest).flatMap((each) => {
-      const names = each.transaction === undefined ? [] : [each.transaction, nonceHash(each.signer!, each.nonce!)];
-      return names.map((name) => entryOf(name, true, each.height, -1, each.number));
-    });
+    const entries = this.outcomes
+      .fill(batch, head, lowest)
+      .flatMap((each) => (each.transaction ? entryOf(each.transaction, true, each.height, -1, each.number) : []));
     this.index.add(height, entries, lowest);
   }
 
@@ -93,8 +81,13 @@ export class Archive {
    * Undefined if the block's results are not kept.
    */
   before(height: number): number | undefined {
-    const first = this.#block(height)?.first;
+    const first = this.firstOf(height);
     return first !== undefined && first > this.outcomes.extent.oldest ? first - 1 : first;
+  }
+
+  /** Returns the number of the block's first outcome. Undefined if the block's results are not kept. */
+  firstOf(height: number): number | undefined {
+    return this.#block(height)?.first;
   }
 
   /** Returns where the transaction with this hash was executed. Undefined if it is unknown, or was dropped. */

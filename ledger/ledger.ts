@@ -1,17 +1,17 @@
 // The main file of this folder: `Ledger`, the base class for an application with signed transactions. An author writes
-// `apply`, and gets nonces, timers, storage, snapshots, and outcomes that users can prove. See docs/learn/ledger.md.
+// `apply`, and gets safe repeats, timers, storage, snapshots, and outcomes that users can prove. See docs/learn/ledger.md.
 //
 // A block runs the hook `begin`, then the timers that are due, and then each transaction in these steps:
-//   1. Check the signature, the nonce and the expiry. If one is wrong, nothing changes, and there is no outcome.
-//   2. Use up the nonce.
-//   3. Call `apply`. If it refuses or throws, undo its writes, but keep the nonce used.
+//   1. Check the signature, the times, and that the id is unused. Otherwise nothing changes, and there is no outcome.
+//   2. Use up the id.
+//   3. Call `apply`. If it refuses or throws, undo its writes, but keep the id used.
 //   4. Append the outcome, applied or refused, to the log of outcomes, which the application hash covers.
 // A transaction that the operators have signed to skip takes the same steps, but reaches no code of the author.
 // Its outcome is the refusal `skipped`.
 //
 // Invariants:
-//   - A signed transaction has at most one outcome, because only the copy that uses the nonce gets one.
-//   - Only a transaction moves a nonce, and its outcome names the signer and the nonce. Proofs that a transaction will
+//   - A signed transaction has at most one outcome, because only the copy that uses the id gets one.
+//   - Only a transaction uses an id, and its outcome names the signer and the id. Proofs that a transaction will
 //     never be applied rest on this (client/ledger/fate.ts).
 //   - An exception that every member gets alike becomes the refusal `app-threw`, so no transaction can halt the chain.
 //   - Nothing is cut short. A transaction that passes a limit is refused with a code that names the limit.
@@ -19,29 +19,40 @@
 //     Treating that error as a refusal would give this member another hash than the others.
 //
 // A provable refusal of a copy, or of a forgery with the same body, would be true, and would still mislead. The price
-// is that a wrong nonce or signature has only a node's claim as its answer.
+// is that a wrong signature has only a node's claim as its answer.
 // A passed limit refuses the transaction even if the ledger catches the error. Otherwise a `catch` around a loop would
 // apply half of a refund, and report success.
 // The application's code decides how a block is executed, and the epoch's rules do not. A switch by those rules would
 // split the members whose applications bring their own copy of synod.
 //
-// Example: Alice signs a payment with nonce 4, and it is applied. Somebody submits the same bytes again. Her next nonce
-// is now 5, so the copy is refused as `nonce-used` without an outcome. Nobody can prove that her payment was refused.
+// Example: Alice signs a payment with the id `rent-may`, and it is applied. Somebody submits the same bytes again.
+// The copy is refused as `id-used`, without an outcome. Nobody can prove that her payment was refused.
 //
 // The other files: state.ts is the author's view of the data, and values.ts limits the values. store.ts makes one
 // database transaction of each block, over stored-map.ts (the Merkle map) and archive.ts (old outcomes).
+// used-ids.ts keeps the ids, and signature-threads.ts checks signatures on the other cores.
 // copy.ts writes snapshots, keep-time.ts makes blocks for timers, and test-chain.ts runs a ledger in a unit test.
 
-import { NONCES } from '../client/ledger/outcome-log.ts';
-import { contentOf, envelopeIn, readSigned, type Signed } from '../client/ledger/user-transaction.ts';
+import { findUse, idName, recordOf } from '../client/ledger/id-bucket.ts';
+import {
+  bodyHashOf,
+  envelopeIn,
+  isSameEnvelope,
+  readChecked,
+  readSigned,
+  type Signed,
+} from '../client/ledger/user-transaction.ts';
 import type { Bytes } from '../crypto/bytes.ts';
 import { isWellFormed } from '../crypto/utf8.ts';
+import { isId, isSpan, LIFETIME_MS } from '../keys/user-key.ts';
 import type { Application, Executed, OrderedBlock, Refusal, Result, TracedStep } from './application.ts';
-import { nonceHash, type OutcomeLine } from './archive.ts';
+import type { OutcomeLine } from './archive.ts';
 import { IDLE_LAG_MS, keepTime } from './keep-time.ts';
+import { checkSignatures } from './signature-threads.ts';
 import { SKIPPED, transactionHashHex, withoutSkipped } from './skips.ts';
 import { checkedText, State, TIMERS } from './state.ts';
 import { misused, type StateContext, Store } from './store.ts';
+import { bucketOf, storeBucket, sweepIds, withoutDue } from './used-ids.ts';
 import { flawOf, isLocalFault, LEDGER_LIMITS, refusalFor, TOO_DEEP } from './values.ts';
 
 /** Nothing, or `applied`, means applied without a value. A refusal's code has 1 to 64 characters of printable ASCII. */
@@ -55,6 +66,19 @@ type Judged = Refusal | string;
 /** A transaction of a block, with its position among all that synod has given. */
 type Entry = { readonly transaction: Bytes; readonly position: number; readonly isSkipped: boolean };
 
+/** The block that is being executed. */
+interface Execution {
+  /** Without its skipped transactions. */
+  readonly block: OrderedBlock;
+  readonly outcomes: OutcomeLine[];
+  /** The number of the block's first outcome. */
+  readonly first: number;
+  readonly keptUntil: number;
+  /** Says whether the signature at a position is valid. Undefined if the ledger has its own `read`. */
+  readonly isValid: ((position: number) => boolean) | undefined;
+}
+
+const DAY_MS = 86_400_000;
 const TIME_DIGITS = 16;
 const NAME_AT = TIMERS.length + TIME_DIGITS + 1;
 const timeIn = (key: string): number => Number(key.slice(TIMERS.length, NAME_AT - 1));
@@ -92,8 +116,8 @@ export abstract class Ledger<Value = unknown, Body = Signed['body']> implements 
   #loggedHeight = 0;
 
   /**
-   * Judges a transaction whose signature and nonce are right, and which has not expired.
-   * A refusal or an exception undoes its writes, but uses up its nonce.
+   * Judges a transaction whose signature and times are right, and whose id is unused.
+   * A refusal or an exception undoes its writes, but uses up its id.
    */
   abstract apply(signed: Signed, block: OrderedBlock): Effect;
 
@@ -110,11 +134,19 @@ export abstract class Ledger<Value = unknown, Body = Signed['body']> implements 
 
   /**
    * Override this for other signatures, and give the same function to the `LedgerClient` as `read`.
-   * The result must depend only on the bytes, and the signature must cover all of it, also a random `salt`.
-   * Each signer needs a name of its own, in up to 250 characters of valid Unicode.
+   * The result must depend only on the bytes, and the signature must cover all of it.
+   * Each signer needs a name of its own, in up to 256 characters of valid Unicode.
    */
   read(transaction: Bytes): Signed | Refusal {
     return readSigned(transaction, this.state.chainId);
+  }
+
+  /**
+   * [FATE-2] Returns for how many milliseconds after this block a user may safely repeat an id that the block has used.
+   * Override this for another time than a day, or return `Infinity`. On a running chain, change it by `block.version`.
+   */
+  safeRepeatMs(_block: OrderedBlock): number {
+    return DAY_MS;
   }
 
   /**
@@ -142,7 +174,10 @@ export abstract class Ledger<Value = unknown, Body = Signed['body']> implements 
   open(chain: StateContext) {
     const store = this.#store;
     store.hook = 'init';
-    const opened = store.open(chain, () => store.step('init', () => this.init?.(JSON.parse(chain.settings ?? '{}'))));
+    const opened = store.open(chain, () => {
+      storeBucket(store.parts.map, { prefix: '', since: 0, records: [] });
+      store.step('init', () => this.init?.(JSON.parse(chain.settings ?? '{}')));
+    });
     this.#lookAhead();
     if (chain.node !== undefined && this.timer !== undefined)
       void keepTime(chain.node, () => ({ height: store.height, dueAt: this.#dueAt + IDLE_LAG_MS }));
@@ -157,14 +192,18 @@ export abstract class Ledger<Value = unknown, Body = Signed['body']> implements 
    */
   execute(block: OrderedBlock): Executed {
     const { kept, isSkipped } = withoutSkipped(block);
-    const executed = this.#store.execute(block, (outcomes) => {
+    const isStandard = this.read === Ledger.prototype.read;
+    const isValid = isStandard ? checkSignatures(block.transactions, this.state.chainId) : undefined;
+    const executed = this.#store.execute(block, (outcomes, first) => {
+      const execution = { block: kept, outcomes, first, keptUntil: this.#keptUntil(kept), isValid };
+      sweepIds(this.#store.parts.map, block);
       this.#begin(kept, outcomes);
       this.#store.hook = null;
       for (const key of this.#timers(LEDGER_LIMITS.timersPerBlock))
         if (timeIn(key) <= block.time) this.#runTimer(key, kept, outcomes);
       return block.transactions.map((transaction, position) => {
         const entry = { transaction, position, isSkipped: isSkipped[position] === true };
-        return this.#store.step(position, (traced) => this.#transact(entry, kept, traced, outcomes));
+        return this.#store.step(position, (traced) => this.#transact(entry, execution, traced));
       });
     });
     this.#lookAhead();
@@ -178,6 +217,13 @@ export abstract class Ledger<Value = unknown, Body = Signed['body']> implements 
    */
   query(path: string, data: Bytes) {
     return this.#store.query(path, data);
+  }
+
+  /** [FATE-2] A repeat that is signed at the end of the safe time may be held back for a whole lifetime. */
+  #keptUntil(block: OrderedBlock): number {
+    const ms = typeof this.safeRepeatMs === 'function' ? this.safeRepeatMs(block) : undefined;
+    if (typeof ms !== 'number' || !(ms >= 0)) throw misused('make safeRepeatMs a method that returns 0 to Infinity');
+    return Math.min(Number.MAX_SAFE_INTEGER, block.time + Math.ceil(ms) + LIFETIME_MS.max);
   }
 
   /** Returns the keys of the earliest timers. */
@@ -195,7 +241,8 @@ export abstract class Ledger<Value = unknown, Body = Signed['body']> implements 
     this.#store.hook = 'begin';
     this.#store.step('begin', (traced) => {
       const judged = this.#judged(this.begin?.(block));
-      if (judged !== '{}') outcomes.push({ line: this.#settle(`{"height":${block.height}`, judged, 0, traced) });
+      if (judged !== '{}')
+        outcomes.push({ line: this.#settle({ height: block.height, time: block.time }, judged, 0, traced) });
     });
   }
 
@@ -204,60 +251,67 @@ export abstract class Ledger<Value = unknown, Body = Signed['body']> implements 
     this.#store.step(`timer ${timer}`, (traced) => {
       this.#store.write(key, undefined);
       const judged = this.#guarded(block, traced, () => this.#judged(this.timer?.(timer, block)));
-      const start = `{"height":${block.height},"timer":${JSON.stringify(timer)}`;
+      const start = { height: block.height, time: block.time, timer };
       outcomes.push({ line: this.#settle(start, judged, 1, traced) });
     });
   }
 
   /**
-   * [OUT-1] Only the occurrence that uses the nonce has an outcome.
+   * [OUT-1] Only the occurrence that uses the id has an outcome.
    * So no copy can prove that a paid payment was refused.
    */
-  #transact(entry: Entry, block: OrderedBlock, traced: TracedStep, outcomes: OutcomeLine[]): Result {
-    const store = this.#store;
+  #transact(entry: Entry, { block, outcomes, first, keptUntil, isValid }: Execution, traced: TracedStep): Result {
     const { transaction, position, isSkipped } = entry;
-    // [APP-48] The ledger's own `read` may be the code that fails.
-    const { read } = isSkipped ? Ledger.prototype : this;
-    const signed = this.#guarded(block, traced, () => read.call(this, transaction));
-    store.undo(0);
+    const { height, time } = block;
+    const signed = isValid ? readChecked(transaction, isValid(position)) : this.#readOwn(entry, block, traced);
     if ('refused' in signed) return isSkipped ? SKIPPED : signed;
-    if (!this.#isWellRead(transaction, signed)) return { refused: 'malformed' };
-    const { signer, nonce, expires } = signed;
-    const key = NONCES + signer;
-    const next = Number(store.parts.map.get(key) ?? 0);
-    if (nonce !== next) return { refused: nonce < next ? 'nonce-used' : 'nonce-wrong' };
     // [FATE-1]
-    if (block.time > expires) return { refused: 'expired' };
-    store.write(key, String(next + 1));
+    if (time < signed.start) return { refused: 'too-early' };
+    if (time > signed.expires) return { refused: 'expired' };
+    const { map } = this.#store.parts;
+    const { signer, id } = signed;
+    const name = idName(signed);
+    const bucket = withoutDue(bucketOf(map, name), time);
+    if (findUse(bucket, name) !== undefined) return { refused: 'id-used' };
+    const record = recordOf(name, { time, keptUntil, number: first + outcomes.length });
+    storeBucket(map, { ...bucket, records: [...bucket.records, record] });
     const flaw = flawOf(signed.body, LEDGER_LIMITS.bodyDepth, Number.POSITIVE_INFINITY);
     // [FATE-8] Before `apply`, which may change the body.
-    const content = read === Ledger.prototype.read || flaw !== null ? undefined : contentOf(signed);
+    const bodyHash = flaw === null ? bodyHashOf(signed) : undefined;
     const judged =
       flaw === null
         ? this.#guarded(block, traced, () => (isSkipped ? SKIPPED : this.#judged(this.apply(signed, block))))
         : { refused: flaw === TOO_DEEP ? refusalFor('bodyDepth') : 'malformed' };
     const hash = transactionHashHex(transaction);
-    const start = JSON.stringify({ height: block.height, transaction: hash, signer, nonce, content }).slice(0, -1);
-    outcomes.push({ line: this.#settle(start, judged, 1, traced), position, hash, nonce: nonceHash(signer, nonce) });
+    const fields = { height, time, transaction: hash, signer, id, keptUntil, bodyHash };
+    outcomes.push({ line: this.#settle(fields, judged, 0, traced), position, hash });
     return typeof judged === 'string' ? 'applied' : judged;
+  }
+
+  #readOwn({ transaction, isSkipped }: Entry, block: OrderedBlock, traced: TracedStep): Signed | Refusal {
+    // [APP-48] The ledger's own `read` may be the code that fails.
+    if (isSkipped) return readSigned(transaction, this.state.chainId);
+    const signed = this.#guarded(block, traced, () => this.read(transaction));
+    this.#store.undo(0);
+    return 'refused' in signed || this.#isWellRead(transaction, signed) ? signed : { refused: 'malformed' };
   }
 
   /**
    * [FATE-3] False if the ledger's own `read` has returned no envelope, or another one than a `UserKey` has signed.
-   * A verifier reads such bytes with `readSigned`, so it would look for their fate under the wrong nonce.
+   * A verifier reads such bytes with `readSigned`, so it would look for their fate under the wrong id.
    */
-  #isWellRead(transaction: Bytes, { signer, nonce, expires }: Signed): boolean {
-    if (this.read === Ledger.prototype.read) return true;
-    if (typeof signer !== 'string' || !Number.isSafeInteger(nonce) || !Number.isSafeInteger(expires)) return false;
-    // The question for a fate could not name such a signer.
-    if (!isWellFormed(signer) || NONCES.length + signer.length > LEDGER_LIMITS.keyChars) return false;
+  #isWellRead(transaction: Bytes, signed: Signed): boolean {
+    const { signer, id } = signed;
+    if (typeof signer !== 'string' || !isWellFormed(signer) || signer.length > LEDGER_LIMITS.keyChars) return false;
+    if (!isId(id) || !isSpan(signed)) return false;
     const usual = envelopeIn(transaction);
-    if (usual === null || (usual.signer === signer && usual.nonce === nonce && usual.expires === expires)) return true;
+    if (usual === null || isSameEnvelope(usual, signed)) return true;
     return 'refused' in readSigned(transaction, this.state.chainId);
   }
 
-  /** Returns the outcome as JSON, given its start. For a refusal, undoes all but the first few writes. */
-  #settle(start: string, judged: Judged, kept: number, traced: TracedStep): string {
+  /** Returns the outcome as JSON, given its first fields. For a refusal, undoes all but the first few writes. */
+  #settle(fields: object, judged: Judged, kept: number, traced: TracedStep): string {
+    const start = JSON.stringify(fields).slice(0, -1);
     if (typeof judged !== 'string') this.#store.undo(kept);
     const rest = typeof judged === 'string' ? judged : JSON.stringify(judged);
     traced.outcome = rest === '{}' ? `${start}}` : `${start},${rest.slice(1)}`;

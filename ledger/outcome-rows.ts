@@ -25,7 +25,6 @@ import { type Database, demandSound } from './sqlite.ts';
 import { NOT_NOW } from './values.ts';
 
 const ROW_OUTCOMES = 32;
-const PAGE = { outcomes: 512, chars: 48 << 10 };
 /** A batch is larger only if it has a single row, which always fits into a message. */
 const BATCH = { rows: 128, chars: 128 << 10 };
 /** A later pass of the scrubber finds the other damaged rows. */
@@ -76,11 +75,16 @@ export class OutcomeRows {
   }
 
   /** Returns up to `count` outcomes from the number `first` on, with their proof in a log of this size. */
-  async range(first: number, count: number, size: number): Promise<{ lines: string[]; range: Bytes[] } | Refusal> {
+  async range(
+    first: number,
+    count: number,
+    size: number,
+    charsMax: number,
+  ): Promise<{ lines: string[]; range: Bytes[] } | Refusal> {
     const { oldest } = this.extent;
     if (first >= size) return { lines: [], range: [] };
     if (first < oldest) return this.isFilling ? NOT_NOW : { refused: `pruned: the oldest is ${oldest}` };
-    const lines = this.#lines(first, Math.min(size, first + Math.min(count, PAGE.outcomes)), PAGE.chars);
+    const lines = this.#lines(first, Math.min(size, first + count), charsMax);
     const range =
       lines.length > 0 && (await sparseRangeProof(this.#tree, { start: first, end: first + lines.length }, size));
     return range ? { lines, range } : NOT_NOW;

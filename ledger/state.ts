@@ -5,9 +5,9 @@
 // error. A passed limit is recorded too, so that the transaction is refused.
 
 import { ClientError } from '../client/errors.ts';
+import { IDS } from '../client/ledger/id-bucket.ts';
 import type { ValueAt } from '../client/ledger/ledger-types.ts';
 import { flawIn, type KeyRange } from '../client/ledger/list-page.ts';
-import { NONCES } from '../client/ledger/outcome-log.ts';
 import type { Bytes } from '../crypto/bytes.ts';
 import { misused, type Store } from './store.ts';
 import { flawOf, isLocalFault, LEDGER_LIMITS, TOO_DEEP, TOO_LARGE } from './values.ts';
@@ -70,8 +70,8 @@ export class State<Value = unknown> {
    * Stores a copy of the value.
    *
    * @throws {@link ClientError} `limit-passed` if the key or the value is beyond {@link LEDGER_LIMITS}.
-   * @throws {@link ClientError} `value-invalid` if the value is not plain JSON. Only `init` may write under `nonce/`,
-   *   and only `init` and `begin` those under `timer/`.
+   * @throws {@link ClientError} `value-invalid` if the value is not plain JSON. Nobody may write under `synod/id/`,
+   *   and only `init` and `begin` under `timer/`.
    * @throws {@link ClientError} `state-misused` if the key is no string, or no block and no `init` is running; or
    *   `state-damaged`.
    */
@@ -123,11 +123,9 @@ export class State<Value = unknown> {
   #checkKey(key: string): void {
     if (typeof key !== 'string') throw misused('write only string keys');
     if (key.length > LEDGER_LIMITS.keyChars) throw this.#store.pass('keyChars');
-    // [FATE-2] A nonce that moves without an outcome would make a proved fate false.
-    const { hook } = this.#store;
-    if (key.startsWith(NONCES) && hook !== 'init')
-      throw new ClientError('value-invalid', { problem: `only init may write ${NONCES}` });
-    if (key.startsWith(TIMERS) && hook === null)
+    // [FATE-2] An id that comes or goes in another way would make a proved fate false.
+    if (key.startsWith(IDS)) throw new ClientError('value-invalid', { problem: `only synod may write ${IDS}` });
+    if (key.startsWith(TIMERS) && this.#store.hook === null)
       throw new ClientError('value-invalid', { problem: `only init and begin may write ${TIMERS}` });
   }
 }

@@ -17,8 +17,9 @@
 
 import { join } from 'node:path';
 import { ClientError } from '../client/errors.ts';
+import { findUse, IDS, settles } from '../client/ledger/id-bucket.ts';
 import { rangeIn } from '../client/ledger/list-page.ts';
-import { encodeRangeProof, frontierIn, LOG_KEY, NONCES, OWN_PATHS } from '../client/ledger/outcome-log.ts';
+import { encodeRangeProof, frontierIn, LOG_KEY, OWN_PATHS } from '../client/ledger/outcome-log.ts';
 import { type Bytes, equalBytes, fromHex, toHex } from '../crypto/bytes.ts';
 import { decodeUtf8 } from '../crypto/exact-text.ts';
 import type {
@@ -37,12 +38,13 @@ import type {
   Snapshots,
   TracedStep,
 } from './application.ts';
-import { Archive, nonceHash, type OutcomeLine } from './archive.ts';
+import { Archive, type OutcomeLine } from './archive.ts';
 import { CheckedTable } from './checked-table.ts';
 import { verifyChunk } from './chunk.ts';
 import { StateCopy } from './copy.ts';
 import { type Database, demandSound, openChecked } from './sqlite.ts';
 import { StoredMap } from './stored-map.ts';
+import { bucketOf } from './used-ids.ts';
 import { LEDGER_LIMITS, type Limit, NOT_NOW, refusalFor } from './values.ts';
 
 export type StateContext = ChainFacts & Partial<AppContext>;
@@ -50,11 +52,14 @@ export type StateContext = ChainFacts & Partial<AppContext>;
 /** A restore inserts keys in a random order, so small transactions would write each page very often. */
 const RESTORE = { chunksAtOnce: 128, cacheKiB: 128 << 10 };
 /** The `user_version` of the database. Raise it if a table or a stored value changes its form. */
-const FORMAT = 4;
+const FORMAT = 5;
 const SYNC = { ms: 1_000, blocks: 64 };
 /** A scrub reads these in order. The journal is first, because the scrub of the entries empties it. */
 const SCRUBBED = ['journal', 'results', 'new_positions', 'runs', 'places', 'outcomes', 'items'];
 const SCRUB_ROWS = 128;
+/** A page of outcomes fits into a message, and a page of a whole block into an answer of the application. */
+const PAGE = { outcomes: 512, chars: 48 << 10 };
+const BLOCK_PAGE_CHARS = 320 << 10;
 
 // Only a few commits wait for the disk.
 // A power failure may undo the last blocks as a whole, and synod then executes them again.
@@ -62,7 +67,7 @@ const schema = `
   PRAGMA journal_mode = WAL;
   PRAGMA synchronous = NORMAL;
   PRAGMA cache_size = -16384;
-  PRAGMA wal_autocheckpoint = 8192;
+  PRAGMA wal_autocheckpoint = 4096;
   PRAGMA journal_size_limit = ${64 << 20};
   PRAGMA wal_checkpoint;`;
 
@@ -70,7 +75,7 @@ export const misused = (remedy: string) => new ClientError('state-misused', { re
 const encoder = new TextEncoder();
 
 export class Store {
-  /** The hook that runs. Only hooks may write the keys of nonces or timers. */
+  /** The hook that runs. Only hooks may write the keys of timers. */
   hook: 'init' | 'begin' | null = null;
   /**
    * [MAP-7] An error of the disk, the stack or the memory inside this store.
@@ -198,7 +203,7 @@ export class Store {
    * Runs the steps of a block, and stores their writes and outcomes with the height.
    * After an exception, open a new store.
    */
-  execute(block: OrderedBlock, steps: (outcomes: OutcomeLine[]) => Result[]): Executed {
+  execute(block: OrderedBlock, steps: (outcomes: OutcomeLine[], first: number) => Result[]): Executed {
     const { chain, database, map, archive, heads } = this.parts;
     const { height } = block;
     const at = performance.now();
@@ -207,13 +212,14 @@ export class Store {
     const results = this.#atomically(() => {
       const outcomes: OutcomeLine[] = [];
       this.#traced = chain.trace && [];
-      const results = steps(outcomes);
+      const head = map.get(LOG_KEY);
+      const first = frontierIn(head).size;
+      const results = steps(outcomes, first);
       chain.executing?.(null);
       chain.trace?.(this.#traced ?? []);
-      const head = map.get(LOG_KEY);
       if (outcomes.length > 0) map.set(LOG_KEY, archive.outcomes.append(head, outcomes));
       // A copy without a node answers no user.
-      if (chain.node) archive.note(block, results, outcomes, frontierIn(head).size, chain.node.lowest?.());
+      if (chain.node) archive.note(block, results, outcomes, first, chain.node.lowest?.());
       [this.height, this.#hash, this.#binding] = [height, map.commit(), [toHex(chain.chainId), toHex(block.hash)]];
       heads.put(1, this.#head());
       return results;
@@ -241,8 +247,8 @@ export class Store {
         const range = rangeIn(data);
         return range === null ? { refused: 'malformed' } : map.list(range);
       }
-      case OWN_PATHS.nonce:
-        return this.query('state', encoder.encode(NONCES + text));
+      case OWN_PATHS.time:
+        return answer(undefined);
       case OWN_PATHS.fate:
         return this.#fate(text);
       case OWN_PATHS.results:
@@ -256,12 +262,18 @@ export class Store {
         return batch === undefined ? NOT_NOW : answer(batch);
       }
       case OWN_PATHS.outcomes:
-        return /^\d{1,15}$/.test(text)
-          ? this.#outcomes(Number(text), Number.POSITIVE_INFINITY)
-          : { refused: 'malformed' };
+        return /^\d{1,15}$/.test(text) ? this.#outcomes(Number(text), PAGE.outcomes) : { refused: 'malformed' };
       case OWN_PATHS.blockOutcomes: {
         const first = archive.before(Number(text) || 0);
-        return first === undefined ? { refused: 'unknown' } : this.#outcomes(first, Number.POSITIVE_INFINITY);
+        return first === undefined ? { refused: 'unknown' } : this.#outcomes(first, PAGE.outcomes);
+      }
+      case OWN_PATHS.wholeBlock: {
+        const [, height, skipped] = /^(\d{1,15}) (\d{1,9})$/.exec(text)?.map(Number) ?? [];
+        const first = archive.firstOf(height ?? -1);
+        if (first === undefined) return { refused: 'unknown' };
+        // One outcome of a later block shows that this block has no more.
+        const count = (archive.firstOf(height! + 1) ?? Number.POSITIVE_INFINITY) + 1 - first - skipped!;
+        return this.#outcomes(first + skipped!, count, BLOCK_PAGE_CHARS);
       }
       case OWN_PATHS.outcome: {
         if (found?.number !== undefined) return this.#outcomes(found.number, 1);
@@ -274,26 +286,24 @@ export class Store {
     }
   }
 
-  /** [FATE-4] Answers with the outcome that has used a nonce, or else with the signer's next nonce. */
+  /** [FATE-4] Answers with the outcome that settles a transaction, or else with the bucket of its id. */
   async #fate(question: string): Promise<Answer | Refusal> {
-    const [, nonce, signer] = /^\d{1,16} (\d{1,16}) (.*)$/s.exec(question) ?? [];
-    if (signer === undefined) return { refused: 'malformed' };
-    const { map, archive } = this.parts;
-    const number = archive.find(nonceHash(signer, Number(nonce)))?.number;
+    const [, expires, name, hash] = /^(\d{1,16}) ([0-9a-f]{32}) ([0-9a-f]{64})$/.exec(question) ?? [];
+    if (name === undefined) return { refused: 'malformed' };
+    const bucket = bucketOf(this.parts.map, name);
+    const use = findUse(bucket, name);
+    // The node may keep an outcome for longer than the state keeps its id.
+    const number = use && settles(use, Number(expires)) ? use.number : this.parts.archive.find(hash!)?.number;
     const outcome = number === undefined ? undefined : await this.#outcomes(number, 1);
-    // The index keeps only a part of each name, so it can return the outcome of another nonce.
-    const named = outcome && 'value' in outcome && JSON.parse(decodeUtf8(outcome.value!)!);
-    if (named?.signer === signer && named.nonce === Number(nonce)) return outcome!;
-    const isUsed = Number(nonce) < Number(map.get(NONCES + signer) ?? 0);
-    if (outcome === NOT_NOW || (isUsed && archive.outcomes.isFilling)) return NOT_NOW;
-    return this.query(OWN_PATHS.nonce, encoder.encode(signer));
+    if (outcome && ('value' in outcome || outcome === NOT_NOW)) return outcome;
+    return this.query('state', encoder.encode(IDS + bucket.prefix));
   }
 
-  async #outcomes(first: number, count: number): Promise<Answer | Refusal> {
+  async #outcomes(first: number, count: number, charsMax = PAGE.chars): Promise<Answer | Refusal> {
     const { map, archive } = this.parts;
     const head = map.get(LOG_KEY) ?? '';
     const mapProof = map.prove(LOG_KEY);
-    const found = await archive.outcomes.range(first, count, frontierIn(head).size);
+    const found = await archive.outcomes.range(first, count, frontierIn(head).size, charsMax);
     if ('refused' in found) return found;
     return {
       value: encoder.encode(found.lines.join('\n')),
@@ -419,7 +429,8 @@ const formatsOf = (database: Database): number[] =>
  * Refuses a database of another format before anything is written.
  */
 function claimFormat(database: Database, path: string): void {
-  database.exec('PRAGMA busy_timeout = 5000');
+  // SQLite gives a row that is larger than a quarter of a page a second page. A full bucket of ids must not need one.
+  database.exec('PRAGMA busy_timeout = 5000; PRAGMA page_size = 8192');
   const [found = 0, copy] = formatsOf(database);
   demandSound((found === FORMAT) === (copy === FORMAT), 'the header');
   if (found === FORMAT) return;

@@ -52,6 +52,8 @@ import { bytesIn, type Database, demandSound, statementsOf, textIn } from './sql
 /** These bound the work of a start, and of one write of the tables. */
 const JOURNAL = { rows: 1_024, chars: 4 << 20, entriesAndPages: 16_384 };
 const CACHE_BYTES_MAX = 16 << 20;
+/** A page costs up to 31 hashes when it is read again, so pages have more room: enough for about 200,000 entries. */
+const PAGE_CACHE_BYTES_MAX = 64 << 20;
 const SCRUB_BYTES_MAX = 1 << 20;
 /** The memory of an entry or a page, without its content. */
 const OVERHEAD_BYTES = 600;
@@ -136,6 +138,7 @@ export class StoredMap {
   readonly #unwrittenPages = new Set<number>();
   #journal = { rows: 0, chars: 0, links: 0 };
   #cacheBytes = 0;
+  #pageBytes = 0;
   readonly #tree: TreePages = {
     get: (id) => this.#pages.get(id) ?? this.#readPage(id),
     set: (id, page) => {
@@ -191,6 +194,12 @@ export class StoredMap {
     return before;
   }
 
+  /** Returns the last entry before this string. The entry is true, but after damage it may not be the last. */
+  entryBefore(start: string): Pick<Entry, 'key' | 'text'> {
+    this.#link();
+    return this.#before(start);
+  }
+
   /** Returns the first entries of the range, with the writes since the last `commit`. */
   scan(range: KeyRange, limit: number): [key: string, text: string][] {
     const [, ...entries] = this.#walk(range, limit, Number.POSITIVE_INFINITY).entries;
@@ -228,7 +237,7 @@ export class StoredMap {
 
   /** True if the next `flush` frees memory. */
   get isFull(): boolean {
-    return this.#cacheBytes > CACHE_BYTES_MAX;
+    return this.#cacheBytes > CACHE_BYTES_MAX || this.#pageBytes > PAGE_CACHE_BYTES_MAX;
   }
 
   /** Brings the tables up to the last `commit`, and empties the journal. */
@@ -375,15 +384,17 @@ export class StoredMap {
   }
 
   #cachePage(id: number, page: Bytes): Bytes {
-    this.#cacheBytes += page.length - (this.#pages.get(id)?.length ?? -OVERHEAD_BYTES);
+    this.#pageBytes += page.length - (this.#pages.get(id)?.length ?? -OVERHEAD_BYTES);
     this.#pages.set(id, page);
     return page;
   }
 
   #forget(): void {
     this.#entries.clear();
-    for (const id of this.#pages.keys()) if (id !== 1) this.#pages.delete(id);
     this.#cacheBytes = 0;
+    if (this.#pages.size > 0 && this.#pageBytes <= PAGE_CACHE_BYTES_MAX) return;
+    for (const id of this.#pages.keys()) if (id !== 1) this.#pages.delete(id);
+    this.#pageBytes = 0;
   }
 
   #change(entry: Entry, text: string | undefined): void {

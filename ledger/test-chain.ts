@@ -7,20 +7,27 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type ExecutedFate, type Fate, fateOf, readTransaction } from '../client/ledger/fate.ts';
+import { bitsOf, bucketIn, findUse, IDS, idName, settles } from '../client/ledger/id-bucket.ts';
 import type { BodyOf, Typed } from '../client/ledger/ledger-types.ts';
-import { type LedgerOutcome, NONCES, provenOutcome } from '../client/ledger/outcome-log.ts';
+import { type LedgerOutcome, provenOutcome } from '../client/ledger/outcome-log.ts';
 import type { ProvenOutcome } from '../client/ledger/proven-outcome.ts';
+import { paymentOf, type SendOptions } from '../client/ledger/sender.ts';
 import type { Bytes } from '../crypto/bytes.ts';
 import { stringifyPortable } from '../crypto/exact-json.ts';
-import { LIFETIME_MS, type UserKey } from '../keys/user-key.ts';
+import type { UserKey } from '../keys/user-key.ts';
 import type { TracedStep } from './application.ts';
 import type { Ledger } from './ledger.ts';
 
 /** The part of a ledger that a test needs. It fits a ledger with any types. */
 type Tested = Pick<Ledger, 'open' | 'execute' | 'read'> & { readonly state: { get(key: string): unknown } };
 
+/** A payment with a new id always has an outcome of its own. */
+interface TestSender<L> {
+  send(body: BodyOf<L>): Typed<ExecutedFate, L, 'apply'>;
+  send(body: BodyOf<L>, options: SendOptions): Typed<Fate, L, 'apply'>;
+}
+
 let folder: string | undefined;
-const SIGNED_BY = { epoch: 0, trust: 'byzantine' } as const;
 
 /**
  * Runs a ledger in a unit test, without a network.
@@ -52,9 +59,8 @@ export class TestChain<L extends Tested = Ledger> {
   #height = 0;
   /** The time of the last block. */
   #reached = 0;
-  #outcomeCount = 0;
-  /** The outcomes of transactions, by nonce and signer. They last as long as the test. */
-  readonly #outcomes = new Map<string, ProvenOutcome>();
+  /** They last as long as the test. */
+  readonly #outcomes: LedgerOutcome[] = [];
 
   /**
    * Opens the ledger on a new state, which is deleted when the process ends.
@@ -71,17 +77,18 @@ export class TestChain<L extends Tested = Ledger> {
   }
 
   /**
-   * Returns an object whose `send` signs a body with the user's next nonce, executes it in a block of its own, and
+   * Returns an object whose `send` signs a body, executes it in a block of its own, and
    * returns its fate. `send` throws if a method of the ledger has thrown, or its `read` refuses the transaction.
    */
   as(user: Pick<UserKey, 'id' | 'sign'>) {
-    const send = (body: BodyOf<L>): Typed<ExecutedFate, L, 'apply'> => {
-      const envelope = { nonce: this.#nonceOf(user.id), expires: this.time + LIFETIME_MS };
-      const fate = this.submit(user.sign(this.chainId, body as never, envelope)) as Fate;
-      if ('number' in fate) return fate as never;
-      throw new Error("the ledger's method `read` does not return the signer, the nonce and the expiry as signed");
+    const send = (given: BodyOf<L>, options?: SendOptions) => {
+      const { id, body, lifetimeMs } = paymentOf(given, options);
+      const envelope = { id, start: this.time, expires: this.time + lifetimeMs };
+      const fate = this.submit(user.sign(this.chainId, body, envelope)) as Fate;
+      if ('number' in fate || options?.id !== undefined) return fate;
+      throw new Error("the ledger's method `read` does not return the signer, the id and the times as signed");
     };
-    return { send };
+    return { send } as TestSender<L>;
   }
 
   /**
@@ -101,12 +108,22 @@ export class TestChain<L extends Tested = Ledger> {
    */
   fate(transaction: Bytes): Typed<Fate, L, 'apply'> {
     const sent = readTransaction(transaction, this.chainId, (bytes) => this.#ledger.read(bytes));
-    const found = this.#outcomes.get(`${sent.nonce} ${sent.signer}`) ?? this.#nonceOf(sent.signer);
-    return fateOf(sent, { found, time: this.#reached, ...SIGNED_BY }, () => '') as never;
+    const name = idName(sent);
+    let key = IDS;
+    while (this.#ledger.state.get(key) === undefined) key += bitsOf(name)[key.length - IDS.length];
+    const bucket = bucketIn(JSON.stringify(this.#ledger.state.get(key)));
+    const use = findUse(bucket, name);
+    const own = this.#outcomes.findLastIndex((each) => each.transaction === sent.transaction);
+    const number = use && settles(use, sent.expires) ? use.number : own;
+    return fateOf(sent, number < 0 ? bucket : this.#proven(number), this.#provedAt, () => '') as never;
   }
 
-  #nonceOf(signer: string): number {
-    return Number(this.#ledger.state.get(NONCES + signer) ?? 0);
+  get #provedAt() {
+    return { height: this.#height, time: this.#reached, epoch: 0, trust: 'byzantine' } as const;
+  }
+
+  #proven(number: number): ProvenOutcome {
+    return provenOutcome(this.#outcomes[number]!, number, this.#provedAt);
   }
 
   /**
@@ -123,8 +140,6 @@ export class TestChain<L extends Tested = Ledger> {
     const error = this.#steps.find((step) => step.error !== undefined)?.error;
     if (error !== undefined) throw new Error(`the ledger has thrown: ${error}`);
     const outcomes: LedgerOutcome[] = this.#steps.flatMap(({ outcome }) => (outcome ? JSON.parse(outcome) : []));
-    const proven = outcomes.map((outcome) => provenOutcome(outcome, this.#outcomeCount++, { time, ...SIGNED_BY }));
-    for (const outcome of proven) this.#outcomes.set(`${outcome.nonce} ${outcome.signer}`, outcome);
-    return proven as never;
+    return outcomes.map((outcome) => this.#proven(this.#outcomes.push(outcome) - 1)) as never;
   }
 }

@@ -1,7 +1,6 @@
-// The transaction index: finds a transaction's block, position and outcome by a name. The name is the
-// transaction's hash, or that of its signer and nonce (archive.ts).
+// The transaction index: finds a transaction's block, position and outcome by its name, which is its hash.
 //
-// The problem: every transaction adds two names, and few are ever searched for. Names are random, so in SQLite's own
+// The problem: every transaction adds a name, and few are ever searched for. Names are random, so in SQLite's own
 // index each one changes another page, and the block's commit writes all of those pages. With two million entries,
 // that took 18 µs of processor time for each entry, and this file took 1 µs (bench/transaction-index.ts).
 // The price is a slower search: 135 µs instead of 11 µs, and more with each further million entries.
@@ -16,8 +15,8 @@
 //   - Every write is a part of the block's database transaction (store.ts), so index and state are at the same block.
 //   - A run never changes. It is deleted as a whole, once the log has dropped its last block.
 //   - An occurrence that had an effect is found before any copy, so that copies cannot hide an outcome.
-//   - Only checksums cover the index, and it keeps 64 bits of each name. A proof has the whole hash, the signer and
-//     the nonce, so a wrong entry cannot deceive a verifier.
+//   - Only checksums cover the index, and it keeps 64 bits of each name. A proof has the whole hash,
+//     so a wrong entry cannot deceive a verifier.
 //
 // Example: the entry `3fa9…+120 7 5031` says that transaction 7 of block 120 had an effect, and has outcome 5,031.
 // It waits in bucket 0x3fa. When run 2 ends, the bucket becomes the row 2 × 1,024 + 0x3fa.

@@ -19,6 +19,7 @@
 //   hosts.ts, relay.ts, regions.ts    where the members run, and the links between them
 //   task.ts, worker.ts                worker processes
 //   load.ts, http-users.ts            loads through the SDK and through HTTP
+//   subscribers.ts                    readers of a ledger
 //   systems.ts                        CometBFT and etcd, for comparisons
 //   replica.ts, stand-ins.ts          ceiling runs
 //   changes.ts, ethereum.ts           signed epoch changes and Ethereum transactions

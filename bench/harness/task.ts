@@ -13,8 +13,9 @@ import type { MemberTask } from '../faulty-member.ts';
 import type { FloorTask } from '../floor-tasks.ts';
 import type { UsersTask } from './http-users.ts';
 import type { LoadTask } from './load.ts';
+import type { SubscribersTask } from './subscribers.ts';
 
-export type Task = LoadTask | UsersTask | FloorTask | AttackTask | MemberTask;
+export type Task = LoadTask | UsersTask | FloorTask | AttackTask | MemberTask | SubscribersTask;
 
 export type Report =
   | { readonly type: 'mark'; readonly name: string; readonly value?: number }

@@ -42,6 +42,11 @@ async function run(kind: string, task: Task): Promise<unknown> {
     return runLoad(task, tell, stopped);
   }
   if (task.kind === 'users') return (await import('./http-users.ts')).runUsers(task, tell);
+  if (task.kind === 'subscribers') {
+    const ending = new AbortController();
+    void stopped.then(() => ending.abort());
+    return (await import('./subscribers.ts')).follow(task, ending.signal, () => tell({ type: 'mark', name: 'live' }));
+  }
   if (task.kind === 'attack' || task.kind === 'member') {
     if (task.kind === 'attack') (await import('../attacks.ts')).attack(task);
     else await (await import('../faulty-member.ts')).attackAsMember(task);

@@ -128,7 +128,8 @@ async function check(file: string, local: string[], options: OptionsOf<typeof de
   const module = appModule(file);
   if (driverOf(module) !== undefined)
     throw usageError(`${file} is a driver`, 'To try another version of its program, run `synod backup --check`.');
-  const samples = await samplesOf(module, sampleContext(facts.chainId, seeded(`samples ${seed}`)));
+  const clock = { time: Date.UTC(2030, 0) };
+  const samples = await samplesOf(module, sampleContext(facts.chainId, seeded(`samples ${seed}`), clock));
   const code = await codeOf(module, facts.settings, local);
   await writeLine(`application ${code.name}, versions ${code.versions.join(', ')}, code ${code.hash}`);
   if (backup !== undefined && genesis !== null) {
@@ -152,7 +153,7 @@ async function check(file: string, local: string[], options: OptionsOf<typeof de
       certified,
     });
     await twins.run(
-      blocksOf({ recorded, next, samples, chainId: facts.chainId, count, random: seeded(`blocks ${seed}`) }),
+      blocksOf({ clock, recorded, next, samples, chainId: facts.chainId, count, random: seeded(`blocks ${seed}`) }),
     );
     const { blocks, transactions, changes, kills, snapshots } = twins.counts;
     await writeLine(`no difference in ${blocks} blocks (seed ${seed})`);

@@ -9,7 +9,7 @@ import { readSigned } from '../../client/ledger/user-transaction.ts';
 import { type Bytes, concat } from '../../crypto/bytes.ts';
 import { InexactJson } from '../../crypto/exact-json.ts';
 import { native } from '../../crypto/native.ts';
-import { UserKey } from '../../keys/user-key.ts';
+import { LIFETIME_MS, UserKey } from '../../keys/user-key.ts';
 import type { OrderedBlock, SampleContext } from '../../ledger/application.ts';
 import { UNNAMED } from '../../protocol/chain/app.ts';
 
@@ -23,14 +23,14 @@ export function seeded(seed: string): DrawBelow {
   return (below) => Buffer.from(native.sha256(Buffer.from(`${seed}/${count++}`))).readUIntBE(0, 6) % below;
 }
 
-/** Returns the argument of a module's `samples`. The salt is fixed, so that a seed repeats the same bytes. */
-export function sampleContext(chainId: Bytes, random: DrawBelow): SampleContext {
-  const nonces = new Map<string, number>();
-  const sign: SampleContext['sign'] = (user, body) => {
-    const nonce = nonces.get(user.id) ?? 0;
-    nonces.set(user.id, nonce + 1);
-    return user.sign(chainId, body, { nonce, expires: Number.MAX_SAFE_INTEGER, salt: new Uint8Array(16) });
-  };
+/** The time of the block that is being generated. */
+type Clock = { time: number };
+
+/** Returns the argument of a module's `samples`. The ids are counted, so that a seed repeats the same bytes. */
+export function sampleContext(chainId: Bytes, random: DrawBelow, clock: Clock): SampleContext {
+  let count = 0;
+  const sign: SampleContext['sign'] = (user, body) =>
+    user.sign(chainId, body, { id: `sample-${count++}`, expires: clock.time + LIFETIME_MS.max });
   return { chainId, random, sign };
 }
 
@@ -47,10 +47,11 @@ export async function* blocksOf(source: {
   readonly next: { readonly version: number; readonly settings?: string };
   readonly samples: Iterator<Bytes> | AsyncIterator<Bytes> | undefined;
   readonly chainId: Bytes;
+  readonly clock: Clock;
   readonly count: number;
   readonly random: DrawBelow;
 }): AsyncGenerator<CheckedBlock> {
-  const { recorded, samples, count, random } = source;
+  const { recorded, samples, count, random, clock } = source;
   const seen: Bytes[] = [];
   const remember = (transaction: Bytes) => {
     seen[seen.length < SEEN_MAX ? seen.length : random(SEEN_MAX)] = transaction;
@@ -65,25 +66,28 @@ export async function* blocksOf(source: {
     if (seen.length === 0 || random(3) === 0) return garbage(random);
     const earlier = seen[random(seen.length)]!;
     if (random(3) === 0) return earlier;
-    return (random(2) === 0 && signedNonsense(earlier, source.chainId, random)) || mutated(earlier, random);
+    return (
+      (random(2) === 0 && signedNonsense(earlier, sampleContext(source.chainId, random, clock))) ||
+      mutated(earlier, random)
+    );
   };
   let height = 0;
   let settings: string = UNNAMED.settings;
   // A repeat of a skipped transaction must stay skipped.
   let skipped: OrderedBlock['skipped'];
-  let time = Date.UTC(2030, 0);
   for await (const block of recorded) {
-    ({ height, time, settings, skipped } = block);
+    ({ height, time: clock.time, settings, skipped } = block);
     block.transactions.forEach(remember);
     yield block;
   }
   for (let i = 0; i < count; i++) {
+    const { time } = clock;
     const transactions: Bytes[] = [];
     const positions: number[] = [];
     for (let left = random(TRANSACTIONS_MAX + 1); left > 0; left--)
       transactions.push(await next(() => positions.push(transactions.length)));
     // Up to eleven days, with each order of magnitude equally likely.
-    time += random(10 ** random(10));
+    clock.time += random(10 ** random(10));
     // Three clients, so that a repeated transaction has the same submitter.
     const submitters = transactions.map(([first = 0]) => new Uint8Array(32).fill(first % 3));
     yield {
@@ -109,14 +113,14 @@ const garbage = (random: DrawBelow): Bytes =>
  * A mutation breaks a signature. So a stranger signs the body with one field odd or missing.
  * Null if the transaction has no signed body.
  */
-function signedNonsense(transaction: Bytes, chainId: Bytes, random: DrawBelow): Bytes | null {
+function signedNonsense(transaction: Bytes, { chainId, random, sign }: SampleContext): Bytes | null {
   const signed = readSigned(transaction, chainId);
   // A recorded body may be too deep to write again.
   if ('refused' in signed || transaction.length > 2_000) return null;
   const names = Object.keys(signed.body);
   const odd = { [names[random(names.length)] ?? '']: random(6) === 0 ? undefined : JSON.parse(oddValue(random)) };
   try {
-    return sampleContext(chainId, random).sign(new UserKey(noise(32, random)), { ...signed.body, ...odd });
+    return sign(new UserKey(noise(32, random)), { ...signed.body, ...odd });
   } catch (error) {
     // [EXACT-1] No ledger would get this body.
     if (error instanceof InexactJson) return null;

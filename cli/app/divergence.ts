@@ -4,9 +4,8 @@
 // (watched.ts), and names the first transaction, hook or timer whose writes or outcome differ. An application that
 // writes no trace gets no such description.
 
-import { envelopeIn } from '../../client/ledger/user-transaction.ts';
+import { bodyIn, envelopeIn } from '../../client/ledger/user-transaction.ts';
 import { visible, visibleBytes } from '../../crypto/exact-text.ts';
-import { BODY_AT } from '../../keys/user-key.ts';
 import type { OrderedBlock, TracedStep } from '../../ledger/application.ts';
 
 const SHOWN_CHARS_MAX = 160;
@@ -16,7 +15,7 @@ const shortened = (text: string): string => visibleBytes(Buffer.from(text), SHOW
 export function describeStep(name: TracedStep['name'], { transactions, indexes }: OrderedBlock): string {
   if (typeof name === 'string') return visible(name);
   const bytes = Buffer.from(transactions[name] ?? []);
-  const text = bytes.subarray(envelopeIn(bytes) === null ? 0 : BODY_AT);
+  const text = envelopeIn(bytes) === null ? bytes : bodyIn(bytes);
   return `transaction ${indexes?.[name] ?? name} (${visibleBytes(text, SHOWN_CHARS_MAX)})`;
 }
 

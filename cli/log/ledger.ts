@@ -1,12 +1,13 @@
 // `synod ledger`: a ledger's user on the command line. It sends a signed body, asks for a fate, and reads keys.
 //
-// Each subcommand is one call of the SDK's `LedgerClient`, through one node's HTTP API, so everything
+// Each subcommand is one call of the SDK's `LedgerClient`, through the nodes' HTTP API, so everything
 // printed is proved.
 // A script reads the fate from the exit code. Only the code 8 leaves open whether the transaction has had an effect.
 
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { Command } from 'commander';
 import { type Fate, LedgerClient, type Signer, UserKey } from '../../client/index.ts';
+import { envelopeIn } from '../../client/ledger/user-transaction.ts';
 import { describeOutcome } from '../../client/proofs/words.ts';
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { InexactJson, parsePortable } from '../../crypto/exact-json.ts';
@@ -18,7 +19,14 @@ import { type OptionsOf, passphraseFileOption, timeoutOption, wholeNumber } from
 import { note, ReaderGone, writeLine } from '../shared/output.ts';
 import { authorizationFor, fetchStatus } from '../shared/replica-http.ts';
 
-const EXITS = { applied: EXIT.ok, refused: EXIT.failure, never: EXIT.never, unknown: EXIT.open, pruned: EXIT.open };
+const EXITS = {
+  applied: EXIT.ok,
+  refused: EXIT.failure,
+  conflict: EXIT.failure,
+  never: EXIT.never,
+  unknown: EXIT.open,
+  pruned: EXIT.open,
+};
 /** The time that a node has to show that it runs. */
 const PROBE_MS = 5_000;
 
@@ -35,6 +43,7 @@ const defineSend = () =>
     .argument('<body>', "the JSON object that the ledger's method `apply` gets")
     .requiredOption('--key <file>', "the user's key file, from `synod keys generate`")
     .addOption(passphraseFileOption())
+    .option('--id <id>', 'name the payment, so that the ledger applies it once (default: a random id)')
     .option('--save <file>', 'save the signed transaction to this file before it is sent, for `synod ledger fate`');
 
 const defineList = () =>
@@ -63,8 +72,8 @@ export const ledgerCommand = () =>
     .addHelpText(
       'after',
       `
-The exit code of \`send\` and \`fate\` is 0 for applied, 1 for refused, 7 for never, and 8 for unknown or pruned.
-After 8, do not send the same payment again. The exit code of \`get\` is 1 if the key is proved to be absent.
+The exit code of \`send\` and \`fate\` is 0 for applied, 1 for refused or conflict, 7 for never, and otherwise 8.
+After 7 or 8, send again only with the same --id. The exit code of \`get\` is 1 if the key is proved to be absent.
 
 Examples:
   $ synod keys generate alice.key --unencrypted
@@ -96,9 +105,10 @@ async function clientOf(options: Options): Promise<LedgerClient> {
   // The status needs the same role as a read, so a node for which this user has no token is skipped too.
   const probe = async (each: string) => ((await fetchStatus(each, PROBE_MS)) ? each : Promise.reject());
   const url = (urls.length > 1 && (await Promise.any(urls.map(probe)).catch(() => null))) || urls[0];
-  const token = authorizationFor(`${url}/v1/`).authorization?.replace('Bearer ', '');
+  const tokenFor = (each: string) => authorizationFor(`${each}/v1/`).authorization?.replace('Bearer ', '');
+  const nodes = [...new Set([url, ...urls])].map((each) => ({ url: each, token: tokenFor(each) }));
   const history = { epochs: epochs.proofs, recoveries: genesis.recoveries ?? [] };
-  return new LedgerClient({ genesis: document, url, token, timeoutMs: options.timeout, ...history });
+  return new LedgerClient({ genesis: document, urls: nodes, timeoutMs: options.timeout, ...history });
 }
 
 async function send(text: string, options: OptionsOf<typeof defineSend>): Promise<void> {
@@ -118,7 +128,7 @@ async function send(text: string, options: OptionsOf<typeof defineSend>): Promis
       if (signed !== undefined) noteOpen(signed);
       process.exit(EXIT.interrupted);
     });
-  await report(await ledger.as({ id: user.id, sign }).send(body), options);
+  await report(await ledger.as({ id: user.id, sign }).send(body, { id: options.id }), options);
 }
 
 /** [EXACT-1] Parses a body. Refuses one that parsing would change, because the user would sign another one. */
@@ -140,7 +150,9 @@ async function fate(given: string, options: Options): Promise<void> {
 }
 
 const noteOpen = (bytes: Bytes) =>
-  note(`The transaction may have an effect, so do not send it again. Ask later: synod ledger fate ${toHex(bytes)}`);
+  note(
+    `The transaction may have an effect, so send it again only with --id ${visibleJson(envelopeIn(bytes)?.id)}. Ask later: synod ledger fate ${toHex(bytes)}`,
+  );
 
 /** Prints a fate, and sets the exit code. The fate comes first, so that a failure to save its proof cannot hide it. */
 async function report(fate: Fate, options: Options): Promise<void> {
@@ -160,7 +172,8 @@ async function report(fate: Fate, options: Options): Promise<void> {
 }
 
 function describeFate(fate: Fate): string {
-  if (fate.status === 'never') return `never applied: ${fate.reason}`;
+  if (fate.status === 'never') return 'never applied: it has expired';
+  if (fate.status === 'conflict') return `conflict: another body has used this id, in block ${fate.first.height}`;
   if (fate.status === 'unknown') return `unknown; it expires at ${new Date(fate.until).toISOString()}`;
   if (fate.status === 'pruned') return 'pruned: ask a node that keeps more history';
   return `${describeOutcome(fate)}, in block ${fate.height}`;

@@ -183,8 +183,7 @@ async function submitAll(
     throw new Complaint({
       code: 'outcome-refused',
       sentence: `the ledger has refused ${refused} of ${count}`,
-      remedy:
-        'Each refusal is proved, and has used up its nonce. Correct the transaction, and sign it with the next nonce.',
+      remedy: 'Each refusal is proved, and has used up its id. Correct the transaction, and sign it with a new id.',
     });
 }
 

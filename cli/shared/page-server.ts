@@ -9,6 +9,7 @@ import { createServer, type IncomingMessage } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { Option } from 'commander';
 import { Budget } from '../../daemon/access/budget.ts';
+import { Owner } from '../../daemon/access/turns.ts';
 import { isFault, problemReply, type Route, writeReply } from '../../daemon/http/exchange.ts';
 import { HostNames } from '../../daemon/http/host-names.ts';
 import { pageRoutes } from '../../daemon/http/page.ts';
@@ -29,14 +30,16 @@ export async function servePage(port: number, more: readonly Route[] = []): Prom
   const routes = [...more, ...pageRoutes()];
   const names = new HostNames(HOST, []);
   const account = new Budget({ isBusy: () => false }).ofAddress(HOST, 'http');
-  const answer = async (request: IncomingMessage, gone: Promise<void>) => {
+  const answer = async (request: IncomingMessage, owner: Owner) => {
     const matched = matchRoute(routes, request.method ?? '', request.url ?? '');
     if (!('route' in matched)) return matched.problem;
-    const exchange = { request, path: matched.path, query: new Map(), address: HOST, account, gone };
+    const exchange = { request, path: matched.path, query: new Map(), address: HOST, account, owner };
     return names.refuse(request.headers) ?? (await matched.route.answer(exchange));
   };
   const server = createServer((request, response) => {
-    void answer(request, new Promise((resolve) => response.once('close', resolve)))
+    const owner = new Owner(request.socket);
+    response.once('close', owner.leave);
+    void answer(request, owner)
       .catch((error) => problem('internal', String(error)))
       .then((reply) => writeReply(response, isFault(reply) ? problemReply(reply, 'GET') : reply));
   });

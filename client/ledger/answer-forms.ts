@@ -38,8 +38,7 @@ export const answerForms = {
   fate: formOf('fate', z.literal(OWN_PATHS.fate)).extend({
     fate: z
       .strictObject({
-        status: z.enum(['applied', 'refused', 'never']),
-        reason: z.enum(['nonce-taken', 'expired']).optional(),
+        status: z.enum(['applied', 'refused', 'conflict', 'never']),
         bytes: hexSchema,
       })
       .describe('What the answer proves about these bytes: docs/reference/ledger.md, "Fates".'),

@@ -47,7 +47,11 @@ export interface Question {
   readonly height: number;
   /** If given, the answer must be fresh for these 32 random bytes (freshness.ts). */
   readonly challenge?: Bytes | null | undefined;
+  /** The node holds the answer back until it has a block above this height, for `HOLD_MS` at most. */
+  readonly seen?: number | undefined;
 }
+
+export const HOLD_MS = 5_000;
 
 /** The node has not answered, or says that it cannot answer now. A retry may help. */
 export class NodeUnavailable extends ClientError {
@@ -79,13 +83,14 @@ export function checkAddress({ url }: NodeAddress): void {
  * @throws NodeUnavailable, ClientError
  */
 export async function askNode(node: NodeAddress, question: Question, epochs: EpochChain, signal: AbortSignal) {
-  const { path, data, height, challenge } = question;
+  const { path, data, height, challenge, seen } = question;
+  const held = seen === undefined ? '' : `&seen=${seen}`;
   const wanted = challenge ? `challenge=${toHex(challenge)}` : 'consistency=stale';
   checkAddress(node);
   const route = `/v1/proofs/${path.split('/').map(encodeURIComponent).join('/')}?data=${toHex(data)}&height=${height}`;
   const text = isSocket(node)
     ? await askMember(node, question, epochs, signal)
-    : await callHttp(node, `${route}&${wanted}&epoch=${epochs.last.epoch}`, signal);
+    : await callHttp(node, `${route}&${wanted}${held}&epoch=${epochs.last.epoch}`, signal);
   if (typeof text !== 'string') return { refused: text.code === 'app-refused' ? text.message : text.code };
   const answer: FreshAnswer | Refusal | null = parseAs(z.union([freshAnswerSchema, refusalSchema]), text);
   if (answer === null) throw new ClientError('state-uncertified', { because: 'malformed' });
@@ -104,18 +109,18 @@ export async function askEpochs(node: NodeAddress, epochs: EpochChain, signal: A
 }
 
 /** @throws ClientError if a proof is invalid, or leads to an epoch that this client cannot follow */
-const addProofs = (epochs: EpochChain, proofs: readonly Bytes[]): void =>
+export const addProofs = (epochs: EpochChain, proofs: readonly Bytes[]): void =>
   refuseEpochs(learnProofs(epochs, proofs)?.code ?? null);
 
 /**
  * Returns the body of a success, or the node's objection to this particular request.
  * @throws NodeUnavailable, or ClientError if the address or the token is wrong for every request
  */
-export async function callHttp({ url, token }: NodeAddress, route: string, signal: AbortSignal, body?: Bytes) {
+export async function callHttp({ url, token }: NodeAddress, route: string, signal: AbortSignal, body?: Bytes | string) {
   if (token && /[^!-~]/.test(token.trim())) throw new ClientError('token-unknown', { because: 'malformed' });
   const headers = {
     ...(token && { authorization: `Bearer ${token.trim()}` }),
-    ...(body && { 'content-type': 'application/octet-stream' }),
+    ...(body && { 'content-type': typeof body === 'string' ? 'application/json' : 'application/octet-stream' }),
   };
   const request = { headers, signal, ...(body && { method: 'POST' as const, body }) };
   const answer = await fetchBounded(url.replace(/\/$/, '') + route, request, ANSWER_BYTES_MAX).catch(async (error) => {
@@ -177,7 +182,12 @@ async function askMember(node: NodeAddress, question: Question, epochs: EpochCha
   const talk = new Conversation(talkTo(node, epochs));
   const abort = () => talk.end('timeout');
   signal.addEventListener('abort', abort);
-  const answer = await talk.ask(query, 'app-here');
+  // A member waits for a height, and has no answer if that height does not come.
+  const held =
+    question.seen === undefined
+      ? undefined
+      : await talk.ask({ ...query, height: asHeight(Math.max(query.height, question.seen + 1)) }, 'app-here');
+  const answer = held === null || held?.message.found ? held : await talk.ask(query, 'app-here');
   signal.removeEventListener('abort', abort);
   talk.end();
   if (answer?.message.found) return new TextDecoder().decode(answer.message.found);

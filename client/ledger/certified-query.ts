@@ -7,7 +7,7 @@ import { ClientError } from '../errors.ts';
 import { type CertifiedAnswer, questionFields } from './answer-forms.ts';
 import { askEpochs, askNode, blame, type NodeAddress, NodeUnavailable, type Question } from './ask-node.ts';
 import { type CertifiedState, chainOf, type KnownHistory, stateIn } from './certified-state.ts';
-import { challengeFor, isFresh, type ReadOptions } from './freshness.ts';
+import { challengeFor, type FreshAnswer, isFresh, type ReadOptions } from './freshness.ts';
 import { type LedgerOutcome, OWN_PATHS } from './outcome-log.ts';
 import { hashOfTransaction, soleOutcomeIn } from './proven-outcome.ts';
 import { isProved, keyQuestion } from './proven-value.ts';
@@ -45,12 +45,16 @@ async function askAndVerify(
 ): Promise<{ readonly state: CertifiedState; readonly file: CertifiedAnswer } | Refusal> {
   const found = await askNode(node, question, chain, signal);
   if ('refused' in found) return found;
-  // A file says nothing about freshness, because a later verifier has not chosen the challenge.
-  const { fresh, ...answer } = found;
-  if (answer.height < question.height) throw new ClientError('state-uncertified', { because: 'the answer is too old' });
   await epochsKnown?.();
+  return verifyAnswer(found, question, chain);
+}
+
+/** Returns a node's answer, verified and as a file. `chain` must have the answer's epochs. */
+export function verifyAnswer({ fresh, ...answer }: FreshAnswer, question: Question, chain: EpochChain) {
+  if (answer.height < question.height) throw new ClientError('state-uncertified', { because: 'the answer is too old' });
   if (answer.statements.some(({ epoch }) => epoch < chain.last.epoch))
     throw new NodeUnavailable('the epoch of its statements has ended');
+  // A file says nothing about freshness, because a later verifier has not chosen the challenge.
   const file = { ...answer, ...questionFields(question), epochs: chain.proofs.map(toHex) };
   const state = stateIn(answer, chain);
   if (!question.challenge || isFresh(chain.last, question.challenge, state.height, fresh)) return { state, file };
@@ -59,7 +63,7 @@ async function askAndVerify(
   throw new ClientError('state-not-fresh', { height: state.height });
 }
 
-const endsQuery = (error: unknown): boolean =>
+export const endsQuery = (error: unknown): boolean =>
   error instanceof ClientError && (error.code === 'epoch-fork' || error.code === 'rules-unknown');
 
 /**

@@ -96,11 +96,18 @@ export function verifySaved<File extends CertifiedAnswer>(
   return { file, state: stateIn(file, chain, chain.documents[file.statements[0]?.epoch ?? 0]) };
 }
 
+/** By epoch: the last statements that were checked, and their true signers. All outcomes of a block share them. */
+const lastChecked = new WeakMap<object, { readonly claim: string; readonly keys: Bytes[] }>();
+
 /** [PRF-3] Returns the state if a quorum of `signedIn` has signed it, and those signatures still count. */
 export function stateIn(answer: CertifiedAnswer, chain: EpochChain, signedIn = chain.last): CertifiedState {
   const { epoch } = signedIn;
   const { statements } = answer;
-  const keys = confirming(native, signedIn, answer, statements).map(({ key }) => bytesOf(key));
+  const claim = JSON.stringify([answer.height, answer.time, answer.blockHash, answer.hash, statements]);
+  const last = lastChecked.get(signedIn);
+  const keys =
+    last?.claim === claim ? last.keys : confirming(native, signedIn, answer, statements).map(({ key }) => bytesOf(key));
+  lastChecked.set(signedIn, { claim, keys });
   const need = quorumsOf(signedIn).quorum;
   if (keys.length < need) throw new ClientError('state-uncertified', { epoch, have: keys.length, need });
   // [PRF-1] A false statement beside a quorum would still tell a reader that its member has signed.

@@ -4,45 +4,41 @@
 // proves that a transaction was applied or refused. But silence proves nothing, so "never" needs a proof too.
 //
 // A ledger keeps three invariants (ledger/ledger.ts):
-//   - Each nonce of a signer is used once, in order, and only by a transaction.
-//   - The transaction that uses a nonce gets the one outcome that names this signer and this nonce.
-//   - No block with a time after a transaction's expiry lets it use a nonce, and the time of blocks never goes back.
+//   - A transaction can have an effect only from its start to its expiry, which are at most an hour apart.
+//   - The first transaction with a signer and an id *uses* that id, and gets an outcome. Others get none while the id
+//     is kept, which is for the ledger's promised time plus an hour.
+//   - The state has the kept ids in buckets, and each bucket says since when it is complete (ledger/used-ids.ts).
 //
-// So a node answers the question "signer, nonce" with that outcome if it has it, and else with the signer's next nonce.
-// One certified answer gives exactly one fate:
-//   the outcome names this transaction                     applied, or refused
-//   the outcome names another transaction                  never: nonce-taken
-//   the nonce is unused, and the block is after the expiry never: expired
-//   the nonce is unused, and the block is not              unknown, until the expiry
-//   the nonce is used, and the node shows no outcome       pruned
-// The first three rows stay true in every later state, so their proofs need not be fresh. A liar can choose only among
-// the true row, `unknown` and `pruned`, and neither of the last two tells a user to pay again.
+// A use *settles* a transaction if the id is kept at the transaction's expiry. Then the transaction is that use, or has
+// no effect at any time: an earlier use by it would have kept the id until the expiry, and no later use is possible.
+// A node answers with the outcome of that use if it has it, and else with the id's bucket. Each answer gives one fate:
+//   an outcome with this body                                 applied, or refused
+//   an outcome with another body                              conflict
+//   a bucket with that use, or incomplete since the start     pruned
+//   another bucket, in a block after the expiry               never
+//   another bucket, in an earlier block                       unknown
+// No later state contradicts a proved fate, so the proofs need not be fresh. A liar can choose only among the true
+// fate, `unknown` and `pruned`. It cannot pass off last month's use of the same id, which settles nothing today.
 //
-// Some signatures, such as ECDSA, let a stranger make a second encoding of a transaction: a *twin*. If a ledger has its
-// own `read`, an outcome therefore also names the signed content, and counts for every twin.
+// `never` is about one transaction. Another one with the same id may still be applied, so the user repeats that id.
+// `conflict` is a status of its own, so that nobody can pay 1, sign 1,000 under the same id, and show `applied`.
 //
-// Rejected alternatives:
-//   - A record of each failed transaction would need the transaction to be ordered, and a liar can prevent that.
-//   - A list of recent hashes in the state, instead of nonces, would cost a new key for each transaction.
-//   - An upper bound on the expiry would not end the question sooner, because a transaction that is refused as too
-//     early becomes valid later. sender.ts bounds the lifetime instead.
-//
-// Example: two tabs sign a payment with nonce 4. The first is applied. The second tab gets the same outcome, sees
-// another hash in it, and so holds a proof that its own payment can never be applied. It signs again with nonce 5.
+// Example: order-7 is paid on Monday at 12:00, and kept until Tuesday at 13:00. On Tuesday at 11:59 a worker sends it
+// again, and a liar holds those bytes back. They expire by 12:59, so no block can apply them.
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import type { Trust } from '../../protocol/base/modes.ts';
 import { ClientError } from '../errors.ts';
-import type { CertifiedState } from './certified-state.ts';
-import type { ProvenOutcome } from './proven-outcome.ts';
-import { contentOf, readSigned, type Signed, type TransactionReader } from './user-transaction.ts';
+import { findUse, type IdBucket, idName, settles } from './id-bucket.ts';
+import type { ProvedAt, ProvenOutcome } from './proven-outcome.ts';
+import { bodyHashOf, readSigned, type Signed, type TransactionReader } from './user-transaction.ts';
 
 interface OfTransaction {
   /** The SHA-256 of the transaction, in hex. */
   readonly transaction: string;
   /** The signed transaction. Submitting these bytes again is always safe. */
   readonly bytes: Bytes;
+  readonly id: string;
 }
 
 interface Proved extends OfTransaction {
@@ -50,21 +46,26 @@ interface Proved extends OfTransaction {
   readonly proof: string;
 }
 
-/** The ledger has applied the transaction, or has refused it with the code `refused`. Either uses up the nonce. */
-export interface ExecutedFate extends Omit<ProvenOutcome, 'transaction'>, Proved {}
+/**
+ * The ledger has applied this body under this id, or has refused it with the code `refused`. Either uses up the id.
+ * `transaction` names the bytes that were executed, which may be those of an earlier call.
+ */
+export interface ExecutedFate extends Omit<ProvenOutcome, 'transaction' | 'id'>, Proved {}
 
-/** The transaction has had no effect, and never will. It is safe to sign the same payment again. */
-export interface NeverFate extends Proved {
-  readonly status: 'never';
-  readonly reason: 'nonce-taken' | 'expired';
-  /** The time of the certified state that proves this fate, in milliseconds since 1970. */
-  readonly time: number;
-  /** The epoch whose members have signed. */
-  readonly epoch: number;
-  readonly trust: Trust;
+/** Another body has used the id, with the outcome `first`. This transaction has had no effect, and never will. */
+export interface ConflictFate extends Proved {
+  readonly status: 'conflict';
+  readonly first: ProvenOutcome;
+  readonly provedAt: ProvedAt;
 }
 
-/** The transaction may have been applied, or may still be. Ask again, and do not sign the same payment again. */
+/** The transaction has expired without an effect. Another one may still use its id, so send again with the same id. */
+export interface NeverFate extends Proved {
+  readonly status: 'never';
+  readonly provedAt: ProvedAt;
+}
+
+/** The transaction may have been applied, or may still be. Ask again, or send again with the same id. */
 export interface UnknownFate extends OfTransaction {
   readonly status: 'unknown';
   /** The expiry, in milliseconds since 1970. After this time, an honest node with a quorum proves another fate. */
@@ -73,23 +74,18 @@ export interface UnknownFate extends OfTransaction {
   readonly error?: Error & Partial<Pick<ClientError, 'code' | 'action'>>;
 }
 
-/** The nonce is used, but the node says that it no longer has the outcome. Ask a node that keeps more history. */
+/** The transaction may have been applied, but the node says that it has dropped the outcome or the id. */
 export interface PrunedFate extends OfTransaction {
   readonly status: 'pruned';
 }
 
-export type ProvenFate = ExecutedFate | NeverFate;
+export type ProvenFate = ExecutedFate | ConflictFate | NeverFate;
 
-/** What is known about a transaction. Only `never` and `refused` show that it has had no effect. */
+/** All that is known about a transaction. */
 export type Fate = ProvenFate | UnknownFate | PrunedFate;
 
 /** A transaction, with what its reader has found in it. */
 export type ReadTransaction = OfTransaction & Signed;
-
-/** What a state shows about a nonce: the outcome that has used it, or else the signer's next nonce. */
-export interface NonceFacts extends Pick<CertifiedState, 'time' | 'epoch' | 'trust'> {
-  readonly found: ProvenOutcome | number;
-}
 
 /** @throws ClientError `transaction-invalid` if the reader refuses the bytes */
 export function readTransaction(bytes: Bytes, chainId: Bytes, read: TransactionReader = readSigned): ReadTransaction {
@@ -99,28 +95,33 @@ export function readTransaction(bytes: Bytes, chainId: Bytes, read: TransactionR
 }
 
 /** Returns the data of the query `synod/fate`. */
-export const fateQuestion = ({ expires, nonce, signer }: Signed): Bytes =>
-  new TextEncoder().encode(`${expires} ${nonce} ${signer}`);
+export const fateQuestion = (sent: ReadTransaction): Bytes =>
+  new TextEncoder().encode(`${sent.expires} ${idName(sent)} ${sent.transaction}`);
 
-/** [FATE-4] Returns the fate that these facts give. `prove` makes the file of a proved fate. */
-export function fateOf(sent: ReadTransaction, facts: NonceFacts, prove: (shown: object) => string): Fate {
-  const { transaction, bytes } = sent;
-  const { found, time, epoch, trust } = facts;
-  const proved = (shown: object) => ({ transaction, bytes, proof: prove({ ...shown, bytes: toHex(bytes) }) });
-  const never = (reason: NeverFate['reason']): Fate => {
-    const shown = { status: 'never', reason } as const;
-    return { ...shown, time, epoch, trust, ...proved(shown) };
-  };
-  if (typeof found === 'number') {
-    if (found > sent.nonce) return { status: 'pruned', transaction, bytes };
-    return time > sent.expires ? never('expired') : { status: 'unknown', transaction, bytes, until: sent.expires };
+/**
+ * [FATE-4] Returns the fate that an outcome, or the bucket of the id, gives. `prove` makes the file of a proved fate.
+ * @throws ClientError `outcome-unproven` if the outcome does not settle the transaction
+ */
+export function fateOf(
+  sent: ReadTransaction,
+  found: ProvenOutcome | IdBucket,
+  provedAt: ProvedAt,
+  prove: (shown: object) => string,
+): Fate {
+  const { transaction, bytes, id, expires } = sent;
+  const own = { transaction, bytes, id };
+  const proved = (status: string) => ({ ...own, provedAt, proof: prove({ status, bytes: toHex(bytes) }) });
+  if ('records' in found) {
+    const use = findUse(found, idName(sent));
+    if (found.since > sent.start || (use && settles(use, expires))) return { status: 'pruned', ...own };
+    return provedAt.time > expires
+      ? { status: 'never', ...proved('never') }
+      : { status: 'unknown', ...own, until: expires };
   }
-  const hasNonce = found.signer === sent.signer && found.nonce === sent.nonce;
-  // [FATE-8]
-  const isTwin = hasNonce && found.content !== undefined && found.content === contentOf(sent);
-  if (found.transaction === transaction || isTwin) return { ...found, ...proved({ status: found.status }) };
-  // If the ledger's `read` has dropped the salt that this reader sees, the outcome may be a twin's or a rival's.
-  const mayBeTwin = found.content !== undefined && found.content === contentOf(sent, false);
-  if (hasNonce && !mayBeTwin) return never('nonce-taken');
-  throw new ClientError('outcome-unproven', { transaction });
+  if (found.signer !== sent.signer || found.id !== id || !settles(found, expires))
+    throw new ClientError('outcome-unproven', { transaction });
+  // [FATE-8] Only a refusal lacks the hash.
+  if (found.transaction === transaction || found.bodyHash === undefined || found.bodyHash === bodyHashOf(sent))
+    return { ...found, ...proved(found.status), transaction: found.transaction! };
+  return { status: 'conflict', first: found, ...proved('conflict') };
 }

@@ -2,7 +2,7 @@
 // This file runs in browsers too. docs/reference/reads.md has the guarantees.
 //
 // The problem: a certified state can be of any age, because a node can keep old statements. A user who takes an old
-// nonce or balance for the current one makes wrong payments. So reads are linearizable by default, in four steps:
+// time or balance for the current one makes wrong payments. So reads are linearizable by default, in four steps:
 //   1. The reader sends 32 random bytes with its question: the challenge.
 //   2. The node makes a Merkle tree of the challenges of all waiting readers, and sends the root to the members
 //      (daemon/gateway/challenges.ts). A signature for each reader would be too expensive.

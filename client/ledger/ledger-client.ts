@@ -1,4 +1,4 @@
-// A user's view of a `Ledger`, through one node that need not be honest. It runs in browsers too.
+// A user's view of a `Ledger`, through nodes that need not be honest. It runs in browsers too.
 // Every outcome and value that it returns is verified (certified-state.ts), and comes with a proof that others can
 // check. Values and lists are linearizable by default (freshness.ts), so the node can only refuse to answer.
 // The client also remembers the highest height that it has verified, and accepts no older answer. So even with stale
@@ -7,30 +7,33 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { ClientError, refuseUnknown } from '../errors.ts';
-import { checkAddress, type NodeAddress, NodeUnavailable } from './ask-node.ts';
+import { addProofs, HOLD_MS, type NodeAddress, NodeUnavailable } from './ask-node.ts';
 import { awaitFate, type FateSource } from './await-fate.ts';
-import { ANSWER_MS, askCertified } from './certified-query.ts';
+import { askCertified, verifyAnswer } from './certified-query.ts';
 import { chainOf, type KnownHistory } from './certified-state.ts';
 import { type Fate, fateQuestion, type ReadTransaction, readTransaction } from './fate.ts';
 import { challengeFor, type ReadOptions } from './freshness.ts';
 import type { StoredAt, Typed } from './ledger-types.ts';
 import type { ListRange } from './list-page.ts';
-import { NONCES, OWN_PATHS } from './outcome-log.ts';
+import { NodeList } from './node-list.ts';
+import { OWN_PATHS } from './outcome-log.ts';
 import { type OutcomesRequest, streamOutcomes } from './outcome-stream.ts';
 import { fateIn } from './proven-fate.ts';
 import { listIn, listQuestion, type ProvenList } from './proven-list.ts';
 import { hashOfTransaction, outcomesIn, type ProvenOutcome, soleOutcomeIn } from './proven-outcome.ts';
 import { keyQuestion, type ProvenValue, valueIn } from './proven-value.ts';
-import { AttemptJournal, type JournalStorage, type SenderParts, type Signer, UserSender } from './sender.ts';
-import type { TransactionReader } from './user-transaction.ts';
+import { ProvedTime, paymentOf, type SendOptions, type Signer, type UserSender } from './sender.ts';
+import { bytesOf } from './state-statement.ts';
+import { Submissions } from './submissions.ts';
+import { isSameEnvelope, type TransactionReader } from './user-transaction.ts';
 
-export interface LedgerRequest extends NodeAddress, KnownHistory {
+export interface LedgerRequest extends Partial<NodeAddress>, KnownHistory {
+  /** Further nodes, or all of them. The client takes the next one if a node fails or lies. A plain URL gets `token`. */
+  readonly urls?: readonly (string | NodeAddress)[];
   /** The genesis document, from a source that the user trusts. */
   readonly genesis: Bytes;
   /** Each call retries for this long while the node is unavailable. Default: 60 seconds. */
   readonly timeoutMs?: number;
-  /** Keeps the transactions of `as(user).send` across reloads and tabs: give `localStorage`. Default: memory. */
-  readonly storage?: JournalStorage;
   /** For a ledger that overrides `read`: the same function. Default: `readSigned`. */
   readonly read?: TransactionReader;
 }
@@ -38,13 +41,19 @@ export interface LedgerRequest extends NodeAddress, KnownHistory {
 /** `proof` is a file for `synod verify`, `verifyOutcomeProof` or `verifyValueProof`. */
 export type WithProof<Facts> = Facts & { readonly proof: string };
 
+type Verified = ReturnType<typeof verifyAnswer>;
+type HeldRead = ReadOptions & { readonly seen?: number | undefined };
 type PrefixRange<Prefix> = ListRange & { readonly prefix?: Prefix | undefined };
 
-const RETRY_MS = 500;
+/** Further calls of one client wait for their turn, and their `timeoutMs` counts from then. */
+const PAYMENTS_MAX = 2_048;
+/** If a node fails, all open payments want their fates. */
+const FATE_QUESTIONS_MAX = 16;
+const NO_DATA = new Uint8Array();
 const encoder = new TextEncoder();
 
 /**
- * Uses a `Ledger` through one node, and verifies every answer.
+ * Uses a `Ledger` through one node at a time, and verifies every answer.
  * With the ledger's class as `L`, from a type-only import, bodies, values and events have that ledger's types.
  *
  * @example Pay, and read the balance
@@ -56,7 +65,7 @@ const encoder = new TextEncoder();
  * const bank = new UserKey(new Uint8Array(32).fill(1)); // the demo keys of examples/accounts
  * const alice = new UserKey(new Uint8Array(32).fill(2));
  *
- * const fate = await ledger.as(bank).send({ to: alice.id, amount: 5 });
+ * const fate = await ledger.as(bank).send({ to: alice.id, amount: 5 }, { id: 'invoice-17' });
  * console.log(fate.status, (await ledger.value<number>(alice.id)).value);
  * ```
  */
@@ -67,10 +76,12 @@ export class LedgerClient<L = unknown> {
   readonly epochs: EpochChain;
   /** The highest height that was proved so far. No later answer is older. */
   height = 0;
-  readonly #node: LedgerRequest;
-  readonly #sending: SenderParts;
-  readonly #journal: AttemptJournal;
-  readonly #timeoutMs: number;
+  readonly #nodes: NodeList;
+  readonly #reader: TransactionReader | undefined;
+  readonly #submissions: Submissions;
+  readonly #time = new ProvedTime(() => this.#proved(OWN_PATHS.time, NO_DATA, {}, ({ state }) => state.time));
+  readonly #payments = limiter(PAYMENTS_MAX);
+  readonly #fateQuestions = limiter(FATE_QUESTIONS_MAX);
 
   /**
    * Reads the genesis document and the known epochs. Opens no connection.
@@ -80,21 +91,15 @@ export class LedgerClient<L = unknown> {
    *   `epochs` cannot be followed.
    */
   constructor(request: LedgerRequest) {
-    const known = { epochs: true, recoveries: true, storage: true, read: true } as const;
+    const known = { epochs: true, recoveries: true, urls: true, read: true } as const;
     refuseUnknown(request, { genesis: true, url: true, token: true, key: true, timeoutMs: true, ...known });
-    checkAddress(request);
+    const { url = [], urls = [], token, key, timeoutMs = 60_000 } = request;
+    const nodes = [url, urls].flat().map((node) => (typeof node === 'string' ? { url: node, token, key } : node));
+    this.#nodes = new NodeList(nodes, timeoutMs);
     this.epochs = chainOf(request.genesis, request);
     this.chainId = this.epochs.last.chainId;
-    this.#node = request;
-    this.#timeoutMs = request.timeoutMs ?? 60_000;
-    this.#sending = {
-      chainId: this.chainId,
-      storage: request.storage,
-      check: (bytes) => this.#check(bytes),
-      next: (signer) => this.#next(signer),
-      submit: (bytes) => this.#awaitFate(this.#read(bytes), { submitTo: request }),
-    };
-    this.#journal = new AttemptJournal(this.#sending);
+    this.#reader = request.read;
+    this.#submissions = new Submissions(this.epochs);
   }
 
   /**
@@ -104,7 +109,7 @@ export class LedgerClient<L = unknown> {
    */
   as(user: Signer): UserSender<L> {
     this.#demandHttp();
-    return new UserSender<L>(user, this.#sending, this.#journal);
+    return { send: (body, options) => this.#send(user, body, options) as never };
   }
 
   /**
@@ -116,17 +121,18 @@ export class LedgerClient<L = unknown> {
    */
   async submit(transaction: Bytes): Promise<Typed<Fate, L, 'apply'>> {
     this.#demandHttp();
-    return (await this.#fateOfIntent(this.#check(transaction), { submitTo: this.#node })) as never;
+    const sent = this.#check(transaction);
+    return (await this.#payments(() => this.#submit(sent))) as never;
   }
 
   /**
    * Returns the fate of signed bytes, and does not submit them. If no node answers within `timeoutMs`, the status is
-   * `unknown`, with an `error`. For bytes from this client's `send`, the fate is that of the whole intent.
+   * `unknown`, with an `error`.
    *
    * @throws {@link ClientError} `transaction-invalid`
    */
   async fate(transaction: Bytes): Promise<Typed<Fate, L, 'apply'>> {
-    return (await this.#fateOfIntent(this.#read(transaction))) as never;
+    return (await this.#awaitFate(this.#read(transaction))) as never;
   }
 
   /**
@@ -145,11 +151,10 @@ export class LedgerClient<L = unknown> {
     { height = 0 } = {},
   ): Promise<Typed<WithProof<ProvenOutcome>, L, 'apply'>> {
     const hash = hashOfTransaction(transaction);
-    const { state, file } = await this.#patiently((signal) =>
-      this.#ask(OWN_PATHS.outcome, hash, { height, consistency: 'stale' }, signal),
-    );
-    const { outcomes, outcome } = soleOutcomeIn(state, hash);
-    return { ...outcome, proof: JSON.stringify({ outcomes, ...file }) } as never;
+    return await this.#proved(OWN_PATHS.outcome, hash, { height, consistency: 'stale' }, ({ state, file }) => {
+      const { outcomes, outcome } = soleOutcomeIn(state, hash);
+      return { ...outcome, proof: JSON.stringify({ outcomes, ...file }) } as never;
+    });
   }
 
   /**
@@ -163,16 +168,21 @@ export class LedgerClient<L = unknown> {
    */
   outcomes(request: OutcomesRequest = {}): AsyncGenerator<Typed<WithProof<ProvenOutcome>, L>, void> {
     refuseUnknown(request, { from: true, signal: true, onStatus: true });
-    const ask = async (from: number, wait: { readonly height: number; readonly ms: number } | null) => {
-      const read: ReadOptions = wait === null ? {} : { height: wait.height, consistency: 'stale' };
-      const attempt = (signal: AbortSignal) => this.#ask(OWN_PATHS.outcomes, encoder.encode(`${from}`), read, signal);
-      const found = await tried(attempt, wait?.ms ?? Math.min(ANSWER_MS, this.#timeoutMs), request.signal);
-      if (found instanceof Error) return found;
-      const { first, size, outcomes, proven } = outcomesIn(found.state);
-      const proof = JSON.stringify({ outcomes, ...found.file });
-      return { first, size, height: found.state.height, outcomes: proven.map((each) => ({ ...each, proof })) };
+    const nodes = this.#nodes;
+    const ask = (from: number, isHeartbeat: boolean, seen?: number) => {
+      const read = { seen, consistency: isHeartbeat ? 'linearizable' : 'stale' } as const;
+      const attempt = async (node: NodeAddress, signal: AbortSignal) => {
+        const { state, file } = await this.#ask(node, OWN_PATHS.outcomes, encoder.encode(`${from}`), read, signal);
+        const { first, size, outcomes, proven } = outcomesIn(state);
+        // An empty page before the end would let a node stall the stream with true answers.
+        if (first !== from || (proven.length === 0 && from < size))
+          throw new ClientError('outcome-unproven', { number: from });
+        const proof = JSON.stringify({ outcomes, ...file });
+        return { size, height: state.height, outcomes: proven.map((each) => ({ ...each, proof })) };
+      };
+      return nodes.round(attempt, () => nodes.attemptMs + (seen === undefined ? 0 : HOLD_MS), request.signal);
     };
-    return streamOutcomes(ask, request, this.#timeoutMs) as never;
+    return streamOutcomes(ask, request, nodes.timeoutMs) as never;
   }
 
   /**
@@ -189,9 +199,10 @@ export class LedgerClient<L = unknown> {
     key: Key,
     options: ReadOptions = {},
   ): Promise<WithProof<ProvenValue<StoredAt<L, Key, NoInfer<Value>>>>> {
-    const ask = (signal: AbortSignal) => this.#ask('state', keyQuestion(key), options, signal);
-    const { state, file } = await this.#patiently(ask);
-    return { ...valueIn<never>(state, key), proof: JSON.stringify(file) };
+    return await this.#proved('state', keyQuestion(key), options, ({ state, file }) => ({
+      ...valueIn<never>(state, key),
+      proof: JSON.stringify(file),
+    }));
   }
 
   /**
@@ -206,11 +217,10 @@ export class LedgerClient<L = unknown> {
     range: PrefixRange<Prefix> = {},
     options: ReadOptions = {},
   ): Promise<WithProof<ProvenList<StoredAt<L, `${Prefix}${string}`, NoInfer<Value>>>>> {
-    const data = listQuestion(range);
-    const ask = (signal: AbortSignal) => this.#ask(OWN_PATHS.list, data, options, signal);
-    const { state, file } = await this.#patiently(ask);
-    const list = listIn<never>(state, range);
-    return { ...list, proof: JSON.stringify({ entries: list.entries, next: list.next, ...file }) };
+    return await this.#proved(OWN_PATHS.list, listQuestion(range), options, ({ state, file }) => {
+      const list = listIn<never>(state, range);
+      return { ...list, proof: JSON.stringify({ entries: list.entries, next: list.next, ...file }) };
+    });
   }
 
   /**
@@ -234,39 +244,50 @@ export class LedgerClient<L = unknown> {
     }
   }
 
-  /**
-   * Returns the nonce of this signer's next transaction. {@link LedgerClient.as} handles nonces for you.
-   *
-   * @throws {@link ClientError} with a code of {@link LedgerClient.value}.
-   */
-  async nonce(signer: string): Promise<number> {
-    return (await this.value<number>(NONCES + signer)).value ?? 0;
-  }
-
-  /** Returns the signer's next nonce, and a recent block time. */
-  async #next(signer: string) {
-    const ask = (signal: AbortSignal) => this.#ask(OWN_PATHS.nonce, encoder.encode(signer), {}, signal);
-    const { state } = await this.#patiently(ask);
-    return { nonce: valueIn<number>(state, NONCES + signer).value ?? 0, time: state.time };
+  /** [FATE-6] */
+  async #send(user: Signer, given: unknown, options?: SendOptions): Promise<Fate> {
+    const { id, body, lifetimeMs } = paymentOf(given, options);
+    return await this.#payments(async () => {
+      const envelope = { id, ...(await this.#time.span(lifetimeMs)) };
+      const sent = this.#check(await user.sign(this.chainId, body, envelope));
+      if (!isSameEnvelope(sent, { signer: user.id, ...envelope }))
+        throw new ClientError('transaction-invalid', { because: 'sign the given id, start and expiry' });
+      const fate = await this.#submit(sent);
+      // The chain's time may have jumped.
+      if (!('number' in fate)) this.#time.forget();
+      return fate;
+    });
   }
 
   #read(transaction: Bytes): ReadTransaction {
-    return readTransaction(transaction, this.chainId, this.#node.read);
+    return readTransaction(transaction, this.chainId, this.#reader);
   }
 
-  async #fateOfIntent(sent: ReadTransaction, more?: Pick<FateSource, 'submitTo'>): Promise<Fate> {
-    const fate = await this.#awaitFate(sent, more);
-    return this.#journal.ofIntent(sent, fate, (bytes) => this.#awaitFate(this.#read(bytes)));
+  #submit(sent: ReadTransaction): Promise<Fate> {
+    return this.#awaitFate(sent, async (node, ms) => {
+      const { height, answer } = await this.#submissions.submit(node, sent, ms);
+      if (answer === undefined) return height;
+      addProofs(this.epochs, answer.epochs.map(bytesOf));
+      const question = { path: OWN_PATHS.fate, data: fateQuestion(sent), height: 0 };
+      const { state, file } = verifyAnswer(answer, question, this.epochs);
+      this.height = Math.max(this.height, state.height);
+      const fate = fateIn(sent, state, file);
+      return 'proof' in fate ? fate : height;
+    });
   }
 
-  #awaitFate(sent: ReadTransaction, more: Pick<FateSource, 'submitTo'> = {}): Promise<Fate> {
-    const ask = async (height: number, signal: AbortSignal) => {
+  #awaitFate(sent: ReadTransaction, submit?: FateSource['submit']): Promise<Fate> {
+    const ask: FateSource['ask'] = (node, height, ms) => {
+      const signal = AbortSignal.timeout(ms);
       // A proved fate never changes. Only `unknown` can be out of date, and a submission then asks again.
-      const consistency = more.submitTo ? 'stale' : 'linearizable';
-      const { state, file } = await this.#ask(OWN_PATHS.fate, fateQuestion(sent), { height, consistency }, signal);
-      return fateIn(sent, state, file);
+      const read = { height, consistency: submit ? 'stale' : 'linearizable' } as const;
+      return this.#fateQuestions(async () => {
+        if (signal.aborted) throw new NodeUnavailable('no answer in time', 'node-unreachable');
+        const { state, file } = await this.#ask(node, OWN_PATHS.fate, fateQuestion(sent), read, signal);
+        return fateIn(sent, state, file);
+      });
     };
-    return awaitFate(sent, { ...more, ask, timeoutMs: this.#timeoutMs });
+    return awaitFate(sent, { nodes: this.#nodes, submit, ask });
   }
 
   /** Reads a transaction, and throws if no node could order it. */
@@ -278,12 +299,19 @@ export class LedgerClient<L = unknown> {
   }
 
   #demandHttp(): void {
-    if (!this.#node.url.startsWith('http')) throw new ClientError('option-invalid', { option: 'url', need: 'http' });
+    if (!this.#nodes.all.every(({ url }) => url.startsWith('http')))
+      throw new ClientError('option-invalid', { option: 'url', need: 'http' });
   }
 
-  async #ask(path: string, data: Bytes, { height = 0, consistency }: ReadOptions, signal: AbortSignal) {
-    const question = { path, data, height: Math.max(height, this.height), challenge: challengeFor(consistency) };
-    const found = await askCertified(this.#node, question, this.epochs, signal);
+  /** Returns what `verify` finds in a certified answer. If it throws, the next node is asked. */
+  #proved<Value>(path: string, data: Bytes, read: ReadOptions, verify: (found: Verified) => Value): Promise<Value> {
+    return this.#nodes.patiently((node, signal) => this.#ask(node, path, data, read, signal).then(verify));
+  }
+
+  async #ask(node: NodeAddress, path: string, data: Bytes, read: HeldRead, signal: AbortSignal) {
+    const { height = 0, consistency, seen } = read;
+    const question = { path, data, seen, height: Math.max(height, this.height), challenge: challengeFor(consistency) };
+    const found = await askCertified(node, question, this.epochs, signal);
     if ('refused' in found && path === OWN_PATHS.outcomes && found.refused.startsWith('pruned'))
       throw new ClientError('pruned', { because: found.refused });
     if ('refused' in found)
@@ -293,36 +321,17 @@ export class LedgerClient<L = unknown> {
     this.height = Math.max(this.height, found.state.height);
     return found;
   }
-
-  /** Repeats the attempt while the node is unavailable. After the client's timeout, throws the node's last failure. */
-  async #patiently<Value>(attempt: (signal: AbortSignal) => Promise<Value>): Promise<Value> {
-    const deadline = performance.now() + this.#timeoutMs;
-    for (let last: Error | undefined; ; ) {
-      const found = await tried(attempt, Math.min(ANSWER_MS, deadline - performance.now()));
-      if (!(found instanceof Error)) return found;
-      // The attempt that the deadline has cut off says least.
-      if (performance.now() >= deadline) throw last ?? found;
-      last = found;
-    }
-  }
 }
 
-/**
- * Runs one attempt for at most `ms`. If a retry may help, returns the error after a pause, instead of throwing it.
- * It has a timer of its own, because Node 20 may collect a timeout inside `AbortSignal.any` before that fires.
- */
-async function tried<Value>(attempt: (signal: AbortSignal) => Promise<Value>, ms: number, signal?: AbortSignal) {
-  const ending = new AbortController();
-  const end = () => ending.abort();
-  const timer = setTimeout(end, ms);
-  signal?.addEventListener('abort', end);
-  try {
-    return await attempt(ending.signal);
-  } catch (error) {
-    if (!(error instanceof NodeUnavailable)) throw error;
-    return await new Promise<ClientError>((resolve) => setTimeout(resolve, RETRY_MS, error));
-  } finally {
-    clearTimeout(timer);
-    signal?.removeEventListener('abort', end);
-  }
+/** Returns a function that runs at most `max` pieces of work at once, in the order of the calls. */
+function limiter(max: number) {
+  const waiting = new Map<number, () => void>();
+  let calls = 0;
+  let admitted = max;
+  return async <Value>(work: () => Promise<Value>): Promise<Value> => {
+    const call = calls++;
+    if (call >= admitted) await new Promise<void>((start) => waiting.set(call, start));
+    waiting.delete(call);
+    return await work().finally(() => waiting.get(admitted++)?.());
+  };
 }

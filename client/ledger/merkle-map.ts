@@ -175,7 +175,7 @@ export function leafOf(path: Bytes, text: string | undefined, next = NO_HASH): B
 export const nextIn = (leaf: Bytes): Bytes | undefined =>
   leaf.length === LEAF_BYTES ? leaf.slice(2 * HASH_BYTES) : undefined;
 
-/** Nonces and other small numbers repeat. */
+/** Small numbers repeat. */
 const shortHashes = new BoundedCache<Bytes>(4_096);
 
 function valueHash(text: string): Bytes {

@@ -14,11 +14,11 @@ import { Frontier, type FrontierState, verifyRange } from '../../crypto/merkle.t
 import { native } from '../../crypto/native.ts';
 import { LayoutReader, LayoutWriter } from '../../protocol/base/layout.ts';
 import { textHash, verifyMapProof } from './merkle-map.ts';
-import type { ProvenOutcome } from './proven-outcome.ts';
+import type { ProvedAt, ProvenOutcome } from './proven-outcome.ts';
 
 export const LOG_KEY = ['outcomes'] as const;
-/** The key of a signer's next nonce is this and the signer. */
-export const NONCES = 'nonce/';
+/** The most transactions of one submission that waits for their outcomes. */
+export const OUTCOMES_PER_REQUEST = 256;
 
 /** The queries that `synod/ledger` answers for synod itself. */
 export const OWN_PATHS = {
@@ -30,18 +30,20 @@ export const OWN_PATHS = {
   outcomes: 'synod/outcomes',
   /** The data is a height in decimal. Answers as `outcomes` does, from the last outcome before that block on. */
   blockOutcomes: 'synod/block-outcomes',
+  /** The data is a height, a space, and a count. Answers with a large page of the block's outcomes after that count. */
+  wholeBlock: 'synod/whole-block',
   /**
    * The data is a number in decimal, or 0 for the end of the log. The value is a batch of the outcomes below it, for
    * `Healing.fill`. A batch begins with the number of its oldest outcome, in decimal.
    */
   batch: 'synod/batch',
   /**
-   * The data is a transaction's expiry, nonce and signer, with a space between them.
-   * The value is the outcome that has used this nonce, if the node has it; and else the signer's next nonce.
+   * The data is a transaction's expiry, the name of its id (id-bucket.ts) and its SHA-256, with spaces between them.
+   * The value is the outcome that settles the transaction, if the node has it; and else the id's bucket.
    */
   fate: 'synod/fate',
-  /** The data is a signer. The value is its next nonce, in a block whose time is recent. */
-  nonce: 'synod/nonce',
+  /** Has no data and no value. The node answers at a block whose time is recent. */
+  time: 'synod/time',
   /** The data is a height in decimal. The value is a JSON list, with 0 or a refusal's code for each transaction. */
   results: 'synod/results',
   /**
@@ -53,14 +55,17 @@ export const OWN_PATHS = {
 
 /** A leaf of the log is this as JSON. An outcome with neither `transaction` nor `timer` is that of the block's hook. */
 export interface LedgerOutcome {
+  /** The block that has executed it, and that block's time in milliseconds since 1970. */
   readonly height: number;
+  readonly time: number;
   /** SHA-256 of the transaction, in hex. */
   readonly transaction?: string | undefined;
-  /** The transaction's signer, and the nonce that it has used. */
+  /** The transaction's signer, its id, and the last block time at which the ledger surely knows that id. */
   readonly signer?: string | undefined;
-  readonly nonce?: number | undefined;
-  /** Only if the ledger has its own `read`: a hash that all encodings of the transaction share. */
-  readonly content?: string | undefined;
+  readonly id?: string | undefined;
+  readonly keptUntil?: number | undefined;
+  /** A hash of the body, which all its encodings share. */
+  readonly bodyHash?: string | undefined;
   readonly timer?: string | undefined;
   /** The code of the refusal. Absent if the transaction was applied. */
   readonly refused?: string | undefined;
@@ -81,13 +86,9 @@ export interface RangeProof {
 const HEAD_BYTES = 8 + 1 + 4;
 const { sha256 } = native;
 
-/** Returns the outcome with its status, its number in the log, and the facts about its signers. */
-export function provenOutcome(
-  outcome: LedgerOutcome,
-  number: number,
-  signedBy: Omit<ProvenOutcome, keyof LedgerOutcome | 'status' | 'number'>,
-): ProvenOutcome {
-  return { status: outcome.refused === undefined ? 'applied' : 'refused', ...outcome, number, ...signedBy };
+/** Returns the outcome with its status, its number in the log, and the facts of its proof. */
+export function provenOutcome(outcome: LedgerOutcome, number: number, provedAt: ProvedAt): ProvenOutcome {
+  return { status: outcome.refused === undefined ? 'applied' : 'refused', ...outcome, number, provedAt };
 }
 
 export const outcomeLeaf = (line: string): Bytes => textHash(`\0${line}`);
@@ -105,21 +106,26 @@ export function encodeRangeProof({ first, range, head, mapProof }: RangeProof): 
   return concat(lengths, ...range, new TextEncoder().encode(head), mapProof);
 }
 
-/**
- * [OUT-2] Returns the outcomes and their position in the log.
- * Null unless the proof leads from them to this application hash.
- */
-export function verifyOutcomes(hash: Bytes, lines: Bytes, proof: Bytes) {
-  if (proof.length < HEAD_BYTES) return null;
+/** Checks nothing. A head that is no text becomes one that no state has. */
+export function decodeRangeProof(proof: Bytes): RangeProof {
   const reader = new LayoutReader(proof);
   const first = reader.u64();
   const count = reader.u8();
   const headBytes = reader.u32();
   const range = Array.from({ length: count }, (_, i) => proof.subarray(HEAD_BYTES + 32 * i, HEAD_BYTES + 32 * i + 32));
   const rest = proof.subarray(HEAD_BYTES + 32 * count);
-  const head = rest.subarray(0, headBytes);
-  if (!verifyMapProof(hash, LOG_KEY, headBytes === 0 ? null : head, rest.subarray(headBytes))) return null;
-  const log = frontierIn(decodeUtf8(head));
+  return { first, range, head: decodeUtf8(rest.subarray(0, headBytes)) ?? '?', mapProof: rest.subarray(headBytes) };
+}
+
+/**
+ * [OUT-2] Returns the outcomes and their position in the log.
+ * Null unless the proof leads from them to this application hash.
+ */
+export function verifyOutcomes(hash: Bytes, lines: Bytes, proof: Bytes) {
+  if (proof.length < HEAD_BYTES) return null;
+  const { first, range, head, mapProof } = decodeRangeProof(proof);
+  if (!verifyMapProof(hash, LOG_KEY, head === '' ? null : new TextEncoder().encode(head), mapProof)) return null;
+  const log = frontierIn(head);
   const texts = lines.length === 0 ? [] : (decodeUtf8(lines) ?? '').split('\n');
   const claim = { sha256, leaves: texts.map(outcomeLeaf), start: first, size: log.size, proof: range };
   if (!(texts.length === 0 ? first >= log.size : verifyRange({ ...claim, root: log.root() }))) return null;

@@ -3,20 +3,20 @@
 // The problem: "no new outcome" is also what a node says if it is cut off, or lies. Its old answers still verify.
 // So the stream believes in a quiet chain only after a linearizable read, which no node can answer without a quorum.
 //
-// The stream alternates between two requests:
-//   heartbeat   A linearizable read from the next outcome on. It repeats until it has shown the end of the log.
-//   wait        A cheap read that the node holds back until the next block. Its failure means nothing.
-// Waits go on for five seconds after a heartbeat. So a node that hides outcomes is noticed at the next heartbeat.
+// At the end of the log, the node holds each request back until the next block, for five seconds at most.
+// One request in five seconds is linearizable: the *heartbeat*. So a node that hides outcomes is noticed there.
 //
 // A caller that does not listen for outages gets an exception, so no program can overlook one.
 //
-// Example: the node is cut off at 12:00:00. The waits bring nothing. The heartbeat of 12:00:05 fails, and the stream
+// Example: the node is cut off at 12:00:00. The next heartbeat fails, and the stream
 // reports an outage. It reports `live` only when a heartbeat has succeeded, and has delivered all that was missed.
 
 import { ClientError } from '../errors.ts';
 import type { ProvenOutcome } from './proven-outcome.ts';
 
-const HEARTBEAT_MS = 5_000;
+const HEARTBEAT_MS = 4_500;
+/** If a node answers early without a new block, the next request waits this long. */
+const PAUSE_MS = 500;
 
 export type StreamStatus =
   /** Proved: the stream has delivered every outcome that existed at `asOf`, in ms since 1970 by this host's clock. */
@@ -39,15 +39,15 @@ export interface OutcomesRequest {
 /** A verified answer: consecutive outcomes, and the size of the whole log at this height. */
 export interface OutcomePage<Outcome> {
   readonly outcomes: readonly Outcome[];
-  readonly first: number;
   readonly size: number;
   readonly height: number;
 }
 
-/** Makes one request. Returns its error if a retry may help. Without `wait`, the read is linearizable. */
+/** Makes one request, which the node holds back while it is at the height `seen`. Returns an error that may pass. */
 type AskPage<Outcome> = (
   from: number,
-  wait: { readonly height: number; readonly ms: number } | null,
+  isHeartbeat: boolean,
+  seen?: number,
 ) => Promise<OutcomePage<Outcome> | ClientError>;
 
 /** Yields every outcome from `from` on. */
@@ -56,33 +56,34 @@ export async function* streamOutcomes<Outcome extends ProvenOutcome>(
   { from: next = 0, signal, onStatus }: OutcomesRequest,
   timeoutMs: number,
 ): AsyncGenerator<Outcome, void> {
-  let height = 0;
+  let seen: number | undefined;
   let heartbeatAt = 0;
   let failingSince: number | null = null;
   while (!signal?.aborted) {
     // biome-ignore lint/plugin: the caller compares this time with its own clock, and never with a block
     const asOf = Date.now();
     const askedAt = performance.now();
-    const wait = askedAt < heartbeatAt ? { height: height + 1, ms: heartbeatAt - askedAt } : null;
-    const page = await ask(next, wait);
+    const isHeartbeat = askedAt >= heartbeatAt;
+    const page = await ask(next, isHeartbeat, seen);
     if (page instanceof ClientError) {
-      if (wait !== null || signal?.aborted) continue;
+      seen = undefined;
+      heartbeatAt = 0;
+      if (!isHeartbeat || signal?.aborted) continue;
       failingSince ??= askedAt;
       if (onStatus === undefined && performance.now() - failingSince >= timeoutMs) throw page;
       onStatus?.({ status: 'outage', error: page });
       continue;
     }
-    // An empty page before the end would let a node stall the stream with true answers.
-    if (page.first !== next || (page.outcomes.length === 0 && next < page.size))
-      throw new ClientError('outcome-unproven', { number: next });
     failingSince = null;
     yield* page.outcomes;
     next += page.outcomes.length;
-    ({ height } = page);
-    if (next < page.size) heartbeatAt = 0;
-    else if (wait === null) {
-      heartbeatAt = performance.now() + HEARTBEAT_MS;
+    const { height, size } = page;
+    if (isHeartbeat && next >= size) {
+      heartbeatAt = askedAt + HEARTBEAT_MS;
       onStatus?.({ status: 'live', asOf, height });
     }
+    if (height === seen && performance.now() < askedAt + PAUSE_MS)
+      await new Promise((end) => setTimeout(end, PAUSE_MS));
+    seen = next < size ? undefined : height;
   }
 }

@@ -3,35 +3,43 @@
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { sortedJson } from '../../crypto/exact-json.ts';
+import { decodeUtf8 } from '../../crypto/exact-text.ts';
 import { ClientError } from '../errors.ts';
 import { chainIdOf } from '../genesis.ts';
 import { answerForms } from './answer-forms.ts';
 import { type CertifiedState, type KnownHistory, verifySaved } from './certified-state.ts';
 import { type Fate, fateOf, fateQuestion, type ProvenFate, type ReadTransaction, readTransaction } from './fate.ts';
-import { NONCES } from './outcome-log.ts';
+import { bitsOf, bucketIn, IDS, type IdBucket, idName } from './id-bucket.ts';
 import { outcomesIn } from './proven-outcome.ts';
-import { valueIn } from './proven-value.ts';
+import { isProved } from './proven-value.ts';
 import { bytesOf } from './state-statement.ts';
 import type { TransactionReader } from './user-transaction.ts';
 
 /**
  * Returns the fate that a certified answer proves. `file` is that answer as it is saved.
- * @throws ClientError `outcome-unproven` or `value-unproven`
+ * @throws ClientError `outcome-unproven`
  */
 export function fateIn(sent: ReadTransaction, state: CertifiedState, file: object): Fate {
-  // An outcome is a JSON object, and a nonce is a number.
-  const isOutcome = state.unverified.value?.[0] === 0x7b;
-  const found = isOutcome ? outcomesIn(state).proven[0]! : (valueIn<number>(state, NONCES + sent.signer).value ?? 0);
-  return fateOf(sent, { ...state, found }, (fate) => JSON.stringify({ fate, ...file, kind: 'fate' }));
+  const { height, time, epoch, trust, unverified } = state;
+  // An outcome is a JSON object, and a bucket is a string.
+  const found = unverified.value?.[0] === 0x7b ? outcomesIn(state).proven[0]! : provedBucket(sent, state);
+  return fateOf(sent, found, { height, time, epoch, trust }, (fate) => JSON.stringify({ fate, ...file, kind: 'fate' }));
+}
+
+function provedBucket(sent: ReadTransaction, state: CertifiedState): IdBucket {
+  const { value } = state.unverified;
+  const bucket = value && bucketIn(decodeUtf8(value) ?? '');
+  if (bucket && bitsOf(idName(sent)).startsWith(bucket.prefix) && isProved(state, IDS + bucket.prefix)) return bucket;
+  throw new ClientError('outcome-unproven', { transaction: sent.transaction });
 }
 
 /**
- * Verifies the proof of a fate offline, and returns the fate: `applied`, `refused` or `never`.
+ * Verifies the proof of a fate offline, and returns the fate: `applied`, `refused`, `conflict` or `never`.
  *
  * @param transaction the bytes that you ask about. Without them, the answer is about the bytes in the file: check that
  *   those are the payment that you mean.
  * @param known.read the reader of a ledger that overrides `read`
- * @throws {@link ClientError} `outcome-unproven` or `value-unproven` if the file proves no fate of this transaction, or
+ * @throws {@link ClientError} `outcome-unproven` if the file proves no fate of this transaction, or
  *   shows another one; `transaction-invalid`; or a code of {@link verifyState}.
  *
  * @example

@@ -5,7 +5,6 @@
 import { ascii, type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { sortedJson } from '../../crypto/exact-json.ts';
 import { native } from '../../crypto/native.ts';
-import type { Trust } from '../../protocol/base/modes.ts';
 import { ClientError } from '../errors.ts';
 import { answerForms } from './answer-forms.ts';
 import { type CertifiedState, type KnownHistory, verifySaved } from './certified-state.ts';
@@ -15,12 +14,11 @@ export interface ProvenOutcome extends LedgerOutcome {
   readonly status: 'applied' | 'refused';
   /** The position in the ledger's log of outcomes, from 0. */
   readonly number: number;
-  /** The time of the certified state that proves this outcome, in ms since 1970: that of its block, or a later one. */
-  readonly time: number;
-  /** The epoch whose members have signed. */
-  readonly epoch: number;
-  readonly trust: Trust;
+  readonly provedAt: ProvedAt;
 }
+
+/** The certified state that proves an event. It may be much later than the event, and differs between two proofs. */
+export type ProvedAt = Pick<CertifiedState, 'height' | 'time' | 'epoch' | 'trust'>;
 
 /** Returns the SHA-256 of a transaction that is given as bytes, or as that hash in hex. */
 export function hashOfTransaction(transaction: Bytes | string): Bytes {
@@ -30,11 +28,11 @@ export function hashOfTransaction(transaction: Bytes | string): Bytes {
 }
 
 /** [OUT-2] Returns the outcomes in an answer, and the number of the first. @throws ClientError outcome-unproven */
-export function outcomesIn({ hash, time, epoch, trust, unverified: { value, proof } }: CertifiedState) {
+export function outcomesIn({ hash, height, time, epoch, trust, unverified: { value, proof } }: CertifiedState) {
   const found = value && proof && verifyOutcomes(hash, value, proof);
   if (!found) throw new ClientError('outcome-unproven');
   const proven = found.outcomes.map((each, offset) =>
-    provenOutcome(each, found.first + offset, { time, epoch, trust }),
+    provenOutcome(each, found.first + offset, { height, time, epoch, trust }),
   );
   return { ...found, proven };
 }

@@ -10,7 +10,7 @@ import { lookupUntil } from './lookup.ts';
 export interface NodeRequest {
   readonly method?: 'POST';
   readonly headers?: Record<string, string>;
-  readonly body?: Uint8Array;
+  readonly body?: Uint8Array | string;
   readonly signal: AbortSignal;
 }
 

@@ -9,17 +9,17 @@
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { sortedJson } from '../../crypto/exact-json.ts';
 import { decodeUtf8, visibleJson } from '../../crypto/exact-text.ts';
-import { BODY_AT } from '../../keys/user-key.ts';
 import { ClientError } from '../errors.ts';
 import { type CertifiedAnswer, NO_CLAIM } from '../ledger/answer-forms.ts';
 import { type KnownHistory, verifyState } from '../ledger/certified-state.ts';
+import type { ProvenFate } from '../ledger/fate.ts';
 import { rangeIn } from '../ledger/list-page.ts';
 import { verifyFateProof } from '../ledger/proven-fate.ts';
 import { verifyListProof } from '../ledger/proven-list.ts';
 import { type ProvenOutcome, verifyOutcomesProof } from '../ledger/proven-outcome.ts';
 import { verifyValueProof } from '../ledger/proven-value.ts';
 import { bytesOf } from '../ledger/state-statement.ts';
-import { envelopeIn } from '../ledger/user-transaction.ts';
+import { bodyIn, envelopeIn } from '../ledger/user-transaction.ts';
 import { notProved } from './not-proved.ts';
 import { describeOutcome } from './words.ts';
 
@@ -62,31 +62,35 @@ function outcomeFacts({ text, document, known, expected }: Answer) {
   const all = verifyOutcomesProof(text, document, known);
   if (all[0] === undefined) throw new ClientError('outcome-unproven', { because: 'it holds no outcome' });
   const outcomes = all.filter(({ transaction }) => expected === undefined || transaction === expected);
-  const lines = outcomes.map((each) => `${subjectOf(each)} in block ${each.height}: ${describeOutcome(each)},`);
-  return { lines, fields: { kind: 'outcomes' as const, epoch: all[0].epoch, trust: all[0].trust, outcomes } };
+  const lines = outcomes.map((each) => `${subjectOf(each)} ${executed(each)},`);
+  const { epoch, trust } = all[0].provedAt;
+  return { lines, fields: { kind: 'outcomes' as const, epoch, trust, outcomes } };
 }
 
-const NEVER_WORDS = {
-  'nonce-taken': 'another transaction has used its nonce',
-  expired: 'it has expired with its nonce unused',
-};
+const executed = (outcome: ProvenOutcome): string =>
+  `in block ${outcome.height} of ${new Date(outcome.time).toISOString()}: ${describeOutcome(outcome)}`;
+
+function verdictOf(fate: ProvenFate): string {
+  if ('number' in fate) return executed(fate);
+  const reason =
+    fate.status === 'never' ? 'it has expired' : `another body has used its id in block ${fate.first.height}`;
+  return `was not applied, and never will be: ${reason}`;
+}
 
 /** [FATE-4] Verifies the fate of the transaction in the file, and says which transaction that is. */
 function fateFacts({ text, document, known }: Answer) {
-  const { bytes, proof, ...fate } = verifyFateProof(text, document, undefined, known);
-  const { signer, nonce, expires } = envelopeIn(bytes)!;
+  const proven = verifyFateProof(text, document, undefined, known);
+  const { bytes, proof, ...fate } = proven;
+  const envelope = envelopeIn(bytes)!;
+  const { epoch, trust } = fate.provedAt;
   // As text, because parsing could round a number.
-  const body = decodeUtf8(bytes.subarray(BODY_AT));
-  const verdict =
-    fate.status === 'never'
-      ? `was not applied, and never will be: ${NEVER_WORDS[fate.reason]},`
-      : `in block ${fate.height}: ${describeOutcome(fate)},`;
+  const body = decodeUtf8(bodyIn(bytes));
   return {
     lines: [
-      `the transaction with SHA-256 ${fate.transaction} ${verdict}`,
-      `with the body ${visibleJson(body)} and the nonce ${nonce} of the signer ${signer},`,
+      `the transaction with SHA-256 ${fate.transaction} ${verdictOf(proven)},`,
+      `with the body ${visibleJson(body)} and the id ${visibleJson(fate.id)} of the signer ${envelope.signer},`,
     ],
-    fields: { kind: 'fate' as const, ...fate, signer, nonce, expires, body },
+    fields: { kind: 'fate' as const, ...fate, ...envelope, body, epoch, trust },
   };
 }
 

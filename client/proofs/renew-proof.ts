@@ -104,7 +104,7 @@ function showing(old: Record<string, unknown>, file: CertifiedAnswer, state: Cer
 }
 
 /** The fields that say when, how and by whom a fact was proved. */
-const CIRCUMSTANCES = 'text epoch trust recoveries height time hash blockNumber blockHash timestamp reason'.split(' ');
+const CIRCUMSTANCES = 'text epoch trust recoveries height time hash blockNumber blockHash timestamp'.split(' ');
 
 /** Returns the facts of a proof in a form that stays equal when the proof is renewed. */
 async function claimsOf(file: CertifiedAnswer, genesis: Bytes, known: KnownHistory): Promise<string[]> {
@@ -113,5 +113,6 @@ async function claimsOf(file: CertifiedAnswer, genesis: Bytes, known: KnownHisto
   if (facts.kind === 'state') return [String(value)];
   // Each line is an outcome. A later page may have more of them.
   if (facts.kind === 'outcomes') return (decodeUtf8(bytesOf(value ?? '')) ?? String(value)).split('\n');
+  if (facts.kind === 'fate') return [facts.status === 'never' ? 'never' : String(value)];
   return [JSON.stringify(Object.entries(facts).filter(([name]) => !CIRCUMSTANCES.includes(name)))];
 }

@@ -12,6 +12,8 @@
 //     address. No debtor gets more than it owes, and the other debtors share the rest (max-min fairness).
 //   - A known key counts as an address of its own, weighted by the share in its grant (allowlist entry). On a closed
 //     chain (permissioned network), all strangers together count as one address.
+//   - Each kind of reading has an account of its own (`READS`), so no payment waits behind reads. Inside an account,
+//     connections take turns by cost (turns.ts).
 //
 // Debts are used instead of one queue, so that an expensive request delays only its sender. Time is divided by address
 // first, because an address is the only thing that costs a stranger something. docs/reference/node.md, "Under load",
@@ -44,6 +46,7 @@
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { calibrate, type Prices } from './prices.ts';
+import { ABANDONED, type Owner, Turns } from './turns.ts';
 
 export const BUDGET_LIMITS = {
   /** The share of the event loop for all accounts together, while blocks are being decided. */
@@ -60,7 +63,29 @@ export const BUDGET_LIMITS = {
   payEveryMs: 5,
 } as const;
 
+/** More reads than this do not wait in one queue. */
+export const QUEUE_MAX = 256;
+const NO_MAX = Number.POSITIVE_INFINITY;
+const UNBOUNDED = { creditMicros: BUDGET_LIMITS.creditMicros, stepsMax: NO_MAX, jobsMax: NO_MAX };
+const SHORT = { ...UNBOUNDED, stepsMax: QUEUE_MAX, jobsMax: QUEUE_MAX };
+
+/** [BUD-7] The accounts beside that of submissions. The number of connections bounds a queue without a maximum. */
+const READS = {
+  /** The questions that a payment needs. */
+  fate: SHORT,
+  /** One block wakes all subscribers. With so little credit they are answered in slices, between the votes. */
+  feed: { ...SHORT, creditMicros: 1_000, stepsMax: NO_MAX },
+  read: SHORT,
+  /** Blocks and states, for the SDK and for other nodes. */
+  history: UNBOUNDED,
+  /** The answer `busy` to a read. */
+  refusal: UNBOUNDED,
+};
+export type ReadKind = keyof typeof READS;
+
 interface Debt {
+  readonly now: () => number;
+  readonly limits: { readonly creditMicros: number; readonly stepsMax: number; readonly jobsMax: number };
   readonly name: string;
   micros: number;
   /** The share of a granted key, or 1. */
@@ -69,11 +94,13 @@ interface Debt {
   isKnown: boolean;
   /** True if the debt is cut to the credit, so that the account never waits. */
   isCapped: boolean;
-  /** Called in this order when the account may go on. */
-  readonly waiting: Set<() => void>;
-  /** Jobs that have not ended, and the end of the last one. */
-  jobs: number;
-  lastJob: Promise<unknown>;
+  /** The steps that wait until the account may go on, and the jobs that wait for the running one. */
+  readonly waiting: Turns;
+  readonly jobs: Turns;
+  hasJob: boolean;
+  /** What each connection has cost, and what it would have with an even share. No connection counts as cheaper. */
+  readonly costs: WeakMap<object, number>;
+  evenCost: number;
 }
 
 export interface BudgetOptions {
@@ -128,7 +155,9 @@ export class Budget {
    * slows the address's other accounts.
    */
   ofAddress(address: string, purpose: 'handshakes' | 'strangers' | 'http' | 'metrics'): Account {
-    return this.#account(() => Object.assign(this.#debt(address, purpose), { isCapped: purpose === 'handshakes' }));
+    return this.#account((reading) =>
+      Object.assign(this.#debt(address, purpose, reading), { isCapped: purpose === 'handshakes' }),
+    );
   }
 
   /**
@@ -138,22 +167,24 @@ export class Budget {
   ofClient(address: string, key: Bytes, hasToken = false): Account {
     const name = toHex(key);
     const ownFrom = this.#now() + BUDGET_LIMITS.keyAgeMs;
-    return this.#account(() => {
+    return this.#account((reading) => {
       // A grant may begin or end while the connection lasts.
       const weight = this.#weightOf(key) ?? (hasToken ? 1 : null);
-      if (weight === null) return this.#debt(address, this.#now() < ownFrom ? '' : name);
-      return Object.assign(this.#debt(name, name, Number.POSITIVE_INFINITY), { weight, isKnown: true });
+      if (weight === null) return this.#debt(address, this.#now() < ownFrom ? '' : name, reading);
+      return Object.assign(this.#debt(name, name, reading, NO_MAX), { weight, isKnown: true });
     });
   }
 
-  #account(debt: () => Debt): Account {
+  #account(debt: (reading?: ReadKind) => Debt): Account {
     return new Account(this.prices, debt, () => this.#wakeSoon());
   }
 
-  #debt(address: string, name: string, room: number = BUDGET_LIMITS.addressesMax): Debt {
+  #debt(address: string, user: string, reading?: ReadKind, room: number = BUDGET_LIMITS.addressesMax): Debt {
     this.#pay();
     const debts = entryOf(this.#debts, address, room, () => new Map<string, Debt>());
-    return entryOf(debts, name, BUDGET_LIMITS.keysPerAddressMax, () => noDebt(`${address} ${name}`));
+    const name = reading ? `${user} ${reading}` : user;
+    const limits = reading && debts.size < BUDGET_LIMITS.keysPerAddressMax ? READS[reading] : UNBOUNDED;
+    return entryOf(debts, name, BUDGET_LIMITS.keysPerAddressMax, () => noDebt(`${address} ${name}`, limits, this.#now));
   }
 
   /** [BUD-2] Pays with the time that has passed, and forgets accounts that owe nothing. */
@@ -170,8 +201,8 @@ export class Budget {
     const rate = isBusy() ? share : surcharge;
     payTo(groupOf(debtors), 1_000 * ms * rate);
     for (const [address, debts] of this.#debts) {
-      for (const [name, { micros, waiting, jobs }] of debts)
-        if (micros < 1 && waiting.size === 0 && jobs === 0) debts.delete(name);
+      for (const [name, { micros, waiting, hasJob }] of debts)
+        if (micros < 1 && waiting.size === 0 && !hasJob) debts.delete(name);
       if (debts.size === 0) this.#debts.delete(address);
     }
   }
@@ -184,11 +215,7 @@ export class Budget {
     this.#timer = null;
     this.#pay();
     for (const debt of [...this.#debts.values()].flatMap((debts) => [...debts.values()])) {
-      for (const goOn of debt.waiting) {
-        if (!isSolvent(debt)) break;
-        debt.waiting.delete(goOn);
-        goOn();
-      }
+      while (isSolvent(debt) && debt.waiting.next());
       if (debt.waiting.size > 0) this.#wakeSoon();
     }
   }
@@ -196,13 +223,21 @@ export class Budget {
 
 export class Account {
   readonly prices: Prices;
-  readonly #debt: () => Debt;
+  /** Without an owner, steps wait for as long as it takes. */
+  readonly owner: Owner | undefined;
+  readonly #debt: (reading?: ReadKind) => Debt;
   readonly #wakeSoon: () => void;
 
-  constructor(prices: Prices, debt: () => Debt, wakeSoon: () => void) {
+  constructor(prices: Prices, debt: (reading?: ReadKind) => Debt, wakeSoon: () => void, owner?: Owner) {
+    this.owner = owner;
     this.prices = prices;
     this.#debt = debt;
     this.#wakeSoon = wakeSoon;
+  }
+
+  /** Returns this account, or its sibling for a kind of reading, for the work of one owner. */
+  for(owner: Owner, reading?: ReadKind): Account {
+    return new Account(this.prices, (other = reading) => this.#debt(other), this.#wakeSoon, owner);
   }
 
   /** [APP-37] The name and the weight of this account, for other resources that are divided by shares. */
@@ -219,6 +254,7 @@ export class Account {
   charge(micros: number): void {
     const debt = this.#debt();
     debt.micros += micros;
+    this.#addCost(debt, micros);
     if (debt.isCapped) debt.micros = Math.min(debt.micros, BUDGET_LIMITS.creditMicros);
   }
 
@@ -231,38 +267,80 @@ export class Account {
   defers(goOn: () => void): boolean {
     const debt = this.#debt();
     if (isSolvent(debt)) return false;
-    debt.waiting.add(goOn);
+    if (!debt.waiting.has(goOn)) debt.waiting.add({ cost: this.#cost(debt), owner: this.owner, goOn });
     this.#wakeSoon();
     return true;
   }
 
   /**
+   * Runs a step in its turn. The step must charge the account at once, before the next one is let through.
+   * @throws ABANDONED if the owner leaves first, or if the queue is full
+   */
+  inTurn<Result>(step: () => Result): Promise<Awaited<Result>> {
+    const debt = this.#debt();
+    return this.#whenSolvent(debt, this.#cost(debt), step);
+  }
+
+  /**
    * Runs a job whose price is not known in advance.
    * An account runs one such job at a time, so it overdraws by at most one job.
+   * @throws ABANDONED as `inTurn` does
    */
   async run<Result>(job: () => Promise<Result>): Promise<Result> {
+    const { owner } = this;
     const debt = this.#debt();
-    debt.jobs += 1;
-    const result = debt.lastJob.then(() => new Promise<void>((goOn) => this.defers(goOn) || goOn())).then(job);
-    const ended = () => {
-      debt.jobs -= 1;
-    };
-    debt.lastJob = result.then(ended, ended);
-    return await result;
+    const cost = this.#cost(debt);
+    if (debt.hasJob)
+      await new Promise<void>((goOn, abandon) => debt.jobs.add({ cost, owner, goOn, abandon }, debt.limits.jobsMax));
+    debt.hasJob = true;
+    try {
+      // The job has had its turn, so it goes before the steps.
+      return await this.#whenSolvent(debt, -1, () => {
+        // A job that only waits pays nothing, but it holds up the others.
+        const began = debt.now();
+        return job().finally(() => this.#addCost(debt, 1_000 * (debt.now() - began)));
+      });
+    } finally {
+      debt.hasJob = debt.jobs.next();
+    }
+  }
+
+  #whenSolvent<Result>(debt: Debt, cost: number, step: () => Result): Promise<Awaited<Result>> {
+    const { owner } = this;
+    const take = async (): Promise<Awaited<Result>> => await step();
+    if (owner?.isGone) return Promise.reject(ABANDONED);
+    if (isSolvent(debt) && (debt.waiting.size === 0 || cost < 0)) return take();
+    this.#wakeSoon();
+    return new Promise((resolve, abandon) =>
+      debt.waiting.add({ cost, owner, abandon, goOn: () => resolve(take()) }, debt.limits.stepsMax),
+    );
+  }
+
+  #addCost(debt: Debt, micros: number): void {
+    if (this.owner) debt.costs.set(this.owner.connection, this.#cost(debt) + micros);
+    debt.evenCost += micros / (1 + debt.waiting.size + debt.jobs.size);
+  }
+
+  #cost({ costs, evenCost }: Debt): number {
+    return Math.max(evenCost, (this.owner && costs.get(this.owner.connection)) ?? 0);
   }
 }
 
-const noDebt = (name: string): Debt => ({
+const noDebt = (name: string, limits: Debt['limits'], now: () => number): Debt => ({
+  now,
+  limits,
   name,
   micros: 0,
   weight: 1,
   isKnown: false,
   isCapped: false,
-  waiting: new Set(),
-  jobs: 0,
-  lastJob: Promise.resolve(),
+  waiting: new Turns(),
+  jobs: new Turns(),
+  hasJob: false,
+  costs: new WeakMap(),
+  evenCost: 0,
 });
-const isSolvent = ({ micros }: Debt): boolean => micros <= BUDGET_LIMITS.creditMicros;
+const isSolvent = ({ micros, limits }: Debt): boolean => micros <= limits.creditMicros;
 
 /** Returns the entry of this name, or makes it. If the map is full, returns the entry that all others share. */
 function entryOf<Entry>(map: Map<string, Entry>, name: string, entriesMax: number, make: () => Entry): Entry {

@@ -10,6 +10,7 @@
 //   certified.ts         stores the record by which protocol/app/signing.ts decides which states are signed
 //   agreement.ts         compares this node's hash with the hashes of the members
 //   peers.ts             gets statements from other nodes
+//   block-proofs.ts      proves the outcomes of a block for all its users at once
 //   snapshots.ts         offers snapshots; state-sync.ts fetches one, and saved-state.ts keeps one in a backup
 //   healing/             finds and repairs damage, and fills in older outcomes
 //   host.ts              owns the state's folder; supervisor.ts does the same under another user
@@ -21,6 +22,7 @@
 //   - The application runs in another process, and every answer of that process is checked (returns.ts).
 //   - A statement leaves this node only after certified.ts has made the signed state durable.
 //   - A node whose state contradicts a certified one signs nothing and answers no query.
+//   - Equal questions at one height reach the application once.
 //
 // Example: a user asks for a balance with its proof. `prove` queries the application, which answers at height 120 with
 // a Merkle proof. The node collects the statements of a quorum about the hash at 120, and returns all three parts.
@@ -63,6 +65,7 @@ import type { ReplicaPort } from '../ports.ts';
 import { APP_FAILURES, type OpenRequest, resultOfApp, SERVED, WITHDRAWN } from '../telemetry/service-meter.ts';
 import { Agreement } from './agreement.ts';
 import { type AppProcess, type Bill, resultsOf } from './app-process.ts';
+import { BlockProofs } from './block-proofs.ts';
 import { HighWaterMarks } from './certified.ts';
 import { Executor, type ExecutorParts, hex, orderedBlock, ownIndexes } from './executor.ts';
 import { FairQueue } from './fair-queue.ts';
@@ -91,7 +94,11 @@ const TRIAL_KEPT_MS = 4_000;
 const BACKLOG_MAX = 512;
 /** After this many submissions without a proof, the node assumes that its users want only receipts. */
 const UNPROVED_MAX = 64;
+const SHARED = { answersMax: 128, bytesMax: 128 << 10 };
+/** These answers also change when older outcomes are filled in. */
+const UNSTEADY: readonly string[] = [OWN_PATHS.fate, OWN_PATHS.batch];
 
+type Queried = Awaited<ReturnType<AppProcess['query']>> | null;
 type Parts = Omit<ExecutorParts, 'peers' | 'pauses' | 'signal' | 'opened' | 'reached' | 'fairQueue' | 'fallback'> &
   Pick<GatewayOptions, 'publicKey' | 'signStatement'> & {
     readonly peers: Peers;
@@ -102,6 +109,7 @@ type Parts = Omit<ExecutorParts, 'peers' | 'pauses' | 'signal' | 'opened' | 'rea
 export class AppService implements AppGate {
   readonly executor: Executor;
   readonly statements: Statements;
+  readonly blockProofs: BlockProofs = new BlockProofs(this);
   readonly watchers = new Set<() => void>();
   readonly #parts: Parts;
   readonly #agreement: Agreement;
@@ -114,6 +122,8 @@ export class AppService implements AppGate {
   readonly #closing = new AbortController();
   readonly #ticking = setInterval(() => this.#tick(), TICK_MS).unref();
   #offers: Offers | null = null;
+  /** By question: the answers that were asked for at the present height. */
+  #answers = new BoundedCache<Promise<Queried> | undefined>(SHARED.answersMax);
   /** Submissions since a user last wanted a proof. */
   #unproved = 0;
   readonly #fairQueue = new FairQueue();
@@ -380,15 +390,13 @@ export class AppService implements AppGate {
     // The SDK asks for an outcome only after the receipt. A subscription would then come too late.
     if (this.#unproved++ < UNPROVED_MAX) this.#peers.subscribe(this.height + 1);
     const own = transactions.filter(isForApp);
-    return this.#fairQueue.submit(
-      account,
-      own,
-      app.has.admit ? (bill) => app.admit(own, bill).catch(() => 'busy' as const) : null,
-    );
+    const admit = async (bill: Bill) =>
+      account.owner?.isGone ? 'busy' : app.admit(own, bill).catch(() => 'busy' as const);
+    return this.#fairQueue.submit(account, own, app.has.admit ? admit : null);
   }
 
   /** Returns null if the application cannot answer for the height now. */
-  async read({ path, data, height }: Question, account: Account) {
+  async read({ path, data, height }: Question, account?: Account) {
     const found = await this.#query(path, data, account);
     if (found === null || 'refused' in found) return this.executor.height < height ? null : found;
     const state = this.executor.states.get(found.height);
@@ -405,10 +413,13 @@ export class AppService implements AppGate {
   /**
    * Like `read`, with the statements of a quorum. With a challenge, the answer is fresh.
    * Calls `lackedQuorum` before it returns null, if the other members are the cause.
+   * Without an account, the question is this node's own, and waits in no queue.
    */
-  async prove(question: Question, account: Account, lackedQuorum = () => {}): Promise<FreshAnswer | Refusal | null> {
+  async prove(question: Question, account?: Account, lackedQuorum = () => {}): Promise<FreshAnswer | Refusal | null> {
     this.expectProof();
-    const fresh = question.challenge ? await this.#challenges.prove(question.challenge, account) : undefined;
+    const fresh = question.challenge
+      ? await this.#challenges.prove(question.challenge, account, question.path !== OWN_PATHS.outcomes)
+      : undefined;
     const unconfirmed = () => {
       if (this.executor.trouble === null) lackedQuorum();
       return null;
@@ -421,7 +432,7 @@ export class AppService implements AppGate {
       if (found === null || 'refused' in found) return found;
       const { value, proof, ...state } = found;
       const own = () => {
-        account.charge(this.#peers.urls.length * 2 * account.prices.frame);
+        account?.charge(this.#peers.urls.length * 2 * account.prices.frame);
         return this.statement(state.height, account);
       };
       const statements = await this.#certifier.certify(state, this.#parts.replica.document, own);
@@ -439,7 +450,7 @@ export class AppService implements AppGate {
   async #passTime({ path, data }: Question): Promise<boolean> {
     const height = await this.#parts.time.passFor(path, data);
     if (this.height < height) await this.executor.reach(height, pause(CATCH_UP_MS, undefined, { ref: false }));
-    return this.height >= height || path !== OWN_PATHS.nonce;
+    return this.height >= height || path !== OWN_PATHS.time;
   }
 
   /**
@@ -473,16 +484,34 @@ export class AppService implements AppGate {
     return 'value' in found ? Buffer.from(found.value ?? []).toString() : '';
   }
 
-  #query(path: string, data: Bytes, account: Account) {
-    const ask = async (bill: Bill) => {
-      const app = this.#agreement.difference?.isWrong || this.#pauses.statePause ? null : this.#available;
-      const found = this.isRebuilding ? null : await app?.query(path, data, bill).catch(() => null);
+  /** A question is shared only once the application has it, so no client waits in the queue of another. */
+  #query(path: string, data: Bytes, account?: Account): Promise<Queried> {
+    const name = `${hex(data)} ${path}`;
+    const known = () => {
+      const isBarred = this.#agreement.difference?.isWrong || this.#pauses.statePause || this.isRebuilding;
+      return isBarred || account?.owner?.isGone ? Promise.resolve(null) : this.#answers.get(name);
+    };
+    const ask = (bill?: Bill) => known() ?? this.#askApp(name, path, data, bill);
+    if (account === undefined) return ask();
+    return known() ?? account.run(() => known() ?? this.#fairQueue.query(account, ask));
+  }
+
+  #askApp(name: string, path: string, data: Bytes, bill?: Bill): Promise<Queried> {
+    const answers = this.#answers;
+    const ask = async () => {
+      const found = await this.#available?.query(path, data, bill).catch(() => null);
+      const isSmall =
+        found && 'value' in found && (found.value?.length ?? 0) + (found.proof?.length ?? 0) <= SHARED.bytesMax;
+      if (!isSmall || UNSTEADY.includes(path)) answers.set(name, undefined);
       return !found || ('refused' in found && found.refused === NOT_NOW.refused) ? null : found;
     };
-    return account.run(() => this.#fairQueue.query(account, ask));
+    const answer = ask();
+    answers.set(name, answer);
+    return answer;
   }
 
   #reached(state: StateAtHeight): void {
+    this.#answers = new BoundedCache(SHARED.answersMax);
     this.#agreement.reached(state.height);
     this.#trySigning(state, () => this.statements.reached(state));
     this.#endOutcomes();

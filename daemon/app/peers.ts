@@ -67,7 +67,7 @@ export class Peers {
   /** Asks every node a question that needs a recent block, and ignores the answers. */
   askForTime(): void {
     const question = {
-      path: Buffer.from(OWN_PATHS.nonce),
+      path: Buffer.from(OWN_PATHS.time),
       data: new Uint8Array(),
       height: asHeight(0),
       challenge: null,

@@ -14,7 +14,7 @@ import type { Delivered } from './block-source.ts';
 
 export type AppVerdict = 'valid' | 'busy' | Refusal;
 
-/** No method rejects. */
+/** No method rejects, except `answer` with `ABANDONED`. */
 export interface AppGate {
   /** The promises resolve in the order of the calls, so the bundles of a session stay in order. */
   admit(transactions: readonly Bytes[], account: Account): AppVerdict | Promise<AppVerdict>;

@@ -3,10 +3,10 @@
 // Transactions and bundles expire by the time of blocks, and a quiet chain makes none. Three questions need a new one:
 //   synod/fate    The expiry has passed by the quorum's clock, but not by the last block.
 //   a 202's URL   The same holds for the expiry of a bundle.
-//   synod/nonce   The user is about to sign, and counts the expiry from the time of the answer.
+//   synod/time    The user is about to sign, and counts the expiry from the time of the answer.
 // A fresh read that has found no quorum also asks for a block (challenges.ts).
 // A member then submits its own filler (no-op), which needs no grant on a closed chain. An observer has no vote key, so
-// it asks the nodes that it follows for `synod/nonce`. A node acts on that question also if it has no application.
+// it asks the nodes that it follows for `synod/time`. A node acts on that question also if it has no application.
 //
 // Anybody who may read can ask, so there is a bound: no node acts unless its last block is five seconds old.
 // The block that a node has asked for also counts as recent for five seconds from its arrival, whatever its time.
@@ -68,7 +68,7 @@ export class ChainTime {
   /** Like `pass`, for a question to a ledger. */
   async passFor(path: string, data: Bytes): Promise<number> {
     if (path === OWN_PATHS.fate) return this.pass(Number.parseInt(Buffer.from(data).toString('latin1', 0, 17), 10));
-    return path === OWN_PATHS.nonce ? this.pass() : 0;
+    return path === OWN_PATHS.time ? this.pass() : 0;
   }
 
   #move(): Promise<void> {

@@ -11,6 +11,7 @@
 //     height delays nothing: the round takes the first quorum that this node can serve.
 //   - Only a round that fails can cause a block. A member may wait for a height that a view change has dropped, and
 //     learn nothing of that view. On a quiet chain only a new block ends its wait.
+//   - A subscriber's heartbeat is in no hurry. It joins the next round, and starts one only after 25 ms.
 //   - A member's work is one signature for each root, and the asker's account pays for it (client-connection.ts).
 //
 // Example: a thousand readers arrive during one round trip. The first one starts a round, and the others share the
@@ -66,6 +67,7 @@ export class Challenges {
   /** The readers of the next round. */
   #waiting: { readonly leaf: Bytes; readonly resolve: (fresh: Freshness | null) => void }[] = [];
   #rounds = 0;
+  #isUrgent = false;
   #timer: NodeJS.Timeout | undefined;
 
   constructor(parts: ChallengeParts) {
@@ -76,13 +78,14 @@ export class Challenges {
    * Returns the proof for one reader, when the application has reached all heights in it.
    * Null if too few members confirm within five seconds, if the application lags, or if too many readers wait.
    */
-  prove(challenge: Bytes, account?: Account): Promise<Freshness | null> {
+  prove(challenge: Bytes, account?: Account, isUrgent = true): Promise<Freshness | null> {
     if (this.#waiting.length >= READERS_MAX) return Promise.resolve(null);
     const { promise, resolve } = deferred<Freshness | null>();
     // The first reader pays for the round. The node's own read has no account.
     if (this.#waiting.length === 0) account?.charge(this.#parts.peers.urls.length * 2 * account.prices.frame);
     this.#waiting.push({ leaf: leafHash(native.sha256, challenge), resolve });
-    if (this.#rounds === 0) void this.#round();
+    this.#isUrgent ||= isUrgent;
+    if (this.#rounds === 0 && isUrgent) void this.#round();
     else this.#timer ??= setTimeout(() => this.#round(), GATHER_MS_MAX).unref();
     return promise;
   }
@@ -92,13 +95,14 @@ export class Challenges {
     this.#timer = undefined;
     if (this.#waiting.length === 0 || this.#rounds >= ROUNDS_MAX) return;
     const readers = this.#waiting.splice(0);
+    this.#isUrgent = false;
     const leaves = readers.map(({ leaf }) => leaf);
     const tree = new MerkleTree(native.sha256, leaves);
     this.#rounds += 1;
     const confirmations = await this.#collect(tree.root());
     this.#rounds -= 1;
     if (confirmations === null) void this.#parts.time.pass();
-    void this.#round();
+    if (this.#isUrgent || this.#timer === undefined) void this.#round();
     const shared = confirmations && { root: toHex(tree.root()), size: tree.size, confirmations };
     for (const [index, { resolve }] of readers.entries())
       resolve(shared && { ...shared, index, siblings: tree.inclusionProof(index).map(toHex) });

@@ -52,6 +52,7 @@ import {
 import { StorageError } from '../../storage/errors.ts';
 import { needsReader, type Reader } from '../access/access.ts';
 import { type Account, type Budget, ownTurn } from '../access/budget.ts';
+import { ABANDONED, Owner } from '../access/turns.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import {
   ANONYMOUS,
@@ -130,12 +131,17 @@ const TRANSACTION_BYTES_MIN = 3;
 const ANSWER_PASSES = 4;
 /** Challenges of one connection that may wait for a decision. Further ones get no answer. */
 const CHALLENGES_MAX = 32;
+/** The deadline of a proof. */
+const PROOF_MS_MAX = 20_000;
 /** These refusals only steer a client's session. */
 const NO_FAILURE = /^(sequence-|expired|client-quota)/;
 
 export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWaiter, BundleSender {
   readonly account: Account;
   merit = 0;
+  readonly #owner = new Owner(this);
+  /** The owner of the proof that is being made. */
+  #proving: Owner | undefined;
   /** The owner of the pool share that this client uses: its address, or its key if that is named or granted. */
   readonly #shareOwner: string;
   /** The bundles of `#waiting`, by signature. */
@@ -167,7 +173,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   constructor(socket: ClientSocket, gateway: GatewayParts) {
     this.#socket = socket;
     this.#gateway = gateway;
-    this.account = gateway.budget.ofClient(socket.host, socket.readsAs);
+    this.account = gateway.budget.ofClient(socket.host, socket.readsAs).for(this.#owner);
     this.#shareOwner = gateway.budget.hasOwnShare(socket.clientKey) ? keyOf(socket.clientKey) : socket.host;
     this.#outbox = new AnswerQueue({ signer: gateway.signer, send: (frame) => this.send(frame), failed: this.#failed });
     this.#statements =
@@ -180,6 +186,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   }
 
   readonly #failed = (error: unknown): void => {
+    if (error === ABANDONED) return this.#end('queries-too-many');
     this.#gateway.onError(error);
     this.#end(error instanceof StorageError ? 'log-read-failed' : 'internal');
   };
@@ -207,6 +214,8 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   closed(): void {
     if (!this.#open) return;
     this.#open = false;
+    this.#owner.leave();
+    this.#proving?.leave();
     this.#frames = [];
     this.#framesBytes = 0;
     this.#stopStream();
@@ -497,23 +506,17 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
    * A state is large, so it must not be read faster than the client receives it.
    */
   #queryState(question: QueryApp | QueryCheckpoint | QueryDetail | QueryProof | QueryState): void {
-    const { limits, state, app, time, signer, detail } = this.#gateway;
+    const { limits, state, app, signer, detail } = this.#gateway;
+    const account = this.account.for(this.#owner, 'history');
     const read = async () => {
-      if (question.kind === 'query-detail') return detail(question, this.account);
+      if (question.kind === 'query-detail') return detail(question, account);
       if (question.kind === 'query-checkpoint' || question.kind === 'query-state')
         return state(question, this.#shareOwner);
-      let counted: OpenRequest | undefined;
-      if (question.kind === 'query-proof') {
-        const path = Buffer.from(question.path).toString();
-        // An observer asks for a block in this way, also on a chain without an application.
-        if (app === undefined) await time?.passFor(path, question.data);
-        else counted = this.#begin(kindOfQuery(path));
-      }
       const found =
-        (await app
-          ?.answer(question, this.account, this.#socket.clientKey, counted)
-          .finally(() => counted?.end('internal'))) ?? null;
-      return signer.signFrame({ kind: 'app-here', found });
+        question.kind === 'query-proof'
+          ? this.#prove(question)
+          : app?.answer(question, account, this.#socket.clientKey);
+      return signer.signFrame({ kind: 'app-here', found: (await found) ?? null });
     };
     if (this.#queriesOpen >= limits.queriesMax) return this.#end('queries-too-many');
     this.#queriesOpen += 1;
@@ -524,18 +527,39 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
       this.#queriesOpen -= 1;
       if (!this.#open) return;
       if (!this.#mayRead()) return this.#end('read-refused');
-      this.#sendAsked(answer);
+      this.#sendAsked(answer, account);
     };
     // These run jobs of their own, which would wait for this one forever.
     const isBatch = question.kind === 'query-app' && question.what === 'outcomes';
     const hasJobs = isBatch || question.kind === 'query-detail' || question.kind === 'query-proof';
-    const run = () => (hasJobs ? this.account.run(ownTurn).then(job) : this.account.run(job));
+    const run = () => (hasJobs ? account.run(ownTurn).then(job) : account.run(job));
     this.#queries = this.#queries.then(run).catch(this.#failed);
   }
 
+  /** [BUD-7] Returns the answer with its proof. Null if there is none now, if the queue is full, or at the deadline. */
+  async #prove(question: QueryProof): Promise<Bytes | null> {
+    const { app, time } = this.#gateway;
+    const path = Buffer.from(question.path).toString();
+    // An observer asks for a block in this way, also on a chain without an application.
+    if (app === undefined) return (await time?.passFor(path, question.data).then(() => null)) ?? null;
+    const counted = this.#begin(kindOfQuery(path));
+    const owner = new Owner(this);
+    this.#proving = owner;
+    try {
+      return await owner.within(
+        PROOF_MS_MAX,
+        app.answer(question, this.account.for(owner, 'read'), this.#socket.clientKey, counted),
+      );
+    } catch (error) {
+      counted?.end(error === ABANDONED ? WITHDRAWN : 'internal');
+      if (error === ABANDONED) return null;
+      throw error;
+    }
+  }
+
   /** Sends an answer that was read and signed for this client alone, and charges for it. */
-  #sendAsked(frame: Bytes): void {
-    this.account.surcharge(ANSWER_PASSES * frame.length * this.account.prices.byte);
+  #sendAsked(frame: Bytes, account = this.account): void {
+    account.surcharge(ANSWER_PASSES * frame.length * account.prices.byte);
     this.send(frame);
   }
 
@@ -564,7 +588,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     this.#stream = new ServedStream({
       request,
       source: this.#gateway.source,
-      account: this.account,
+      account: this.account.for(this.#owner, 'history'),
       writable: () => this.#writable(),
       send: (frame, blocks) => {
         if (!this.#mayRead()) return this.#end('read-refused');

@@ -23,6 +23,7 @@ import { type AdmissionCode, hasExpired } from '../../protocol/chain/bundle.ts';
 import { contiguousFrom } from '../../protocol/chain/gaps.ts';
 import type { Decided } from '../../protocol/core.ts';
 import type { Account } from '../access/budget.ts';
+import { ABANDONED } from '../access/turns.ts';
 import type { AdmissionResult, Meter, ReplicaPort } from '../ports.ts';
 import { type CertifiedChain, type Delivered, ReceiptMaker } from './block-source.ts';
 import { contain, type OnFailure } from './failures.ts';
@@ -306,7 +307,7 @@ export class ReceiptTracker {
   /** Returns undefined if the lookup was skipped or failed. */
   async #findQuietly({ digest, waiting: [first] }: Entry): Promise<Delivered | null | undefined> {
     if (this.#lookupQueue.length >= lookupsWaitingMax) return undefined;
-    return await this.find(digest, first?.account).catch((error) => void this.#onError(error));
+    return await this.find(digest, first?.account).catch((error) => void (error === ABANDONED || this.#onError(error)));
   }
 
   #refuse(entry: Entry, code: TrackerCode): void {

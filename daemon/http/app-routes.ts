@@ -6,7 +6,7 @@
 //
 // A query and a list of results are only this node's claim. Proofs and outcomes come with the statements of a quorum.
 
-import type { Question } from '../../client/ledger/ask-node.ts';
+import { HOLD_MS, type Question } from '../../client/ledger/ask-node.ts';
 import { factsIn } from '../../client/ledger/certified-state.ts';
 import { fateQuestion, readTransaction } from '../../client/ledger/fate.ts';
 import { challengeFor } from '../../client/ledger/freshness.ts';
@@ -24,7 +24,7 @@ import { hex } from '../app/executor.ts';
 import { deferred } from '../deferred.ts';
 import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
 import { WITHDRAWN } from '../telemetry/service-meter.ts';
-import { type Exchange, isFault, json, type RouteResult, whenSolvent } from './exchange.ts';
+import { type Exchange, isFault, json, type RouteResult } from './exchange.ts';
 import { choice, integer, parameters } from './parameters.ts';
 import { plainProblem, problem } from './problem.ts';
 
@@ -139,16 +139,13 @@ export const appFate = (app: AppService | undefined, exchange: Exchange, epochs:
     const signed = readSigned(bytes, epochs.last.chainId);
     if ('refused' in signed)
       return problem('path-invalid', `give a user's transaction in hex: ${signed.refused}`, { field: 'transaction' });
-    const found = await app.prove({ path: OWN_PATHS.fate, data: fateQuestion(signed), height }, account);
+    const sent = readTransaction(bytes, epochs.last.chainId, () => signed);
+    const found = await app.prove({ path: OWN_PATHS.fate, data: fateQuestion(sent), height }, account);
     if (found === null) return unavailable;
     if ('refused' in found) return problem('app-refused', found.refused);
     const file = { ...found, epochs: epochs.proofs.slice(known).map(hex) };
     try {
-      const fate = fateIn(
-        readTransaction(bytes, epochs.last.chainId, () => signed),
-        factsIn(found, epochs),
-        file,
-      );
+      const fate = fateIn(sent, factsIn(found, epochs), file);
       if (fate.status === 'unknown') return json(202, { status: fate.status, until: fate.until });
       return fate.status === 'pruned' ? problem('fate-pruned') : json(200, JSON.parse(fate.proof));
     } catch {
@@ -187,7 +184,7 @@ function questionIn({ path, query }: Exchange) {
   }
 }
 
-/** Answers when the application has reached the requested height. */
+/** Answers when the application has reached the requested height, and has passed `seen` or has waited for that. */
 async function atHeight<Body>(
   app: AppService | undefined,
   exchange: Exchange,
@@ -199,11 +196,20 @@ async function atHeight<Body>(
   const named = { latest: executor.height, checkpoint: app.statements.lastCheckpoint };
   const height = text === 'latest' || text === 'checkpoint' ? named[text] : integer(text, parameters.atLeast);
   if (isFault(height)) return height;
+  const { query, account, counted, owner } = exchange;
+  const seen = query.has('seen') ? integer(query.get('seen'), parameters.seen) : -1;
+  if (isFault(seen)) return seen;
+  const wanted = Math.max(height, seen + 1);
   // A reader that waits for the next block is not overdue on a quiet chain.
-  if (height > app.decidedHeight) exchange.counted?.end(WITHDRAWN);
+  if (wanted > app.decidedHeight) counted?.end(WITHDRAWN);
   const late = deferred<void>();
-  const timer = setTimeout(late.resolve, WAIT_MS_MAX);
-  await executor.reach(height, Promise.race([late.promise, exchange.gone]));
+  const timer = setTimeout(late.resolve, wanted > height ? HOLD_MS : WAIT_MS_MAX);
+  void owner.gone.then(late.resolve);
+  await executor.reach(wanted, late.promise);
   clearTimeout(timer);
-  return executor.height < height ? unavailable : whenSolvent(exchange.account, () => answer(app, height));
+  if (executor.height < height) return unavailable;
+  return await account.inTurn(() => {
+    account.charge(account.prices.lookup);
+    return answer(app, height);
+  });
 }

@@ -32,9 +32,8 @@ import type { LogReader } from '../gateway/log-reader.ts';
 import type { FrameCache } from '../gateway/recent-blocks.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { SERVED } from '../telemetry/service-meter.ts';
-import { type Exchange, isFault, json, type Reply, whenSolvent } from './exchange.ts';
+import { type Exchange, isFault, json, type Reply } from './exchange.ts';
 import { encoded } from './forms.ts';
-import { ANSWER_PASSES } from './limits.ts';
 import { integer, parameters } from './parameters.ts';
 import { type Problem, plainProblem, problem } from './problem.ts';
 import type { delivery } from './schemas.ts';
@@ -86,7 +85,7 @@ export class Deliveries {
   }
 
   async answer(exchange: Exchange) {
-    const { query, gone, request, account, counted, isRevoked } = exchange;
+    const { query, owner, account, counted, isRevoked } = exchange;
     const limit = integer(query.get('limit'), parameters.transactions);
     const waitMs = integer(query.get('timeout'), parameters.patience);
     if (isFault(limit)) return limit;
@@ -94,18 +93,17 @@ export class Deliveries {
     const until = performance.now() + waitMs;
     for (let after = query.get('after') ?? START; !this.#draining; ) {
       const head = this.#parts.replica.head().height;
-      const page = await whenSolvent(account, () => this.#page(after, limit, exchange));
+      const page = await account.inTurn(() => this.#page(after, limit, exchange));
       if (isFault(page)) return page;
       // A wait for the next block is no delay of the service.
       counted?.end(SERVED);
       const leftMs = until - performance.now();
-      if (page.state === 'filled' || leftMs <= 0 || request.socket.destroyed) {
+      if (page.state === 'filled' || leftMs <= 0) {
         if (page.state !== 'filled') account.surcharge(account.prices.lookup);
-        account.charge(ANSWER_PASSES * page.reply.body.length * account.prices.byte);
         return isRevoked?.() ? problem('token-unknown') : page.reply;
       }
       const isStill = page.next === after && head === this.#parts.replica.head().height;
-      if (isStill) await this.#nextBlock(page.state === 'ahead' ? WRITE_MS : leftMs, gone);
+      if (isStill) await this.#nextBlock(page.state === 'ahead' ? WRITE_MS : leftMs, owner.gone);
       after = page.next;
     }
     return plainProblem('draining', { retryAfterSeconds: 1 });
@@ -139,7 +137,7 @@ export class Deliveries {
   async #page(after: string, limit: number, exchange: Exchange): Promise<Page | Problem> {
     const { replica, recent, epochs } = this.#parts;
     const { self, document } = replica;
-    exchange.account.charge(exchange.account.prices.frame / 4);
+    exchange.account.charge(exchange.account.prices.frame);
     const key = `${limit} ${after}`;
     const shared = this.#now.pages.get(key);
     if (shared !== undefined) return shared;
@@ -163,8 +161,7 @@ export class Deliveries {
   async #read(wanted: Wanted, exchange: Exchange): Promise<Page | Problem> {
     const { reader } = this.#parts;
     const { height, count } = wanted.position;
-    const { account, request } = exchange;
-    if (request.socket.destroyed) return problem('request-malformed');
+    const { account } = exchange;
     // If the position's block is used up, its body must not fill the page's room.
     const own = height === 0 ? [] : await reader.decoded({ ...PAGE, from: height, to: height, headersOnly: true });
     const isUsedUp = height === 0 || own[0]?.header.transactionCount === count;

@@ -61,7 +61,7 @@ export class Events {
     };
     this.#readers.add(reader);
     this.#timer ??= setInterval(() => this.tick(), UPDATE_MS).unref();
-    void exchange.gone.then(() => this.#readers.delete(reader));
+    void exchange.owner.gone.then(() => this.#readers.delete(reader));
     const stream = (response: ServerResponse) => {
       reader.response = response;
       this.#update(reader);

@@ -9,6 +9,7 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import type { Account } from '../access/budget.ts';
 import type { AccessRole } from '../access/roles.ts';
 import type { Bearer } from '../access/tokens.ts';
+import type { Owner } from '../access/turns.ts';
 import type { OpenRequest } from '../telemetry/service-meter.ts';
 import { isRetryable, type Problem } from './problem.ts';
 
@@ -57,8 +58,8 @@ export interface Exchange {
   readonly isRevoked?: () => boolean;
   /** Absent if the route does not serve users, but operators. */
   readonly counted?: OpenRequest | undefined;
-  /** Resolves when the client has gone away. */
-  readonly gone: Promise<void>;
+  /** Leaves when the answer is sent, when the client goes away, or at the request's deadline. */
+  readonly owner: Owner;
 }
 
 export interface Route {
@@ -69,7 +70,7 @@ export interface Route {
   readonly path: string;
   /** Query parameters; any other is refused. */
   readonly query: readonly string[];
-  /** True if the route hands out new blocks to many readers. It pays the plain price, and charges for its own answers. */
+  /** True if the route hands out new blocks to many readers. It pays the plain price, and takes its own turn. */
   readonly isFeed?: boolean;
   answer(exchange: Exchange): RouteResult;
 }
@@ -82,20 +83,6 @@ export const publicRoute = (path: string, answer: Route['answer']): Route => ({
   query: [],
   answer,
 });
-
-/** Runs a step as soon as the account may go on. The step charges the account before the next one is let through. */
-export function whenSolvent<Result>(account: Account, step: () => Result): Promise<Result> {
-  return new Promise((resolve, reject) => {
-    const goOn = () => {
-      try {
-        resolve(step());
-      } catch (error) {
-        reject(error);
-      }
-    };
-    if (!account.defers(goOn)) goOn();
-  });
-}
 
 export function json<const Body extends object>(
   status: number,

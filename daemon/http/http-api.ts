@@ -14,6 +14,7 @@
 //   - The memory of requests, bodies and answers is bounded for all connections together (limits.ts).
 //   - Probes skip step 4 and have spare connections. So a flood of users does not make a supervisor restart a healthy
 //     node.
+//   - A request owns its work, which ends with its connection or its deadline (access/turns.ts).
 //   - An error in a handler is logged and answered as `internal`. The client never sees its cause.
 //
 // Example: POST /v1/transactions goes to transactions.ts, which reads the body (body.ts) and parses it (submission.ts).
@@ -35,9 +36,10 @@ import { type RequestKind, requestKinds } from '../../inspect/why/service.ts';
 import type { ClientSigner } from '../../keys/client-key.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { Access } from '../access/access.ts';
-import type { Account } from '../access/budget.ts';
+import type { Account, ReadKind } from '../access/budget.ts';
 import { type HttpListener, listenersOf, type RoleSettings } from '../access/roles.ts';
 import type { Bearer } from '../access/tokens.ts';
+import { ABANDONED, Owner } from '../access/turns.ts';
 import type { AppService } from '../app/app-service.ts';
 import { bindingOf } from '../config.ts';
 import type { ChainTime } from '../gateway/chain-time.ts';
@@ -52,16 +54,7 @@ import { ACCEPTORS, Acceptors } from '../transport/acceptors.ts';
 import { addressGroup } from '../transport/admission.ts';
 import { Deliveries } from './deliver.ts';
 import { Events } from './events.ts';
-import {
-  type Exchange,
-  isFault,
-  problemReply,
-  type Reply,
-  type Route,
-  sizeOf,
-  whenSolvent,
-  writeReply,
-} from './exchange.ts';
+import { type Exchange, isFault, problemReply, type Reply, type Route, sizeOf, writeReply } from './exchange.ts';
 import { HostNames, preflightReply } from './host-names.ts';
 import { ANSWER_PASSES, defaultHttpLimits, type HttpLimits, SHARE_FACTOR } from './limits.ts';
 import { pageRoutes } from './page.ts';
@@ -77,8 +70,11 @@ import { Why } from './why.ts';
 
 /** Node's default. */
 const BACKLOG_MIN = 511;
-/** Queries of an address are refused while this part of all requests waits for its time budget. */
-const WAITING_PART_MAX = 1 / 4;
+/** The deadline of a read, and of one that may ask to wait for a minute. */
+const READ_MS = { usual: 20_000, feed: 70_000 };
+/** In the metrics, as in nginx's log. */
+const CLIENT_LEFT = 499;
+const BUSY = problem('busy', 'too many requests of this address or token wait', { retryAfterSeconds: 1 });
 
 /** The routes that serve users. A submission also asks for its outcome (transactions.ts). */
 const USER_ROUTES: Partial<Record<RequestKind, RegExp>> = {
@@ -361,12 +357,14 @@ export class HttpApi {
     const matched = matchRoute(this.#served, request.method ?? '', request.url ?? '');
     const name = 'route' in matched ? matched.route.path : 'none';
     const address = addressGroup(socket.remoteAddress) ?? '';
-    const account = this.#options.gateway.budget.ofAddress(address, 'http');
+    const owner = new Owner(socket);
+    void gone.then(owner.leave);
+    const account = this.#options.gateway.budget.ofAddress(address, 'http').for(owner);
     let reply: Reply;
     try {
       const answer =
         'route' in matched
-          ? await this.#ask(listener, matched.route, { request, gone, address, account, ...matched })
+          ? await this.#ask(listener, matched.route, { request, owner, address, account, ...matched })
           : (this.#names.refuse(request.headers) ?? preflightReply(request) ?? matched.problem);
       reply = isFault(answer) ? problemReply(this.#unlessDamaged(answer), request.method) : answer;
       if (!('route' in matched) && matched.allow !== null && reply.status === 405)
@@ -378,10 +376,10 @@ export class HttpApi {
     }
     for (const [name, value] of this.#names.corsHeaders(request)) response.setHeader(name, value);
     if (request.method === 'POST' ? reply.status >= 400 : NOT_ADMITTED.includes(reply.status))
-      await this.#payRefusal(request, account);
+      await this.#payRefusal(request, account, 'surcharge');
     const status = this.#send(response, reply, 'route' in matched ? matched.route : { role: 'public' }, gone);
     const { meter } = this.#options;
-    meter.count('synod_http_requests_total', { route: name, status: String(status) });
+    meter.count('synod_http_requests_total', { route: name, status: String(socket.destroyed ? CLIENT_LEFT : status) });
     meter.observe('synod_http_request_ms', performance.now() - startedAt, { route: name });
   }
 
@@ -411,8 +409,12 @@ export class HttpApi {
       else if (route.method === 'GET') counted?.end(rest.request.socket.destroyed ? WITHDRAWN : SERVED);
       return answer;
     } catch (error) {
-      counted?.end('internal');
-      throw error;
+      const unserved = rest.owner.isGone ? WITHDRAWN : 'busy';
+      counted?.end(error === ABANDONED ? unserved : 'internal');
+      if (error !== ABANDONED) throw error;
+      // Only a client that ignores `Retry-After` uses up this account.
+      await this.#payRefusal(rest.request, rest.account.for(rest.owner, 'refusal'), 'charge');
+      return BUSY;
     }
   }
 
@@ -449,17 +451,19 @@ export class HttpApi {
       return problem('busy', 'too many requests at once', { retryAfterSeconds: 1 });
     const query = parseQuery(search, route.query);
     if (isFault(query)) return query;
-    const exchange = { ...rest, ...payer, query };
+    const reading = readingOf(route, rest.path);
+    const exchange = { ...rest, query, address: payer.address, account: payer.account.for(rest.owner, reading) };
     if (route.role === 'probe') return await route.answer(exchange);
     // A scrape is expensive. Its own account keeps it from waiting for the other debts of its address.
     if (route.role === 'metrics')
       return await this.#read(route, {
         ...exchange,
-        account: this.#options.gateway.budget.ofAddress(rest.address, 'metrics'),
+        account: this.#options.gateway.budget.ofAddress(rest.address, 'metrics').for(rest.owner),
       });
     this.#requests.reserve(payer.address, 1);
     try {
-      return await (route.method === 'POST' ? route.answer(exchange) : this.#read(route, exchange));
+      if (reading === undefined) return await route.answer(exchange);
+      return await rest.owner.within(route.isFeed ? READ_MS.feed : READ_MS.usual, this.#read(route, exchange, reading));
     } finally {
       this.#requests.reserve(payer.address, -1);
     }
@@ -474,25 +478,24 @@ export class HttpApi {
   /**
    * [BUD-6] Holds a refusal back until its address can pay for it. Meanwhile a new connection may displace this one.
    */
-  async #payRefusal(request: IncomingMessage, account: Account): Promise<void> {
+  async #payRefusal(request: IncomingMessage, account: Account, price: 'charge' | 'surcharge'): Promise<void> {
     const { socket } = request.resume();
     // With more waiting steps than connections, the client sends without waiting for answers.
     if (account.waiting > this.#socketsMax) socket.destroy();
     if (socket.destroyed) return;
     this.#idle.add(socket);
-    await whenSolvent(account, () => account.surcharge(account.prices.frame));
+    await account.inTurn(() => account[price](account.prices.frame)).catch(() => undefined);
   }
 
-  /** [BUD-2] Answers a query when its address can pay for it. */
-  async #read(route: Route, exchange: Exchange): Promise<Reply | Problem> {
+  /** [BUD-2] Answers a query when its address can pay for it. A feed first waits for a block, and then for its turn. */
+  async #read(route: Route, exchange: Exchange, reading: ReadKind = 'read'): Promise<Reply | Problem> {
     const { account } = exchange;
-    if (account.waiting >= WAITING_PART_MAX * this.#limits.requestsMax)
-      return problem('busy', 'too many requests from this address', { retryAfterSeconds: 1 });
-    const { frame, lookup } = account.prices;
-    await whenSolvent(account, () => (route.isFeed ? account.charge(frame) : account.surcharge(lookup)));
+    const pay = () => account.inTurn(() => account.surcharge(account.prices.lookup));
+    if (reading !== 'feed') await pay();
     const answer = await route.answer(exchange);
-    if (isFault(answer) && route.isFeed) account.surcharge(lookup);
-    if (!isFault(answer) && !route.isFeed) account.surcharge(ANSWER_PASSES * answer.body.length * account.prices.byte);
+    if (isFault(answer) && reading === 'feed') await pay();
+    if (!isFault(answer))
+      account[reading === 'feed' ? 'charge' : 'surcharge'](ANSWER_PASSES * answer.body.length * account.prices.byte);
     return answer;
   }
 
@@ -541,6 +544,14 @@ function kindOf({ path }: Route, parameters: Exchange['path']): RequestKind | un
   const kind = requestKinds.find((each) => USER_ROUTES[each]?.test(path));
   // Unlike `decodeURIComponent`, this function does not throw.
   return kind === 'value' ? kindOfQuery(querystring.unescape(parameters.get('path') ?? '')) : kind;
+}
+
+/** [BUD-7] Returns the kind of reading whose account pays for a request. Undefined for a submission. */
+function readingOf({ method, path, isFeed }: Route, parameters: Exchange['path']): ReadKind | undefined {
+  if (method === 'POST') return undefined;
+  const asked = parameters.get('path') ?? path;
+  if (isFeed || /^(synod|\/v1)\/outcomes$/.test(asked)) return 'feed';
+  return /^synod\/(time|fate|outcome)$|^\/v1\/(fates|outcomes|bundles)\//.test(asked) ? 'fate' : 'read';
 }
 
 /** A read for something that does not exist is no failure. */

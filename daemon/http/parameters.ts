@@ -23,7 +23,7 @@ export const parameters = {
   wait: {
     name: 'wait',
     choices: ['committed', 'accepted', 'outcome'],
-    about: 'Answer when decided, when taken here, or with the proved outcomes of up to 16 transactions.',
+    about: 'Answer when decided, when taken here, or with the proved outcomes of up to 256 transactions.',
   },
   epoch: {
     name: 'epoch',
@@ -103,6 +103,11 @@ export const parameters = {
   queryPath: { name: 'path', about: 'May contain slashes.' },
   data: { name: 'data', pattern: /^([0-9a-f]{2})*$/, about: 'Bytes for the application, in hex.' },
   atLeast: { name: 'height', min: 0, about: 'The node waits up to ten seconds for at least this height.' },
+  seen: {
+    name: 'seen',
+    min: 0,
+    about: 'The node holds its answer back until it is above this height, for five seconds at most.',
+  },
   consistency: {
     name: 'consistency',
     choices: ['linearizable', 'stale'],

@@ -67,7 +67,7 @@ export const problems = {
   'no-outcome': [404, 'this node has no certified outcome for that; the message is its claim of the reason'],
   'fate-pruned': [
     410,
-    "the transaction's nonce is used, but this node no longer has the outcome; ask one that keeps more",
+    'the transaction may have been applied, but this node no longer has its outcome or its id; ask one that keeps more',
   ],
   'app-refused': [422, "the application refuses; the message is the application's own code"],
   'app-unavailable': [503, 'the application cannot answer for this height now; see /v1/why, or ask another replica'],

@@ -211,7 +211,7 @@ const replica = [
   }),
   route('getProof', 'read', '/v1/proofs/{path}', {
     summary: "Asks the application, and adds a quorum's statements. The answer is a file for `synod verify`.",
-    parameters: [parameters.queryPath, parameters.data, ...proofParameters],
+    parameters: [parameters.queryPath, parameters.data, parameters.seen, ...proofParameters],
     answer: schemas.certifiedAnswer,
     problems: [...appProblems, 'app-refused'],
     handle: ({ app, epochs }, exchange) => appProof(app, exchange, epochs),
@@ -233,7 +233,7 @@ const replica = [
   route('getFate', 'read', '/v1/fates/{transaction}', {
     summary:
       "The proof that a ledger's transaction is applied, refused or never to be applied, as a file for `synod verify`.",
-    description: 'After 202 the transaction may still be applied, so do not sign the same payment again.',
+    description: 'After 202 the transaction may still be applied, so sign the payment again only with the same id.',
     parameters: [parameters.signed, parameters.atLeast, parameters.epoch],
     answer: schemas.fate,
     accepted: 'The fate is not known yet.',
@@ -249,8 +249,8 @@ const replica = [
   }),
   route('getOutcomes', 'read', '/v1/outcomes', {
     summary:
-      'A page of consecutive outcomes with their proof. Ask on from the next number. After an empty page, ask for the next height to wait for new ones.',
-    parameters: [parameters.number, parameters.atLeast, parameters.epoch],
+      'A page of consecutive outcomes with their proof. Ask on from the next number. After an empty page, give its height as `seen` to wait for new ones.',
+    parameters: [parameters.number, parameters.seen, parameters.atLeast, parameters.epoch],
     answer: schemas.outcomes,
     problems: [...appProblems, 'no-outcome'],
     handle: ({ app, epochs }, exchange) => appOutcomes(app, exchange, epochs),

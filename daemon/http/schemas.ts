@@ -92,7 +92,9 @@ export const committed = z.object({
   unproven: z
     .array(z.object({ index: count, reason: text }))
     .optional()
-    .describe("With wait=outcome: the request's transactions that lack an outcome here. Ask GET /v1/outcomes/{hash}."),
+    .describe(
+      "With wait=outcome: the request's transactions that lack an outcome here. Ask GET /v1/fates/{transaction}.",
+    ),
 });
 
 export const submitted = committed
@@ -293,6 +295,7 @@ const causeCodes = [
   'proven-faulty',
   'duplicate-process',
   'throttled',
+  'readers-wait',
   'uplink-full',
   'uplink-slow',
   'not-voting',

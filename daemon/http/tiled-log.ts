@@ -10,7 +10,7 @@ import { type EpochChain, exportCheckpointNote } from '../../protocol/verify/ver
 import { decodeCheckpointCertificate, isRefusal } from '../../protocol/wire/codec.ts';
 import { TILE_WIDTH, type Tile } from '../../storage/log-tree.ts';
 import type { ReplicaPort } from '../ports.ts';
-import { type Exchange, type Reply, whenSolvent } from './exchange.ts';
+import type { Exchange, Reply } from './exchange.ts';
 import { type Problem, problem } from './problem.ts';
 
 const levelMax = 63;
@@ -44,7 +44,7 @@ export async function tile({ log }: ReplicaPort, { path, account }: Exchange): P
   if (wanted === null) return problem('path-invalid', 'name a tile like 0/x001/234, 1/000.p/17 or entries/000', blame);
   const { level, width } = wanted;
   const lookups = width * (level === 'entries' || level === 0 ? lookupsPer.leaf : lookupsPer.node);
-  await whenSolvent(account, () => account.surcharge(lookups * account.prices.lookup));
+  await account.inTurn(() => account.surcharge(lookups * account.prices.lookup));
   const items = await log.readTile(wanted);
   if (items === 'undecided')
     return problem('tile-not-found', `the log has ${log.head} leaves here: ask for a partial tile, or later`, blame);

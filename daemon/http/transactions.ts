@@ -11,18 +11,20 @@
 // So a timeout has two answers. A request that is still queued is withdrawn, and gets 503. A request that is already in
 // a bundle cannot be withdrawn, and gets 202.
 
-import { createHash } from 'node:crypto';
+import { OUTCOMES_PER_REQUEST } from '../../client/ledger/outcome-log.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { transactionHashHex } from '../../ledger/skips.ts';
 import type { Parameters } from '../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { Account } from '../access/budget.ts';
+import { ABANDONED, Owner } from '../access/turns.ts';
 import type { AppService } from '../app/app-service.ts';
 import type { Delivered } from '../gateway/block-source.ts';
 import type { PoolShares } from '../gateway/pool-shares.ts';
-import { type OpenRequest, resultOfApp, SERVED } from '../telemetry/service-meter.ts';
+import { type OpenRequest, resultOfApp, SERVED, WITHDRAWN } from '../telemetry/service-meter.ts';
 import { outcomesForm } from './app-routes.ts';
 import { withBody } from './body.ts';
-import { type Exchange, isFault, json, whenSolvent } from './exchange.ts';
+import { type Exchange, isFault, json } from './exchange.ts';
 import { type BundleSlice, committedForm, receiptsFit } from './forms.ts';
 import { choice, integer, parameters } from './parameters.ts';
 import { type Problem, plainProblem, problem } from './problem.ts';
@@ -34,8 +36,10 @@ import type { Submitters } from './submitters.ts';
 const bodyOverheadBytes = 16 << 10;
 /** A byte of a body or an answer is scanned, converted and copied. It is charged as this many hashed bytes. */
 const passesPerByte = 8;
-/** Each outcome has a proof of its own. For more, read GET /v1/outcomes. */
-const OUTCOMES_MAX = 16;
+/** So many transactions of a request may be copies of earlier ones, whose outcomes each need a query. */
+const COPIES_MAX = 16;
+/** A shorter timeout still leaves a request this long to be admitted. */
+const ADMIT_MS_MIN = 1_000;
 
 export interface TransactionsOptions {
   readonly submitters: Submitters;
@@ -55,8 +59,9 @@ export class Transactions {
   }
 
   async post(exchange: Exchange) {
-    const { query, gone, account, counted } = exchange;
+    const { query, owner, account, counted } = exchange;
     const { submitters, memory } = this.#options;
+    const arrivedAt = performance.now();
     const submitter = submitters.of(exchange.bearer ?? null);
     const wait = choice(query.get('wait'), parameters.wait);
     const receipts = choice(query.get('receipts'), parameters.receipts);
@@ -70,7 +75,10 @@ export class Transactions {
     // Hex is the wider of the two encodings.
     const bytesMax = 2 * this.#options.parameters().bundleBytesMax + bodyOverheadBytes;
     const job = await withBody(exchange, { bytesMax, memory }, async (body) =>
-      whenSolvent(account, () => this.#submit(submitter, body, exchange, waitMs)),
+      owner.within(
+        Math.max(waitMs, ADMIT_MS_MIN),
+        account.inTurn(() => this.#submit(submitter, body, exchange, waitMs)),
+      ),
     );
     if (isFault(job)) return job;
     void job.committed.then((found) => {
@@ -80,8 +88,8 @@ export class Transactions {
     });
     let timer: NodeJS.Timeout | undefined;
     const late = new Promise<null>((resolve) => {
-      timer = setTimeout(resolve, waitMs, null);
-      void gone.then(() => resolve(null));
+      timer = setTimeout(resolve, Math.max(1, Math.round(arrivedAt + waitMs - performance.now())), null);
+      void owner.gone.then(() => resolve(null));
     });
     try {
       return await this.#follow({
@@ -103,7 +111,7 @@ export class Transactions {
   async #submit(
     submitter: Submitter,
     body: Bytes,
-    { request: { headers }, query, address, account }: Exchange,
+    { request: { headers }, query, address, account, owner }: Exchange,
     waitMs: number,
   ): Promise<Job | Problem> {
     const { prices } = account;
@@ -114,8 +122,17 @@ export class Transactions {
     };
     const submission = parseSubmission(body, headers['content-type'], this.#options.parameters());
     if (isFault(submission)) return inVain(submission);
-    if (query.get('wait') === 'outcome' && submission.transactions.length > OUTCOMES_MAX)
-      return inVain(problem('transactions-too-many', `at most ${OUTCOMES_MAX} with wait=outcome`, { field: 'wait' }));
+    const { epochs } = this.#options;
+    const count = query.get('wait') === 'outcome' ? submission.transactions.length : 0;
+    if (
+      count > OUTCOMES_PER_REQUEST ||
+      !receiptsFit(epochs.last.epoch, count - 1, epochs, Number(query.get('epoch') ?? 0))
+    )
+      return inVain(
+        problem('transactions-too-many', `wait=outcome takes ${OUTCOMES_PER_REQUEST}, or fewer with an old epoch`, {
+          field: 'wait',
+        }),
+      );
     micros += submission.transactions.length * prices.transaction;
     const forbidden = submitter.forbids(submission);
     if (forbidden !== null) return inVain(refusal({ refused: forbidden }));
@@ -126,6 +143,8 @@ export class Transactions {
       account.charge(micros);
       micros = prices.frame;
       verdict = await verdict;
+      // The client has been told that nothing was submitted.
+      if (owner.isGone) throw ABANDONED;
     }
     if (verdict === 'busy')
       return inVain(
@@ -160,7 +179,7 @@ export class Transactions {
     const lean = () => json(200, committedForm(delivered, part, null));
     const hasReceipts = withReceipts && receiptsFit(delivered.receipt.certificate.epoch, count, epochs, known);
     if (!hasReceipts && wait !== 'outcome') return lean();
-    return await whenSolvent(account, () => {
+    return await account.inTurn(() => {
       const form = committedForm(delivered, part, hasReceipts ? epochs : null, outcomes);
       const reply = json(200, { ...form, ...(unproven.length > 0 && { unproven }) });
       account.charge(passesPerByte * reply.body.length * account.prices.byte);
@@ -170,16 +189,30 @@ export class Transactions {
 
   /** Returns a proof for each transaction, or the reason why this node has none now. */
   async #outcomes({ job, account, known, late, counted }: Following, { maker }: Delivered) {
-    const { app, epochs } = this.#options;
+    const app = this.#options.app!; // `post` has checked that
     const { height } = maker.chain.block.header;
-    await app?.executor.reach(height, late);
-    const proofs = job.transactions.map(async (transaction) => {
-      const hash = createHash('sha256').update(transaction).digest();
-      const found = app && (await outcomesForm(app, hash, height, account, epochs.proofs.slice(known)));
-      counted?.next('fate').end(found ? resultOfApp('refused' in found ? found.refused : '') : 'app-unavailable');
+    const shared = await Promise.race([app.executor.reach(height, late).then(() => app.blockProofs.of(height)), late]);
+    const proofs = this.#options.epochs.proofs.slice(known);
+    const epochs = proofs.map(toHex);
+    // The questions end at the timeout, but the request must still be answered.
+    const owner = new Owner(account.owner!.connection);
+    void late.then(owner.leave);
+    let copies = 0;
+    const ofCopy = async (hash: string) => {
+      if (shared === null || copies++ >= COPIES_MAX) return shared && { refused: 'not-in-block' };
+      const asked = outcomesForm(app, Buffer.from(hash, 'hex'), height, account.for(owner, 'fate'), proofs);
+      return Promise.race([asked, late]).catch((error) => (error === ABANDONED ? null : Promise.reject(error)));
+    };
+    const all = job.transactions.map(transactionHashHex).map(async (hash) => {
+      const found = shared?.get(hash)?.() ?? (await ofCopy(hash));
+      if (found && !('refused' in found)) return { ...found, epochs };
       return found ?? { refused: 'app-unavailable' };
     });
-    return Promise.all(proofs);
+    const found = await Promise.all(all);
+    const reason = found.find((each) => 'refused' in each)?.refused;
+    const result = reason === 'app-unavailable' ? reason : resultOfApp(reason);
+    counted?.next('fate').end(account.owner!.isGone ? WITHDRAWN : result);
+    return found;
   }
 }
 

@@ -388,26 +388,31 @@ def outcomes(root, value, proof):
     return [parse(line) for line in lines]
 
 def fate(chain_id, file, root, value, proof):
-    """The answer is the outcome that has used the transaction's nonce, or else the signer's next nonce."""
+    """The answer is the outcome that has used the transaction's id, or else the bucket that would hold the id."""
     sent = unhex(file['fate']['bytes'])
     need(is_signed(sent[:32], tag('user') + chain_id + sent[96:], sent[32:96]), 'the transaction is not signed')
-    signer, (nonce, expires, salt), body = sent[:32].hex(), struct.unpack_from('>QQ16s', sent, 96), sent[128:]
-    need(body.startswith(b'{') and max(nonce, expires) < 2**53, 'the transaction is malformed')
-    need_shown(file, data=f'{expires} {nonce} {signer}'.encode().hex())
-    content, unsalted = (sha256(sorted_json([expires, each, parse(body, 2**53 - 1)]).encode()).hex()
-                         for each in (salt.hex(), None))
-    facts = dict(kind='fate', transaction=sha256(sent).hex(), signer=signer, nonce=nonce, body=body.decode())
-    if value is None or not value.startswith(b'{'):
-        need_entry(root, f'nonce/{signer}', value, proof)
-        need(int(value or 0) <= nonce and file['time'] > expires, 'the state shows no fate of this transaction')
-        return dict(facts, status='never', reason='expired')
+    start, expires, length = struct.unpack_from('>QQB', sent, 96)
+    pair, body = [sent[:32].hex(), sent[113:113 + length].decode()], sent[113 + length:]
+    need(body.startswith(b'{') and 1 <= length <= 128, 'the transaction is malformed')
+    need(start <= expires <= min(start + 3_600_000, 2**53 - 1), 'the lifetime is invalid')
+    name, body_hash = (sha256(sorted_json(each).encode()).hex() for each in (pair, parse(body, 2**53 - 1)))
+    facts = dict(kind='fate', transaction=sha256(sent).hex(), signer=pair[0], id=pair[1], body=body.decode())
+    need_shown(file, data=f"{expires} {name[:32]} {facts['transaction']}".encode().hex())
+    need(value is not None, 'the answer is empty')
+    if not value.startswith(b'{'):
+        prefix, since, *records = value[1:-1].decode().split(',')
+        need_entry(root, f'synod/id/{prefix}', value, proof)
+        need(f'{int(name, 16):0256b}'.startswith(prefix), 'the bucket is that of other ids')
+        uses = [[int(each, 36) for each in record.split()[1:3]] for record in records if record[:32] == name[:32]]
+        need(not any(time <= expires <= time + kept for time, kept in uses), 'the id is used')
+        need(int(since) <= start and file['time'] > expires, 'the state shows no fate of this transaction')
+        return dict(facts, status='never')
     outcome = outcomes(root, value, proof)[0]
-    need((outcome.get('signer'), outcome.get('nonce')) == (signer, nonce), 'the outcome is of another nonce')
-    # A ledger with its own `read` may have executed another encoding of the same signed content.
-    if outcome['transaction'] == facts['transaction'] or outcome.get('content') == content:
-        return {**outcome, **facts, 'status': 'refused' if 'refused' in outcome else 'applied'}
-    need(outcome.get('content') != unsalted, 'the ledger has dropped the salt, so this may be the same payment')
-    return dict(facts, status='never', reason='nonce-taken')
+    need([outcome.get('signer'), outcome.get('id')] == pair, 'the outcome is of another id')
+    need(outcome['time'] <= expires <= outcome['keptUntil'], 'the outcome is of another use of the id')
+    if outcome['transaction'] == facts['transaction'] or outcome.get('bodyHash', body_hash) == body_hash:
+        return {**facts, **outcome, 'status': 'refused' if 'refused' in outcome else 'applied'}
+    return dict(facts, status='conflict', first=outcome)
 
 def answer(chain_id, file):
     """Returns what leads to the signed hash. The file's question, and the facts that it shows, must agree with that."""
@@ -417,9 +422,8 @@ def answer(chain_id, file):
     value = None if file['value'] is None else unhex(file['value'])
     if file['kind'] == 'fate':
         facts = fate(chain_id, file, root, value, proof)
-        shown = {name: facts[name] for name in ('status', 'reason') if name in facts}
-        need_shown(file, fate=dict(shown, bytes=file['fate']['bytes']))
-        return dict(facts, time=file['time'])
+        need_shown(file, fate=dict(status=facts['status'], bytes=file['fate']['bytes']))
+        return facts
     if file['kind'] == 'outcomes':
         found = outcomes(root, value, proof)
         questions = {'synod/outcomes': str(int.from_bytes(proof[:8], 'big')).encode().hex(),

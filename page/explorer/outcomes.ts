@@ -7,8 +7,7 @@
 // one after the transaction of the previous outcome. Nothing changes between two outcomes, so a later copy in that
 // stretch would have been judged like the first.
 //
-// Example: a block holds B, A, B, B, and A has the nonce before that of B. The log has the outcomes of A and of B.
-// A is number 1, so the executed B is number 2. The numbers 0 and 3 had no effect.
+// Example: a block holds A, B, B. The log has the outcomes of A and of B, so number 2 had no effect.
 
 import { askCertified } from '../../client/ledger/certified-query.ts';
 import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';

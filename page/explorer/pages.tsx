@@ -10,7 +10,7 @@ import type { ComponentChildren } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import * as z from 'zod';
 import type { ProvenOutcome } from '../../client/ledger/proven-outcome.ts';
-import { BODY_AT, readSigned } from '../../client/ledger/user-transaction.ts';
+import { bodyIn, readSigned } from '../../client/ledger/user-transaction.ts';
 import { encodeEpochsFile } from '../../client/proofs/epochs-file.ts';
 import { describeOffence } from '../../client/proofs/offences.ts';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
@@ -144,7 +144,7 @@ async function block(chain: ExploredChain, name: string): Promise<ExplorerPage> 
         <Save name={`block-${header.height}.chain`} label="Save the proof" make={() => chain.chainFile(found)} />
       </Proved>
       {executed !== null && executed.steps.length > 0 && (
-        <Proved title="Hook and timers" trust={executed.steps[0]!.trust}>
+        <Proved title="Hook and timers" trust={executed.steps[0]!.provedAt.trust}>
           <ul class="rows">
             {executed.steps.map((step) => (
               <li key={step.number}>
@@ -183,7 +183,7 @@ function Preview({ bytes, chainId }: { bytes: Bytes; chainId: Bytes }) {
   return (
     <span class="mono line">
       {'signer' in signed && <span class="signer soft small">{signed.signer.slice(0, 8)}… signs </span>}
-      {visibleBytes(bytes.subarray('signer' in signed ? BODY_AT : 0), PREVIEW_BYTES)}
+      {visibleBytes('signer' in signed ? bodyIn(bytes) : bytes, PREVIEW_BYTES)}
     </span>
   );
 }
@@ -249,9 +249,9 @@ async function transaction(chain: ExploredChain, name: string): Promise<Explorer
     'SHA-256': <span class="mono">{hashOf(bytes)}</span>,
     'Submitted by': <Hex of={bundle.client} />,
     'Signed by': 'signer' in signed && <span class="mono">{signed.signer}</span>,
-    Nonce: 'signer' in signed && signed.nonce,
+    Id: 'signer' in signed && visible(signed.id),
     Expires: 'signer' in signed && dateOf(signed.expires),
-    'Signed body': 'signer' in signed && <BytesView of={bytes.subarray(BODY_AT)} />,
+    'Signed body': 'signer' in signed && <BytesView of={bodyIn(bytes)} />,
     [count(bytes.length, 'byte')]: <BytesView of={bytes} />,
   };
   const body = (
@@ -267,8 +267,8 @@ async function transaction(chain: ExploredChain, name: string): Promise<Explorer
 }
 
 const NEVER = {
-  'nonce-taken': 'Another transaction of this signer has used its nonce.',
-  expired: 'It has expired, and its nonce was not used until then.',
+  conflict: 'This signer has used its id for another body.',
+  never: 'It has expired.',
 };
 
 /** Shows the fate of a transaction's bytes, and whether it is the copy at this index that had the effect. */
@@ -286,31 +286,32 @@ async function fateSheet(chain: ExploredChain, block: ProvedBlock, index: number
         <p class="value">{claim ? capital(claim) : 'Unknown'}</p>
         <p class="soft">
           {fate?.status === 'pruned'
-            ? 'Its nonce is used, but the node says that it has pruned the outcome. Ask a node with more history.'
+            ? 'The node says that it has pruned the outcome or the id. Ask a node with more history.'
             : 'No outcome is proved. The same bytes may have had an effect in another place, or may have one later.'}
           {fate?.status === 'unknown' && ` The transaction expires at ${dateOf(fate.until)}.`}
         </p>
       </Claimed>
     );
   }
-  if (fate.status === 'never')
+  if (fate.status === 'never' || fate.status === 'conflict')
     return (
-      <Proved title="Outcome" trust={fate.trust}>
+      <Proved title="Outcome" trust={fate.provedAt.trust}>
         <p class="value">Never applied</p>
-        <p>{NEVER[fate.reason]} It has had no effect, and never will.</p>
+        <p>{NEVER[fate.status]} It has had no effect, and never will.</p>
         {save(fate.proof)}
       </Proved>
     );
   const isThisBlock = fate.height === header.height;
-  const isAlone = transactions.filter((each) => equalBytes(each.bytes, bytes)).length === 1;
+  const isAlone =
+    fate.transaction === hashOf(bytes) && transactions.filter((each) => equalBytes(each.bytes, bytes)).length === 1;
   const places = isThisBlock && !isAlone ? (await executionOf(chain, block))?.places : null;
   if (isThisBlock && (isAlone || places?.has(index))) return <Outcome of={fate}>{save(fate.proof)}</Outcome>;
   const original = [...(places ?? [])].find(([, { number }]) => number === fate.number)?.[0];
   return (
-    <Proved title="Outcome" trust={fate.trust}>
+    <Proved title="Outcome" trust={fate.provedAt.trust}>
       <p class="value">{isThisBlock && !places ? 'One of several copies' : 'A copy, which had no effect'}</p>
       <p>
-        These bytes were executed only once, in{' '}
+        This payment was executed only once, in{' '}
         <To page="block" name={fate.height}>
           block {fate.height}
         </To>
@@ -325,7 +326,7 @@ async function fateSheet(chain: ExploredChain, block: ProvedBlock, index: number
 }
 
 function Outcome({ of, children }: { of: ProvenOutcome; children: ComponentChildren }) {
-  const { height, transaction, value, events, trust } = of;
+  const { height, transaction, value, events, provedAt } = of;
   const facts = {
     Of: transaction === undefined ? subjectOf(of) : <span class="mono">{transaction}</span>,
     Executed: (
@@ -334,13 +335,14 @@ function Outcome({ of, children }: { of: ProvenOutcome; children: ComponentChild
         <To page="block" name={height}>
           block {height}
         </To>
+        , {dateOf(of.time)}
       </>
     ),
     Value: value !== undefined && <Json of={value} />,
     Events: events !== undefined && <Json of={events} />,
   };
   return (
-    <Proved title="Outcome" trust={trust}>
+    <Proved title="Outcome" trust={provedAt.trust}>
       <p class="value">{capital(statusOf(of))}</p>
       <Facts of={facts} />
       {children}

@@ -77,14 +77,15 @@ const ledger = (body: string) => `
 import { hostname } from 'node:os';
 import { Ledger } from 'synod/ledger';
 export default class extends Ledger {
+  begin({ time }) { this.time = time; }
   read(bytes) {
-    return String.fromCharCode(...bytes).match(/^\\{"nonce":\\d}$/) ? { signer: 'a', nonce: bytes[9] - 48, expires: 2 ** 52, body: {} } : { refused: 'odd' };
+    return String.fromCharCode(...bytes).match(/^\\{"id":\\d}$/) ? { signer: 'a', id: String(bytes[6] - 48), start: this.time, expires: this.time, body: {} } : { refused: 'odd' };
   }
   apply({ body }, block) { const set = (value) => this.state.set('the/key', value); ${body} }
 }
-export function* samples() { for (let nonce = 0; ; nonce++) yield Buffer.from(JSON.stringify({ nonce })); }`;
+export function* samples() { for (let id = 0; ; id++) yield Buffer.from(JSON.stringify({ id })); }`;
 const fileOf = (body: string) => join(testdir(t, { 'app.mjs': ledger(body) }), 'app.mjs');
-const parts = /transaction \d+ \(\{"nonce":\d}\) leaves the key "the\/key" .+ in one copy, and .+ in the other/;
+const parts = /transaction \d+ \(\{"id":\d}\) leaves the key "the\/key" .+ in one copy, and .+ in the other/;
 
 t.test('names the transaction and the key', async (t) => {
   for (const [body, words] of [
@@ -116,7 +117,7 @@ t.test('[MAP-7] the reason of a hang or an overflow names the block and the tran
       if (text.includes('still in')) for (const { args } of intervals.calls) Array.from({ length: 11 }, args[0]);
     };
     const app = await AppProcess.start({ module, chain, output, callMsMax: 600_000 });
-    const transactions = ['odd', '{"nonce":0}'].map((text) => Buffer.from(text));
+    const transactions = ['odd', '{"id":0}'].map((text) => Buffer.from(text));
     const block = { height: 1, hash: chain.chainId, time: 0, version: 1, settings: '{}', submitters: [] };
     await t.rejects(app.execute({ ...block, transactions, indexes: [1, 4] }));
     t.match((await app.ended).message, /block 1, transaction 4/);
@@ -132,9 +133,9 @@ t.test(
     t.teardown(() => dev.end('SIGTERM'));
     await dev.printed('console:');
     const { document, replicas } = findNetwork({ network });
-    const read = () => ({ signer: 'a', nonce: 0, expires: 2 ** 52, body: {} });
+    const read = () => ({ signer: 'a', id: '0', start: 0, expires: Date.now() + 3_600_000, body: {} });
     const client = new LedgerClient({ genesis: document, url: replicas[0]!.http!, read, timeoutMs: 240_000 });
-    await client.submit(Buffer.from('{"nonce":0}'));
+    await client.submit(Buffer.from('{"id":0}'));
     writeFileSync(module, ledger('set('));
     await dev.printed('not replayed');
     t.equal((await client.value('the/key')).value, 1);

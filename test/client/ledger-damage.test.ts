@@ -9,6 +9,7 @@ import { isDeepStrictEqual } from 'node:util';
 import t from 'tap';
 import { seeded } from '../../cli/app/blocks.ts';
 import type { Signed } from '../../client/index.ts';
+import { fateQuestion, readTransaction } from '../../client/ledger/fate.ts';
 import { frontierIn, headOf, OWN_PATHS, outcomeLeaf } from '../../client/ledger/outcome-log.ts';
 import { type Answer, Ledger, openSqlite } from '../../ledger/index.ts';
 import { entryOf, TransactionIndex } from '../../ledger/transaction-index.ts';
@@ -25,9 +26,9 @@ const BLOCKS = 5;
 const PER_BLOCK = 40;
 const SIZE = BLOCKS * PER_BLOCK;
 const upTo = (count: number) => [...Array(count).keys()];
-const payment = (nonce: number) => Buffer.from(`${nonce}`);
+const payment = (serial: number) => Buffer.from(`${serial}`);
 
-/** A transaction is its nonce. This ledger swallows every error, as a careless author might. */
+/** A transaction is its serial. This ledger swallows every error, as a careless author might. */
 class Careless extends Ledger<number> {
   readonly file = join(mkdtempSync(join(root, 'state-')), 'state.sqlite');
 
@@ -41,14 +42,15 @@ class Careless extends Ledger<number> {
   }
 
   override read(bytes: Uint8Array) {
-    return { signer: 'user', nonce: Number(Buffer.from(bytes)), expires: 1, body: {} };
+    return { signer: 'user', id: `${Buffer.from(bytes)}`, start: 0, expires: 1, body: {} };
   }
 
-  apply({ nonce }: Signed) {
+  apply({ id }: Signed) {
+    const serial = Number(id);
     try {
-      for (const key of [`a/${nonce % SIZE}`, `b/${nonce}`]) this.state.set(key, (this.state.get(key) ?? 0) + nonce);
+      for (const key of [`a/${serial % SIZE}`, `b/${serial}`]) this.state.set(key, (this.state.get(key) ?? 0) + serial);
     } catch {}
-    return { value: nonce };
+    return { value: serial };
   }
 
   block(height: number) {
@@ -58,8 +60,9 @@ class Careless extends Ledger<number> {
   }
 
   ask = async (path: string, text: string | number) => this.query(path, Buffer.from(`${text}`));
-  outcome = async (nonce: number) => this.query(OWN_PATHS.outcome, sha('sha256', payment(nonce), 'buffer'));
-  fate = (nonce: number) => this.ask(OWN_PATHS.fate, `1 ${nonce} user`);
+  outcome = async (serial: number) => this.query(OWN_PATHS.outcome, sha('sha256', payment(serial), 'buffer'));
+  fate = (serial: number) =>
+    this.query(OWN_PATHS.fate, fateQuestion(readTransaction(payment(serial), chainId, this.read)));
   batch = async (end: number) => Buffer.from(((await this.ask(OWN_PATHS.batch, end)) as Answer).value!);
   copy = async () => this.snapshots.chunk(await this.snapshots.take(), 0);
 
@@ -119,7 +122,7 @@ t.test('[HEAL-1] no flipped bit changes an answer or a hash, and a scrub finds w
   for (let round = 0; round < count; round++) {
     // Every third flip hits the header of one of SQLite's pages. A read may be the first to meet that damage.
     const isHeader = round % 3 === 0;
-    const at = isHeader ? 4_096 * random(sound.length / 4_096) + random(24) : filled[random(filled.length)]!;
+    const at = isHeader ? 8_192 * random(sound.length / 8_192) + random(24) : filled[random(filled.length)]!;
     const bytes = Uint8Array.from(sound).with(at, sound[at]! ^ (1 << random(8)));
     const byRead = await readFinds(bytes).catch(isDamage);
     const byScrub = await scrubFinds(bytes).catch(isDamage);
@@ -191,10 +194,10 @@ t.test('a restored ledger takes only true outcomes, however a liar cuts them', a
   for (const lie of lies) t.same(await fill(...lie), { end: SIZE, isDamaged: false });
   t.has(await fill(headOf(later.state()), ...lines.slice(1)), { end: later.size });
   t.equal(await ledger.healing.fill(await source.batch(later.size), 0), null);
-  for (const nonce of upTo(SIZE))
+  for (const serial of upTo(SIZE))
     assert.deepEqual(
-      [await ledger.outcome(nonce), await ledger.fate(nonce)],
-      Array(2).fill(await source.outcome(nonce)),
+      [await ledger.outcome(serial), await ledger.fate(serial)],
+      Array(2).fill(await source.outcome(serial)),
     );
   t.equal(await ledger.scrub(), null);
 });

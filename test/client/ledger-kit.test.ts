@@ -2,11 +2,13 @@
 // Suite: no build.
 
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { seeded } from '../../cli/app/blocks.ts';
 import { MerkleMap, verifyMapProof } from '../../client/ledger/merkle-map.ts';
 import { readSigned } from '../../client/ledger/user-transaction.ts';
+import { moduleUrl, projectPath } from '../../daemon/own-files.ts';
 import Accounts from '../../examples/accounts/ledger.ts';
 import { users } from '../../examples/accounts/users.ts';
 import Auctions, { demoUsers } from '../../examples/auction/ledger.ts';
@@ -29,6 +31,7 @@ const block = (height: number, transactions: Uint8Array[] = [Uint8Array.of(1)]) 
   submitters: [],
   transactions,
 });
+const once = (id: number) => ({ id: `${id}`, expires: 99 });
 const flips = (bytes: Uint8Array) => Array.from(bytes, (byte, at) => bytes.with(at, byte ^ 1));
 const { bank, alice, bob } = users;
 
@@ -102,21 +105,20 @@ t.test('a state undoes refusals, reopens, restores only a true snapshot, and not
 });
 
 t.test("[MAP-3] a user's signature covers every byte and the chain", async (t) => {
-  const transaction = alice.sign(chainId, { a: 1 }, { nonce: 3, expires: 7 });
-  const salt = Buffer.from(transaction.subarray(112, 128)).toString('hex');
-  t.same(readSigned(transaction, chainId), { signer: alice.id, nonce: 3, expires: 7, salt, body: { a: 1 } });
+  const transaction = alice.sign(chainId, { a: 1 }, { id: '3', expires: 7 });
+  t.same(readSigned(transaction, chainId), { signer: alice.id, id: '3', start: 0, expires: 7, body: { a: 1 } });
   t.ok([...flips(transaction), Uint8Array.of(1)].every((bytes) => 'refused' in readSigned(bytes, chainId)));
   t.same(readSigned(transaction, new Uint8Array(32)), { refused: 'bad-signature' });
-  t.same(readSigned(alice.sign(chainId, [] as never, { nonce: 0 }), chainId), { refused: 'malformed' });
-  t.throws(() => alice.sign(chainId, { toJSON: () => null }, { nonce: 0 }), { code: 'json-inexact' });
+  t.same(readSigned(alice.sign(chainId, [] as never, once(0)), chainId), { refused: 'malformed' });
+  t.throws(() => alice.sign(chainId, { toJSON: () => null }, once(0)), { code: 'json-inexact' });
 });
 
 t.test('accounts: no repeat, overdraft, odd amount or payment to oneself makes money', async (t) => {
   const ledger = new Accounts();
   ledger.open(chainIn(testdir(t)));
-  const gift = bank.sign(chainId, { to: alice.id, amount: 5 }, { nonce: 0 });
-  const odd = [6, -1, 0.5, '1'].map((amount, nonce) => alice.sign(chainId, { to: bob.id, amount }, { nonce }));
-  ledger.execute(block(1, [gift, gift, ...odd, alice.sign(chainId, { to: alice.id, amount: 5 }, { nonce: 4 })]));
+  const gift = bank.sign(chainId, { to: alice.id, amount: 5 }, once(0));
+  const odd = [6, -1, 0.5, '1'].map((amount, id) => alice.sign(chainId, { to: bob.id, amount }, once(id)));
+  ledger.execute(block(1, [gift, gift, ...odd, alice.sign(chainId, { to: alice.id, amount: 5 }, once(4))]));
   t.same(
     [bank, alice, bob].map(({ id }) => ledger.state.get(id)),
     [999_995, 5, undefined],
@@ -127,7 +129,7 @@ t.test('audit log: revisions have no gaps and never change', async (t) => {
   const log = new AuditLog();
   log.open(chainIn(testdir(t)));
   const writes = [1, 1, 3, 2].map((revision, i) =>
-    alice.sign(chainId, { document: 'a', revision, text: `t${i}` }, { nonce: i }),
+    alice.sign(chainId, { document: 'a', revision, text: `t${i}` }, once(i)),
   );
   t.same(log.execute(block(1, writes)).results, [
     'applied',
@@ -173,11 +175,8 @@ t.test("tickets: each owner's list follows the seats, and a long list is returne
   t.same(sale.state.scan({ prefix: 'seat/' }), [['seat/A150', bob.id]]);
 });
 
-t.test('[APP-48] a skipped transaction reaches no method of a ledger, and uses its nonce for a refusal', async (t) => {
-  const [poison, next] = [0, 1].map((nonce) => alice.sign(chainId, {}, { nonce, expires: 99 })) as [
-    Uint8Array,
-    Uint8Array,
-  ];
+t.test('[APP-48] a skipped transaction reaches no method of a ledger, and uses its id for a refusal', async (t) => {
+  const [poison, next] = [0, 1].map((id) => alice.sign(chainId, {}, once(id))) as [Uint8Array, Uint8Array];
   const foreign = Uint8Array.of(1);
   const seen: Uint8Array[] = [];
   class Watcher extends Ledger {
@@ -197,14 +196,32 @@ t.test('[APP-48] a skipped transaction reaches no method of a ledger, and uses i
   ledger.open({ ...chainIn(testdir(t)), trace: (more) => steps.push(...more) });
   const skipped = [poison, foreign].map(transactionHash);
   const { results } = ledger.execute({ ...block(1, [foreign, poison, poison, next]), skipped });
-  t.same(results, [{ refused: 'skipped' }, { refused: 'skipped' }, { refused: 'nonce-used' }, 'applied']);
+  t.same(results, [{ refused: 'skipped' }, { refused: 'skipped' }, { refused: 'id-used' }, 'applied']);
   t.same(seen, [next, next, next]);
   const outcomes = steps.flatMap(({ outcome }) => (outcome ? JSON.parse(outcome) : []));
   t.same(
-    outcomes.map(({ nonce, refused }) => [nonce, refused]),
+    outcomes.map(({ id, refused }) => [id, refused]),
     [
-      [0, 'skipped'],
-      [1, undefined],
+      ['0', 'skipped'],
+      ['1', undefined],
     ],
   );
+});
+
+t.test("the guide's migration converts every account, while users go on", async (t) => {
+  const [code] = /\/\/ migrating\.js.*?\n}\n/s.exec(
+    readFileSync(projectPath('docs/how-to/upgrade-an-application.md'), 'utf8'),
+  )!;
+  const source = code.replace('synod/ledger', moduleUrl('ledger/index.ts').href);
+  const ledger: Ledger = new (await import(`data:text/javascript,${encodeURIComponent(source)}`)).default();
+  ledger.init = () => {
+    for (let at = 0; at < 250; at++) ledger.state.set(`account/${at}`, 4);
+  };
+  const chain = new TestChain(ledger);
+  for (chain.version of [1, 2, 2, 2]) chain.as(alice).send({});
+  t.same(
+    ledger.state.scan({ prefix: 'account/' }).map(([, value]) => value),
+    Array(251).fill({ balance: 4, frozen: false }),
+  );
+  t.has(ledger.state.get('migration/2'), { isDone: true });
 });

@@ -13,6 +13,7 @@ import { MerkleMap, verifyMapProof } from '../../client/ledger/merkle-map.ts';
 import { OWN_PATHS, verifyOutcomes } from '../../client/ledger/outcome-log.ts';
 import type { Signed } from '../../client/ledger/user-transaction.ts';
 import { toHex } from '../../crypto/bytes.ts';
+import { BlockProofs } from '../../daemon/app/block-proofs.ts';
 import { users } from '../../examples/accounts/users.ts';
 import type { Answer, OrderedBlock, Refusal } from '../../ledger/application.ts';
 import { type Effect, Ledger, openSqlite, TestChain } from '../../ledger/index.ts';
@@ -38,7 +39,7 @@ class Scripted extends Ledger {
 
   override read(bytes: Uint8Array) {
     const body = JSON.parse(Buffer.from(bytes).toString());
-    return { signer: 'user', nonce: body.nonce, expires: Number.MAX_SAFE_INTEGER, body };
+    return { signer: 'user', id: `${body.id}`, start: body.start ?? 0, expires: 9, body };
   }
 
   apply({ body }: Signed) {
@@ -177,29 +178,29 @@ t.test('a state that is larger than its memory keeps its hash', async (t) => {
   );
 });
 
-t.test('[OUT-1] only the occurrence that uses the nonce has an outcome', async (t) => {
+t.test('[OUT-1] only the occurrence that uses the id has an outcome', async (t) => {
   const { ledger } = opener(t).open();
-  const refused = json({ nonce: 0, refused: 'no' });
-  const paid = json({ nonce: 1, n: 5 });
-  const early = json({ nonce: 9 });
-  ledger.execute(blockOf(1, [paid, early]));
-  const { results } = ledger.execute(blockOf(2, [paid, refused, paid, paid, refused]));
+  const refused = json({ id: 0, refused: 'no' });
+  const paid = json({ id: 1, n: 5 });
+  const early = json({ id: 9, start: 1 });
+  ledger.execute(blockOf(1, [early]));
+  const { results } = ledger.execute(blockOf(2, [early, refused, paid, paid, refused]));
   t.same(
     results,
-    ['nonce-wrong', 'no', null, 'nonce-used', 'nonce-used'].map((code) => (code ? { refused: code } : 'applied')),
+    ['too-early', 'no', null, 'id-used', 'id-used'].map((code) => (code ? { refused: code } : 'applied')),
   );
   const { hash } = ledger.execute(blockOf(3, [paid]));
   const ask = (bytes: Uint8Array) => proved(hash, ledger.query(OWN_PATHS.outcome, sha(bytes)));
-  const content = toHex(sha(json([Number.MAX_SAFE_INTEGER, null, { n: 5, nonce: 1 }])));
+  const named = { signer: 'user', id: '1', keptUntil: 90_000_000, bodyHash: toHex(sha(paid)) };
   t.same(await ask(paid), {
     first: 1,
     size: 2,
-    outcomes: [{ height: 2, transaction: toHex(sha(paid)), signer: 'user', nonce: 1, content, value: 5 }],
+    outcomes: [{ height: 2, transaction: toHex(sha(paid)), time: 0, ...named, value: 5 }],
   });
   t.match(await ask(refused), { outcomes: [{ refused: 'no' }] });
-  t.same([await ask(early), await ask(chainId)], ['uncertified: nonce-wrong', 'unknown']);
+  t.same([await ask(early), await ask(chainId)], ['uncertified: too-early', 'unknown']);
   ledger.script = ({ state }, { key }) => state.delete(String(key));
-  const resets = ['nonce/user', 'timer/1'].map((key, i) => json({ nonce: 2 + i, key }));
+  const resets = ['synod/id/', 'timer/1'].map((key, i) => json({ id: 2 + i, key }));
   t.capture(process.stderr, 'write');
   t.same(ledger.execute(blockOf(4, resets)).results, Array(2).fill({ refused: 'app-threw' }));
 });
@@ -217,7 +218,7 @@ t.test(
         ledger.execute(
           blockOf(
             ++height,
-            Array.from({ length: random(2) ? 1 : random(90) }, () => json({ nonce: size, n: size++ })),
+            Array.from({ length: random(2) ? 1 : random(90) }, () => json({ id: size, n: size++ })),
           ),
         ),
       ).at(-1)!.hash;
@@ -229,7 +230,7 @@ t.test(
         assert.deepEqual([page.first, page.size], [first, size]);
         assert.ok(page.outcomes.every(({ value }: { value: number }, i: number) => value === first + i));
         if (first === size) continue;
-        const one = await proved(hash, ledger.query(OWN_PATHS.outcome, sha(json({ nonce: first, n: first }))));
+        const one = await proved(hash, ledger.query(OWN_PATHS.outcome, sha(json({ id: first, n: first }))));
         assert.deepEqual(Object(one).outcomes, page.outcomes.slice(0, 1));
       }
       if (oldest > 0) t.equal(await from(hash, oldest - 1), `pruned: the oldest is ${oldest}`);
@@ -252,13 +253,40 @@ t.test(
 
     const { value, proof } = (await ledger.query(
       OWN_PATHS.outcome,
-      sha(json({ nonce: kept, n: kept })),
+      sha(json({ id: kept, n: kept })),
     )) as Required<Answer>;
     const flips = (bytes: Uint8Array) => Array.from(bytes, (byte, at) => bytes.with(at, byte ^ 1));
     t.notOk(flips(proof).some((each) => verifyOutcomes(hash, value!, each)));
     t.notOk([...flips(value!), new Uint8Array()].some((each) => verifyOutcomes(hash, each, proof)));
   },
 );
+
+t.test("a proof that is cut from a block's pages equals the one that the ledger gives alone", async (t) => {
+  const { ledger } = opener(t).open();
+  let id = 0;
+  const blocks = [1, 0, 7, 200, 33].map((length) =>
+    Array.from({ length }, () => json({ id: id++, n: 'x'.repeat(4_000) })),
+  );
+  for (const [at, transactions] of blocks.entries()) ledger.execute(blockOf(at + 1, transactions));
+  let queries = 0;
+  const answer = async (path: string, data: Uint8Array) => {
+    const { value, proof } = (await ledger.query(path, data)) as Answer;
+    return { value: toHex(value!), proof: toHex(proof!) };
+  };
+  const proofs = new BlockProofs({
+    height: blocks.length,
+    prove: ({ path, data }) => (++queries && answer(path, data)) as never,
+  });
+  for (const [at, transactions] of blocks.entries()) {
+    const [cut] = await Promise.all([proofs.of(at + 1), proofs.of(at + 1)]);
+    assert.equal(cut?.size, transactions.length);
+    for (const hash of transactions.map((bytes) => sha(bytes))) {
+      const { value, proof } = cut!.get(toHex(hash))!();
+      assert.deepEqual({ value, proof }, await answer(OWN_PATHS.outcome, hash));
+    }
+  }
+  t.equal(queries, blocks.length + 2, 'the large block has three pages');
+});
 
 t.test('a transaction is found in an earlier run, before later copies, until its run is pruned', async (t) => {
   const database = openSqlite(':memory:');
@@ -273,7 +301,7 @@ t.test('a transaction is found in an earlier run, before later copies, until its
   t.same([positions.find(hash)?.height, positions.find(toHex(sha('other')))], [4, undefined]);
 });
 
-t.test('[MAP-6] [MAP-7] odd values and exceptions refuse one transaction, and use up its nonce', async (t) => {
+t.test('[MAP-6] [MAP-7] odd values and exceptions refuse one transaction, and use up its id', async (t) => {
   const { ledger } = opener(t).open();
   t.capture(process.stderr, 'write');
   const values = [Number.NaN, new Map(), new Date(0), 1n, undefined, [undefined], () => 1];
@@ -292,16 +320,20 @@ t.test('[MAP-6] [MAP-7] odd values and exceptions refuse one transaction, and us
     () => ({ refuse: 'misspelt' }),
     () => ({ refused: undefined }),
   ];
-  for (const [nonce, script] of scripts.entries()) {
+  for (const [id, script] of scripts.entries()) {
     ledger.script = (...given) => {
       ledger.state.set('before', 1);
       return script(...given);
     };
-    t.same(ledger.execute(blockOf(nonce + 1, [json({ nonce })])).results, [{ refused: 'app-threw' }], String(nonce));
+    t.same(ledger.execute(blockOf(id + 1, [json({ id })])).results, [{ refused: 'app-threw' }], String(id));
   }
-  const deep = Buffer.from(`{"nonce":${scripts.length},"a":${nested(10_000)}}`);
+  const deep = Buffer.from(`{"id":${scripts.length},"a":${nested(10_000)}}`);
   t.same(ledger.execute(blockOf(scripts.length + 1, [deep])).results, [{ refused: 'limit-body-depth' }]);
-  t.same(ledger.state.scan(), [['nonce/user', scripts.length + 1]]);
+  t.same(
+    ledger.execute(blockOf(scripts.length + 2, [deep, json({ id: 0 })])).results,
+    Array(2).fill({ refused: 'id-used' }),
+  );
+  t.equal(ledger.state.get('before'), undefined);
 });
 
 t.test('[MAP-6] a passed limit is a refusal that names it, even if the ledger catches the error', async (t) => {
@@ -415,7 +447,7 @@ t.test(
       const { ledger, chain } = open();
       openSqlite(join(chain.directory, 'state.sqlite')).exec(`INSERT INTO items VALUES ('sstored', '1')`);
       ledger.script = script;
-      t.throws(() => ledger.execute(blockOf(1, [json({ nonce: 0 })])), String(script));
+      t.throws(() => ledger.execute(blockOf(1, [json({ id: 0 })])), String(script));
       t.equal(open(chain).height, 0);
     }
   },
@@ -439,7 +471,14 @@ t.test('[OUT-5] the first state, the hook, and at most 100 timers in a block, th
   const chain = new TestChain(ledger, { from: 10 });
   chain.time = 9;
   t.same(chain.block(), [
-    { status: 'applied', height: 1, value: 'first', number: 0, time: 9, epoch: 0, trust: 'byzantine' },
+    {
+      status: 'applied',
+      height: 1,
+      value: 'first',
+      number: 0,
+      time: 9,
+      provedAt: { height: 1, time: 9, epoch: 0, trust: 'byzantine' },
+    },
   ]);
   chain.time = 158;
   const names = () => chain.block().map(({ timer }) => timer);

@@ -100,7 +100,7 @@ t.test('[PRF-1] neither verifier overlooks a field, in any kind of proof', optio
     'several outcomes',
     'a list that shows its entries',
     'applied in another encoding',
-    'a fate: never, expired',
+    'a fate: never',
     'only the application hash',
   ].map((name) => cases.find((each) => each.name === name)!);
   for (const history of new Set(chosen.map((each) => each.history))) {
@@ -124,7 +124,7 @@ t.test('[PRF-2] both verifiers check an epoch proof, also that of a known epoch'
 t.test('[PRF-1] no other spelling of the JSON hides a claim', options, async (t) => {
   const history = new History();
   const body = { key: 'z', text: '\ufffd' };
-  history.decide(user.sign(history.world.genesis.chainId, body, { nonce: 5, expires: start + 60_000 }));
+  history.decide(user.sign(history.world.genesis.chainId, body, { id: '5', expires: start + 60_000 }));
   const page = await history.answer('synod/list', Buffer.from('{"from":"z"}'), { height: 4 });
   // In Latin-1, each character is one byte of the file.
   const text = Buffer.from(JSON.stringify({ entries: [['z', body.text]], ...page })).toString('latin1');
@@ -162,24 +162,27 @@ for (const [seed, protocol] of (['pbft', 'raft'] as const).entries())
     const history = new History(protocol);
     const drawn = fc.sample(fc.record({ key: texts, text: values }), { seed, numRuns: 4 });
     const bodies = [{ key: 'awkward', text: AWKWARD }, ...drawn];
-    const sign = (at: number, salt: number) =>
-      user.sign(history.world.genesis.chainId, bodies[at]!, {
-        nonce: 5 + at,
-        expires: start + 60_000,
-        salt: new Uint8Array(16).fill(salt),
-      });
+    const sign = (at: number, rival: number) =>
+      user.sign(
+        history.world.genesis.chainId,
+        { ...bodies[at], ...(rival > 0 && { rival }) },
+        {
+          id: `${5 + at}`,
+          expires: start + 60_000,
+        },
+      );
     const ordered = bodies.map((_, at) => (at % 2 === 0 ? Buffer.from(toHex(sign(at, 0))) : sign(at, 0)));
     history.decide(...ordered, ...Array(16).fill('noise'));
     history.change(rekey('d', 'd2'), 'd2');
     const head = { height: 5, epoch: 1 };
     const valid: object[] = [history.block(4), history.block(5, 'base64')];
     const invalid: object[] = [];
-    const fates = [{ status: 'applied' }, { status: 'never', reason: 'nonce-taken' }];
+    const fates = [{ status: 'applied' }, { status: 'conflict' }];
     for (const [at, { key }] of bodies.entries()) {
-      for (const [salt, shown] of fates.entries()) {
-        const file = await history.fate(sign(at, salt), 5 + at, shown, head);
+      for (const [rival, shown] of fates.entries()) {
+        const file = await history.fate(sign(at, rival), 5 + at, shown, head);
         valid.push(file);
-        invalid.push({ ...file, fate: { ...fates[1 - salt], bytes: file.fate.bytes } });
+        invalid.push({ ...file, fate: { ...fates[1 - rival], bytes: file.fate.bytes } });
       }
       const outcome = await history.answer('synod/outcome', sha256(ordered[at]!), head);
       valid.push(

@@ -91,7 +91,7 @@ t.test('the examples run on a network with a ledger', async (t) => {
   const chainId = chainIdOf(readFileSync(join(net.dir, 'net/genesis.json')));
   writeFileSync(
     join(net.dir, 'payment'),
-    users.bank.sign(chainId, { to: users.alice.id, amount: 5 }, { nonce: 0, expires: Date.now() + 3_600_000 }),
+    users.bank.sign(chainId, { to: users.alice.id, amount: 5 }, { id: '0', expires: Date.now() + 1_800_000 }),
   );
   await eventually('the ledger answers', async () => (await curl(net, 'curl "$API/v1/query/state"')).status === 200);
   for (const example of networks.withLedger) await runExample(net, example, networks.withLedger);

@@ -2,6 +2,7 @@
 // Suite: long, 45 s.
 
 import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
 import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
@@ -40,8 +41,14 @@ t.test('[RLY-1] [RLY-2] [RLY-4] [RLY-7] [EPO-36] users of hidden members submit 
   };
   /** Has the application of an observer submit, and returns what the node has answered. */
   const own = async (name: string, what: string): Promise<number[] | string> => {
+    // The node answers equal questions once for each block, so each question differs.
     const ask = async (query: string) =>
-      JSON.parse(Buffer.from((await get(name, `/v1/query/${query}`)).value, 'hex').toString());
+      JSON.parse(
+        Buffer.from(
+          (await get(name, `/v1/query/${query}?data=${randomBytes(8).toString('hex')}`)).value,
+          'hex',
+        ).toString(),
+      );
     await ask(what);
     await eventually('the application has its answer', async () => (await ask('heard')) !== null);
     return ask('heard');
@@ -82,7 +89,7 @@ t.test('[RLY-1] [RLY-2] [RLY-4] [RLY-7] [EPO-36] users of hidden members submit 
   const ledger = new LedgerClient({ genesis, url: net.api('left'), token, timeoutMs: 120_000 });
   t.match(await ledger.as(users.bank).send({ to: users.alice.id, amount: 5 }), { status: 'applied' });
   t.match(await ledger.value(users.alice.id), { value: 5 }, 'a fresh read');
-  const signed = users.bob.sign(ledger.chainId, {}, { nonce: 0, expires: Date.now() + 3_600_000 });
+  const signed = users.bob.sign(ledger.chainId, {}, { id: '0', expires: Date.now() + 1_800_000 });
   const proof = { outcomes: [{ outcomes: [{ refused: 'bad-recipient' }] }] };
   t.match(await post(signed, 'wait=outcome&timeout=60000'), { code: 200, proof });
 

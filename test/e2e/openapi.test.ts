@@ -157,7 +157,7 @@ t.test('the proofs of a ledger', async (t) => {
   const fate = `fates/${Buffer.from(transaction).toString('hex')}`;
   for (const path of [`outcomes/${hash}`, 'outcomes', 'proofs/state?data=00', 'list?prefix=lot', fate])
     t.equal((await described(`${url}/v1/${path}`)).status, 200, path);
-  const unsent = seller.sign(ledger.chainId, {}, { nonce: 9, expires: Date.now() + 3_600_000 });
+  const unsent = seller.sign(ledger.chainId, {}, { id: '9', expires: Date.now() + 1_800_000 });
   t.equal((await described(`${url}/v1/fates/${Buffer.from(unsent).toString('hex')}`)).status, 202);
 });
 

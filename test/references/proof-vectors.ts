@@ -45,12 +45,9 @@ export interface ProofVectors {
 }
 
 class Notes extends Ledger {
-  /** Also takes a transaction in hex, so that each has a second encoding. Drops the salt if the body says so. */
+  /** Also takes a transaction in hex, so that each has a second encoding. */
   override read(bytes: Bytes) {
-    const signed = super.read(fromHex(Buffer.from(bytes).toString()) ?? bytes);
-    if ('refused' in signed || !signed.body.dropSalt) return signed;
-    const { salt: _, ...unsalted } = signed;
-    return unsalted;
+    return super.read(fromHex(Buffer.from(bytes).toString()) ?? bytes);
   }
 
   apply({ body }: Signed) {
@@ -83,8 +80,8 @@ export class History {
 
   constructor(protocol: Protocol = 'pbft') {
     this.world = new EpochWorld(NAMES, { app, protocol });
-    const sign = (nonce: number, body: Record<string, unknown>, expires = start + 60_000) =>
-      user.sign(this.world.genesis.chainId, body, { nonce, expires, salt: new Uint8Array(16) });
+    const sign = (id: number, body: Record<string, unknown>, expires = start + 60_000) =>
+      user.sign(this.world.genesis.chainId, body, { id: `${id}`, expires });
     this.sent = {
       applied: sign(0, { key: 'note/Müller', text: 'first' }),
       refused: sign(1, {}),
@@ -188,10 +185,14 @@ export class History {
   block = (height: number, encoding: 'hex' | 'base64' = 'hex') =>
     blockForm({ ...this.world.blocks[height - 1]!, links: [] }, encoding);
 
-  /** Returns a file that claims this fate of the bytes, with the ledger's answer about `nonce`. */
-  async fate(bytes: Bytes, nonce: number, shown: object, options?: Parameters<History['answer']>[2]) {
+  /** Returns a file that claims this fate of the bytes, with the ledger's answer about `id`. */
+  async fate(bytes: Bytes, id: number, shown: object, options?: Parameters<History['answer']>[2]) {
     const sent = readTransaction(bytes, this.world.genesis.chainId);
-    const answer = await this.answer('synod/fate', fateQuestion({ ...sent, nonce }), options);
+    const answer = await this.answer(
+      'synod/fate',
+      fateQuestion({ ...sent, id: `${id}`, expires: start + 60_000, transaction: hashOf(utf8('none')) }),
+      options,
+    );
     return { ...answer, kind: 'fate', data: toHex(fateQuestion(sent)), fate: { ...shown, bytes: toHex(bytes) } };
   }
 }
@@ -322,48 +323,43 @@ async function vectors(): Promise<ProofVectors> {
   const { outcomes } = verifyOutcomes(bytesOf(outcome.hash), bytesOf(outcome.value!), bytesOf(outcome.proof))!;
   invalid('an outcome that also shows a list', { entries, next: null, outcomes, ...outcome }, 'proof-malformed');
 
-  const never = (reason: string) => ({ status: 'never', reason });
-  for (const [name, nonce, shown] of [
-    ['applied', 0, { status: 'applied' }],
+  const applied = { status: 'applied' };
+  const conflict = { status: 'conflict' };
+  const never = { status: 'never' };
+  for (const [name, id, shown] of [
+    ['applied', 0, applied],
     ['refused', 1, { status: 'refused' }],
-    ['rival', 0, never('nonce-taken')],
-    ['expired', 5, never('expired')],
+    ['rival', 0, conflict],
+    ['expired', 5, never],
   ] as const)
-    valid(`a fate: ${Object.values(shown).join(', ')}`, await plain.fate(sent[name], nonce, shown), {
+    valid(`a fate: ${shown.status}`, await plain.fate(sent[name], id, shown), {
       kind: 'fate',
       transaction: hashOf(sent[name]),
       ...shown,
     });
-  invalid(
-    'never, at the very time of the expiry',
-    await plain.fate(sent.open, 5, never('expired')),
-    'outcome-unproven',
-  );
-  invalid(
-    'never, by the outcome of another nonce',
-    await plain.fate(sent.applied, 1, never('nonce-taken')),
-    'outcome-unproven',
-  );
-  invalid(
-    'never, for an applied transaction',
-    await plain.fate(sent.applied, 0, never('nonce-taken')),
-    'outcome-unproven',
-  );
-  const lost = await plain.fate(sent.rival, 0, never('nonce-taken'));
+  const repeat = (expires: number) =>
+    user.sign(world.genesis.chainId, { text: 'first', key: 'note/Müller' }, { id: '0', expires });
+  const keptUntil = start + 1 + 25 * 3_600_000;
+  valid('a repeat', await plain.fate(repeat(keptUntil), 0, applied), {
+    transaction: hashOf(sent.applied),
+    time: start + 1,
+  });
+  valid('never, although the id was used after the expiry', await plain.fate(repeat(start), 5, never), never);
+  valid('applied in another encoding', await plain.fate(sent.late, 4, applied), applied);
+  for (const [name, bytes, id, shown] of [
+    ['never, at the very time of the expiry', sent.open, 5, never],
+    ['never, by a bucket that has the id', repeat(start + 1), 5, never],
+    ['never, for an applied transaction', sent.applied, 0, never],
+    ['a conflict, by the outcome of another id', sent.applied, 1, conflict],
+    ['a conflict, although applied in another encoding', sent.late, 4, conflict],
+    ['applied, with another body', sent.rival, 0, applied],
+    ['applied, by an earlier use of the id', repeat(keptUntil + 1), 0, applied],
+    ['applied, by a later use of the id', repeat(start), 0, applied],
+  ] as const)
+    invalid(name, await plain.fate(bytes, id, shown), 'outcome-unproven');
+  const lost = await plain.fate(sent.rival, 0, conflict);
   invalid('a fate that also shows another status', { status: 'applied', ...lost }, 'proof-malformed');
   invalid('a fate that also shows a value', { ...lost, fate: { ...lost.fate, value: 5 } }, 'proof-malformed');
-  valid('applied in another encoding', await plain.fate(sent.late, 4, { status: 'applied' }), { status: 'applied' });
-  invalid(
-    'never, although applied in another encoding',
-    await plain.fate(sent.late, 4, never('nonce-taken')),
-    'outcome-unproven',
-  );
-  const envelope = { nonce: 5, expires: start + 60_000, salt: new Uint8Array(16) };
-  const unsalted = user.sign(world.genesis.chainId, { key: 'paid', text: '', dropSalt: true }, envelope);
-  const careless = new History();
-  careless.decide(toHex(unsalted));
-  const denied = await careless.fate(unsalted, 5, never('nonce-taken'), { height: 4 });
-  invalid('never, although applied in another encoding without its salt', denied, 'outcome-unproven');
 
   const submission = { kind: 'submission', receipts: [plain.receipt(1, 1)], outcomes: [{ outcomes, ...outcome }] };
   const edited = await plain.fate(sent.refused, 1, { status: 'applied' });

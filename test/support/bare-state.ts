@@ -1,5 +1,5 @@
 // A `State` and its store without a `Ledger`.
-// It writes no nonces and no outcomes, so a test knows every entry of the map.
+// It writes no ids and no outcomes, so a test knows every entry of the map.
 
 import type { Executed, OrderedBlock, Result } from '../../ledger/application.ts';
 import { State } from '../../ledger/state.ts';

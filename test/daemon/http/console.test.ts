@@ -239,7 +239,12 @@ t.test('[CON-2] the ring and the readers are bounded, readers pay, and stalled o
     const reader = { sizes: [] as number[], paid: 0, ended: 0 };
     const account = { prices: { lookup: 1, byte: 0 }, defers: () => owes, surcharge: () => reader.paid++ };
     const request = { socket: { destroy: () => reader.ended++ } };
-    const reply = events.answer({ address, account, request, gone: new Promise(() => {}) } as never) as Reply;
+    const reply = events.answer({
+      address,
+      account,
+      request,
+      owner: { gone: new Promise(() => {}) },
+    } as never) as Reply;
     const write = (text: string) => reader.sizes.push(JSON.parse(text.slice(5)).entries.length);
     reply.stream?.({ writableLength, write } as never);
     return reply.status === 200 ? reader : null;

@@ -2,6 +2,7 @@
 
 import t from 'tap';
 import { toHex } from '../../../crypto/bytes.ts';
+import { ABANDONED } from '../../../daemon/access/turns.ts';
 import { Deliveries } from '../../../daemon/http/deliver.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
 import { fillerTransaction } from '../../../protocol/engine/filler.ts';
@@ -92,7 +93,7 @@ t.test('waiting readers sleep through a filler, share one page, and end with the
   fetch(path, { signal: leaving.signal }).catch(() => {});
   await eventually('one more waits', () => calls.length === 21);
   leaving.abort();
-  await eventually('its work has ended', answers, 50_000);
+  await eventually('its work has ended', () => answers().catch((error) => error === ABANDONED), 50_000);
   const last = described(path);
   await eventually('one more waits', () => calls.length === 22);
   http.drain();

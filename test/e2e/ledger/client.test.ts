@@ -104,31 +104,43 @@ t.test('a user of a ledger', async (t) => {
     t.equal(await failure(fetchValueProof({ genesis, urls: [url, dead], key: 'a' })), 'node-unreachable retry');
   });
 
+  await t.test('a client with several nodes leaves the dead one and the liar', async (t) => {
+    const urls = [await serve((request) => request.socket.destroy()), await answering(200, `${genesis}`), url];
+    t.has(await new LedgerClient({ genesis, urls, token, timeoutMs: FOREVER_MS }).value('a'), { value: undefined });
+    const expired = new UserKey(new Uint8Array(32)).sign(ledger.chainId, {}, { id: 'a', expires: 1 });
+    t.has(await new LedgerClient({ genesis, urls, token, timeoutMs: FOREVER_MS }).submit(expired), { status: 'never' });
+  });
+
   const use = (...words: string[]) => net.synod('ledger', ...words, '--network', 'net');
   await t.test('the command line sends, asks again, reads and lists', async (t) => {
     const id = (await net.ok('keys', 'generate', 'user.key', '--unencrypted')).stdout.trim();
     const send = (body: string, ...more: string[]) => use('send', body, '--key', 'user.key', ...more);
     const take = '{"op":"take","seat":"A001"}';
-    t.match(await send(take, '--save', 'take.signed', '--proof', 'take.json'), { code: 0, stdout: /^applied, events/ });
+    t.match(await send(take, '--id', 'seat', '--save', 'take.signed', '--proof', 'take.json'), {
+      code: 0,
+      stdout: /^applied, events/,
+    });
     const seed = await openKeyFile(join(net.dir, 'user.key'), undefined);
-    const signed = (nonce: number) => toHex(new UserKey(seed).sign(ledger.chainId, {}, { nonce }));
-    const [proof, again, refused, rounded, never, unknown, value, absent, list, closed] = await Promise.all([
+    const signed = (expires: number) => toHex(new UserKey(seed).sign(ledger.chainId, {}, { id: 'a', expires }));
+    const [conflict, proof, again, refused, rounded, never, unknown, value, absent, list, closed] = await Promise.all([
+      send('{}', '--id', 'seat'),
       net.synod('verify', 'take.json', '--network', 'net'),
       use('fate', 'take.signed', '--json'),
       send(take),
       send('{"amount":1000000000000000065}'),
       use('fate', signed(0)),
-      use('fate', toHex(new UserKey(seed).sign(ledger.chainId, {}, { nonce: 9, expires: Date.now() + FOREVER_MS }))),
+      use('fate', signed(Date.now() + FOREVER_MS)),
       use('get', 'seat/A001'),
       use('get', 'seat/B002'),
       use('list', 'seat/'),
       use('get', 'seat/A001', '--replica', url),
     ]);
+    t.match(conflict, { code: 1, stdout: /^conflict/ });
     t.match(proof, { code: 0, stdout: /applied/ });
     t.match(JSON.parse(again.stdout), { status: 'applied', signer: id });
     t.match(refused, { code: 1, stdout: /^refused "not-yours"/ });
     t.match(rounded, { code: 2, stderr: /is too large or too precise; write it as a string/ });
-    t.match(never, { code: 7, stdout: /nonce-taken/ });
+    t.match(never, { code: 7, stdout: /has expired/ });
     t.match(unknown, { code: 8, stderr: /synod ledger fate [0-9a-f]+/ });
     t.has(value, { code: 0, stdout: `"${id}"\n` });
     t.match(closed, { code: 2, stderr: /token-missing/ });
@@ -151,7 +163,7 @@ t.test('a user of a ledger', async (t) => {
     const onlyFate = { fate: true, value: false };
     const onlyValue = { fate: false, value: true };
     const user = new UserKey(new Uint8Array(32).fill(1));
-    const transaction = user.sign(ledger.chainId, {}, { nonce: 0, expires: 1 });
+    const transaction = user.sign(ledger.chainId, {}, { id: 'a', expires: 1 });
     for (const client of [ledger, new LedgerClient({ genesis, url: members[1]!.address, timeoutMs: 180_000 })]) {
       t.same(await kindsOf(() => client.fate(transaction)), onlyFate);
       t.same(await kindsOf(() => client.value('a')), onlyValue);

@@ -1,6 +1,7 @@
 // What `open` gives to every application: settings, local options, a program, and a way to submit.
 // Suite: long, 15 s.
 
+import { randomBytes } from 'node:crypto';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
@@ -49,7 +50,12 @@ t.test('APP-40: each application submits in order, under the key of its member',
   type Report = { own: [text: string, key: string, height: number][]; tick?: number; last: number; keys: number };
   const found = await eventually('every submission and the tick are ordered', async () => {
     const answer = await Promise.resolve()
-      .then(async () => (await fetch(`${net.api('node-2')}/v1/query/report`)).json() as Promise<{ value?: string }>)
+      .then(
+        async () =>
+          (
+            await fetch(`${net.api('node-2')}/v1/query/report?data=${randomBytes(8).toString('hex')}`)
+          ).json() as Promise<{ value?: string }>,
+      )
       .catch(() => null);
     if (!answer?.value) return false;
     const report: Report = JSON.parse(Buffer.from(answer.value, 'hex').toString());

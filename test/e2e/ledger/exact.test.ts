@@ -17,7 +17,7 @@ import { decodeUtf8, visibleBytes, visibleJson } from '../../../crypto/exact-tex
 import { native } from '../../../crypto/native.ts';
 import { modulePath } from '../../../daemon/own-files.ts';
 import { SecretKey, signBytes } from '../../../keys/keypair.ts';
-import { BODY_AT, ENVELOPE_AT, userSigningBytes } from '../../../keys/user-key.ts';
+import { ENVELOPE_AT, ID_AT, userSigningBytes } from '../../../keys/user-key.ts';
 import { launchBrowser } from '../../support/browser.ts';
 import { EpochNet } from '../../support/hosts/epoch-net.ts';
 import { testdir } from '../../support/testdir.ts';
@@ -36,8 +36,8 @@ t.test('exact input and output', async (t) => {
   const ledger = new LedgerClient({ genesis, url, timeoutMs: 180_000 });
   const seed = new Uint8Array(32).fill(7);
   const user = new UserKey(seed);
-  const sign = (body: Record<string, unknown>, nonce: number, expires = Date.now() + 3_600_000) =>
-    user.sign(ledger.chainId, body, { nonce, expires });
+  const sign = (body: Record<string, unknown>, serial: number, expires = Date.now() + 1_800_000) =>
+    user.sign(ledger.chainId, body, { id: `${serial}`, expires });
   /** Returns the height of the block that holds these transactions, in this order. */
   const order = async (transactions: readonly Uint8Array[]): Promise<number> => {
     const body = JSON.stringify({ encoding: 'hex', transactions: transactions.map(toHex) });
@@ -55,7 +55,7 @@ t.test('exact input and output', async (t) => {
       t.throws(() => readSettings(at('settings.json')), { code: 'usage' }, text);
       // As a signer in another language would make it.
       const secret = SecretKey.fromSeed(seed);
-      const content = concat(sign({}, 0).subarray(ENVELOPE_AT, BODY_AT), Buffer.from(text));
+      const content = concat(sign({}, 0).subarray(ENVELOPE_AT, ID_AT + 1), Buffer.from(text));
       const signature = signBytes(secret, userSigningBytes(ledger.chainId, content));
       t.same(readSigned(concat(secret.publicKey, signature, content), ledger.chainId), { refused: 'malformed' }, text);
     }
@@ -127,10 +127,10 @@ t.test('exact input and output', async (t) => {
     };
     const first = sign({ value: 'first' }, 0);
     const second = sign({ value: 'second' }, 1);
-    const unsigned = Buffer.from(`${'pay eve 1000'.padEnd(BODY_AT)}{"pay":"bob"}`);
+    const unsigned = Buffer.from(`${'pay eve 1000'.padEnd(ID_AT + 1)}{"pay":"bob"}`);
     const losers = [sign({ value: 'rival' }, 0), sign({ value: 'late' }, 2, 1)];
     const large = Buffer.from(INEXACT_JSON[0]!);
-    const height = await order([second, first, second, second, ...losers, unsigned, large, ...LOOKALIKES]);
+    const height = await order([first, first, second, second, ...losers, unsigned, large, ...LOOKALIKES]);
 
     await t.test('only the executed copy is shown as applied', async (t) => {
       await visit(`block/${height}`);
@@ -138,7 +138,7 @@ t.test('exact input and output', async (t) => {
       const rows = await page.locator('.rows li').allInnerTexts();
       t.same(
         rows.flatMap((row, index) => (/applied/.test(row) ? index : [])),
-        [1, 2],
+        [0, 2],
       );
       t.match(rows[6], /pay eve 1000/, 'no unsigned byte is hidden');
       const previews = await page.locator('.rows .line').allInnerTexts();
@@ -149,10 +149,10 @@ t.test('exact input and output', async (t) => {
       );
       await inspect('copies');
       for (const [index, words] of [
-        [0, /A copy, which had no effect.*as number 2/],
+        [1, /A copy, which had no effect.*as number 0/],
         [2, /Applied.*second/],
         [3, /A copy, which had no effect.*as number 2/],
-        [4, /Never applied.*has used its nonce/],
+        [4, /Never applied.*has used its id/],
         [5, /Never applied.*has expired/],
       ] as const) {
         await visit(`transaction/${height}/${index}`);

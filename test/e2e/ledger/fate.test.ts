@@ -1,4 +1,4 @@
-// Users click twice, reload, and use two tabs and a balancer, while nodes lag, die and lie. In the end each knows the
+// Users click twice, lose their tabs, and race behind a balancer, while nodes lag, die and lie. In the end each knows the
 // proved fate of each payment, and the balances equal what they were told.
 // SYNOD_SEED repeats the random choices, and SYNOD_FATE_ROUNDS makes the run longer.
 // Suite: long, 40 s.
@@ -11,13 +11,13 @@ import { type AddressInfo, connect, createServer as createRelay, type Socket } f
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { seeded } from '../../../cli/app/blocks.ts';
-import { type Fate, LedgerClient, type SentFate, verifyFateProof, verifyProof } from '../../../client/index.ts';
+import { type Fate, LedgerClient, verifyFateProof, verifyProof } from '../../../client/index.ts';
 import { toHex } from '../../../crypto/bytes.ts';
 import { modulePath } from '../../../daemon/own-files.ts';
 import { users } from '../../../examples/accounts/users.ts';
 import { eventually } from '../../support/eventually.ts';
 import { EpochNet, GENESIS } from '../../support/hosts/epoch-net.ts';
-import { TabStorage } from '../../support/ledgers/tab-storage.ts';
+import { checkPayments } from '../../support/ledgers/payment-rules.ts';
 import { step } from '../../support/step.ts';
 import { testdir } from '../../support/testdir.ts';
 
@@ -70,6 +70,7 @@ async function relayed(t: Test, net: EpochNet, slow: string, names: readonly str
   };
 }
 
+type Payment = { to: string; amount: number };
 type Reply = readonly [status: number, body: string];
 const problem = (status: number, code: string): Reply => [status, JSON.stringify({ error: { code, message: 'no' } })];
 
@@ -77,8 +78,8 @@ const problem = (status: number, code: string): Reply => [status, JSON.stringify
 class Balancer {
   /** The number of times that each lie was told. */
   readonly lies = new Map<string, number>();
-  /** By tab: closes the tab at its next submission, before the tab gets an answer. */
-  readonly reloads = new Map<number, () => void>();
+  /** These tabs are killed at their first submission. */
+  readonly doomed = new Set<number>();
   /** Transactions that the liar has called ordered, and has not passed on. */
   readonly withheld: Uint8Array[] = [];
   /** Every request fails for these tabs. */
@@ -106,17 +107,16 @@ class Balancer {
 
   async #answer(tab: number, path: string, body?: Uint8Array): Promise<Reply> {
     if (this.#closed.has(tab)) return problem(403, 'origin-refused');
-    const reload = body && this.reloads.get(tab);
-    if (reload) {
+    if (body && this.doomed.has(tab)) {
       this.#closed.add(tab);
-      reload();
+      return await this.forward(path, body).then(() => [502, 'Bad Gateway']);
     }
     if (path.startsWith('/v1/genesis') || random(4) > 0) {
       const reply = await this.forward(path, body);
-      if (body === undefined && reply[0] === 200) this.#old.push(reply);
+      if (reply[0] === 200) this.#old.push(reply);
       return reply;
     }
-    const lies = Object.entries(body ? this.#submissionLies(path, body) : this.#readLies(path));
+    const lies = Object.entries(body ? this.#submissionLies(path, body) : this.#readLies());
     const [name, lie] = lies[random(lies.length)]!;
     this.lies.set(name, (this.lies.get(name) ?? 0) + 1);
     return await lie();
@@ -126,6 +126,7 @@ class Balancer {
     return {
       'orders and denies it': () => this.forward(path, body).then(() => problem(422, 'app-refused')),
       'orders and hides it': () => this.forward(path, body).then(() => problem(503, 'not-ordered')),
+      'repeats an answer': async () => this.#old.at(-1) ?? [200, '{}'],
       'withholds it': async () => {
         this.withheld.push(body);
         return [200, '{"height":1}'];
@@ -133,13 +134,12 @@ class Balancer {
     };
   }
 
-  #readLies(path: string): Record<string, () => Promise<Reply>> {
-    const [, signer] = / \d+ (.*)/.exec(Buffer.from(/data=(\w*)/.exec(path)?.[1] ?? '', 'hex').toString()) ?? [];
-    const nonce = () => this.forward(`/v1/proofs/state?data=${Buffer.from(`nonce/${signer}`).toString('hex')}`);
+  #readLies(): Record<string, () => Promise<Reply>> {
+    const bucket = () => this.forward(`/v1/proofs/state?data=${Buffer.from('synod/id/').toString('hex')}`);
     return {
       'repeats another answer': async () => this.#old[random(this.#old.length || 1)] ?? [200, '{}'],
-      'hides the outcome': nonce,
-      'moves the time on': () => nonce().then(([status, text]) => [status, text.replaceAll('"time":', '"time":1')]),
+      'hides the outcome': bucket,
+      'moves the time on': () => bucket().then(([status, text]) => [status, text.replaceAll('"time":', '"time":1')]),
     };
   }
 }
@@ -160,51 +160,30 @@ t.test('[FATE-4] [FATE-6] [FATE-7] users know the fate of each payment, and the 
     t.has(await direct.as(bank).send({ to: id, amount: FUNDS }), { status: 'applied' });
 
   /** Every fate that a user has seen. Each payment has a recipient of its own. */
-  const told: (SentFate & { readonly payer: string })[] = [];
+  const told: (Fate & { readonly payer: string; readonly body: Payment })[] = [];
   const wanted = new Set<string>();
   let tabs = 0;
-  const openTab = (user: typeof alice, shared: Map<string, string>, timeoutMs: number) => {
-    const number = tabs++;
-    const storage = new TabStorage(shared);
-    const sender = new LedgerClient({ genesis, url: `http://127.0.0.1:${port}/${number}`, storage, timeoutMs }).as(
-      user,
-    );
-    const show = (fate: SentFate) => storage.isClosed || told.push({ ...fate, payer: user.id });
-    /** Clicks until the payment is on its way. An exception means that nothing was sent. */
-    const click = async (body: SentFate['body'], options: { id?: string }): Promise<void> => {
-      for (let tries = 0; !storage.isClosed; tries++) {
-        if (await sender.send(body, options).then(show, () => false)) return;
-        if (tries === 3) return await openTab(user, shared, 2 * timeoutMs).click(body, options);
-      }
-    };
-    const reloadSoon = () => balancer.reloads.set(number, () => Object.assign(storage, { isClosed: true }));
-    return { click, reloadSoon, resume: async () => (await sender.resume()).map(show) };
+  /** Sends from a new tab, which knows nothing but the order, until a tab has the proved outcome. */
+  const pay = async (user: typeof alice, body: Payment, isDoomed = false, timeoutMs = 3_000): Promise<void> => {
+    const urls = [`http://127.0.0.1:${port}/${++tabs}`, ...(isDoomed || random(2) ? [] : [net.api(names[random(4)]!)])];
+    if (isDoomed) balancer.doomed.add(tabs);
+    const fate = await new LedgerClient({ genesis, urls, timeoutMs })
+      .as(user)
+      .send(body, { id: body.to })
+      .catch(() => null);
+    if (fate !== null) told.push({ ...fate, payer: user.id, body });
+    if (fate === null || !('number' in fate)) await pay(user, body, false, Math.min(2 * timeoutMs, 60_000));
   };
   const payment = (amount = 1 + random(9)) => {
     const to = wanted.size.toString(16).padStart(64, '0');
     wanted.add(to);
     return { to, amount };
   };
-  const browsers = [alice, bob].map((user) => ({ user, shared: new Map<string, string>() }));
-  const shop = () =>
-    Promise.all(
-      browsers.map(async ({ user, shared }) => {
-        const open = () => openTab(user, shared, 1_500);
-        const left = open();
-        const right = open();
-        const doomed = open();
-        const order = payment();
-        doomed.reloadSoon();
-        await Promise.all([
-          // One order, clicked twice in one tab and once in another.
-          ...[left, left, right].map((tab) => tab.click(order, { id: order.to })),
-          left.click(payment(), {}),
-          right.click(payment(random(2) === 0 ? 2 * FUNDS : 1), {}),
-          doomed.click(payment(), {}).then(() => open().resume()),
-        ]);
-      }),
-    );
-  const last = (to: string) => told.findLast((fate) => fate.body.to === to && 'proof' in fate);
+  const orders = () => [payment(), payment(), payment(random(2) === 0 ? 2 * FUNDS : 1)];
+  const race = (user: typeof alice, order: Payment) =>
+    [false, false, true].map((isDoomed) => pay(user, order, isDoomed));
+  const shop = () => Promise.all([alice, bob].flatMap((user) => orders().flatMap((order) => race(user, order))));
+  const last = (to: string) => told.findLast((fate) => fate.body.to === to && 'number' in fate);
 
   for (let round = 0; round < Number(process.env.SYNOD_FATE_ROUNDS ?? 1); round++) {
     step(t, 'one node lags');
@@ -221,9 +200,7 @@ t.test('[FATE-4] [FATE-6] [FATE-7] users know the fate of each payment, and the 
     await shopping;
   }
 
-  step(t, 'the users reload until they know every fate, and the liar then sends what it has withheld');
-  const resumeAll = () => Promise.all(browsers.map(({ user, shared }) => openTab(user, shared, 20_000).resume()));
-  await eventually('every fate is known', () => resumeAll().then(() => [...wanted].every(last)));
+  step(t, 'the liar sends what it has withheld');
   for (const bytes of balancer.withheld) await direct.submit(bytes);
 
   const spent = new Map([alice, bob].map(({ id }) => [id, 0]));
@@ -231,7 +208,7 @@ t.test('[FATE-4] [FATE-6] [FATE-7] users know the fate of each payment, and the 
     const fates = told.filter((fate) => fate.body.to === to);
     const { status, payer, body } = last(to)!;
     for (const fate of fates)
-      if ('proof' in fate) assert.equal(verifyFateProof(fate.proof, genesis, fate.bytes).status, status);
+      if ('number' in fate) assert.equal(verifyFateProof(fate.proof, genesis, fate.bytes).status, status);
     const amount = status === 'applied' ? Number(body.amount) : 0;
     t.equal((await direct.value(to)).value ?? 0, amount, fates.map((fate) => fate.status).join(', '));
     spent.set(payer, spent.get(payer)! + amount);
@@ -239,19 +216,11 @@ t.test('[FATE-4] [FATE-6] [FATE-7] users know the fate of each payment, and the 
   for (const [payer, amount] of spent) t.equal((await direct.value(payer)).value, FUNDS - amount);
   t.ok(balancer.lies.size > 0, JSON.stringify([...balancer.lies]));
 
-  step(t, '`synod verify` and the HTTP API know all three proved fates, and no altered file passes');
-  const nonce = await direct.nonce(bank.id);
-  const sign = (amount: number, envelope: { nonce: number; expires?: number }) =>
-    bank.sign(direct.chainId, { to: bob.id, amount }, { expires: Date.now() + 3_600_000, ...envelope });
-  const signed = [
-    sign(5, { nonce }),
-    sign(5, { nonce }),
-    sign(-1, { nonce: nonce + 1 }),
-    sign(5, { nonce: nonce + 2, expires: 1 }),
-  ];
-  const fates: Fate[] = [];
-  for (const bytes of signed) fates.push(await direct.submit(bytes));
-  t.match(fates, [{ status: 'applied' }, { reason: 'nonce-taken' }, { status: 'refused' }, { reason: 'expired' }]);
+  step(t, '`synod verify` and the HTTP API know all four proved fates, and no altered file passes');
+  const fates = await checkPayments(t, direct);
+  const signed = fates.map(({ bytes }) => bytes);
+  const forgetful = { id: bank.id, sign: () => signed[0]! };
+  await t.rejects(direct.as(forgetful).send({}), { code: 'transaction-invalid' });
   const get = (bytes: Uint8Array) => fetch(`${net.api('node-1')}/v1/fates/${toHex(bytes)}`);
   for (const fate of fates) {
     const served = await (await get(fate.bytes)).text();
@@ -263,8 +232,8 @@ t.test('[FATE-4] [FATE-6] [FATE-7] users know the fate of each payment, and the 
       await assert.rejects(verifyProof(JSON.stringify({ ...file, fate: { ...file.fate, ...change } }), genesis));
   }
   writeFileSync(join(net.dir, 'never.json'), Object(fates[1]).proof);
-  t.match((await net.ok('verify', 'never.json', ...GENESIS)).stdout, /never will be: another transaction has used/);
-  t.equal((await get(sign(5, { nonce: nonce + 9 }))).status, 202);
+  t.match((await net.ok('verify', 'never.json', ...GENESIS)).stdout, /never will be: another body has used/);
+  t.equal((await get(bank.sign(direct.chainId, {}, { id: 'unsent', expires: 2 ** 50 }))).status, 202);
   t.equal((await get(Uint8Array.of(1))).status, 400);
 });
 
@@ -283,7 +252,7 @@ t.test('a transaction expires on a quiet, closed chain, through an observer', as
   await net.observer('watch', { peers, app, reading: 'open' });
   const genesis = readFileSync(join(net.dir, 'net/genesis.json'));
   const ledger = new LedgerClient({ genesis, url: net.api('watch'), ...PATIENT });
-  const expiring = (expires: number) => bank.sign(ledger.chainId, {}, { nonce: 0, expires });
+  const expiring = (expires: number) => bank.sign(ledger.chainId, {}, { id: 'a', expires });
   const far = Date.now() + 3_600_000;
   const open = await ledger.fate(expiring(far));
   t.ok(open.status === 'unknown' && open.until === far && open.error === undefined);
@@ -293,7 +262,7 @@ t.test('a transaction expires on a quiet, closed chain, through an observer', as
   // The observer's reading of the quorum's clock lags by the delay of a message, so the expiry needs a margin.
   await eventually('two blocks have proved an expiry', async () => {
     const fate = await ledger.fate(expiring(Date.now() - 1_000));
-    if (fate.status === 'never') times.add(fate.time);
+    if (fate.status === 'never') times.add(fate.provedAt.time);
     return times.size === 2;
   });
   const [first, second] = times;

@@ -76,16 +76,16 @@ t.test('the ledger of the guide', async (t) => {
   const client = await connect({ genesis, replicas, key: randomBytes(32), options: { connectTimeoutMs: 120_000 } });
   const user = new UserKey(randomBytes(32));
   let height = 0;
-  for (let nonce = 0; nonce < 12; nonce++) {
+  for (let serial = 0; serial < 12; serial++) {
     const award = user.sign(
       chainIdOf(genesis),
       { name: 'alice', points: 1 },
-      { nonce, expires: Date.now() + 3_600_000 },
+      { id: `${serial}`, expires: Date.now() + 1_800_000 },
     );
     ({ height } = await client.submitBundle([award, award, randomBytes(9)]));
     const victim = randomInt(1, 4);
-    if (nonce === 3) process.kill(Number(notes().findLast(([name]) => name === `node-${victim}`)![3]), 'SIGKILL');
-    if (nonce !== 7) continue;
+    if (serial === 3) process.kill(Number(notes().findLast(([name]) => name === `node-${victim}`)![3]), 'SIGKILL');
+    if (serial !== 7) continue;
     await net.kill([`node-${victim}`]);
     start(victim);
   }
@@ -117,7 +117,7 @@ t.test('the ledger of the guide', async (t) => {
   await t.rejects(new LedgerClient({ genesis, url: urls[0]! }).list(), { code: 'list-unproven' }, '[MAP-9] the liar');
   const reader = new LedgerClient({ genesis, url: urls[2]! });
   const all = await reader.list({}, { height });
-  t.same([all.entries.at(-1), all.next], [[key, 17], null]);
+  t.same([all.entries[0], all.next], [[key, 17], null]);
   for (const url of [urls[3]!, replicas[1]!.url]) {
     const paged = [];
     for await (const { entries } of new LedgerClient({ genesis, url }).pages({ limit: 1 }, { height }))

@@ -49,9 +49,9 @@ t.test("an application's files heal", async (t) => {
   const recoveries: Buffer[] = [];
   const at = (i: number) => new LedgerClient({ genesis, recoveries, url: net.api(names[i]!), timeoutMs: 180_000 });
   const user = new UserKey(new Uint8Array(32));
-  let nonce = 0;
+  let serial = 0;
   const send = async (body: Record<string, unknown>, i = 0) => {
-    const bytes = user.sign(at(i).chainId, body, { nonce: nonce++, expires: Date.now() + 3_600_000 });
+    const bytes = user.sign(at(i).chainId, body, { id: `${serial++}`, expires: Date.now() + 1_800_000 });
     const fate = await at(i).submit(bytes);
     assert.ok(fate.status === 'applied', fate.status);
     return { bytes, value: fate.value, height: fate.height };

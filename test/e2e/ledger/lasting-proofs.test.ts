@@ -77,7 +77,7 @@ t.test('[PRF-2] [PRF-3] proofs outlast an upgrade, and are renewed', { skip: wit
   step(t, 'a proof of each kind, in epoch 0');
   const paid = await ledger.as(user).send({ key: 'note/a' });
   save('fate', paid);
-  save('never', await ledger.fate(user.sign(ledger.chainId, { key: 'rival' }, { nonce: 0 })));
+  save('never', await ledger.fate(user.sign(ledger.chainId, { key: 'rival' }, { id: 'late', expires: 1 })));
   save('outcome', await ledger.outcome(paid.bytes));
   save('value', await ledger.value('note/a'));
   save('absent', await ledger.value('later'));
@@ -85,13 +85,13 @@ t.test('[PRF-2] [PRF-3] proofs outlast an upgrade, and are renewed', { skip: wit
   const post = {
     method: 'POST',
     headers: { 'content-type': 'application/octet-stream' },
-    body: user.sign(ledger.chainId, { key: 'other' }, { nonce: 1 }),
+    body: user.sign(ledger.chainId, { key: 'other' }, { id: 'other' }),
   };
   const { receipts } = JSON.parse(await (await fetch(`${net.api('node-0')}/v1/transactions`, post)).text()).proof;
   writeFileSync(at('receipt'), JSON.stringify(receipts[0]));
   const expected = {
     fate: { status: 'applied', transaction: paid.transaction },
-    never: { status: 'never', reason: 'nonce-taken' },
+    never: { status: 'never' },
     outcome: { outcomes: [{ transaction: paid.transaction }] },
     value: { key: 'note/a', value: 1 },
     list: { entries: [['note/a', 1]], next: null },
@@ -104,7 +104,7 @@ t.test('[PRF-2] [PRF-3] proofs outlast an upgrade, and are renewed', { skip: wit
   step(t, 'an upgrade of the ledger changes no key, so every proof stays valid');
   const code = JSON.parse(await (await fetch(`${net.api('node-0')}/v1/why`)).text()).appState.code.hash;
   await decide({ change: 'set-app', app: { ...ledger.epochs.last.app!, version: 2, code }, from: null });
-  t.has(await ledger.as(user).send({ key: 'later' }), { status: 'applied', epoch: 1 });
+  t.has(await ledger.as(user).send({ key: 'later' }), { status: 'applied', provedAt: { epoch: 1 } });
   await net.known('node-0');
   await allHold({ ...expected, receipt: { kind: 'receipt' } }, 0);
 
@@ -115,7 +115,7 @@ t.test('[PRF-2] [PRF-3] proofs outlast an upgrade, and are renewed', { skip: wit
   await decide({ change: 'add-member', name: 'node-4', publicKey: key.publicKey, operatorKey: null, address }, [key]);
   await net.inEpoch(2, [...names, 'node-4']);
   await net.known('node-0');
-  t.has(await ledger.as(user).send({ key: 'last' }), { status: 'applied', epoch: 2 });
+  t.has(await ledger.as(user).send({ key: 'last' }), { status: 'applied', provedAt: { epoch: 2 } });
   for (const name of [...Object.keys(expected), 'receipt']) {
     t.match(inPython(name), { status: 3, stderr: /outdated/ }, name);
     t.match(await inSdk(name), { remedy: /--renew.*renewProof/ }, name);

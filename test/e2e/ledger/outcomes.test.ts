@@ -51,8 +51,13 @@ t.test('outcomes', async (t) => {
   const ledger = new LedgerClient({ genesis, url, token, timeoutMs: 180_000 });
   const seller = demoUsers[0]!;
   const buyer = demoUsers[1]!;
-  const bid = (amount: number, nonce: number) =>
-    buyer.sign(ledger.chainId, { op: 'bid', lot: 'vase', amount }, { nonce, expires: Date.now() + 3_600_000 });
+  const bid = (amount: number, serial: number) =>
+    buyer.sign(
+      ledger.chainId,
+      { op: 'bid', lot: 'vase', amount },
+      { id: `${serial}`, expires: Date.now() + 1_800_000 },
+    );
+  const unripe = (id: number) => buyer.sign(ledger.chainId, {}, { id: `${id}`, expires: 2 ** 50 });
   const paid = bid(5, 0);
   const refused = bid(2e6, 1);
   const hashOf = (bytes: Uint8Array) => toHex(native.sha256(bytes));
@@ -107,17 +112,17 @@ t.test('outcomes', async (t) => {
     const { results } = await call(`results/${height}`);
     t.same(
       proof.receipts.map(({ index }: { index: number }) => results[index]),
-      [null, { refused: 'no-funds' }, { refused: 'nonce-used' }],
+      [null, { refused: 'no-funds' }, { refused: 'id-used' }],
     );
     t.same(unproven, [{ index: 0, reason: 'unknown' }]);
     t.has(await verifyProof(JSON.stringify(proof), genesis), { kind: 'submission' });
     t.match(proof.outcomes, [{ outcomes: [{ refused: 'no-funds' }] }, { outcomes: [{ height: height - 1 }] }]);
     t.match(verifyOutcomeProof(JSON.stringify(proof.outcomes[1]), genesis, paid), { status: 'applied' });
-    const early = bid(7, 9);
+    const early = unripe(9);
     const { height: orderedAt } = await call('transactions', [early]);
     await t.rejects(ledger.outcome(early, { height: orderedAt }), {
       code: 'no-outcome',
-      details: { because: 'uncertified: nonce-wrong' },
+      details: { because: 'uncertified: too-early' },
     });
   });
 
@@ -128,16 +133,16 @@ t.test('outcomes', async (t) => {
     };
     // No user has been at node-2, so it has no subscription yet.
     const before = await subscriptions();
-    const submit = async (nonce: number) => {
+    const submit = async (serial: number) => {
       const headers = { 'content-type': 'application/octet-stream' };
-      const request = { method: 'POST', headers, body: bid(7, 1_000 + nonce) };
+      const request = { method: 'POST', headers, body: unripe(1_000 + serial) };
       const answer = await (await fetch(`${net.api('node-2')}/v1/transactions?timeout=60000`, request)).text();
       return JSON.parse(answer).height ?? Promise.reject(new Error(answer));
     };
-    let nonce = 0;
+    let serial = 0;
     let height = 0;
     await eventually('node-2 subscribes', async () => {
-      height = await submit(nonce++);
+      height = await submit(serial++);
       return (await subscriptions()) > before;
     });
 
@@ -150,7 +155,7 @@ t.test('outcomes', async (t) => {
     await eventually('node-0 answers over a connection', async () => (await peers.asked(member, height)) !== null);
     peers.subscribe(height);
     await peers.pushed(member, height);
-    height = await submit(nonce);
+    height = await submit(serial);
     t.match(await peers.pushed(member, height), { height });
     const stored = new HighWaterMarks(orComplain(loadConfig(at('net/node-0/config.json'))).dataDir, epochs).all;
     t.ok(stored.some((highWaterMark) => highWaterMark.height >= height));
@@ -177,7 +182,7 @@ t.test('outcomes', async (t) => {
     for (const name of names) await net.stop(name);
     for (const name of names) net.start(name, '--app', app);
     const outcome = await ledger.outcome(hashOf(refused));
-    t.match(outcome, { refused: 'no-funds', epoch: 1 });
+    t.match(outcome, { refused: 'no-funds', provedAt: { epoch: 1 } });
     t.match(await call(`explain/${hashOf(refused)}`), { index: 1, words: /refused it: no-funds/ });
     t.match(await call(`outcomes/${hashOf(paid)}?epoch=1`), { outcomes: [{ value: {} }], epochs: { length: 0 } });
 
@@ -275,7 +280,7 @@ t.test('outcomes', async (t) => {
     await signIn(url);
     await inspect('home');
     await search(String(height));
-    await sheet('3 transactions', /Proved.*refused: no-funds.*no outcome here.*the node claims: refused: nonce-used/);
+    await sheet('3 transactions', /Proved.*refused: no-funds.*no outcome here.*the node claims: refused: id-used/);
     await inspect('block');
     await saved('Block', new RegExp(`blocks ${height} to`));
     await page.getByRole('link', { name: 'Number 2' }).click();
@@ -323,7 +328,14 @@ t.test('outcomes', async (t) => {
     t.teardown(() => own.end());
     await own.printed('#console');
     await page.goto(`${/http\S+(?=#)/.exec(own.stdout)}#explorer/transaction/${hashOf(refused)}`);
-    await sheet('Outcome', /Proved.*Refused: no-funds/);
+    // The console gives the members two seconds, which a busy machine may miss.
+    page.setDefaultTimeout(30_000);
+    await eventually('the console shows the outcome', () =>
+      sheet('Outcome', /Proved.*Refused: no-funds/).then(
+        () => true,
+        () => page.reload().then(() => false),
+      ),
+    );
     t.same(faults, []);
   });
 });

@@ -64,9 +64,9 @@ t.test('[APP-8] a new member fetches a large state about once', async (t) => {
   const at = (name: string) => new LedgerClient({ genesis, url: net.api(name), timeoutMs: 180_000 });
   const ledger = at('node-1');
   const user = new UserKey(new Uint8Array(32));
-  let nonce = 0;
+  let serial = 0;
   const send = (body = {}) =>
-    ledger.submit(user.sign(ledger.chainId, body, { nonce: nonce++, expires: Date.now() + 3_600_000 }));
+    ledger.submit(user.sign(ledger.chainId, body, { id: `${serial++}`, expires: Date.now() + 1_800_000 }));
   /** Waits while the chain moves on. */
   const until = (what: string, look: () => Promise<boolean>) =>
     eventually(what, () => send().then(look), { pauseMs: 500 });

@@ -8,7 +8,7 @@ import { disksDamaged } from './disks.ts';
 import { memberFaulty } from './faulty.ts';
 import { allHostsBurnt, hostAndBackupBurnt, hostBurnt, twoHostsBurnt } from './fires.ts';
 import { keyStolen, memberAdded, memberMoved, memberRemoved } from './members.ts';
-import { diskFull, wrongClocks } from './troubles.ts';
+import { crowdComes, diskFull, wrongClocks } from './troubles.ts';
 import { applicationUpgraded, rollingRestart, synodUpgraded } from './upgrades.ts';
 
 /** Each day does the damage, and then the repair. */
@@ -31,6 +31,7 @@ export const badDays = {
   'member-removed': memberRemoved,
   'synod-upgraded': synodUpgraded,
   'application-upgraded': applicationUpgraded,
+  'crowd-comes': crowdComes,
 } satisfies Record<string, (net: Consortium) => Promise<void>>;
 
 export type Day = keyof typeof badDays;

@@ -1,5 +1,5 @@
 // The drill's application. The shop pays into an account, and the users place numbered orders.
-// A payment needs the payer's next nonce, and an order the next number, so one loss voids all that follows.
+// An order needs the next number, so one loss voids all that follows.
 // An order may be held for a while, and a timer then releases it.
 
 import { existsSync } from 'node:fs';

@@ -12,6 +12,7 @@ import {
   UserKey,
   verifyValueProof,
 } from '../../../client/index.ts';
+import { LIFETIME_MS } from '../../../keys/user-key.ts';
 import { eventually } from '../eventually.ts';
 import type { Witness } from './witness.ts';
 
@@ -63,12 +64,12 @@ export class Shop {
     const pay = async () => {
       for (; this.#client === client; await this.#pause()) {
         const number = this.heights.length + 1;
-        // A payment must outlast any outage of the drill.
-        const envelope = { nonce: number - 1, expires: Number.MAX_SAFE_INTEGER };
-        const payment = this.#user.sign(chainId, { amount: amountOf(number) }, envelope);
-        const receipt = await this.#witness.record('the shop', () => client.submit(payment));
-        this.heights.push(receipt.height);
-        this.time = receipt.time;
+        // The chain's clock may be wrong, or jump. Then the block's time shows that the payment must be sent again.
+        const expires = Math.max(this.time, Date.now()) + LIFETIME_MS.max / 2;
+        const payment = this.#user.sign(chainId, { amount: amountOf(number) }, { id: `${number}`, expires });
+        const { height, time } = await this.#witness.record('the shop', () => client.submit(payment));
+        if (time <= expires && time >= expires - LIFETIME_MS.max) this.heights.push(height);
+        this.time = time;
       }
     };
     this.#paying = pay().catch((error) => {

@@ -1,4 +1,4 @@
-// Days on which disks and clocks go wrong.
+// Days on which disks and clocks go wrong, and on which a crowd comes.
 
 import assert from 'node:assert/strict';
 import { eventually } from '../eventually.ts';
@@ -48,4 +48,20 @@ export async function wrongClocks(net: Consortium): Promise<void> {
   await net.grant(guest, 'guest', first, anHourAfter(Date.parse(chainTime!)));
   const hello = pages.found('synod submit --network /var/lib/synod hello');
   await shell.run(`${hello} ${pages.found('--key FILE', { FILE: file })}`);
+}
+
+/** Hundreds of pages and a greedy reader use one user's token. She is served beside them, and after they have left. */
+export async function crowdComes(net: Consortium): Promise<void> {
+  const leaving = new AbortController();
+  let isLive = false;
+  const crowd = net.random.pick(net.users).bringCrowd(leaving.signal, () => (isLive = true));
+  try {
+    await eventually('every page has subscribed', () => isLive);
+    await net.isServed();
+    await net.witness.looks(3);
+  } finally {
+    leaving.abort();
+  }
+  assert((await crowd).agesMs.length > 0, 'the pages get outcomes');
+  await net.isServed();
 }

@@ -7,6 +7,7 @@
 import assert from 'node:assert/strict';
 import { randomBytes, randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { follow } from '../../../bench/harness/subscribers.ts';
 import { LedgerClient, UserKey } from '../../../client/index.ts';
 import type { LedgerRequest } from '../../../client/ledger/ledger-client.ts';
 import { eventually } from '../eventually.ts';
@@ -16,8 +17,8 @@ import { amountOf } from './shop.ts';
 import type { Witness } from './witness.ts';
 
 const TIMEOUT_MS = 10_000;
-/** An order outlasts every outage, and every jump of the clocks. */
-const LIFETIME_MS = 24 * 3_600_000;
+/** An order outlasts every outage. */
+const LIFETIME_MS = 3_600_000;
 const HOLD_MS = 3_000;
 
 interface Order {
@@ -81,6 +82,7 @@ export class User {
     this.#ledger = new LedgerClient(this.#request);
     while ((this.heights.at(-1) ?? 0) > lastBlock) this.heights.pop();
     this.#isInDoubt = true;
+    this.#intent = randomUUID();
     this.#wanted = 0;
   }
 
@@ -121,6 +123,12 @@ export class User {
     assert.equal(fate.status, 'refused', `${this.name} at ${url}: ${JSON.stringify(fate)}`);
   }
 
+  /** Sends a crowd through the balancer with her token, until the signal aborts. */
+  bringCrowd(signal: AbortSignal, onLive: () => void) {
+    const { url = '', token = '' } = this.#request;
+    return follow({ kind: 'subscribers', url, token, subscribers: 300, greedy: 16 }, signal, onLive);
+  }
+
   /** Reads all her orders in pages, and returns their heights. Throws if an order or its timer is wrong. */
   async provedHeights(): Promise<number[]> {
     const patient = new LedgerClient({ ...this.#request, timeoutMs: PATIENCE_MS });
@@ -148,7 +156,10 @@ export class User {
 
   /** Returns the proved outcome. Throws if there is none, or if the application threw. */
   async #send(ledger: LedgerClient, body: Record<string, number>) {
-    const fate = await ledger.as(this.#key).send(body, { id: this.#intent, lifetimeMs: LIFETIME_MS });
+    const send = () => ledger.as(this.#key).send(body, { id: this.#intent, lifetimeMs: LIFETIME_MS });
+    let fate = await send();
+    // The clocks have jumped.
+    while (fate.status === 'never') fate = await send();
     if (fate.status === 'unknown') throw fate.error ?? new Error('the fate is unknown');
     this.#intent = randomUUID();
     if (fate.status === 'pruned') {
@@ -156,7 +167,7 @@ export class User {
       this.#isInDoubt = true;
       throw new Error('the outcome is pruned');
     }
-    assert(fate.status !== 'never', `an order of ${this.name} has expired`);
+    assert(fate.status !== 'conflict', `an id of ${this.name} has another body`);
     if (fate.refused === 'app-threw') throw new Error(fate.refused);
     return fate;
   }

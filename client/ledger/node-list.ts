@@ -1,0 +1,77 @@
+// The nodes of one `LedgerClient`. All calls use the same node until it fails or lies, and then the next one.
+
+import { ClientError } from '../errors.ts';
+import { checkAddress, type NodeAddress, NodeUnavailable } from './ask-node.ts';
+import { ANSWER_MS, endsQuery } from './certified-query.ts';
+
+const RETRY_MS = 500;
+
+/** Asks one node, and verifies the answer. */
+type Attempt<Value> = (node: NodeAddress, signal: AbortSignal) => Promise<Value>;
+
+export class NodeList {
+  readonly all: readonly NodeAddress[];
+  readonly timeoutMs: number;
+  /** The time for one request. A silent node must leave time for the others. */
+  readonly attemptMs: number;
+  #at = 0;
+
+  /** @throws ClientError `option-invalid` */
+  constructor(all: readonly NodeAddress[], timeoutMs: number) {
+    if (all.length === 0) throw new ClientError('option-invalid', { option: 'url', need: '`url` or `urls`' });
+    all.forEach(checkAddress);
+    this.all = all;
+    this.timeoutMs = timeoutMs;
+    this.attemptMs = Math.ceil(Math.min(ANSWER_MS, timeoutMs / all.length));
+  }
+
+  get current(): NodeAddress {
+    return this.all[this.#at]!;
+  }
+
+  /** Moves on from this node, unless another call has already done so. */
+  leave(node: NodeAddress): void {
+    if (node === this.current) this.#at = (this.#at + 1) % this.all.length;
+  }
+
+  /** Repeats `round` while a node is unavailable. After the timeout, throws the last failure. */
+  async patiently<Value>(attempt: Attempt<Value>): Promise<Value> {
+    const deadline = performance.now() + this.timeoutMs;
+    for (let last: Error | undefined; ; ) {
+      const found = await this.round(attempt, () => Math.min(this.attemptMs, deadline - performance.now()));
+      if (!(found instanceof Error)) return found;
+      // The attempt that the deadline has cut off says least.
+      if (performance.now() >= deadline) throw last ?? found;
+      last = found;
+    }
+  }
+
+  /**
+   * Tries each node once, for `ms()`, and returns the first success. If a retry may help at any node, returns that
+   * node's error after a pause. Otherwise throws the first node's error.
+   * It has its own timer, because Node 20 may collect a timeout inside `AbortSignal.any` before that fires.
+   */
+  async round<Value>(attempt: Attempt<Value>, ms: () => number, signal?: AbortSignal): Promise<Value | ClientError> {
+    const failures: unknown[] = [];
+    for (const node of [...this.all.slice(this.#at), ...this.all.slice(0, this.#at)]) {
+      const ending = new AbortController();
+      const end = () => ending.abort();
+      const timer = setTimeout(end, Math.max(0, ms()));
+      signal?.addEventListener('abort', end);
+      try {
+        return await attempt(node, ending.signal);
+      } catch (error) {
+        if (endsQuery(error)) throw error;
+        failures.push(error);
+        if (signal?.aborted) break;
+        this.leave(node);
+      } finally {
+        clearTimeout(timer);
+        signal?.removeEventListener('abort', end);
+      }
+    }
+    const passing = failures.find((error) => error instanceof NodeUnavailable);
+    if (passing === undefined) throw failures[0];
+    return await new Promise((resolve) => setTimeout(resolve, RETRY_MS, passing));
+  }
+}

@@ -1,0 +1,89 @@
+// [BUD-7] The owners of work, and the order of the work inside one account (budget.ts).
+//
+// All users behind a balancer or a token share an account. In order of arrival, one greedy user would delay all others,
+// and after a stall the node would answer thousands who have long left. So each waiting step has an *owner*: a request
+// or a connection. A step leaves the queue with its owner, and the connection that has cost least goes first.
+//
+// Example: A keeps reading pages that cost 30 ms, and B values that cost 3 ms. B gets ten turns for each one of A.
+
+import { deferred } from '../deferred.ts';
+
+/** Ends work whose owner has left, or for which a queue has no room. This is no bug, so it needs no stack of its own. */
+export const ABANDONED = new Error('the work has no owner, or no place in its queue');
+
+export class Owner {
+  /** The owners of one connection share their turns. */
+  readonly connection: object;
+  /** Each function takes one step out of its queue. */
+  readonly waits = new Set<() => void>();
+  isGone = false;
+  readonly #gone = deferred<void>();
+
+  constructor(connection: object) {
+    this.connection = connection;
+  }
+
+  get gone(): Promise<void> {
+    return this.#gone.promise;
+  }
+
+  readonly leave = (): void => {
+    this.isGone = true;
+    this.#gone.resolve();
+    for (const drop of this.waits) drop();
+  };
+
+  /** Returns the result of the work. Leaves after `ms`, and throws `ABANDONED` as soon as this owner has left. */
+  async within<Result>(ms: number, work: Promise<Result>): Promise<Result> {
+    const timer = setTimeout(this.leave, ms);
+    try {
+      return await Promise.race([work, this.gone.then(() => Promise.reject(ABANDONED))]);
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+}
+
+interface Step {
+  /** What the connection had cost when the step arrived. */
+  readonly cost: number;
+  readonly owner: Owner | undefined;
+  readonly goOn: () => void;
+  readonly abandon?: (reason: Error) => void;
+}
+
+export class Turns {
+  /** The cheapest first, and equal ones in order of arrival. */
+  readonly #steps: (Step & { readonly drop: () => void })[] = [];
+
+  get size(): number {
+    return this.#steps.length;
+  }
+
+  has(goOn: () => void): boolean {
+    return this.#steps.some((step) => step.goOn === goOn);
+  }
+
+  /** Adds a step. If more than `max` wait then, drops the last one, which may be this one. */
+  add(given: Step, max = Number.POSITIVE_INFINITY): void {
+    const steps = this.#steps;
+    const drop = () => {
+      steps.splice(steps.lastIndexOf(step), 1);
+      step.owner?.waits.delete(drop);
+      step.abandon?.(ABANDONED);
+    };
+    const step = { ...given, drop };
+    steps.splice(steps.findLastIndex(({ cost }) => cost <= step.cost) + 1, 0, step);
+    step.owner?.waits.add(drop);
+    if (step.owner?.isGone) drop();
+    else if (steps.length > max) steps.at(-1)!.drop();
+  }
+
+  /** Lets the first step go on. Returns false if none waits. */
+  next(): boolean {
+    const step = this.#steps.shift();
+    step?.owner?.waits.delete(step.drop);
+    step?.goOn();
+    return step !== undefined;
+  }
+}
