@@ -18,7 +18,9 @@ export function checkTruthfulLiar(cluster: Cluster, healed: readonly number[], r
   const liar = healed.find((id) => cluster.nodes[id]!.disk.retain === Infinity);
   const others = healed.filter((id) => id !== liar);
   if (liar === undefined || others.length === 0) return;
-  const shapes = random.chance(0.3) ? SHAPES : [random.pick(SHAPES)];
+  // If the liar is the only other node with a log, nothing can make up for answers that are slower than the chain.
+  const fair = others.length > 1 ? SHAPES : SHAPES.filter((shape) => shape !== 'slow');
+  const shapes = random.chance(0.3) ? fair : [random.pick(fair)];
   cluster.remark(`node-${liar} answers with true blocks: ${shapes.join(', ')}`);
   reshapeIn(cluster, liar, shapes, random);
   checkReturn(cluster, others, random, ABSENCE);
