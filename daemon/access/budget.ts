@@ -98,7 +98,7 @@ interface Debt {
   readonly waiting: Turns;
   readonly jobs: Turns;
   hasJob: boolean;
-  /** What each connection has cost, and what it would have with an even share. No connection counts as cheaper. */
+  /** The cost of each connection, and the cost of an even share. No connection counts as cheaper than that share. */
   readonly costs: WeakMap<object, number>;
   evenCost: number;
 }

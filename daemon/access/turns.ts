@@ -45,7 +45,7 @@ export class Owner {
 }
 
 interface Step {
-  /** What the connection had cost when the step arrived. */
+  /** The connection's cost when the step arrived. */
   readonly cost: number;
   readonly owner: Owner | undefined;
   readonly goOn: () => void;

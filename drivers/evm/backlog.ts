@@ -57,7 +57,7 @@ export interface Entry {
   readonly claims: Map<string, number>;
 }
 
-/** What synod knows about the submitters of a block. Keys are in hex. */
+/** The facts about the submitters of a block. Keys are in hex. */
 export interface Membership {
   readonly members: readonly string[];
   readonly quorum: number;

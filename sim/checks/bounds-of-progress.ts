@@ -55,7 +55,7 @@ export function boundsOf({ members, parameters }: EpochDocument, tripMs: number,
 }
 export type ProgressBounds = ReturnType<typeof boundsOf>;
 
-/** What the users of one member have got in `ms`. */
+/** The service to one member's users in `ms`. */
 export interface MemberService {
   readonly member: number;
   readonly ms: number;
