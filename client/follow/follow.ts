@@ -131,6 +131,8 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
   #behindSince: number | null = null;
   /** The time for the next certificate, as a multiple of `withholdMs`. It is 1 again when the stream is at the head. */
   #patience = 1;
+  /** The dials since one has opened. If every node is too slow for `withholdMs`, the next round waits longer. */
+  #dials = 0;
   /** How long the consumer has waited for this source, since the stream was last at the head. */
   #waitedMs = 0;
   #tickedAt = 0;
@@ -230,7 +232,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
    */
   tick(now: number): void {
     if (this.#end !== null) return;
-    const { chain, settings } = this.#world;
+    const { chain, settings, connections, sources } = this.#world;
     if (chain.height < this.#chain.next) [this.#waitedMs, this.#patience] = [0, 1];
     else if (this.#asked && this.#waiting.length > 0) this.#waitedMs += now - this.#tickedAt;
     this.#tickedAt = now;
@@ -246,7 +248,11 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     if (source !== this.#source) return;
     // The replica accepts only the client's main connection, or went down before this one opened.
     // No event would report that.
-    if (this.#source.state !== 'open' && now - this.#dialledAt > settings.withholdMs) {
+    if (source.state === 'open') this.#dials = 0;
+    else if (
+      now - this.#dialledAt >
+      Math.ceil(this.#dials / (connections.length + sources.length)) * settings.withholdMs
+    ) {
       this.#leave('unreachable', 'keep');
       return;
     }
@@ -306,6 +312,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     if (this.#oldest && connection.claim !== null) this.#chain.skipTo(asHeight(Math.max(1, connection.claim.lowest)));
     this.#sourceConnection = connection;
     this.#dialledAt = now;
+    this.#dials += 1;
     this.#waitedMs = 0;
     this.#behindSince = null;
     this.#prunedAnswers = 0;

@@ -785,6 +785,14 @@ t.test('a replica that withholds is noticed from the heads of the others, and re
   t.ok(events.includes(`suspected ${silent.name} withholding`));
 });
 
+t.test('a stream begins although every handshake takes longer than `withholdMs`', async (t) => {
+  const { log, replicas, connect } = await cluster(t);
+  log.grow(2);
+  const client = await connect({ withholdMs: 100 });
+  for (const replica of replicas) replica.greetsAfterMs = 250;
+  t.same(heights(await take(client.follow({ from: 1, to: 2 }))), [1, 2]);
+});
+
 t.test('if a replica does not answer the connection of a stream, the client tries another', async (t) => {
   const { log, replicas, events, connect } = await cluster(t);
   log.grow(20);

@@ -143,6 +143,10 @@ class Api {
     });
     this.handshake.start();
     socket.on('message', (data) => this.#received(data as Buffer));
+    if (replica.greetsAfterMs > 0) {
+      socket.pause();
+      setTimeout(() => socket.resume(), replica.greetsAfterMs);
+    }
     socket.on('error', () => socket.terminate());
   }
 
@@ -233,6 +237,7 @@ export class Replica {
   fellSilent = 0;
   /** If false, the replica does not answer handshakes. */
   greets = true;
+  greetsAfterMs = 0;
   changesBlock: (block: api.StreamedBlock, made: Block) => api.StreamedBlock = (same) => same;
   changesReceipt: (receipt: api.WireReceipt, bundle: SignedBundle | undefined) => api.WireReceipt = (same) => same;
   /** If false, the replica withholds the receipts of decided bundles. */
