@@ -87,3 +87,32 @@ export class Turns {
     return step !== undefined;
   }
 }
+
+/**
+ * The submissions of one account, whose cost is known before their turn. Connections get equal shares, and each keeps
+ * its order (self-clocked fair queueing: Golestani, INFOCOM 1994).
+ */
+export class SubmissionTurns<Item> {
+  /** By `due`: the cost that each connection will have had when the item is done. */
+  readonly #waiting: { readonly item: Item; readonly due: number }[] = [];
+  readonly #lastDue = new WeakMap<object, number>();
+  #round = 0;
+
+  get first(): Item | undefined {
+    return this.#waiting[0]?.item;
+  }
+
+  add(item: Item, cost: number, connection: object = this): void {
+    const due = Math.max(this.#round, this.#lastDue.get(connection) ?? 0) + cost;
+    this.#lastDue.set(connection, due);
+    this.#waiting.splice(this.#waiting.findLastIndex((each) => each.due <= due) + 1, 0, { item, due });
+  }
+
+  /** Returns false if the item does not wait here. */
+  delete(item: Item): boolean {
+    const index = this.#waiting.findIndex((each) => each.item === item);
+    if (index === 0) this.#round = this.#waiting.shift()!.due;
+    if (index > 0) this.#waiting.splice(index, 1);
+    return index >= 0;
+  }
+}

@@ -24,6 +24,7 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { BlockHeader } from '../../protocol/chain/block.ts';
 import type { Account } from '../access/budget.ts';
+import { SubmissionTurns } from '../access/turns.ts';
 
 export const FAIR_QUEUE_LIMITS = {
   /** Calls of clients in the application's process, and the transactions in them. One call may always be there. */
@@ -55,7 +56,7 @@ const LOOK_MS = 5;
 /** The memory of a waiting call, without its transactions. */
 const JOB_BYTES = 1_024;
 
-type Payer = Pick<Account, 'share' | 'charge' | 'surcharge'>;
+type Payer = Pick<Account, 'share' | 'charge' | 'surcharge'> & Partial<Pick<Account, 'owner'>>;
 type Totals = Pick<BlockHeader, 'transactionTotal' | 'transactionCount'>;
 /** Calls the application, and reports the time that this took. */
 type Call<Result> = (bill: (micros: number) => void) => Promise<Result>;
@@ -65,7 +66,7 @@ interface Queue {
   /** The application's time that this account has had, divided by its share. */
   served: number;
   bytes: number;
-  readonly starts: (() => void)[];
+  readonly starts: SubmissionTurns<() => void>;
 }
 
 export class FairQueue {
@@ -141,7 +142,7 @@ export class FairQueue {
     if (this.#bytes === 0 && this.#hasRoom()) this.#queues.clear();
     const own = `${isQuery} ${share.name}`;
     const name = this.#queues.has(own) || this.#queues.size < FAIR_QUEUE_LIMITS.queuesMax ? own : `${isQuery}`;
-    const queue = this.#queues.get(name) ?? { served: 0, bytes: 0, starts: [], isQuery };
+    const queue = this.#queues.get(name) ?? { served: 0, bytes: 0, starts: new SubmissionTurns<() => void>(), isQuery };
     this.#queues.set(name, queue);
     queue.served = Math.max(queue.served, this.#round);
     return queue;
@@ -163,7 +164,8 @@ export class FairQueue {
     };
     return new Promise((resolve) => {
       reserve(1);
-      queue.starts.push(() => {
+      const start = () => {
+        queue.starts.delete(start);
         count(1);
         const ended = call(bill).finally(() => {
           count(-1);
@@ -171,7 +173,8 @@ export class FairQueue {
           this.#next();
         });
         resolve(ended);
-      });
+      };
+      queue.starts.add(start, size, account.owner?.connection);
       this.#next();
     });
   }
@@ -193,13 +196,13 @@ export class FairQueue {
       let first: Queue | undefined;
       for (const [name, queue] of this.#queues) {
         if (queue.bytes === 0 && queue.served <= this.#round) this.#queues.delete(name);
-        const isReady = queue.starts.length > 0 && (queue.isQuery || hasRoom);
+        const isReady = queue.starts.first !== undefined && (queue.isQuery || hasRoom);
         if (isReady && (first === undefined || queue.served < first.served)) first = queue;
       }
       if (first === undefined) break;
       this.#round = Math.max(this.#round, first.served);
       if (!first.isQuery) this.#passedAt = this.#now();
-      first.starts.shift()?.();
+      first.starts.first?.();
     }
     if (this.#bytes === 0) return;
     this.#timer ??= setTimeout(() => {

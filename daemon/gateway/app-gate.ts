@@ -16,7 +16,7 @@ export type AppVerdict = 'valid' | 'busy' | Refusal;
 
 /** No method rejects, except `answer` with `ABANDONED`. */
 export interface AppGate {
-  /** The promises resolve in the order of the calls, so the bundles of a session stay in order. */
+  /** The promises of one connection resolve in the order of the calls, so the bundles of a session stay in order. */
   admit(transactions: readonly Bytes[], account: Account): AppVerdict | Promise<AppVerdict>;
   answer(
     question: QueryApp | QueryProof,

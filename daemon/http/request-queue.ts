@@ -1,9 +1,10 @@
 // The HTTP requests that wait for a bundle of one submitter (submitter.ts). This is a fair queue: addresses
-// get equal bytes of the bundles, by deficit round robin. The requests of one address keep their order.
+// get equal bytes of the bundles, by deficit round robin. The connections of one address take turns too.
 //
 // The queue also measures how fast it moves while it is not empty. From that rate, `waitMs` estimates how long a new
 // request would wait. So the submitter can refuse a request at once, instead of letting it time out.
 
+import { SubmissionTurns } from '../access/turns.ts';
 import type { PoolShares } from '../gateway/pool-shares.ts';
 import { DeficitRoundRobin } from '../gateway/uplink-queue.ts';
 import type { Submission } from './submission.ts';
@@ -23,13 +24,14 @@ const memoryOf = ({ bundleBytes, transactions }: Submission): number =>
 
 export interface Queued extends Submission {
   readonly address: string;
+  readonly connection?: object | undefined;
 }
 
 export class RequestQueue<Request extends Queued> {
   /** The sum of `bundleBytes`. */
   bytes = 0;
-  /** By address, oldest first. No set is empty. */
-  readonly #lanes = new Map<string, { readonly requests: Set<Request>; bytes: number }>();
+  /** By address. None is empty. */
+  readonly #lanes = new Map<string, { readonly requests: SubmissionTurns<Request>; bytes: number }>();
   readonly #addresses = new DeficitRoundRobin<string>();
   readonly #shares: PoolShares;
   readonly #now: () => number;
@@ -45,9 +47,9 @@ export class RequestQueue<Request extends Queued> {
   add(request: Request): void {
     const { address, bundleBytes } = request;
     if (this.bytes === 0) this.#taken = { bytes: 0, since: this.#now(), until: 0 };
-    const lane = this.#lanes.get(address) ?? { requests: new Set<Request>(), bytes: 0 };
+    const lane = this.#lanes.get(address) ?? { requests: new SubmissionTurns<Request>(), bytes: 0 };
     this.#lanes.set(address, lane);
-    lane.requests.add(request);
+    lane.requests.add(request, bundleBytes, request.connection);
     lane.bytes += bundleBytes;
     this.#addresses.charge(address, 0);
     this.#shares.reserve(address, memoryOf(request));
@@ -60,7 +62,7 @@ export class RequestQueue<Request extends Queued> {
     const lane = this.#lanes.get(address);
     if (lane?.requests.delete(request) !== true) return false;
     lane.bytes -= bundleBytes;
-    if (lane.requests.size === 0) {
+    if (lane.requests.first === undefined) {
       this.#lanes.delete(address);
       this.#addresses.leave(address);
     }
@@ -91,8 +93,8 @@ export class RequestQueue<Request extends Queued> {
 
   #next(): Request | undefined {
     for (let address = this.#addresses.next(); address !== undefined; address = this.#addresses.next()) {
-      const [oldest] = this.#lanes.get(address)?.requests ?? [];
-      if (oldest !== undefined) return oldest;
+      const first = this.#lanes.get(address)?.requests.first;
+      if (first !== undefined) return first;
       this.#addresses.leave(address);
     }
     return undefined;

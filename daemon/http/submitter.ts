@@ -180,7 +180,7 @@ export class Submitter implements ReceiptWaiter, BundleSender {
   }
 
   /** Queues a request that may take `limitMs`, or refuses it. */
-  submit({ transactions, bundleBytes }: Submission, from: string, limitMs: number): Job | Refused {
+  submit({ transactions, bundleBytes }: Submission, from: string, limitMs: number, connection?: object): Job | Refused {
     if (this.#draining) return { refused: 'draining' };
     const address = isSelfAuthorised({ transactions }) ? URGENT : from;
     // After this time, the queue has become short enough.
@@ -192,7 +192,7 @@ export class Submitter implements ReceiptWaiter, BundleSender {
       return { refused: 'control-refused' };
     const forbidden = this.forbids({ transactions });
     if (forbidden !== null) return { refused: forbidden };
-    const job = openJob(transactions, bundleBytes, address);
+    const job = openJob({ transactions, bundleBytes, address, connection });
     this.#queueOf(address).add(job);
     this.#schedule();
     return job;
@@ -443,13 +443,11 @@ function renew(session: Session): void {
   Object.assign(session, newSession());
 }
 
-function openJob(transactions: readonly Bytes[], bundleBytes: number, address: string): OpenJob {
+function openJob(request: Queued): OpenJob {
   const accepted = deferred<OrRefused<CarryingBundle> | null>();
   const committed = deferred<OrRefused<CommittedJob>>();
   return {
-    transactions,
-    bundleBytes,
-    address,
+    ...request,
     position: null,
     isNamed: false,
     attempts: 0,

@@ -151,7 +151,7 @@ export class Transactions {
         problem('app-unavailable', 'the application is down or behind; try another replica', { retryAfterSeconds: 1 }),
       );
     if (verdict !== 'valid') return inVain(problem('app-refused', verdict.refused));
-    const job = submitter.submit(submission, address, waitMs);
+    const job = submitter.submit(submission, address, waitMs, owner.connection);
     if ('refused' in job) return inVain(refusal(job));
     account.charge(micros);
     return job;

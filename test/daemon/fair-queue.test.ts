@@ -2,6 +2,7 @@
 
 import { setImmediate as turn } from 'node:timers/promises';
 import t from 'tap';
+import { Owner } from '../../daemon/access/turns.ts';
 import { FAIR_QUEUE_LIMITS, FairQueue } from '../../daemon/app/fair-queue.ts';
 
 const account = (name: string, weight: number) => ({ share: { name, weight }, charge() {}, surcharge() {} });
@@ -87,4 +88,14 @@ t.test('submissions wait for execution, and the larger share goes first', async 
   t.strictSame(await after(FAIR_QUEUE_LIMITS.waitMsMax), ['small'], 'other members keep the application busy');
   t.strictSame(await after(FAIR_QUEUE_LIMITS.waitMsMax), ['small']);
   t.equal(model().fairQueue.submit(small, bundle(1), null), 'valid', 'an idle application costs no wait');
+});
+
+t.test('[BUD-7] behind one token, a payment overtakes the bulk of another connection', async (t) => {
+  const { fairQueue, order, call, work } = model();
+  const bulk = { ...small, owner: new Owner({}) };
+  const sizes = [1_024, 1_000, 900, 1, 800];
+  for (const size of sizes) void fairQueue.submit(bulk, bundle(size), call(`${size}`, 1));
+  void fairQueue.submit({ ...small, owner: new Owner({}) }, bundle(1), call('payment', 1));
+  await work();
+  t.strictSame(order, ['1024', 'payment', '1000', '900', '1', '800']);
 });

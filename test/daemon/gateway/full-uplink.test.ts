@@ -221,3 +221,14 @@ t.test('[LINK-35] the gateway holds bundles in order, without a refusal, and cli
   t.same(await codes(7), ['busy']);
   t.same([replica.submitted.length, gateway.tracker.size], [3, 3]);
 });
+
+t.test('[BUD-7] behind one address, a small request overtakes large ones, and does not starve them', async (t) => {
+  const requests = new RequestQueue(new PoolShares(1 << 30), () => 0);
+  const add = (bundleBytes: number) => requests.add({ address: 'one', bundleBytes, transactions: [], connection: {} });
+  add(3_500);
+  const taken = Array.from({ length: 4 }, () => {
+    add(1_000);
+    return requests.take(0, 1)[0]?.bundleBytes;
+  });
+  t.strictSame(taken, [1_000, 1_000, 1_000, 3_500]);
+});
