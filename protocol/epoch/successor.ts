@@ -268,10 +268,11 @@ function unauthorised(epoch: EpochDocument, control: Control, height: Height | n
   if ('refused' in signers) return signers;
   const { need, operators } = signaturesNeeded(epoch);
   if (signers.length >= need) return null;
-  const own = ownerOf(body.changes);
-  if (own === null || !signers.some(({ name }) => name === own))
+  const own = signers.find(({ name }) => name === ownerOf(body.changes));
+  if (own === undefined)
     return refuse('control-unauthorised', 'signatures', `${signers.length} of ${need} (${operators} operators)`);
-  // Otherwise one operator could end epoch after epoch.
+  // A stolen key must end at once. Further changes wait, or one operator could end epoch after epoch.
+  if ((epoch.ownChanges?.changedIn[own.id] ?? 0) <= agreedOf(epoch).epoch) return null;
   const from = epoch.start.height + epoch.parameters.checkpointInterval;
   if (height !== null && height < from)
     return refuse('control-too-soon', 'signatures', `needs ${need} signatures before height ${from}`);

@@ -42,7 +42,7 @@ const changes: Record<(ControlProblem | ControlFlaw)['refused'], string> = {
   'control-expired': 'past its last height',
   'control-signer-unknown': 'a signer is no operator',
   'control-unauthorised': 'too few operators have signed',
-  'control-too-soon': 'a single operator signed before the epoch was one checkpoint interval old',
+  'control-too-soon': 'one operator has signed a further own change, before the epoch was one checkpoint interval old',
   'control-name-unknown': 'no such member',
   'control-name-taken': 'the name is in use',
   'control-key-taken': 'the key is in use',

@@ -143,9 +143,16 @@ t.test('[EPO-3] the policy of the current epoch decides who may end it', async (
   // A member may change its own replica key and address alone, but only at a limited rate.
   const soon = epoch.start.height + epoch.parameters.checkpointInterval;
   const own = { changes: [rekey('b', 'b2')], by: ['b'], joins: { b2: soon } };
-  t.equal(verdict(epoch, own, soon - 1), 'control-too-soon');
-  t.equal(verdict(epoch, own, soon), 'ok');
-  t.equal(verdict(epoch, { ...own, by: abc }, 1), 'ok', 'with the others it need not wait');
+  /** Returns an epoch that an own change of this member has begun. */
+  const after = (owner: string) => {
+    const changedIn = epoch.members.map(({ name }) => asEpoch(Number(name === owner)));
+    return { ...epoch, epoch: asEpoch(1), ownChanges: { agreed: epoch, changedIn } };
+  };
+  t.equal(verdict(epoch, own, 1), 'ok', 'a stolen key ends at once');
+  t.equal(verdict(after('a'), own, 1), 'ok', 'and no other operator can delay that');
+  t.equal(verdict(after('b'), own, soon - 1), 'control-too-soon');
+  t.equal(verdict(after('b'), own, soon), 'ok');
+  t.equal(verdict(after('b'), { ...own, by: abc }, 1), 'ok', 'with the others it need not wait');
   t.equal(verdict(epoch, { ...own, by: ['a'] }, soon), 'control-unauthorised', "not with somebody else's signature");
   t.equal(verdict(epoch, { ...own, changes: [rekey('b', 'b2'), rekey('a', 'a2')] }, soon), 'control-unauthorised');
   const address: Change = { change: 'change-address', name: 'b', address: 'wss://b.example.org:443/synod' };
@@ -171,7 +178,6 @@ t.test('[EPO-3] the policy of the current epoch decides who may end it', async (
 t.test('[EPO-3] one operator changes the key and the address of its own member, and nothing else', async (t) => {
   const own = { changes: [moving('b'), rekey('b', 'b2')], by: ['b'], joins: { b2: 0 } };
   t.equal(codeOf(judge(own, 6)), 'ok');
-  t.equal(codeOf(judge(own, 5)), 'control-too-soon');
   t.equal(codeOf(judgeControl(epoch0, opened(controlFor(epoch0, own)), null)), 'ok', 'at some height');
   t.equal(codeOf(judge({ ...own, by: ['a'] })), 'control-unauthorised');
   t.equal(codeOf(judge({ ...own, by: ['x'] })), 'control-signer-unknown');
