@@ -12,8 +12,8 @@
 // The signers:
 //   guard/guard.ts   a replica: votes, proposals and statements, with double-sign protection
 //   client-key.ts    a client: bundles (lists of transactions) and requests
-//   operator-key.ts  an operator: epoch changes (reconfigurations)
-//   issuer-key.ts    an issuer: grants (allowlist entries)
+//   authority.ts     an operator: epoch changes (reconfigurations); an issuer: grants (allowlist entries)
+//   join.ts          a new replica: the epoch change that brings it in
 //   reader-pass.ts   a node: the pass with which the commands in its folder read
 //   party.ts         a founder: its entry in the genesis document
 //   user-key.ts      a ledger's user: transactions, which only the application checks

@@ -15,7 +15,7 @@ export type PassphraseSource =
    * The first line of a file, such as a mounted secret. Its mode is not checked: container runtimes mount secrets as
    * world-readable files in a private file system.
    */
-  | { readonly from: 'file'; readonly path: string }
+  | { readonly from: 'file'; readonly path: string; readonly isSecondLine?: true }
   /** Erased from the environment when it is read, so that no child process inherits it: read it once. */
   | { readonly from: 'environment'; readonly name: string }
   /** A prompt, or a secret manager. */
@@ -46,7 +46,7 @@ export function readOnce(source: PassphraseSource): PassphraseSource {
 async function read(source: PassphraseSource): Promise<string> {
   switch (source.from) {
     case 'file':
-      return textOf(await readBytes(source.path)).split(/\r?\n/, 1)[0]!;
+      return textOf(await readBytes(source.path)).split(/\r?\n/, 2)[source.isSecondLine ? 1 : 0] ?? '';
     case 'environment': {
       const value = process.env[source.name] ?? '';
       delete process.env[source.name];

@@ -12,9 +12,10 @@ import { freePortRange } from '../../cli/shared/ports.ts';
 import { fetchEpochs, postTransaction } from '../../cli/shared/replica-http.ts';
 import { native } from '../../crypto/native.ts';
 import type { NodeConfigDocument } from '../../daemon/config.ts';
+import { Authority } from '../../keys/authority.ts';
+import { signJoin } from '../../keys/join.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { loadKey } from '../../keys/keystore.ts';
-import { operatorSigner, signJoin } from '../../keys/operator-key.ts';
 import { asHash, asHeight } from '../../protocol/base/types.ts';
 import { type Change, encodeControl, encodeControlBody } from '../../protocol/verify/verify.ts';
 import type { BenchCluster } from './cluster.ts';
@@ -71,8 +72,8 @@ export async function signedChange(
   const digest = asHash(native.sha256(payload));
   const signatures = [];
   for (const { name } of members) {
-    const { publicKey, signControl } = operatorSigner(await keyAt(pathOf(directory, name, 'operator')), chainId);
-    signatures.push({ operatorKey: publicKey, signature: signControl(digest) });
+    const key = await keyAt(pathOf(directory, name, 'operator'));
+    signatures.push({ operatorKey: key.publicKey, signature: await new Authority(key).signControl(chainId, digest) });
   }
   const joins = [];
   if (joining !== undefined) {

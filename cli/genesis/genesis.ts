@@ -3,8 +3,8 @@
 //
 // `synod init` (init.ts) makes all keys on one machine, so its user could sign for every member. Here no secret leaves
 // its owner:
-//   1. Each party runs `keys generate --party` (keys.ts), and sends out a signed file with its name, address and public
-//      keys (party-files.ts).
+//   1. Each party runs `keys generate --party` (keys.ts) on its host, which writes a file with its name, address and
+//      public keys (party-files.ts). The operator runs `genesis sign` on its own machine, and sends that file out.
 //   2. Anybody runs `genesis assemble` on these files, and sends the genesis document to all parties.
 //   3. Each party runs `genesis show`, reviews the document, and compares its chain id with every other party.
 //   4. Each party runs `genesis accept`, which writes the document and a config into the party's directory.
@@ -26,7 +26,7 @@
 //   - The parties' signatures stay out of the document. They cannot show who a party is, because a dishonest assembler
 //     can sign a false party with new keys.
 //   - `show` writes nothing, so it is safe on any file. `accept` must refuse a document that lacks the party, so `join`
-//     is another command and no option. With `join`, the operator key never comes to the new host.
+//     is another command and no option.
 //   - A step that needs a person is a command, and all other steps are enable.sh. That is a shell script, so that an
 //     administrator can read what root will do. `accept` gives up root, and can be repeated until the first start.
 //
@@ -47,6 +47,8 @@ import { join, resolve } from 'node:path';
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import { hasIssuers } from '../../daemon/access/access.ts';
+import { Tokens } from '../../daemon/access/tokens.ts';
 import {
   type Address,
   type LoadedGenesis,
@@ -64,12 +66,11 @@ import { mainMembers, membersMin } from '../../protocol/base/modes.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { fillFolder } from '../../storage/files.ts';
-import { keyOf } from '../reconfigure/member.ts';
 import { trialOption, tryFounding } from '../shared/driver-trial.ts';
 import { isDriver } from '../shared/drivers.ts';
 import { Complaint, orComplain, usageError } from '../shared/errors.ts';
 import { bytesOf } from '../shared/input-files.ts';
-import { writeKeyFile } from '../shared/key-files.ts';
+import { keyOf, openSigningKey, signWithOption, writeKeyFile } from '../shared/key-files.ts';
 import {
   CONFIG_FILE,
   createSignState,
@@ -98,7 +99,7 @@ import { newPassphrase } from '../shared/passphrase.ts';
 import { appOption, appSettingsOption, demandIssuer, foundedApp, parametersFor } from './app-option.ts';
 import { describeGenesis } from './genesis-words.ts';
 import { parametersOf } from './init.ts';
-import { checkNameAndAddress, isAddress, ownPartyIn, readParty, signStateIn } from './party-files.ts';
+import { checkNameAndAddress, isAddress, ownPartyIn, readParty, signPartyFile, signStateIn } from './party-files.ts';
 
 /** The application listens here under deploy/synod-app.service, and in the Helm chart. */
 const APP_SOCKET = '/run/synod-app/app.sock';
@@ -108,8 +109,8 @@ export function genesisCommand() {
     .summary('create a network among organisations that do not trust each other')
     .description(
       'Create a network among organisations that do not trust each other, so that no secret key leaves its owner. ' +
-        'Each organisation, called a party, runs one member. Each party first runs `synod keys generate --party`. ' +
-        'One of them runs `genesis assemble`, and then each runs `genesis show` and `genesis accept`.',
+        'Each organisation, called a party, runs one member. Each party first runs `synod keys generate --party` ' +
+        'and `genesis sign`. One of them runs `genesis assemble`, and then each runs `genesis show` and `genesis accept`.',
     )
     .addHelpText(
       'after',
@@ -121,6 +122,18 @@ Examples:
   $ synod genesis show genesis.json --party north
   $ synod genesis accept genesis.json --party north --chain CHAIN_ID`,
     );
+  genesis
+    .command('sign')
+    .summary("sign your party's public file with your operator key")
+    .description('Sign your party.json with your operator key. Run this on a machine that runs no node.')
+    .argument('<file>', 'a copy of party.json; the signature is added to this file')
+    .requiredOption('--key <file>', 'your operator key file')
+    .addOption(passphraseFileOption())
+    .addOption(signWithOption())
+    .action(async (file, options) => {
+      await signPartyFile(file, await openSigningKey(options));
+      await writeLine(`next: send ${file} to the assembler`);
+    });
   genesis.addCommand(defineAssemble().action(assemble));
   genesis
     .command('show')
@@ -155,7 +168,7 @@ const defineAssemble = () =>
     )
     .argument(
       '<parties...>',
-      'one party.json from each member, as `synod keys generate --party` wrote it; the members are numbered in ' +
+      'one party.json from each member, as `synod genesis sign` has left it; the members are numbered in ' +
         'this order',
     )
     .requiredOption('--name <name>', 'the name of the network')
@@ -326,6 +339,9 @@ async function joinNetwork(file: string, options: OptionsOf<typeof defineJoin>):
     await writeKeyFile(join(draft, REPLICA_KEY_FILE), secret, passphrase);
     await createSignState(signStateIn(draft), secret, genesis);
     writeDocuments(draft, document, config);
+    // A balancer may still send the users of the former host here.
+    if (hasIssuers(genesis.initial) && genesis.initial.members.some(({ name }) => name === options.name))
+      await new Tokens(join(draft, DATA_DIRECTORY)).markLost();
   });
   await writeLine(toHex(secret.publicKey));
   await adviseStart(genesis, options.to, ' --observe');

@@ -8,9 +8,9 @@ import { relative } from 'node:path';
 import { Command, Option } from 'commander';
 import { toHex } from '../../crypto/bytes.ts';
 import { isByzantine, membersMin, quorumsOf } from '../../protocol/base/modes.ts';
-import { keyOf } from '../reconfigure/member.ts';
 import { trialOption, tryFounding } from '../shared/driver-trial.ts';
 import { usageError } from '../shared/errors.ts';
+import { keyOf } from '../shared/key-files.ts';
 import { createNetwork, localReplicas, remoteReplicas } from '../shared/network-files.ts';
 import {
   collected,

@@ -9,7 +9,7 @@ import { Command, Option } from 'commander';
 import { toHex } from '../../crypto/bytes.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { usageError } from '../shared/errors.ts';
-import { inspectKeyFile, openKeyFile, rewriteKeyFile, writeKeyFile } from '../shared/key-files.ts';
+import { inspectKeyFile, keyOf, openKeyFile, rewriteKeyFile, writeKeyFile } from '../shared/key-files.ts';
 import { announceDefault, findGenesis, offlineCommand } from '../shared/network.ts';
 import { createSignState, DATA_DIRECTORY, REPLICA_KEY_FILE } from '../shared/network-files.ts';
 import type { OptionsOf } from '../shared/options.ts';
@@ -31,7 +31,7 @@ export function keysCommand() {
       `
 Examples:
   $ synod keys generate operator.key
-  $ synod keys generate north --party north --address ws://10.0.0.1:7000 --operator operator.key
+  $ synod keys generate north --party north --address ws://10.0.0.1:7000 --operator OPERATOR-PUBLIC-KEY
   $ synod keys show net/node-0/replica.key
   $ synod keys encrypt net/client.key --passphrase-file passphrase.txt`,
     );
@@ -83,13 +83,8 @@ const defineGenerate = () =>
       'with --party: the address at which the other members reach your replica, such as ws://10.0.0.1:7000',
     )
     .option(
-      '--operator <file>',
-      'with --party: the existing key file with which you will approve reconfigurations (your operator key); it ' +
-        'signs party.json, and is not copied',
-    )
-    .option(
-      '--operator-passphrase-file <file>',
-      "with --party: read the operator key's passphrase from this file (default: ask on the terminal)",
+      '--operator <key>',
+      'with --party: the public half of the key with which you will approve reconfigurations, in hex or as a file .pub',
     );
 
 type GenerateOptions = OptionsOf<typeof defineGenerate>;
@@ -101,13 +96,8 @@ async function generateParty(directory: string, options: GenerateOptions): Promi
       'a founder needs --party, --address and --operator',
       "Give all three. `synod keys generate FILE` makes the operator's key.",
     );
-  if (inspectKeyFile(operator).encrypted && options.operatorPassphraseFile === undefined && !process.stdin.isTTY)
-    throw usageError(`${operator} is encrypted, and there is no terminal`, 'Give --operator-passphrase-file FILE.');
-  // SYNOD_PASSPHRASE can be read only once, and is meant for the new keys.
-  const passphrase = await newPassphrase(options);
-  const secret = await openKeyFile(operator, options.operatorPassphraseFile);
-  const file = await createParty(directory, { name, address }, secret, passphrase);
-  await writeLine(`next: send ${file}, which holds no secret, to the assembler; keep ${operator} offline`);
+  const file = await createParty(directory, { name, address }, keyOf(operator), await newPassphrase(options));
+  await writeLine(`next: take ${file}, which holds no secret, to the operator's machine, for \`synod genesis sign\``);
 }
 
 async function generate(file: string, options: GenerateOptions): Promise<void> {

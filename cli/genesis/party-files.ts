@@ -4,24 +4,29 @@
 // The party's directory holds its replica key, a client key, a sign-state that belongs to no chain yet, and party.json.
 // Only party.json is sent to the others. It has the party's name, address and two public keys, and both keys sign it
 // (FND-1). The signatures show that the sender holds these keys. They do not show who the sender is, so each party
-// later checks its own entry in the genesis document.
+// later checks its own entry in the genesis document. The operator signs a copy on its own machine, so the host's copy
+// has only the replica's signature.
 
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { z } from 'zod';
+import type { Bytes } from '../../crypto/bytes.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { dataPaths } from '../../daemon/config.ts';
+import { Authority } from '../../keys/authority.ts';
+import type { Device } from '../../keys/device.ts';
 import { createUnbound } from '../../keys/guard/sign-state-file.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { type Party, partySigningBytes, signParty } from '../../keys/party.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { ADDRESS_PATTERN, type Genesis, NAME_PATTERN } from '../../protocol/chain/genesis.ts';
-import { fillFolder } from '../../storage/files.ts';
+import { fillFolder, writeWhole } from '../../storage/files.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import { bytesOf, readJsonFile } from '../shared/input-files.ts';
 import { inspectKeyFile, writeKeyFile } from '../shared/key-files.ts';
 import { CLIENT_KEY_FILE, DATA_DIRECTORY, json, REPLICA_KEY_FILE, refuseToOverwrite } from '../shared/network-files.ts';
+import { note } from '../shared/output.ts';
 
 const PARTY_FILE = 'party.json';
 const fileBytesMax = 4096;
@@ -38,7 +43,7 @@ const schema = z.strictObject({
     operatorKey: key,
     address: z.string().refine(isAddress),
   }),
-  signatures: z.strictObject({ publicKey: signature, operatorKey: signature }),
+  signatures: z.strictObject({ publicKey: signature, operatorKey: signature.optional() }),
 });
 
 export const signStateIn = (directory: string): string => dataPaths(join(directory, DATA_DIRECTORY)).signState;
@@ -57,14 +62,14 @@ export function checkNameAndAddress(name: string, address: string): void {
 export async function createParty(
   directory: string,
   { name, address }: Pick<Party, 'name' | 'address'>,
-  operator: SecretKey,
+  operatorKey: Bytes,
   passphrase: string | null,
 ): Promise<string> {
   checkNameAndAddress(name, address);
   await refuseToOverwrite(directory);
   const secret = SecretKey.generate();
-  const party = { name, publicKey: toHex(secret.publicKey), operatorKey: toHex(operator.publicKey), address };
-  const signatures = { publicKey: signParty(secret, party), operatorKey: signParty(operator, party) };
+  const party = { name, publicKey: toHex(secret.publicKey), operatorKey: toHex(operatorKey), address };
+  const signatures = { publicKey: signParty(secret, party) };
   await fillFolder(resolve(directory), async (draft) => {
     mkdirSync(join(draft, DATA_DIRECTORY), { mode: 0o700 });
     writeFileSync(join(draft, PARTY_FILE), json({ 'synod-party': 1, party, signatures }));
@@ -79,27 +84,41 @@ const invalid = (file: string, problem: string): Complaint =>
   new Complaint({
     code: 'party-invalid',
     sentence: `${file}: ${printable(problem)}`,
-    remedy: 'Use the party.json that `synod keys generate --party` wrote, unchanged.',
+    remedy: 'Use the party.json of `synod keys generate --party`, after its operator has run `synod genesis sign`.',
   });
 
 /** [FND-1] Returns the party, if both of its keys have signed it. @throws Complaint */
-export function readParty(file: string): Party {
-  const { party, signatures } = readJsonFile(file, schema, fileBytesMax, (problem) => invalid(file, problem));
-  for (const field of ['publicKey', 'operatorKey'] as const) {
+export const readParty = (file: string): Party => readSigned(file, ['publicKey', 'operatorKey']).party;
+
+/** [FND-1] Shows the party, and adds the operator's signature to its file. @throws Complaint, KeyError */
+export async function signPartyFile(file: string, key: SecretKey | Device): Promise<void> {
+  const content = readSigned(file, ['publicKey']);
+  const { party } = content;
+  if (party.operatorKey !== toHex(key.publicKey))
+    throw invalid(file, `it names the operator key ${party.operatorKey}, which is not yours`);
+  note(`to be signed: the member ${party.name} at ${party.address}, with the replica key ${party.publicKey}`);
+  content.signatures.operatorKey = await new Authority(key).signParty(party);
+  await writeWhole(file, json(content), undefined, 0o644);
+}
+
+function readSigned(file: string, signers: readonly ('publicKey' | 'operatorKey')[]) {
+  const content = readJsonFile(file, schema, fileBytesMax, (problem) => invalid(file, problem));
+  const { party, signatures } = content;
+  for (const field of signers) {
     const signer = bytesOf(party[field]);
     if (
       native.admitKey(signer) !== 'ok' ||
-      !native.verify(signer, partySigningBytes(party), bytesOf(signatures[field]))
+      !native.verify(signer, partySigningBytes(party), bytesOf(signatures[field] ?? ''))
     )
       throw invalid(file, `its ${field} has not signed it`);
   }
-  return party;
+  return content;
 }
 
 /** [FND-2] Returns the party of this directory, if the genesis document holds it unchanged. @throws Complaint */
 export function ownPartyIn({ initial }: Genesis, directory: string): Party {
   const file = join(directory, PARTY_FILE);
-  const party = readParty(file);
+  const { party } = readSigned(file, ['publicKey']);
   if (inspectKeyFile(join(directory, REPLICA_KEY_FILE)).publicKey !== party.publicKey)
     throw invalid(file, `it does not belong to the ${REPLICA_KEY_FILE} beside it`);
   const changed = (problem: string) =>

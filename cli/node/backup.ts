@@ -38,6 +38,7 @@ import { Command } from 'commander';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { withLastApp } from '../../daemon/access/own-reader.ts';
+import { Tokens } from '../../daemon/access/tokens.ts';
 import { CERTIFIED_FILE, isCertified, recordProblem } from '../../daemon/app/certified.ts';
 import { appHostOf, hasApp } from '../../daemon/app/host.ts';
 import type { OwnOffer } from '../../daemon/app/saved-state.ts';
@@ -234,6 +235,7 @@ async function copyNode(files: OwnFiles, draft: string, withLog: boolean): Promi
   writeSchema(draft);
   writeFileSync(join(draft, CONFIG_FILE), configOf(config));
   copyEvidence(config, data.evidenceDir);
+  await copyRevocations(new Tokens(config.dataDir), new Tokens(folder));
   const fixed = [GENESIS_FILE, REPLICA_KEY_FILE, NEXT_KEY_FILE].map((name) => `../${name}`);
   const manifest = { chainId: toHex(genesis.chainId), member: config.member, log: history?.log ?? null };
   await writeManifest(folder, manifest, [...fixed, 'log', STATE_FOLDER, CERTIFIED_FILE]);
@@ -348,6 +350,11 @@ function configOf({ file, passphraseFile, nextKey, app, appOptions, appSocket }:
   const own = { genesis: GENESIS_FILE, key: REPLICA_KEY_FILE, ...next, dataDir: DATA_DIRECTORY, ...application };
   const moved = passphraseFile === null ? own : { ...own, passphraseFile };
   return `${JSON.stringify({ ...document, $schema, ...moved }, null, 2)}\n`;
+}
+
+async function copyRevocations(own: Tokens, saved: Tokens): Promise<void> {
+  await saved.addRevoked(own.export().revoked);
+  if (own.areLost || own.names().length > 0) await saved.markLost();
 }
 
 /** Copies the complete evidence files. Each piece has its own file, so the replica may write more meanwhile. */

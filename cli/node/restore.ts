@@ -24,11 +24,14 @@ import { networkInterfaces } from 'node:os';
 import { join, relative, resolve } from 'node:path';
 import { Command } from 'commander';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
+import { hasIssuers } from '../../daemon/access/access.ts';
 import { listenersOf } from '../../daemon/access/roles.ts';
+import { Tokens } from '../../daemon/access/tokens.ts';
 import { HighWaterMarks, isCertified, readCertified } from '../../daemon/app/certified.ts';
 import { hasApp } from '../../daemon/app/host.ts';
 import { pendingFolder, readSaved } from '../../daemon/app/saved-state.ts';
 import { dataPaths, type NodeConfig } from '../../daemon/config.ts';
+import { remedyFor } from '../../inspect/why/damage.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { readPassphrase } from '../../keys/passphrase.ts';
 import { readTextFile } from '../../keys/text-file.ts';
@@ -147,6 +150,10 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, hist
     ? await needPassphrase({ file: passphraseFile ?? undefined, purpose: 'the new key', isNew: true })
     : null;
   const secret = newKey === true ? SecretKey.generate() : null;
+  // Tokens may have been made after the backup.
+  const isClosed = hasIssuers(epochsOf(files).last) || config.reading === 'closed';
+  const asksForTokens = isClosed || Object.values(config.http?.roles ?? {}).some((role) => role?.access === 'token');
+  const usesTokens = config.http !== null && (asksForTokens || new Tokens(config.dataDir).areLost);
   await fillFolder(directory, async (draft) => {
     copyBackup(from, config, data, draft);
     // [REC-29] What another member claims to have signed binds nobody here.
@@ -157,6 +164,7 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, hist
     const marks = new HighWaterMarks(dataDir, epochs);
     if (known !== null && isCertified(known, epochs)) marks.step({ type: 'certified', state: known });
     await marks.flush();
+    if (usesTokens) await new Tokens(dataDir).markLost();
     makePrivate(draft);
     const key = secret === null ? config.key : join(from, NEW_KEY_FILE);
     writeFileSync(join(draft, CONFIG_FILE), configOf(from, { ...config, key, passphraseFile }));
@@ -178,6 +186,7 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, hist
     await writeLine(
       `first: change ${remote.host} in ${file}, which is not an address of this host, and see \`synod member address\``,
     );
+  if (usesTokens) await writeLine(`also: ${remedyFor('tokens')}; the node is not ready before that`);
   if (statSync(file).uid === 0) await writeLine(`first: change the owner of ${to}, unless root is to run the replica`);
   if (secret !== null) {
     await writeLine(`${to}: ${config.member}, with a new key: ${toHex(secret.publicKey)}`);

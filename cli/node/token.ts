@@ -4,14 +4,16 @@
 // token is printed once and cannot be shown again. Tokens are local: no other member knows them, and they are not on
 // the chain.
 
+import { text } from 'node:stream/consumers';
 import { Command, InvalidArgumentError } from 'commander';
+import { parseAs } from '../../client/ledger/state-statement.ts';
 import { type AccessRole, roles } from '../../daemon/access/roles.ts';
-import { TOKEN_NAME, TOKENS_MAX, Tokens } from '../../daemon/access/tokens.ts';
+import { TOKEN_NAME, TOKENS_MAX, Tokens, tokenSetSchema } from '../../daemon/access/tokens.ts';
 import { usageError } from '../shared/errors.ts';
 import { announceDefault, findNode, httpOf, nodeArgument } from '../shared/network.ts';
+import { futureTime } from '../shared/options.ts';
 import { note, table, writeLine } from '../shared/output.ts';
 
-/** `config` is the old flag for the argument. */
 type Options = { readonly json?: true };
 
 export function tokenCommand() {
@@ -45,6 +47,7 @@ Examples:
         '(status and blocks), submit (transactions)',
       parseRoles,
     )
+    .option('--until <date>', 'the token ends at this time, such as 2040-01-31 (default: never)', futureTime)
     .option('--json', 'print JSON')
     .action(create);
   add('list', 'list')
@@ -62,7 +65,33 @@ Examples:
     .argument('<name>', 'the name of the token')
     .addArgument(nodeArgument())
     .action(revoke);
+  add('export', 'export > tokens.json')
+    .summary("print the tokens' hashes and the revocations, for another node")
+    .description("Print the tokens' hashes and the revocations, for another node behind the same balancer.")
+    .addArgument(nodeArgument())
+    .action(exportAll);
+  add('import', 'import < tokens.json')
+    .summary("add another node's tokens and revocations")
+    .description('Add the output of `token export` from standard input. A restored node is not ready before this.')
+    .addArgument(nodeArgument())
+    .option('--none', 'import nothing, and declare that this node has all its tokens')
+    .action(importAll);
   return command;
+}
+
+async function exportAll(node: string | undefined): Promise<void> {
+  const tokens = new Tokens(findNode(node).dataDir);
+  if (tokens.areLost) throw usageError('this node has lost its tokens itself', 'Export them at another node.');
+  await writeLine(JSON.stringify(tokens.export()));
+}
+
+async function importAll(node: string | undefined, { none }: { readonly none?: true }): Promise<void> {
+  const tokens = new Tokens(findNode(node).dataDir);
+  const set = none ? tokens.export() : parseAs(tokenSetSchema, process.stdin.isTTY ? '' : await text(process.stdin));
+  const problem = set === null ? 'it is no output of `synod token export`' : await tokens.import(set);
+  if (problem !== null)
+    throw usageError(`standard input is not imported: ${problem}`, 'Revoke what is in the way, and export again.');
+  await writeLine(`the tokens of this node: ${tokens.names().join(', ') || 'none'}`);
 }
 
 function parseRoles(text: string, before: readonly AccessRole[] = []): AccessRole[] {
@@ -75,7 +104,7 @@ function parseRoles(text: string, before: readonly AccessRole[] = []): AccessRol
 async function create(
   name: string,
   node: string | undefined,
-  options: Options & { readonly role: readonly AccessRole[] },
+  options: Options & { readonly role: readonly AccessRole[]; readonly until?: number },
 ): Promise<void> {
   const config = findNode(node);
   announceDefault({ network: node });
@@ -85,7 +114,11 @@ async function create(
   if (!TOKEN_NAME.test(name)) throw usageError('a name has 1 to 32 characters out of a-z, 0-9 and -');
   if (names.includes(name)) throw usageError(`the token ${name} exists`, 'Revoke it, or choose another name.');
   if (names.length >= TOKENS_MAX) throw usageError(`this node has ${TOKENS_MAX} tokens`, 'Revoke one.');
-  const { token, clientKey } = await tokens.create(name, options.role);
+  const { token, clientKey } = await tokens.create(
+    name,
+    options.role,
+    options.until ? new Date(options.until) : undefined,
+  );
   if (options.json) return await writeLine(JSON.stringify({ name, roles: options.role, token, clientKey }));
   for (const url of new Set(options.role.map((role) => httpOf(config, role)))) await writeLine(`${url} ${token}`);
   note('Keep the token: it cannot be shown again.');
@@ -98,17 +131,18 @@ async function create(
 async function list(node: string | undefined, options: Options): Promise<void> {
   const tokens = new Tokens(findNode(node).dataDir);
   const rows = tokens.names().map((name) => {
-    const { roles = [], created = null, clientKey = null } = tokens.read(name) ?? {};
-    return { name, roles, created, clientKey };
+    const { roles = [], created = null, until = null, clientKey = null } = tokens.read(name) ?? {};
+    return { name, roles, created, until, clientKey };
   });
   if (options.json) return await writeLine(JSON.stringify({ tokens: rows }));
   const cells = rows.map((row) => [
     row.name,
     row.roles.join(),
     row.created ?? 'damaged: revoke it',
+    row.until ?? '',
     row.clientKey ?? '',
   ]);
-  await writeLine(table([['name', 'roles', 'created', 'client key'], ...cells]).join('\n'));
+  await writeLine(table([['name', 'roles', 'created', 'until', 'client key'], ...cells]).join('\n'));
 }
 
 async function revoke(name: string, node: string | undefined): Promise<void> {

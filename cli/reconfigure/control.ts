@@ -28,7 +28,8 @@ import { Command } from 'commander';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { describeChange } from '../../inspect/why/change.ts';
-import { operatorSigner } from '../../keys/operator-key.ts';
+import { Authority } from '../../keys/authority.ts';
+import { SecretKey } from '../../keys/keypair.ts';
 import { assert } from '../../protocol/base/assert.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHeight } from '../../protocol/base/types.ts';
@@ -45,7 +46,7 @@ import {
   encodeControl,
 } from '../../protocol/verify/verify.ts';
 import { checkNetworkHealth } from '../shared/check-health.ts';
-import { nodeReaderKey } from '../shared/clients.ts';
+import { nodeReaderKey, withClient } from '../shared/clients.ts';
 import {
   type ControlFile,
   combineControls,
@@ -57,12 +58,12 @@ import { checkDriverSwitch } from '../shared/driver-trial.ts';
 import { learnFrom, loadEpochs } from '../shared/epochs-file.ts';
 import { Complaint, EXIT, usageError } from '../shared/errors.ts';
 import { bytesOf } from '../shared/input-files.ts';
-import { openKeyFile } from '../shared/key-files.ts';
+import { openSigningKey, signWithOption } from '../shared/key-files.ts';
 import {
   announceDefault,
   type Endpoint,
-  findEndpoints,
   findGenesis,
+  findNetwork,
   type Network,
   networkCommand,
   readNetwork,
@@ -214,6 +215,7 @@ const defineSign = () =>
     .argument('<file>', 'the file with the change; the signature is added to this file, unless you give --out')
     .requiredOption('--key <file>', "your operator key file, which is not the replica's key")
     .addOption(passphraseFileOption())
+    .addOption(signWithOption())
     .option('--out <file>', 'write the signed change to this new file, and leave the original unchanged');
 
 async function sign(file: string, options: OptionsOf<typeof defineSign>): Promise<void> {
@@ -226,8 +228,8 @@ async function sign(file: string, options: OptionsOf<typeof defineSign>): Promis
   // The change would be refused even with all signatures.
   if (plan.after === null) throw refused(plan.refusals[0]);
   await checkSwitch(atHand, control);
-  const signer = operatorSigner(await openKeyFile(options.key, options.passphraseFile), epoch.chainId);
-  const { publicKey } = signer;
+  const key = await openSigningKey(options);
+  const { publicKey } = key;
   const member = epoch.members.find(
     ({ operatorKey }) => operatorKey !== undefined && equalBytes(operatorKey, publicKey),
   );
@@ -239,11 +241,12 @@ async function sign(file: string, options: OptionsOf<typeof defineSign>): Promis
       remedy: `The operators are those of ${operators.join(', ') || 'nobody'}.`,
     });
   const others = control.signatures.filter(({ operatorKey }) => !equalBytes(operatorKey, publicKey));
-  const signatures = [...others, { operatorKey: publicKey, signature: signer.signControl(control.digest) }];
+  const signature = await new Authority(key).signControl(epoch.chainId, control.digest);
+  const signatures = [...others, { operatorKey: publicKey, signature }];
   const signed = inOrder({ ...control, signatures });
   await writeControlFile(options.out ?? file, signed, options.out === undefined);
   await writeLine(
-    `signed for ${member.name}: ${signatures.length} of ${plan.signatures.need} signatures in ${options.out ?? file}`,
+    `signed for ${member.name}: ${signatures.length} of ${plan.soleSigner === member.name ? signatures.length : plan.signatures.need} signatures in ${options.out ?? file}`,
   );
 }
 
@@ -301,11 +304,11 @@ const defineSubmit = () =>
 async function submit(file: string, options: OptionsOf<typeof defineSubmit>): Promise<void> {
   const control = readControlFile(file);
   announceDefault(options);
-  const { genesis } = findGenesis(options);
-  const endpoints = findEndpoints(options).endpoints.flatMap(({ http }) => http ?? []);
-  if (endpoints.length === 0) throw usageError('no config names an HTTP API', 'Give --replica http://HOST:PORT.');
+  const { genesis, endpoints: known } = readNetwork(options);
+  const endpoints = known.flatMap(({ http }) => http ?? []);
   if (control.body.changes.some((change) => change.change === 'set-app' || repairFrom(change) !== null))
     await checkSwitch(await epochAtHand(options), control);
+  if (endpoints.length === 0) return submitAsStranger(control, options);
   const deadline = performance.now() + options.timeout;
   let last = 'no replica answers';
   const refusing = new Set<string>();
@@ -329,6 +332,21 @@ async function submit(file: string, options: OptionsOf<typeof defineSubmit>): Pr
     if (performance.now() > deadline) throw notTaken(last);
     await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
   }
+}
+
+/** Submits through the client API, which takes a change from anybody. So an operator needs no host and no token. */
+function submitAsStranger(control: Control, options: OptionsOf<typeof defineSubmit>): Promise<void> {
+  return withClient({ network: findNetwork(options), key: SecretKey.generate() }, async (client) => {
+    const deadline = performance.now() + options.timeout;
+    let last = 'not decided yet';
+    client.submit(encodeControl(control)).catch(({ message }) => (last = message));
+    while (performance.now() < deadline) {
+      const began = outcomeOf(client.epochs, control);
+      if (began !== undefined) return writeLine(describeNewEpoch(began));
+      await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
+    }
+    throw notTaken(last);
+  });
 }
 
 /**

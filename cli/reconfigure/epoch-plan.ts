@@ -23,6 +23,7 @@ import { native } from '../../crypto/native.ts';
 import { describeChange } from '../../inspect/why/change.ts';
 import { isByzantine, type Protocol, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHeight, type Height, type Member } from '../../protocol/base/types.ts';
+import { ownerOf } from '../../protocol/epoch/successor.ts';
 import {
   type Change,
   type Control,
@@ -85,6 +86,7 @@ export interface EpochPlan {
   readonly after: Sizes | null;
   readonly parameters: readonly { readonly name: string; readonly before: number; readonly after: number }[];
   readonly signatures: { readonly have: readonly string[]; readonly need: number };
+  readonly soleSigner: string | null;
   /** The required and total numbers of operators. Null unless the change affects them or the policy. */
   readonly policy: { readonly before: Authority; readonly after: Authority } | null;
   /** New replica keys, and how far behind each holder was when it signed (null if it has not signed). */
@@ -139,6 +141,7 @@ export function planOf(
     after,
     parameters: successor === null ? [] : parametersChanged(epoch, successor),
     signatures: { have: signersOf(epoch, control), need: isRecovery ? quorum : signaturesNeeded(epoch).need },
+    soleSigner: soleSignerOf(epoch, control, height),
     policy: successor === null ? null : policyOf(epoch, successor, control.body.changes),
     joins: successor === null ? [] : joinsOf(epoch, successor, control, height),
     catchUp: successor === null || isRecovery ? [] : catchUpsOf(epoch, successor, reported, later),
@@ -233,6 +236,15 @@ const freshMembers = (epoch: EpochDocument, { members }: Successor): Member[] =>
   members.filter(({ publicKey }) => !epoch.members.some((old) => toHex(old.publicKey) === toHex(publicKey)));
 
 const behindMaxOf = ({ parameters }: EpochDocument) => JOIN_INTERVALS_MAX * parameters.checkpointInterval;
+
+/** [EPO-3] Returns the member whose operator may sign this change alone, at this height. */
+function soleSignerOf(epoch: EpochDocument, control: Control, height: Height): string | null {
+  const owner = ownerOf(control.body.changes);
+  const operatorKey = epoch.members.find(({ name }) => name === owner)?.operatorKey;
+  const signatures = operatorKey ? [{ operatorKey, signature: new Uint8Array(64) }] : [];
+  const alone = judgeAny(epoch, { ...complete(epoch, control, height), signatures }, height);
+  return 'refused' in alone ? null : owner;
+}
 
 function joinsOf(epoch: EpochDocument, successor: Successor, { joins }: Control, height: Height): EpochPlan['joins'] {
   const behindMax = behindMaxOf(epoch);
@@ -396,6 +408,7 @@ export function describePlan(plan: EpochPlan): string[] {
     lines.push(`a change needs ${authority(policy.before)} signatures now, ${authority(policy.after)} then`);
 
   lines.push(`signed by ${list(signatures.have)}; ${signatures.need} operators are needed`);
+  if (plan.soleSigner !== null) lines.push(`the operator of ${plan.soleSigner} may also sign alone`);
   for (const join of joins) lines.push(describeJoin(join, isRecovery));
   for (const each of catchUp)
     lines.push(describeCatchUp(each, joins.find(({ name }) => name === each.name)?.behindMax ?? 0));

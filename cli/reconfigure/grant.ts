@@ -7,24 +7,24 @@
 // not by the clock of this host.
 
 import { writeFileSync } from 'node:fs';
-import { Command, InvalidArgumentError } from 'commander';
+import { Command } from 'commander';
 import { z } from 'zod';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import * as schemas from '../../daemon/http/schemas.ts';
 import { age } from '../../inspect/why/words.ts';
-import { signGrant } from '../../keys/issuer-key.ts';
+import { Authority } from '../../keys/authority.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { type Grant, grantIn, NO_END, SHARE_MAX } from '../../protocol/chain/grant.ts';
 import { withClient, within } from '../shared/clients.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import { bytesOf, readJsonFile } from '../shared/input-files.ts';
-import { openKeyFile } from '../shared/key-files.ts';
+import { keyOf, openSigningKey, signWithOption } from '../shared/key-files.ts';
 import { announceDefault, findEndpoints, findNetwork, type Network, networkCommand } from '../shared/network.ts';
-import { type OptionsOf, passphraseFileOption, timeoutOption, wholeNumber } from '../shared/options.ts';
-import { table, writeLine } from '../shared/output.ts';
+import { futureTime, type OptionsOf, passphraseFileOption, timeoutOption, wholeNumber } from '../shared/options.ts';
+import { note, table, writeLine } from '../shared/output.ts';
 import { askEpochs, fetchAnswer, fetchGrants } from '../shared/replica-http.ts';
 import { epochAtHand } from './control.ts';
-import { keyOf, nameOf } from './member.ts';
+import { nameOf } from './member.ts';
 
 const define = (name: string) =>
   networkCommand(name).addOption(timeoutOption('how long to wait for the replicas', '30s'));
@@ -34,6 +34,7 @@ const defineSigning = (name: string) =>
     .argument('<client>', "the client's key file, or its public key in hex")
     .requiredOption('--key <file>', "the issuer's key file, which signs this change of the allowlist")
     .addOption(passphraseFileOption())
+    .addOption(signWithOption())
     .option(
       '--serial <number>',
       'a sequence number that prevents replays; it must be higher than the last one that this issuer used ' +
@@ -108,12 +109,6 @@ Examples:
     .addCommand(show.action(list));
 }
 
-function futureTime(text: string): number {
-  const time = Date.parse(text);
-  if (/^\d{4}-\d\d-\d\d/.test(text) && time > Date.now()) return time;
-  throw new InvalidArgumentError('Give a future date, such as 2040-01-31.');
-}
-
 const describeEnd = (end: number, now = Date.now()): string =>
   end === NO_END ? 'no end' : `${end > now ? 'until' : 'ended'} ${new Date(end).toISOString()}`;
 
@@ -126,18 +121,20 @@ async function sign(client: string, options: SignOptions): Promise<void> {
   const { share = 0, until: end = NO_END, serial = Date.now(), out } = options;
   announceDefault(options);
   const name = options.name === undefined ? '' : nameOf(options.name);
-  const secret = await openKeyFile(options.key, options.passphraseFile);
+  const issuer = await openSigningKey(options);
+  const secret = issuer instanceof SecretKey ? issuer : SecretKey.generate();
   // The client API proves the current epoch also to a host that knows no HTTP API.
   const online = () => withClient({ network: findNetwork(options), key: secret }, async ({ epochs }) => epochs.last);
   const { chainId, epoch, issuers = [] } = out === undefined ? await online() : (await epochAtHand(options)).epoch;
-  if (!issuers.some((key) => equalBytes(key, secret.publicKey)))
+  if (!issuers.some((key) => equalBytes(key, issuer.publicKey)))
     throw new Complaint({
       code: 'issuer-unknown',
-      sentence: `${toHex(secret.publicKey)} is not an issuer in epoch ${epoch}`,
+      sentence: `${toHex(issuer.publicKey)} is not an issuer in epoch ${epoch}`,
       remedy: 'Operators name issuers with `synod param issuers`. If a later epoch has begun, give --epochs FILE.',
     });
   const change = { client: keyOf(client), name, share, end, epoch, serial };
-  const transaction = signGrant(secret, chainId, change);
+  if (options.signWith !== undefined) note(`to be signed: ${describeGrant(change)}`);
+  const transaction = await new Authority(issuer).signGrant(chainId, change);
   if (out === undefined) return submit(transaction, change, options, secret);
   writeFileSync(out, `${JSON.stringify({ grant: toHex(transaction) })}\n`, { flag: 'wx' });
   await writeLine(`${out}: ${describeGrant(change)}; submit it before any later file of this issuer`);

@@ -9,20 +9,23 @@
 
 import { Argument, Command, type CommandUnknownOpts } from 'commander';
 import { z } from 'zod';
-import { type Bytes, equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
+import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import * as schemas from '../../daemon/http/schemas.ts';
-import { signJoin } from '../../keys/operator-key.ts';
+import { signJoin } from '../../keys/join.ts';
+import { SecretKey } from '../../keys/keypair.ts';
 import { protocols } from '../../protocol/base/modes.ts';
+import type { Height } from '../../protocol/base/types.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import { ADDRESS_PATTERN, ISSUERS_MAX, NAME_PATTERN, parameterNames } from '../../protocol/chain/genesis.ts';
 import { isStated } from '../../protocol/epoch/control.ts';
 import { agreedOf, type EpochDocument } from '../../protocol/epoch/document.ts';
 import { type Change, encodeControlBody } from '../../protocol/verify/verify.ts';
+import type { ControlFile } from '../shared/control-file.ts';
 import { inOrder, readControlFile, writeControlFile } from '../shared/control-file.ts';
 import { usageError } from '../shared/errors.ts';
 import { bytesOf, readJsonFile, refuseExisting } from '../shared/input-files.ts';
-import { inspectKeyFile, openKeyFile } from '../shared/key-files.ts';
+import { keyOf, openKeyFile } from '../shared/key-files.ts';
 import { readNetwork, type Where } from '../shared/network.ts';
 import { type OptionsOf, passphraseFileOption, wholeNumber } from '../shared/options.ts';
 import { note, writeLine } from '../shared/output.ts';
@@ -134,6 +137,21 @@ Examples:
     .action((name, options) =>
       write(options, [{ change: 'replace-replica-key', name: nameOf(name), publicKey: keyOf(options.key) }]),
     );
+  changing(member, 'revoke')
+    .summary("draft a change that ends a member's stolen replica key")
+    .description(
+      "Draft a change that replaces a member's replica key by one that nobody holds. The signature of the member's " +
+        'own operator is enough. The member then counts as failed, until `synod member rotate` gives it a new key.',
+    )
+    .argument('<name>', 'the name of the member')
+    .action((name, options) => {
+      const unheld = SecretKey.generate();
+      return write(
+        options,
+        [{ change: 'replace-replica-key', name: nameOf(name), publicKey: unheld.publicKey }],
+        unheld,
+      );
+    });
   changing(member, 'operator')
     .summary("draft a change that replaces a member's operator key")
     .description("Draft a change that replaces the key with which a member's operator signs reconfigurations.")
@@ -265,7 +283,8 @@ Examples:
   return param;
 }
 
-export async function write(options: ChangeOptions, changes: readonly Change[]): Promise<void> {
+/** `unheld` is a new replica key that is never stored. It signs now, for as long as the change is valid. */
+export async function write(options: ChangeOptions, changes: readonly Change[], unheld?: SecretKey): Promise<void> {
   const { out, plan } = options;
   if ((out === undefined) === (plan === undefined)) throw usageError('--out FILE or --plan is required');
   refuseExisting(out);
@@ -281,9 +300,17 @@ export async function write(options: ChangeOptions, changes: readonly Change[]):
     validUntil: asHeight(options.validUntil ?? height + VALID_BLOCKS),
     changes,
   });
-  const draft = inOrder({ payload, signatures: [], joins: [] });
+  const unsigned = inOrder({ payload, signatures: [], joins: [] });
+  const draft = unheld ? joined(unsigned, unheld, unsigned.body.validUntil) : unsigned;
   if (plan === true) return showPlan(draft, atHand, options);
-  const { after, refusals, signatures, kept } = planOf(epoch, draft, height, atHand.reported, null, atHand.grants);
+  const { after, refusals, signatures, soleSigner, kept } = planOf(
+    epoch,
+    draft,
+    height,
+    atHand.reported,
+    null,
+    atHand.grants,
+  );
   // The change would be refused even with all signatures.
   if (after === null) throw refused(refusals[0]);
   await checkSwitch(atHand, draft);
@@ -292,7 +319,9 @@ export async function write(options: ChangeOptions, changes: readonly Change[]):
   if (epoch.issuers !== undefined) for (const line of kept) note(line);
   if (out === undefined) return;
   await writeControlFile(out, draft, false);
-  await writeLine(`${out}: ends epoch ${epoch.epoch}, needs ${signatures.need} operators' signatures`);
+  await writeLine(
+    `${out}: ends epoch ${epoch.epoch}, needs ${signatures.need} operators' signatures${soleSigner ? `, or that of ${soleSigner}` : ''}`,
+  );
   const epochs = epoch.epoch > 0 ? ' --epochs EPOCHS' : '';
   await writeLine(`next: synod control sign ${out} --key OPERATOR.key --network GENESIS.json${epochs}`);
 }
@@ -327,12 +356,15 @@ async function promote(file: string, { key, at, passphraseFile }: OptionsOf<type
       `${key}: ${toHex(publicKey)} is not a key that ${file} brings in`,
       'Give the key file of the new replica.',
     );
-  const height = asHeight(at);
+  await writeControlFile(file, joined(control, secret, asHeight(at)), true);
+  await writeLine(`${toHex(publicKey)} has signed ${file} at height ${at}`);
+}
+
+function joined(control: ControlFile, secret: SecretKey, height: Height): ControlFile {
+  const { publicKey } = secret;
   const signature = signJoin(secret, { chainId: control.body.chainId, digest: control.digest, height });
   const others = control.joins.filter((join) => !equalBytes(join.publicKey, publicKey));
-  const joined = inOrder({ ...control, joins: [...others, { publicKey, height, signature }] });
-  await writeControlFile(file, joined, true);
-  await writeLine(`${toHex(publicKey)} has signed ${file} at height ${at}`);
+  return inOrder({ ...control, joins: [...others, { publicKey, height, signature }] });
 }
 
 export function nameOf(name: string): string {
@@ -343,15 +375,6 @@ export function nameOf(name: string): string {
 export function addressOf(url: string): string {
   if (ADDRESS_PATTERN.test(url)) return url;
   throw usageError(`--address ${JSON.stringify(url)}: such as ws://10.0.0.5:7000 or wss://host:7000`);
-}
-
-/** Returns a public key, given as hex or as the path of a key file. */
-export function keyOf(text: string): Bytes {
-  const hex = /^[0-9a-f]{64}$/.test(text) ? text : inspectKeyFile(text).publicKey;
-  const key = fromHex(hex) ?? new Uint8Array(0);
-  const validity = native.admitKey(key);
-  if (validity !== 'ok') throw usageError(`${text}: no key that a member may have (${validity})`);
-  return key;
 }
 
 function parameterOf(text: string): Change {

@@ -61,6 +61,7 @@ import { learnFrom, loadEpochs, notProved, ownEpochsFile } from '../shared/epoch
 import { Complaint, EXIT, usageError } from '../shared/errors.ts';
 import { bytesOf, firstBytes, refuseExisting } from '../shared/input-files.ts';
 import { startAdvice } from '../shared/installed.ts';
+import { keyOf } from '../shared/key-files.ts';
 import { announceDefault, findGenesis, locate, offlineCommand, type Where } from '../shared/network.ts';
 import { collected, type OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
@@ -68,7 +69,7 @@ import { type OwnFiles, ownFilesOf, withOwnLog } from '../shared/own-keys.ts';
 import { becomeUserOf } from '../shared/owner.ts';
 import { refused } from './control.ts';
 import { describePlan, planOf } from './epoch-plan.ts';
-import { addressOf, keyOf, nameOf } from './member.ts';
+import { addressOf, nameOf } from './member.ts';
 import { readMemory } from './memory-file.ts';
 import { defineFreeze, freeze } from './recover-freeze.ts';
 import { type FileCertificates, holds, planLatest, type RecoveryBase, type RecoveryPlan } from './recovery-plan.ts';

@@ -242,6 +242,7 @@ const keyAdvice: Partial<Record<KeyErrorCode | GuardErrorCode, string>> = {
   'not-a-member':
     'This node was removed from the members, or has not been added yet. `synod start --observe` follows the ' +
     'chain until the node is a member.',
+  'key-device': 'Nothing was signed. Check --key and --sign-with (docs/how-to/sign-in-a-device.md).',
   'key-passphrase':
     'One passphrase opens both `key` and `nextKey` of a replica. To change the passphrase of one, run ' +
     '`synod keys decrypt FILE` and `synod keys encrypt FILE`.',

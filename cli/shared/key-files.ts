@@ -5,13 +5,18 @@
 // way leaves the old file in place.
 
 import { readFileSync, realpathSync, renameSync, rmSync } from 'node:fs';
+import { Option } from 'commander';
 import { z } from 'zod';
+import type { Bytes } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
 import { passphraseSource } from '../../daemon/config.ts';
 import { KeyError } from '../../keys/errors.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import { loadKey, saveKey } from '../../keys/keystore.ts';
 import type { PassphraseSource } from '../../keys/passphrase.ts';
 import { textOf } from '../../keys/text-file.ts';
+import { usageError } from './errors.ts';
+import { bytesOf } from './input-files.ts';
 import { findPassphrase } from './passphrase.ts';
 
 const fileBytesMax = 8192;
@@ -77,3 +82,33 @@ async function sourceFor(path: string, passphraseFile: string | undefined): Prom
 }
 
 const given = (passphrase: string): PassphraseSource => ({ from: 'ask', ask: async () => passphrase });
+
+/** Returns a public key, given in hex, or as the path of a key file or of OpenSSH's file `.pub`. Opens no secret. */
+export function keyOf(text: string): Bytes {
+  const key = /^[0-9a-f]{64}$/.test(text) ? bytesOf(text) : (sshKeyIn(text) ?? bytesOf(inspectKeyFile(text).publicKey));
+  const validity = native.admitKey(key);
+  if (validity !== 'ok') throw usageError(`${text}: no key that a member may have (${validity})`);
+  return key;
+}
+
+function sshKeyIn(path: string): Bytes | undefined {
+  if (!path.endsWith('.pub')) return undefined;
+  const blob = /^ssh-ed25519 (\S{68})(\s|$)/.exec(readFileSync(path, 'latin1'))?.[1];
+  if (blob === undefined) throw usageError(`${path} is no key of the type ssh-ed25519`, 'Run `ssh-keygen -t ed25519`.');
+  return Uint8Array.from(Buffer.from(blob, 'base64').subarray(-32));
+}
+
+export const signWithOption = () =>
+  new Option(
+    '--sign-with <program>',
+    'sign in a device, through `ssh-agent` or this program (docs/how-to/sign-in-a-device.md); --key is then the ' +
+      'public key, in hex or as a file .pub',
+  ).conflicts('passphraseFile');
+
+/** Returns the key of an operator or an issuer, as `--key` and `--sign-with` name it. */
+export async function openSigningKey(options: { key: string; signWith?: string; passphraseFile?: string }) {
+  const { key, signWith: program, passphraseFile } = options;
+  if (program !== undefined) return { publicKey: keyOf(key), program };
+  if (/^[0-9a-f]{64}$|\.pub$/.test(key)) throw usageError(`--key ${key} is only a public key`, 'Add --sign-with.');
+  return openKeyFile(key, passphraseFile);
+}

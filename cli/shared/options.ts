@@ -87,3 +87,10 @@ export function replicasOf({ protocol, replicas }: { protocol: Protocol; replica
     throw usageError(`--replicas ${replicas}: ${protocol} needs at least ${least}`);
   return replicas ?? least;
 }
+
+/** Returns milliseconds since 1970. */
+export function futureTime(text: string): number {
+  const time = Date.parse(text);
+  if (/^\d{4}-\d\d-\d\d/.test(text) && time > Date.now()) return time;
+  throw new InvalidArgumentError('Give a future date, such as 2040-01-31.');
+}

@@ -41,7 +41,7 @@ export const needsReader: Readonly<Record<ClientMessage['kind'], boolean>> = {
   challenge: true,
 };
 
-export const hasIssuers = ({ issuers }: EpochDocument): boolean => (issuers?.length ?? 0) > 0;
+export const hasIssuers = ({ issuers }: Pick<EpochDocument, 'issuers'>): boolean => (issuers?.length ?? 0) > 0;
 
 /** [EPO-16] Returns the members' keys of all earlier epochs, in hex. */
 export function keysBefore(epochs: EpochChain, epoch: Epoch): ReadonlySet<string> {
@@ -120,7 +120,7 @@ export class Access {
     if (token === undefined) return { code: 'token-missing', message: `send "Authorization: Bearer TOKEN"; ${remedy}` };
     const bearer = this.#tokens.find(token);
     if (bearer === null)
-      return { code: 'token-unknown', message: `the token is revoked, or not from this node; ${remedy}` };
+      return { code: 'token-unknown', message: `the token has ended, is revoked, or is not from this node; ${remedy}` };
     return bearer.roles.includes(role)
       ? bearer
       : { code: 'role-missing', message: `the token has other roles; ${remedy}` };

@@ -9,9 +9,14 @@
 // Without the salt, the holder could use that key at the client API, and so escape roles and revocation. A token has
 // 256 random bits, so one SHA-256 protects it on disk. A token belongs to one node, because with a shared token one
 // member could act as its holder at the others.
+//
+// Nodes behind one balancer share their tokens by `export` and `import`. A revoked token never returns, by three rules:
+//   - A revocation leaves the file `tokens/revoked.HASH`. Exports and backups carry those files, and nothing drops them.
+//   - A backup holds no token. A restored node has the file `tokens-lost`, and is not ready until an import.
+//   - That node refuses every export from before its restore, because later revocations may be lost with the old host.
 
 import { createHash, createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { mkdir, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
@@ -20,7 +25,7 @@ import { toHex } from '../../crypto/bytes.ts';
 import { errnoOf } from '../../keys/errors.ts';
 import { createFirst } from '../../keys/first-file.ts';
 import { SecretKey } from '../../keys/keypair.ts';
-import { syncDirectory } from '../../storage/files.ts';
+import { contentOf, makeDirectory, syncDirectory, writeWhole } from '../../storage/files.ts';
 import { type AccessRole, roles } from './roles.ts';
 
 export const TOKENS_MAX = 256;
@@ -31,11 +36,22 @@ const hex = z.string().regex(/^[0-9a-f]{64}$/);
 const recordSchema = z.object({
   roles: z.array(z.enum(roles)),
   created: z.string(),
+  until: z.iso.datetime().optional(),
   hash: hex,
   salt: hex,
   clientKey: hex,
 });
 type TokenRecord = z.output<typeof recordSchema>;
+
+/** The output of `synod token export`. It holds no token, but with a token it gives that token's client key. */
+export const tokenSetSchema = z.object({
+  at: z.iso.datetime(),
+  tokens: z.record(z.string().regex(TOKEN_NAME), recordSchema),
+  revoked: z.array(hex),
+});
+type TokenSet = z.output<typeof tokenSetSchema>;
+
+const REVOKED = 'revoked.';
 
 /** The holder of a valid token. */
 export interface Bearer {
@@ -47,8 +63,10 @@ export interface Bearer {
 }
 
 /** The hash also covers what the token stands for, so a damaged file cannot give its holder another key. */
-const hashOf = (token: string, { salt, clientKey }: Pick<TokenRecord, 'salt' | 'clientKey'>): Buffer =>
-  createHash('sha256').update(`${token} ${salt} ${clientKey}`).digest();
+const hashOf = (
+  token: string,
+  { salt, clientKey, until = '' }: Pick<TokenRecord, 'salt' | 'clientKey' | 'until'>,
+): Buffer => createHash('sha256').update(`${token} ${salt} ${clientKey}${until}`).digest();
 
 /**
  * Returns a token's client key.
@@ -57,11 +75,11 @@ const hashOf = (token: string, { salt, clientKey }: Pick<TokenRecord, 'salt' | '
 const keyOf = (token: string, salt: string): SecretKey =>
   SecretKey.fromSeed(createHmac('sha256', salt).update(token).digest());
 
-function recordOf(token: string, given: readonly AccessRole[]): TokenRecord {
+function recordOf(token: string, given: readonly AccessRole[], until?: string): TokenRecord {
   const salt = toHex(randomBytes(32));
   const clientKey = toHex(keyOf(token, salt).publicKey);
-  const hash = toHex(hashOf(token, { salt, clientKey }));
-  return { roles: [...given], created: new Date().toISOString(), hash, salt, clientKey };
+  const hash = toHex(hashOf(token, { salt, clientKey, until }));
+  return { roles: [...given], created: new Date().toISOString(), until, hash, salt, clientKey };
 }
 
 export class Tokens {
@@ -79,6 +97,7 @@ export class Tokens {
     const name = TOKEN.exec(token)?.[1] ?? '';
     const record = this.read(name) ?? this.#own;
     if (record === null || !timingSafeEqual(hashOf(token, record), Buffer.from(record.hash, 'hex'))) return null;
+    if (this.#isRevoked(record) || Date.parse(record.until ?? '') <= Date.now()) return null;
     return {
       name: name || 'operator',
       roles: record.roles,
@@ -88,11 +107,9 @@ export class Tokens {
   }
 
   names(): string[] {
-    return existsSync(this.#directory)
-      ? readdirSync(this.#directory)
-          .filter((name) => TOKEN_NAME.test(name))
-          .sort()
-      : [];
+    return contentOf(this.#directory)
+      .filter((name) => TOKEN_NAME.test(name))
+      .sort();
   }
 
   /**
@@ -110,9 +127,13 @@ export class Tokens {
   }
 
   /** Returns the only copy of a new token. `name` must match TOKEN_NAME. Rejects with EEXIST if the name is taken. */
-  async create(name: string, given: readonly AccessRole[]): Promise<{ token: string; clientKey: string }> {
+  async create(
+    name: string,
+    given: readonly AccessRole[],
+    until?: Date,
+  ): Promise<{ token: string; clientKey: string }> {
     const token = `synod_${name}_${toHex(randomBytes(32))}`;
-    const record = recordOf(token, given);
+    const record = recordOf(token, given, until?.toISOString());
     await mkdir(this.#directory, { recursive: true, mode: 0o700 });
     await createFirst(join(this.#directory, name), `${JSON.stringify(record)}\n`);
     await syncDirectory(dirname(this.#directory));
@@ -122,8 +143,59 @@ export class Tokens {
   /** Returns false if there is no such token. */
   async revoke(name: string): Promise<boolean> {
     if (!this.names().includes(name)) return false;
+    const record = this.read(name);
+    if (record !== null) await this.addRevoked([record.hash]);
     await rm(join(this.#directory, name));
     await syncDirectory(this.#directory);
     return true;
+  }
+
+  #isRevoked({ hash }: TokenRecord): boolean {
+    return existsSync(join(this.#directory, REVOKED + hash));
+  }
+
+  async addRevoked(hashes: readonly string[]): Promise<void> {
+    for (const hash of hashes) await this.#write(REVOKED + hash, '');
+  }
+
+  async #write(file: string, text: string): Promise<void> {
+    await makeDirectory(this.#directory);
+    await writeWhole(join(this.#directory, file), Buffer.from(text));
+  }
+
+  export(): TokenSet {
+    const records = this.names().map((name) => [name, this.read(name)]);
+    return {
+      at: new Date().toISOString(),
+      tokens: Object.fromEntries(records.filter(([, record]) => record !== null)),
+      revoked: contentOf(this.#directory).flatMap((file) => /^revoked\.(\w{64})$/.exec(file)?.[1] ?? []),
+    };
+  }
+
+  /** Adds another node's tokens and revocations. Returns why that is refused, or null. It can be repeated. */
+  async import({ at, tokens, revoked }: TokenSet): Promise<string | null> {
+    const restored = `${this.#directory}-restored`;
+    if (existsSync(restored) && at < readFileSync(restored, 'utf8')) return 'it is older than the restore of this node';
+    const isLive = ([, record]: [string, TokenRecord]) => !this.#isRevoked(record) && !revoked.includes(record.hash);
+    const own = Object.entries(this.export().tokens);
+    const given = new Map(Object.entries(tokens).filter(isLive));
+    const clash = own.filter(isLive).find(([name, { hash }]) => hash !== (given.get(name)?.hash ?? hash));
+    if (clash !== undefined) return `this node has another token named ${clash[0]}`;
+    if (new Map([...own.filter(isLive), ...given]).size > TOKENS_MAX) return `a node has at most ${TOKENS_MAX} tokens`;
+    await this.addRevoked(revoked);
+    for (const [name] of own.filter((each) => !isLive(each))) await this.revoke(name);
+    for (const [name, record] of given) await this.#write(name, `${JSON.stringify(record)}\n`);
+    await rm(`${this.#directory}-lost`, { force: true });
+    return null;
+  }
+
+  /** True from `markLost` until the next import. */
+  get areLost(): boolean {
+    return existsSync(`${this.#directory}-lost`);
+  }
+
+  async markLost(): Promise<void> {
+    for (const mark of ['restored', 'lost'])
+      await writeWhole(`${this.#directory}-${mark}`, Buffer.from(new Date().toISOString()));
   }
 }

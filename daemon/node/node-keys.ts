@@ -5,7 +5,7 @@
 // member name. A sign-state file is never created here. If a missing file were replaced by an empty one, the key could
 // vote twice.
 
-import { existsSync } from 'node:fs';
+import { existsSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { equalBytes } from '../../crypto/bytes.ts';
 import { KeyError } from '../../keys/errors.ts';
@@ -34,7 +34,12 @@ export async function loadKeys({ key, nextKey, passphraseFile }: NodeConfig, log
   const passphrase = readOnce(passphraseSource(passphraseFile));
   for (const path of [key, nextKey]) {
     if (path === null) continue;
-    const { secret, encrypted, wasShared } = await loadKey({ path, passphrase });
+    const { secret, encrypted, wasShared } = await loadKey({ path, passphrase }).catch((error) => {
+      // During a rotation, the two keys may have different passphrases. A pipe cannot be read again.
+      if (error.code !== 'key-passphrase' || passphraseFile === null || !statSync(passphraseFile).isFile()) throw error;
+      const second = { from: 'file', path: passphraseFile, isSecondLine: true } as const;
+      return loadKey({ path, passphrase: second }).catch(() => Promise.reject(error));
+    });
     if (!encrypted) logger.warn({ key: path }, 'the key is not encrypted: anyone who reads the file can vote with it');
     if (wasShared) logger.warn({ key: path }, 'the group could read this key, as with fsGroup; its mode is 0600 again');
     keys.push({ path, secret });

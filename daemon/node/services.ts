@@ -22,6 +22,7 @@ import { rulesPayload } from '../../protocol/epoch/rules.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { Access } from '../access/access.ts';
 import { addOwnReader } from '../access/own-reader.ts';
+import { Tokens } from '../access/tokens.ts';
 import { AppService } from '../app/app-service.ts';
 import { appHostOf, hasApp } from '../app/host.ts';
 import { Peers } from '../app/peers.ts';
@@ -197,6 +198,7 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
       disk,
       app,
       damage,
+      tokens: new Tokens(config.dataDir),
       duplicates,
       failures,
       outflow: () => transport.outflow(),

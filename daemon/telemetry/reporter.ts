@@ -53,6 +53,7 @@ const STEP_MS = 3_000;
 const TROUBLE_POLL_MS = 2_000;
 /** Longer than the usual time between two scrapes. */
 const SCRAPE_MS = 150_000;
+const LOST_TOKENS = { part: 'tokens', what: 'lost with the former host', at: 0, isHealed: false } as const;
 
 export interface ReporterParts extends Pick<WatchParts, 'key' | 'urlOf'> {
   readonly meter: Meter;
@@ -64,6 +65,7 @@ export interface ReporterParts extends Pick<WatchParts, 'key' | 'urlOf'> {
   readonly version: string;
   readonly disk?: { readonly outlook: SelfReport['disk'] };
   readonly damage?: { readonly all: Report['damage'] };
+  readonly tokens?: { readonly areLost: boolean };
   readonly duplicates?: (() => Duplicate[]) | undefined;
   readonly failures?: (() => Report['failures']) | undefined;
   readonly outflow?: () => Outflow;
@@ -230,13 +232,13 @@ export class Reporter {
 
   /** Returns the part of the report that is cheap enough for each request. */
   report(): Report {
-    const { replica, app, duplicates, failures } = this.#parts;
+    const { replica, app, duplicates, failures, damage, tokens } = this.#parts;
     const ofApp = { app: app?.trouble ?? undefined, state: app?.progress ?? null };
     return {
       explanation: replica.explain(),
       service: this.#measured,
       draining: this.draining,
-      damage: this.#parts.damage?.all,
+      damage: tokens?.areLost ? [...(damage?.all ?? []), LOST_TOKENS] : damage?.all,
       duplicates: duplicates?.(),
       failures: failures?.(),
       throttled: replica.throttled?.(),

@@ -29,6 +29,7 @@ export const damageParts = {
     noun: "an operator's file",
     remedy: 'put the file back from a backup before the next start, or revoke it if it is a token',
   },
+  tokens: { noun: 'the set of tokens', remedy: 'run `synod token import` (docs/how-to/tokens.md)' },
   log: { noun: 'the log', remedy: null },
   epochs: { noun: 'the file of epoch proofs', remedy: null },
   state: { noun: "the application's state", remedy: null },

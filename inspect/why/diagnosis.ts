@@ -254,8 +254,8 @@ export function notReadyOf(causes: readonly Cause[], { explanation: { at, baseTi
     if (cause.code === 'view-change') return at - (cause.since ?? 0) > overdueMs(baseTimeoutMs);
     if (cause.code === 'app-slow' || (cause.code === 'application' && cause.stage === 'behind'))
       return isLagging === true;
-    // A member without its promises takes no submissions.
-    if (cause.code === 'damaged') return cause.part === 'promises';
+    // A member without its promises takes no submissions, and a node without its tokens refuses its users.
+    if (cause.code === 'damaged') return cause.part === 'promises' || cause.part === 'tokens';
     return notReadyCodes.some((code) => code === cause.code);
   });
 }

@@ -62,9 +62,14 @@ export const isGrant = (transaction: Bytes): boolean =>
 
 /** Returns the transaction. `sign` signs with the issuer's key. */
 export function encodeGrant(chainId: Hash, change: GrantChange, sign: (bytes: Bytes) => Bytes): Bytes {
+  const signed = grantSigningBytes(chainId, change);
+  return concat(signed.subarray(0, BODY_BYTES), sign(signed));
+}
+
+/** Returns what the issuer signs: the transaction's body, and then the chain id. */
+export function grantSigningBytes(chainId: Hash, change: GrantChange): Bytes {
   const layout = new LayoutWriter(BODY_BYTES).bytes(tag, 16).bytes(change.issuer, 32);
-  const body = writeRow(layout.u64(change.epoch).u64(change.serial), change).done();
-  return concat(body, sign(concat(body, chainId)));
+  return concat(writeRow(layout.u64(change.epoch).u64(change.serial), change).done(), chainId);
 }
 
 /**

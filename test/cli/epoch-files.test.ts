@@ -24,8 +24,9 @@ import { native } from '../../crypto/native.ts';
 import { keepEpochs } from '../../daemon/node/epoch-files.ts';
 import { addressesOf } from '../../daemon/nodes/nodes.ts';
 import { formats } from '../../daemon/version.ts';
+import { Authority } from '../../keys/authority.ts';
+import { signJoin } from '../../keys/join.ts';
 import { SecretKey } from '../../keys/keypair.ts';
-import { operatorSigner, signJoin } from '../../keys/operator-key.ts';
 import { asEpoch, asHash, asHeight, asReplicaId, asView } from '../../protocol/base/types.ts';
 import { Observer } from '../../protocol/engine/observer.ts';
 import {
@@ -78,8 +79,10 @@ t.test('[KEY-5] operators and joining replicas sign layouts of their own, and no
   const chainId = asHash(new Uint8Array(32).fill(1));
   const digest = asHash(new Uint8Array(32).fill(2));
   const height = asHeight(9);
-  const signer = operatorSigner(secret, chainId);
-  t.ok(native.verify(secret.publicKey, controlSigningBytes(chainId, digest), signer.signControl(digest)));
+  const signer = new Authority(secret);
+  t.ok(
+    native.verify(secret.publicKey, controlSigningBytes(chainId, digest), await signer.signControl(chainId, digest)),
+  );
   t.ok(
     native.verify(
       secret.publicKey,

@@ -7,7 +7,7 @@ import t from 'tap';
 import { genesisCommand } from '../../cli/genesis/genesis.ts';
 import { chainWords, describeGenesis } from '../../cli/genesis/genesis-words.ts';
 import { initCommand } from '../../cli/genesis/init.ts';
-import { createParty, readParty } from '../../cli/genesis/party-files.ts';
+import { createParty, readParty, signPartyFile } from '../../cli/genesis/party-files.ts';
 import { backupCommand } from '../../cli/node/backup.ts';
 import { checkPorts } from '../../cli/node/doctor/host.ts';
 import { repairCommand } from '../../cli/node/repair.ts';
@@ -43,9 +43,13 @@ const thief = SecretKey.generate();
 const thiefKey = toHex(thief.publicKey);
 const issuer = toHex(SecretKey.generate().publicKey);
 const files = await Promise.all(
-  ['north', 'south', 'east', 'west'].map((name) =>
-    createParty(at(name), { name, address: `ws://${name}:7000` }, SecretKey.generate(), null),
-  ),
+  ['north', 'south', 'east', 'west'].map(async (name) => {
+    const operator = SecretKey.generate();
+    const file = at(`${name}.json`);
+    cpSync(await createParty(at(name), { name, address: `ws://${name}:7000` }, operator.publicKey, null), file);
+    await signPartyFile(file, operator);
+    return file;
+  }),
 );
 const honest = at('genesis.json');
 await run('assemble', ...files, '--name', 'harbour', '--issuer', issuer, '--param', 'window=4', '--out', honest);
@@ -55,6 +59,8 @@ const forgeries = [{ name: 'thief' }, { address: 'ws://thief:1' }, { publicKey: 
 
 t.test('[FND-1] both keys sign every field of a party', async (t) => {
   const file = files[0]!;
+  t.throws(() => readParty(at('north/party.json')), { message: /operatorKey has not signed/ });
+  await t.rejects(signPartyFile(file, thief), { message: /which is not yours/ }, 'a host cannot swap the operator');
   for (const fields of forgeries)
     t.throws(() => readParty(changed(file, { party: { ...own, ...fields } })), { code: 'party-invalid' });
   for (const [held, claimed] of [

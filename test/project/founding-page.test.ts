@@ -5,10 +5,10 @@ import { FoundingCommands, foundingPage } from '../support/hosts/founding-page.t
 
 const steps = foundingPage.slice(0, foundingPage.indexOf('\n## Afterwards'));
 
-t.test('a party types at most ten commands, even if it is also the issuer and the assembler', async (t) => {
+t.test('a party types at most eleven commands, even if it is also the issuer and the assembler', async (t) => {
   const commands = new FoundingCommands().left;
   t.match(commands[0], /install\.sh$/, 'the count begins at the release folder');
-  t.ok(commands.length <= 10, `${commands.length} commands`);
+  t.ok(commands.length <= 11, `${commands.length} commands`);
   for (const command of commands)
     t.match(command, /^(synod|sh \S+\.sh|cp) ?[\w $./-]*$/, `one command, and no editor: ${command}`);
   t.notMatch(steps, /`(sudo|synod|systemctl|sh|mv|cp|cd|install) (?!init`)/, 'no sentence hides a command');

@@ -40,8 +40,7 @@ const newHost = hostOf('west', 4, 3);
 
 const commands = new FoundingCommands();
 /** Returns the arguments of the page's next command, with the files in the current folder. */
-const next = (text: string): string =>
-  commands.next(text).replace('synod ', '').replace('/var/lib/synod', '$NAME').replace('$OFFLINE/', '');
+const next = (text: string): string => commands.next(text).replace('synod ', '').replace('/var/lib/synod', '$NAME');
 
 const programs: Program[] = [];
 function launch(host: Host, command: string): Program {
@@ -90,9 +89,14 @@ t.test('[FND-4] [FND-5] four parties found a network, move a member, and recover
 
   next('install.sh');
   // Encryption is slow on purpose, so only one party does it.
-  writeFileSync(join(south.cwd, 'typed'), south.env.SYNOD_PASSPHRASE, { mode: 0o600 });
-  for (const command of [next('keys generate'), `${next('keys generate')} --operator-passphrase-file typed`])
-    await everywhere((host) => ok(host, host === south ? command : `${command} --unencrypted`));
+  const forOperator = next('keys generate');
+  const forNode = next('--party');
+  const signParty = next('genesis sign').replace('party.json', '$NAME/party.json');
+  await everywhere(async (host) => {
+    const plain = host === south ? '' : ' --unencrypted';
+    await ok(host, forNode.replace('$OPERATOR', (await ok(host, forOperator + plain)).trim()) + plain);
+    await ok(host, signParty);
+  });
   const signState = join(east.cwd, 'east/data/sign-state');
   const unbound = readFileSync(signState);
   for (const host of parties) send(host, `${host.name}/party.json`, newHost, `${host.name}.json`);

@@ -9,10 +9,10 @@ import { inOrder, readControlFile, writeControlFile } from '../../../cli/shared/
 import { openKeyFile } from '../../../cli/shared/key-files.ts';
 import { certifiedQuery, connect, verifyState } from '../../../client/index.ts';
 import { CERTIFIED_FILE, readCertified } from '../../../daemon/app/certified.ts';
-import { SecretKey } from '../../../keys/keypair.ts';
-import { operatorSigner } from '../../../keys/operator-key.ts';
+import { SecretKey, signBytes } from '../../../keys/keypair.ts';
 import { transactionHashHex } from '../../../ledger/skips.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
+import { controlSigningBytes } from '../../../protocol/epoch/control.ts';
 import { encodeControl, encodeControlBody } from '../../../protocol/verify/verify.ts';
 import { eventually } from '../../support/eventually.ts';
 import { EpochNet } from '../../support/hosts/epoch-net.ts';
@@ -93,7 +93,7 @@ t.test('the network knows which code it runs', async (t) => {
   );
   const signed = (payload: Uint8Array) => {
     const { digest, body } = inOrder({ payload, signatures: [], joins: [] });
-    const sign = (key: SecretKey) => operatorSigner(key, body.chainId).signControl(digest);
+    const sign = (key: SecretKey) => signBytes(key, controlSigningBytes(body.chainId, digest));
     return inOrder({
       payload,
       joins: [],

@@ -8,9 +8,10 @@ import t from 'tap';
 import { openKeyFile } from '../../../cli/shared/key-files.ts';
 import { connect, LedgerClient, renewProof, UserKey, verifyProof } from '../../../client/index.ts';
 import { native } from '../../../crypto/native.ts';
-import { SecretKey } from '../../../keys/keypair.ts';
-import { operatorSigner, signJoin } from '../../../keys/operator-key.ts';
+import { signJoin } from '../../../keys/join.ts';
+import { SecretKey, signBytes } from '../../../keys/keypair.ts';
 import { asHash, asHeight } from '../../../protocol/base/types.ts';
+import { controlSigningBytes } from '../../../protocol/epoch/control.ts';
 import { type Change, encodeControl, encodeControlBody } from '../../../protocol/verify/verify.ts';
 import { EpochNet, GENESIS } from '../../support/hosts/epoch-net.ts';
 import { python, VERIFY_PY, withoutPython } from '../../support/hosts/python.ts';
@@ -53,7 +54,7 @@ t.test('[PRF-2] [PRF-3] proofs outlast an upgrade, and are renewed', { skip: wit
     const height = asHeight(1);
     const signatures = operators.map((key) => ({
       operatorKey: key.publicKey,
-      signature: operatorSigner(key, chainId).signControl(digest),
+      signature: signBytes(key, controlSigningBytes(chainId, digest)),
     }));
     const joins = joining.map((key) => ({
       publicKey: key.publicKey,

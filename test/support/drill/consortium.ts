@@ -25,6 +25,12 @@ export async function everywhere(parties: readonly Party[], work: (party: Party)
   for (const end of await Promise.allSettled(parties.map(work))) if (end.status === 'rejected') throw end.reason;
 }
 
+async function shareTokens(from: Shell, fromFolder: string, to: Shell, toFolder = '.'): Promise<void> {
+  await from.run(pages.tokens('synod token export > tokens.json', { '>': `${fromFolder} >` }));
+  from.send('tokens.json', to);
+  await to.run(pages.tokens('synod token import < tokens.json', { '<': `${toFolder} <` }));
+}
+
 export class Consortium {
   readonly site: Site;
   readonly random: Random;
@@ -44,8 +50,6 @@ export class Consortium {
   /** For each machine, the number of recoveries that it has been told. */
   readonly #told = new Map<Shell, number>();
   readonly #balancer: Balancer;
-  /** The file of each token that all nodes accept, by the token's name. */
-  readonly #tokenFiles = new Map<string, string>();
   #monitorToken = '';
   #isOpen = false;
   #addresses = 0;
@@ -185,6 +189,10 @@ export class Consortium {
       users.push(new User(name, witness, { genesis, url: this.#balancer.url, token }));
     }
     this.#monitorToken = (await this.#createToken(at, 'monitor', 'metrics,read')).token;
+    // The folder of one more node, which outlasts the fires, so that the users can keep their tokens.
+    await this.issuer.quietly('mkdir -p spare/data');
+    at.shell.send('config.json', this.issuer, 'spare/config.json');
+    await shareTokens(at.shell, '.', this.issuer, 'spare');
     await this.enlist(...this.members);
     await Promise.all(users.map((user) => user.awaitTimer()));
     this.prometheus.start(this.software.release, this.#monitorToken);
@@ -204,19 +212,13 @@ export class Consortium {
   async #createToken({ shell }: Party, name: string, roles: string): Promise<{ token: string; clientKey: string }> {
     const create = pages.serve('synod token create shop --role submit,read', { shop: name, 'submit,read': roles });
     const { stdout } = await shell.run(`${create} --json`);
-    this.#tokenFiles.set(name, shell.read(pages.serve('data/tokens/shop', { shop: name })));
     return JSON.parse(stdout);
   }
 
   /** Gives these new hosts the shared tokens. The balancer and Prometheus get the addresses of all members. */
   async enlist(...parties: Party[]): Promise<void> {
     for (const party of parties) party.token = this.#monitorToken;
-    for (const { shell } of parties)
-      for (const [shop, file] of this.#tokenFiles) {
-        const copy = pages.serve('(umask 077; mkdir -p data/tokens; cat > data/tokens/shop)', { shop });
-        const { ok, text } = await shell.quietly(copy, file);
-        assert(ok, text);
-      }
+    for (const { shell } of parties) await shareTokens(this.issuer, 'spare', shell);
     this.prometheus.follow(this.members);
     await this.#balancer.follow(this.members);
   }

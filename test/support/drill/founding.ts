@@ -13,8 +13,7 @@ import { configOptions, ledgerCode, type Party, RETAINED_BLOCKS } from './party.
 const PARAMETERS =
   '--param viewTimeoutMs=2000 --param blockBundlesMax=1 --param checkpointInterval=16 --param heartbeatMs=600';
 
-/** These folders of a host stand for a removable disk, and for the storage of another host. */
-const $OFFLINE = '/mnt/offline';
+/** This folder stands for the storage of another host. */
 const $ELSEWHERE = '/mnt/elsewhere';
 
 export const chainIdIn = ({ stdout }: Said): string => /^chain id (\w+)/m.exec(stdout)![1]!;
@@ -35,26 +34,22 @@ export async function found(net: Consortium): Promise<void> {
 }
 
 async function makeKeys({ members }: Consortium, page: FoundingCommands): Promise<void> {
-  const forOperator = filled(page.next('keys generate'), { $OFFLINE });
+  const forOperator = page.next('keys generate');
   const forNode = page.next('--party');
-  await everywhere(members, async ({ name, address, host: { root }, laptop, passphrase, operatorPassphrase }) => {
-    const typed = `${$OFFLINE}/typed`;
-    await root.write(typed, operatorPassphrase);
-    await root.run(`${forOperator} ${pages.found('--passphrase-file')} ${typed}`);
-    const generate = filled(forNode, { $NAME: name, $ADDRESS: address, $OFFLINE });
+  const sign = page.next('genesis sign');
+  await everywhere(members, async ({ name, address, host: { root }, laptop, passphrase }) => {
+    const $OPERATOR = hexIn(await laptop.run(forOperator));
     await root.run(
-      `SYNOD_PASSPHRASE='${passphrase}' ${generate} ${pages.found('--operator-passphrase-file')} ${typed}`,
+      `SYNOD_PASSPHRASE='${passphrase}' ${filled(forNode, { $NAME: name, $ADDRESS: address, $OPERATOR })}`,
     );
-    // The disk is taken away.
-    root.send(`${$OFFLINE}/operator.key`, laptop);
-    await root.quietly(`rm -r ${$OFFLINE}`);
+    root.send(pages.found('/var/lib/synod/party.json'), laptop, 'party.json');
+    await laptop.run(sign);
   });
 }
 
 async function assemble({ members, issuer }: Consortium, page: FoundingCommands): Promise<void> {
   const $ISSUER = hexIn(await issuer.run(page.next('issuer.key')));
-  for (const { name, host } of members)
-    host.root.send(pages.found('/var/lib/synod/party.json'), issuer, `${name}.json`);
+  for (const { name, laptop } of members) laptop.send('party.json', issuer, `${name}.json`);
   await issuer.write('ledger.js', ledgerCode(1));
   await issuer.run(`${filled(page.next('genesis assemble'), { $ISSUER })} ${PARAMETERS}`);
 }

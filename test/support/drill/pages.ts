@@ -18,6 +18,7 @@ const files = {
   install: 'how-to/install',
   recover: 'how-to/recover',
   serve: 'how-to/serve-users',
+  takeover: 'how-to/end-a-takeover',
   tokens: 'how-to/tokens',
 };
 type PageName = keyof typeof files;

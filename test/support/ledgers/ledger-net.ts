@@ -67,9 +67,10 @@ export class LedgerNet extends EpochNet {
     writeFileSync(this.path('settings.json'), JSON.stringify(plan.settings));
     await Promise.all(['issuer', ...MEMBERS].map((name) => ok('keys', 'generate', `${name}.key`, '--unencrypted')));
     const each = (work: (name: string, index: number) => Promise<unknown>) => Promise.all(MEMBERS.map(work));
-    await each((name, index) => {
+    await each(async (name, index) => {
       const party = ['--party', name, '--address', `ws://127.0.0.1:${this.#port + index}`, '--operator', `${name}.key`];
-      return ok('keys', 'generate', `net/${name}`, ...party, '--unencrypted');
+      await ok('keys', 'generate', `net/${name}`, ...party, '--unencrypted');
+      await ok('genesis', 'sign', `net/${name}/party.json`, '--key', `${name}.key`);
     });
     await ok(
       ...['genesis', 'assemble', ...MEMBERS.map((name) => `net/${name}/party.json`), '--out', 'net/genesis.json'],
