@@ -29,7 +29,7 @@ import { recoveriesFile } from '../../daemon/config.ts';
 import { writeEpochs } from '../../daemon/node/epoch-files.ts';
 import { hasRun } from '../../daemon/node/node-keys.ts';
 import { openState, stateFile } from '../../daemon/node/recovery-state.ts';
-import { describeChange } from '../../inspect/why/change.ts';
+import { describeChange } from '../../inspect/change.ts';
 import { inspectSignState } from '../../keys/guard/sign-state-file.ts';
 import { readTextFile } from '../../keys/text-file.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';

@@ -12,7 +12,7 @@ import { EPOCHS_FILE_BYTES_MAX } from '../../client/proofs/epochs-file.ts';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { STATE_BYTES_MAX } from '../../daemon/node/recovery-state.ts';
-import { describeChange } from '../../inspect/why/change.ts';
+import { describeChange } from '../../inspect/change.ts';
 import { type Control, decodeControl, encodeControl } from '../../protocol/verify/verify.ts';
 import { replaceText } from '../../storage/files.ts';
 import { Complaint } from './errors.ts';

@@ -8,10 +8,10 @@
 
 import { isForApp } from '../../client/system.ts';
 import { equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
+import type { BundleFacts, BundleStage, DecidedFacts, HeightFacts } from '../../inspect/subject.ts';
+import { describeBundle, describeHeight } from '../../inspect/subject.ts';
 import { type Diagnosis, diagnose, isBetweenViews, type Report } from '../../inspect/why/diagnosis.ts';
 import { diagnosisForm } from '../../inspect/why/form.ts';
-import type { BundleFacts, BundleStage, DecidedFacts, HeightFacts } from '../../inspect/why/subject.ts';
-import { describeBundle, describeHeight } from '../../inspect/why/subject.ts';
 import { describeCause, formatterOf } from '../../inspect/why/words.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHash, asHeight, asMillis, type Hash, type Height, type ReplicaId } from '../../protocol/base/types.ts';

@@ -23,7 +23,7 @@ import {
   type EpochDocument,
   signaturesNeeded,
 } from '../../protocol/verify/verify.ts';
-import { describeChange } from '../why/change.ts';
+import { describeChange } from '../change.ts';
 import { describeDamage } from '../why/damage.ts';
 import { answers, diagnose, isBetweenViews } from '../why/diagnosis.ts';
 import type { Margin } from '../why/margin.ts';

@@ -6,7 +6,7 @@
 
 import { useEffect, useState } from 'preact/hooks';
 import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';
-import type { BundleStage } from '../../inspect/why/subject.ts';
+import type { BundleStage } from '../../inspect/subject.ts';
 import { capital, explorerAddress, list, sentence } from '../format.ts';
 import { Card } from './cards.tsx';
 import { askJson } from './source.ts';

@@ -17,7 +17,7 @@ import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { visible, visibleBytes, visibleJson } from '../../crypto/exact-text.ts';
 import { native } from '../../crypto/native.ts';
 import { isWellFormed } from '../../crypto/utf8.ts';
-import { describeChange } from '../../inspect/why/change.ts';
+import { describeChange } from '../../inspect/change.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
 import { decodeControl, decodeEpochProof } from '../../protocol/verify/verify.ts';

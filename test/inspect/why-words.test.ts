@@ -15,6 +15,7 @@ import type { ReplicaPort } from '../../daemon/ports.ts';
 import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';
 import { Overview } from '../../inspect/reports/overview.ts';
 import { Ring } from '../../inspect/reports/ring.ts';
+import { describeBundle, describeHeight, refusals } from '../../inspect/subject.ts';
 import {
   type Action,
   actionFor,
@@ -24,7 +25,6 @@ import {
   type Report,
 } from '../../inspect/why/diagnosis.ts';
 import { diagnoseNetwork } from '../../inspect/why/network.ts';
-import { describeBundle, describeHeight, refusals } from '../../inspect/why/subject.ts';
 import {
   age,
   describeAction,

@@ -4,13 +4,13 @@
 // The facts are those of one replica. If the subject is undecided and that replica's diagnosis has a cause, the
 // sentence ends with "Why not yet" and the cause.
 
-import { printable } from '../../protocol/base/printable.ts';
-import type { Hash, Height, Millis, ReplicaId } from '../../protocol/base/types.ts';
-import type { AdmissionCode } from '../../protocol/chain/bundle.ts';
-import { describeLack, type Gap } from '../../protocol/chain/gaps.ts';
-import type { Candidate, HeightExplanation, Pooled } from '../../protocol/explanation.ts';
-import type { Diagnosis } from './diagnosis.ts';
-import { age, counted, describeCause, type Formatter, named } from './words.ts';
+import { printable } from '../protocol/base/printable.ts';
+import type { Hash, Height, Millis, ReplicaId } from '../protocol/base/types.ts';
+import type { AdmissionCode } from '../protocol/chain/bundle.ts';
+import { describeLack, type Gap } from '../protocol/chain/gaps.ts';
+import type { Candidate, HeightExplanation, Pooled } from '../protocol/explanation.ts';
+import type { Diagnosis } from './why/diagnosis.ts';
+import { age, counted, describeCause, type Formatter, named } from './why/words.ts';
 
 /** A decided block, as read from the log. */
 export interface DecidedFacts {

@@ -4,10 +4,10 @@
 // Operators read the line before they sign the change. So keys and hashes are written in full, and the switch has no
 // default: a new kind of change does not compile without its text.
 
-import { toHex } from '../../crypto/bytes.ts';
-import { native } from '../../crypto/native.ts';
-import { blockHash, decodeHeader } from '../../protocol/chain/block.ts';
-import type { Change } from '../../protocol/verify/verify.ts';
+import { toHex } from '../crypto/bytes.ts';
+import { native } from '../crypto/native.ts';
+import { blockHash, decodeHeader } from '../protocol/chain/block.ts';
+import type { Change } from '../protocol/verify/verify.ts';
 
 export function describeChange(change: Change): string {
   switch (change.change) {
