@@ -155,7 +155,9 @@ Exit codes:
   );
   const named = known.filter(({ name }) => name === first);
   const commands = await Promise.all(
-    (named.length > 0 ? named : known).map(async ({ heading, load }) => (await load()).helpGroup(heading)),
+    (named.length > 0 || first === '--version' || first === '-V' ? named : known).map(async ({ heading, load }) =>
+      (await load()).helpGroup(heading),
+    ),
   );
   for (const command of commands) all.addCommand(command);
   all.commandsGroup('Help:').helpCommand(true);

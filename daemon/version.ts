@@ -5,7 +5,6 @@
 // (protocol/base/versions.ts).
 
 import { existsSync, readFileSync } from 'node:fs';
-import { z } from 'zod';
 import { type Build, thisBuild } from '../protocol/base/versions.ts';
 import { FORMAT_VERSION } from '../storage/layout.ts';
 import { projectPath } from './own-files.ts';
@@ -16,7 +15,7 @@ let known: string | undefined;
 export function version(): string {
   if (known !== undefined) return known;
   const read = (path: string) => readFileSync(projectPath(path), 'utf8');
-  const release = z.object({ version: z.string() }).parse(JSON.parse(read('package.json'))).version;
+  const release = String(JSON.parse(read('package.json')).version);
   known = existsSync(projectPath('dist/commit')) ? `${release}+${read('dist/commit').trim()}` : release;
   return known;
 }

@@ -10,6 +10,7 @@ import type { Bytes } from '../crypto/bytes.ts';
 import { type Binding, EngineStore } from './engine-store.ts';
 import { makeDirectory, openError } from './files.ts';
 import type { KeyValueStore } from './kv.ts';
+import { MEMORY_BUDGET } from './memory-budget.ts';
 import { engineFilesMax } from './open-files.ts';
 
 type Level = ClassicLevel<Bytes, Bytes>;
@@ -21,8 +22,8 @@ const openOptions = {
   errorIfExists: false,
   // Bodies are opaque bytes of clients, who compress them if that helps.
   compression: false,
-  writeBufferSize: 64 << 20,
-  cacheSize: 64 << 20,
+  writeBufferSize: MEMORY_BUDGET.writeBuffer,
+  cacheSize: MEMORY_BUDGET.engineCache,
   blockSize: 4096,
   blockRestartInterval: 16,
   maxFileSize: 16 << 20,

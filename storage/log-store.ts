@@ -74,6 +74,7 @@ import { encodeEntry, entryHash, notePromises } from './journal.ts';
 import type { KeyValueStore, KvOp } from './kv.ts';
 import { addChecksum, damaged, decodeCheckpoint, decodeHeight, keys, verifyChecksum } from './layout.ts';
 import { frontiersWith, readInclusionProof, readTile, type Tile, type TileRead } from './log-tree.ts';
+import { MEMORY_BUDGET } from './memory-budget.ts';
 import type { CheckpointRead, FilledBlock, FillResult, LogOptions, LogStore } from './port.ts';
 import {
   type DecidedRange,
@@ -101,7 +102,6 @@ export type { CheckpointRead, LogOptions, LogStore } from './port.ts';
 export type { DecidedRange, DecidedRangeQuery, StoredHeader } from './reader.ts';
 export type { RetainBlocks } from './retention.ts';
 
-const recentBytesDefault = 32 << 20;
 /** Subtrees of the log tree whose root is kept in memory, in some 200 bytes each. */
 const rootsMax = 4096;
 
@@ -113,7 +113,7 @@ export async function openLogStore(
   kv: KeyValueStore,
   options: LogOptions,
 ): Promise<{ readonly log: LogStore; readonly recovered: RecoveredLog }> {
-  const recent = new RecentBlocks(options.recentBytesMax ?? recentBytesDefault);
+  const recent = new RecentBlocks(options.recentBytesMax ?? MEMORY_BUDGET.recentBlocks);
   const { state, recovered } = await recover(kv, options, recent);
   return { log: new Log(kv, options, state, recent), recovered };
 }

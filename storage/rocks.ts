@@ -11,6 +11,7 @@ import { reasonOf } from './errors.ts';
 import { makeDirectory, openError } from './files.ts';
 import type { KeyValueStore } from './kv.ts';
 import { keys } from './layout.ts';
+import { MEMORY_BUDGET } from './memory-budget.ts';
 import { engineFilesMax } from './open-files.ts';
 
 const openOptions = {
@@ -18,8 +19,8 @@ const openOptions = {
   errorIfExists: false,
   compression: false,
   // 16 MiB each: measured, 64 MiB cost 40 MiB more of resident memory at full load and gained nothing.
-  writeBufferSize: 16 << 20,
-  cacheSize: 16 << 20,
+  writeBufferSize: MEMORY_BUDGET.writeBuffer,
+  cacheSize: MEMORY_BUDGET.engineCache,
   blockSize: 4096,
 };
 

@@ -26,9 +26,6 @@ import { forkedHistory, unknownRules } from './history-error.ts';
 import { readLastWrite } from './last-write.ts';
 import type { NodeContext } from './services.ts';
 
-/** The log keeps this many bytes of decided blocks in memory, for nodes that are slightly behind. */
-const RECENT_BYTES_MAX = 16 << 20;
-
 export interface OwnLogOptions extends Pick<LogOptions, 'lastWrite' | 'onDamage'> {
   readonly config: Pick<NodeConfig, 'epochsFile' | 'retainBlocks' | 'app' | 'appSocket'>;
   readonly genesis: Genesis;
@@ -66,7 +63,6 @@ export async function openOwnLog(
     retainBlocks: config.retainBlocks,
     // [APP-2] The application's height is not known yet.
     ...(hasApp(config) ? { retainFrom: 0 } : {}),
-    recentBytesMax: RECENT_BYTES_MAX,
   });
   return recoverEpoch(opened, { config, genesis, logger });
 }
