@@ -2,7 +2,7 @@
 groups:
   - name: synod
     rules:
-      # Only the first three rules page: users are not served, or nobody can tell. A cause alone is a warning.
+      # Only the first four rules page: users are not served, or nobody can tell. A cause alone is a warning.
       - alert: SynodUsersNotServed
         expr: >-
           (sum by (job, instance) (synod_service{code=~"stopped|uncertified"}) == 1)
@@ -36,6 +36,16 @@ groups:
           summary: "{{ $labels.member }} cannot be scraped, and no other member tells whether users are served"
           description: "Run `synod why` in the node's folder."
 
+      # docs/how-to/monitor.md sets up the probe that writes this series.
+      - alert: SynodProbeFails
+        expr: synod_probe_exit_code > 0
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The probe at {{ $labels.instance }} gets no receipt on the users' road"
+          description: "Run its `synod probe --url` by hand, and then `synod why`."
+
       # This also catches a health status that keeps changing between troubles. A full uplink has its own rule.
       - alert: SynodServiceDegraded
         expr: >-
@@ -52,7 +62,7 @@ groups:
 
       - alert: SynodRequestsFail
         expr: >-
-          (rate(synod_user_requests_total{result!="served"}[2m]) > 0)
+          (rate(synod_user_requests_total{result!~"served|app-refused|bad-request|hung-up"}[2m]) > 0)
           * on (job, instance) group_left (member) synod_member_info
         for: 5m
         labels:

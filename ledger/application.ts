@@ -254,6 +254,8 @@ export interface OrderedBlock {
 export interface Executed extends Position {
   /** One for each transaction of the block. */
   readonly results?: readonly Result[];
+  /** True if work without a transaction, such as a timer, has thrown or passed a limit. `synod why` then warns. */
+  readonly timerThrew?: boolean;
   /** `open` returns at least this height after a power failure. synod keeps the blocks above it. Default: `height`. */
   readonly durable?: number;
 }

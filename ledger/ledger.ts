@@ -53,7 +53,7 @@ import { SKIPPED, transactionHashHex, withoutSkipped } from './skips.ts';
 import { checkedText, State, TIMERS } from './state.ts';
 import { misused, type StateContext, Store } from './store.ts';
 import { bucketOf, storeBucket, sweepIds, withoutDue } from './used-ids.ts';
-import { flawOf, isLocalFault, LEDGER_LIMITS, refusalFor, TOO_DEEP } from './values.ts';
+import { APP_FAILURES, flawOf, isLocalFault, LEDGER_LIMITS, refusalFor, TOO_DEEP } from './values.ts';
 
 /** Nothing, or `applied`, means applied without a value. A refusal's code has 1 to 64 characters of printable ASCII. */
 // biome-ignore lint/suspicious/noConfusingVoidType: a method may end without `return`
@@ -114,6 +114,8 @@ export abstract class Ledger<Value = unknown, Body = Signed['body']> implements 
   /** The time of the earliest timer. */
   #dueAt = Number.POSITIVE_INFINITY;
   #loggedHeight = 0;
+  /** In the block that is being executed. */
+  #timerThrew = false;
 
   /**
    * Judges a transaction whose signature and times are right, and whose id is unused.
@@ -194,6 +196,7 @@ export abstract class Ledger<Value = unknown, Body = Signed['body']> implements 
     const { kept, isSkipped } = withoutSkipped(block);
     const isStandard = this.read === Ledger.prototype.read;
     const isValid = isStandard ? checkSignatures(block.transactions, this.state.chainId) : undefined;
+    this.#timerThrew = false;
     const executed = this.#store.execute(block, (outcomes, first) => {
       const execution = { block: kept, outcomes, first, keptUntil: this.#keptUntil(kept), isValid };
       sweepIds(this.#store.parts.map, block);
@@ -207,7 +210,7 @@ export abstract class Ledger<Value = unknown, Body = Signed['body']> implements 
       });
     });
     this.#lookAhead();
-    return executed;
+    return this.#timerThrew ? { ...executed, timerThrew: true } : executed;
   }
 
   /**
@@ -251,6 +254,7 @@ export abstract class Ledger<Value = unknown, Body = Signed['body']> implements 
     this.#store.step(`timer ${timer}`, (traced) => {
       this.#store.write(key, undefined);
       const judged = this.#guarded(block, traced, () => this.#judged(this.timer?.(timer, block)));
+      this.#timerThrew ||= typeof judged !== 'string' && APP_FAILURES.includes(judged.refused);
       const start = { height: block.height, time: block.time, timer };
       outcomes.push({ line: this.#settle(start, judged, 1, traced) });
     });

@@ -75,3 +75,6 @@ export function isLocalFault(error: unknown, causesLeft = 8): boolean {
   const isOfSystem = 'syscall' in error || /^(ERR_)?(SQLITE|MEMORY|STRING_TOO|Z_MEM)/.test(Object(error).code);
   return isOfSystem || isLocalFault(error.cause, causesLeft - 1);
 }
+
+/** The refusals that an application did not choose. The cast: Object.keys forgets the names. */
+export const APP_FAILURES = ['app-threw', ...(Object.keys(LEDGER_LIMITS) as Limit[]).map(refusalFor)];

@@ -21,6 +21,7 @@ import { errnoOf } from '../../keys/errors.ts';
 import { checkDriver } from '../shared/drivers.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
 import { appMissing, EXIT, explainError, orComplain, usageError } from '../shared/errors.ts';
+import { leaveError } from '../shared/last-error.ts';
 import { announceDefault, findNode, namesNoTarget, nodeArgument } from '../shared/network.ts';
 import { CONFIG_FILE } from '../shared/network-files.ts';
 import { collected } from '../shared/options.ts';
@@ -100,6 +101,22 @@ function complain(error: unknown): number {
   return absent.includes(errnoOf(error) ?? '') ? EXIT.failure : exit;
 }
 
+/** Checks what needs no key, and returns the genesis document. */
+async function checkedGenesis(config: NodeConfig, asObserver: boolean) {
+  if (config.app !== undefined && config.appSocket !== undefined)
+    throw usageError(
+      'both a module and a socket are given for the application',
+      'Remove `--app`, or `app` from the config.',
+    );
+  if (config.app !== undefined && !existsSync(config.app)) throw appMissing(config.app);
+  await checkDriver(config.app, config.appOptions);
+  const { genesis } = orComplain(loadGenesis(native, config.genesis));
+  // A later epoch may have other members, which the log names.
+  const problem = existsSync(config.epochsFile) || asObserver ? undefined : checkAgainstGenesis(config, genesis);
+  if (problem !== undefined) orComplain(problem);
+  return genesis;
+}
+
 /** Runs the node at this path until it ends. The options override its config. */
 export async function start(
   path: string | undefined,
@@ -113,29 +130,24 @@ export async function start(
   };
   // The first start binds a founder's key to the chain.
   announceDefault({ network: path });
-  if (config.app !== undefined && config.appSocket !== undefined)
-    throw usageError(
-      'both a module and a socket are given for the application',
-      'Remove `--app`, or `app` from the config.',
-    );
-  if (config.app !== undefined && !existsSync(config.app)) throw appMissing(config.app);
-  await checkDriver(config.app, config.appOptions);
-  const { genesis } = orComplain(loadGenesis(native, config.genesis));
-  // A later epoch may have other members, which the log names.
-  const problem =
-    existsSync(config.epochsFile) || asObserver === true ? undefined : checkAgainstGenesis(config, genesis);
-  if (problem !== undefined) orComplain(problem);
+  const remember = (error: unknown) => {
+    // A second process says nothing about the first.
+    if (errnoOf(error) !== 'guard-locked') leaveError(config.file, explainError(error).text);
+    return error;
+  };
+  const genesis = await checkedGenesis(config, asObserver === true).catch((error) => Promise.reject(remember(error)));
   const { logger, flush } = createLogs({ ...config.log, member: config.member });
   if (config.app !== undefined && withParent !== true)
     logger.warn('the application can read the key; outside development, run it with `synod app serve`');
   const end = (code: number): never => {
+    if (code === EXIT.ok) leaveError(config.file, null);
     flush();
     // Not exitCode: nothing that is still open may keep a stopped replica alive.
     exitNow(code);
   };
   const onBug = (error: unknown) => {
     logger.fatal({ err: error }, 'uncaught error');
-    process.stderr.write(explainError(error).text);
+    process.stderr.write(explainError(remember(error)).text);
     end(EXIT.failure);
   };
   process.on('uncaughtException', onBug);
@@ -170,13 +182,16 @@ export async function start(
     const { Life } = await import('../../daemon/node/life.ts');
     life = new Life(config, logger);
     const outcome = await life.run(genesis, asObserver === true);
-    if (outcome === 'fatal') end(EXIT.failure);
+    if (outcome === 'fatal') {
+      remember(life.fatal);
+      end(EXIT.failure);
+    }
     if (typeof outcome === 'string') return;
     // [REC-7] If the epochs file is invalid, that is the better explanation.
     if (existsSync(config.epochsFile)) loadEpochs(genesis, config.epochsFile);
     throw outcome.refused;
   } catch (error) {
     logger.fatal({ err: error }, 'not started');
-    end(complain(error));
+    end(complain(remember(error)));
   }
 }

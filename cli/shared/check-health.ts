@@ -17,6 +17,7 @@ import { type NetworkSnapshot, networkSnapshotSchema } from '../../inspect/repor
 import type { SecretKey } from '../../keys/keypair.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { latestEpochs, type ReaderOptions, readerKey, urlOf } from './clients.ts';
+import { lastError } from './last-error.ts';
 import { type Endpoint, findEndpoints, findNetwork, isByAddress, type Network } from './network.ts';
 import { describeProblem, fetchAnswer } from './replica-http.ts';
 
@@ -71,7 +72,7 @@ export async function checkNetworkHealth(
   isBrief = false,
 ): Promise<HealthCheck> {
   const watch = watchOf(network, key, timeoutMs);
-  const snapshot = await watch.checkHealth({ isBrief });
+  const snapshot = withLastError(await watch.checkHealth({ isBrief }), network);
   // A closed poller forgets its report.
   const answers = [...watch.pollers].map(
     ([name, { report, problem, aheadMs, build, url }]) => [name, { report, problem, aheadMs, build, url }] as const,
@@ -90,10 +91,24 @@ export async function checkNetworkHealth(
   const isClosed = snapshot.causes[0]?.code === 'read-refused';
   if (!isClosed && snapshot.phase !== 'unreachable') return checked;
   const told = await askNodes(network.endpoints, toHex(network.genesis.chainId), timeoutMs);
-  if (typeof told !== 'string') return { ...checked, snapshot: told };
+  if (typeof told !== 'string') return { ...checked, snapshot: withLastError(told, network) };
   return isClosed && told !== ''
     ? { ...checked, snapshot: { ...snapshot, action: `${snapshot.action}; ${told}` } }
     : checked;
+}
+
+/** If this folder's node is absent and has left an error, that error replaces the advice about the node. */
+function withLastError(snapshot: NetworkSnapshot, { config }: Network): NetworkSnapshot {
+  const error = config && lastError(config.file);
+  if (!error || !snapshot.members.some(({ name, own }) => name === config.member && own === null)) return snapshot;
+  const words = `remove what ended ${config.member} ${error}`;
+  const causes = snapshot.causes.map(({ action, ...cause }) => ({
+    ...cause,
+    action: action?.who.includes(config.member)
+      ? { code: 'look' as const, who: [config.member], count: 1, words }
+      : action,
+  }));
+  return { ...snapshot, causes, action: words };
 }
 
 /** Returns the snapshot on which most nodes agree, or else the reasons why there is none. */

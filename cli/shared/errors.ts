@@ -69,7 +69,7 @@ export const complaints = {
   unreachable: [unreachable, 'no replica gives valid epoch proofs; start one, or give `--epochs`'],
   'not-in-time': [unreachable, 'no receipt came in time; the transaction may still be ordered'],
   'transfer-failed': [failure, 'the node does not run, or no other member has taken the lead; run `synod why`'],
-  'probe-failed': [failure, 'the node is not alive or not ready; run `synod why`'],
+  'probe-failed': [failure, 'the node is not alive or not ready, or the URL serves no user; run `synod why`'],
   'chain-empty': [failure, 'there is no block to export'],
   'blocks-missing': [
     failure,

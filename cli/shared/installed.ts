@@ -21,8 +21,8 @@ export function startAdvice(file: string, plain: string): string {
 
 /** By the code of an action: how the operator of an installed node carries it out. */
 export const unitAdvice: Readonly<Record<string, string>> = {
-  start: 'sudo systemctl start synod',
-  'start-app': 'sudo systemctl start synod-app',
+  start: 'sudo systemctl status synod; sudo systemctl restart synod',
+  'start-app': 'sudo systemctl status synod-app; sudo systemctl restart synod-app',
   look: 'sudo journalctl -u synod -u synod-app',
   answer: 'sudo journalctl -u synod -u synod-app',
 };

@@ -64,7 +64,11 @@ export class AppError extends Error {
 /** Receives the time that the application spent on a call. */
 export type Bill = (micros: number) => void;
 /** `codes` holds the results as one text, which `resultsOf` decodes. */
-export type CompactExecuted = Position & { readonly codes: string | undefined; readonly durable: number };
+export type CompactExecuted = Position & {
+  readonly codes: string | undefined;
+  readonly durable: number;
+  readonly timerThrew?: true;
+};
 
 export const resultsOf = (codes: string): Result[] =>
   JSON.parse(codes).map((code: 0 | string) => (code === 0 ? 'applied' : { refused: code }));
@@ -187,7 +191,12 @@ export class AppProcess {
     if (done.codes !== undefined && !areCodes(done.codes, transactions.length))
       throw this.#fail('execute: the results are malformed');
     this.position = { height, hash: done.hash };
-    return { ...this.position, codes: done.codes, durable: Math.min(done.durable, height) };
+    return {
+      ...this.position,
+      codes: done.codes,
+      durable: Math.min(done.durable, height),
+      ...(done.timerThrew && { timerThrew: true }),
+    };
   }
 
   /** Returns the first refusal, if there is one. */

@@ -47,6 +47,7 @@ import { toHex } from '../../crypto/bytes.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
 import type { AppProgress, AppTrouble, PauseReason } from '../../inspect/why/diagnosis.ts';
 import { pauseSentences } from '../../inspect/why/pauses.ts';
+import { isMild } from '../../inspect/why/service.ts';
 import type { Refusal, Result } from '../../ledger/application.ts';
 import { SKIPPED, withoutSkipped } from '../../ledger/skips.ts';
 import { NOT_NOW, TRIAL_PATH } from '../../ledger/values.ts';
@@ -62,7 +63,7 @@ import { Challenges } from '../gateway/challenges.ts';
 import { failureReporter } from '../gateway/failures.ts';
 import type { GatewayOptions } from '../gateway/gateway.ts';
 import type { ReplicaPort } from '../ports.ts';
-import { APP_FAILURES, type OpenRequest, resultOfApp, SERVED, WITHDRAWN } from '../telemetry/service-meter.ts';
+import { type OpenRequest, resultOfApp, SERVED, WITHDRAWN } from '../telemetry/service-meter.ts';
 import { Agreement } from './agreement.ts';
 import { type AppProcess, type Bill, resultsOf } from './app-process.ts';
 import { BlockProofs } from './block-proofs.ts';
@@ -316,17 +317,17 @@ export class AppService implements AppGate {
     this.#outcomes.set(height, waiting);
   }
 
-  /** A submission has failed if half of its transactions have. Results are decoded only if one of them has failed. */
+  /** A submission has failed if half of its transactions have, and is a success if one is applied. */
   #endOutcomes(): void {
     for (const [height, { parts }] of this.#outcomes) {
       if (height > this.height) continue;
       this.#outcomes.delete(height);
-      const codes = this.executor.results.get(height) ?? '';
-      const results = APP_FAILURES.some((code) => codes.includes(code)) ? resultsOf(codes) : [];
+      const results = resultsOf(this.executor.results.get(height) ?? '[]');
       for (const { request, from, to } of parts) {
         const own = results.slice(from, to).map((each) => (each === 'applied' ? SERVED : resultOfApp(each.refused)));
-        const failures = own.filter((each) => each !== SERVED);
-        request.end((2 * failures.length >= own.length && failures[0]) || SERVED);
+        const failures = own.filter((each) => each !== SERVED && !isMild(each));
+        if (own.length > 0 && 2 * failures.length >= own.length) request.end(failures[0]!);
+        else request.end(own.length === 0 || own.includes(SERVED) ? SERVED : 'app-refused');
       }
     }
   }

@@ -151,7 +151,12 @@ async function execute(call: CallOf<'execute'>) {
   demand(results === undefined || results.length === length, 'return one result for each transaction');
   const codes = results?.map((each) => (each === 'applied' ? 0 : codeOf(each)));
   for (const [at, is] of isSkipped.entries()) if (is) codes?.splice(at, 0, SKIPPED.refused);
-  return { ...position, durable: durableOf(executed), codes: codes && JSON.stringify(codes) };
+  return {
+    ...position,
+    durable: durableOf(executed),
+    codes: codes && JSON.stringify(codes),
+    timerThrew: executed.timerThrew === true,
+  };
 }
 
 async function admit({ packed }: CallOf<'admit'>) {

@@ -59,6 +59,7 @@ const BLOCKS_IN_FLIGHT_MAX = 8;
 const WAITING_BYTES_MAX = 16 << 20;
 export const STATES_MAX = 16_384;
 const RESULTS_BYTES_MAX = 16 << 20;
+const NEWS_BLOCKS = 64;
 /** Estimates of the memory that a block or its results, and each transaction, take beside their bytes. */
 const ENTRY_BYTES = 1_024;
 const TRANSACTION_ENTRY_BYTES = 128;
@@ -138,6 +139,7 @@ export interface ExecutorParts {
   readonly damage: DamageRecord;
   readonly fallback: Fallback;
   readonly meter: Meter;
+  readonly onTimerThrew?: () => void;
   readonly logger: Logger;
   readonly signal: AbortSignal;
   readonly submitter: Required<Pick<StartOptions, 'submit'>>;
@@ -458,7 +460,9 @@ export class Executor {
       app
         .executeCompact(ordered, bill, { lowest: replica.log.lowest, isWatched: height === this.failing?.height })
         .then(
-          ({ codes, durable, ...position }) => {
+          ({ codes, durable, timerThrew, ...position }) => {
+            // A replay of old blocks says nothing about the present.
+            if (timerThrew && replica.head().height - height < NEWS_BLOCKS) this.#parts.onTimerThrew?.();
             if (codes !== undefined) this.results.set(height, codes, ENTRY_BYTES + codes.length);
             // A restart may repeat earlier blocks, and fail again at the same one.
             if (height > this.#failedAt || height >= replica.head().height) {

@@ -49,7 +49,7 @@ import { PoolShares } from '../gateway/pool-shares.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import type { EvidenceSource } from '../replica/evidence-book.ts';
 import type { Reporter } from '../telemetry/reporter.ts';
-import { ANONYMOUS, kindOfQuery, resultOfApp, SERVED, WITHDRAWN } from '../telemetry/service-meter.ts';
+import { ANONYMOUS, HUNG_UP, kindOfQuery, resultOfApp, SERVED, WITHDRAWN } from '../telemetry/service-meter.ts';
 import { ACCEPTORS, Acceptors } from '../transport/acceptors.ts';
 import { addressGroup } from '../transport/admission.ts';
 import { Deliveries } from './deliver.ts';
@@ -367,6 +367,8 @@ export class HttpApi {
           ? await this.#ask(listener, matched.route, { request, owner, address, account, ...matched })
           : (this.#names.refuse(request.headers) ?? preflightReply(request) ?? matched.problem);
       reply = isFault(answer) ? problemReply(this.#unlessDamaged(answer), request.method) : answer;
+      if (!('route' in matched) && isFault(answer) && request.method === 'POST')
+        this.#options.feed.service.refused(answer.code);
       if (!('route' in matched) && matched.allow !== null && reply.status === 405)
         reply = { ...reply, headers: { ...reply.headers, allow: matched.allow } };
     } catch (error) {
@@ -399,17 +401,21 @@ export class HttpApi {
   ): Promise<Reply | Problem> {
     const admit = () => this.#admit(listener, route, rest.request);
     const bearer = admit();
-    const counted = this.#begin(kindOf(route, rest.path), rest.request, bearer);
+    const kind = kindOf(route, rest.path);
+    const counted = this.#begin(kind, rest.request, bearer);
+    if (kind && !counted && isFault(bearer)) this.#options.feed.service.refused(bearer.code);
     try {
       const answer = isFault(bearer)
         ? bearer
         : await this.#serve(route, { ...rest, bearer, counted, isRevoked: () => isFault(admit()) }, search);
       // A submission stays open until it is decided, also after a 202.
       if (isFault(answer)) counted?.end(resultOf(answer, route));
-      else if (route.method === 'GET') counted?.end(rest.request.socket.destroyed ? WITHDRAWN : SERVED);
+      else if (route.method === 'GET') counted?.end(rest.request.socket.destroyed ? HUNG_UP : SERVED);
       return answer;
     } catch (error) {
-      const unserved = rest.owner.isGone ? WITHDRAWN : 'busy';
+      // Unlike a submission that is ordered late, this one has failed if it has waited long.
+      const left = kind === 'receipt' ? WITHDRAWN : HUNG_UP;
+      const unserved = rest.owner.isGone ? left : 'busy';
       counted?.end(error === ABANDONED ? unserved : 'internal');
       if (error !== ABANDONED) throw error;
       // Only a client that ignores `Retry-After` uses up this account.
@@ -557,7 +563,8 @@ function readingOf({ method, path, isFeed }: Route, parameters: Exchange['path']
 /** A read for something that does not exist is no failure. */
 function resultOf({ code, status, message }: Problem, { method }: Route): string {
   if (code === 'app-refused' || code === 'no-outcome') return resultOfApp(message);
-  return method === 'POST' || status >= 500 || NOT_ADMITTED.includes(status) ? code : WITHDRAWN;
+  if (method === 'POST' || status >= 500 || NOT_ADMITTED.includes(status)) return code;
+  return status === 404 ? WITHDRAWN : 'bad-request';
 }
 
 function connectionProblem({ code }: NodeJS.ErrnoException): Problem {

@@ -15,13 +15,14 @@ import { OUTCOMES_PER_REQUEST } from '../../client/ledger/outcome-log.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { transactionHashHex } from '../../ledger/skips.ts';
 import type { Parameters } from '../../protocol/chain/genesis.ts';
+import { isFiller } from '../../protocol/engine/filler.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { Account } from '../access/budget.ts';
 import { ABANDONED, Owner } from '../access/turns.ts';
 import type { AppService } from '../app/app-service.ts';
 import type { Delivered } from '../gateway/block-source.ts';
 import type { PoolShares } from '../gateway/pool-shares.ts';
-import { type OpenRequest, resultOfApp, SERVED, WITHDRAWN } from '../telemetry/service-meter.ts';
+import { HUNG_UP, type OpenRequest, resultOfApp, SERVED, WITHDRAWN } from '../telemetry/service-meter.ts';
 import { outcomesForm } from './app-routes.ts';
 import { withBody } from './body.ts';
 import { type Exchange, isFault, json } from './exchange.ts';
@@ -81,7 +82,11 @@ export class Transactions {
       ),
     );
     if (isFault(job)) return job;
+    let hasHungUp = false;
     void job.committed.then((found) => {
+      // The filler of `synod probe` is no evidence that users are served.
+      if (job.transactions.every(isFiller)) counted?.end(WITHDRAWN);
+      if (hasHungUp) return counted?.end(HUNG_UP);
       counted?.end('refused' in found ? found.refused : SERVED);
       if (!counted || 'refused' in found || found.delivered === null) return;
       this.#options.app?.countOutcome(counted, found.delivered, found.firstInBundle, job.transactions.length);
@@ -103,6 +108,8 @@ export class Transactions {
         late,
       });
     } finally {
+      // After a 202 the client may leave, and still gets what it has asked for.
+      hasHungUp = owner.isGone;
       clearTimeout(timer);
     }
   }
@@ -211,7 +218,7 @@ export class Transactions {
     const found = await Promise.all(all);
     const reason = found.find((each) => 'refused' in each)?.refused;
     const result = reason === 'app-unavailable' ? reason : resultOfApp(reason);
-    counted?.next('fate').end(account.owner!.isGone ? WITHDRAWN : result);
+    counted?.next('fate').end(account.owner!.isGone ? HUNG_UP : result);
     return found;
   }
 }

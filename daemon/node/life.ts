@@ -52,6 +52,8 @@ export type LifeEnd = 'stopped' | 'fatal' | { readonly refused: KeyError };
 type RoleEnd = Course['last'] | Exclude<LifeEnd, 'stopped'>;
 
 export class Life {
+  /** The error behind the end `fatal`. */
+  fatal: Error | null = null;
   readonly #config: NodeConfig;
   readonly #logger: Logger;
   readonly #healer: LogHealer;
@@ -124,6 +126,7 @@ export class Life {
     const done = node.done.catch((error) => (isDamage(error) ? this.#healer.failed(error) : Promise.reject(error)));
     const end = (await Promise.race([done, interrupted.then(() => undefined)])) ?? 'none';
     this.#finish = null;
+    this.fatal = node.fatal;
     if (end !== 'fatal' && !this.#stopping.signal.aborted) await node.stop();
     return end;
   }

@@ -108,6 +108,7 @@ interface Prepared {
 }
 
 export class MemberNode {
+  fatal: Error | null = null;
   /** Resolves when the node ends by itself: stop it then. Rejects if the node cannot go on in the next epoch. */
   readonly done: Promise<NodeEnd>;
   readonly #parts: Parts;
@@ -402,6 +403,7 @@ export class MemberNode {
 
   /** Ends after a short wait for evidence and the recording. A disk that hangs must not keep the process alive. */
   #endFatally(error: Error): void {
+    this.fatal ??= error;
     // [DMG-3] The replica has stopped, but the process can go on with a new log.
     if (isDamage(error)) return this.#fail(error);
     const { evidence, recorder, damage } = this.#parts;

@@ -177,6 +177,7 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
             host,
             damage,
             submitter,
+            onTimerThrew: () => reporter.service.begin('application', 'outcome').end('timer-threw'),
             config,
             replica,
             epochs,

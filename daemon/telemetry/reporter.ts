@@ -32,7 +32,7 @@ import { COMMITS_MAX, encodeReport, GAPS_MAX, REPORT_MS, type SelfReport } from 
 import type { AppProgress, AppTrouble, Report } from '../../inspect/why/diagnosis.ts';
 import type { Duplicate } from '../../inspect/why/duplicates.ts';
 import { serviceCodes } from '../../inspect/why/health.ts';
-import { overdueMs, type ServiceFigures } from '../../inspect/why/service.ts';
+import { lapseOf, overdueMs, type ServiceFigures } from '../../inspect/why/service.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import type { Block } from '../../protocol/chain/block.ts';
 import type { CoreEvent } from '../../protocol/core.ts';
@@ -198,6 +198,8 @@ export class Reporter {
     const now = performance.now();
     this.#noteEpoch();
     const snapshot = this.#watch.look(this.#pollMs(now));
+    // Only the others know whether a missing user has gone to them.
+    if (this.#isMember && this.#measured?.requests.some(({ habits = [] }) => lapseOf(habits))) this.#troubled();
     // An observer hears no members, so without their reports it knows nothing.
     if (this.#isMember && (snapshot.level !== 'well' || this.#watch.overview.isSettling)) this.#troubled();
     return snapshot;

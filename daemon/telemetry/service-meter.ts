@@ -8,6 +8,10 @@
 //            requests, and none was answered for `overdueMs`.
 //   unlisted It has had no answer for a while, and is not overdue. So the status recovers without traffic.
 //
+// Only the answer that was asked for is a success. A mild failure, such as a ledger's refusal, counts once it repeats.
+// A request that never arrives cannot fail here, so the meter also keeps each known user's *habit*: its successes of
+// the last minutes. The health status notices if those stop.
+//
 // Memory is bounded, because a caller must be known to get a name: all other permitted callers are `ANONYMOUS`.
 //
 // Counting requests instead of users would let one busy client decide the status. Counting a ledger's signers would see
@@ -19,6 +23,9 @@
 import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
 import {
+  commonest,
+  type Habit,
+  isMild,
   isSlow,
   LISTED_USERS,
   MEMORY_MS,
@@ -29,7 +36,7 @@ import {
   type RequestKind,
   type ServiceFigures,
 } from '../../inspect/why/service.ts';
-import { LEDGER_LIMITS, type Limit, refusalFor } from '../../ledger/values.ts';
+import { APP_FAILURES } from '../../ledger/values.ts';
 import type { Meter } from '../ports.ts';
 
 /** The callers that need no token and no grant. They count as one user, because one person can pose as many. */
@@ -37,11 +44,14 @@ export const ANONYMOUS = 'anonymous';
 export const SERVED = 'served';
 /** The result of a request that says nothing about the service, unless it has waited half the overdue time. */
 export const WITHDRAWN = 'withdrawn';
-/** The refusals that an application did not choose. The cast: Object.keys forgets the names. */
-export const APP_FAILURES = ['app-threw', ...(Object.keys(LEDGER_LIMITS) as Limit[]).map(refusalFor)];
+/** The connection has ended before the answer. */
+export const HUNG_UP = 'hung-up';
 
-/** Returns the result for an application's answer. Its own refusal, such as "no funds", is service. */
-export const resultOfApp = (refused = ''): string => (APP_FAILURES.includes(refused) ? refused : SERVED);
+/** Returns the result for an application's answer. Its own refusal, such as "no funds", is a mild failure. */
+export function resultOfApp(refused = ''): string {
+  if (refused === '') return SERVED;
+  return APP_FAILURES.includes(refused) ? refused : 'app-refused';
+}
 
 const FATE_PATHS: readonly string[] = Object.values(OWN_PATHS).filter((path) => path !== OWN_PATHS.list);
 
@@ -52,14 +62,21 @@ const FATE_PATHS: readonly string[] = Object.values(OWN_PATHS).filter((path) => 
 export const kindOfQuery = (path: string): RequestKind => (FATE_PATHS.includes(path) ? 'fate' : 'value');
 
 const RETRY_MS = 3_000;
+/** Mild failures count after this many in a row, over this time. */
+const STREAK = { answers: 3, ms: 6_000 };
+/** A habit covers between one and two of these periods, and is forgotten after one without a success. */
+const HABIT_MS = 1_200_000;
+/** These callers come and go as they like. */
+const WITHOUT_HABITS = [ANONYMOUS, 'application', 'operator'];
+const ANSWERS_KEPT = 32;
 /** No trial sees failing outcomes, and users may come rarely. So outcomes are remembered for longer. */
-const OUTCOME_MEMORY_MS = 180_000;
+const memoryMsOf = (kind: RequestKind): number => (kind === 'outcome' ? 180_000 : MEMORY_MS);
 /** A user whose credential stops working still counts for this long, because that may be an operator's mistake. */
 const KNOWN = { ms: 300_000, max: 4_096 };
 /** An operator's change is also refused if another copy of it has just succeeded. */
 const OF_CHANGE = /^(control|grant)-refused$/;
 /** Anybody can get these errors at will, so they count only for a user with a name. */
-const SELF_MADE = /^(busy|client-quota|(body|bundle|content|query|request|transactions?)-)/;
+const SELF_MADE = /^(busy|client-quota|bad-request|hung-up|(body|bundle|content|query|request|transactions?)-)/;
 const RECENT_MS = 10_000;
 /** The weight of each answer in a user's shares, and the shares of retries and of failures that are reported. */
 const SHARE = { weight: 1 / 8, retries: 0.3, failures: 0.75 };
@@ -87,14 +104,48 @@ class User {
   retries = 0;
   /** The share of all answers that failed, and the last failure. */
   failures = { share: 0, code: '' };
+  /** The answers since the last success. */
+  #streak = { answers: 0, from: 0 };
+  /** The successes of the current period, and of the one before. */
+  #periods: { from: number; to: number; beatAt: number; beats: number; successes: number }[] = [];
 
-  answered(result: string, now: number): void {
+  answered(result: string, now: number, memoryMs: number): void {
+    // A user that returns after a pause begins anew.
+    if (now - this.answeredAt > memoryMs)
+      Object.assign(this, { failure: undefined, retries: 0, failures: { share: 0, code: '' } });
     this.answeredAt = now;
     this.waitsFrom = now;
+    const streak = this.#streak;
+    if (result === SERVED) this.#succeeded(now);
+    else if (streak.answers++ === 0) streak.from = now;
+    // Nobody repeats a timer.
+    if (isMild(result) && result !== 'timer-threw') {
+      const isLasting = streak.answers >= STREAK.answers && now - streak.from >= STREAK.ms;
+      this.failure = isLasting ? { code: result, from: streak.from } : undefined;
+      return;
+    }
     if (result === SERVED) this.retries += SHARE.weight * (Number(this.failure !== undefined) - this.retries);
     else this.failures.code = result;
     this.failures.share += SHARE.weight * (Number(result !== SERVED) - this.failures.share);
     this.failure = result === SERVED ? undefined : { code: result, from: this.failure?.from ?? now };
+  }
+
+  #succeeded(now: number): void {
+    this.#streak.answers = 0;
+    if (!this.#periods[0] || now - this.#periods[0].from > HABIT_MS)
+      this.#periods = [{ from: now, to: now, beatAt: now, beats: 1, successes: 0 }, ...this.#periods.slice(0, 1)];
+    const period = this.#periods[0]!;
+    if (now - period.beatAt >= 1_000) Object.assign(period, { beatAt: now, beats: period.beats + 1 });
+    period.to = now;
+    period.successes += 1;
+  }
+
+  habits(name: string, now: number): Habit[] {
+    const [last, before] = this.#periods;
+    if (last === undefined || WITHOUT_HABITS.includes(name)) return [];
+    const ages = { firstMsAgo: Math.round(now - (before ?? last).from), lastMsAgo: Math.round(now - last.to) };
+    const successes = last.successes + (before?.successes ?? 0);
+    return [{ name, successes, beats: last.beats + (before?.beats ?? 0), ...ages }];
   }
 
   /** Returns no entry while the user is neither served nor failing. */
@@ -109,7 +160,8 @@ class User {
     if (mustRetry && this.failures.share > SHARE.failures)
       return [{ name, ageMs, mustRetry, failure: { code: this.failures.code, ms: ageMs + RETRY_MS } }];
     const mayRetry = failure !== undefined && failure.code !== 'overdue' && failure.ms < RETRY_MS;
-    if (mayRetry) return mustRetry ? [{ name, ageMs, mustRetry }] : [];
+    const hasNoSuccess = failure === undefined && now - (this.#periods[0]?.to ?? Number.NEGATIVE_INFINITY) > memoryMs;
+    if (mayRetry || hasNoSuccess) return mustRetry ? [{ name, ageMs, mustRetry }] : [];
     return [{ name, ageMs, failure, mustRetry }];
   }
 }
@@ -150,6 +202,7 @@ export class ServiceMeter {
   #orderedAt: number | null = null;
   #writes: Samples = [];
   #crowdedSince: number | undefined;
+  readonly #refusals: { readonly at: number; readonly code: string }[] = [];
 
   /** `now` is a monotonic clock, in milliseconds. */
   constructor(meter: Pick<Meter, 'count' | 'observe'>, viewTimeoutMs: () => number, now = () => performance.now()) {
@@ -161,6 +214,11 @@ export class ServiceMeter {
   /** Notes a block with submissions. */
   ordered(): void {
     this.#orderedAt = this.#now();
+  }
+
+  /** Notes an answer that was no service. Callers need this only for strangers, whose answers are a mere hint. */
+  refused(code: string): void {
+    if (this.#refusals.push({ at: this.#now(), code }) > ANSWERS_KEPT) this.#refusals.shift();
   }
 
   /** Returns the name that a credential has now, or had lately. Undefined for a stranger. Give no secret. */
@@ -183,14 +241,18 @@ export class ServiceMeter {
       isOpen = false;
       user.open -= 1;
       const now = this.#now();
-      if (OF_CHANGE.test(given) || (name === ANONYMOUS && SELF_MADE.test(given))) return;
+      if (OF_CHANGE.test(given)) return;
+      if (given !== SERVED && given !== WITHDRAWN) this.refused(given);
+      const limitMs = this.#limitMs() / (given === WITHDRAWN || given === HUNG_UP ? 2 : 1);
+      const isLate = now - arrivedAt > limitMs;
+      if (name === ANONYMOUS && SELF_MADE.test(given) && !(isLate && given === HUNG_UP)) return;
       // A late read has failed. A late submission has not, because every outage ends with those.
       // But if further outcomes wait behind a late one, the application does not keep up.
-      const isDone = given === SERVED && (kind === 'receipt' || (kind === 'outcome' && user.open === 0));
-      const limitMs = this.#limitMs() / (given === WITHDRAWN ? 2 : 1);
-      const result = !isDone && now - arrivedAt > limitMs ? 'overdue' : given;
+      const isDone =
+        (given === SERVED || isMild(given)) && (kind === 'receipt' || (kind === 'outcome' && user.open === 0));
+      const result = !isDone && isLate ? 'overdue' : given;
       if (result === WITHDRAWN) return;
-      user.answered(result, now);
+      user.answered(result, now, memoryMsOf(kind));
       this.#meter.count('synod_user_requests_total', { kind, result });
       if (result !== SERVED) return;
       this.#meter.observe('synod_user_request_ms', now - arrivedAt, { kind });
@@ -206,15 +268,23 @@ export class ServiceMeter {
     return {
       waitingMs,
       ...this.#readers(now),
+      answer: commonest(this.#refusals.flatMap(({ at, code }) => (now - at < MEMORY_MS ? code : []))),
       quietMs: this.#orderedAt === null ? null : Math.round(now - this.#orderedAt),
       writeMs: Math.max(...this.#writes.map(({ ms }) => ms)),
       requests: [...this.#tallies].map(([kind, { users, latest, usualMs }]) => ({
         kind,
         ms: typical(recent(latest, now).map(({ ms }) => ms)),
         usualMs,
-        users: this.#list(users, now, kind === 'outcome' ? OUTCOME_MEMORY_MS : MEMORY_MS),
+        users: this.#list(users, now, memoryMsOf(kind)),
+        // Users ask for fates mostly in trouble.
+        habits: kind === 'fate' ? [] : this.#habits(users, now),
       })),
     };
+  }
+
+  #habits(users: Map<string, User>, now: number): Habit[] {
+    const all = [...users].flatMap(([name, user]) => user.habits(name, now));
+    return all.sort((a, b) => b.beats - a.beats).slice(0, LISTED_USERS);
   }
 
   #readers(now: number): Pick<ServiceFigures, 'readers'> {
@@ -226,7 +296,7 @@ export class ServiceMeter {
 
   /** Returns a sample of the users. It is taken by name, so all nodes list the same users. */
   #list(users: Map<string, User>, now: number, memoryMs: number): RequestFigures['users'] {
-    for (const [name, { open, answeredAt }] of users) if (open === 0 && now - answeredAt > memoryMs) users.delete(name);
+    for (const [name, { open, answeredAt }] of users) if (open === 0 && now - answeredAt > HABIT_MS) users.delete(name);
     const all = [...users].flatMap(([name, user]) => user.entry(name, now, this.#limitMs(), memoryMs));
     const rest = all.sort((a, b) => (a.name < b.name ? -1 : 1)).splice(LISTED_USERS);
     return [...all, ...rest.filter(({ failure }) => failure).slice(0, OUTAGE_USERS)];

@@ -22,8 +22,6 @@ const PAUSE_PINGS = 5;
 export class PeerFailure {
   /** Null while no reason is known. */
   found: Omit<NonNullable<Report['failures']>[number], 'replica'> | null = null;
-  /** True if the peer has announced its shutdown on its last connection. */
-  hasLeft = false;
   readonly #context: Context;
   readonly #name: string;
   readonly #losesLarge: () => Promise<boolean>;
@@ -41,7 +39,7 @@ export class PeerFailure {
 
   /** Records the error or close code of a dial. Null: a lane has connected. */
   dialled(problem: string | null): void {
-    this.#dialled = this.hasLeft && reasonOf(problem ?? '') === 'refused' ? 'stopped' : problem;
+    this.#dialled = problem;
   }
 
   /** [VER-3] Records the build that the peer has proved, whichever side dialled. */

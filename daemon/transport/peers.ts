@@ -338,9 +338,7 @@ export class Transport implements PeerTransport {
       },
       down: (code) => {
         this.#context.tally.count('synod_transport_disconnects_total', { peer: name });
-        // A member that has shut down cleanly is reported as stopped.
-        failure.hasLeft = code === 'peer: going-away';
-        if (failure.hasLeft) this.#context.tally.count('synod_transport_shutdowns_total');
+        if (code === 'peer: going-away') this.#context.tally.count('synod_transport_shutdowns_total');
         this.#context.log.info({ peer: name, code: printable(code) }, 'peer disconnected');
         bulk.drop();
         // [LIVE-2] The same cause has often broken the other lane too, unnoticed by either side.

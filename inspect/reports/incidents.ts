@@ -17,6 +17,8 @@
 // f + 1 members reach. So liars can neither invent a confirmed incident nor make one look worse. A smaller group is
 // shown as a claim, with the names of its sources.
 //
+// One event, such as a rolling upgrade, has many causes in a row. So brief warnings within a minute are told as one.
+//
 // Example: of four members, three report an outage with waits of 20 s, 21 s and 900 s. The confirmed incident shows 21
 // s.
 
@@ -32,6 +34,8 @@ export const INCIDENT_AGE_MS_MAX = 7 * 86_400_000;
 const TROUBLE_MS_MIN = 3_000;
 /** A trouble that returns within this time continues its incident. */
 export const QUIET_MS = 60_000;
+/** A longer warning is an event of its own. */
+const BRIEF_MS = 300_000;
 /** A node that has not looked for this long did not run. */
 const GAP_MS = 5_000;
 /** If the two clocks differ by more than this between two looks, the wall clock was set. */
@@ -260,13 +264,53 @@ export function tellIncidents(lists: ReadonlyMap<string, IncidentList>, oneHones
       accordingTo,
     };
   });
-  const isClaim = ({ accordingTo }: (typeof incidents)[number]) => Number(accordingTo.length > 0);
-  return { at: now, incidents: incidents.sort((a, b) => isClaim(a) - isClaim(b) || b.ended - a.ended) };
+  return { at: now, incidents: asEvents(incidents).sort((a, b) => isClaim(a) - isClaim(b) || b.ended - a.ended) };
+}
+
+type ToldIncident = z.output<typeof told>;
+
+const isClaim = ({ accordingTo }: ToldIncident): number => Number(accordingTo.length > 0);
+const isBrief = (each: KeptIncident): boolean => each.level === 'warning' && lengthOf(each) <= BRIEF_MS;
+
+/** Joins each brief warning to the incident beside it. A claim changes nothing about a confirmed incident. */
+function asEvents(incidents: readonly ToldIncident[]): ToldIncident[] {
+  const events: ToldIncident[] = [];
+  const rank = (each: ToldIncident) => 2 * isClaim(each) + Number(isBrief(each));
+  for (const part of incidents.toSorted((a, b) => rank(a) - rank(b) || a.began - b.began)) {
+    const isNear = (time: number) => part.began - QUIET_MS <= time && time <= part.ended + QUIET_MS;
+    const fits = ({ began, ended, who, accordingTo }: ToldIncident) => {
+      if (accordingTo.length > 0 && `${accordingTo}` !== `${part.accordingTo}`) return false;
+      const isWithin = began - QUIET_MS <= part.began && part.ended <= ended + QUIET_MS;
+      const isRetold = isClaim(part) && part.level === 'warning' && part.who.every((name) => who.includes(name));
+      return (isWithin && isRetold) || (isBrief(part) && (isNear(began) || isNear(ended)));
+    };
+    const event = events.find(fits);
+    if (event === undefined) events.push({ ...part });
+    else if (event.level === 'warning' && isClaim(event) === isClaim(part)) Object.assign(event, joined(event, part));
+  }
+  return events;
+}
+
+function joined(event: ToldIncident, part: ToldIncident): ToldIncident {
+  const others = part.who.filter((name) => !event.who.includes(name));
+  const both = {
+    ...event,
+    began: Math.min(event.began, part.began),
+    ended: Math.max(event.ended, part.ended),
+    isOpen: event.isOpen || part.isOpen,
+    who: [...event.who, ...others].slice(0, WHO_MAX),
+    words: others.length > 0 ? `${event.words}; then ${clausesOf(part.words)[0]}`.slice(0, WORDS_MAX) : event.words,
+    service: rankOf(part.service) > rankOf(event.service) ? part.service : event.service,
+    waitedMs: Math.max(event.waitedMs, part.waitedMs),
+    unserved: Math.max(event.unserved, part.unserved),
+  };
+  return { ...both, felt: describeFelt(both) };
 }
 
 const FELT: Record<ServiceCode, string> = {
-  idle: 'users were served',
+  idle: 'no user asked',
   served: 'users were served',
+  lapsed: 'known users stayed away',
   slow: 'service was slow',
   partial: 'some users were not served',
   unknown: 'it is unknown whether users were served',

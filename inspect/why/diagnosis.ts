@@ -623,7 +623,7 @@ export function actionFor(cause: Cause): Action | null {
   const [first] = cause.reasons ?? [];
   if (plain === null || first === undefined || first.code === 'no-answer') return plain;
   // A member that refuses, or does not dial, is most likely not running.
-  if (plain.code !== 'connect' && ['stopped', 'refused', 'no-address'].includes(first.code))
+  if (plain.code !== 'connect' && ['refused', 'no-address'].includes(first.code))
     return { ...plain, reason: first.code };
   const who = first.code === 'unknown-recovery' || first.code === 'key-refused' ? first.by : first.who;
   return { code: 'connect', who, count: who.length, reason: first.code };

@@ -9,6 +9,9 @@
 // needs no users. The trial asks: is the node in a quorum that can order, does its application answer, and can it prove
 // a state? docs/reference/causes.md has the table that gives the status.
 //
+// Only a user's success makes the status `served`. If nobody asks, the headline claims no more than the trials show.
+// This folder gets no more cases: a new outage must show in those two kinds of figures.
+//
 // The trial also runs while there are users. Otherwise a node whose users ask only for receipts would not learn that it
 // can prove nothing.
 //
@@ -34,8 +37,12 @@ import { type Margin, marginFor } from './margin.ts';
 import { type Asked, diagnoseNetwork, type NamedCause, type NetworkDiagnosis, networkFormatter } from './network.ts';
 import {
   byName,
+  commonest,
   distinct,
+  isMild,
   isSlow,
+  lapseOf,
+  MEMORY_MS,
   median,
   OUTAGE_USERS,
   overdueMs,
@@ -58,7 +65,16 @@ import {
 } from './words.ts';
 
 /** From the best to the worst. docs/reference/causes.md gives their meanings. */
-export const serviceCodes = ['idle', 'served', 'slow', 'partial', 'unknown', 'uncertified', 'stopped'] as const;
+export const serviceCodes = [
+  'idle',
+  'served',
+  'lapsed',
+  'slow',
+  'partial',
+  'unknown',
+  'uncertified',
+  'stopped',
+] as const;
 export type ServiceCode = (typeof serviceCodes)[number];
 
 /** The input of a health status. */
@@ -139,7 +155,12 @@ export function judge(input: HealthInput): Judgement {
   const voting = network.margin.voting.filter((id) => !useless.includes(id));
   const margin = marginFor(voting, { ...network.margin, quorum });
   const { answers = [], ...service } =
-    reports.unordered() ?? reports.unproved() ?? reports.unserved() ?? reports.delayed() ?? reports.served(margin);
+    reports.unordered() ??
+    reports.unproved() ??
+    reports.unserved() ??
+    reports.lapsed() ??
+    reports.delayed() ??
+    reports.served(margin);
   const causes = reports.ranked(
     [...network.causes.filter(({ cause }) => !isOfDisk(cause)), ...slowDisks, ...answers],
     service.code,
@@ -237,8 +258,9 @@ class Reports {
       const names = distinct(failing, 'name');
       const who = distinct(failing, 'id');
       if (names.length === 0) return [];
-      const isNearlyAll = this.#atLeast(failing) > Math.max(1, NEARLY_ALL * distinct(served, 'name').length);
-      const isOutage = isNearlyAll && names.length >= OUTAGE_USERS && this.#hasAskedQuorum;
+      const grave = failing.filter(({ failure }) => !isMild(failure?.code));
+      const isNearlyAll = this.#atLeast(grave) > Math.max(1, NEARLY_ALL * distinct(served, 'name').length);
+      const isOutage = isNearlyAll && distinct(grave, 'name').length >= OUTAGE_USERS && this.#hasAskedQuorum;
       const share = `${names.length} of ${counted(distinct([...failing, ...served], 'name').length, 'user')}`;
       const lack = `${share} (${listed(names)}) got no ${kind} at ${named(who, this.#formatter)}${this.#source(failing)}`;
       const cause = { code: 'requests-fail', who, since: null, answer } as const;
@@ -251,6 +273,22 @@ class Reports {
       };
     });
     return all.sort((a, b) => b.weight - a.weight)[0] ?? null;
+  }
+
+  /** Returns the status if known users' successes have stopped. A dead balancer looks like the night, so it is amber. */
+  lapsed(): ServiceStatus | null {
+    for (const kind of this.#all.length >= this.#quorum ? requestKinds : []) {
+      const lapse = lapseOf(this.#all.flatMap((each) => requestsOf(each, kind)?.habits ?? []));
+      if (lapse === null) continue;
+      const lack = `${listed(lapse.names)} got no ${kind} for ${age(lapse.ms)}, after ${lapse.perMinute} a minute`;
+      return { code: 'lapsed', words: `${lack}; ${this.#hint() ?? 'no member refuses a request'}` };
+    }
+    return null;
+  }
+
+  #hint(): string | undefined {
+    const answer = commonest(this.#all.flatMap(({ service }) => service.answer ?? []));
+    return answer && `the commonest answer is \`${answer}\``;
   }
 
   /** Returns the status if users wait, or too little is known. Otherwise null. */
@@ -286,7 +324,12 @@ class Reports {
     // `unordered` found a witness
     const lead = { ...this.#lead()!, clock: median(clocks, (clock) => clock?.chainAheadMs ?? 0) ?? null };
     const words = describeHealthy(isOrdering ? 'ordering' : 'idle', lead, this.#formatter, margin);
-    return { code: isOrdering ? 'served' : 'idle', words };
+    // A core without a meter shows its service only by ordering.
+    if (this.#all.every(({ report }) => !report.service)) return { code: isOrdering ? 'served' : 'idle', words };
+    if (this.#users.some(({ seen }) => seen.some(({ failure, ageMs }) => !failure && ageMs < MEMORY_MS)))
+      return { code: 'served', words };
+    const users = this.#hint() ? `no user has a success, and ${this.#hint()}` : 'no user asks';
+    return { code: 'idle', words: `${words}; the nodes pass their own trials, but ${users}` };
   }
 
   figures() {
@@ -527,16 +570,24 @@ export function healthStatusOf({ code, words, isOutage, causes, margin }: Judgem
   const action = first?.action?.words ?? null;
   const told = (level: 'well' | 'warning' | 'stopped', headline: string) => ({ level, headline, action });
   const isServed = code === 'idle' || code === 'served';
+  const good = code === 'served' ? 'users are served' : 'no user asks, and a quorum works';
   if (first !== undefined && !isFault(first) && isServed)
-    return told('well', `at capacity: users are served, and ${first.words}`);
+    return told('well', `at capacity: ${good}, and ${first.words}`);
   // Nobody counts the users that know only an absent member.
-  const except = first?.code === 'member-away' && !first.isClaim ? `not at ${listed(first.who)}: ` : '';
+  const except =
+    code === 'served' && first?.code === 'member-away' && !first.isClaim ? `not at ${listed(first.who)}: ` : '';
   if (isServed)
     return first === undefined
       ? told('well', `healthy: ${words}`)
-      : told('warning', `degraded: users are served, but ${except}${first.words}; ${describeMayFail(margin)}`);
+      : told('warning', `degraded: ${good}, but ${except}${first.words}; ${describeMayFail(margin)}`);
   const level = isOutage ? 'stopped' : 'warning';
   if (first !== undefined && !asideCodes.includes(first.code)) return told(level, `${words}: ${first.words}`);
+  if (code === 'lapsed')
+    return {
+      level,
+      headline: words,
+      action: 'unless these users have paused, try their road: `synod probe --url`',
+    } as const;
   if (code === 'unknown') return told(level, first === undefined ? words : `${words}: ${first.words}`);
   return {
     ...told(level, `${words}; the cause is unknown`),

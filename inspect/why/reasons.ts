@@ -21,7 +21,6 @@ const signs = {
   'certificate-expired': /^certificate has expired/,
   'certificate-invalid': /^(?!peer: ).*certificate(?!-)/,
   'small-frames': /^small-frames$/,
-  stopped: /^stopped$/,
   refused: /^(connect )?ECONNREFUSED|^Unexpected server response: 50[23]/,
   'no-answer': /^(connect )?E(TIMEDOUT|\w+UNREACH)|^(dial-timeout|silent|Opening handshake has timed out)$/,
   'no-address': /^no-address$/,

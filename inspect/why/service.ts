@@ -19,6 +19,10 @@ export const LISTED_USERS = 32;
 export const OUTAGE_USERS = 3;
 /** An older failure counts only while nobody has been served since. */
 export const MEMORY_MS = 20_000;
+/** These answers are no service, but a user or the ledger may have chosen them. So they never make an outage. */
+export const isMild = (code = ''): boolean => /^(app-refused|bad-request|hung-up|timer-threw)$/.test(code);
+/** A user has lapsed after this many of its usual pauses, and is then named for `toldMs`. */
+const LAPSE = { pauses: 8, msMin: 10_000, toldMs: 180_000, beatsMin: 4, spanMsMin: 5_000, shareMin: 1 / 4 };
 
 const count = z.int().min(0);
 /** A sentence quotes this, so it must hold no free text. */
@@ -31,17 +35,27 @@ const userSchema = z.object({
   mustRetry: z.boolean().describe('True if many answers come only after a failure.'),
 });
 
+const habitSchema = z.object({
+  name,
+  successes: count,
+  beats: count.describe('The successes, if those within one second count once.'),
+  firstMsAgo: count,
+  lastMsAgo: count,
+});
+
 const requestsSchema = z.object({
   kind: z.enum(requestKinds),
   ms: count.nullable().describe('The median time from arrival to answer, in the last seconds.'),
   usualMs: count.nullable().describe("The same, in this node's past."),
   users: z.array(userSchema).max(LISTED_USERS + OUTAGE_USERS),
+  habits: z.array(habitSchema).max(LISTED_USERS).optional().describe("Known users' successes of the last minutes."),
 });
 
 export const serviceSchema = z.object({
   waitingMs: count.describe('The wait of the oldest submission that could be ordered.'),
   quietMs: count.nullable().describe('The time since a block with submissions was decided here.'),
   writeMs: count.describe('The longest synced write of the last seconds.'),
+  answer: name.optional().describe('The commonest recent answer that was no service, also to strangers.'),
   readers: z
     .object({ name, open: count })
     .optional()
@@ -51,6 +65,7 @@ export const serviceSchema = z.object({
 
 export type ServiceFigures = z.output<typeof serviceSchema>;
 export type RequestFigures = z.output<typeof requestsSchema>;
+export type Habit = z.output<typeof habitSchema>;
 /** One user, as the member `id` reports it. */
 export type SeenUser = z.output<typeof userSchema> & { readonly id: ReplicaId };
 
@@ -61,7 +76,7 @@ export const overdueMs = (timeoutMs: number): number => Math.min(30_000, Math.ma
 export const proofOverdueMs = (timeoutMs: number): number => overdueMs(timeoutMs) + 5_000;
 
 /** No fixed limit suits every network, so "slow" is relative. The times of the other kinds vary more than receipts'. */
-export const isSlow = ({ kind, ms, usualMs }: Omit<RequestFigures, 'users'>): boolean =>
+export const isSlow = ({ kind, ms, usualMs }: Omit<RequestFigures, 'users' | 'habits'>): boolean =>
   usualMs !== null && (ms ?? 0) > Math.max(kind === 'receipt' ? 250 : 1_500, 5 * usualMs);
 
 /** Returns the middle item, which a minority cannot push to an extreme. */
@@ -73,8 +88,8 @@ export const distinct = <Item, Key extends keyof Item>(items: readonly Item[], k
 ];
 
 /** Returns the entries of each user. */
-export function byName(seen: readonly SeenUser[]): SeenUser[][] {
-  const users = new Map<string, SeenUser[]>(seen.map(({ name }) => [name, []]));
+export function byName<Entry extends { readonly name: string }>(seen: readonly Entry[]): Entry[][] {
+  const users = new Map<string, Entry[]>(seen.map(({ name }) => [name, []]));
   for (const user of seen) users.get(user.name)?.push(user);
   return [...users.values()];
 }
@@ -103,4 +118,25 @@ export function sortUsers(seen: readonly SeenUser[], isFact: (some: readonly See
   )?.failure;
   const served = seen.filter((user) => !user.failure && user.ageMs < (failure?.ms ?? 0));
   return { failing, retrying, served, answer: failure?.code ?? '' };
+}
+
+export const commonest = (names: readonly string[]): string | undefined =>
+  byName(names.map((name) => ({ name }))).sort((a, b) => b.length - a.length)[0]?.[0]?.name;
+
+/**
+ * [WHY-23] Returns the users whose successes have stopped at every member, if they were a good part of all. So a rare
+ * visitor causes no warning, and a monitor that is still served hides none.
+ */
+export function lapseOf(habits: readonly Habit[]) {
+  const sum = (some: readonly Habit[], key: 'beats' | 'successes') => some.reduce((all, each) => all + each[key], 0);
+  const silenceOf = (some: readonly Habit[]) => Math.min(...some.map(({ lastMsAgo }) => lastMsAgo));
+  const spanOf = (some: readonly Habit[]) => Math.max(...some.map(({ firstMsAgo }) => firstMsAgo)) - silenceOf(some);
+  const lapsed = byName(habits).flatMap((same) => {
+    const lateMs = silenceOf(same) - Math.max(LAPSE.msMin, (LAPSE.pauses * spanOf(same)) / sum(same, 'beats'));
+    const isRegular = sum(same, 'beats') >= LAPSE.beatsMin && spanOf(same) >= LAPSE.spanMsMin;
+    return isRegular && lateMs > 0 && lateMs < LAPSE.toldMs ? same : [];
+  });
+  if (sum(lapsed, 'beats') <= LAPSE.shareMin * sum(habits, 'beats')) return null;
+  const perMinute = Math.ceil((60_000 * sum(lapsed, 'successes')) / spanOf(lapsed));
+  return { names: distinct(lapsed, 'name'), ms: silenceOf(lapsed), perMinute };
 }

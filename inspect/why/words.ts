@@ -118,7 +118,6 @@ function describeReason({ code, who, by, isConfirmed, builds }: Reason, formatte
     'certificate-expired': `the TLS certificate of ${them} has expired`,
     'certificate-invalid': `the TLS certificate of ${them} is not accepted`,
     'small-frames': `the network to ${them} loses large packets, and only small frames pass`,
-    stopped: `${them} ${has(who)} shut down cleanly`,
     refused: `connections to ${them} are refused`,
     'no-answer': `connections to ${them} time out`,
     'no-address': `no address of ${them} is known`,
@@ -136,7 +135,6 @@ const connectionRemedies: Record<ReasonCode, string> = {
   'certificate-expired': 'renew the TLS certificate of {any}',
   'certificate-invalid': 'check the name and the issuer of the TLS certificate of {any}',
   'small-frames': 'check the MTU on the paths to {any}, and let ICMP pass',
-  stopped: 'start {any}',
   refused: 'check the address, the port and the firewall of {any}',
   'no-answer': 'repair the network between {any} and the others',
   'no-address': 'add the address of {any} to `peers`',
@@ -311,11 +309,11 @@ const chunksOf = ({ chunks }: Extract<Cause, { code: 'catching-up' | 'behind' }>
 
 /** `{all}` stands for the action's members, `{any}` for as many as are needed, and `{how}` for its detail. */
 const remedies = {
-  start: 'start {any}{how}',
+  start: "bring back {any}; `synod why` in a node's folder quotes its last fatal error; if one runs, {how}",
   connect: '{how}',
   code: '{how}',
   answer: 'read the log of {all}, and {how}',
-  'start-app': 'start the application of {all}',
+  'start-app': 'read the log of `synod app serve` at {all}, and restart it',
   look: 'look at the log of {any}',
   disk: 'look at the disk of {all}: a vote is sent only when it is durable',
   free: 'free some space on {any}: enlarge the volume, delete other files, or lower `retainMiB`',
@@ -355,11 +353,10 @@ export function describeAction(action: Action, formatter: Formatter): string {
 function detailOf({ code, reason, about, answer, part, transaction = '' }: Action): string {
   if (about !== undefined) return codeRemedies[about].replace('{transaction}', transaction);
   if (part !== undefined) return remedyFor(part);
-  if (answer === 'app-threw') return 'compare the exception with the last settings (`synod changes`)';
+  if (answer?.endsWith('-threw')) return 'compare the exception with the last settings (`synod changes`)';
   if (answer !== undefined) return `look up \`${answer}\` in docs/reference/`;
   if (code === 'connect') return connectionRemedies[reason ?? 'no-answer'];
-  if (reason === 'stopped') return '';
-  return `; if one is already running, ${reason ? 'check its address and port' : 'it hangs or its network is broken'}`;
+  return reason ? 'check its address and port' : 'it hangs or its network is broken';
 }
 
 /** Describes a peer's last message, and how many of its recent votes arrived. */
@@ -460,7 +457,7 @@ function describeAppTrouble({ stage, height, failing, fetched }: AppTrouble, who
   const at = (words: string) => (isOne ? `${words} height ${height}` : '');
   const trouble = {
     starting: 'is still starting',
-    stopped: 'is stopped',
+    stopped: 'does not answer at its socket',
     failed: `has failed${at(' after')}, and is restarted`,
     hung: `hangs${at(' after')}, and is restarted if that lasts`,
     behind: `is far behind${at(', at')}, so submissions are refused there`,

@@ -22,6 +22,7 @@ export function Card({ title, tone = 'good', children }: { title: string; tone?:
 const SERVICE: Record<NetworkSnapshot['service']['code'], string> = {
   idle: 'Idle',
   served: 'Served',
+  lapsed: 'Users are missing',
   slow: 'Slow',
   partial: 'Partly served',
   unknown: 'Unknown',
