@@ -6,6 +6,7 @@ x-container: &container
   image: synod:local
   pull_policy: never
   read_only: true
+  tmpfs: [/tmp]
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
 
@@ -13,7 +14,7 @@ x-replica: &replica
   <<: *container
   restart: unless-stopped
   stop_grace_period: 30s
-  ulimits: { core: 0, nofile: 262144 }
+  ulimits: { core: 0 }
   depends_on:
     init: { condition: service_completed_successfully }
 

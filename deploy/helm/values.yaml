@@ -15,6 +15,7 @@ passphraseSecret: ""
 ports:
   listen: 7000
   http: 8000
+  metrics: 9100
 # How the other members reach the port `listen`.
 service:
   type: ClusterIP
@@ -24,8 +25,22 @@ service:
 volume:
   size: 20Gi
   storageClass: ""
-# An existing claim that the node's container sees as /var/backups/synod.
-backupClaim: ""
+# With an existing claim, a further container writes checked backups there. The node sees them in /var/backups/synod.
+backup:
+  claim: ""
+  everyMinutes: 1440
+  keep: 3
+  resources: {}
+
+# The peers of a NetworkPolicy that may reach these ports. Default: the pods of this namespace, and all pods.
+networkPolicy:
+  enabled: true
+  httpFrom: [{ podSelector: {} }]
+  metricsFrom: [{ namespaceSelector: {} }]
+# For the Prometheus Operator. The pod also has the annotations prometheus.io/*.
+podMonitor:
+  enabled: false
+  labels: {}
 
 resources:
   requests: { cpu: "1", memory: 1Gi }

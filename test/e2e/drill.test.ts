@@ -24,7 +24,11 @@ t.setTimeout(0);
 const { SYNOD_DRILL_SEED, SYNOD_DRILL_DAYS } = process.env;
 const seed = Number(SYNOD_DRILL_SEED ?? 0);
 const random = new Random(seedOf(seed));
-const days = daysOf(SYNOD_DRILL_DAYS ?? (seed === 0 ? 'application-upgraded,all-hosts-burnt' : '1'), seed, random);
+const days = daysOf(
+  SYNOD_DRILL_DAYS ?? (seed === 0 ? 'application-upgraded,host-taken-over,all-hosts-burnt' : '1'),
+  seed,
+  random,
+);
 
 t.test('the documents have every command that the drill quotes, for every day', async (t) => {
   const all = quotations();

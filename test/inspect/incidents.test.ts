@@ -187,3 +187,26 @@ t.test('the file outlasts a restart, and its failures stop nothing', async (t) =
   t.equal((await run(look('stopped', 'no-quorum'))).incidents.length, 1);
   t.match(warnings, ['an incident began', /cannot be saved/]);
 });
+
+t.test('a kill and a rolling upgrade are two incidents', async (t) => {
+  const names = [...'abcd'];
+  const absences = [{ name: 'b', from: 0, s: 900 }, ...names.map((name, i) => ({ name, from: 2_000 + 30 * i, s: 9 }))];
+  const listOf = (by: string): IncidentList => ({
+    at: START + 3_000_000,
+    incidents: absences.map(({ name, from, s }) => ({
+      began: START + 1_000 * from,
+      ended: START + 1_000 * (from + s),
+      level: 'warning',
+      who: [name],
+      words: `${name} is away`,
+      waitedMs: 0,
+      unserved: 0,
+      ...(name === by ? { code: 'not-running', service: null } : { code: 'member-away', service: 'served' }),
+    })),
+  });
+  const { incidents } = tellIncidents(new Map(names.map((by) => [by, listOf(by)])), 2, START + 3_000_000);
+  t.strictSame(
+    incidents.map(({ who, began, ended }) => `${who} ${(ended - began) / 1_000}`),
+    ['a,b,c,d 99', 'b 900'],
+  );
+});

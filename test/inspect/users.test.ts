@@ -186,3 +186,37 @@ t.test("[WHY-15] the local node's application shows that the others lack theirs,
     { isClaim: true },
   );
 });
+
+/** Returns a network whose three users have had a receipt every two seconds, each time at another node. */
+function busy(): Network {
+  const net = new Network();
+  for (let turn = 0; turn < 30; turn++) net.answer([turn % 4], three, SERVED, 'receipt').wait(1_990);
+  return net;
+}
+
+t.test(
+  '[WHY-23] successes that stop are amber for some minutes, and then the headline claims no service',
+  async (t) => {
+    const net = busy();
+    t.match(net.status(), { code: 'served', level: 'well' });
+    net.wait(18_000).meters[2]!.refused('token-missing');
+    const headline = /^ann, bob and cy got no receipt for 20.0 s, after 9\d a minute; .* is `token-missing`$/;
+    t.match(net.status(), { level: 'warning', headline });
+    t.match(net.wait(150_000).status(), { code: 'lapsed' });
+    t.match(net.wait(60_000).status(), { code: 'idle', level: 'well', headline: /but no user asks$/ });
+    const without = (gone: number) => busy().wait(20_000).answer([1], three.slice(gone), SERVED, 'receipt').status();
+    t.match(without(1), { headline: /^ann got no receipt/ }, 'served users hide no other');
+    t.match(without(0), { code: 'served' }, 'users may move to another node');
+    t.equal(new Network().answer(ALL, three, SERVED).wait(30_000).status().level, 'well', 'one visit is no habit');
+  },
+);
+
+t.test('[WHY-23] a mild failure is no service, counts when it lasts, and is never red', async (t) => {
+  for (const result of [resultOfApp('no-funds'), 'hung-up', 'bad-request']) {
+    const net = new Network();
+    t.match(net.answer(ALL, three, result).wait().status(), { code: 'idle', level: 'well', headline: result });
+    for (let turn = 0; turn < 100; turn++) net.answer(ALL, three, result).wait();
+    t.match(net.status(), { code: 'partial', level: 'warning', headline: result });
+    t.match(net.answer(ALL, three, SERVED).status(), { code: 'served' });
+  }
+});

@@ -16,6 +16,7 @@ spec:
   template:
     metadata:
       labels: {{- include "synod.labels" . | nindent 8 }}
+      annotations: { prometheus.io/scrape: "true", prometheus.io/port: {{ .Values.ports.metrics | quote }} }
     spec:
       # With a token, the application could read the Secret. With links, a Service named synod would set variables SYNOD_*.
       automountServiceAccountToken: false
@@ -27,6 +28,7 @@ spec:
       affinity: {{ toJson .Values.affinity }}
       securityContext:
         runAsNonRoot: true
+        runAsUser: 10001
         runAsGroup: 10001
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch
@@ -39,13 +41,14 @@ spec:
           ports:
             - { name: listen, containerPort: {{ .Values.ports.listen }} }
             - { name: http, containerPort: {{ .Values.ports.http }} }
+            - { name: metrics, containerPort: {{ .Values.ports.metrics }} }
           volumeMounts:
             - { name: node, mountPath: /var/lib/synod }
             - { name: node-tmp, mountPath: /tmp }
             {{- if .Values.passphraseSecret }}
             - { name: passphrase, mountPath: /etc/synod, readOnly: true }
             {{- end }}
-            {{- if .Values.backupClaim }}
+            {{- if .Values.backup.claim }}
             - { name: backups, mountPath: /var/backups/synod }
             {{- end }}
             {{- if $app.module }}
@@ -71,6 +74,29 @@ spec:
           livenessProbe: { exec: { command: [synod, probe] }, periodSeconds: 30, timeoutSeconds: 20, failureThreshold: 4 }
           readinessProbe: { exec: { command: [synod, probe, --ready] }, periodSeconds: 10, timeoutSeconds: 20 }
           {{- end }}
+        {{- if and .Values.backup.claim (not .Values.maintenance) }}
+        # A CronJob could not mount the node's volume. The age of the newest backup decides, so a restart delays none.
+        - name: backup
+          image: {{ $image | quote }}
+          securityContext: {{- include "synod.rights" 10001 | nindent 12 }}
+          resources: {{ toJson .Values.backup.resources }}
+          command:
+            - sh
+            - -c
+            - |
+              trap "exit 0" TERM
+              while sleep 20 & wait; do
+                [ -z "$(find /var/backups/synod -maxdepth 1 -name 'backup-*' -mmin -{{ .Values.backup.everyMinutes }})" ] || continue
+                synod probe || continue
+                nice synod backup --out /var/backups/synod --keep {{ .Values.backup.keep }} --check
+                {{- if $app.module }} --app-socket /run/synod-app/app.sock{{ end }} || sleep 300 &
+              done
+          volumeMounts:
+            - { name: node, mountPath: /var/lib/synod }
+            - { name: node-tmp, mountPath: /tmp }
+            - { name: backups, mountPath: /var/backups/synod }
+            - { name: socket, mountPath: /run/synod-app }
+        {{- end }}
         {{- if $app.module }}
         # The application sees neither the node's volume, nor its Secret, nor its processes.
         - name: app
@@ -92,7 +118,7 @@ spec:
         {{- with .Values.passphraseSecret }}
         - { name: passphrase, secret: { secretName: {{ . | quote }}, defaultMode: 288 } } # mode 0440
         {{- end }}
-        {{- with .Values.backupClaim }}
+        {{- with .Values.backup.claim }}
         - { name: backups, persistentVolumeClaim: { claimName: {{ . | quote }} } }
         {{- end }}
   volumeClaimTemplates:

@@ -5,7 +5,7 @@ import type { Random } from '../../../sim/random.ts';
 import { applicationsSlow, applicationsThrow, transactionSkipped } from './applications.ts';
 import type { Consortium } from './consortium.ts';
 import { disksDamaged } from './disks.ts';
-import { memberFaulty } from './faulty.ts';
+import { hostTakenOver, memberFaulty } from './faulty.ts';
 import { allHostsBurnt, hostAndBackupBurnt, hostBurnt, twoHostsBurnt } from './fires.ts';
 import { keyStolen, memberAdded, memberMoved, memberRemoved } from './members.ts';
 import { crowdComes, diskFull, wrongClocks } from './troubles.ts';
@@ -32,6 +32,7 @@ export const badDays = {
   'synod-upgraded': synodUpgraded,
   'application-upgraded': applicationUpgraded,
   'crowd-comes': crowdComes,
+  'host-taken-over': hostTakenOver,
 } satisfies Record<string, (net: Consortium) => Promise<void>>;
 
 export type Day = keyof typeof badDays;

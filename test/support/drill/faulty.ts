@@ -1,13 +1,14 @@
-// The day on which an intruder changes the program of one member. The member stays behind the balancer.
+// Days on which an intruder has a member's host.
 
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { transformSync } from 'esbuild';
 import { projectPath } from '../../../daemon/own-files.ts';
 import type { Consortium } from './consortium.ts';
+import { returnWithNewKey } from './fires.ts';
 import type { Lie } from './liar.ts';
 import { replaceKey } from './members.ts';
-import { pages } from './pages.ts';
+import { blockOf, filled, pages } from './pages.ts';
 
 const MAIN = '/opt/synod/lib/dist/cli/main.js';
 
@@ -51,4 +52,31 @@ export async function memberFaulty(net: Consortium): Promise<void> {
   await replaceKey(net, liar);
   net.faulty = null;
   await net.change(honest, pages.access('synod member resume east --out resume.json', values));
+}
+
+/** The thief's program never ends, and keeps the stolen key. Its operator follows the page, and asks nobody at first. */
+export async function hostTakenOver(net: Consortium): Promise<void> {
+  const victim = net.anyone();
+  const honest = net.anyone(victim);
+  const { host: taken, laptop } = victim;
+  net.faulty = victim;
+  // The thief starts again and again from a copy of the old epoch, in which the key is still a member's.
+  const again = 'systemctl stop synod; rm -rf data/log data/epochs; cp -a /loot/. data; systemctl start synod';
+  await taken.root.run('systemctl stop synod; cp -a /var/lib/synod/data /loot; systemctl start synod');
+  await net.tellRecoveries(laptop);
+  await laptop.quietly('rm -f revoke.json');
+  const recipe = filled(blockOf('takeover', 'sh'), { west: victim.name, $OTHER: `${honest.name}=${honest.address}` });
+  for (const command of recipe.trim().split('\n')) await laptop.run(command);
+  await taken.root.run(`systemd-run --working-directory /var/lib/synod sh -c 'while :; do ${again}; sleep 30; done'`);
+  await net.isServed();
+  const { key } = JSON.parse(taken.synod.read('config.json'));
+  const { text } = await taken.synod.attempt(`synod export --key ${key} --out loot.chain`);
+  assert(text.includes(pages.tokens('read-refused')), text);
+
+  victim.passphrase += ', after a theft';
+  await victim.getHost(net.newAddress(), net.software);
+  await returnWithNewKey(net, victim, true);
+  net.faulty = null;
+  await net.isHealthy();
+  await taken.burn();
 }

@@ -42,7 +42,10 @@ export async function hostBurnt(net: Consortium): Promise<void> {
 
 export async function hostAndBackupBurnt(net: Consortium): Promise<void> {
   const party = net.anyone();
-  const hasMoved = await burnOne(net, party);
+  await returnWithNewKey(net, party, await burnOne(net, party));
+}
+
+export async function returnWithNewKey(net: Consortium, party: Party, hasMoved: boolean): Promise<void> {
   const author = net.anyone(party);
   const values = { west: party.name, 'replica.key': await observe(net, party, author) };
   await author.shell.run(pages.recover('synod member rotate west --key replica.key --out rotate.json', values));

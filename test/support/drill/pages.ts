@@ -13,9 +13,11 @@ const files = {
   appUpgrade: 'how-to/upgrade-an-application',
   backUp: 'how-to/back-up',
   change: 'how-to/change-members',
+  device: 'how-to/sign-in-a-device',
   evidence: 'how-to/handle-evidence',
   found: 'how-to/found-a-network',
   install: 'how-to/install',
+  kubernetes: 'how-to/run-in-kubernetes',
   recover: 'how-to/recover',
   serve: 'how-to/serve-users',
   takeover: 'how-to/end-a-takeover',
@@ -32,12 +34,14 @@ function codeOf(page: PageName): string {
   return [...text.matchAll(/```[\s\S]*?```|`[^`\n]+`/g)].map(([found]) => found).join('\n');
 }
 
-/** Returns the content of the page's fenced block in this language. */
-export function blockOf(page: PageName, language: string): string {
-  const [, rest] = codeOf(page).split(`\`\`\`${language}\n`);
-  assert(rest, `docs/${files[page]}.md has no block of ${language}`);
-  return rest.slice(0, rest.indexOf('```'));
+/** Returns the content of the page's fenced blocks in this language. */
+export function blocksOf(page: PageName, language: string): string[] {
+  const [, ...rests] = codeOf(page).split(`\`\`\`${language}\n`);
+  assert(rests.length > 0, `docs/${files[page]}.md has no block of ${language}`);
+  return rests.map((rest) => rest.slice(0, rest.indexOf('```')));
 }
+
+export const blockOf = (page: PageName, language: string): string => blocksOf(page, language)[0]!;
 
 /** True if the page's code has this text. A command must be whole: only a comment may follow it. */
 function stands(page: PageName, code: string): boolean {

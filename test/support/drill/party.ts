@@ -51,20 +51,18 @@ export class Party {
   backedUpTo: number | null = null;
   /** The drill reads the HTTP API with this token. The party's own commands have none. */
   token = '';
+  passphrase: string;
   readonly #site: Site;
 
   constructor(site: Site, name: string, release: Release) {
     this.#site = site;
     this.name = name;
+    this.passphrase = `the replica of ${name}`;
     this.laptop = laptop(site, name, release.folder, this.operatorPassphrase);
   }
 
   get operatorPassphrase(): string {
     return `the operator of ${this.name}`;
-  }
-
-  get passphrase(): string {
-    return `the replica of ${this.name}`;
   }
 
   get shell(): Shell {

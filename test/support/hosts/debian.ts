@@ -17,15 +17,20 @@ export function whyNoRoot(): string | false {
   return /^ID=debian$/m.test(readFileSync('/etc/os-release', 'utf8')) ? false : 'no Debian root on another system';
 }
 
+export function debianMirror(): string {
+  const [mirror] = `${execFileSync('apt-get', ['indextargets', '--format', '$(REPO_URI)', 'Label: Debian'])}`.split(
+    '\n',
+  );
+  if (!mirror) throw new Error('apt knows no mirror of Debian: run apt-get update');
+  return mirror;
+}
+
 /** Returns the cached root. Copy it before you change it. */
 export function plainDebian(suite: string): string {
   const cache = join(process.env.XDG_CACHE_HOME || join(homedir(), '.cache'), 'synod');
   const root = join(cache, `debian-${suite}-${process.arch}`);
   if (existsSync(root)) return root;
-  const [mirror] = `${execFileSync('apt-get', ['indextargets', '--format', '$(REPO_URI)', 'Label: Debian'])}`.split(
-    '\n',
-  );
-  if (!mirror) throw new Error('apt knows no mirror of Debian: run apt-get update');
+  const mirror = debianMirror();
   mkdirSync(cache, { recursive: true });
   const draft = mkdtempSync(`${root}-`);
   try {

@@ -1,0 +1,118 @@
+// Outages in front of the nodes and behind them, and a node that cannot start.
+// Suite: long, 45 s.
+
+import { once } from 'node:events';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { createServer, type IncomingMessage, type RequestOptions, request, type ServerResponse } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { join } from 'node:path';
+import t from 'tap';
+import { eventually } from '../support/eventually.ts';
+import { EpochNet } from '../support/hosts/epoch-net.ts';
+import { testdir } from '../support/testdir.ts';
+
+t.setTimeout(0);
+const net = new EpochNet(t, testdir(t));
+const write = (file: string, text: string) => writeFileSync(join(net.dir, file), text, { mode: 0o600 });
+const ok = async (line: string) => (await net.ok(...line.split(' '))).stdout;
+const says = (pattern: RegExp, node = 'node-0') =>
+  eventually(`why says ${pattern}`, async () => {
+    const { stdout } = await net.synod('why', '--json', '--network', `net/${node}`);
+    return pattern.test(stdout) && JSON.parse(stdout);
+  });
+
+write(
+  'ledger.mjs',
+  `import { Ledger } from 'synod/ledger';
+  export default class extends Ledger {
+    apply({ body }, { time }) { if (body.later) this.schedule('later', time); }
+    timer() { throw new Error('no rates'); }
+  }`,
+);
+await ok('init net --unencrypted --protocol raft --param viewTimeoutMs=3000');
+write('net/node-0/config.json', JSON.stringify({ ...net.config('node-0'), reading: 'closed' }));
+for (const name of ['node-0', 'node-1', 'node-2']) net.start(name, '--app', join(net.dir, 'ledger.mjs'));
+write('token', await ok('token create shop net/node-0 --role submit,read'));
+const authorization = `Bearer ${/synod_\w+/.exec(readFileSync(join(net.dir, 'token'), 'utf8'))}`;
+
+type Proxy = (asked: IncomingMessage, answer: ServerResponse) => unknown;
+const forwarding =
+  (changed: RequestOptions = {}): Proxy =>
+  (asked, answer) => {
+    const options = { method: asked.method, headers: asked.headers, ...changed };
+    const passed = request(net.api('node-0') + asked.url, options, (got) =>
+      got.pipe(answer.writeHead(got.statusCode!)),
+    );
+    asked.pipe(passed.on('error', () => answer.destroy()));
+  };
+const onPost =
+  (fault: Proxy): Proxy =>
+  (asked, answer) =>
+    (asked.method === 'POST' ? fault : forwarding())(asked, answer);
+let proxy = forwarding();
+const server = createServer((asked, answer) => proxy(asked, answer)).listen(0, '127.0.0.1');
+await once(server, 'listening');
+t.teardown(() => server.close().closeAllConnections());
+const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+const post = (body: string) =>
+  fetch(`${url}/v1/transactions`, {
+    method: 'POST',
+    headers: { authorization, 'content-type': 'application/octet-stream' },
+    body,
+  }).then((answer) => answer.text());
+
+t.test('a working probe is no evidence of users, and each broken proxy fails it', { timeout: 0 }, async (t) => {
+  const probe = (timeout: string) =>
+    net.synod('probe', 'net/genesis.json', '--url', url, '--token-file', 'token', '--timeout', timeout);
+  await eventually('the probe passes', async () => (await probe('30s')).code === 0);
+  t.match(await says(/"healthy":true,"level"/), { words: /the nodes pass their own trials, but no user/ });
+  const cached = await post('synod-v1:filler\0');
+  const faults: [RegExp, Proxy][] = [
+    [/token-missing/, forwarding({ headers: {} })],
+    [/answers 404/, forwarding({ path: '/elsewhere' })],
+    [/JSON/, (_, answer) => answer.end('<h1>Back soon</h1>')],
+    [/no answer in time/, () => {}],
+    [/answers 504/, onPost((_, answer) => answer.writeHead(504).end())],
+    [/proof-invalid/, onPost((_, answer) => answer.end('{"status":"committed"}'))],
+    [/an old one/, onPost((_, answer) => answer.end(cached))],
+  ];
+  for (const [stderr, fault] of faults) {
+    proxy = fault;
+    t.match(await probe(stderr.test('no answer in time') ? '1s' : '30s'), { code: 1, stderr }, `${stderr}`);
+  }
+});
+
+t.test('users whose proxy drops their token, and a timer that throws, are amber', { timeout: 0 }, async (t) => {
+  proxy = forwarding();
+  let served = 0;
+  const read = () =>
+    fetch(`${url}/v1/blocks/1`, { headers: { authorization } }).then(
+      (answer) => (served += Number(answer.ok)),
+      () => undefined,
+    );
+  const reading = setInterval(read, 500);
+  t.teardown(() => clearInterval(reading));
+  await eventually('the user has a habit', () => served >= 20);
+  proxy = forwarding({ headers: {} });
+  const words = /^shop got no block for .* a minute; the commonest answer is `token-missing`/;
+  t.match(await says(/"lapsed"/), { level: 'warning', words });
+  proxy = forwarding();
+  await ok('ledger send {"later":true} --key net/client.key --network net/node-1');
+  t.match(await says(/timer-threw/), { level: 'warning' });
+});
+
+t.test('`why` quotes a wrong passphrase, and two keys may have two passphrases', { timeout: 0 }, async (t) => {
+  await net.stop('node-2');
+  for (const name of ['old', 'new']) write(name, `${name} words\n`);
+  write('both', 'old words\nnew words\n');
+  await ok('keys encrypt net/node-2/replica.key --passphrase-file old');
+  await ok('keys generate net/node-2/new.key --sign-state net --passphrase-file new');
+  write('net/node-2/config.json', JSON.stringify({ ...net.config('node-2'), nextKey: 'new.key' }));
+  t.match(await net.synod('start', 'net/node-2', '--passphrase-file', 'old'), { code: 2 });
+  const { stdout } = await net.synod('why', '--network', 'net/node-2');
+  t.match(stdout, /do: remove what ended node-2 .* ago: the passphrase is wrong.*\[key-passphrase\]/);
+  net.start('node-2', '--passphrase-file', 'both');
+  await net.nodes.get('node-2')!.printed('started');
+  await net.stop('node-2');
+  t.notMatch((await net.synod('why', '--network', 'net/node-2')).stdout, 'passphrase', 'a clean stop forgets it');
+});

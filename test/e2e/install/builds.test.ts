@@ -1,0 +1,61 @@
+// Builds the release twice, and compares the builds.
+// Then renders its Helm chart. test/containers.ts runs that chart.
+// Suite: release, 40 s.
+
+import { execFile, spawnSync } from 'node:child_process';
+import * as fs from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import t from 'tap';
+import { parseAllDocuments } from 'yaml';
+import { projectPath } from '../../../daemon/own-files.ts';
+
+t.setTimeout(0);
+
+const scratch = fs.mkdtempSync(join(tmpdir(), 'synod-containers-'));
+t.teardown(() => fs.rmSync(scratch, { recursive: true }));
+const run = async (command: string, ...args: string[]) =>
+  (await promisify(execFile)(command, args, { cwd: scratch, timeout: 600_000 })).stdout.trim();
+const read = (...path: string[]) => fs.readFileSync(join(...path), 'utf8');
+const release = await run(process.execPath, projectPath('deploy/release.mjs'), join(scratch, 'first'));
+const chart = join(release, 'helm');
+
+const noHistory = !fs.existsSync(projectPath('.git')) && 'this copy has no git history';
+
+t.test(
+  'another clone, path, umask, time zone and language give the same bits',
+  { skip: noHistory, timeout: 0 },
+  async (t) => {
+    const script = `
+    umask 077
+    export TZ=Asia/Kathmandu LC_ALL=tr_TR.UTF-8 clone="$PWD/another clone"
+    git clone --quiet --shared --no-checkout "$0" "$clone"
+    git -C "$clone" reset --quiet
+    (cd "$0" && git ls-files -z --cached --others --exclude-standard | tar -c --null --ignore-failed-read -T - node_modules) |
+      tar -x --touch --no-same-owner --no-same-permissions -C "$clone"
+    "$1" "$clone/setup.mjs" --build-only
+    "$1" "$clone/deploy/release.mjs" second`;
+    const second = await run('sh', '-ec', script, projectPath('.'), process.execPath);
+    t.equal(read(second, 'SHA256SUMS'), read(release, 'SHA256SUMS'), 'every file');
+    t.equal(read(second, '../SHA256SUMS'), read(release, '../SHA256SUMS'), 'the archive and the tarballs');
+    const commit = await run('git', '-C', projectPath('.'), 'rev-parse', 'HEAD');
+    t.match(await run(join(second, 'bin/synod'), '--version'), `+${commit.slice(0, 12)}`, 'the build names its commit');
+  },
+);
+
+const noHelm = spawnSync('helm', ['version']).status !== 0 && 'helm is not on PATH';
+
+async function podOf(values: string) {
+  const text = await run('helm', 'template', 'north', chart, '--set', `image=synod,${values}`);
+  const objects = parseAllDocuments(text).map((each) => each.toJS());
+  return objects.find(({ kind }) => kind === 'StatefulSet').spec.template.spec;
+}
+
+t.test('Helm accepts the chart, and refuses wrong values by name', { skip: noHelm }, async (t) => {
+  await t.resolves(run('helm', 'lint', '--strict', chart, '--set', 'image=synod'));
+  t.match(read(chart, 'Chart.yaml'), `\nversion: ${JSON.parse(read(projectPath('package.json'))).version}\n`);
+  await t.rejects(run('helm', 'template', 'north', chart), { code: 1, stderr: /image: name the image/ });
+  await t.rejects(podOf('replicas=2'), { code: 1, stderr: /replicas/ });
+  t.match((await podOf('observe=true')).containers, { length: 1, 0: { args: ['start', 'config.json', '--observe'] } });
+});
