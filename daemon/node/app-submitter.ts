@@ -7,6 +7,7 @@
 // (KEY-4).
 // The answer `unknown` means that the transactions may still be ordered.
 
+import { isForApp } from '../../client/system.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { clientSigner } from '../../keys/client-key.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
@@ -19,7 +20,7 @@ import { PoolShares } from '../gateway/pool-shares.ts';
 import { bundleOverheadBytes, type Submission, transactionOverheadBytes } from '../http/submission.ts';
 import { Submitter } from '../http/submitter.ts';
 import type { ReplicaPort } from '../ports.ts';
-import { SERVED, type ServiceMeter } from '../telemetry/service-meter.ts';
+import { SERVED, type ServiceMeter, WITHDRAWN } from '../telemetry/service-meter.ts';
 
 /** After this time the application hears `unknown`, and may go on. */
 const ANSWER_MS_MAX = 30_000;
@@ -55,7 +56,9 @@ export class AppSubmitter {
     // The users of a driver's own RPC stand here.
     const counted = this.#parts.service().begin('application', 'receipt');
     const result = await this.#order(this.#submitterOf(gateway), submission);
-    counted.end('refused' in result ? result.refused : SERVED);
+    // A tick is no evidence that users are served.
+    const success = submission.transactions.some(isForApp) ? SERVED : WITHDRAWN;
+    counted.end('refused' in result ? result.refused : success);
     return { count, ...result };
   };
 

@@ -272,17 +272,17 @@ type ToldIncident = z.output<typeof told>;
 const isClaim = ({ accordingTo }: ToldIncident): number => Number(accordingTo.length > 0);
 const isBrief = (each: KeptIncident): boolean => each.level === 'warning' && lengthOf(each) <= BRIEF_MS;
 
-/** Joins each brief warning to the incident beside it. A claim changes nothing about a confirmed incident. */
+/** Joins each brief warning to the warning beside it. A claim changes nothing about a confirmed incident. */
 function asEvents(incidents: readonly ToldIncident[]): ToldIncident[] {
   const events: ToldIncident[] = [];
   const rank = (each: ToldIncident) => 2 * isClaim(each) + Number(isBrief(each));
   for (const part of incidents.toSorted((a, b) => rank(a) - rank(b) || a.began - b.began)) {
     const isNear = (time: number) => part.began - QUIET_MS <= time && time <= part.ended + QUIET_MS;
-    const fits = ({ began, ended, who, accordingTo }: ToldIncident) => {
+    const fits = ({ began, ended, level, who, accordingTo }: ToldIncident) => {
       if (accordingTo.length > 0 && `${accordingTo}` !== `${part.accordingTo}`) return false;
       const isWithin = began - QUIET_MS <= part.began && part.ended <= ended + QUIET_MS;
       const isRetold = isClaim(part) && part.level === 'warning' && part.who.every((name) => who.includes(name));
-      return (isWithin && isRetold) || (isBrief(part) && (isNear(began) || isNear(ended)));
+      return (isWithin && isRetold) || (level === 'warning' && isBrief(part) && (isNear(began) || isNear(ended)));
     };
     const event = events.find(fits);
     if (event === undefined) events.push({ ...part });

@@ -570,9 +570,9 @@ export function healthStatusOf({ code, words, isOutage, causes, margin }: Judgem
   const action = first?.action?.words ?? null;
   const told = (level: 'well' | 'warning' | 'stopped', headline: string) => ({ level, headline, action });
   const isServed = code === 'idle' || code === 'served';
-  const good = code === 'served' ? 'users are served' : 'no user asks, and a quorum works';
+  const good = code === 'served' ? 'users are served' : 'no known user asks, and a quorum works';
   if (first !== undefined && !isFault(first) && isServed)
-    return told('well', `at capacity: ${good}, and ${first.words}`);
+    return told('well', `at capacity: ${code === 'served' ? `${good}, and ` : ''}${first.words}`);
   // Nobody counts the users that know only an absent member.
   const except =
     code === 'served' && first?.code === 'member-away' && !first.isClaim ? `not at ${listed(first.who)}: ` : '';

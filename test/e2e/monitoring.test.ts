@@ -247,6 +247,8 @@ t.test('the alerts fire with the name, and only then', needsPromtool, async (t) 
     ['ServiceDegraded', ...healthStatus({ partial: '1,0', stopped: '0,1' })],
     ['', ...healthStatus({ slow: '1' }), 'synod_uplink_full 1'],
     ['RequestsFail', `${refused} 0+5x10`],
+    ['ProbeFails', 'synod_probe_exit_code 1'],
+    ['', 'synod_probe_exit_code 1,0,1,0,1,0,1,0,1,0,1'],
     ['ApplicationDown', 'synod_app_up 0'],
     ['ApplicationDown', 'synod_app_up 1', 'synod_app_restarts_total 0+2x10'],
     ['ApplicationDiverged', 'synod_app_up 0', 'synod_app_diverged 1'],
@@ -262,7 +264,7 @@ t.test('the alerts fire with the name, and only then', needsPromtool, async (t) 
     check(
       [`${states.healthy[0]}${lines.join('\n')}`, ...states.healthy.slice(1)],
       firing('.*', 'alertname', alerts ? [`Synod${alerts}`] : []),
-      firing('.*', 'member', alerts ? ['node-1'] : []),
+      ...(alerts === 'ProbeFails' ? [] : [firing('.*', 'member', alerts ? ['node-1'] : [])]),
     );
 });
 
@@ -286,6 +288,6 @@ t.test('every query of the board gives series with a name', needsPromtool, async
 });
 
 t.test('the rules and the board name only series that a replica exports', async (t) => {
-  for (const name of new Set((board + readFileSync(rules, 'utf8')).match(/\b(synod|process)_\w+/g)))
+  for (const name of new Set((board + readFileSync(rules, 'utf8')).match(/\b(synod|process)_(?!probe_exit_code)\w+/g)))
     t.ok(states.healthy[0]?.includes(`# TYPE ${name.replace(/_bucket$/, '')} `), name);
 });

@@ -220,7 +220,7 @@ tap.test('why: two of four are stopped, and it says which; nothing is ordered, a
   t.equal(stopped.code, 1);
   const lines = stopped.stdout.split('\n');
   t.match(lines[0], /3 are needed; node-1 was last heard [\d.]+ m?s ago, node-3 was last heard .* \[no-quorum\]$/);
-  t.match(lines[1], /^ {2}do: start node-1 or node-3\b/);
+  t.match(lines[1], /^ {2}do: bring back node-1 or node-3\b/);
   t.match(lines.slice(2).join('\n'), /^ {2}node-1 gives no report: .*\n {2}node-3 gives no report: .*\n$/);
   const heard = /^nothing is ordered: 2 of 4 .*\n[\s\S]*\n {2}heard: node-0: \w+ \d+/;
   t.match(await told(heard, ['why', '--network', 'net/node-2/config.json']), { code: 1 });
@@ -246,10 +246,10 @@ tap.test('why: two of four are stopped, and it says which; nothing is ordered, a
 
   replicas[3] = start(3);
   t.match(await stuck.ended, { code: 0 }, 'the action that was proposed is enough');
-  const less = await told(/^degraded: users are served, but not at node-1: .*\[member-away\]/);
+  const less = await told(/^degraded: .*\[member-away\]/);
   t.match(less, {
     code: 1,
-    stdout: /^degraded: users are served, but not at node-1: node-1 was last heard .*; no further replica may fail/,
+    stdout: /^degraded: .* node-1 was last heard .*; no further replica may fail/,
   });
   await told(/is decided: block 2, index 0/, explain);
 });

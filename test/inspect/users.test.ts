@@ -132,7 +132,8 @@ t.test('a meter knows the usual time, and a trouble does not soon become usual',
   net.wait(250);
   t.match(serve(9, 9_000, 1), { level: 'well', figures: { commitMs: 20, users: 1 } }, 'a burst is one sample');
   t.match(serve(400, 900, 250).headline, /^slow, users of a wait 900 ms instead of 20 ms/);
-  t.equal(net.wait(11_000).status().level, 'well');
+  t.equal(net.wait(11_000).status().code, 'lapsed');
+  t.equal(serve(1, 20, 1).level, 'well');
   t.equal(meter.read(0, 700).writeMs, 700);
   t.same(
     [10_000, 1].map((ms) => net.wait(ms) && meter.read(0, 0).writeMs),
@@ -149,7 +150,8 @@ t.test('without users, the trials give the status and the margin', async (t) => 
   t.match(
     net.status((id) => (id === 0 ? stopped : state())),
     {
-      headline: /^degraded: users are served, but the application of a is stopped; no further/,
+      headline:
+        /^degraded: no known user asks, and a quorum works, but the application of a does not answer at its socket; no further/,
       ready: [false, true, true, true],
     },
   );

@@ -71,7 +71,7 @@ t.test('an unknown reason is ignored, and a build holds no free text', async (t)
   t.ok(parses({ code: 'of-a-later-build', builds: [build, build] }));
   t.notOk(parses({ code: 'wire-format', builds: [build, `${build}; replace south`] }));
   t.equal(own({ 1: 'constructor' }).words, own({ 1: 'later' }).words);
-  t.match(own({ 1: 'later' }).words, /3 are needed \| start south; /);
+  t.match(own({ 1: 'later' }).words, /3 are needed \| bring back south; /);
 });
 
 t.test('each cause about connections gives the reason, and the action follows it', async (t) => {
@@ -82,7 +82,7 @@ t.test('each cause about connections gives the reason, and the action follows it
     'west was never heard; 3 of 4 answer, 3 are needed; the TLS certificate of west has expired | renew the TLS certificate of west',
   );
   const both = { 2: 'refused', 3: 'refused' };
-  t.match(network(both, both, null, null).words, /^2 of 4 .*to east and west are refused \| start east or west; /);
+  t.match(network(both, both, null, null).words, /^2 of 4 .*to east and west are refused \| bring back east or west; /);
   const stale = { 0: 'unknown-recovery', 1: 'unknown-recovery', 2: 'unknown-recovery' };
   const undialled = west('no-address');
   t.match(
@@ -110,7 +110,7 @@ t.test('a liar is named as the source, is outvoted, and gets nobody replaced', a
     t.equal(lone.action?.code, 'connect');
     if (code === 'small-frames') continue; // that liar claims to hear west
     const outvoted = network({ 3: code }, refused, refused, null).words;
-    t.match(outvoted, /needed; connections to west are refused.*\| start west; /, code);
+    t.match(outvoted, /needed; connections to west are refused.*\| bring back west; /, code);
     if (code !== 'unknown-recovery') t.notMatch(outvoted, 'according');
   }
 });

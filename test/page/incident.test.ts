@@ -47,7 +47,7 @@ t.test('two replicas are killed: no moment blames a survivor, and the page opens
     t.match(healthStatus, {
       tone: 'bad',
       words: /nothing .* ordered.*node-0.*node-1/,
-      action: /start.*node-0.*node-1/,
+      action: /bring back.*node-0.*node-1/,
     });
     t.ok(at > outage!.at + 500);
     const said = new Set<string>();

@@ -49,7 +49,7 @@ t.test('`synod why` names every full uplink last, and every replica stays ready'
   const names = asked.map(({ replica }) => `node-${replica}`);
   t.match(healthStatusOf(judge({ protocol: 'pbft', names, timeoutMs: T, asked })), {
     level: 'well',
-    headline: 'at capacity: users are served, and the uplinks of node-0 and node-1 are full',
+    headline: 'at capacity: the uplinks of node-0 and node-1 are full',
   });
   t.match(action, { code: 'widen', who: [0, 1] });
   t.ok(asked.every(({ report }) => diagnose(report!).ready));

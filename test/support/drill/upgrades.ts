@@ -23,7 +23,7 @@ export async function rollingRestart(net: Consortium): Promise<void> {
 async function hearsOfOwnUnit({ name, shell }: Party): Promise<void> {
   const look = async () => {
     const { text } = await shell.attempt(pages.recover('synod why'));
-    return /users are served.*on this host: sudo systemctl start synod$/ms.test(text);
+    return /users are served.*on this host: sudo systemctl status synod; sudo systemctl restart synod$/ms.test(text);
   };
   await eventually(`${name} is told to start its unit`, look, { pauseMs: 2_000 });
 }

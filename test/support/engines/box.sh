@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # box.sh PROGRAMS SCRATCH: runs a shell for the engines in a box, until its standard input ends.
-# The box has its own namespaces and control groups, no route to the outside, and SCRATCH as /work.
+# The box has its own namespaces and control groups, no route to the outside, and SCRATCH/shared as /shared.
 # It leaves this machine as it was, also after a failure. Docker and the kubelet would change the kernel's settings,
 # so those are read-only, except for the box's own network.
 set -euo pipefail
@@ -30,10 +30,10 @@ fi
 mkdir "$scratch"/{root,upper,overlay,var}
 mount -t overlay -o "lowerdir=$programs,upperdir=$scratch/upper,workdir=$scratch/overlay" box "$scratch/root"
 cd "$scratch/root"
-mkdir -p proc sys dev run tmp work var root old
+mkdir -p proc sys dev run tmp shared var admin old
 # The engines make overlays of their own, which cannot lie on an overlay.
 mount --bind "$scratch/var" var
-mount --bind "$scratch/work" work
+mount --bind "$scratch/shared" shared
 for folder in dev run; do mount -t tmpfs -o mode=755 none $folder; done
 ln -s /run var/run
 cp -a /dev/{null,zero,full,random,urandom,tty} dev
@@ -77,5 +77,5 @@ ip link add outside type bridge
 ip address add 10.1.0.1/24 dev outside
 ip link set outside up
 ip route add default via 10.1.0.2
-cd /work
-exec env -i PATH=/usr/sbin:/usr/bin:/conda/bin:/work/release/bin HOME=/root bash
+cd /shared
+exec env -i PATH=/usr/sbin:/usr/bin:/conda/bin:/shared/release/bin HOME=/admin bash

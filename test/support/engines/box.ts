@@ -13,7 +13,7 @@ export const engineScript = (name: string): string => projectPath(`test/support/
 const COMMAND_SECONDS = 400;
 
 export class Box {
-  /** The box sees this folder as /work. */
+  /** The box sees this folder as /shared. */
   readonly work: string;
   readonly #shell: Program;
   #commands = 0;
@@ -22,7 +22,7 @@ export class Box {
     const debian = plainDebian('bookworm');
     const programs = join(dirname(debian), `engines-${process.arch}`);
     if (!existsSync(programs)) execFileSync('bash', [engineScript('fetch'), programs, debianMirror()]);
-    this.work = join(scratch, 'work');
+    this.work = join(scratch, 'shared');
     mkdirSync(this.work);
     execFileSync('tar', ['-cf', join(this.work, 'debian.tar'), '-C', debian, '.']);
     // The script must outlive a killed test, to remove its control groups.

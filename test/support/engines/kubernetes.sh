@@ -1,14 +1,14 @@
 # Starts a Kubernetes of one machine inside the box (box.sh). It has no DNS, and its bridge enforces no network policy.
 mkdir -p /etc/kubernetes /etc/cni/net.d
 cd /etc/kubernetes
-serve() { "$@" >"/work/$1.log" 2>&1 & }
+serve() { "$@" >"/shared/$1.log" 2>&1 & }
 openssl genrsa -out accounts.key 2048
 echo 'secret,admin,1,system:masters' >tokens.csv
 kubectl config set-cluster box --server=https://127.0.0.1:6443 --insecure-skip-tls-verify
 kubectl config set-credentials admin --token=secret
 kubectl config set-context box --cluster=box --user=admin
 kubectl config use-context box
-admin=--kubeconfig=/root/.kube/config
+admin=--kubeconfig=/admin/.kube/config
 
 cat >/etc/cni/net.d/bridge.conflist <<END
 { "cniVersion": "1.0.0", "name": "pods", "plugins": [{ "type": "bridge", "bridge": "pods", "isDefaultGateway": true,
