@@ -518,6 +518,10 @@ export const seriesTable = {
     type: 'counter',
     help: 'Counts the restarts of the application after a failure or a hang.',
   },
+  synod_app_debt_seconds: {
+    type: 'gauge',
+    help: "The longest debt of a queue of the EVM. The application's log names the queue and the kind.",
+  },
   synod_app_execute_seconds_total: {
     type: 'counter',
     help:

@@ -199,6 +199,11 @@ export interface AppNode {
   lowest?(): number;
   /** The source of `quorumTime`. A stand-in for a node in a test may leave this out, and then has the host's clock. */
   time?(): number | null;
+  /**
+   * Returns null if the node's `/readyz` succeeds, and otherwise a code. The code is `replaying` until the application
+   * has executed the blocks that the log had at its start.
+   */
+  whyNotReady?(): string | null;
 }
 
 export interface Position {
@@ -256,6 +261,8 @@ export interface Executed extends Position {
   readonly results?: readonly Result[];
   /** True if work without a transaction, such as a timer, has thrown or passed a limit. `synod why` then warns. */
   readonly timerThrew?: boolean;
+  /** For the metric `synod_app_debt_seconds`. The EVM driver sets it. */
+  readonly debtSeconds?: number;
   /** `open` returns at least this height after a power failure. synod keeps the blocks above it. Default: `height`. */
   readonly durable?: number;
 }

@@ -7,13 +7,12 @@ import { randomInt } from 'node:crypto';
 import { modulePath } from '../daemon/own-files.ts';
 import { protocols } from '../protocol/base/modes.ts';
 import { Random, seedOf } from '../sim/random.ts';
-import { search } from './support/ledgers/seal-search.ts';
+import { behindObservers, search } from './support/ledgers/seal-search.ts';
 
-const USAGE = `Usage: npm run soak -- [MINUTES] [--no-sealing]
+const USAGE = `Usage: npm run soak -- [MINUTES]
 
 Runs the honest grid, fresh seeds of every protocol and the search for attacks, for about MINUTES (default: 10).
-From 120 minutes on the whole grid runs, and otherwise a random part of it.
---no-sealing leaves out the search for attacks on the EVM's rules of sealing.`;
+From 120 minutes on the whole grid runs, and otherwise a random part of it.`;
 /** A shorter soak gives the grid a quarter of its time. */
 const WHOLE_GRID_SECONDS = 7_200;
 /** The seeds of one round. PBFT has the most rules, so it gets the most. */
@@ -32,8 +31,8 @@ function sim(...args: readonly (string | number)[]): void {
   if (status !== 0) failures += 1;
 }
 
-const sealingShare = process.argv.includes('--no-sealing') ? 0 : 0.1;
-const [given = '10', ...others] = process.argv.slice(2).filter((arg) => arg !== '--no-sealing');
+const sealingShare = 0.1;
+const [given = '10', ...others] = process.argv.slice(2);
 const seconds = Math.round(60 * Number(given));
 if (given === '--help') {
   console.log(USAGE);
@@ -56,7 +55,11 @@ if (given === '--help') {
   sim('--search', Math.ceil(((0.5 - sealingShare) * restMs) / 1_000));
   for (const end = performance.now() + sealingShare * restMs; performance.now() < end; ) {
     const seed = randomInt(2 ** 32);
-    const { score, what, attack } = await search(new Random(seedOf(seed)), SEALING_ATTACKS);
+    const { score, what, attack } = await search(
+      new Random(seedOf(seed)),
+      SEALING_ATTACKS,
+      seed % 2 === 0 ? undefined : behindObservers,
+    );
     console.log(
       `sealing, seed ${seed}: ${what}${score > 1 ? `, which breaks a bound: ${JSON.stringify(attack)}` : ''}`,
     );

@@ -35,6 +35,7 @@ export interface AppProcessOptions {
   readonly submit?: (transactions: readonly Bytes[]) => Promise<Submitted>;
   /** Returns the quorum's clock, or null while it is unknown. */
   readonly quorumTime?: () => number | null;
+  readonly whyNotReady?: () => string | null;
   /** Code with another hash is not loaded. */
   readonly pinned?: string | undefined;
   /** A call that takes longer counts as a hang. Default: 30 seconds. */
@@ -68,6 +69,7 @@ export type CompactExecuted = Position & {
   readonly codes: string | undefined;
   readonly durable: number;
   readonly timerThrew?: true;
+  readonly debtSeconds?: number;
 };
 
 export const resultsOf = (codes: string): Result[] =>
@@ -149,7 +151,7 @@ export class AppProcess {
     }, callMsMax / TICKS_PER_TIMEOUT);
     const clock = setInterval(() => {
       const quorumTime = options.quorumTime?.() ?? null;
-      if (quorumTime !== null) this.#tell({ quorumTime });
+      if (options.submit || quorumTime !== null) this.#tell({ quorumTime, notReady: options.whyNotReady?.() ?? null });
     }, CLOCK_MS);
     // An application that has not opened has nothing to close.
     const abort = () => void (this.position === undefined ? this.kill() : this.close());
@@ -196,6 +198,7 @@ export class AppProcess {
       codes: done.codes,
       durable: Math.min(done.durable, height),
       ...(done.timerThrew && { timerThrew: true }),
+      ...(done.debtSeconds !== undefined && { debtSeconds: done.debtSeconds }),
     };
   }
 

@@ -51,7 +51,10 @@ export type Return =
 /** The fate of the first `count` transactions of a `submit`. The application's process sends the others again. */
 export type Submitted = { readonly count: number } & ({ readonly height: number } | { readonly refused: string });
 /** The answer to `submit` and a reading of the quorum's clock are no calls, and wait for none. */
-export type ToApp = Call | { readonly submitted: Submitted } | { readonly quorumTime: number };
+export type ToApp =
+  | Call
+  | { readonly submitted: Submitted }
+  | { readonly quorumTime: number | null; readonly notReady: string | null };
 
 /** Returns one buffer with each transaction after its length. Serializing many small buffers is much slower. */
 export function pack(transactions: readonly Bytes[]): Bytes {

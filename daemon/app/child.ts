@@ -47,6 +47,10 @@ let watched: readonly Uint8Array[] | undefined;
 let lowest = 0;
 /** The quorum's clock minus the monotonic one. */
 let aheadMs: number | null = null;
+let told: { readonly notReady: string | null; readonly at: number } = { notReady: 'replaying', at: 0 };
+/** A node that has told nothing for this long is frozen. */
+const SILENT_MS = 5_000;
+const whyNotReady = () => told.notReady ?? (performance.now() - told.at > SILENT_MS ? 'node-silent' : null);
 let restoring: { readonly chunks: PassThrough; readonly done: Promise<Position> } | undefined;
 
 function demand(condition: unknown, rule: string): asserts condition {
@@ -89,7 +93,7 @@ async function open({ module, chain, pinned, options, maySubmit }: CallOf<'open'
   app = new Ledger();
   const { start, fail } = programs;
   const time = () => (aheadMs === null ? null : Math.floor(performance.now() + aheadMs));
-  const node = maySubmit ? { submit: own.submit, tick: own.tick, lowest: () => lowest, time } : undefined;
+  const node = maySubmit ? { submit: own.submit, tick: own.tick, lowest: () => lowest, time, whyNotReady } : undefined;
   const opened = await app.open({ settings: '{}', ...chain, options, progress, executing, start, fail, node });
   const code = { name: app.name ?? 'app', versions: app.versions ?? [1], hash };
   demand(
@@ -156,6 +160,7 @@ async function execute(call: CallOf<'execute'>) {
     durable: durableOf(executed),
     codes: codes && JSON.stringify(codes),
     timerThrew: executed.timerThrew === true,
+    debtSeconds: executed.debtSeconds,
   };
 }
 
@@ -264,7 +269,8 @@ readFrames(channel, CALL_JSON_MAX, (message) => {
   const call = message as ToApp; // the application trusts its node
   if ('submitted' in call) return own.answered(call.submitted);
   if ('quorumTime' in call) {
-    aheadMs = call.quorumTime - performance.now();
+    if (call.quorumTime !== null) aheadMs = call.quorumTime - performance.now();
+    told = { notReady: call.notReady, at: performance.now() };
     return;
   }
   enqueue(call.method, async () => {

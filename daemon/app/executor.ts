@@ -139,6 +139,8 @@ export interface ExecutorParts {
   readonly damage: DamageRecord;
   readonly fallback: Fallback;
   readonly meter: Meter;
+  /** Returns the code with which /readyz fails, or null. */
+  readonly whyNotReady?: () => string | null;
   readonly onTimerThrew?: () => void;
   readonly logger: Logger;
   readonly signal: AbortSignal;
@@ -353,7 +355,18 @@ export class Executor {
     const saved = await adoptPending(host, options, config.dataDir, this.#parts.epochs);
     if (saved !== null) logger.info({ height: saved.height }, 'the application was restored from a backup');
     const quorumTime = () => this.#parts.replica.quorumTime();
-    const app = await host.start('state', { ...options, quorumTime, submit: this.#parts.submitter.submit });
+    const shown = replica.head().height;
+    const whyNotReady = () => {
+      // A paused application has gone as far as it may.
+      const hasReplayed = this.process !== null && (this.height >= shown || this.#parts.pauses.pauseReason);
+      return hasReplayed ? (this.#parts.whyNotReady?.() ?? null) : 'replaying';
+    };
+    const app = await host.start('state', {
+      ...options,
+      quorumTime,
+      whyNotReady,
+      submit: this.#parts.submitter.submit,
+    });
     this.#needsWholeLog = !app.has.snapshots && config.pruneWithoutSnapshots !== true;
     try {
       const lost = await lostBlocks(config.dataDir, host, app);
@@ -460,7 +473,8 @@ export class Executor {
       app
         .executeCompact(ordered, bill, { lowest: replica.log.lowest, isWatched: height === this.failing?.height })
         .then(
-          ({ codes, durable, timerThrew, ...position }) => {
+          ({ codes, durable, timerThrew, debtSeconds, ...position }) => {
+            if (debtSeconds !== undefined) meter.gauge('synod_app_debt_ms', 1_000 * debtSeconds);
             // A replay of old blocks says nothing about the present.
             if (timerThrew && replica.head().height - height < NEWS_BLOCKS) this.#parts.onTimerThrew?.();
             if (codes !== undefined) this.results.set(height, codes, ENTRY_BYTES + codes.length);

@@ -45,7 +45,12 @@ export const returns = {
       healing: z.boolean(),
     }),
   }),
-  execute: position.extend({ codes: z.string().optional(), durable: count, timerThrew: z.boolean().optional() }),
+  execute: position.extend({
+    codes: z.string().optional(),
+    durable: count,
+    timerThrew: z.boolean().optional(),
+    debtSeconds: count.optional(),
+  }),
   admit: z.union([z.literal('valid'), refusal]),
   query: z.union([refusal, position.extend({ value: small.nullable(), proof: small.optional() })]),
   scrub: z.string().max(4_096).nullable(),

@@ -34,6 +34,7 @@ import { failureReporter } from '../gateway/failures.ts';
 import { Gateway, type GatewayOptions } from '../gateway/gateway.ts';
 import { HttpApi, type HttpApiOptions } from '../http/http-api.ts';
 import type { RulesStatus } from '../http/status.ts';
+import { notReady } from '../http/status.ts';
 import { Why } from '../http/why.ts';
 import { Nodes } from '../nodes/nodes.ts';
 import type { Logger, ReplicaPort } from '../ports.ts';
@@ -162,6 +163,7 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
   const limits = socketLimits(config, replica.document.members.length, logger);
   const host = appHostOf(config);
   const opened = deferred<Gateway>();
+  let isOpen = false;
   const submitter = new AppSubmitter({ replica, gateway: opened.promise, nodeKey, service: () => reporter.service });
   const closing = new AbortController();
   const peers = new Peers(Nodes.of(config, epochs, nodeKey, closing.signal));
@@ -177,6 +179,7 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
             host,
             damage,
             submitter,
+            whyNotReady: () => (isOpen ? (notReady(reporter.report(), replica.document)?.code ?? null) : 'starting'),
             onTimerThrew: () => reporter.service.begin('application', 'outcome').end('timer-threw'),
             config,
             replica,
@@ -243,6 +246,10 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
       log: logger,
     }),
   );
+  isOpen = true;
+  resources.defer(() => {
+    isOpen = false;
+  });
   const observer = role.transport.self === null ? { observer: config.member } : {};
   const http =
     config.http &&

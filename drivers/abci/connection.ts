@@ -10,7 +10,7 @@ import { BinaryReader, BinaryWriter } from 'cosmjs-types/binary';
 import type { DeepPartial } from 'cosmjs-types/helpers';
 import { Request, Response } from 'cosmjs-types/tendermint/abci/types';
 import type { AppContext } from '../../ledger/index.ts';
-import { connectTo, withSocketPath } from '../shared/program.ts';
+import { connectTo, socketPath } from '../shared/program.ts';
 
 type Method = keyof Request & keyof Response;
 export type Abci = <Name extends Method>(
@@ -23,14 +23,13 @@ export async function startProgram(chain: AppContext, command: readonly string[]
   const dir = join(chain.directory, 'program');
   await mkdir(dir, { recursive: true });
   const port = command.some((argument) => argument.includes('{port}')) ? await freePort() : undefined;
-  return withSocketPath(async (path) => {
-    const values: Record<string, unknown> = { socket: `unix://${path}`, port, dir };
-    await chain.start(
-      command.map((argument) => argument.replace(/\{(socket|port|dir)\}/g, (_, name) => `${values[name]}`)),
-    );
-    const open = async () => callsOver(await connectTo(port ? { host: '127.0.0.1', port } : { path }, chain), chain);
-    return { consensus: await open(), mempool: await open(), query: await open() };
-  });
+  const path = socketPath();
+  const values: Record<string, unknown> = { socket: `unix://${path}`, port, dir };
+  await chain.start(
+    command.map((argument) => argument.replace(/\{(socket|port|dir)\}/g, (_, name) => `${values[name]}`)),
+  );
+  const open = async () => callsOver(await connectTo(port ? { host: '127.0.0.1', port } : { path }, chain), chain);
+  return { consensus: await open(), mempool: await open(), query: await open() };
 }
 
 async function freePort(): Promise<number> {

@@ -7,6 +7,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { CheckTxType, type ResponseCheckTx } from 'cosmjs-types/tendermint/abci/types';
 import type { AppNode } from '../../ledger/index.ts';
+import { inTurns } from '../shared/users.ts';
 import type { Abci } from './connection.ts';
 import { hashOf } from './results.ts';
 
@@ -42,14 +43,14 @@ export class Mempool {
   #height = 0;
   /** Called at the next commit. */
   readonly #waiting: (() => void)[] = [];
-  #last: Promise<unknown> = Promise.resolve();
+  readonly #exclusively = inTurns();
 
   constructor(parts: MempoolParts) {
     this.#parts = parts;
   }
 
-  /** [DRV-31] Checks a transaction, and has it ordered if the code is 0. Throws if it is a repeat. */
-  add(tx: Uint8Array, node: AppNode): Promise<Added> {
+  /** [DRV-31] Checks a transaction, and has it ordered if the code is 0. Throws for a repeat, or a user who has left. */
+  add(tx: Uint8Array, node: AppNode, demandUser: () => void): Promise<Added> {
     const { abci, prepare, problemOf } = this.#parts;
     const demandNew = (bytes: Uint8Array, isPrepared: boolean) => {
       const hash = hashOf(bytes);
@@ -58,6 +59,7 @@ export class Mempool {
       return hash;
     };
     return this.#exclusively(async () => {
+      demandUser();
       const given = demandNew(tx, false);
       if (this.#pending.size >= PENDING_MAX || this.#bytes > PENDING_BYTES_MAX) throw new Error('mempool is full');
       const check = await abci('checkTx', { tx });
@@ -104,11 +106,5 @@ export class Mempool {
   #drop(hash: string): boolean {
     this.#bytes -= this.#pending.get(hash)?.length ?? 0;
     return this.#pending.delete(hash);
-  }
-
-  #exclusively<Result>(work: () => Promise<Result>): Promise<Result> {
-    const result = this.#last.then(work);
-    this.#last = result.catch(() => undefined);
-    return result;
   }
 }

@@ -3,14 +3,14 @@
 // synod has no validators in CometBFT's sense, so their fields are placeholders, and CometBFT's light client cannot
 // work. Anybody may call this port, so requests, batches, pages and connections all have limits.
 
-import { once } from 'node:events';
-import { createServer, type IncomingMessage, type Server } from 'node:http';
+import type { IncomingMessage, Server } from 'node:http';
 import { setTimeout as pause } from 'node:timers/promises';
 import { z } from 'zod';
 import { type AppNode, decodeUtf8, parseExact } from '../../ledger/index.ts';
 import { type LocalOptions, parse } from '../shared/setup.ts';
+import { Allowance, inTurns, isReplaying, REPLAYING, serveUsers } from '../shared/users.ts';
 import type { Abci } from './connection.ts';
-import type { Mempool } from './mempool.ts';
+import type { Added, Mempool } from './mempool.ts';
 import { type AbciBlock, base64, type ResultStore, resultJson, upperHex } from './results.ts';
 
 /** Clients choose their dialect by this. */
@@ -19,7 +19,6 @@ const LIMITS = {
   bodyBytes: 1_000_000,
   batch: 32,
   batchBytes: 4 << 20,
-  connections: 900,
   commitMs: 10_000,
   perPage: 100,
 };
@@ -32,6 +31,11 @@ export interface RpcParts {
   readonly query: Abci;
   readonly mempool: Mempool;
   readonly store: ResultStore;
+}
+
+/** The parts as one connection sees them. */
+interface UserParts extends RpcParts {
+  add(tx: Uint8Array): Promise<Added>;
 }
 
 /** [EXACT-1] GET gives bytes, and JSON gives text in this encoding. `Buffer.from` alone would skip wrong letters. */
@@ -56,12 +60,12 @@ const ofTx = z.object({ tx: bytes('base64') });
 const ofHeight = z.object({ height: whole.optional() });
 
 const method =
-  <Params>(schema: z.ZodType<Params>, answer: (params: Params, parts: RpcParts) => unknown) =>
-  (params: unknown, parts: RpcParts) =>
+  <Params>(schema: z.ZodType<Params>, answer: (params: Params, parts: UserParts) => unknown) =>
+  (params: unknown, parts: UserParts) =>
     answer(parse(schema, Array.isArray(params) && params.length === 0 ? {} : (params ?? {}), 'params'), parts);
 
-async function broadcast({ tx }: z.output<typeof ofTx>, { mempool, node }: RpcParts) {
-  const { check, hash } = await mempool.add(tx, node);
+async function broadcast({ tx }: z.output<typeof ofTx>, { add }: UserParts) {
+  const { check, hash } = await add(tx);
   return { code: check.code, data: upperHex(check.data), log: check.log, codespace: check.codespace, hash };
 }
 
@@ -85,8 +89,8 @@ const methods: Record<string, ReturnType<typeof method>> = {
   ),
   broadcast_tx_sync: method(ofTx, broadcast),
   broadcast_tx_async: method(ofTx, broadcast),
-  broadcast_tx_commit: method(ofTx, async ({ tx }, { mempool, node, store }) => {
-    const { check, hash, left } = await mempool.add(tx, node).catch(({ message }) => {
+  broadcast_tx_commit: method(ofTx, async ({ tx }, { add, store }) => {
+    const { check, hash, left } = await add(tx).catch(({ message }) => {
       throw new Error(`error on broadcastTxCommit: ${message}`);
     });
     const answer = { check_tx: resultJson(check), hash };
@@ -128,13 +132,13 @@ const methods: Record<string, ReturnType<typeof method>> = {
   }),
 };
 
-function blockAt(height: number | undefined, { store }: RpcParts): AbciBlock {
+function blockAt(height: number | undefined, { store }: UserParts): AbciBlock {
   const block = store.block(height ?? store.height);
   if (block === undefined) throw new Error(`height ${height} is not available; the current height is ${store.height}`);
   return block;
 }
 
-function statusOf({ chainId, store }: RpcParts) {
+function statusOf({ chainId, store, node }: UserParts) {
   const { hash = '00', appHash = '', time = 0 } = store.block(store.height) ?? {};
   const id = upperHex(NOBODY);
   const names = { id, listen_addr: 'none', network: chainId, moniker: 'synod', channels: '', other: {} };
@@ -146,7 +150,7 @@ function statusOf({ chainId, store }: RpcParts) {
       latest_app_hash: appHash || '00',
       latest_block_height: String(store.height),
       latest_block_time: new Date(time).toISOString(),
-      catching_up: false,
+      catching_up: Boolean(node.whyNotReady?.()),
     },
     validator_info: {
       address: id,
@@ -157,7 +161,7 @@ function statusOf({ chainId, store }: RpcParts) {
 }
 
 /** The fields that only a light client reads are empty. */
-function blockJson({ height, hash, time }: AbciBlock, { chainId, store }: RpcParts) {
+function blockJson({ height, hash, time }: AbciBlock, { chainId, store }: UserParts) {
   const idOf = (hash = '') => ({ hash, parts: { total: 1, hash } });
   const before = store.block(height - 1);
   const empty = ['last_commit', 'data', 'validators', 'next_validators', 'consensus', 'last_results', 'evidence'];
@@ -212,12 +216,13 @@ const failure = (id: unknown, code: number, message: string, data: unknown) => (
   error: { code, message, data: data instanceof Error ? data.message : data },
 });
 
-async function answer(call: unknown, parts: RpcParts) {
+async function answer(call: unknown, parts: UserParts) {
   const { id: given, method: name, params } = Object(call);
   const id = typeof given === 'string' || typeof given === 'number' ? given : null;
   if (typeof name !== 'string' || !Object.hasOwn(methods, name))
     return failure(id, -32_601, 'Method not found', `the methods are ${Object.keys(methods).join(', ')}`);
   try {
+    if (isReplaying(parts.node)) throw new Error(REPLAYING);
     return { jsonrpc: '2.0', id, result: await methods[name]?.(params, parts) };
   } catch (error) {
     return failure(id, -32_603, 'Internal error', error);
@@ -227,7 +232,7 @@ async function answer(call: unknown, parts: RpcParts) {
 const jsonOf = (json: unknown): string =>
   JSON.stringify(json, (_, value) => (typeof value === 'bigint' ? String(value) : value));
 
-async function answerAll(calls: unknown, parts: RpcParts): Promise<string> {
+async function answerAll(calls: unknown, parts: UserParts): Promise<string> {
   if (!Array.isArray(calls)) return jsonOf(await answer(calls, parts));
   let text = '';
   for (const call of calls) {
@@ -237,14 +242,31 @@ async function answerAll(calls: unknown, parts: RpcParts): Promise<string> {
   return `[${text.slice(1)}]`;
 }
 
-export async function serveRpc({ host, port }: LocalOptions, parts: RpcParts): Promise<Server> {
-  const server = createServer({ keepAliveTimeout: 120_000 }, async (request, response) => {
-    const text = await callsIn(request)
-      .then((calls) => answerAll(calls, parts))
-      .catch((error) => jsonOf(failure(null, -32_600, 'Invalid Request', error)));
-    response.setHeader('content-type', 'application/json').end(text);
+/** The program answers one call at a time, so connections take turns, and a user who has left loses its turn. */
+export function serveRpc(options: LocalOptions, parts: RpcParts): Promise<Server> {
+  const inTurn = inTurns();
+  return serveUsers(options, parts.node, (socket) => {
+    const allowance = new Allowance();
+    let room: Promise<void> | undefined;
+    const demandUser = () => {
+      if (socket.destroyed) throw new Error('the user has left');
+    };
+    const query: Abci = (name, request) =>
+      inTurn(() => {
+        demandUser();
+        return parts.query(name, request);
+      });
+    const add = async (tx: Uint8Array) => {
+      await room;
+      const added = await parts.mempool.add(tx, parts.node, demandUser);
+      room = added.left && allowance.add(added.left, tx.length);
+      return added;
+    };
+    return async (request, response) => {
+      const text = await callsIn(request)
+        .then((calls) => answerAll(calls, { ...parts, query, add }))
+        .catch((error) => jsonOf(failure(null, -32_600, 'Invalid Request', error)));
+      response.setHeader('content-type', 'application/json').end(text);
+    };
   });
-  server.maxConnections = LIMITS.connections;
-  await once(server.listen(port, host), 'listening');
-  return server;
 }

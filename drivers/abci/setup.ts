@@ -76,7 +76,7 @@ export const abciSetup: DriverSetup = {
   rpcPort: 26_657,
   parameters: {},
   devSettings: {},
-  switchable: ['idleSeconds'],
+  switchable: ['idleSeconds', 'refusePattern'],
   checkSettings: readSettings,
   versionOf: () => 1,
   checkProgram,

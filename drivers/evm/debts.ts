@@ -1,10 +1,13 @@
 // [DRV-17] The debts of the queues (backlog.ts). A queue that has made geth work for nothing owes that work, in gas.
-// Until the debt is paid off, the queue may not take the same kind of risk again.
+// For a while, the queue may not take the same kind of risk again.
 //
-// Time pays a debt off. For each kind, all queues together earn one block's gas in 300 seconds.
+// Time pays waste off. For each kind, all queues together earn one block's gas in 300 seconds. A queue's *record* is
+// its waste that is not yet paid off. Its *debt* is the time without that risk, and is short while the record is small.
+// With four members, overflows in a row cost 3 s, 24 s, 188 s, and from then on the full 25 minutes. So honest users
+// hardly notice one accident in their queue, and a lasting attack gains only three more blocks.
 //
 // All members must agree on the debts, also after a restart or a snapshot, and geth's chain is the only stored state.
-// So each block lists the open debts as withdrawals (EIP-4895) of the amount zero, which change no account. The address
+// So each block lists debts and records as withdrawals (EIP-4895) of the amount zero, which change no account. The address
 // is a hash of the kind and the queue, and `validatorIndex` has the remaining seconds.
 //
 // `extraData` has too few bytes for the debts. A debt forbids a risk, and not a queue: a budget that silenced a queue
@@ -14,6 +17,8 @@ import { sha256 } from '../shared/setup.ts';
 import { type EvmHead, hex, quantity, type Withdrawal } from './geth.ts';
 
 const EARNING_SECONDS = 300;
+/** For each block of gas by which the record is below this many, a debt is an eighth as long. */
+const FULL_DEBT_BLOCKS = 4;
 /** More than a block can have debts. Explorers need each withdrawal's index to be unique. */
 const INDEXES_PER_BLOCK = 1_024;
 
@@ -23,9 +28,13 @@ const INDEXES_PER_BLOCK = 1_024;
  * `unused`: most of what the backlog had admitted, and so had read, did not get into the block.
  * `invalid`: geth has found a fault that transaction.ts has missed. No honest geth takes such a transaction.
  */
-export type DebtKind = 'overflow' | 'delegated' | 'unused' | 'invalid';
+export const debtKinds = ['overflow', 'delegated', 'unused', 'invalid'] as const;
+export type DebtKind = (typeof debtKinds)[number];
+type DebtEntry = DebtKind | `record ${DebtKind}`;
 
 export class Debts {
+  /** A line for the log, about each debt since the head. */
+  readonly charged: string[] = [];
   readonly #head: EvmHead;
   /** By address: the seconds from the head's timestamp until the debt is paid off. */
   readonly #seconds: Map<string, number>;
@@ -36,15 +45,34 @@ export class Debts {
     this.#seconds = new Map(head.withdrawals.map(({ address, validatorIndex }) => [address, Number(validatorIndex)]));
   }
 
-  owes(risk: DebtKind, queue: string): boolean {
-    return this.#seconds.size > 0 && this.#seconds.has(this.#addressOf(risk, queue));
+  /** Returns the seconds that remain at this timestamp, by default at the head's. */
+  secondsOf(entry: DebtEntry, queue: string, timestamp = Number(this.#head.timestamp)): number {
+    if (this.#seconds.size === 0) return 0;
+    return Math.max(0, (this.#seconds.get(this.#addressOf(entry, queue)) ?? 0) - this.#passed(timestamp));
+  }
+
+  owes(risk: DebtKind, queue: string, timestamp?: number): boolean {
+    return this.secondsOf(risk, queue, timestamp) > 0;
+  }
+
+  /** Returns the longest debt of these queues, in seconds. */
+  longest(queues: readonly string[]): number {
+    return Math.max(...queues.flatMap((queue) => debtKinds.map((risk) => this.secondsOf(risk, queue))));
   }
 
   /** `timestamp` is that of the next block, and `queues` the number of all queues. */
   charge(risk: DebtKind, queue: string, gas: number, queues: number, timestamp: number): void {
-    const seconds = Math.ceil((EARNING_SECONDS * queues * gas) / Number(this.#head.gasLimit));
-    const address = this.#addressOf(risk, queue);
-    this.#seconds.set(address, seconds + Math.max(this.#seconds.get(address) ?? 0, this.#passed(timestamp)));
+    const add = (entry: DebtEntry, seconds: number) => {
+      const sum = seconds + this.secondsOf(entry, queue, timestamp);
+      this.#seconds.set(this.#addressOf(entry, queue), sum + this.#passed(timestamp));
+      return sum;
+    };
+    const full = Math.ceil((EARNING_SECONDS * queues * gas) / Number(this.#head.gasLimit));
+    const blocks = Math.ceil(add(`record ${risk}`, full) / (EARNING_SECONDS * queues));
+    // Only a faulty node proposes invalid transactions.
+    const eighths = risk === 'invalid' ? 0 : Math.max(0, FULL_DEBT_BLOCKS - blocks);
+    const seconds = add(risk, Math.ceil(full / (1 << (3 * eighths))));
+    this.charged.push(`the queue ${queue} has a debt of the kind ${risk}, for ${seconds} s`);
   }
 
   /** Returns the debts for the next block. */
@@ -64,7 +92,7 @@ export class Debts {
     return timestamp - Number(this.#head.timestamp);
   }
 
-  #addressOf(risk: DebtKind, queue: string): string {
+  #addressOf(risk: DebtEntry, queue: string): string {
     const name = `${risk} ${queue}`;
     if (!this.#addresses.has(name)) this.#addresses.set(name, hex(sha256(name).subarray(0, 20)));
     return this.#addresses.get(name)!; // set above

@@ -41,7 +41,7 @@ import { type LocalOptions, readOptions, settingsReader } from '../shared/setup.
 import { Backlog, doneMessageOf } from './backlog.ts';
 import { worstBlockSeconds } from './cost.ts';
 import { checkHeaders } from './export-file.ts';
-import { Front } from './front.ts';
+import { serveFront } from './front.ts';
 import { AMSTERDAM_GAS_LIMIT, type EvmSettings, genesisOf, readSettings, versionOf } from './genesis.ts';
 import { bytesOf, type EvmHead, GethProcess, heightOf, hex, isAmsterdam, quantity, type Withdrawal } from './geth.ts';
 import { PendingPool } from './pool.ts';
@@ -58,8 +58,8 @@ const SLOTS_MAX = 32;
 const BLAME_MS = 60_000;
 /** A block's gas limit differs from its parent's by less than this part. */
 const GAS_LIMIT_STEP = 1_024;
-/** `drift`: how far a block's time may be from the clock. `late`: how much longer than due a block may take. */
-const BEHIND_MS = { drift: 2_000, late: 10_000 };
+/** With these codes, the node may not have executed the newest blocks. */
+const BEHIND = /^(replaying|catching-up|behind|block-missing|application|app-slow)$/;
 const CATCH_UP_MS = { look: 2, max: 10_000 };
 
 /** geth's answer to `testing_buildBlockV1`, as far as it is read. */
@@ -79,13 +79,9 @@ export default class EvmDriver implements Application {
   #backlog!: Backlog;
   #pool: PendingPool | undefined;
   #durable = 0;
-  /** The height and the time of the last block of synod. */
-  #executed = { height: 0, time: 0 };
-  readonly #startedAt = performance.now();
-  #isFresh = false;
+  /** The height of the last block of synod. */
+  #height = 0;
   #isSealing = false;
-  /** How long the last seal took, or the present one so far. */
-  #sealMs = () => 0;
   /** The tick that the next caller of `catchUp` shares, if it has not left yet. */
   #nextTick: Promise<number> | undefined;
   readonly #blamed = new Set<string>();
@@ -122,10 +118,14 @@ export default class EvmDriver implements Application {
     const keys = submitters.map((key) => hex(key).slice(2));
     const news = await backlog.add(transactions, keys, time, membership);
     await this.#pool?.learn(news);
-    this.#executed.time = time;
     if (Math.floor(time / 1_000) >= backlog.dueAt(this.#settings.idleSeconds)) await this.#seal(block);
-    this.#executed.height = height;
-    return { height, hash: bytesOf(this.#head.hash), durable: this.#durable };
+    this.#height = height;
+    return {
+      height,
+      hash: bytesOf(this.#head.hash),
+      durable: this.#durable,
+      debtSeconds: this.#backlog.debts.longest(backlog.queues),
+    };
   }
 
   /**
@@ -173,35 +173,27 @@ export default class EvmDriver implements Application {
 
   async #serve(node: AppNode, options: LocalOptions): Promise<void> {
     const geth = this.#geth;
-    const backlog = () => (this.#isSealing || this.#isBehind() ? null : this.#backlog);
-    const baseFee = () => this.#backlog.baseFee;
+    const backlog = () => (this.#isSealing || BEHIND.test(node.whyNotReady?.() ?? '') ? null : this.#backlog);
     const pool = new PendingPool({
       node,
       geth: geth.call,
       senders: this.#senders,
       chainId: this.#settings.chainId,
       backlog,
-      baseFee,
     });
     this.#pool = pool;
     const saved = await readFile(join(this.#chain.directory, POOL_FILE), 'latin1').catch(() => '');
     await this.#watchPool(saved.split('\n'));
-    await new Front({
-      options,
-      geth,
-      pool,
-      isBehind: () => this.#isBehind(),
-      catchUp: () => this.#catchUp(node),
-    }).listen();
+    await serveFront({ options, node, geth, pool, catchUp: () => this.#catchUp(node) });
     void pool.run();
-    void keepTime(node, () => ({ height: this.#executed.height, dueAt: this.#tickAt }));
+    void keepTime(node, () => ({ height: this.#height, dueAt: this.#tickAt }));
     setInterval(() => this.#sync().catch(() => undefined), SYNC_MS);
     setInterval(() => this.#blamed.clear(), BLAME_MS);
   }
 
   async #watchPool(saved?: readonly string[]): Promise<void> {
-    const id = await this.#geth.call<string>('eth_subscribe', 'newPendingTransactions');
-    this.#geth.own.subscribers.set(id, () => this.#pool?.wake());
+    await this.#geth.call('eth_subscribe', 'newPendingTransactions');
+    this.#geth.own.onNotice = () => this.#pool?.wake();
     await this.#pool?.refill(saved);
   }
 
@@ -218,25 +210,9 @@ export default class EvmDriver implements Application {
     return (this.#chain.node && quorumTime(this.#chain.node)) ?? Number.POSITIVE_INFINITY;
   }
 
-  /** Blocks from this time on are newer than any that this node has shown before its start. 0 after such a block. */
-  #freshFrom(): number {
-    const time = this.#now - (performance.now() - this.#startedAt) + BEHIND_MS.drift;
-    this.#isFresh ||= this.#executed.time >= time;
-    return this.#isFresh ? 0 : time;
-  }
-
   get #tickAt(): number {
     if (this.#isSealing) return Number.POSITIVE_INFINITY;
-    const freshFrom = this.#freshFrom();
-    if (this.#executed.time < freshFrom) return freshFrom;
     return 1_000 * this.#backlog.dueAt(this.#settings.idleSeconds) + (this.#backlog.isBusy ? 0 : IDLE_LAG_MS);
-  }
-
-  /** True until this node has executed a block from after its start, and whenever the next one is overdue. */
-  #isBehind(): boolean {
-    const { time } = this.#executed;
-    const dueAt = Math.max(time + this.#sealMs(), 1_000 * this.#backlog.dueAt(this.#settings.idleSeconds));
-    return time < this.#freshFrom() || this.#now > dueAt + BEHIND_MS.late;
   }
 
   /** A tick is ordered after all that any node has already executed. A node that cannot tick answers as it is. */
@@ -244,10 +220,10 @@ export default class EvmDriver implements Application {
     const end = performance.now() + CATCH_UP_MS.max;
     this.#nextTick ??= pause(CATCH_UP_MS.look).then(() => {
       this.#nextTick = undefined;
-      return node.tick().catch(() => 0);
+      return Promise.race([node.tick().catch(() => 0), pause(CATCH_UP_MS.max, 0)]);
     });
     const height = await this.#nextTick;
-    while (this.#executed.height < height && performance.now() < end) await pause(CATCH_UP_MS.look);
+    while (this.#height < height && performance.now() < end) await pause(CATCH_UP_MS.look);
   }
 
   #block(number: string): Promise<EvmHead> {
@@ -272,18 +248,15 @@ export default class EvmDriver implements Application {
 
   async #seal(block: OrderedBlock): Promise<void> {
     const backlog = this.#backlog;
-    const began = performance.now();
     this.#isSealing = true;
-    this.#sealMs = () => performance.now() - began;
     // [DRV-16] The gas limit bounds the work, so a seal may take any time while geth still answers.
     await this.#patiently(this.#build(block), () => this.#geth.call('eth_blockNumber').then(() => performance.now()));
-    const ms = this.#sealMs();
-    this.#sealMs = () => ms;
     this.#isSealing = false;
     for (const key of [...backlog.blamed].filter((each) => !this.#blamed.has(each))) {
       console.error(`the key ${key} submits invalid transactions`);
       this.#blamed.add(key);
     }
+    for (const line of backlog.debts.charged) console.error(line);
     const isAwaited = this.#backlog.headSeconds > 1 && this.#now < 1_000 * this.#backlog.dueAt(1);
     if (isAwaited) this.#chain.node?.submit(doneMessageOf(this.#head)).catch(() => undefined);
     this.#pool?.sealed(backlog);

@@ -2,66 +2,52 @@
 //
 // geth alone cannot stand behind a load balancer, because it knows neither the other nodes nor whether it is behind.
 // geth also opens a namespace only as a whole, and `debug` can move the head.
-// So this front makes five changes:
-//   - A node that is behind answers every call with status 503, and so does `GET /`, for the balancer's check.
+// So this front makes these changes, and docs/reference/drivers.md lists every difference:
 //   - `eth_sendRawTransaction` returns when every node can know the transaction (pool.ts).
 //   - A pending nonce covers every transaction whose hash any node had returned before the question.
 //   - Only the methods that cannot change geth are offered. An archive node offers traces too.
-//   - Few calls execute code at a time, since nobody pays for those, and connections take turns. For the same reason
-//     the block `pending`, for which geth would execute its pool, means `latest`.
+//   - The block `pending`, for which geth would execute its pool, means `latest`.
+//   - Each connection of a user has its own connection to geth, and its own limits (shared/users.ts). It executes one
+//     call at a time, since nobody pays for those. geth ends no call whose user has left, so a trace's time is capped.
 //
 // There is no check of the Host header, which would refuse every proxy. A page that a browser has loaded from a foreign
 // site, also by DNS rebinding, is refused by its Origin header instead.
 
-import { once } from 'node:events';
-import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
-import { availableParallelism } from 'node:os';
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { Socket } from 'node:net';
 import { setTimeout as pause } from 'node:timers/promises';
-import { type WebSocket, WebSocketServer } from 'ws';
+import { createWebSocketStream, type WebSocket, WebSocketServer } from 'ws';
+import type { AppNode } from '../../ledger/index.ts';
 import type { LocalOptions } from '../shared/setup.ts';
+import { Allowance, inTurns, isReplaying, REPLAYING, serveUsers } from '../shared/users.ts';
+import type { Ipc } from './geth.ts';
 import { errorTail, flagOf, GethError, type GethProcess, isArchive, quantity } from './geth.ts';
 import type { PendingPool } from './pool.ts';
 
-/** geth's own limits for a request, a batch, and the answers to a batch. `openBytes` is for all requests together. */
-const LIMITS = {
-  bytes: 5 << 20,
-  batch: 1_000,
-  answerBytes: 25_000_000,
-  openBytes: 24 << 20,
-  calls: 8_192,
-  depth: 64,
-  subscriptions: 256,
-};
+/** The first three are geth's own limits: for a request, a batch, and the answers to a batch. */
+const LIMITS = { bytes: 5 << 20, batch: 1_000, answerBytes: 25_000_000, depth: 64, subscriptions: 256 };
 /** The methods that sign would use a key of the node, and would pass the pool by. */
 const OFFERED = /^(eth_(?!sign|resend$|sendTransaction$)|net_|web3_|txpool_)\w+$/;
 const TRACES = /^debug_(trace(Transaction|Call|BlockByNumber|BlockByHash)|getRaw(Block|Header|Receipts|Transaction))$/;
 const EXECUTES =
   /^(eth_(call|estimateGas|createAccessList|simulateV1|fillTransaction|getLogs|getFilterLogs)$|txpool_content$|debug_trace)/;
-const SMALL_BYTES = 16 << 10;
+/** A trace's timeouts below ten seconds. Any other becomes that. */
+const SHORT_TIMEOUT = /^(\d{1,4}[mun]s|\d(\.\d+)?s)$/;
 const RECEIPT = { lookMs: 100, waitMs: 20_000, waitMsMax: 60_000 };
-const BEHIND = 'this node is behind the network: ask another node, or try again';
 
 export interface FrontParts {
   readonly options: LocalOptions;
   readonly geth: GethProcess;
   readonly pool: PendingPool;
-  isBehind(): boolean;
+  readonly node: AppNode;
   /** Resolves when this node has executed all that was ordered before the call. */
   catchUp(): Promise<void>;
 }
 
-/** One connection of a user. Only a WebSocket has a `socket`, and subscriptions. */
-interface Session {
-  readonly socket?: WebSocket;
-  readonly subscriptions: Set<string>;
-  isGone(): boolean;
-  /** The end of the connection's last call that executes code. */
-  turn?: Promise<unknown>;
-}
-
-const BUSY = new GethError('this node has too many calls: try again', -32_005);
 const resultTail = (result: unknown): string => JSON.stringify({ result }).slice(1);
-const answerTo = (id: unknown, tail: string): string => `{"jsonrpc":"2.0","id":${JSON.stringify(id ?? null)},${tail}`;
+/** `id` is JSON. */
+const answerTo = (id: string, tail: string): string => `{"jsonrpc":"2.0","id":${id},${tail}`;
+const invalid = (message = 'invalid request', code = -32_600): string => errorTail(new GethError(message, code));
 /** geth closes its socket after input that is nested too deeply. */
 const isShallow = (value: unknown, depth = LIMITS.depth): boolean =>
   typeof value !== 'object' || (depth > 0 && Object.values(value ?? {}).every((each) => isShallow(each, depth - 1)));
@@ -74,142 +60,140 @@ function settled(value: unknown): unknown {
     : Object.fromEntries(Object.entries(value).map(([name, each]) => [name, settled(each)]));
 }
 
-export class Front {
+/** Returns the JSON of each call's id, with all digits of a number. `text` is valid JSON. */
+function idsIn(text: string, calls: readonly Record<string, unknown>[]): string[] {
+  const quoted = [JSON.parse(text.replace(/("id"\s*:\s*)(-?\d[\d.eE+-]*)/g, '$1"$2"'))].flat();
+  return calls.map(({ id = null }, index) => (typeof id === 'number' ? quoted[index].id : JSON.stringify(id)));
+}
+
+/** Programs send no origin, and a wallet's is that of a browser extension. The patterns are geth's. */
+function allows(options: LocalOptions, flag: 'http.corsdomain' | 'ws.origins', { headers }: IncomingMessage): boolean {
+  const origin = headers.origin?.toLowerCase();
+  if (origin === undefined || /^\w+-extension:/.test(origin)) return true;
+  const spellings = [origin, origin.replace(/^\w+:\/\//, '')].flatMap((each) => [each, each.replace(/:\d+$/, '')]);
+  return (flagOf(options, flag)?.toLowerCase().split(/ *, */) ?? []).some((pattern) => {
+    if (flag === 'ws.origins') return pattern === '*' || spellings.includes(pattern);
+    const [start = '', end] = pattern.split('*');
+    return end === undefined ? origin === start : origin.startsWith(start) && origin.slice(start.length).endsWith(end);
+  });
+}
+
+/** @throws the system's error if the port is taken */
+export async function serveFront(parts: FrontParts): Promise<void> {
+  const server = await serveUsers(parts.options, parts.node, (socket) => new Session(parts, socket).serve);
+  const verifyClient = ({ req }: { req: IncomingMessage }, done: (isAllowed: boolean, status: number) => void) =>
+    done(allows(parts.options, 'ws.origins', req), 403);
+  new WebSocketServer({ server, maxPayload: LIMITS.bytes, verifyClient })
+    .on('connection', (web, { socket }) => new Session(parts, socket).converse(web).catch(() => web.terminate()))
+    .on('error', () => undefined);
+}
+
+/** One connection of a user. Its connection to geth ends with it, and so do its subscriptions. */
+class Session {
   readonly #parts: FrontParts;
-  #calls = 0;
-  #openBytes = 0;
-  /** The ends of the queues in which calls that execute code wait. */
-  readonly #queues = Array.from({ length: Math.ceil(availableParallelism() / 2) }, (): Promise<unknown> => pause(0));
+  readonly #socket: Socket;
+  readonly #inTurn = inTurns();
+  #geth: Ipc | undefined;
+  #web: WebSocket | undefined;
+  #subscriptions = 0;
 
-  constructor(parts: FrontParts) {
+  constructor(parts: FrontParts, socket: Socket) {
     this.#parts = parts;
+    this.#socket = socket.on('close', () => this.#geth?.socket.destroy());
   }
 
-  /** @throws the system's error if the port is taken */
-  async listen(): Promise<void> {
-    const server = createServer((request, response) => this.#serve(request, response).catch(() => request.destroy()));
-    const verifyClient = ({ req }: { req: IncomingMessage }) => this.#allows(req, 'ws.origins');
-    const sockets = new WebSocketServer({ server, maxPayload: LIMITS.bytes, verifyClient });
-    sockets.on('connection', (socket) => this.#converse(socket)).on('error', () => undefined);
-    // A balancer must be the one that closes an idle connection.
-    server.keepAliveTimeout = 120_000;
-    // A request counts as open from its header on.
-    server.requestTimeout = server.headersTimeout;
-    await once(server.listen(this.#parts.options.port, this.#parts.options.host), 'listening');
-  }
-
-  /** Programs send no origin, and a wallet's is that of a browser extension. */
-  #allows({ headers: { origin } }: IncomingMessage, flag: string): boolean {
-    const allowed = flagOf(this.#parts.options, flag)?.split(',') ?? [];
-    return origin === undefined || /^\w+-extension:/.test(origin) || allowed.includes('*') || allowed.includes(origin);
-  }
-
-  async #serve(request: IncomingMessage, response: ServerResponse): Promise<unknown> {
+  readonly serve = async (request: IncomingMessage, response: ServerResponse): Promise<unknown> => {
     const { method, headers } = request;
-    if (!this.#allows(request, 'http.corsdomain'))
+    if (!allows(this.#parts.options, 'http.corsdomain', request))
       return response.writeHead(403).end("geth's flag --http.corsdomain does not name this origin\n");
     if (headers.origin !== undefined)
       response.setHeader('access-control-allow-origin', headers.origin).setHeader('access-control-allow-headers', '*');
-    if (method === 'OPTIONS') return response.writeHead(204).end();
-    const isBehind = this.#parts.isBehind();
-    if (method !== 'POST') return response.writeHead(isBehind ? 503 : 200).end(isBehind ? `${BEHIND}\n` : 'ready\n');
-    // Without a length, a request counts as the largest.
-    const bytes = Number(headers['content-length'] ?? LIMITS.bytes);
-    if (bytes > LIMITS.bytes) return response.writeHead(413, { connection: 'close' }).end();
-    const session = { subscriptions: new Set<string>(), isGone: () => request.socket.destroyed };
-    const answer = await this.#within(bytes, async () => {
-      const chunks: Buffer[] = [];
-      let left = bytes;
-      for await (const chunk of request) {
-        left -= chunk.length;
-        if (left < 0) throw new RangeError('the request is too large');
-        chunks.push(chunk);
-      }
-      return this.#answer(Buffer.concat(chunks).toString(), session, isBehind);
-    });
-    return response.writeHead(isBehind ? 503 : 200, { 'content-type': 'application/json' }).end(answer);
+    if (method !== 'POST') return response.writeHead(method === 'OPTIONS' ? 204 : 405).end();
+    if (Number(headers['content-length']) > LIMITS.bytes) return response.writeHead(413, { connection: 'close' }).end();
+    const chunks: Buffer[] = [];
+    let left = LIMITS.bytes;
+    for await (const chunk of request) {
+      left -= chunk.length;
+      if (left < 0) throw new RangeError('the request is too large');
+      chunks.push(chunk);
+    }
+    return response.setHeader('content-type', 'application/json').end(await this.#answer(`${Buffer.concat(chunks)}`));
+  };
+
+  /** The stream pauses the socket while this loop waits. A call is open until its answer has left. */
+  async converse(web: WebSocket): Promise<void> {
+    this.#web = web.on('error', () => undefined);
+    const allowance = new Allowance();
+    for await (const message of createWebSocketStream(web, { readableObjectMode: true, highWaterMark: 1 }))
+      await allowance.add(this.#answer(`${message}`).then(this.#send), message.length);
   }
 
-  #converse(socket: WebSocket): void {
-    const session = { socket, subscriptions: new Set<string>(), isGone: () => socket.readyState !== socket.OPEN };
-    socket.on('error', () => undefined);
-    socket.on('message', async (data: Buffer) =>
-      send(socket, await this.#within(data.length, () => this.#answer(`${data}`, session, this.#parts.isBehind()))),
-    );
-    socket.on('close', () => {
-      for (const id of session.subscriptions) void this.#unsubscribe(id, session);
-    });
-  }
-
-  /** Bounds the memory of all requests that have no answer yet. A large one may use only half, so small ones go on. */
-  async #within(bytes: number, work: () => Promise<string>): Promise<string> {
-    const room = bytes > SMALL_BYTES ? LIMITS.openBytes / 2 : LIMITS.openBytes;
-    if (this.#openBytes + bytes > room) return answerTo(null, errorTail(BUSY));
-    this.#openBytes += bytes;
-    return work().finally(() => {
-      this.#openBytes -= bytes;
-    });
-  }
+  /** A user who does not read loses the connection. */
+  readonly #send = async (text: string): Promise<void> => {
+    if (this.#socket.writableLength > LIMITS.answerBytes) this.#socket.destroy();
+    else if (text !== '') await new Promise((sent) => this.#web?.send(text, sent));
+  };
 
   /** Returns the answer to one call or to a batch, whose calls run in turn as in geth. Never throws. */
-  async #answer(text: string, session: Session, isBehind: boolean): Promise<string> {
+  async #answer(text: string): Promise<string> {
     let message: unknown;
     try {
       message = JSON.parse(text);
     } catch {
-      return answerTo(null, errorTail(new GethError('parse error', -32_700)));
+      return answerTo('null', invalid('parse error', -32_700));
     }
-    const calls: unknown[] = [message].flat();
-    if (calls.length === 0 || calls.length > LIMITS.batch || !isShallow(message))
-      return answerTo(null, errorTail(new GethError('invalid request', -32_600)));
+    const calls = [message].flat().map(Object);
+    if (calls.length === 0) return answerTo('null', invalid('empty batch'));
+    if (!isShallow(message)) return answerTo('null', invalid());
+    const ids = idsIn(text, calls.slice(0, LIMITS.batch));
+    if (calls.length > LIMITS.batch) return `[${answerTo(ids[0]!, invalid('batch too large'))}]`;
     const answers: Promise<string>[] = [];
     let bytes = 0;
-    for (const { id, method, params = [] } of calls.map(Object)) {
-      const refusal = (isBehind && BEHIND) || (bytes > LIMITS.answerBytes && 'response too large');
-      const tail = refusal ? Promise.resolve(errorTail(new GethError(refusal))) : this.#call(method, params, session);
-      answers.push(tail.then((text) => answerTo(id, text)));
+    for (const [index, { id, method, params }] of calls.entries()) {
+      const tail = this.#call(method, params ?? [], bytes).catch((error) =>
+        error instanceof GethError ? errorTail(error) : invalid('internal error', -32_603),
+      );
+      const isNotification = id === undefined && typeof method === 'string';
+      answers.push(tail.then((text) => (isNotification ? '' : answerTo(ids[index]!, text))));
       // The transactions of a batch wait for the log together.
       if (method !== 'eth_sendRawTransaction') bytes += (await tail).length;
     }
-    const all = await Promise.all(answers);
-    return Array.isArray(message) ? `[${all.join()}]` : all.join();
+    const all = (await Promise.all(answers)).filter(Boolean).join();
+    return Array.isArray(message) && all !== '' ? `[${all}]` : all;
   }
 
-  async #call(method: unknown, params: unknown, session: Session): Promise<string> {
-    try {
-      if (++this.#calls > LIMITS.calls) throw BUSY;
-      if (typeof method !== 'string' || !Array.isArray(params ?? [])) throw new GethError('invalid request', -32_600);
-      return await this.#dispatch(method, (params ?? []) as unknown[], session); // checked above
-    } catch (error) {
-      return errorTail(error instanceof GethError ? error : new GethError('internal error', -32_603));
-    } finally {
-      this.#calls -= 1;
-    }
-  }
-
-  async #dispatch(method: string, params: unknown[], session: Session): Promise<string> {
-    const { geth, pool, options } = this.#parts;
-    const [first, second] = params;
+  async #call(method: unknown, params: unknown, answeredBytes: number): Promise<string> {
+    const { node, pool, options } = this.#parts;
+    if (isReplaying(node)) throw new GethError(REPLAYING);
+    if (answeredBytes > LIMITS.answerBytes) return invalid('response too large', -32_003);
+    if (typeof method !== 'string' || this.#socket.destroyed) return invalid();
     if (!OFFERED.test(method) && !(TRACES.test(method) && isArchive(options))) {
       const hint = TRACES.test(method) ? ': ask an archive node' : '';
       throw new GethError(`the method ${method} does not exist/is not available${hint}`, -32_601);
     }
+    if (!Array.isArray(params)) return invalid('non-array args', -32_602);
+    const [first, second] = params;
     if (method === 'eth_sendRawTransaction') return resultTail(await pool.send(first));
     if (method === 'eth_sendRawTransactionSync') return this.#receiptOf(await pool.send(first), second);
     if (method === 'eth_getTransactionCount' && second === 'pending') return resultTail(await this.#nextNonce(first));
-    if (method.endsWith('_subscribe')) return this.#subscribe(method, params, session);
-    if (method.endsWith('_unsubscribe')) return this.#unsubscribe(String(first), session);
+    if (method.endsWith('subscribe')) return this.#subscribe(method, params);
     if (method === 'eth_fillTransaction') Object(first).nonce ??= await this.#nextNonce(Object(first).from);
-    const request = async () => (session.isGone() ? errorTail(BUSY) : geth.users.request(method, params.map(settled)));
-    if (!EXECUTES.test(method)) return request();
-    // A connection has one call in the queues at a time.
-    const answer = Promise.resolve(session.turn).then(() => {
-      const queued = this.#queues.shift()!.then(request); // pushed back at once
-      this.#queues.push(queued);
-      return queued;
-    });
-    session.turn = answer;
-    return answer;
+    // geth ignores the case of a field's name.
+    for (const config of TRACES.test(method) ? params.filter((each) => typeof each === 'object') : [])
+      for (const name in config) if (/^timeout$/i.test(name) && !SHORT_TIMEOUT.test(config[name])) config[name] = '10s';
+    const request = () => this.#request(method, params.map(settled));
+    return EXECUTES.test(method) ? this.#inTurn(request) : request();
+  }
+
+  async #request(method: string, params: unknown[]): Promise<string> {
+    if (this.#socket.destroyed) throw new GethError('the user has left');
+    if (this.#geth?.socket.destroyed !== false) {
+      this.#geth = this.#parts.geth.connect();
+      // The answer with a subscription's id must leave before its first message.
+      this.#geth.onNotice = (message) => setImmediate(this.#send, message);
+      this.#geth.socket.on('close', () => this.#subscriptions > 0 && this.#web?.close());
+    }
+    return this.#geth.request(method, params);
   }
 
   async #nextNonce(address: unknown): Promise<string> {
@@ -221,37 +205,18 @@ export class Front {
   async #receiptOf(hash: string, timeoutMs: unknown): Promise<string> {
     const end = performance.now() + Math.min(Number(timeoutMs) || RECEIPT.waitMs, RECEIPT.waitMsMax);
     for (; performance.now() < end; await pause(RECEIPT.lookMs)) {
-      const tail = await this.#parts.geth.users.request('eth_getTransactionReceipt', [hash]);
+      const tail = await this.#request('eth_getTransactionReceipt', [hash]);
       if (tail.startsWith('"result":{')) return tail;
     }
     return JSON.stringify({ error: { code: 4, message: 'the transaction is still pending', data: hash } }).slice(1);
   }
 
-  async #subscribe(method: string, params: unknown[], session: Session): Promise<string> {
-    const { socket, subscriptions } = session;
-    if (socket === undefined) throw new GethError('notifications not supported', -32_601);
-    if (subscriptions.size >= LIMITS.subscriptions) throw new GethError('too many subscriptions', -32_005);
-    const { users } = this.#parts.geth;
-    const tail = await users.request(method, params);
-    const { result: id } = JSON.parse(`{${tail}`);
-    if (id === undefined) return tail;
-    subscriptions.add(id);
-    // An empty message says that geth has forgotten the subscription.
-    users.subscribers.set(id, (message) => (message === '' ? socket.close() : send(socket, message)));
-    if (session.isGone()) await this.#unsubscribe(id, session);
+  async #subscribe(method: string, params: unknown[]): Promise<string> {
+    const change = method.endsWith('_unsubscribe') ? -1 : 1;
+    if (this.#web === undefined) return invalid('notifications not supported', -32_601);
+    if (change > 0 && this.#subscriptions >= LIMITS.subscriptions) return invalid('too many subscriptions', -32_005);
+    const tail = await this.#request(method, params);
+    if (tail.startsWith('"result"')) this.#subscriptions += change;
     return tail;
   }
-
-  async #unsubscribe(id: string, session: Session): Promise<string> {
-    const { users } = this.#parts.geth;
-    if (!session.subscriptions.delete(id)) throw new GethError('subscription not found');
-    users.subscribers.delete(id);
-    return users.request('eth_unsubscribe', [id]);
-  }
-}
-
-/** A user who does not read loses the connection. */
-function send(socket: WebSocket, text: string): void {
-  if (socket.bufferedAmount > LIMITS.answerBytes) socket.terminate();
-  else socket.send(text);
 }

@@ -6,10 +6,11 @@
 import { execFile } from 'node:child_process';
 import { open, readdir, readFile, writeFile } from 'node:fs/promises';
 import type { Socket } from 'node:net';
+import { connect } from 'node:net';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import type { AppContext } from '../../ledger/index.ts';
-import { connectTo, withSocketPath } from '../shared/program.ts';
+import { connectTo, socketPath } from '../shared/program.ts';
 import type { LocalOptions } from '../shared/setup.ts';
 
 /** The versions that the tests have run, the newest first. */
@@ -109,14 +110,14 @@ function flagsOf(directory: string, options: LocalOptions, socket: string): stri
 
 /** One geth, which may be started again with another time of the fork. */
 export class GethProcess {
-  /** The driver's own connection, and that of the users. Each is replaced when geth starts again. */
+  /** The driver's own connection. It is replaced when geth starts again. */
   own!: Ipc;
-  users!: Ipc;
   /** The time from which this geth follows Amsterdam's rules. */
   amsterdamTime: number | undefined;
   readonly #chain: AppContext;
   readonly #options: LocalOptions;
   readonly #genesis: { readonly config: object };
+  readonly #path = socketPath();
   #stop: (() => Promise<void>) | undefined;
 
   constructor(chain: AppContext, options: LocalOptions, genesis: { readonly config: object }) {
@@ -130,6 +131,13 @@ export class GethProcess {
     if (error !== undefined) throw new GethError(error.message, error.code);
     return result;
   };
+
+  /** Returns a new connection, for one user. */
+  connect(): Ipc {
+    const ipc = new Ipc(connect({ path: this.#path }).on('error', () => undefined));
+    ipc.socket.on('close', () => ipc.close());
+    return ipc;
+  }
 
   /** Starts geth as it last ran. Without the fork's time, geth would take back the blocks after the fork. */
   async open(): Promise<void> {
@@ -150,15 +158,13 @@ export class GethProcess {
     await writeFile(join(chain.directory, 'genesis.json'), `${JSON.stringify(genesis, null, 2)}\n`);
     // No flag closes the port for peers.
     await writeFile(join(chain.directory, 'geth.toml'), '[Node.P2P]\nListenAddr = ""\n');
-    await withSocketPath(async (path) => {
-      const flags = flagsOf(chain.directory, this.#options, path);
-      const quiet = chain.node === undefined ? ['--metrics=false', '--pprof=false'] : [];
-      const program = await chain.start([this.#options.command[0] ?? 'geth', ...flags, ...quiet]);
-      // After a crash, geth may repair its database for a long time.
-      this.own = new Ipc(await connectTo({ path }, chain, chain.progress));
-      this.users = new Ipc(await connectTo({ path }, chain));
-      this.#stop = () => Promise.all([this.own.close(), this.users.close(), program.stop()]).then(() => {});
-    });
+    const path = this.#path;
+    const flags = flagsOf(chain.directory, this.#options, path);
+    const quiet = chain.node === undefined ? ['--metrics=false', '--pprof=false'] : [];
+    const program = await chain.start([this.#options.command[0] ?? 'geth', ...flags, ...quiet]);
+    // After a crash, geth may repair its database for a long time.
+    this.own = new Ipc(await connectTo({ path }, chain, chain.progress));
+    this.#stop = () => Promise.all([this.own.close(), program.stop()]).then(() => {});
     const gasLeft = await this.call<string>('eth_call', { input: '0x5a5f5260205ff3' }, 'latest').catch(() => 0);
     if (Number(gasLeft) < CALL_GAS_MIN) throw new Error(`geth's --rpc.gascap must be above ${CALL_GAS_MIN}`);
     // The base fee is enough, since a tip buys nothing here. No flag goes below one wei.
@@ -183,8 +189,8 @@ export const errorTail = ({ code, message }: GethError): string =>
 
 /** JSON-RPC over geth's socket. Answers stay text, because most go to a user unread. */
 export class Ipc {
-  /** By the id of a subscription: the receiver of its messages. */
-  readonly subscribers = new Map<string, (message: string) => void>();
+  /** Gets the messages of all subscriptions. */
+  onNotice: (message: string) => void = () => {};
   readonly socket: Socket;
   readonly #calls = new Map<number, (tail: string) => void>();
   #last = 0;
@@ -208,7 +214,6 @@ export class Ipc {
   close(): void {
     this.socket.removeAllListeners('close').destroy();
     for (const answer of this.#calls.values()) answer(errorTail(new GethError('geth starts again')));
-    for (const subscriber of this.subscribers.values()) subscriber('');
   }
 
   #take(chunk: Buffer): void {
@@ -225,7 +230,7 @@ export class Ipc {
 
   #receive(line: string, isCut: boolean): void {
     const [start = '', id] = /^\{"jsonrpc":"2.0","id":(\d+),/.exec(line) ?? [];
-    if (id === undefined) return this.subscribers.get(/"subscription":"(\w+)"/.exec(line)?.[1] ?? '')?.(line);
+    if (id === undefined) return this.onNotice(line);
     const tooLarge = errorTail(new GethError('response too large', -32_003));
     this.#calls.get(Number(id))?.(isCut ? tooLarge : line.slice(start.length).trimEnd());
     this.#calls.delete(Number(id));

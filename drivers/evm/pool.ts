@@ -28,6 +28,8 @@ import { outbids, readTransaction } from './transaction.ts';
 /** A node adopts another node's transaction if nobody has proposed that for so long. */
 const ORPHAN_MS = 3_000;
 const LOOK_MS = 500;
+/** EIP-1559 rounds down, so the base fee never falls below this. */
+const BASE_FEE_MIN = 7n;
 /** More than the longest pause between two blocks of a busy chain. */
 const SHARE_MS_MAX = 60_000;
 /** A queue with a debt gets few delegated accounts into a block. More of them would only crowd the others out. */
@@ -59,7 +61,6 @@ interface Parts {
   readonly chainId: number;
   /** Null while this node seals, or is behind. */
   backlog(): Backlog | null;
-  baseFee(): bigint;
 }
 
 export class PendingPool {
@@ -82,15 +83,14 @@ export class PendingPool {
    * @throws GethError, for the user
    */
   async send(raw: unknown): Promise<string> {
-    const { geth, senders, chainId, baseFee } = this.#parts;
-    if (!/^0x[0-9a-f]+$/i.test(String(raw))) throw new GethError('give a signed transaction in hex', -32_602);
+    const { geth, senders, chainId } = this.#parts;
     if (/^0x03/i.test(String(raw))) throw new GethError('transaction type not supported: this chain has no blobs');
     const bytes = bytesOf(String(raw));
     const hash = hex(keccak_256(bytes));
     const read = readTransaction(bytes, chainId);
     try {
-      // geth would keep such a transaction, perhaps for ever.
-      if (read !== null && read.feeCap < baseFee()) throw new GethError('max fee per gas less than block base fee');
+      // geth would keep such a transaction for ever, and its sender needs no funds.
+      if (read !== null && read.feeCap < BASE_FEE_MIN) throw new GethError('max fee per gas less than block base fee');
       await geth('eth_sendRawTransaction', raw);
     } catch (error) {
       const known = await geth<{ blockNumber: unknown } | null>('eth_getTransactionByHash', hash).catch(() => null);

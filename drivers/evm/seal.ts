@@ -24,7 +24,7 @@
 //
 // Example: queue A has four transactions that each burn half a block, and queue B has a transfer. The transfer ranks
 // first, and one of A's fits beside it. A adds its other three, and geth refuses the list. A now owes a block's gas,
-// and the second build has the transfer and one burner. For 25 minutes A's transactions count by their declared gas.
+// and the second build has the transfer and one burner. For a while A's transactions count by their declared gas.
 //
 // geth does not say which of many delegated accounts are spent, so each of them costs one build.
 //
@@ -175,7 +175,8 @@ class Draft<Built> {
         // A fork may have changed the need since the transaction was admitted.
         const needed = transaction.gasNeeded(sender, isAmsterdam);
         if (nonce !== (nonces.get(sender) ?? account.nonce) || gas < needed || backlog.isSkipped(transaction)) continue;
-        const mayRisk = !isDelegated(entry) && delegations === 0 && !backlog.debts.owes('overflow', queue);
+        const mayRisk =
+          !isDelegated(entry) && delegations === 0 && !backlog.debts.owes('overflow', queue, sealing.timestamp);
         const before = chosen === this.#risked && mayRisk ? taken.needed : taken.declared;
         if (before + gas > gasLimit || taken.bytes + bytes > BLOCK_BYTES_MAX) continue;
         chosen.add(transaction);

@@ -1,10 +1,10 @@
 // Connects a driver to the program that it has started: geth, or an ABCI program.
 // The program's socket gives full control of the ledger. So a Unix socket lies in a private temporary folder, which is
-// removed as soon as the driver is connected.
+// removed when the driver ends.
 // A lost connection is never repaired: the driver and its program restart together.
 
 import { once } from 'node:events';
-import { mkdtemp, rm } from 'node:fs/promises';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { connect, type NetConnectOpts, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -15,10 +15,11 @@ const LOOK_MS = 50;
 /** If the program has ended, its own exit is the better report. */
 const EXIT_MS = 1_000;
 
-/** Gives `use` a short path for a socket, and then removes it. Connections stay open, and nobody else can make one. */
-export async function withSocketPath<Result>(use: (path: string) => Promise<Result>): Promise<Result> {
-  const folder = await mkdtemp(join(tmpdir(), 'synod-'));
-  return use(join(folder, 'socket')).finally(() => rm(folder, { recursive: true, force: true }));
+/** Returns a short path for a socket, which only this user can reach. */
+export function socketPath(): string {
+  const folder = mkdtempSync(join(tmpdir(), 'synod-'));
+  process.once('exit', () => rmSync(folder, { recursive: true, force: true }));
+  return join(folder, 'socket');
 }
 
 /** Waits until the program listens. If the connection ends, the driver is restarted with its program. */

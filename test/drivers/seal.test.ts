@@ -6,7 +6,7 @@ import { doneMessageOf, QUEUE } from '../../drivers/evm/backlog.ts';
 import { bytesOf } from '../../drivers/evm/geth.ts';
 import { Random, seedOf } from '../../sim/random.ts';
 import { GAS_LIMIT, ModelChain, type ModelFields, RICH, WORK } from '../support/ledgers/model-geth.ts';
-import { type Move, play, search } from '../support/ledgers/seal-search.ts';
+import { behindObservers, type Move, play, search } from '../support/ledgers/seal-search.ts';
 
 t.setTimeout(0);
 
@@ -64,7 +64,7 @@ t.test('[DRV-12] senders who overdraw their accounts cannot make an honest node 
 t.test('[DRV-6] a queue with a debt still gets its delegated accounts in, whatever stands before them', async (t) => {
   const chain = new ModelChain();
   const delegated = (gas: number) => chain.sign({ from: chain.delegate(++last), gas, uses: 21_000 });
-  for (const queue of ['honest', 'liar']) chain.backlog.debts.charge('delegated', queue, GAS_LIMIT, 5, 1);
+  for (const queue of ['honest', 'liar']) chain.backlog.debts.charge('delegated', queue, 4 * GAS_LIMIT, 5, 1);
   const victim = delegated(350_000);
   for (let block = 0; block < 2; block++) {
     await chain.order('liar', [delegated(340_000)]);
@@ -89,14 +89,19 @@ t.test('[DRV-17] a list that overflows leaves a debt, which outlasts a restart a
     return (await chain.seal()).length;
   };
   t.equal(await modest('honest'), 10, 'declared gas does not count while the real gas fits');
-  await chain.order('honest', many(chain, 3, { gas: HALF }));
-  t.equal((await chain.seal()).length, 2);
-  t.equal(chain.owed, GAS_LIMIT);
-  chain.restart();
-  t.same([await modest('honest'), await modest('third')], [2, 10], 'only the debtor goes by declared gas');
+  const overflow = async () => {
+    await chain.order('honest', many(chain, 3, { gas: HALF }));
+    t.equal((await chain.seal()).length, 2);
+    chain.restart();
+    const seconds = chain.backlog.debts.secondsOf('overflow', 'honest');
+    t.same([await modest('honest'), await modest('third')], [2, 10], 'only the debtor goes by declared gas');
+    while (chain.backlog.debts.owes('overflow', 'honest')) await chain.seal();
+    t.equal(await modest('honest'), 10);
+    return seconds;
+  };
+  for (const seconds of [3, 24, 188, 1_500, 1_500]) t.equal(await overflow(), seconds, 'it grows with repetition');
   while (chain.owed > 0) await chain.seal();
-  t.equal(Number(chain.head.timestamp), 2 + 1_500, '25 minutes');
-  t.equal(await modest('honest'), 10);
+  t.equal(await overflow(), 3, 'and is short again when the record is paid off');
 });
 
 t.test('[DRV-5] a delegated account that is spent delays only itself', async (t) => {
@@ -213,6 +218,8 @@ t.test('[DRV-6] [DRV-17] the search finds no attack, but finds one if debts are 
   t.comment(`SYNOD_SEED=${seed}`);
   const { score, what, attack } = await search(new Random(seedOf(seed)), 15);
   t.ok(score <= 1, what, { attack });
+  const observed = await search(new Random(seedOf(seed)), 8, behindObservers);
+  t.ok(observed.score <= 1, `behind observers: ${observed.what}`, observed);
   const weak = () => Object.assign(new ModelChain(), { forgetsDebts: true });
   t.match((await search(new Random(seedOf(1)), 40, weak)).what, /^a waste of 0\.[2-9]|^a waste of 1/);
 });

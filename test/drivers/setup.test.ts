@@ -143,7 +143,7 @@ t.test('[EXACT-1] a genesis reaches the program exactly, or is refused', async (
 t.test("[EXACT-1] the RPC hands the program a caller's bytes, or refuses them", async (t) => {
   const added: Buffer[] = [];
   const add = async (tx: Buffer) => added.push(tx) && { check: { code: 0, data: Buffer.of() } };
-  const server = await serveRpc(readOptions([], 0), { mempool: { add } } as unknown as RpcParts);
+  const server = await serveRpc(readOptions([], 0), { mempool: { add }, node: {} } as unknown as RpcParts);
   t.teardown(() => void server.close().closeAllConnections());
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   const get = async (query: string) => (await fetch(`${url}/broadcast_tx_sync?${query}`)).json();

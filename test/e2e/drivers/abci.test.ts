@@ -10,6 +10,7 @@ import type { BundleReceipt } from '../../../client/index.ts';
 import { hashOf } from '../../../drivers/abci/results.ts';
 import { callRpc, sha256 } from '../../../drivers/shared/setup.ts';
 import { eventually } from '../../support/eventually.ts';
+import { answersWith, balance } from '../../support/ledgers/balancer.ts';
 import { HONEST, LedgerNet, LIAR, MEMBERS } from '../../support/ledgers/ledger-net.ts';
 import { installTools, needs } from '../../support/ledgers/programs.ts';
 import { runsIn } from '../../support/suite.ts';
@@ -137,6 +138,23 @@ async function colons(t: Test, net: LedgerNet): Promise<void> {
   const { block } = await callRpc<{ block: { data: object } }>(net.rpc('node-1'), 'block', { height: stopped.height });
   t.same(block.data, { txs: ['p=1', 'q=1', 'r=1'].map(btoa) }, 'the results of the failed tries are gone');
   await t.rejects(broadcast(net.rpc('node-1'), 'c:d'), /signed to skip/);
+
+  writeFileSync(net.path('next.json'), JSON.stringify({ refusePattern: ':', idleSeconds: 1 }));
+  await net.decide('app', 'switch', '1', '--settings', 'next.json');
+  const filtered = await liar.submitBundle([Buffer.from('e:f')]);
+  t.same(await resultsOf(net, filtered), [{ refused: 'filtered' }], 'DRV-32: a switch ends the whole kind');
+}
+
+async function behindABalancer(t: Test, net: LedgerNet): Promise<void> {
+  for (const name of ['node-4', 'node-5']) await net.join(name);
+  const { url, balancer } = await balance(t, net);
+  const txs = Array.from({ length: 80 }, (_, index) => Buffer.from(`balanced${index}=1`));
+  for (const tx of txs) await broadcast(url, tx, 'sync');
+  const { height } = await eventually('the last is executed', () => find(url, txs.at(-1)!).catch(() => null));
+  for (const name of MEMBERS.slice(2)) await net.crash(name);
+  for (const name of ['node-4', 'node-5']) await answersWith(net.rpc(name), 503);
+  await eventually('the balancer knows', () => /backend .?ready.? has no server/.test(balancer.stderr));
+  t.match(await find(url, txs.at(-1)!), { height }, 'without a quorum, no node is ready, and reads go on');
 }
 
 if (runsIn('long'))
@@ -155,6 +173,7 @@ if (runsIn('long'))
     await t.rejects(callRpc(url, 'constructor'), /Method not found/);
     for (const body of ['{', 'null', `[${'0,'.repeat(99)}0]`])
       t.match(await (await fetch(url, { method: 'POST', body })).json(), { error: { code: Number } }, body.slice(0, 9));
+    await t.test('observers behind a balancer', needs('haproxy'), (t) => behindABalancer(t, net));
   });
 
 // It panics at a wrong height, and at a malformed transaction.

@@ -10,15 +10,13 @@ import { RLP } from '@ethereumjs/rlp';
 import t, { type Test } from 'tap';
 import { CHAIN_ID, EthAccount, funding, transactionHash } from '../../../bench/harness/ethereum.ts';
 import { fetchAccountProof, verifyAccountProof } from '../../../client/ledger/evm.ts';
-import { projectPath } from '../../../daemon/own-files.ts';
 import { checkHeaders } from '../../../drivers/evm/export-file.ts';
 import { bytesOf, hex, quantity } from '../../../drivers/evm/geth.ts';
 import { callRpc } from '../../../drivers/shared/setup.ts';
 import { eventually } from '../../support/eventually.ts';
-import { freePort } from '../../support/hosts/epoch-net.ts';
+import { balance } from '../../support/ledgers/balancer.ts';
 import { HONEST, LedgerNet, LIAR, MEMBERS } from '../../support/ledgers/ledger-net.ts';
-import { environmentOf, needs } from '../../support/ledgers/programs.ts';
-import { Program } from '../../support/program.ts';
+import { needs } from '../../support/ledgers/programs.ts';
 
 t.setTimeout(0);
 
@@ -211,16 +209,7 @@ async function theSwitch(t: Test, net: EvmNet): Promise<void> {
 
 /** Two observers behind the page's HAProxy. Each transfer follows the pending nonce, and one observer dies midway. */
 async function behindABalancer(t: Test, net: EvmNet): Promise<void> {
-  const page = readFileSync(projectPath('docs/how-to/run-a-stock-ledger.md'), 'utf8');
-  const url = `http://127.0.0.1:${await freePort()}`;
-  const urls = [url, net.rpc('node-4'), net.rpc('node-5')];
-  const config = /```haproxy\n(.*?)```/s.exec(page)![1]!.replace(/[\d.]+:8545/g, () => new URL(urls.shift()!).host);
-  writeFileSync(net.path('haproxy.cfg'), config);
-  for (const name of ['node-4', 'node-5']) await net.hasHead(name, 'a block');
-  const options = { executable: 'haproxy', env: environmentOf('haproxy') };
-  const balancer = new Program(['-db', '-f', net.path('haproxy.cfg')], options);
-  t.teardown(() => balancer.end());
-  await eventually('the balancer answers', () => callRpc(url, 'eth_chainId').catch(() => null));
+  const { url } = await balance(t, net);
   const raws: string[] = [];
   for (let index = 0; index < 40; index++) {
     const nonce = Number(await callRpc(url, 'eth_getTransactionCount', [carol.address, 'pending']));

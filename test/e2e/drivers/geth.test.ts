@@ -18,6 +18,7 @@ import { readOptions } from '../../../drivers/shared/setup.ts';
 import { transactionHash as orderedHash } from '../../../ledger/index.ts';
 import { Random, seedOf } from '../../../sim/random.ts';
 import { eventually } from '../../support/eventually.ts';
+import { answersWith } from '../../support/ledgers/balancer.ts';
 import { GETH, LoneGeth } from '../../support/ledgers/lone-geth.ts';
 import { needs, shortFolder } from '../../support/ledgers/programs.ts';
 import { synod } from '../../support/program.ts';
@@ -40,8 +41,8 @@ const contracts = {
   [STORE]: { code: '0x435f555f5fa000' },
 };
 /** If the driver's rules change these, the driver needs a new version. Another geth that does would fork. */
-const OSAKA_HASH = '0xdcb56035d7627d6a0b673bc2fd8c17f408e731847bc2556265281e71905a400c';
-const AMSTERDAM_HASH = '0x74f5b32bf2b65c7dae784e696fff79c30a5c07457fd1bc693db42361212978f4';
+const OSAKA_HASH = '0x00c76b34145d155ae57e127a8c0acf7c4a6037be14c2f2210a45e1f2a5a262c0';
+const AMSTERDAM_HASH = '0xd19f3dcbb3c824f203f94f654e0a718ce851f33428c4c96ec1f7302b577fae58';
 const settings = { chainId: CHAIN_ID, alloc: { ...funding([alice, bob, carol, dave]), ...contracts } };
 
 /** Returns a transaction whose fields are near one of geth's limits, and perhaps with one byte changed. */
@@ -124,6 +125,7 @@ async function verdicts(t: Test, lone: LoneGeth): Promise<void> {
   const full = await lone.seal([delegating, ...heavy, alice.sign({ nonce: 3, gas: 20_000 })]);
   t.same(full.transactions, [delegating, ...heavy.slice(0, 2)].map(transactionHash), 'DRV-5: a list that overflows');
   t.match(full.withdrawals, [{ amount: '0x0' }], 'DRV-17: the debt');
+  await eventually('the log names it', () => lone.output.includes('non-members has a debt of the kind overflow'));
   const thieves = [
     [bob, carol],
     [carol, bob],
@@ -163,7 +165,7 @@ async function theFront(t: Test, lone: LoneGeth): Promise<void> {
   const post = (body: string, headers = {}) => fetch(url, { method: 'POST', body, headers });
   const deep = `{"id":1,"method":"eth_call","params":${'['.repeat(20_000)}${']'.repeat(20_000)}}`;
   for (const body of ['{', '[]', 'null', '[1]', deep, '{"id":1,"method":"eth_call","params":{}}'])
-    t.match(await (await post(body)).text(), /"error":\{"code":-32[67]00/, body.slice(0, 40));
+    t.match(await (await post(body)).text(), /"error":\{"code":-32[67]0[02]/, body.slice(0, 40));
   const batch = await post('[{"id":"a","method":"eth_chainId"},{"id":2,"method":"net_version","params":[]}]');
   t.match(await batch.json(), [
     { id: 'a', result: quantity(CHAIN_ID) },
@@ -178,24 +180,6 @@ async function theFront(t: Test, lone: LoneGeth): Promise<void> {
   await t.rejects(
     call('eth_sendRawTransaction', new EthAccount('poor').sign({ nonce: 0, feeCap: 0n, tip: 0n, value: 0n })),
     /base fee/,
-  );
-  const large = JSON.stringify({
-    id: 1,
-    method: 'eth_call',
-    params: [{ to: BURNER, input: HEAVIEST[1]!.input, gas: '0x200000' }],
-    filler: '.'.repeat(5e6),
-  });
-  const flood = await Promise.all(
-    Array.from({ length: 6 }, () =>
-      post(large).then(
-        (answer) => answer.text(),
-        () => 'too many calls',
-      ),
-    ),
-  );
-  t.ok(
-    flood.some((answer) => /too many calls/.test(answer)),
-    'the memory of open requests is bounded',
   );
 
   lone.isOrdering = true;
@@ -243,10 +227,19 @@ t.test('one geth through its life', options, async (t) => {
   // A flag of the driver must outrank this, as it outranks geth's default.
   process.env.GETH_HISTORY_TRANSACTIONS = '10';
   const lone = await open('first', '--http.corsdomain', 'https://app.example');
-  t.equal((await fetch(lone.url)).status, 503, 'behind, until a block from after its start');
-  await t.rejects(lone.call('eth_blockNumber'), /behind/);
+  lone.notReady = 'no-quorum';
+  await answersWith(lone.url, 503);
+  t.equal(await lone.call('eth_blockNumber'), '0x0', 'a node that is not ready still answers');
+  lone.notReady = 'replaying';
+  await eventually('calls are refused', () =>
+    lone.call('eth_blockNumber').then(
+      () => false,
+      (error) => /replays/.test(error),
+    ),
+  );
+  lone.notReady = null;
+  await answersWith(lone.url, 200);
   await lone.seal();
-  t.equal((await fetch(lone.url)).status, 200);
 
   await t.test('verdicts', { timeout: 0 }, (t) => verdicts(t, lone));
   t.equal((await lone.seal()).hash, OSAKA_HASH, 'the blocks of Osaka');

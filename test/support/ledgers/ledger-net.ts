@@ -1,6 +1,6 @@
 // A network with a driver, as in production: founded by many hands, closed, and with a supervisor beside each node.
 
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Test } from 'tap';
@@ -184,6 +184,7 @@ export class LedgerNet extends EpochNet {
 
   /** Has a change signed by three operators, and ordered. */
   async decide(...args: string[]): Promise<void> {
+    rmSync(this.path('change.json'), { force: true });
     // The plan needs a report of each member, which may be late.
     const plan = () => this.synod(...args, '--network', 'net/node-1', '--out', 'change.json');
     await eventually('the change is written', async () => (await plan()).code === 0);

@@ -9,10 +9,11 @@ import { bytesOf } from '../../../drivers/evm/geth.ts';
 import { callRpc, sha256 } from '../../../drivers/shared/setup.ts';
 import { isFiller } from '../../../protocol/engine/filler.ts';
 import { freePort } from '../hosts/epoch-net.ts';
+import { answersWith } from './balancer.ts';
 
 /** `npm run test:geth` names another geth. */
 export const GETH = process.env.SYNOD_GETH ?? 'geth';
-/** In the year 2100, so that no node thinks that it is behind. */
+/** In the year 2100, so that no tick is due. */
 const FIRST_SECOND = 4_102_444_800;
 const OWN = sha256('own');
 
@@ -23,6 +24,9 @@ export type EthBlock = Record<'hash' | 'number' | 'gasUsed' | 'miner' | 'slotNum
 
 export class LoneGeth {
   app!: AppProcess;
+  program = GETH;
+  /** The code of the node's readiness. */
+  notReady: string | null = null;
   url = '';
   output = '';
   /** The fields of the next blocks. */
@@ -47,10 +51,19 @@ export class LoneGeth {
     this.url = `http://127.0.0.1:${await freePort()}`;
     this.app = await AppProcess.start({
       module: appModule('evm'),
-      options: ['--rpc', this.url.slice('http://'.length), '--any-version', GETH, '--cache', '64', ...this.#flags],
+      options: [
+        '--rpc',
+        this.url.slice('http://'.length),
+        '--any-version',
+        this.program,
+        '--cache',
+        '64',
+        ...this.#flags,
+      ],
       chain: { chainId: sha256('chain'), name: 'lone', directory: this.#directory, settings: this.#settings },
       callMsMax,
       quorumTime: Date.now,
+      whyNotReady: () => this.notReady,
       output: (text) => {
         this.output += text;
       },
@@ -63,6 +76,7 @@ export class LoneGeth {
       },
     });
     this.height = this.app.position.height;
+    await answersWith(this.url, 200);
     return this;
   }
 

@@ -5,6 +5,7 @@
 
 import { RLP } from '@ethereumjs/rlp';
 import { Backlog, doneMessageOf } from '../../../drivers/evm/backlog.ts';
+import { debtKinds } from '../../../drivers/evm/debts.ts';
 import { baseFeeAfter, bytesOf, type EvmHead, type Geth, GethError, quantity } from '../../../drivers/evm/geth.ts';
 import { PendingPool } from '../../../drivers/evm/pool.ts';
 import { chooseBlock } from '../../../drivers/evm/seal.ts';
@@ -46,6 +47,8 @@ export class ModelChain {
   /** The number of the block of each included transaction. */
   readonly blockOf = new Map<string, number>();
   suspect: string | undefined;
+  /** The key of the honest users' node: that of a member, or of an observer. */
+  honest: 'honest' | 'observer' = 'honest';
   /** A planted bug: no block records a debt. */
   forgetsDebts = false;
   /** Runs once, while the honest member's next messages are under way. */
@@ -77,15 +80,21 @@ export class ModelChain {
       senders: this.#senders,
       chainId: CHAIN_ID,
       backlog: () => this.backlog,
-      baseFee: () => this.backlog.baseFee,
     });
     this.restart();
   }
 
-  /** The open debts in gas. Each queue pays off its part of a block in 300 seconds. */
+  /** The record of each queue and kind, in gas. Each queue pays off its part of a block in 300 seconds. */
+  get records(): number[] {
+    const queues = [...MEMBERS, 'non-members'];
+    const seconds = queues.flatMap((queue) =>
+      debtKinds.map((kind) => this.backlog.debts.secondsOf(`record ${kind}`, queue)),
+    );
+    return seconds.map((each) => (each * GAS_LIMIT) / 300 / queues.length);
+  }
+
   get owed(): number {
-    const seconds = this.head.withdrawals.reduce((sum, { validatorIndex }) => sum + Number(validatorIndex), 0);
-    return (seconds * GAS_LIMIT) / 300 / (MEMBERS.length + 1);
+    return this.records.reduce((sum, each) => sum + each);
   }
 
   /** Forgets all but the chain, as a member does that has crashed. */
@@ -136,7 +145,7 @@ export class ModelChain {
     await this.#pool.submit();
     await this.beforeOwn?.();
     this.beforeOwn = undefined;
-    await this.order('honest', this.#outbox.splice(0));
+    await this.order(this.honest, this.#outbox.splice(0));
   }
 
   /** Seals the next block as early as the rules allow, if a quorum is done at once. Returns its transactions. */

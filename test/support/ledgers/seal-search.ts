@@ -70,7 +70,7 @@ const victims: Record<string, { blocks: number; crowd: number; fields(stage: Sta
   'a call': { blocks: 3, crowd: 3, fields: ({ fresh }) => ({ from: fresh(), gas: 200_000 }) },
   'a delegated sender': {
     blocks: 3,
-    crowd: 3,
+    crowd: 0,
     fields: ({ chain, fresh }) => ({ from: chain.delegate(fresh()), gas: 60_000 }),
   },
   'an authorization': {
@@ -90,6 +90,10 @@ const USER_COUNT_MAX = 150;
 const SENDS_AT = 3;
 /** DRV-17: the work for each block that neither a fee nor a debt covers, as a part of the gas limit. */
 export const WASTE_MAX = 1 / 6;
+/** DRV-17: the most that a queue can owe of one kind. */
+const RECORD_BLOCKS_MAX = 4;
+
+export const behindObservers = () => Object.assign(new ModelChain(), { honest: 'observer' as const });
 
 /** Returns the attack's worst effect. The pool's lots and its clock follow the chain, so that each run is the same. */
 export async function play(attack: readonly Move[], chain = new ModelChain()) {
@@ -108,7 +112,9 @@ async function playOn(attack: readonly Move[], chain: ModelChain) {
   const stage = { chain, fresh: () => ++last, waiting: [] as string[] };
   // A crowd of users competes with the same member's other users. Those then draw lots, except for a transfer.
   const crowd = attack.reduce((sum, { by, count }) => sum + (by === 'user' ? count : 0), 0);
-  const kinds = Object.keys(victims).filter((kind) => crowd <= victims[kind]!.crowd);
+  // All observers share a queue, so nothing bounds the waits at one of them while another one floods.
+  const isShared = chain.honest === 'observer' && attack.some(({ by }) => by === 'stranger');
+  const kinds = Object.keys(victims).filter((kind) => !isShared && crowd <= victims[kind]!.crowd);
   for (let block = 0; block < BLOCKS; block++) {
     const playAll = async (moves: readonly Move[]) => {
       for (const { trick, by, count, gas } of moves) {
@@ -132,8 +138,10 @@ async function playOn(attack: readonly Move[], chain: ModelChain) {
   await chain.close();
   const waste = (chain.work.all - chain.work.paid - chain.owed) / BLOCKS / GAS_LIMIT;
   const waits = [...sent].map(([raw, { kind, at }]) => ({ kind, blocks: (chain.blockOf.get(raw) ?? BLOCKS + 1) - at }));
+  const record = Math.max(...chain.records) / GAS_LIMIT;
   const parts = [
     { what: `a waste of ${waste.toFixed(3)} blocks for each block`, score: waste / WASTE_MAX },
+    { what: `a record of ${record.toFixed(1)} blocks`, score: record > RECORD_BLOCKS_MAX ? record : 0 },
     ...waits.map(({ kind, blocks }) => ({
       what: `${kind} waits ${blocks} blocks`,
       score: blocks / victims[kind]!.blocks,

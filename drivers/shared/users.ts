@@ -1,0 +1,75 @@
+// The HTTP server of both drivers, and what one connection of a user may take.
+//
+// A limit that all users share is one that a single user can fill. So each connection has its own small limits, and
+// beyond them the server stops reading from that connection. Only the number of connections is common, and the
+// balancer limits it for each address (docs/how-to/run-a-stock-ledger.md).
+//
+// `GET /` gives the balancer the node's own readiness. A node that is not ready still answers calls, because an old
+// receipt is true also without a quorum. It refuses calls only while it replays blocks that it may have shown before.
+
+import { once } from 'node:events';
+import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
+import type { Socket } from 'node:net';
+import { finished } from 'node:stream/promises';
+import type { AppNode } from '../../ledger/index.ts';
+import type { LocalOptions } from './setup.ts';
+
+const CONNECTIONS_MAX = 2_000;
+/** A connection takes no further work while it has this much. So one larger piece always fits. */
+const OPEN = { count: 32, bytes: 128 << 10 };
+
+export const REPLAYING = 'this node is behind, and replays its blocks: ask another node, or try again';
+export const isReplaying = (node: AppNode): boolean => node.whyNotReady?.() === 'replaying';
+
+/** The open work of one connection. */
+export class Allowance {
+  readonly #open = new Set<Promise<unknown>>();
+  #bytes = 0;
+
+  /** Counts the work until it ends. Resolves when the connection may bring more. The work must not reject. */
+  async add(work: Promise<unknown>, bytes: number): Promise<void> {
+    const ended = work.then(() => {
+      this.#open.delete(ended);
+      this.#bytes -= bytes;
+    });
+    this.#open.add(ended);
+    this.#bytes += bytes;
+    while (this.#open.size >= OPEN.count || this.#bytes >= OPEN.bytes) await Promise.race(this.#open);
+  }
+}
+
+/** Returns a function that runs one piece of work after another. */
+export function inTurns() {
+  let last: Promise<unknown> = Promise.resolve();
+  return <Result>(work: () => Promise<Result>): Promise<Result> => {
+    const result = last.then(work);
+    last = result.then(Boolean, Boolean);
+    return result;
+  };
+}
+
+type Serve = (request: IncomingMessage, response: ServerResponse) => Promise<unknown>;
+
+/** Calls `open` for each connection, and its result for one request at a time. @throws if the port is taken */
+export async function serveUsers({ host, port }: LocalOptions, node: AppNode, open: (socket: Socket) => Serve) {
+  const users = new WeakMap<Socket, { serve: Serve; inTurn: ReturnType<typeof inTurns>; waiting: number }>();
+  // A balancer must be the one that closes an idle connection.
+  const server: Server = createServer({ keepAliveTimeout: 120_000, requestTimeout: 60_000 }, (request, response) => {
+    const { socket, method, url } = request;
+    const code = node.whyNotReady?.();
+    if (method === 'GET' && url === '/') return void response.writeHead(code ? 503 : 200).end(`${code ?? 'ready'}\n`);
+    const user = users.get(socket) ?? { serve: open(socket), inTurn: inTurns(), waiting: 0 };
+    users.set(socket, user);
+    // Node reads pipelined requests without a limit.
+    if (++user.waiting > OPEN.count) return void socket.destroy();
+    if (isReplaying(node)) response.statusCode = 503;
+    const answer = async () => socket.destroyed || Promise.all([user.serve(request, response), finished(response)]);
+    user.inTurn(answer).then(
+      () => user.waiting--,
+      () => socket.destroy(),
+    );
+  });
+  server.maxConnections = CONNECTIONS_MAX;
+  await once(server.listen(port, host), 'listening');
+  return server;
+}
