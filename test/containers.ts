@@ -94,8 +94,11 @@ t.test('Kubernetes', { timeout: 0 }, async (t) => {
   await box.run(`echo '${JSON.stringify(claim)}' | kubectl apply -f -`);
   await box.run('helm upgrade north ./helm --reuse-values --set image=synod:2,backup.claim=backups');
   await executes('an upgraded pod returns');
-  await t.resolves(box.until(`kubectl logs north-0 -c backup | grep 'blocks 1 to'`), 'a backup is made by itself');
-  await t.resolves(box.run(`${atNorth} backup --check /var/backups/synod --app-socket /run/synod-app/app.sock`));
+  await t.resolves(
+    box.until(`kubectl logs north-0 -c backup | tee /dev/fd/2 | grep 'would restore'`),
+    'a backup is made by itself',
+  );
+  await t.resolves(box.run(`${atNorth} backup --check /var/backups/synod`), 'and passes a second check');
 
   const target = '{.status.podIP}:{.metadata.annotations.prometheus\\.io/port}';
   const metrics = await box.run(`curl -fsS "$(kubectl get pod north-0 -o 'jsonpath=${target}')/metrics"`);

@@ -86,10 +86,9 @@ spec:
             - |
               trap "exit 0" TERM
               while sleep 20 & wait; do
-                [ -z "$(find /var/backups/synod -maxdepth 1 -name 'backup-*' -mmin -{{ .Values.backup.everyMinutes }})" ] || continue
+                [ -z "$(find /var/backups/synod -maxdepth 2 -path '*/backup-*/config.json' -mmin -{{ .Values.backup.everyMinutes }})" ] || continue
                 synod probe || continue
-                nice synod backup --out /var/backups/synod --keep {{ .Values.backup.keep }} --check
-                {{- if $app.module }} --app-socket /run/synod-app/app.sock{{ end }} || sleep 300 &
+                nice synod backup --out /var/backups/synod --keep {{ .Values.backup.keep }} --check || sleep 300 &
               done
           volumeMounts:
             - { name: node, mountPath: /var/lib/synod }
