@@ -7,6 +7,7 @@ import { execFile } from 'node:child_process';
 import { open, readdir, readFile, writeFile } from 'node:fs/promises';
 import type { Socket } from 'node:net';
 import { connect } from 'node:net';
+import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import type { AppContext } from '../../ledger/index.ts';
@@ -20,6 +21,7 @@ const OWN_FLAG =
   /^--?(datadir|ipc\w+|authrpc\..*|(http|ws)(\.(api|addr|port))?|override\..*|dev|syncmode|cache\.gc|state\.scheme|history\.chain|blobpool\..*|txpool\.(nolocals|pricebump))(=|$)/;
 /** senders.ts needs two thirds of this. With less, a member would take valid signatures for invalid ones. */
 const CALL_GAS_MIN = 2_000_000;
+const THREADS_MIN = 64;
 /** In the state's folder: the timestamp of the first block of Amsterdam. */
 const FORK_FILE = 'amsterdam-time';
 /** A longer answer, such as a huge trace, becomes an error. */
@@ -142,6 +144,8 @@ export class GethProcess {
   /** Starts geth as it last ran. Without the fork's time, geth would take back the blocks after the fork. */
   async open(): Promise<void> {
     await checkGeth(this.#options);
+    // With one thread for each core, a block's short calls would each wait behind all long calls of the users.
+    process.env.GOMAXPROCS ??= String(Math.max(THREADS_MIN, availableParallelism()));
     this.amsterdamTime =
       Number(await readFile(join(this.#chain.directory, FORK_FILE), 'latin1').catch(() => '')) || undefined;
     await this.start(this.amsterdamTime);
