@@ -4,10 +4,14 @@
 // This file installs the signal handlers before it loads anything else. Loading takes a while, and Node would open its
 // debugger on a SIGUSR1 in that time. Through the debugger, any user of the host could read the keys in this process.
 
+import { sizeHeap } from '../daemon/heap.ts';
 import { closeDebugger, takeSignals } from '../daemon/signals.ts';
 
 const args = process.argv.slice(2);
-takeSignals({ hold: args[0] === 'start' || args[0] === 'observe' });
+const isNode = args[0] === 'start' || args[0] === 'observe';
+takeSignals({ hold: isNode });
+// Loading alone would let the heap outgrow its budget.
+if (isNode) sizeHeap();
 // Import only now, because loading takes a while and a signal may arrive meanwhile.
 const { run } = await import('./program.ts');
 closeDebugger();

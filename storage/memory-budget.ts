@@ -1,6 +1,6 @@
 // A replica's memory under full load, as one budget of 320 MiB.
 //
-// About 220 MiB cannot be chosen: Node itself, the code, long-lived objects, and the buffers of messages under way.
+// About 270 MiB cannot be chosen: Node itself, the code, long-lived objects, and the buffers of messages under way.
 // This table divides the rest among the parts that fill whatever room they get. Each has a default of its own, and
 // those add up to more than 300 MiB. To give one part more, take it from another.
 // Queues that only a crowd or an attack fills have their own limits, and an application is another process.
@@ -8,9 +8,9 @@
 /** In bytes. */
 export const MEMORY_BUDGET = {
   /** Both halves of V8's young generation (daemon/heap.ts). */
-  youngObjects: 32 << 20,
+  youngObjects: 16 << 20,
   /** The storage engine holds two of these while it writes one out. */
-  writeBuffer: 16 << 20,
+  writeBuffer: 8 << 20,
   /** The system caches the engine's files too. */
   engineCache: 8 << 20,
   /** Decided blocks, for nodes that are slightly behind. */

@@ -35,7 +35,6 @@ import { type Course, type Goal, goalWithoutFiles } from '../../loop/role.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { isDamage } from '../../storage/errors.ts';
 import type { NodeConfig } from '../config.ts';
-import { sizeHeap } from '../heap.ts';
 import type { Logger } from '../ports.ts';
 import { readEpochs } from './epoch-files.ts';
 import { askBeforeStart } from './epoch-scout.ts';
@@ -72,7 +71,6 @@ export class Life {
   async run(genesis: Genesis, mayObserve: boolean): Promise<LifeEnd> {
     const config = this.#config;
     const logger = this.#logger;
-    sizeHeap();
     const keys = await loadKeys(config, logger);
     if (await bindFounder(config, keys, genesis))
       logger.info({ chain: genesis.name }, 'the key is now bound to this chain');
