@@ -18,6 +18,7 @@ import { reasonOf } from '../../storage/errors.ts';
 import { makeDirectory } from '../../storage/files.ts';
 import { checkDriver } from '../shared/drivers.ts';
 import { appMissing, usageError } from '../shared/errors.ts';
+import { leaveError } from '../shared/last-error.ts';
 import { becomeOwnerOf } from '../shared/owner.ts';
 
 /** Some versions of Node silently cut a longer path. */
@@ -45,7 +46,12 @@ export const serveCommand = () =>
       'after',
       '\nExamples:\n  $ synod app serve ledger.js --state /var/lib/synod-app --socket /run/synod-app/app.sock\n  $ synod app serve evm --state evm --socket app.sock -- --rpc 10.0.0.1:8545 geth --cache 4096',
     )
-    .action(serve);
+    .action((module, words, options) =>
+      serve(module, words, options).catch((error) => {
+        leaveError(options.socket, error);
+        throw error;
+      }),
+    );
 
 async function serve(
   module: string,
@@ -75,6 +81,7 @@ async function serve(
       chmodSync(socket, 0o660);
     },
   );
+  leaveError(socket, null);
   process.stdout.write(`serving ${host.module} at ${socket}\n`);
   await stopped;
   await supervisor.close();

@@ -132,7 +132,7 @@ export async function start(
   announceDefault({ network: path });
   const remember = (error: unknown) => {
     // A second process says nothing about the first.
-    if (errnoOf(error) !== 'guard-locked') leaveError(config.file, explainError(error).text);
+    if (errnoOf(error) !== 'guard-locked') leaveError(config.file, error);
     return error;
   };
   const genesis = await checkedGenesis(config, asObserver === true).catch((error) => Promise.reject(remember(error)));
@@ -140,7 +140,6 @@ export async function start(
   if (config.app !== undefined && withParent !== true)
     logger.warn('the application can read the key; outside development, run it with `synod app serve`');
   const end = (code: number): never => {
-    if (code === EXIT.ok) leaveError(config.file, null);
     flush();
     // Not exitCode: nothing that is still open may keep a stopped replica alive.
     exitNow(code);
@@ -181,6 +180,7 @@ export async function start(
     // Loaded only here: the other commands need neither the database nor the sockets.
     const { Life } = await import('../../daemon/node/life.ts');
     life = new Life(config, logger);
+    life.onRole = () => leaveError(config.file, null);
     const outcome = await life.run(genesis, asObserver === true);
     if (outcome === 'fatal') {
       remember(life.fatal);

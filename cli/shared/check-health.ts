@@ -97,11 +97,16 @@ export async function checkNetworkHealth(
     : checked;
 }
 
-/** If this folder's node is absent and has left an error, that error replaces the advice about the node. */
+/** If this folder's node or its application is absent and has left an error, that error replaces the advice. */
 function withLastError(snapshot: NetworkSnapshot, { config }: Network): NetworkSnapshot {
-  const error = config && lastError(config.file);
-  if (!error || !snapshot.members.some(({ name, own }) => name === config.member && own === null)) return snapshot;
-  const words = `remove what ended ${config.member} ${error}`;
+  if (!config) return snapshot;
+  const isAbsent = snapshot.members.some(({ name, own }) => name === config.member && own === null);
+  const lacksApp = snapshot.causes.some(
+    ({ action }) => action?.code === 'start-app' && action.who.includes(config.member),
+  );
+  const error = isAbsent ? lastError(config.file) : lacksApp && config.appSocket && lastError(config.appSocket);
+  if (!error) return snapshot;
+  const words = `remove what ended ${isAbsent ? '' : 'the application of '}${config.member} ${error}`;
   const causes = snapshot.causes.map(({ action, ...cause }) => ({
     ...cause,
     action: action?.who.includes(config.member)

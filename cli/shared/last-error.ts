@@ -1,31 +1,38 @@
-// The last fatal error of a node's process, in the file `last-error` beside its config. `synod why` quotes it.
+// The last fatal error of a process, which `synod why` quotes. A node leaves it beside its config. An application's
+// supervisor leaves it beside its socket, because the node's user can read no other folder of the application.
 //
 // Peers see only that a member is absent. They cannot tell a stop from a wrong passphrase or a restart loop, and the
-// advice to start the node helps only in the first case. The file stays until the node stops cleanly, and a quotation
-// gives its age, because a process that is killed leaves no newer one.
+// advice to start the node helps only in the first case. The file stays until a start succeeds.
 
-import { readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { closeSync, fchmodSync, lstatSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { age } from '../../inspect/why/words.ts';
 import { printableUpTo } from '../../protocol/base/printable.ts';
+import { explainError } from './errors.ts';
 
-const fileOf = (configFile: string): string => join(dirname(configFile), 'last-error');
+const FILE_BYTES_MAX = 1 << 16;
+const fileOf = (beside: string): string => `${beside}.last-error`;
 
-/** `text` comes from `explainError`, and null forgets the last one. Never throws, since the disk may be the trouble. */
-export function leaveError(configFile: string, text: string | null): void {
+/** Null forgets the last error. Never throws, since the disk may be the trouble. */
+export function leaveError(beside: string, error: unknown): void {
   try {
-    rmSync(fileOf(configFile), { force: true });
-    if (text !== null) writeFileSync(fileOf(configFile), text, { flag: 'wx', mode: 0o600 });
+    rmSync(fileOf(beside), { force: true });
+    if (error === null) return;
+    const file = openSync(fileOf(beside), 'wx');
+    fchmodSync(file, 0o640);
+    writeFileSync(file, explainError(error).text);
+    closeSync(file);
   } catch {
     // Standard error has the text too.
   }
 }
 
 /** Returns the error with its age and its remedy, in one line. Undefined if there is none, or it cannot be read. */
-export function lastError(configFile: string): string | undefined {
+export function lastError(beside: string): string | undefined {
   try {
-    const lines = readFileSync(fileOf(configFile), 'utf8').replace('synod: ', '').trim().split(/\n */, 2);
-    return `${age(Date.now() - statSync(fileOf(configFile)).mtimeMs)} ago: ${printableUpTo(1_000)(lines.join(' '))}`;
+    const found = lstatSync(fileOf(beside));
+    if (!found.isFile() || found.size > FILE_BYTES_MAX) return undefined;
+    const lines = readFileSync(fileOf(beside), 'utf8').replace('synod: ', '').trim().split(/\n */, 2);
+    return `${age(Date.now() - found.mtimeMs)} ago: ${printableUpTo(1_000)(lines.join(' '))}`;
   } catch {
     return undefined;
   }

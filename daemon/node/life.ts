@@ -53,6 +53,8 @@ type RoleEnd = Course['last'] | Exclude<LifeEnd, 'stopped'>;
 export class Life {
   /** The error behind the end `fatal`. */
   fatal: Error | null = null;
+  /** Is called when the node begins to work as a member or an observer. */
+  onRole = () => {};
   readonly #config: NodeConfig;
   readonly #logger: Logger;
   readonly #healer: LogHealer;
@@ -119,6 +121,7 @@ export class Life {
 
   async #serve(node: MemberNode): Promise<RoleEnd> {
     const { signal } = this.#healer;
+    this.onRole();
     this.#finish = () => node.stop();
     const interrupted = signal.aborted ? Promise.resolve() : once(signal, 'abort');
     const done = node.done.catch((error) => (isDamage(error) ? this.#healer.failed(error) : Promise.reject(error)));
@@ -132,6 +135,7 @@ export class Life {
   async #observe(keys: readonly OwnKey[], until: Goal): Promise<RoleEnd> {
     const healer = this.#healer;
     const signal = AbortSignal.any([this.#stopping.signal, healer.signal]);
+    this.onRole();
     const observing = observe({ config: this.#config, keys, until, logger: this.#logger, signal, healer });
     // If the observer fails, only `run` reports that.
     this.#finish = () => new Promise((resolve) => observing.then(resolve, () => {}));

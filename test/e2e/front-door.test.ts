@@ -9,15 +9,16 @@ import { join } from 'node:path';
 import t from 'tap';
 import { eventually } from '../support/eventually.ts';
 import { EpochNet } from '../support/hosts/epoch-net.ts';
+import { shortFolder } from '../support/ledgers/programs.ts';
 import { testdir } from '../support/testdir.ts';
 
 t.setTimeout(0);
 const net = new EpochNet(t, testdir(t));
 const write = (file: string, text: string) => writeFileSync(join(net.dir, file), text, { mode: 0o600 });
 const ok = async (line: string) => (await net.ok(...line.split(' '))).stdout;
-const says = (pattern: RegExp, node = 'node-0') =>
+const says = (pattern: RegExp) =>
   eventually(`why says ${pattern}`, async () => {
-    const { stdout } = await net.synod('why', '--json', '--network', `net/${node}`);
+    const { stdout } = await net.synod('why', '--json', '--network', 'net/node-0');
     return pattern.test(stdout) && JSON.parse(stdout);
   });
 
@@ -103,16 +104,23 @@ t.test('users whose proxy drops their token, and a timer that throws, are amber'
 
 t.test('`why` quotes a wrong passphrase, and two keys may have two passphrases', { timeout: 0 }, async (t) => {
   await net.stop('node-2');
+  const socket = join(
+    shortFolder(t, () => {}),
+    'socket',
+  );
   for (const name of ['old', 'new']) write(name, `${name} words\n`);
   write('both', 'old words\nnew words\n');
   await ok('keys encrypt net/node-2/replica.key --passphrase-file old');
   await ok('keys generate net/node-2/new.key --sign-state net --passphrase-file new');
-  write('net/node-2/config.json', JSON.stringify({ ...net.config('node-2'), nextKey: 'new.key' }));
+  write('net/node-2/config.json', JSON.stringify({ ...net.config('node-2'), nextKey: 'new.key', appSocket: socket }));
   t.match(await net.synod('start', 'net/node-2', '--passphrase-file', 'old'), { code: 2 });
   const { stdout } = await net.synod('why', '--network', 'net/node-2');
   t.match(stdout, /do: remove what ended node-2 .* ago: the passphrase is wrong.*\[key-passphrase\]/);
   net.start('node-2', '--passphrase-file', 'both');
-  await net.nodes.get('node-2')!.printed('started');
-  await net.stop('node-2');
-  t.notMatch((await net.synod('why', '--network', 'net/node-2')).stdout, 'passphrase', 'a clean stop forgets it');
+  await net.synod('app', 'serve', 'absent.mjs', '--state', 'state', '--socket', socket);
+  const quotes = async () =>
+    /the application of node-2 .* ago: .*absent.mjs/.test((await net.synod('why', '--network', 'net/node-2')).stdout);
+  await t.resolves(eventually("why quotes the supervisor's error", quotes));
+  await net.kill(['node-2']);
+  t.notMatch((await net.synod('why', '--network', 'net/node-2')).stdout, 'passphrase', 'a good start forgets it');
 });
