@@ -336,7 +336,10 @@ async function submit(file: string, options: OptionsOf<typeof defineSubmit>): Pr
 
 /** Submits through the client API, which takes a change from anybody. So an operator needs no host and no token. */
 function submitAsStranger(control: Control, options: OptionsOf<typeof defineSubmit>): Promise<void> {
-  return withClient({ network: findNetwork(options), key: SecretKey.generate() }, async (client) => {
+  const found = findNetwork(options);
+  // One given address is too few for a client, which needs f + 1 members.
+  const replicas = [...found.replicas, ...readNetwork({ ...options, replica: [] }).replicas];
+  return withClient({ network: { ...found, replicas }, key: SecretKey.generate() }, async (client) => {
     const deadline = performance.now() + options.timeout;
     let last = 'not decided yet';
     client.submit(encodeControl(control)).catch(({ message }) => (last = message));

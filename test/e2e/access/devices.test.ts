@@ -1,6 +1,6 @@
 // A founding, a change of members and a theft, with keys that exist only in devices.
 // The recipes are those of docs/how-to/sign-in-a-device.md and end-a-takeover.md.
-// Suite: release, 40 s.
+// Suite: release, 60 s.
 
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
@@ -87,7 +87,11 @@ t.test(
     };
     await signed('member suspend south', 'suspend.json');
     t.match(await run('synod control submit suspend.json'), 'epoch 1 began');
-    t.match(await as('west', blocksOf('takeover', 'sh')[0]!), 'epoch 2 began', 'one operator, in a new epoch');
+    t.match(
+      await as('west', `mkdir laptop; cp genesis.json sign laptop; cd laptop\n${blocksOf('takeover', 'sh')[0]}`),
+      'epoch 2 began',
+      'one operator, in a new epoch',
+    );
     await t.rejects(run('synod export --key net/west/replica.key --out loot'), { message: /read-refused/ });
 
     const address = `ws://127.0.0.1:${port + 4}`;

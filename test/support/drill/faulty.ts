@@ -7,6 +7,7 @@ import { projectPath } from '../../../daemon/own-files.ts';
 import type { Consortium } from './consortium.ts';
 import { returnWithNewKey } from './fires.ts';
 import type { Lie } from './liar.ts';
+import { laptop } from './machines.ts';
 import { replaceKey } from './members.ts';
 import { blockOf, filled, pages } from './pages.ts';
 
@@ -58,15 +59,18 @@ export async function memberFaulty(net: Consortium): Promise<void> {
 export async function hostTakenOver(net: Consortium): Promise<void> {
   const victim = net.anyone();
   const honest = net.anyone(victim);
-  const { host: taken, laptop } = victim;
+  const taken = victim.host;
+  const online = laptop(net.site, victim.name, net.software.release.folder, victim.operatorPassphrase, {
+    isOnline: true,
+  });
   net.faulty = victim;
   // The thief starts again and again from a copy of the old epoch, in which the key is still a member's.
   const again = 'systemctl stop synod; rm -rf data/log data/epochs; cp -a /loot/. data; systemctl start synod';
   await taken.root.run('systemctl stop synod; cp -a /var/lib/synod/data /loot; systemctl start synod');
-  await net.tellRecoveries(laptop);
-  await laptop.quietly('rm -f revoke.json');
+  await net.tellRecoveries(victim.laptop);
+  await online.quietly('rm -f revoke.json');
   const recipe = filled(blockOf('takeover', 'sh'), { west: victim.name, $OTHER: `${honest.name}=${honest.address}` });
-  for (const command of recipe.trim().split('\n')) await laptop.run(command);
+  for (const command of recipe.trim().split('\n')) await online.run(command);
   await taken.root.run(`systemd-run --working-directory /var/lib/synod sh -c 'while :; do ${again}; sleep 30; done'`);
   await net.isServed();
   const { key } = JSON.parse(taken.synod.read('config.json'));

@@ -150,16 +150,22 @@ export class Shell {
   }
 }
 
-/** Returns the shell of a new laptop, which runs `synod` from a release folder. */
-export function laptop(site: Site, name: string, release: string, passphrase: string): Shell {
+/** Returns the shell of a laptop, which runs `synod` from a release folder. */
+export function laptop(
+  site: Site,
+  name: string,
+  release: string,
+  passphrase: string,
+  { isOnline = false } = {},
+): Shell {
   const folder = join(site.folder, `laptop-of-${name}`);
-  fs.mkdirSync(folder);
+  fs.mkdirSync(folder, { recursive: true });
   const env = [
     `PATH=${release}/bin:${PATH}`,
     `NODE_COMPILE_CACHE=${site.folder}/compiled`,
     `SYNOD_PASSPHRASE=${passphrase}`,
   ];
-  const enter = ['unshare', '--net', 'env', '-C', folder, ...env];
+  const enter = [...(isOnline ? [] : ['unshare', '--net']), 'env', '-C', folder, ...env];
   return new Shell(site, `laptop of ${name}$`, enter, (file) => join(folder, file));
 }
 
