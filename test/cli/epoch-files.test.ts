@@ -90,7 +90,12 @@ t.test('[KEY-5] operators and joining replicas sign layouts of their own, and no
       signJoin(secret, { chainId, digest, height }),
     ),
   );
-  t.strictSame(Object.keys(signer).sort(), ['publicKey', 'signControl']);
+  t.strictSame(Object.getOwnPropertyNames(Authority.prototype), [
+    'constructor',
+    'signControl',
+    'signGrant',
+    'signParty',
+  ]);
   t.same(controlSigningBytes(chainId, digest).subarray(0, 16), Buffer.from('synod-v1:control'));
   t.same(joinSigningBytes(chainId, digest, height).subarray(0, 16), Buffer.from('synod-v1:join\0\0\0'));
 });
