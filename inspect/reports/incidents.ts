@@ -308,7 +308,7 @@ function joined(event: ToldIncident, part: ToldIncident): ToldIncident {
 }
 
 const FELT: Record<ServiceCode, string> = {
-  idle: 'no user asked',
+  idle: 'a quorum worked, and no user asked',
   served: 'users were served',
   lapsed: 'known users stayed away',
   slow: 'service was slow',

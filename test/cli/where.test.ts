@@ -31,13 +31,17 @@ t.teardown(() => process.chdir('/'));
 /** These commands make new networks or nodes, or read single files. `dev` takes --network, but no default. */
 const nowhere =
   `demo, playground, init, keys show, keys encrypt, keys decrypt, genesis assemble, genesis show, genesis accept,
-  genesis join, observe, sim, member promote, control combine, restore, app serve, completion`.split(/,\s+/);
+  genesis sign, genesis join, observe, sim, member promote, control combine, restore, app serve, completion`.split(
+    /,\s+/,
+  );
 
 /** Every other command, with the arguments that it cannot do without. */
 const lines: Readonly<Record<string, readonly string[]>> = {
   'keys generate': ['new.key', '--unencrypted', '--sign-state'],
   'token create': ['ops', '--role', 'read'],
   'token list': [],
+  'token export': [],
+  'token import': ['--none'],
   'token revoke': ['ops'],
   'app check': ['app.js', '--replay', 'net.chain'],
   'app set-aside': [],
@@ -64,6 +68,7 @@ const lines: Readonly<Record<string, readonly string[]>> = {
   replay: [],
   'member add': ['east', '--key', key, '--plan'],
   'member remove': ['east', '--plan'],
+  'member revoke': ['east', '--plan'],
   'member suspend': ['east', '--plan'],
   'member resume': ['east', '--plan'],
   'member rotate': ['east', '--key', key, '--plan'],

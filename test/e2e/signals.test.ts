@@ -128,8 +128,9 @@ t.test('[KEY-6] every place that starts Node forbids the debugger', async (t) =>
       .filter(({ call }) => !call.includes('NO_DEBUGGER'))
       .map(({ command }) => command)
       .sort(),
-    // `program` is the one that an application starts, with that application's rights.
+    // `program` is the one that an application starts, with that application's rights, or that of --sign-with.
     [
+      'program',
       'program',
       "'git'",
       "'unshare'",

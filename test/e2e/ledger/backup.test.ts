@@ -140,6 +140,8 @@ t.test('a ledger comes back from its backups', async (t) => {
       rmSync(path('net', name), { recursive: true });
       const { stdout } = await ok('restore', `backup/${name}`, '--to', `net/${name}`, '--new-key', '--history', newest);
       t.match(stdout, `every block after ${last} is lost`);
+      t.match(stdout, 'also: run `synod token import`');
+      await ok('token', 'import', `net/${name}`, '--none');
       await ok('recover', 'freeze', `net/${name}`, '--out', `${name}.memory`);
     }),
   );

@@ -11,7 +11,7 @@ import { toHex } from '../../../crypto/bytes.ts';
 import { loadKey } from '../../../keys/keystore.ts';
 import { Random, seedOf } from '../../../sim/random.ts';
 import { eventually } from '../eventually.ts';
-import { EpochNet, GENESIS } from '../hosts/epoch-net.ts';
+import { EpochNet } from '../hosts/epoch-net.ts';
 import { Program, programPath } from '../program.ts';
 import { shortFolder } from './programs.ts';
 
@@ -188,7 +188,8 @@ export class LedgerNet extends EpochNet {
     // The plan needs a report of each member, which may be late.
     const plan = () => this.synod(...args, '--network', 'net/node-1', '--out', 'change.json');
     await eventually('the change is written', async () => (await plan()).code === 0);
-    for (const name of HONEST) await this.ok('control', 'sign', 'change.json', '--key', `${name}.key`, ...GENESIS);
+    const known = (await this.known('node-1')).slice(0, -2); // without a height
+    for (const name of HONEST) await this.ok('control', 'sign', 'change.json', '--key', `${name}.key`, ...known);
     await this.submit('node-1', 'change.json');
   }
 
