@@ -131,8 +131,8 @@ export async function start(
   // The first start binds a founder's key to the chain.
   announceDefault({ network: path });
   const remember = (error: unknown) => {
-    // A second process says nothing about the first.
-    if (errnoOf(error) !== 'guard-locked') leaveError(config.file, error);
+    // A second process says nothing about the first, and the folder of an earlier release stays as it is.
+    if (!['guard-locked', 'genesis-older'].includes(errnoOf(error) ?? '')) leaveError(config.file, error);
     return error;
   };
   const genesis = await checkedGenesis(config, asObserver === true).catch((error) => Promise.reject(remember(error)));

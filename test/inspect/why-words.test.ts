@@ -471,13 +471,23 @@ t.test('each cause in words, and each has an action or none on purpose', async (
 
 t.test('each action in words', async (t) => {
   const cases: readonly (readonly [Action['code'], readonly ReplicaId[], number, string])[] = [
-    ['start', ids(2, 3), 1, 'start east or west; if one is already running, it hangs or its network is broken'],
-    ['start', ids(2), 1, 'start east; if one is already running, it hangs or its network is broken'],
+    [
+      'start',
+      ids(2, 3),
+      1,
+      "bring back east or west; `synod why` in a node's folder quotes its last fatal error; if one runs, it hangs or its network is broken",
+    ],
+    [
+      'start',
+      ids(2),
+      1,
+      "bring back east; `synod why` in a node's folder quotes its last fatal error; if one runs, it hangs or its network is broken",
+    ],
     [
       'start',
       ids(1, 2, 3),
       2,
-      'start any 2 of south, east and west; if one is already running, it hangs or its network is broken',
+      "bring back any 2 of south, east and west; `synod why` in a node's folder quotes its last fatal error; if one runs, it hangs or its network is broken",
     ],
     ['connect', ids(0), 1, 'repair the network between north and the others'],
     ['look', ids(2, 3), 1, 'look at the log of east or west'],
