@@ -311,6 +311,8 @@ class Reports {
     const retrying = this.#users.flatMap((each) => each.retrying);
     if (retrying.length > 0)
       return slow(`${this.#usersOf(retrying)} (${listed(distinct(retrying, 'name'))}) must repeat failed requests`);
+    if (this.#leaveNoQuorum(this.#all.filter(({ report }) => report.app?.stage === 'starting')))
+      return { code: 'slow', words: 'users must wait for the applications' };
     const primary = this.#lead()?.primary;
     const isAway = causes.some(({ cause }) => awayCodes.includes(cause.code) && cause.who.some((id) => id === primary));
     return !isOrdering && (state === 'view-change' || (isAway && hasLeader({ protocol })))

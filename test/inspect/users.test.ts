@@ -222,3 +222,9 @@ t.test('[WHY-23] a mild failure is no service, counts when it lasts, and is neve
     t.match(net.answer(ALL, three, SERVED).status(), { code: 'served' });
   }
 });
+
+t.test('no quorum is said to work while its applications start', async (t) => {
+  const starting = (count: number) =>
+    new Network().status((id) => ({ ...state(), ...(id < count && { app: { stage: 'starting', height: 0 } }) })).code;
+  t.strictSame([starting(1), starting(2)], ['idle', 'slow']);
+});
