@@ -100,10 +100,11 @@ function* wrongService(watch: Watch): Generator<[number, string]> {
 function* wrongCourse({ run, localNode, snapshots }: Watch): Generator<[number, string]> {
   const { looks } = run;
   for (const [i, { at }] of looks.entries()) {
-    const { level, service } = snapshots[i]!;
+    const { level, phase } = snapshots[i]!;
     const isCalm = (at > 1_500 && (at < TROUBLE_AT || run.trouble === 'none')) || at === END_AT;
     if (isCalm && level !== 'well') yield [i, 'all is well, and the heading is not'];
-    if (at === END_AT && service.code !== 'idle') yield [i, 'a quiet chain is not idle'];
+    // The status stays `served` for 20 s after the last success.
+    if (at === END_AT && !(phase === 'idle' && saysServed(snapshots[i]!))) yield [i, 'a quiet chain is not idle'];
   }
   const settled = looks.findLastIndex(({ at }) => at < HEALED_AT);
   const [first] = snapshots[settled]!.causes;
