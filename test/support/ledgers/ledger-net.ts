@@ -180,6 +180,10 @@ export class LedgerNet extends EpochNet {
       const stated = await Promise.all(names.map((name) => this.get(name, route).catch(() => ({}))));
       return stated.every(({ hash }) => hash !== undefined && hash === stated[0].hash);
     });
+    // A driver learns a moment after its node that the replay has ended.
+    const replays = async (name: string) => (await (await fetch(this.rpc(name))).text()) === 'replaying\n';
+    for (const name of names)
+      await eventually(`${name} takes calls`, async () => !(await replays(name).catch(() => true)));
   }
 
   /** Has a change signed by three operators, and ordered. */
