@@ -39,7 +39,7 @@ import { installPipeHandling, ReaderGone } from './shared/output.ts';
 const groups: Record<string, Record<string, () => Promise<CommandUnknownOpts>>> = {
   'Try it:': {
     demo: async () => (await import('./dev/demo.ts')).demoCommand(),
-    playground: async () => (await import('./dev/playground.ts')).playgroundCommand(),
+    playground: async () => (await import('../lab/course/serve.ts')).playgroundCommand(),
     dev: async () => (await import('./dev/dev.ts')).devCommand(),
   },
   'Set up and run:': {
@@ -71,7 +71,7 @@ const groups: Record<string, Record<string, () => Promise<CommandUnknownOpts>>> 
     why: async () => (await import('./diagnose/why.ts')).whyCommand(),
     explain: async () => (await import('./diagnose/explain.ts')).explainCommand(),
     replay: async () => (await import('./node/replay.ts')).replayCommand(),
-    sim: async () => (await import('./sim/sim.ts')).simCommand(),
+    sim: async () => (await import('../lab/sim/cli/sim.ts')).simCommand(),
   },
   'Change members and parameters:': {
     member: async () => (await import('./reconfigure/member.ts')).memberCommand(),

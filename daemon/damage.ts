@@ -1,5 +1,5 @@
 // The one record of what is damaged at a node. A start, a read, the scrubber and the commands all write to it,
-// and the diagnosis, the metrics and the commands all read it. inspect/why/damage.ts lists the parts.
+// and the diagnosis, the metrics and the commands all read it. daemon/inspect/why/damage.ts lists the parts.
 //
 // The record lies on the disk that it accuses, so a state is the name of a file in the folder `damage`:
 //
@@ -11,9 +11,9 @@
 import { readFileSync, statSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { DAMAGE_TEXT_MAX, type Damage, type DamagePart, damagePartNames, remedyFor } from '../inspect/why/damage.ts';
 import { reasonOf } from '../storage/errors.ts';
 import { makeDirectory, writeWhole } from '../storage/files.ts';
+import { DAMAGE_TEXT_MAX, type Damage, type DamagePart, damagePartNames, remedyFor } from './inspect/why/damage.ts';
 import type { Logger } from './ports.ts';
 
 const plain = (text: string): string => text.slice(0, DAMAGE_TEXT_MAX).replace(/[^ -~]/g, '?');

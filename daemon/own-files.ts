@@ -20,7 +20,7 @@ export const moduleUrl = (source: string): URL => new URL(isBuilt ? source.repla
 export const modulePath = (source: string): string => fileURLToPath(moduleUrl(source));
 
 const drivers = ['evm', 'abci'] as const;
-const driverPath = (name: string): string => modulePath(`drivers/${name}/driver.ts`);
+const driverPath = (name: string): string => modulePath(`apps/drivers/${name}/driver.ts`);
 
 /** Returns the module of an application, given the name of a driver or a path that is relative to `folder`. */
 export const appModule = (app: string, folder = '.'): string =>

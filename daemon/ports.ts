@@ -1,7 +1,7 @@
 // The interfaces between the daemon's parts. Read this file first in daemon/, which puts sockets, files and timers
-// around the deterministic code of protocol/ and loop/.
+// around the deterministic code of protocol/ and daemon/loop/.
 //
-//   members ◀──▶ transport/ ◀── PeerTransport, PeerEvents ──▶ replica/ ──▶ loop/ ──▶ the core
+//   members ◀──▶ transport/ ◀── PeerTransport, PeerEvents ──▶ replica/ ──▶ daemon/loop/ ──▶ the core
 //                    │                                           ▲
 //   SDK clients ◀────┴──▶ gateway/ ──┐                           │
 //   HTTP users ◀────────▶ http/ ─────┼─ ReplicaPort, ReplicaEvents
@@ -21,7 +21,6 @@
 
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Crypto } from '../crypto/provider.ts';
-import type { Lane } from '../loop/kinds.ts';
 import type { Certificate } from '../protocol/base/certificate.ts';
 import type { Hash, Height, ReplicaId } from '../protocol/base/types.ts';
 import type { AdmissionCode, SignedBundle } from '../protocol/chain/bundle.ts';
@@ -39,6 +38,7 @@ import type {
   UplinkLoad,
 } from '../protocol/explanation.ts';
 import type { LogStore } from '../storage/log-store.ts';
+import type { Lane } from './loop/kinds.ts';
 import type { SeriesName } from './series.ts';
 
 export type { Lane };

@@ -11,7 +11,7 @@ import { projectPath } from './own-files.ts';
 
 let known: string | undefined;
 
-/** Returns the version of package.json and the commit that setup.mjs has noted, such as `0.2.0+55c11eb20aa9`. */
+/** Returns the version of package.json and the commit that tools/setup.mjs has noted, such as `0.2.0+55c11eb20aa9`. */
 export function version(): string {
   if (known !== undefined) return known;
   const read = (path: string) => readFileSync(projectPath(path), 'utf8');

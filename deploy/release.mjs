@@ -20,7 +20,7 @@ const folder = join(destination, name);
 const lib = join(folder, 'lib');
 const tarballs = [`synod-${version}.tgz`, `synod-client-${version}.tgz`];
 
-run(process.execPath, 'pack.mjs', destination);
+run(process.execPath, 'tools/pack.mjs', destination);
 fs.rmSync(folder, { recursive: true, force: true });
 fs.mkdirSync(lib, { recursive: true });
 run('tar', '-xzf', join(destination, tarballs[0]), '-C', lib, '--strip-components=1', '--no-same-owner');

@@ -12,7 +12,7 @@
 // A pledge is a message that binds this replica, such as a vote. A replica that forgot a pledge in a crash could
 // contradict itself. So the vote guard (double-sign protection), which signs pledges, first records them on disk.
 //
-// The caller's duties for every Ready (loop/ does them for the daemon and the simulator):
+// The caller's duties for every Ready (daemon/loop/ does them for the daemon and the simulator):
 //   1. Send `send` and `resend` at any time. Nothing in `send` binds this replica, and `resend` is already durable.
 //      Answer a `fetch-block` to this replica itself from the log, with a `message` input.
 //      Answer each request in `serve` from the log, and then return an `answered` input.
@@ -96,8 +96,8 @@ export interface Core {
    */
   presses?(message: ReplicaMessage, sender: ReplicaId, others: ReadonlySet<ReplicaId>): boolean;
   /**
-   * [SHARE-1] True if ordering needs this wanted message, so that its sender is not charged for it (loop/shares.ts).
-   * This method and the next member are absent in crash-fault mode, which trusts every peer.
+   * [SHARE-1] True if ordering needs this wanted message, so that its sender is not charged for it
+   * (daemon/loop/shares.ts). This method and the next member are absent in crash-fault mode, which trusts every peer.
    */
   needs?(message: ReplicaMessage, sender: ReplicaId): boolean;
   /** The primary of the last view that this replica has entered or asked for. */

@@ -1,13 +1,13 @@
 // The data with which a core explains itself to `synod why`, /readyz, the dashboard and the metrics.
 //
 // A core reports only facts: its height, its view, and each `Wait`, which names the missing messages and their senders.
-// inspect/why/ turns the facts into a diagnosis. All protocols use PBFT's words here, so a ballot or a term is a view,
-// and a leader is a primary. All times are on the core's monotonic clock: subtract them from `Explanation.at`.
+// daemon/inspect/why/ turns the facts into a diagnosis. All protocols use PBFT's words here, so a ballot or a term is a
+// view, and a leader is a primary. All times are on the core's monotonic clock: subtract them from `Explanation.at`.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Epoch, Hash, Height, Millis, ReplicaId, View } from './base/types.ts';
 
-/** A replica's status and waits, as data. inspect/why/ turns them into a diagnosis. */
+/** A replica's status and waits, as data. daemon/inspect/why/ turns them into a diagnosis. */
 export interface Explanation {
   /** When the core last took a step: ages are counted from here. */
   readonly at: Millis;

@@ -41,7 +41,7 @@ const MARK = 'BACKEND';
  */
 const FORMAT = 'FORMAT';
 
-/** From this major version of Node on, loading rocksdb 5.2.1 aborts the process. setup.mjs has the same limit. */
+/** From this major version of Node on, loading rocksdb 5.2.1 aborts the process. tools/setup.mjs has the same limit. */
 const ROCKS_NODE_END = 22;
 
 /**

@@ -158,7 +158,7 @@ function build(): number | undefined {
       .map((path) => readFileSync(modulePath(path), 'utf8'))
       .join();
   const before = ownCode();
-  if (node([projectPath('setup.mjs'), '--build-only']) !== 0) return giveUp('The build failed.');
+  if (node([projectPath('tools/setup.mjs'), '--build-only']) !== 0) return giveUp('The build failed.');
   // If the runner itself was stale, the new runner takes over.
   return ownCode() === before ? undefined : node(process.argv.slice(1));
 }
@@ -173,7 +173,7 @@ function checks(): Job[] {
       tap: false,
     },
     { name: 'purity of protocol/ (tsc)', command: [...tsc, 'protocol/tsconfig.json'], tap: false },
-    { name: 'types of page/ (tsc)', command: [...tsc, 'page/tsconfig.json'], tap: false },
+    { name: 'types of page/ (tsc)', command: [...tsc, 'daemon/page/tsconfig.json'], tap: false },
   ];
 }
 

@@ -1,12 +1,12 @@
-// `npm run soak`: tries what CI's fixed seeds cannot show. The honest grid comes first. Of the remaining time, half goes
-// to fresh seeds, and most of the rest to the search for attacks. Each is a call of `synod sim`, which prints every
-// failure with the command that replays it. The last tenth searches for attacks on the EVM's rules of sealing.
+// `npm run soak`: tries what CI's fixed seeds cannot show. The honest grid comes first. Of the remaining time, half
+// goes to fresh seeds, and most of the rest to the search for attacks. Each is a call of `synod sim`, which prints
+// every failure with the command that replays it. The last tenth searches for attacks on the EVM's rules of sealing.
 
 import { spawnSync } from 'node:child_process';
 import { randomInt } from 'node:crypto';
 import { modulePath } from '../daemon/own-files.ts';
+import { Random, seedOf } from '../lab/sim/random.ts';
 import { protocols } from '../protocol/base/modes.ts';
-import { Random, seedOf } from '../sim/random.ts';
 import { behindObservers, search } from './support/ledgers/seal-search.ts';
 
 const USAGE = `Usage: npm run soak -- [MINUTES]

@@ -6,7 +6,7 @@
 
 import { bodyIn, envelopeIn } from '../../client/ledger/user-transaction.ts';
 import { visible, visibleBytes } from '../../crypto/exact-text.ts';
-import type { OrderedBlock, TracedStep } from '../../ledger/application.ts';
+import type { OrderedBlock, TracedStep } from '../../daemon/app/contract/application.ts';
 
 const SHOWN_CHARS_MAX = 160;
 const shortened = (text: string): string => visibleBytes(Buffer.from(text), SHOWN_CHARS_MAX);

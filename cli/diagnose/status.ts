@@ -5,8 +5,8 @@
 // only if their HTTP API is known. Unlike `why`, this command exits with 0 even if the network is unhealthy, as long as
 // one node answers.
 
+import type { MemberStatus } from '../../daemon/inspect/reports/feed.ts';
 import { describeBuild } from '../../daemon/version.ts';
-import type { MemberStatus } from '../../inspect/reports/feed.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { describeGaps } from '../../protocol/chain/gaps.ts';
 import { checkHealth, type HealthCheck } from '../shared/check-health.ts';

@@ -2,8 +2,8 @@
 // main file of its folder.
 //
 // No single node can answer that question. A node that is cut off sees all others as down, and a faulty node may lie.
-// So the command asks every member for a signed report (shared/check-health.ts), and inspect/why/ weighs the reports.
-// This file only prints the result, in this order:
+// So the command asks every member for a signed report (shared/check-health.ts), and daemon/inspect/why/ weighs the
+// reports. This file only prints the result, in this order:
 //   1. The headline, further causes and the remedy. Each cause has a stable code (docs/reference/causes.md).
 //   2. If the network is not healthy: the members that gave no report, and what the user's own node waits for.
 //   3. With `--since`: the incidents that the members remember. An incident that too few members confirm is printed
@@ -18,11 +18,18 @@
 // The other files: status.ts prints the same reports as a table, console.ts shows them in a browser, and explain.ts
 // follows one block or transaction.
 
-import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';
-import { type IncidentList, incidentListSchema, tellIncidents } from '../../inspect/reports/incidents.ts';
-import type { SelfReport } from '../../inspect/reports/self-report.ts';
-import { diagnosisForm } from '../../inspect/why/form.ts';
-import { age, counted, describePeer, describePosition, describeWait, formatterOf } from '../../inspect/why/words.ts';
+import type { NetworkSnapshot } from '../../daemon/inspect/reports/feed.ts';
+import { type IncidentList, incidentListSchema, tellIncidents } from '../../daemon/inspect/reports/incidents.ts';
+import type { SelfReport } from '../../daemon/inspect/reports/self-report.ts';
+import { diagnosisForm } from '../../daemon/inspect/why/form.ts';
+import {
+  age,
+  counted,
+  describePeer,
+  describePosition,
+  describeWait,
+  formatterOf,
+} from '../../daemon/inspect/why/words.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import { checkHealth, type HealthCheck } from '../shared/check-health.ts';
 import { readerCommand } from '../shared/clients.ts';

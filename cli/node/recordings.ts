@@ -5,9 +5,9 @@
 
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
+import { readSegment, SEGMENT_BYTES_MAX, type Segment } from '../../daemon/inspect/replay/format.ts';
+import { type Origin, originOf, type RecordingProblem } from '../../daemon/inspect/replay/origin.ts';
 import { segmentNumber } from '../../daemon/replica/segment-files.ts';
-import { readSegment, SEGMENT_BYTES_MAX, type Segment } from '../../inspect/replay/format.ts';
-import { type Origin, originOf, type RecordingProblem } from '../../inspect/replay/origin.ts';
 import { reasonOf } from '../../storage/errors.ts';
 
 /** Returns the segments in ascending order. The path is a segment, a folder of segments, or a data directory. */

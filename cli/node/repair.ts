@@ -33,10 +33,10 @@ import { Command, Option } from 'commander';
 import { equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { DamageRecord } from '../../daemon/damage.ts';
+import { describeDamage, remedyFor } from '../../daemon/inspect/why/damage.ts';
 import { recordEnd } from '../../daemon/node/history-error.ts';
 import { forgetLastWrite, readLastWrite } from '../../daemon/node/last-write.ts';
 import { hasRun } from '../../daemon/node/node-keys.ts';
-import { describeDamage, remedyFor } from '../../inspect/why/damage.ts';
 import { errnoOf, GuardError, type GuardErrorCode } from '../../keys/errors.ts';
 import { assertAtHome, homeFileOf, settleHere } from '../../keys/guard/home.ts';
 import {

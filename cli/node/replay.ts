@@ -2,8 +2,8 @@
 //
 // A protocol core is a deterministic state machine (protocol/core.ts). A recording is a series of segments, and each
 // segment holds a snapshot of the core, then the inputs of each step with a digest of the step's result.
-// inspect/replay/replay.ts runs the real core on these inputs, and compares the digests. This file walks through the
-// segments, prints the steps and sums up. It needs no network and no key, and writes no file.
+// daemon/inspect/replay/replay.ts runs the real core on these inputs, and compares the digests. This file walks through
+// the segments, prints the steps and sums up. It needs no network and no key, and writes no file.
 //
 // A replay ends in one of three ways:
 //   identical   Every step gave the recorded result, so the printed steps are what the replica did. Exit code 0.
@@ -21,7 +21,7 @@ import { join } from 'node:path';
 import { Command, InvalidArgumentError } from 'commander';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { RECORDER_FOLDER } from '../../daemon/config.ts';
-import { advice, type RecordingProblem } from '../../inspect/replay/origin.ts';
+import { advice, type RecordingProblem } from '../../daemon/inspect/replay/origin.ts';
 import {
   compareSteps,
   type Difference,
@@ -29,8 +29,8 @@ import {
   SegmentReplay,
   type StepName,
   stepText,
-} from '../../inspect/replay/replay.ts';
-import { describeEffects, describeInput, type NameOf, type Told } from '../../inspect/replay/words.ts';
+} from '../../daemon/inspect/replay/replay.ts';
+import { describeEffects, describeInput, type NameOf, type Told } from '../../daemon/inspect/replay/words.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import type { Explanation } from '../../protocol/explanation.ts';
 import { Complaint, usageError } from '../shared/errors.ts';

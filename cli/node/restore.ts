@@ -31,7 +31,7 @@ import { HighWaterMarks, isCertified, readCertified } from '../../daemon/app/cer
 import { hasApp } from '../../daemon/app/host.ts';
 import { pendingFolder, readSaved } from '../../daemon/app/saved-state.ts';
 import { dataPaths, type NodeConfig } from '../../daemon/config.ts';
-import { remedyFor } from '../../inspect/why/damage.ts';
+import { remedyFor } from '../../daemon/inspect/why/damage.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { readPassphrase } from '../../keys/passphrase.ts';
 import { readTextFile } from '../../keys/text-file.ts';

@@ -16,7 +16,7 @@
 // Example: four stopped applications report the settled heights 90, 99, 99 and 100. The quorum is three, so a repair
 // may begin at block 100.
 
-import type { MemberStatus } from '../../inspect/reports/feed.ts';
+import type { MemberStatus } from '../../daemon/inspect/reports/feed.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import { repairFrom } from '../../protocol/epoch/control.ts';
 import type { Change, EpochDocument } from '../../protocol/verify/verify.ts';

@@ -27,7 +27,7 @@
 import { Command } from 'commander';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { describeChange } from '../../inspect/change.ts';
+import { describeChange } from '../../daemon/inspect/change.ts';
 import { Authority } from '../../keys/authority.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { assert } from '../../protocol/base/assert.ts';

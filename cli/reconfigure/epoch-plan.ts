@@ -20,7 +20,7 @@
 
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { describeChange } from '../../inspect/change.ts';
+import { describeChange } from '../../daemon/inspect/change.ts';
 import { isByzantine, type Protocol, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHeight, type Height, type Member } from '../../protocol/base/types.ts';
 import { ownerOf } from '../../protocol/epoch/successor.ts';

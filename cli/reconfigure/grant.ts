@@ -11,7 +11,7 @@ import { Command } from 'commander';
 import { z } from 'zod';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import * as schemas from '../../daemon/http/schemas.ts';
-import { age } from '../../inspect/why/words.ts';
+import { age } from '../../daemon/inspect/why/words.ts';
 import { Authority } from '../../keys/authority.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { type Grant, grantIn, NO_END, SHARE_MAX } from '../../protocol/chain/grant.ts';

@@ -4,11 +4,11 @@
 // The commands check a driver's program, options and settings before they start anything. A mistake then gives one
 // `driver-unusable` error, and not a node whose application fails again and again.
 
+import { abciSetup } from '../../apps/drivers/abci/setup.ts';
+import { evmSetup } from '../../apps/drivers/evm/setup.ts';
+import { type DriverSetup, readOptions } from '../../apps/drivers/shared/setup.ts';
 import { codeHashOf } from '../../daemon/app/code.ts';
 import { appModule, driverOf } from '../../daemon/own-files.ts';
-import { abciSetup } from '../../drivers/abci/setup.ts';
-import { evmSetup } from '../../drivers/evm/setup.ts';
-import { type DriverSetup, readOptions } from '../../drivers/shared/setup.ts';
 import type { AppVersion } from '../../protocol/chain/app.ts';
 import { reasonOf } from '../../storage/errors.ts';
 import { Complaint } from './errors.ts';

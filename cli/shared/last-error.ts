@@ -5,7 +5,7 @@
 // advice to start the node helps only in the first case. The file stays until a start succeeds.
 
 import { closeSync, fchmodSync, lstatSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { age } from '../../inspect/why/words.ts';
+import { age } from '../../daemon/inspect/why/words.ts';
 import { printableUpTo } from '../../protocol/base/printable.ts';
 import { explainError } from './errors.ts';
 

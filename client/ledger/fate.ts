@@ -3,11 +3,11 @@
 // The problem: a user who has sent a payment must learn whether to pay again, from nodes that may lie. An outcome
 // proves that a transaction was applied or refused. But silence proves nothing, so "never" needs a proof too.
 //
-// A ledger keeps three invariants (ledger/ledger.ts):
+// A ledger keeps three invariants (apps/ledger/ledger.ts):
 //   - A transaction can have an effect only from its start to its expiry, which are at most an hour apart.
 //   - The first transaction with a signer and an id *uses* that id, and gets an outcome. Others get none while the id
 //     is kept, which is for the ledger's promised time plus an hour.
-//   - The state has the kept ids in buckets, and each bucket says since when it is complete (ledger/used-ids.ts).
+//   - The state has the kept ids in buckets, and each bucket says since when it is complete (apps/ledger/used-ids.ts).
 //
 // A use *settles* a transaction if the id is kept at the transaction's expiry. Then the transaction is that use, or has
 // no effect at any time: an earlier use by it would have kept the id until the expiry, and no later use is possible.

@@ -62,7 +62,7 @@ const encoder = new TextEncoder();
  * import { LedgerClient, UserKey } from 'synod-client';
  *
  * const ledger = new LedgerClient({ genesis: readFileSync('net/genesis.json'), url: 'http://127.0.0.1:8000' });
- * const bank = new UserKey(new Uint8Array(32).fill(1)); // the demo keys of examples/accounts
+ * const bank = new UserKey(new Uint8Array(32).fill(1)); // the demo keys of apps/examples/accounts
  * const alice = new UserKey(new Uint8Array(32).fill(2));
  *
  * const fate = await ledger.as(bank).send({ to: alice.id, amount: 5 }, { id: 'invoice-17' });

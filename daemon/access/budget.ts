@@ -41,8 +41,8 @@
 // 10  protocol/engine/pool.ts          the pool (mempool)     a quota for each key, and a total       refused
 //
 // HTTP counts its open requests and their bodies (6) before it asks for time (5). The traffic of members meets none of
-// 3 to 9: loop/shares.ts gives each peer its share. In this folder, access.ts, roles.ts and tokens.ts decide who may
-// use the APIs at all.
+// 3 to 9: daemon/loop/shares.ts gives each peer its share. In this folder, access.ts, roles.ts and tokens.ts decide who
+// may use the APIs at all.
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { calibrate, type Prices } from './prices.ts';

@@ -21,14 +21,14 @@
 
 import { setTimeout as pause } from 'node:timers/promises';
 import type { StateAtHeight, StateStatement } from '../../client/ledger/state-statement.ts';
-import type { AppProgress } from '../../inspect/why/diagnosis.ts';
-import { proofOverdueMs } from '../../inspect/why/service.ts';
-import { groupsOf, sampledHeights } from '../../inspect/why/states.ts';
 import type { SigningInput } from '../../protocol/app/signing.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';
 import { reasonOf } from '../../storage/errors.ts';
 import { deferred } from '../deferred.ts';
+import type { AppProgress } from '../inspect/why/diagnosis.ts';
+import { proofOverdueMs } from '../inspect/why/service.ts';
+import { groupsOf, sampledHeights } from '../inspect/why/states.ts';
 import type { Certified, HighWaterMarks } from './certified.ts';
 import { type Executor, type ExecutorParts, hex, STATES_MAX } from './executor.ts';
 import { Recent } from './recent.ts';

@@ -8,7 +8,8 @@
 import { resolve } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Bytes } from '../../crypto/bytes.ts';
-import type { AppCode } from '../../inspect/why/diagnosis.ts';
+import type { AppCode } from '../inspect/why/diagnosis.ts';
+import { type Call, type OpenFacts, pack, packKeys, type Submitted, type ToApp, unpack } from './calls.ts';
 import type {
   Answer,
   Executed,
@@ -18,8 +19,7 @@ import type {
   Refusal,
   Result,
   Snapshot,
-} from '../../ledger/application.ts';
-import { type Call, type OpenFacts, pack, packKeys, type Submitted, type ToApp, unpack } from './calls.ts';
+} from './contract/application.ts';
 import { type AppRun, LAST_SEEN, launchChild, WATCHED } from './launch.ts';
 import { areCodes, returnSchema, returns, words } from './returns.ts';
 

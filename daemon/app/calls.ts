@@ -3,7 +3,7 @@
 // A block may have thousands of transactions, so they travel packed in one buffer, and so do their submitters' keys.
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import type { AppContext, ChainFacts, OrderedBlock, Position, Snapshot } from '../../ledger/application.ts';
+import type { AppContext, ChainFacts, OrderedBlock, Position, Snapshot } from './contract/application.ts';
 
 export const CHUNK_BYTES_MAX = 1 << 20;
 /** In a watched block, the application's process writes a line here for each call of `chain.executing`. */

@@ -20,10 +20,10 @@
 // Example: block 42 has 8 transactions, and the program has died in it twice. The prefixes of 0 and 4 transactions
 // pass, that of 6 fails, and that of 5 passes. So `synod why` names the sixth.
 
-import type { AppTrouble } from '../../inspect/why/diagnosis.ts';
-import type { OrderedBlock } from '../../ledger/application.ts';
-import { transactionHashHex } from '../../ledger/skips.ts';
+import type { AppTrouble } from '../inspect/why/diagnosis.ts';
 import type { AppError } from './app-process.ts';
+import type { OrderedBlock } from './contract/application.ts';
+import { transactionHashHex } from './contract/skips.ts';
 import type { AppHost, StartOptions } from './host.ts';
 
 export interface SearchParts {

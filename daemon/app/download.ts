@@ -8,10 +8,10 @@ import { readFile, rm, statfs, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { bytesOf } from '../../client/ledger/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
-import type { Snapshot } from '../../ledger/application.ts';
 import type { HighWaterMark } from '../../protocol/app/signing.ts';
 import { contentOf, makeDirectory, writeWhole } from '../../storage/files.ts';
 import type { AppProcess } from './app-process.ts';
+import type { Snapshot } from './contract/application.ts';
 
 /** The restored state needs room too, so the free space must stay this many times larger than a download. */
 const ROOM_FACTOR = 3;

@@ -27,8 +27,6 @@ import { setTimeout as pause } from 'node:timers/promises';
 import type { StateAtHeight } from '../../client/ledger/state-statement.ts';
 import { isForApp, systemIndexes } from '../../client/system.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
-import type { AppProgress, AppTrouble } from '../../inspect/why/diagnosis.ts';
-import type { OrderedBlock, Position } from '../../ledger/application.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import { appAt, skippedAt, UNNAMED } from '../../protocol/chain/app.ts';
@@ -39,9 +37,11 @@ import { isDamage, reasonOf } from '../../storage/errors.ts';
 import type { NodeConfig } from '../config.ts';
 import type { DamageRecord } from '../damage.ts';
 import { LogReader } from '../gateway/log-reader.ts';
+import type { AppProgress, AppTrouble } from '../inspect/why/diagnosis.ts';
 import type { Logger, Meter, ReplicaPort } from '../ports.ts';
 import { AppError, type AppProcess } from './app-process.ts';
 import { checkChainBinding, ForeignState, lostBlocks, noteChainBinding, noteDurable } from './chain-binding.ts';
+import type { OrderedBlock, Position } from './contract/application.ts';
 import { FailingBlock } from './culprit.ts';
 import type { FairQueue } from './fair-queue.ts';
 import type { Fallback } from './healing/fallback.ts';
@@ -126,7 +126,9 @@ export async function blockHashIn(
   return above && decodeHeader(above.bytes.header)?.parent;
 }
 
-/** A damaged block counts as one that has not arrived, because the log reports and heals it. Other errors end the run. */
+/**
+ * A damaged block counts as one that has not arrived, because the log reports and heals it. Other errors end the run.
+ */
 const unread = (error: unknown) => (isDamage(error) ? undefined : Promise.reject(error));
 
 export interface ExecutorParts {

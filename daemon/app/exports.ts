@@ -5,8 +5,8 @@
 import { closeSync, fstatSync, openSync, readSync, rmSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { Application, Position, Snapshots } from '../../ledger/application.ts';
 import { CHUNK_BYTES_MAX } from './calls.ts';
+import type { Application, Position, Snapshots } from './contract/application.ts';
 
 /** Returns undefined unless the application has both methods. */
 export function snapshotsByExport(app: Application, directory: string, now: () => Position): Snapshots | undefined {

@@ -11,11 +11,11 @@
 //   2. Both the state and the code allow the block.
 //   3. The epoch note on disk names the latest known epoch. `mayExecute` first writes the note if necessary.
 
-import type { AppCode, PauseReason } from '../../inspect/why/diagnosis.ts';
 import { type ExecutedState, mayContinue, statePause } from '../../protocol/app/signing.ts';
 import { appAt, UNNAMED } from '../../protocol/chain/app.ts';
 import type { Block } from '../../protocol/chain/block.ts';
 import { controlIn, type EpochChain } from '../../protocol/verify/epoch-chain.ts';
+import type { AppCode, PauseReason } from '../inspect/why/diagnosis.ts';
 import type { HighWaterMarks } from './certified.ts';
 import type { Executor } from './executor.ts';
 import type { AppHost, Slot } from './host.ts';

@@ -4,8 +4,8 @@
 
 import { z } from 'zod';
 import type { Bytes } from '../../crypto/bytes.ts';
-import { codeSchema } from '../../inspect/why/schema.ts';
 import { printableUpTo } from '../../protocol/base/printable.ts';
+import { codeSchema } from '../inspect/why/schema.ts';
 import { type Call, CHUNK_BYTES_MAX } from './calls.ts';
 
 const CODE_CHARS_MAX = 64;

@@ -13,10 +13,10 @@
 
 import { z } from 'zod';
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
-import type { Snapshot } from '../../ledger/application.ts';
 import { APP_PART_BYTES } from '../../protocol/wire/client-messages.ts';
 import type { Ask } from '../nodes/line.ts';
 import type { AppProcess, Bill } from './app-process.ts';
+import type { Snapshot } from './contract/application.ts';
 import type { AppHost, Slot, StartOptions } from './host.ts';
 
 const CHUNKS_MAX = 1 << 20;

@@ -20,11 +20,11 @@
 
 import { rm } from 'node:fs/promises';
 import { setTimeout as pause } from 'node:timers/promises';
-import type { AppTrouble } from '../../inspect/why/diagnosis.ts';
 import { isDropped, statePause } from '../../protocol/app/signing.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import { contiguousFrom, type Extent } from '../../protocol/chain/gaps.ts';
 import { reasonOf } from '../../storage/errors.ts';
+import type { AppTrouble } from '../inspect/why/diagnosis.ts';
 import type { KnownNode } from '../nodes/nodes.ts';
 import type { Turn } from '../nodes/transfer.ts';
 import type { AppProcess } from './app-process.ts';

@@ -23,7 +23,6 @@
 // so it is neither hashed nor verified again. The connection still has one entry for the bundle, and sends one receipt.
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
-import type { RequestKind } from '../../inspect/why/service.ts';
 import { asHash, type Epoch, type Hash, type Height } from '../../protocol/base/types.ts';
 import { bundleSigningBytes, type SignedBundle } from '../../protocol/chain/bundle.ts';
 import { isSelfAuthorised } from '../../protocol/engine/grants.ts';
@@ -53,6 +52,7 @@ import { StorageError } from '../../storage/errors.ts';
 import { needsReader, type Reader } from '../access/access.ts';
 import { type Account, type Budget, ownTurn } from '../access/budget.ts';
 import { ABANDONED, Owner } from '../access/turns.ts';
+import type { RequestKind } from '../inspect/why/service.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import {
   ANONYMOUS,

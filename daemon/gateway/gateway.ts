@@ -26,7 +26,6 @@
 // to every client before anything that the new members sign.
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
-import { FetchServer } from '../../loop/server.ts';
 import { asHeight, asWallTime, type Epoch } from '../../protocol/base/types.ts';
 import { storedParameters } from '../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
@@ -40,6 +39,7 @@ import type {
 import { EPOCH_PROOFS_BYTES_MAX, EPOCH_PROOFS_MAX, type WireContext } from '../../protocol/wire/codec.ts';
 import type { Reader } from '../access/access.ts';
 import { type Account, Budget } from '../access/budget.ts';
+import { FetchServer } from '../loop/server.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import type { ServiceMeter } from '../telemetry/service-meter.ts';
 import type { ClientSocket, ClientSocketEvents } from '../transport/client.ts';
@@ -272,7 +272,7 @@ export class Gateway {
       });
   }
 
-  /** [EPO-20] Gives the same answers as peers get (loop/server.ts). */
+  /** [EPO-20] Gives the same answers as peers get (daemon/loop/server.ts). */
   async #stateAnswer(question: QueryCheckpoint | QueryState, asker: string): Promise<CheckpointHere | StateHere> {
     if (question.kind === 'query-checkpoint') {
       const proof = await this.#server.answer({ kind: 'fetch-checkpoint' }, asker);

@@ -9,10 +9,10 @@
 // lost connection needs no repair. Updates also come when nothing happens, so silence means that the source has failed.
 
 import type { ServerResponse } from 'node:http';
-import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';
-import type { Ring } from '../../inspect/reports/ring.ts';
-import { UPDATE_MS } from '../../inspect/reports/ring.ts';
 import { contain } from '../gateway/failures.ts';
+import type { NetworkSnapshot } from '../inspect/reports/feed.ts';
+import type { Ring } from '../inspect/reports/ring.ts';
+import { UPDATE_MS } from '../inspect/reports/ring.ts';
 import type { Exchange, Reply } from './exchange.ts';
 import { ANSWER_PASSES } from './limits.ts';
 import { type Problem, problem } from './problem.ts';

@@ -1,5 +1,5 @@
-// Serves the built web page (page/), from dist/www. The folder is listed once at the start, and each file gets its own
-// route. So no part of a request ever becomes a path on disk.
+// Serves the built web page (daemon/page/), from dist/www. The folder is listed once at the start, and each file gets
+// its own route. So no part of a request ever becomes a path on disk.
 //
 // A file is read and compressed at its first request, and then stays in memory. The content security policy lets the
 // page load from and connect to this node only.

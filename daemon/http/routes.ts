@@ -9,12 +9,12 @@
 import { z } from 'zod';
 import { encodeEpochsFile } from '../../client/proofs/epochs-file.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
-import { tellIncidents } from '../../inspect/reports/incidents.ts';
-import { notReadyCodes, type Report } from '../../inspect/why/diagnosis.ts';
 import type { JsonOf } from '../../protocol/base/types.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { AppService } from '../app/app-service.ts';
 import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
+import { tellIncidents } from '../inspect/reports/incidents.ts';
+import { notReadyCodes, type Report } from '../inspect/why/diagnosis.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { hostTime } from '../quorum-clock.ts';
 import type { EvidenceSource } from '../replica/evidence-book.ts';

@@ -11,21 +11,21 @@ import { answerForms } from '../../client/ledger/answer-forms.ts';
 import { freshAnswerSchema } from '../../client/ledger/freshness.ts';
 import { answerSchema, servedSchema, stateSchema } from '../../client/ledger/state-statement.ts';
 import { blockSchema } from '../../client/proofs/served-block.ts';
-import { notReadyCodes } from '../../inspect/why/diagnosis.ts';
-import { reportSchema } from '../../inspect/why/schema.ts';
-import { actionCodes } from '../../inspect/why/words.ts';
 import { HEADER_BYTES } from '../../protocol/chain/block.ts';
 import { NO_END } from '../../protocol/chain/grant.ts';
 import { offenceKinds } from '../../protocol/verify/conflict.ts';
 import { receiptSchema } from '../../protocol/verify/verify-receipt.ts';
+import { notReadyCodes } from '../inspect/why/diagnosis.ts';
+import { reportSchema } from '../inspect/why/schema.ts';
+import { actionCodes } from '../inspect/why/words.ts';
 import { type ProblemCode, problems } from './problem.ts';
 
 export {
   findingSchema as finding,
   networkSnapshotSchema as snapshot,
   updateSchema as update,
-} from '../../inspect/reports/feed.ts';
-export { toldIncidentsSchema as incidents } from '../../inspect/reports/incidents.ts';
+} from '../inspect/reports/feed.ts';
+export { toldIncidentsSchema as incidents } from '../inspect/reports/incidents.ts';
 
 const int = z.int();
 const count = int.min(0);

@@ -13,13 +13,13 @@
 
 import { OUTCOMES_PER_REQUEST } from '../../client/ledger/outcome-log.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
-import { transactionHashHex } from '../../ledger/skips.ts';
 import type { Parameters } from '../../protocol/chain/genesis.ts';
 import { isFiller } from '../../protocol/engine/filler.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { Account } from '../access/budget.ts';
 import { ABANDONED, Owner } from '../access/turns.ts';
 import type { AppService } from '../app/app-service.ts';
+import { transactionHashHex } from '../app/contract/skips.ts';
 import type { Delivered } from '../gateway/block-source.ts';
 import type { PoolShares } from '../gateway/pool-shares.ts';
 import { HUNG_UP, type OpenRequest, resultOfApp, SERVED, WITHDRAWN } from '../telemetry/service-meter.ts';

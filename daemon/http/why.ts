@@ -1,6 +1,6 @@
 // GET /v1/why and GET /v1/explain: what this replica waits for, and how far a height, a bundle or a transaction has
-// come. This file gathers the facts, and inspect/why/ turns them into causes with stable codes and into sentences. The
-// client API uses the same class for `synod explain`.
+// come. This file gathers the facts, and daemon/inspect/why/ turns them into causes with stable codes and into
+// sentences. The client API uses the same class for `synod explain`.
 //
 // A digest may be that of a bundle or of a transaction. It is looked up in the log's index of bundles, the
 // application's index of transactions, the core, the recent refusals, and finally the newest blocks. The searches are
@@ -8,11 +8,6 @@
 
 import { isForApp } from '../../client/system.ts';
 import { equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
-import type { BundleFacts, BundleStage, DecidedFacts, HeightFacts } from '../../inspect/subject.ts';
-import { describeBundle, describeHeight } from '../../inspect/subject.ts';
-import { type Diagnosis, diagnose, isBetweenViews, type Report } from '../../inspect/why/diagnosis.ts';
-import { diagnosisForm } from '../../inspect/why/form.ts';
-import { describeCause, formatterOf } from '../../inspect/why/words.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHash, asHeight, asMillis, type Hash, type Height, type ReplicaId } from '../../protocol/base/types.ts';
 import { lacks } from '../../protocol/chain/gaps.ts';
@@ -23,6 +18,11 @@ import type { Account } from '../access/budget.ts';
 import type { AppService } from '../app/app-service.ts';
 import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
 import type { RecentRefusals } from '../gateway/refused.ts';
+import type { BundleFacts, BundleStage, DecidedFacts, HeightFacts } from '../inspect/subject.ts';
+import { describeBundle, describeHeight } from '../inspect/subject.ts';
+import { type Diagnosis, diagnose, isBetweenViews, type Report } from '../inspect/why/diagnosis.ts';
+import { diagnosisForm } from '../inspect/why/form.ts';
+import { describeCause, formatterOf } from '../inspect/why/words.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { type Exchange, json } from './exchange.ts';
 import { problem } from './problem.ts';

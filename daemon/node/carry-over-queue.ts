@@ -5,10 +5,10 @@
 // the work is spread over turns of the event loop, and the new replica works in between. Until the queue is empty, new
 // bundles line up behind it, so that no bundle overtakes an earlier one of its session.
 
-import { LOOP_LIMITS } from '../../loop/limits.ts';
 import type { Protocol } from '../../protocol/base/modes.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { type EpochTransition, goesOn } from '../../protocol/engine/begin-epoch.ts';
+import { LOOP_LIMITS } from '../loop/limits.ts';
 import type { ReplicaEvents } from '../ports.ts';
 
 type Refuse = NonNullable<ReplicaEvents['admission']>;

@@ -5,8 +5,8 @@
 // two roles, one after the other:
 //   - A member (member.ts) runs a core, and votes.
 //   - An observer (observer.ts) only follows the chain and verifies it, until it reaches a goal such as "be a member".
-// loop/role.ts decides which role is next (EPO-35), and the simulator uses the same rules. This file only runs the
-// roles.
+// daemon/loop/role.ts decides which role is next (EPO-35), and the simulator uses the same rules. This file only runs
+// the roles.
 //
 // Invariants:
 //   - One role runs at a time. Each role opens the log and the ports itself, and closes them before the next role
@@ -31,10 +31,10 @@
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { GuardError, type KeyError } from '../../keys/errors.ts';
-import { type Course, type Goal, goalWithoutFiles } from '../../loop/role.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { isDamage } from '../../storage/errors.ts';
 import type { NodeConfig } from '../config.ts';
+import { type Course, type Goal, goalWithoutFiles } from '../loop/role.ts';
 import type { Logger } from '../ports.ts';
 import { readEpochs } from './epoch-files.ts';
 import { askBeforeStart } from './epoch-scout.ts';

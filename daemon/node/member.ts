@@ -27,7 +27,6 @@ import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import type { KeyError } from '../../keys/errors.ts';
 import type { Guard } from '../../keys/guard/guard.ts';
-import { type Course, type Goal, nextRole, type Role } from '../../loop/role.ts';
 import { assert } from '../../protocol/base/assert.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import type { Epoch, ReplicaId } from '../../protocol/base/types.ts';
@@ -43,6 +42,7 @@ import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { isDamage } from '../../storage/errors.ts';
 import { keysBefore } from '../access/access.ts';
 import type { NodeConfig } from '../config.ts';
+import { type Course, type Goal, nextRole, type Role } from '../loop/role.ts';
 import type { Logger, PeerTransport, ReplicaPort } from '../ports.ts';
 import { Clock } from '../replica/clock.ts';
 import { EvidenceBook } from '../replica/evidence-book.ts';
@@ -70,7 +70,7 @@ import { openNodeLog } from './own-log.ts';
 import { type NodeContext, openContext, openServices, type Services } from './services.ts';
 import { watchTransferRequests } from './transfer-leadership.ts';
 
-/** How a member ends by itself. The cause of `fatal` is logged; loop/role.ts explains the others. */
+/** How a member ends by itself. The cause of `fatal` is logged; daemon/loop/role.ts explains the others. */
 export type NodeEnd = 'fatal' | 'epoch-ended' | 'behind';
 
 /** The result of a start, if the files give the node another role than that of a member. */

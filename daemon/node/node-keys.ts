@@ -15,12 +15,12 @@ import { bindSignState, openSignState } from '../../keys/guard/sign-state-file.t
 import type { SecretKey } from '../../keys/keypair.ts';
 import { loadKey } from '../../keys/keystore.ts';
 import { readOnce } from '../../keys/passphrase.ts';
-import type { Listing } from '../../loop/role.ts';
 import type { Hash, ReplicaId } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { checkpointSigningBytes } from '../../protocol/verify/verify.ts';
 import { type NodeConfig, passphraseSource } from '../config.ts';
+import type { Listing } from '../loop/role.ts';
 import type { Logger } from '../ports.ts';
 
 export interface OwnKey {

@@ -6,7 +6,7 @@
 // epoch. It writes the log that a member would have (protocol/engine/observer.ts). So if an epoch change
 // (reconfiguration) makes the node a member, the member starts from that log.
 //
-// `observe` repeats these steps until it reaches its goal (loop/role.ts) or is stopped:
+// `observe` repeats these steps until it reaches its goal (daemon/loop/role.ts) or is stopped:
 //   1. Ask all known nodes for their epoch proofs. The keys of an ended epoch can sign any history of it, so the ends
 //      of the epochs must be known before any block is believed. The question is repeated every minute.
 //   2. Connect to the members and the configured sources.
@@ -30,7 +30,6 @@ import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { clientSigner } from '../../keys/client-key.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
-import { type Goal, hasArrived, mayGiveUp } from '../../loop/role.ts';
 import { asHeight, type Height } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogRecord } from '../../protocol/chain/log-records.ts';
@@ -40,6 +39,7 @@ import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { encodeCheckpointCertificate, encodeCheckpointContent } from '../../protocol/wire/codec.ts';
 import { hasApp } from '../app/host.ts';
 import type { NodeConfig } from '../config.ts';
+import { type Goal, hasArrived, mayGiveUp } from '../loop/role.ts';
 import { addressesOf, Nodes } from '../nodes/nodes.ts';
 import type { Logger } from '../ports.ts';
 import { Backfill, type BackfillParts } from './backfill.ts';
@@ -357,7 +357,9 @@ async function awaitGrant({ config, logger, signal }: Following, client: Client)
   return false;
 }
 
-/** [LOG-22] Yields each certified block with the uncertified ones below it, because the log takes only those together. */
+/**
+ * [LOG-22] Yields each certified block with the uncertified ones below it, because the log takes only those together.
+ */
 async function* segmentsAbove({ head }: Observer, client: Client): AsyncGenerator<Decided[]> {
   const segment: Decided[] = [];
   for await (const { header, headerBytes, hash, bundles, certificate } of client.follow({ after: head })) {

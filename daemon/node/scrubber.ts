@@ -14,10 +14,10 @@
 // pass begins as soon as the peers have supplied the blocks, and takes half of the time.
 
 import { setTimeout as pause } from 'node:timers/promises';
-import { damagePartNames } from '../../inspect/why/damage.ts';
 import { releaseFiles } from '../../storage/damage/aside.ts';
 import { reasonOf } from '../../storage/errors.ts';
 import type { LogStore } from '../../storage/log-store.ts';
+import { damagePartNames } from '../inspect/why/damage.ts';
 import { hostTime } from '../quorum-clock.ts';
 import type { NodeContext } from './services.ts';
 

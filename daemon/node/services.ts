@@ -11,8 +11,6 @@
 import { mkdir } from 'node:fs/promises';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import type { Report } from '../../inspect/why/diagnosis.ts';
-import type { Duplicate } from '../../inspect/why/duplicates.ts';
 import { clientSigner } from '../../keys/client-key.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import type { Epoch } from '../../protocol/base/types.ts';
@@ -36,6 +34,8 @@ import { HttpApi, type HttpApiOptions } from '../http/http-api.ts';
 import type { RulesStatus } from '../http/status.ts';
 import { notReady } from '../http/status.ts';
 import { Why } from '../http/why.ts';
+import type { Report } from '../inspect/why/diagnosis.ts';
+import type { Duplicate } from '../inspect/why/duplicates.ts';
 import { Nodes } from '../nodes/nodes.ts';
 import type { Logger, ReplicaPort } from '../ports.ts';
 import { hostTime } from '../quorum-clock.ts';

@@ -31,7 +31,6 @@ import { describeOffence } from '../../client/proofs/offences.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import type { Crypto } from '../../crypto/provider.ts';
-import { REPORTED_EVIDENCE_BYTES_MAX } from '../../inspect/reports/self-report.ts';
 import type { Epoch, ReplicaId, View } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogRecord } from '../../protocol/chain/log-records.ts';
@@ -42,6 +41,7 @@ import { EpochChain } from '../../protocol/verify/epoch-chain.ts';
 import { type Conflict, encodeEvidence, evidenceOf, verifyEvidence } from '../../protocol/verify/verify.ts';
 import { encodeFrame } from '../../protocol/wire/codec.ts';
 import { writeWhole } from '../../storage/files.ts';
+import { REPORTED_EVIDENCE_BYTES_MAX } from '../inspect/reports/self-report.ts';
 import type { Logger, Meter } from '../ports.ts';
 
 /**

@@ -1,16 +1,16 @@
-// Decodes and verifies the frames from peers, for the loop's inbox (loop/inbox.ts). The inbox decides which frame is
-// next; this file supplies the codec and the cryptography.
+// Decodes and verifies the frames from peers, for the loop's inbox (daemon/loop/inbox.ts). The inbox decides which
+// frame is next; this file supplies the codec and the cryptography.
 //
 // The work has two stages. `open` decodes a frame, and `check` verifies its signatures and certificates. In between,
 // the inbox asks whether the core still wants the message, so a late vote costs no signature check. A frame of another
 // epoch is reported as such, and is no offence.
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import { type InboxParts, type Opener, PeerInbox } from '../../loop/inbox.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';
 import type { Core } from '../../protocol/core.ts';
 import { epochOfFrame, openFrame, type VerifyContext, verifyMessage } from '../../protocol/verify/verify.ts';
 import { decodeFrame, isRefusal, kindInFrame } from '../../protocol/wire/codec.ts';
+import { type InboxParts, type Opener, PeerInbox } from '../loop/inbox.ts';
 import type { Meter } from '../ports.ts';
 
 export type FrameInbox = PeerInbox<Bytes>;

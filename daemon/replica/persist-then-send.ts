@@ -1,5 +1,5 @@
-// The replica's output side: it writes, signs and sends. loop/persister.ts has the rules, without I/O. This file drives
-// that persister with the real log, vote guard (double-sign protection), timers and sockets.
+// The replica's output side: it writes, signs and sends. daemon/loop/persister.ts has the rules, without I/O. This file
+// drives that persister with the real log, vote guard (double-sign protection), timers and sockets.
 //
 // A pledge, such as a vote, is signed and sent only when the log and the guard's file are both durable. Otherwise a
 // crash could make the replica forget the pledge, and contradict it later. Other messages leave at once.
@@ -11,9 +11,6 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import { GuardRefusal } from '../../keys/errors.ts';
 import type { Guard } from '../../keys/guard/guard.ts';
-import { laneOf } from '../../loop/kinds.ts';
-import { LAZY_WRITE_MS_MAX } from '../../loop/pending.ts';
-import { type EncodedPledge, Persister, type StoredIn, sizeOf, type Voice } from '../../loop/persister.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';
 import type { Audience, Input, Ready } from '../../protocol/core.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
@@ -27,6 +24,9 @@ import type {
 } from '../../protocol/wire/replica-messages.ts';
 import { asVerified, outlineOf } from '../../protocol/wire/replica-messages.ts';
 import type { LogStore } from '../../storage/log-store.ts';
+import { laneOf } from '../loop/kinds.ts';
+import { LAZY_WRITE_MS_MAX } from '../loop/pending.ts';
+import { type EncodedPledge, Persister, type StoredIn, sizeOf, type Voice } from '../loop/persister.ts';
 import type { Logger, Meter, PeerTransport } from '../ports.ts';
 import type { SeriesName } from '../series.ts';
 

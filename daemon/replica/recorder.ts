@@ -24,6 +24,10 @@
 // steps of 0.3 s are left out, and the replica keeps its speed.
 
 import type { Bytes } from '../../crypto/bytes.ts';
+import type { Hash, Millis, ReplicaId } from '../../protocol/base/types.ts';
+import type { Core, Input } from '../../protocol/core.ts';
+import { type EpochDocument, encodeEpoch } from '../../protocol/epoch/document.ts';
+import { type AnyReady, digestOf, encodeStep } from '../../protocol/recording/recording.ts';
 import {
   END_BYTES_MAX,
   type Ending,
@@ -39,11 +43,7 @@ import {
   STATE_BYTES_MAX,
   STEPS_MAX,
   stepRecordBytes,
-} from '../../inspect/replay/format.ts';
-import type { Hash, Millis, ReplicaId } from '../../protocol/base/types.ts';
-import type { Core, Input } from '../../protocol/core.ts';
-import { type EpochDocument, encodeEpoch } from '../../protocol/epoch/document.ts';
-import { type AnyReady, digestOf, encodeStep } from '../../protocol/recording/recording.ts';
+} from '../inspect/replay/format.ts';
 import type { Logger, Meter } from '../ports.ts';
 import type { SegmentFile, SegmentFolder } from './segment-files.ts';
 

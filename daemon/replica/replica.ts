@@ -1,5 +1,5 @@
-// Drives the loop (loop/loop.ts) with real sockets, timers and files. In production, only this class steps a core. One
-// `Replica` lives for one epoch; node/current-replica.ts hides that from the APIs.
+// Drives the loop (daemon/loop/loop.ts) with real sockets, timers and files. In production, only this class steps a
+// core. One `Replica` lives for one epoch; node/current-replica.ts hides that from the APIs.
 //
 // The core and the loop have no I/O, so that the simulator can run the same code. This folder supplies what they lack:
 //   frames.ts             decodes and verifies the frames of peers
@@ -28,12 +28,6 @@ import { setTimeout as pause } from 'node:timers/promises';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import type { Guard } from '../../keys/guard/guard.ts';
-import { type FetchAnswer, type FetchRequest, type Lane, proposedIn } from '../../loop/kinds.ts';
-import { LOOP_LIMITS } from '../../loop/limits.ts';
-import { type Left, Loop } from '../../loop/loop.ts';
-import { run, timed } from '../../loop/reading.ts';
-import { FetchServer } from '../../loop/server.ts';
-import { PeerShares, SHARE_LIMITS, SHARE_PRICES } from '../../loop/shares.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import { asMillis, type Hash, type Height, type Millis, type ReplicaId } from '../../protocol/base/types.ts';
@@ -46,6 +40,12 @@ import type { VerifyContext } from '../../protocol/verify/verify.ts';
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
 import { StorageError } from '../../storage/errors.ts';
 import type { LogStore } from '../../storage/log-store.ts';
+import { type FetchAnswer, type FetchRequest, type Lane, proposedIn } from '../loop/kinds.ts';
+import { LOOP_LIMITS } from '../loop/limits.ts';
+import { type Left, Loop } from '../loop/loop.ts';
+import { run, timed } from '../loop/reading.ts';
+import { FetchServer } from '../loop/server.ts';
+import { PeerShares, SHARE_LIMITS, SHARE_PRICES } from '../loop/shares.ts';
 import type { Logger, Meter, PeerEvents, PeerTransport, ReadPoint, ReplicaEvents } from '../ports.ts';
 import type { Clock } from './clock.ts';
 import type { EvidenceBook } from './evidence-book.ts';

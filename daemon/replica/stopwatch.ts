@@ -1,4 +1,4 @@
-// [SHARE-1] Times the work that a peer has caused, so that loop/shares.ts can charge the peer for it.
+// [SHARE-1] Times the work that a peer has caused, so that daemon/loop/shares.ts can charge the peer for it.
 //
 // A peer must not pay for the load of the host: if the system suspends this process in the middle of the work, the
 // clock runs on. So long work counts by processor time. Short work counts by the clock, which is finer and cheaper to

@@ -8,9 +8,9 @@
 // height, is read from `explain` at each scrape, and so costs nothing in between.
 
 import { Counter, collectDefaultMetrics, Gauge, Registry } from 'prom-client';
-import { answers } from '../../inspect/why/diagnosis.ts';
 import { assert } from '../../protocol/base/assert.ts';
 import { type Explanation, phases, waitKinds } from '../../protocol/explanation.ts';
+import { answers } from '../inspect/why/diagnosis.ts';
 import { LoopDelays } from '../loop-delay.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import { type SeriesShape, seriesTable, slowSeconds } from '../series.ts';

@@ -3,7 +3,8 @@
 //
 // Each query has a fresh nonce, and the answer must carry that nonce under the member's current key. So nobody on the
 // path can forge a report or replay an old one. A report also expires: if the member falls silent, `report` becomes
-// null and `problem` says why. The member itself may still lie, which the health checker allows for (inspect/reports/).
+// null and `problem` says why. The member itself may still lie, which the health checker allows for
+// (daemon/inspect/reports/).
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Received } from '../../client/net/conversation.ts';
@@ -11,10 +12,10 @@ import { learnProofs } from '../../client/net/epochs.ts';
 import { randomBytes } from '../../client/runtime.ts';
 import { equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { decodeReport, REPORT_MS, type SelfReport } from '../../inspect/reports/self-report.ts';
-import { WITHOUT_PROMISES } from '../../inspect/why/damage.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
 import { frameSigningBytes } from '../../protocol/wire/codec.ts';
+import { decodeReport, REPORT_MS, type SelfReport } from '../inspect/reports/self-report.ts';
+import { WITHOUT_PROMISES } from '../inspect/why/damage.ts';
 import type { Line } from '../nodes/line.ts';
 import type { Nodes } from '../nodes/nodes.ts';
 

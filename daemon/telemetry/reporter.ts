@@ -3,7 +3,7 @@
 //
 // One node alone cannot tell whether the network is down or the node is cut off. So every node serves a report about
 // itself through the client API, and can ask the other members for theirs. The rules that turn reports into a health
-// status are in inspect/. This file gathers their input, and decides when to ask.
+// status are in daemon/inspect/. This file gathers their input, and decides when to ask.
 //
 // The reporter has three products:
 //   - `report` and `encoded`: the core's explanation, with the state of the disk, the application and the connections.
@@ -24,20 +24,20 @@
 // log-output.ts).
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
-import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';
-import type { IncidentList, Incidents } from '../../inspect/reports/incidents.ts';
-import { blockEntry } from '../../inspect/reports/network-snapshot.ts';
-import { Ring } from '../../inspect/reports/ring.ts';
-import { COMMITS_MAX, encodeReport, GAPS_MAX, REPORT_MS, type SelfReport } from '../../inspect/reports/self-report.ts';
-import type { AppProgress, AppTrouble, Report } from '../../inspect/why/diagnosis.ts';
-import type { Duplicate } from '../../inspect/why/duplicates.ts';
-import { serviceCodes } from '../../inspect/why/health.ts';
-import { lapseOf, overdueMs, type ServiceFigures } from '../../inspect/why/service.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import type { Block } from '../../protocol/chain/block.ts';
 import type { CoreEvent } from '../../protocol/core.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { encodeCertificate } from '../../protocol/wire/codec.ts';
+import type { NetworkSnapshot } from '../inspect/reports/feed.ts';
+import type { IncidentList, Incidents } from '../inspect/reports/incidents.ts';
+import { blockEntry } from '../inspect/reports/network-snapshot.ts';
+import { Ring } from '../inspect/reports/ring.ts';
+import { COMMITS_MAX, encodeReport, GAPS_MAX, REPORT_MS, type SelfReport } from '../inspect/reports/self-report.ts';
+import type { AppProgress, AppTrouble, Report } from '../inspect/why/diagnosis.ts';
+import type { Duplicate } from '../inspect/why/duplicates.ts';
+import { serviceCodes } from '../inspect/why/health.ts';
+import { lapseOf, overdueMs, type ServiceFigures } from '../inspect/why/service.ts';
 import type { Logger, Meter, ReplicaPort } from '../ports.ts';
 import { POLL_MS } from './poller.ts';
 import { ServiceMeter } from './service-meter.ts';

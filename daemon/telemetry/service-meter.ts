@@ -22,6 +22,7 @@
 
 import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
+import { APP_FAILURES } from '../app/contract/values.ts';
 import {
   commonest,
   type Habit,
@@ -35,8 +36,7 @@ import {
   type RequestFigures,
   type RequestKind,
   type ServiceFigures,
-} from '../../inspect/why/service.ts';
-import { APP_FAILURES } from '../../ledger/values.ts';
+} from '../inspect/why/service.ts';
 import type { Meter } from '../ports.ts';
 
 /** The callers that need no token and no grant. They count as one user, because one person can pose as many. */

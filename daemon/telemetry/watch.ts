@@ -1,6 +1,6 @@
 // Asks all members for signed reports (poller.ts), and makes the network snapshot from their answers. The commands,
 // such as `synod why`, and each node use this one class, so they all judge by the same rules. Those rules have no I/O,
-// and are in inspect/reports/.
+// and are in daemon/inspect/reports/.
 //
 // `look` returns at once, with the answers that have arrived. `checkHealth` first waits until each member has answered
 // or failed. Inside a node, the node's own report needs no connection, and epochs are not learnt from the polled
@@ -8,12 +8,12 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { equalBytes } from '../../crypto/bytes.ts';
-import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';
-import { DISPUTE_MS } from '../../inspect/reports/health-checker.ts';
-import { type MemberAnswer, Overview, type OverviewParts } from '../../inspect/reports/overview.ts';
-import type { SelfReport } from '../../inspect/reports/self-report.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import type { Member } from '../../protocol/base/types.ts';
+import type { NetworkSnapshot } from '../inspect/reports/feed.ts';
+import { DISPUTE_MS } from '../inspect/reports/health-checker.ts';
+import { type MemberAnswer, Overview, type OverviewParts } from '../inspect/reports/overview.ts';
+import type { SelfReport } from '../inspect/reports/self-report.ts';
 import { Nodes } from '../nodes/nodes.ts';
 import { POLL_MS, Poller } from './poller.ts';
 

@@ -5,10 +5,10 @@
 // reason, such as a missing address; the path loses large packets; the error of the last dial. A reason is logged when
 // it changes, not at each dial.
 
-import type { Report } from '../../inspect/why/diagnosis.ts';
-import { reasonOf } from '../../inspect/why/reasons.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import type { RemoteEnd } from '../../protocol/wire/handshake.ts';
+import type { Report } from '../inspect/why/diagnosis.ts';
+import { reasonOf } from '../inspect/why/reasons.ts';
 import { describeBuild, ownBuild } from '../version.ts';
 import type { Context } from './context.ts';
 

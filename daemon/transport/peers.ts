@@ -32,11 +32,11 @@
 import { randomBytes } from 'node:crypto';
 import { isProxied } from '../../client/net/tls.ts';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
-import type { Report } from '../../inspect/why/diagnosis.ts';
-import type { Duplicate } from '../../inspect/why/duplicates.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import type { Member, ReplicaId } from '../../protocol/base/types.ts';
 import { Budget } from '../access/budget.ts';
+import type { Report } from '../inspect/why/diagnosis.ts';
+import type { Duplicate } from '../inspect/why/duplicates.ts';
 import type { Lane, Meter, PeerEvents, PeerTransport } from '../ports.ts';
 import type { Credentials } from './authenticate.ts';
 import type { ClientSocket, ClientSocketEvents } from './client.ts';

@@ -1,5 +1,5 @@
 // Decides which states of the application a member signs. The functions are pure: daemon/app/ gives them a
-// disk and a process, and sim/trials/ledger.ts gives them faults.
+// disk and a process, and lab/sim/trials/ledger.ts gives them faults.
 //
 // The problem: no verifier may accept two proofs that contradict each other. Two quorums share an honest member, so it
 // is enough that each honest member signs only one history of states. Deterministic code alone does not ensure that.

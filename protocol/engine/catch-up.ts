@@ -1,6 +1,6 @@
 // Catch-up (block sync and state sync): a lagging replica fetches decided blocks, or the state of a checkpoint. All
-// protocols share this code, and loop/server.ts answers its requests. See Castro and Liskov, OSDI 1999, sections 4.4
-// and 6.2 (state transfer). T is the view timeout.
+// protocols share this code, and daemon/loop/server.ts answers its requests. See Castro and Liskov, OSDI 1999, sections
+// 4.4 and 6.2 (state transfer). T is the view timeout.
 //
 // The core calls `tick` in every step, which compares this replica's height with the statuses of its peers:
 //
@@ -16,8 +16,8 @@
 // Invariants:
 //   - A peer's claim can cause a request, but never a decision. A fetched block needs a certificate that covers it, and
 //     must extend the head. A chunk needs a Merkle proof against the digest in the checkpoint's certificate.
-//   - Blocks are decided in whole segments (chain/provable.ts). If an answer ends below its certificate, its last blocks
-//     wait here with that certificate, because the next peer may have its certificates at other heights.
+//   - Blocks are decided in whole segments (chain/provable.ts). If an answer ends below its certificate, its last
+//     blocks wait here with that certificate, because the next peer may have its certificates at other heights.
 //   - A checkpoint leaves a gap in the log, so it is the last resort. The replica takes one only if an honest peer has
 //     pruned the next block, or if nobody delivers that block in time (PBFT-CU-7).
 //   - A peer that lies or stays silent is skipped for 4 T, and the request goes to another peer.

@@ -2,9 +2,9 @@
 // proof is this replica's signed statement that a majority has decided the block. It convinces only a client that
 // trusts the members.
 //
-// A core has no key, so loop/loop.ts passes every Ready through `withProofs` before any other duty. The signature needs
-// no write before it, because a decided block never changes. The type `Proven` keeps a block without a proof from
-// reaching a client.
+// A core has no key, so daemon/loop/loop.ts passes every Ready through `withProofs` before any other duty. The
+// signature needs no write before it, because a decided block never changes. The type `Proven` keeps a block without a
+// proof from reaching a client.
 
 import type { Certificate } from '../base/certificate.ts';
 import { asView, type Epoch, type Hash, type Height, type ReplicaId } from '../base/types.ts';

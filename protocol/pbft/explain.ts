@@ -3,8 +3,8 @@
 // bundles.
 //
 // The waits are derived from the state on request, and nothing is changed. So asking cannot affect the protocol. A wait
-// is no fault: a healthy replica waits for votes on each undecided block, and inspect/why/ judges by the age of the
-// wait.
+// is no fault: a healthy replica waits for votes on each undecided block, and daemon/inspect/why/ judges by the age of
+// the wait.
 
 import { PROPOSED_INTERVALS } from '../base/bounds.ts';
 import { asMillis, asView, type Height, type Millis, plus, type ReplicaId } from '../base/types.ts';

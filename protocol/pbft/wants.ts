@@ -1,7 +1,7 @@
 // Answers three questions of the loop about a PBFT message, and changes nothing (LOOP-1, LOOP-2):
-//   - Is the message worth verifying? If not, loop/inbox.ts drops it (`wantsVote`, `wantsProposal`).
+//   - Is the message worth verifying? If not, daemon/loop/inbox.ts drops it (`wantsVote`, `wantsProposal`).
 //   - Does it need a step now? If not, it waits for the next step (`mayComplete`, `tellsNews`).
-//   - Does ordering need it? If not, loop/shares.ts charges its sender for the time (`isNeeded`).
+//   - Does ordering need it? If not, daemon/loop/shares.ts charges its sender for the time (`isNeeded`).
 //
 // The first two are asked before any signature is checked. A wrong answer can cost time, but never agreement, because
 // the protocol tolerates late and lost messages. A vote that contradicts a counted vote is always wanted, because it is

@@ -16,7 +16,7 @@
 // arrived.
 //
 // A recording is no evidence, since anybody can write one. The decoder checks no signature, but it bounds its memory
-// and never throws. This code is pure; inspect/replay/format.ts handles files, segments and checksums.
+// and never throws. This code is pure; daemon/inspect/replay/format.ts handles files, segments and checksums.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { LayoutReader } from '../base/layout.ts';

@@ -68,7 +68,7 @@ for (const [name, source, block, code] of [
 t.test('passes the counter without a bug, and the audit log', async (t) => {
   for (const module of [
     join(testdir(t, { 'app.mjs': counter('') }), 'app.mjs'),
-    modulePath('examples/audit-log/ledger.ts'),
+    modulePath('apps/examples/audit-log/ledger.ts'),
   ])
     t.match(await check(module, 7), { code: 0, stdout: /changed the hash: [1-7], kills: 2, snapshots restored: 1/ });
 });
@@ -104,7 +104,7 @@ t.test('names the transaction and the key', async (t) => {
     export default class extends Ledger { apply({ body }) { body.name.trim(); } }
     export function* samples({ chainId, sign }) { yield sign(new UserKey(chainId), { name: 'a' }); }`;
   t.match(await check(join(testdir(t, { 'app.mjs': trusting }), 'app.mjs'), 100), { stderr: /has thrown: TypeError/ });
-  t.match(await check(modulePath('examples/auction/ledger.ts'), 7), { code: 0 });
+  t.match(await check(modulePath('apps/examples/auction/ledger.ts'), 7), { code: 0 });
 });
 
 t.test('[MAP-7] the reason of a hang or an overflow names the block and the transaction', async (t) => {

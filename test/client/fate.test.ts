@@ -3,6 +3,9 @@
 import assert from 'node:assert/strict';
 import { setImmediate as turn } from 'node:timers/promises';
 import t from 'tap';
+import Accounts from '../../apps/examples/accounts/ledger.ts';
+import { type Answer, Ledger, TestChain } from '../../apps/ledger/index.ts';
+import { checkSignatures, threads } from '../../apps/ledger/signature-threads.ts';
 import { seeded } from '../../cli/app/blocks.ts';
 import { ClientError } from '../../client/errors.ts';
 import { awaitFate } from '../../client/ledger/await-fate.ts';
@@ -14,10 +17,7 @@ import { fateIn } from '../../client/ledger/proven-fate.ts';
 import { ProvedTime } from '../../client/ledger/sender.ts';
 import { readSigned, type Signed } from '../../client/ledger/user-transaction.ts';
 import { ChainTime } from '../../daemon/gateway/chain-time.ts';
-import Accounts from '../../examples/accounts/ledger.ts';
 import { UserKey } from '../../keys/user-key.ts';
-import { type Answer, Ledger, TestChain } from '../../ledger/index.ts';
-import { checkSignatures, threads } from '../../ledger/signature-threads.ts';
 import { checkPayments } from '../support/ledgers/payment-rules.ts';
 import { testdir } from '../support/testdir.ts';
 

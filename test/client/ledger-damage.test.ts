@@ -7,13 +7,13 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import t from 'tap';
+import { type Answer, Ledger, openSqlite } from '../../apps/ledger/index.ts';
+import { entryOf, TransactionIndex } from '../../apps/ledger/transaction-index.ts';
 import { seeded } from '../../cli/app/blocks.ts';
 import type { Signed } from '../../client/index.ts';
 import { fateQuestion, readTransaction } from '../../client/ledger/fate.ts';
 import { frontierIn, headOf, OWN_PATHS, outcomeLeaf } from '../../client/ledger/outcome-log.ts';
-import { type Answer, Ledger, openSqlite } from '../../ledger/index.ts';
-import { entryOf, TransactionIndex } from '../../ledger/transaction-index.ts';
-import { NOT_NOW } from '../../ledger/values.ts';
+import { NOT_NOW } from '../../daemon/app/contract/values.ts';
 import { testdir } from '../support/testdir.ts';
 
 t.setTimeout(0);

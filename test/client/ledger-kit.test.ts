@@ -5,18 +5,18 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import Accounts from '../../apps/examples/accounts/ledger.ts';
+import { users } from '../../apps/examples/accounts/users.ts';
+import Auctions, { demoUsers } from '../../apps/examples/auction/ledger.ts';
+import AuditLog from '../../apps/examples/audit-log/ledger.ts';
+import Tickets from '../../apps/examples/tickets/ledger.ts';
+import { Ledger, type OrderedBlock, type TracedStep, transactionHash } from '../../apps/ledger/index.ts';
+import { openSqlite } from '../../apps/ledger/sqlite.ts';
+import { TestChain } from '../../apps/ledger/test-chain.ts';
 import { seeded } from '../../cli/app/blocks.ts';
 import { MerkleMap, verifyMapProof } from '../../client/ledger/merkle-map.ts';
 import { readSigned } from '../../client/ledger/user-transaction.ts';
 import { moduleUrl, projectPath } from '../../daemon/own-files.ts';
-import Accounts from '../../examples/accounts/ledger.ts';
-import { users } from '../../examples/accounts/users.ts';
-import Auctions, { demoUsers } from '../../examples/auction/ledger.ts';
-import AuditLog from '../../examples/audit-log/ledger.ts';
-import Tickets from '../../examples/tickets/ledger.ts';
-import { Ledger, type OrderedBlock, type TracedStep, transactionHash } from '../../ledger/index.ts';
-import { openSqlite } from '../../ledger/sqlite.ts';
-import { TestChain } from '../../ledger/test-chain.ts';
 import { BareState } from '../support/bare-state.ts';
 import { testdir } from '../support/testdir.ts';
 
@@ -212,7 +212,7 @@ t.test("the guide's migration converts every account, while users go on", async 
   const [code] = /\/\/ migrating\.js.*?\n}\n/s.exec(
     readFileSync(projectPath('docs/how-to/upgrade-an-application.md'), 'utf8'),
   )!;
-  const source = code.replace('synod/ledger', moduleUrl('ledger/index.ts').href);
+  const source = code.replace('synod/ledger', moduleUrl('apps/ledger/index.ts').href);
   const ledger: Ledger = new (await import(`data:text/javascript,${encodeURIComponent(source)}`)).default();
   ledger.init = () => {
     for (let at = 0; at < 250; at++) ledger.state.set(`account/${at}`, 4);

@@ -1,9 +1,9 @@
 // The types that clients take from a ledger's class. `npm run types` checks them, and fails if an error is missing.
 
 import t from 'tap';
+import Tickets from '../../apps/examples/tickets/ledger.ts';
+import { Ledger, TestChain } from '../../apps/ledger/index.ts';
 import { type LedgerClient, type Signed, UserKey } from '../../client/index.ts';
-import Tickets from '../../examples/tickets/ledger.ts';
-import { Ledger, TestChain } from '../../ledger/index.ts';
 
 const user = new UserKey(new Uint8Array(32));
 

@@ -5,6 +5,7 @@ import assert from 'node:assert/strict';
 import { mkdtempSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
+import { openSqlite } from '../../apps/ledger/sqlite.ts';
 import { seeded } from '../../cli/app/blocks.ts';
 import {
   encodeListProof,
@@ -24,7 +25,6 @@ import {
   updateTree,
 } from '../../client/ledger/merkle-map.ts';
 import { LOG_KEY, OWN_PATHS } from '../../client/ledger/outcome-log.ts';
-import { openSqlite } from '../../ledger/sqlite.ts';
 import { BareState } from '../support/bare-state.ts';
 import { testdir } from '../support/testdir.ts';
 

@@ -4,10 +4,10 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
+import { type OrderedBlock, transactionHash } from '../../apps/ledger/index.ts';
+import { transactionHashHex } from '../../daemon/app/contract/skips.ts';
 import { FailingBlock } from '../../daemon/app/culprit.ts';
 import { ChildHost } from '../../daemon/app/host.ts';
-import { type OrderedBlock, transactionHash } from '../../ledger/index.ts';
-import { transactionHashHex } from '../../ledger/skips.ts';
 import { testdir } from '../support/testdir.ts';
 
 t.setTimeout(0);

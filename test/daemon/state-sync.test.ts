@@ -4,13 +4,13 @@
 import { mkdtempSync, readdirSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { type ChunkEntry, decodeChunk, encodeChunk, verifyChunk, weightOf } from '../../apps/ledger/chunk.ts';
 import { type Bytes, concat, toHex } from '../../crypto/bytes.ts';
+import type { Position, Snapshot } from '../../daemon/app/contract/application.ts';
 import { downloadsFolder } from '../../daemon/app/download.ts';
 import { Offers } from '../../daemon/app/snapshots.ts';
 import { StateSync } from '../../daemon/app/state-sync.ts';
 import { Transfer, type TransferOptions } from '../../daemon/nodes/transfer.ts';
-import type { Position, Snapshot } from '../../ledger/application.ts';
-import { type ChunkEntry, decodeChunk, encodeChunk, verifyChunk, weightOf } from '../../ledger/chunk.ts';
 import { BareState } from '../support/bare-state.ts';
 import { testdir } from '../support/testdir.ts';
 

@@ -1,10 +1,10 @@
 // When an uplink counts as slower than the chain's parameter, and what an operator is told.
 
 import t from 'tap';
+import { diagnose } from '../../daemon/inspect/why/diagnosis.ts';
+import { healthStatusOf, judge } from '../../daemon/inspect/why/health.ts';
 import type { ReplicaPort } from '../../daemon/ports.ts';
 import { UplinkMeter } from '../../daemon/telemetry/uplink-meter.ts';
-import { diagnose } from '../../inspect/why/diagnosis.ts';
-import { healthStatusOf, judge } from '../../inspect/why/health.ts';
 import { begin, T } from '../support/core/why-cluster.ts';
 
 const thin = { mbit: 2, queueMs: 80, isFull: true, lagMs: 5, uplinkMbit: 5 };

@@ -2,8 +2,8 @@
 
 import { EventEmitter, once } from 'node:events';
 import t from 'tap';
-import { acceptedOf } from '../../drivers/abci/propose.ts';
-import { keepTime } from '../../ledger/index.ts';
+import { acceptedOf } from '../../apps/drivers/abci/propose.ts';
+import { keepTime } from '../../apps/ledger/index.ts';
 
 const keyOf = (submitter: number) => new Uint8Array(32).fill(submitter);
 

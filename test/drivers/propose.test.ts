@@ -1,7 +1,7 @@
 // Which answers of PrepareProposal count as a rewrite.
 
 import t from 'tap';
-import { preparedOf } from '../../drivers/abci/propose.ts';
+import { preparedOf } from '../../apps/drivers/abci/propose.ts';
 
 t.test('only a rewrite changes what is ordered', async (t) => {
   const ordered = async (program: (txs: string[]) => string[]) =>

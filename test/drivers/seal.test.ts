@@ -2,9 +2,9 @@
 // Suite: long, background, 30 s.
 
 import t from 'tap';
-import { doneMessageOf, QUEUE } from '../../drivers/evm/backlog.ts';
-import { bytesOf } from '../../drivers/evm/geth.ts';
-import { Random, seedOf } from '../../sim/random.ts';
+import { doneMessageOf, QUEUE } from '../../apps/drivers/evm/backlog.ts';
+import { bytesOf } from '../../apps/drivers/evm/geth.ts';
+import { Random, seedOf } from '../../lab/sim/random.ts';
 import { GAS_LIMIT, ModelChain, type ModelFields, RICH, WORK } from '../support/ledgers/model-geth.ts';
 import { behindObservers, type Move, play, search } from '../support/ledgers/seal-search.ts';
 

@@ -18,9 +18,9 @@ import { native } from '../../crypto/native.ts';
 import { dataPaths } from '../../daemon/config.ts';
 import { openGuard } from '../../keys/guard/guard.ts';
 import { loadKey } from '../../keys/keystore.ts';
+import { randomFrom } from '../../lab/sim/random.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
 import { parseGenesis } from '../../protocol/chain/genesis.ts';
-import { randomFrom } from '../../sim/random.ts';
 import { Flood } from '../support/chaos/flood.ts';
 import { Submitter } from '../support/chaos/load.ts';
 import { type Settling, settle } from '../support/chaos/settle.ts';
@@ -267,7 +267,7 @@ async function connectToAnotherChain({ directory, network: { replicas } }: Chaos
 // ---- clients --------------------------------------------------------------------------------------------------------
 
 /**
- * Limit on a replica's resident memory, whatever clients do. Sums the benchmark load (bench/targets.ts, 400 MiB), a
+ * Limit on a replica's resident memory, whatever clients do. Sums the benchmark load (lab/bench/targets.ts, 400 MiB), a
  * full pool (protocol/engine/pool.ts, 160 MiB), as much again for unchecked input, and 300 MiB of uncollected heap.
  * Measured: 384 to 637 MiB, more on faster machines.
  */

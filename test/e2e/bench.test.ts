@@ -5,10 +5,10 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import type { DistanceResult } from '../../bench/distance.ts';
-import { SHAPE } from '../../bench/harness/relay.ts';
-import type { SweepResult } from '../../bench/sweeps.ts';
 import { modulePath } from '../../daemon/own-files.ts';
+import type { DistanceResult } from '../../lab/bench/distance.ts';
+import { SHAPE } from '../../lab/bench/harness/relay.ts';
+import type { SweepResult } from '../../lab/bench/sweeps.ts';
 import { synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
 
@@ -17,7 +17,7 @@ t.setTimeout(0);
 /** Measures one part for Raft, draws it, and returns the output with synod's results. */
 async function measure(t: Test, part: string, options: string) {
   const cwd = testdir(t);
-  const bench = (args: string) => synod(args.split(' '), { main: modulePath('bench/main.ts'), cwd });
+  const bench = (args: string) => synod(args.split(' '), { main: modulePath('lab/bench/main.ts'), cwd });
   const run = await bench(`--only ${part} --protocol raft --n 3 --seconds 1 ${options}`);
   t.equal(run.code, 0, 'the run ends well', { stderr: run.stderr });
   t.match(run.stderr, `bench: ${part}, 1 of `);
@@ -48,7 +48,9 @@ for (const delayMs of [0, 50])
   });
 
 t.test('ceiling: the stand-ins load under this Node', async (t) => {
-  const run = await synod(['--no-sign', '--no-sync', '--version'], { main: modulePath('bench/harness/replica.ts') });
+  const run = await synod(['--no-sign', '--no-sync', '--version'], {
+    main: modulePath('lab/bench/harness/replica.ts'),
+  });
   t.equal(run.code, 0, 'the replica starts', { stderr: run.stderr });
 });
 
@@ -66,7 +68,7 @@ t.test('users: every load gets its commits', async (t) => {
 t.test('distance: each pair of members has its own delay, and one command draws the figure', async (t) => {
   const cwd = testdir(t);
   const args = '--only distance --placement outlier --seconds 1 --warmup 1'.split(' ');
-  const run = await synod(args, { main: modulePath('bench/main.ts'), cwd });
+  const run = await synod(args, { main: modulePath('lab/bench/main.ts'), cwd });
   t.equal(run.code, 0, 'the run ends well', { stderr: run.stderr });
   const read = (ending: string) => readFileSync(join(cwd, 'bench-results', `distance.${ending}`), 'utf8');
   const { placements }: DistanceResult = JSON.parse(read('json'));

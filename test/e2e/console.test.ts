@@ -2,8 +2,8 @@
 // Suite: long, 30 s.
 
 import t from 'tap';
-import type { NetworkSnapshot, Update } from '../../inspect/reports/feed.ts';
-import type { ToldIncidents } from '../../inspect/reports/incidents.ts';
+import type { NetworkSnapshot, Update } from '../../daemon/inspect/reports/feed.ts';
+import type { ToldIncidents } from '../../daemon/inspect/reports/incidents.ts';
 import { eventually } from '../support/eventually.ts';
 import { EpochNet } from '../support/hosts/epoch-net.ts';
 import { Program, synod } from '../support/program.ts';

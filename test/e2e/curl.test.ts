@@ -7,9 +7,9 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import t, { type Test } from 'tap';
+import { users } from '../../apps/examples/accounts/users.ts';
 import { chainIdOf } from '../../client/index.ts';
 import { modulePath } from '../../daemon/own-files.ts';
-import { users } from '../../examples/accounts/users.ts';
 import {
   ANSWERS_PATH,
   type Answer,
@@ -87,7 +87,7 @@ t.test('the examples run on a network without an application', async (t) => {
 });
 
 t.test('the examples run on a network with a ledger', async (t) => {
-  const net = await startNetwork(t, '--app', modulePath('examples/accounts/ledger.ts'));
+  const net = await startNetwork(t, '--app', modulePath('apps/examples/accounts/ledger.ts'));
   const chainId = chainIdOf(readFileSync(join(net.dir, 'net/genesis.json')));
   writeFileSync(
     join(net.dir, 'payment'),

@@ -7,7 +7,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { Random, seedOf } from '../../sim/random.ts';
+import { Random, seedOf } from '../../lab/sim/random.ts';
 import { Consortium } from '../support/drill/consortium.ts';
 import { badDays, daysOf } from '../support/drill/days.ts';
 import { age, found, quietDays } from '../support/drill/founding.ts';

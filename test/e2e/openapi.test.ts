@@ -6,9 +6,9 @@ import { createHash, createPublicKey, verify } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { demoUsers } from '../../apps/examples/auction/ledger.ts';
 import { LedgerClient } from '../../client/index.ts';
 import { modulePath } from '../../daemon/own-files.ts';
-import { demoUsers } from '../../examples/auction/ledger.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import { eventually } from '../support/eventually.ts';
 import { EpochNet } from '../support/hosts/epoch-net.ts';
@@ -140,7 +140,7 @@ t.test('a network through two epochs', async (t) => {
 
 t.test('the proofs of a ledger', async (t) => {
   const net = new EpochNet(t, testdir(t));
-  const app = modulePath('examples/auction/ledger.ts');
+  const app = modulePath('apps/examples/auction/ledger.ts');
   await net.ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000', '--app', app);
   const names = ['node-0', 'node-1', 'node-2'];
   for (const name of names) net.start(name, '--app', app);

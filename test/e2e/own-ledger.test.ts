@@ -8,7 +8,7 @@ import { cpSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { modulePath, projectPath } from '../../daemon/own-files.ts';
-import { Random } from '../../sim/random.ts';
+import { Random } from '../../lab/sim/random.ts';
 import { eventually } from '../support/eventually.ts';
 import { EpochNet, freePort } from '../support/hosts/epoch-net.ts';
 import { needs } from '../support/ledgers/programs.ts';
@@ -29,7 +29,7 @@ const languages = ['python', 'go', 'java'] as const;
 const skip = needs('go').skip || needs('mvn').skip || (!python && 'python3 with cryptography is not on the PATH');
 
 const root = testdir(t);
-const cwd = join(root, 'examples/own-ledger');
+const cwd = join(root, 'apps/examples/own-ledger');
 const begin = (command: string, input = '') =>
   new Program(['-c', command], { executable: 'sh', cwd, input, env: { CGO_ENABLED: '0', GOFLAGS: '-buildvcs=false' } });
 
@@ -57,7 +57,7 @@ print(json.dumps([sorted(db.execute(f'SELECT {what}')) for what in ['name, balan
 t.test("the lesson's commands build the ledgers", { skip, timeout: 0 }, async (t) => {
   const isSource = (path: string) =>
     !/\/own-ledger\/(net|observer|\.venv|accounts|java\/target|\w+\.(key|db))/.test(path);
-  for (const path of ['examples/own-ledger', 'docs/reference/openapi.json'])
+  for (const path of ['apps/examples/own-ledger', 'docs/reference/openapi.json'])
     cpSync(projectPath(path), join(root, path), { recursive: true, filter: isSource });
   for (const command of BUILDS) t.match(readFileSync(projectPath('docs/learn/own-ledger.md'), 'utf8'), command);
   await Promise.all(BUILDS.map((command) => outputOf(command)));

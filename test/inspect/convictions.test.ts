@@ -3,9 +3,9 @@
 import t from 'tap';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { Convictions, EVIDENCE_PAUSE_MS } from '../../inspect/reports/convictions.ts';
-import { DISPUTE_MS, HealthChecker } from '../../inspect/reports/health-checker.ts';
-import { decodeReport, encodeReport, REPORTED_EVIDENCE_BYTES_MAX } from '../../inspect/reports/self-report.ts';
+import { Convictions, EVIDENCE_PAUSE_MS } from '../../daemon/inspect/reports/convictions.ts';
+import { DISPUTE_MS, HealthChecker } from '../../daemon/inspect/reports/health-checker.ts';
+import { decodeReport, encodeReport, REPORTED_EVIDENCE_BYTES_MAX } from '../../daemon/inspect/reports/self-report.ts';
 import { asHeight, asReplicaId, asView, type ReplicaId } from '../../protocol/base/types.ts';
 import { encodeEvidence, evidenceOf } from '../../protocol/verify/verify.ts';
 import * as fx from '../support/wire/fixtures.ts';

@@ -4,15 +4,15 @@
 // Suite: long, background, 10 s.
 
 import t from 'tap';
-import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';
-import type { SelfReport } from '../../inspect/reports/self-report.ts';
-import { SETTLE_MS, Steady } from '../../inspect/reports/steady.ts';
-import { diagnose } from '../../inspect/why/diagnosis.ts';
-import type { Judgement } from '../../inspect/why/health.ts';
-import { overdueMs } from '../../inspect/why/service.ts';
+import type { NetworkSnapshot } from '../../daemon/inspect/reports/feed.ts';
+import type { SelfReport } from '../../daemon/inspect/reports/self-report.ts';
+import { SETTLE_MS, Steady } from '../../daemon/inspect/reports/steady.ts';
+import { diagnose } from '../../daemon/inspect/why/diagnosis.ts';
+import type { Judgement } from '../../daemon/inspect/why/health.ts';
+import { overdueMs } from '../../daemon/inspect/why/service.ts';
+import { Random, seedOf } from '../../lab/sim/random.ts';
 import { protocols, quorumsOf } from '../../protocol/base/modes.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
-import { Random, seedOf } from '../../sim/random.ts';
 import { forgery, type Lie, lieKinds } from '../support/core/false-reports.ts';
 import {
   END_AT,

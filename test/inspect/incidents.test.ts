@@ -3,7 +3,6 @@
 import { mkdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { openIncidents } from '../../daemon/telemetry/incident-file.ts';
 import {
   INCIDENT_AGE_MS_MAX,
   INCIDENTS_MAX,
@@ -13,8 +12,9 @@ import {
   type KeptIncident,
   QUIET_MS,
   tellIncidents,
-} from '../../inspect/reports/incidents.ts';
-import type { ServiceCode } from '../../inspect/why/health.ts';
+} from '../../daemon/inspect/reports/incidents.ts';
+import type { ServiceCode } from '../../daemon/inspect/why/health.ts';
+import { openIncidents } from '../../daemon/telemetry/incident-file.ts';
 import { testdir } from '../support/testdir.ts';
 
 const START = 1_800_000_000_000;

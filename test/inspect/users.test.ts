@@ -1,10 +1,10 @@
 // The health status from what users get: four real meters in virtual time, on a network that orders well.
 
 import t from 'tap';
+import { type AppProgress, diagnose, type Report } from '../../daemon/inspect/why/diagnosis.ts';
+import { healthStatusOf, judge } from '../../daemon/inspect/why/health.ts';
+import { isSlow, overdueMs, type RequestKind, serviceSchema } from '../../daemon/inspect/why/service.ts';
 import { ANONYMOUS, resultOfApp, SERVED, ServiceMeter, WITHDRAWN } from '../../daemon/telemetry/service-meter.ts';
-import { type AppProgress, diagnose, type Report } from '../../inspect/why/diagnosis.ts';
-import { healthStatusOf, judge } from '../../inspect/why/health.ts';
-import { isSlow, overdueMs, type RequestKind, serviceSchema } from '../../inspect/why/service.ts';
 import { asMillis, asReplicaId } from '../../protocol/base/types.ts';
 import { calm } from '../support/wire/fixtures.ts';
 

@@ -3,9 +3,9 @@
 // Suite: long, 15 s.
 
 import t from 'tap';
+import type { Cluster } from '../../lab/sim/world/cluster.ts';
+import { settingOf } from '../../lab/sim/world/setting.ts';
 import { hasLeader, isByzantine, mainsOf, type Protocol, protocols } from '../../protocol/base/modes.ts';
-import type { Cluster } from '../../sim/world/cluster.ts';
-import { settingOf } from '../../sim/world/setting.ts';
 import * as why from '../support/core/why-cluster.ts';
 import { codesOf, give, network, order, own, T } from '../support/core/why-cluster.ts';
 

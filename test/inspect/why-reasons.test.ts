@@ -3,12 +3,12 @@
 
 import { readFileSync } from 'node:fs';
 import t from 'tap';
+import { diagnose, type Report } from '../../daemon/inspect/why/diagnosis.ts';
+import { diagnoseNetwork, networkFormatter } from '../../daemon/inspect/why/network.ts';
+import { reasonCodes, reasonOf } from '../../daemon/inspect/why/reasons.ts';
+import { reportSchema } from '../../daemon/inspect/why/schema.ts';
+import { describeAction, describeCause, formatterOf } from '../../daemon/inspect/why/words.ts';
 import { projectPath } from '../../daemon/own-files.ts';
-import { diagnose, type Report } from '../../inspect/why/diagnosis.ts';
-import { diagnoseNetwork, networkFormatter } from '../../inspect/why/network.ts';
-import { reasonCodes, reasonOf } from '../../inspect/why/reasons.ts';
-import { reportSchema } from '../../inspect/why/schema.ts';
-import { describeAction, describeCause, formatterOf } from '../../inspect/why/words.ts';
 import { asMillis, asReplicaId } from '../../protocol/base/types.ts';
 import * as fx from '../support/wire/fixtures.ts';
 

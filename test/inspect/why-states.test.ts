@@ -1,10 +1,10 @@
 // Who agrees with whom, from the members' reports about their applications. Some of the members lie.
 
 import t from 'tap';
-import { type AppProgress, diagnose, type Report } from '../../inspect/why/diagnosis.ts';
-import { diagnoseNetwork } from '../../inspect/why/network.ts';
-import { sampledHeights } from '../../inspect/why/states.ts';
-import { describeCause, formatterOf } from '../../inspect/why/words.ts';
+import { type AppProgress, diagnose, type Report } from '../../daemon/inspect/why/diagnosis.ts';
+import { diagnoseNetwork } from '../../daemon/inspect/why/network.ts';
+import { sampledHeights } from '../../daemon/inspect/why/states.ts';
+import { describeCause, formatterOf } from '../../daemon/inspect/why/words.ts';
 import { asMillis, asReplicaId } from '../../protocol/base/types.ts';
 import { calm } from '../support/wire/fixtures.ts';
 

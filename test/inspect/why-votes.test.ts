@@ -3,11 +3,11 @@
 // Suite: long, background, 10 s.
 
 import t from 'tap';
+import { SimClient } from '../../lab/sim/users/clients.ts';
+import { Cluster } from '../../lab/sim/world/cluster.ts';
+import { fair } from '../../lab/sim/world/network.ts';
 import { asReplicaId } from '../../protocol/base/types.ts';
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
-import { SimClient } from '../../sim/users/clients.ts';
-import { Cluster } from '../../sim/world/cluster.ts';
-import { fair } from '../../sim/world/network.ts';
 import { heard, Solo, vote } from '../support/core/solo.ts';
 import { begin, codesOf, give, network, order, own, T } from '../support/core/why-cluster.ts';
 import { LIES, lieIn } from '../support/liars.ts';

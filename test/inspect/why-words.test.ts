@@ -10,12 +10,10 @@ import { native } from '../../crypto/native.ts';
 import { RecentRefusals } from '../../daemon/gateway/refused.ts';
 import { openapiText } from '../../daemon/http/routes.ts';
 import { Why, type WhyParts } from '../../daemon/http/why.ts';
-import { projectPath } from '../../daemon/own-files.ts';
-import type { ReplicaPort } from '../../daemon/ports.ts';
-import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';
-import { Overview } from '../../inspect/reports/overview.ts';
-import { Ring } from '../../inspect/reports/ring.ts';
-import { describeBundle, describeHeight, refusals } from '../../inspect/subject.ts';
+import type { NetworkSnapshot } from '../../daemon/inspect/reports/feed.ts';
+import { Overview } from '../../daemon/inspect/reports/overview.ts';
+import { Ring } from '../../daemon/inspect/reports/ring.ts';
+import { describeBundle, describeHeight, refusals } from '../../daemon/inspect/subject.ts';
 import {
   type Action,
   actionFor,
@@ -23,8 +21,8 @@ import {
   type CauseCode,
   diagnose,
   type Report,
-} from '../../inspect/why/diagnosis.ts';
-import { diagnoseNetwork } from '../../inspect/why/network.ts';
+} from '../../daemon/inspect/why/diagnosis.ts';
+import { diagnoseNetwork } from '../../daemon/inspect/why/network.ts';
 import {
   age,
   describeAction,
@@ -36,7 +34,9 @@ import {
   formatterOf,
   headline,
   named,
-} from '../../inspect/why/words.ts';
+} from '../../daemon/inspect/why/words.ts';
+import { projectPath } from '../../daemon/own-files.ts';
+import type { ReplicaPort } from '../../daemon/ports.ts';
 import type { Hash, Height, ReplicaId } from '../../protocol/base/types.ts';
 import { asHash, asHeight, asMillis, asReplicaId, asView } from '../../protocol/base/types.ts';
 import type { AdmissionCode } from '../../protocol/chain/bundle.ts';

@@ -5,9 +5,9 @@
 import t from 'tap';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import { SimClient } from '../../lab/sim/users/clients.ts';
+import type { Tamper } from '../../lab/sim/world/cluster.ts';
 import { asHash, asHeight, asMillis, asReplicaId } from '../../protocol/base/types.ts';
-import { SimClient } from '../../sim/users/clients.ts';
-import type { Tamper } from '../../sim/world/cluster.ts';
 import { begin, codesOf, give, network, order, own, T } from '../support/core/why-cluster.ts';
 import { wipe } from '../support/readmission.ts';
 

@@ -9,7 +9,7 @@ import {
   mayGiveUp,
   nextRole,
   type Role,
-} from '../../loop/role.ts';
+} from '../../daemon/loop/role.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
 
 const inside = (epoch: number) => ({ epoch: asEpoch(epoch), isMember: true });

@@ -9,20 +9,20 @@ import t from 'tap';
 import type { WebSocket } from 'ws';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import { LOOP_LIMITS } from '../../daemon/loop/limits.ts';
+import { PeerShares, SHARE_LIMITS } from '../../daemon/loop/shares.ts';
 import { frameInbox } from '../../daemon/replica/frames.ts';
 import { closeCode } from '../../daemon/transport/connection.ts';
 import { Context } from '../../daemon/transport/context.ts';
 import { defaultOptions } from '../../daemon/transport/options.ts';
-import { LOOP_LIMITS } from '../../loop/limits.ts';
-import { PeerShares, SHARE_LIMITS } from '../../loop/shares.ts';
+import { SimClient } from '../../lab/sim/users/clients.ts';
+import { settingOf } from '../../lab/sim/world/setting.ts';
 import { asHeight, asReplicaId, asView } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import type { Input } from '../../protocol/core.ts';
 import { firstSpan, genesisEpoch, signingBytes } from '../../protocol/verify/verify.ts';
 import { encodeFrame, encodePayload } from '../../protocol/wire/codec.ts';
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
-import { SimClient } from '../../sim/users/clients.ts';
-import { settingOf } from '../../sim/world/setting.ts';
 import { batch, sized } from '../support/core/batches.ts';
 import {
   altered,

@@ -24,7 +24,7 @@ import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { projectPath } from '../../daemon/own-files.ts';
-import { Random } from '../../sim/random.ts';
+import { Random } from '../../lab/sim/random.ts';
 import { select, testFiles } from '../support/suite.ts';
 import { harmless } from './harmless.ts';
 import { type Mutant, plant } from './plant.ts';
@@ -138,7 +138,7 @@ function report(mutants: readonly Mutant[], survivors: readonly string[], counts
 
 /** Copies what was built, and prepares the files that are changed. */
 function prepare(): Mutant[] {
-  if (!existsSync(built)) throw new Error('build first: node setup.mjs');
+  if (!existsSync(built)) throw new Error('build first: node tools/setup.mjs');
   mkdirSync(workshop, { recursive: true });
   const isNew = (from: string, to: string) => {
     const before = statSync(to, { throwIfNoEntry: false });

@@ -1,8 +1,8 @@
 // The console's memory of a live network.
 
 import t from 'tap';
-import type { FeedEntry, NetworkSnapshot } from '../../inspect/reports/feed.ts';
-import { advance, type History, MARKS_MAX, TRANSITIONS_MAX, timelineOf } from '../../page/console/history.ts';
+import type { FeedEntry, NetworkSnapshot } from '../../daemon/inspect/reports/feed.ts';
+import { advance, type History, MARKS_MAX, TRANSITIONS_MAX, timelineOf } from '../../daemon/page/console/history.ts';
 
 const snapshot = {
   at: 9000,

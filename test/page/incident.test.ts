@@ -7,12 +7,12 @@ import t from 'tap';
 import { type Recording, readRecording } from '../../cli/node/recordings.ts';
 import { concat } from '../../crypto/bytes.ts';
 import { crc32 } from '../../crypto/crc32.ts';
-import { encodeHead, encodeState, encodeStepRecord } from '../../inspect/replay/format.ts';
-import { SegmentReplay } from '../../inspect/replay/replay.ts';
-import { LIMITS, load } from '../../page/incident/load.ts';
-import { overviewOf } from '../../page/incident/overview.ts';
-import { Player, type TrackPosition, timeOf } from '../../page/incident/player.ts';
-import { SAMPLES_MAX, Samples } from '../../page/incident/survey.ts';
+import { encodeHead, encodeState, encodeStepRecord } from '../../daemon/inspect/replay/format.ts';
+import { SegmentReplay } from '../../daemon/inspect/replay/replay.ts';
+import { LIMITS, load } from '../../lab/incident/load.ts';
+import { overviewOf } from '../../lab/incident/overview.ts';
+import { Player, type TrackPosition, timeOf } from '../../lab/incident/player.ts';
+import { SAMPLES_MAX, Samples } from '../../lab/incident/survey.ts';
 import { recordOutage, SKEW_MS } from '../support/recordings.ts';
 import { testdir } from '../support/testdir.ts';
 

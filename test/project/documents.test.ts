@@ -39,7 +39,7 @@ t.test('planted faults in a document are found', async (t) => {
   const found = (text: string) => deadReferences({ path: 'docs/page.md', text: `# The \`top\`, here\n${text}` });
   for (const text of [
     '[a](failover.svg#b) [c](https://c/d.md) [e](#the-top-here) [f](reference/wire.md#frame) [g](explain/)',
-    '`loop/loop.ts` [h](reference/wire.md), "Frame" and ADR 6, "Assumptions"',
+    '`daemon/loop/loop.ts` [h](reference/wire.md), "Frame" and ADR 6, "Assumptions"',
     '`[i](no.md)`\n```\n[j](no.md)\n```',
   ])
     t.strictSame(found(text), [], text);
@@ -61,7 +61,7 @@ t.test('planted faults in code are found', async (t) => {
   const found = (text: string) => deadReferences({ path: 'a.ts', text: `let a;\n${text}` });
   for (const text of [
     '// See pbft/pbft.ts (docs/reference/wire.md, "Frame").',
-    "write('invented/file.ts'); // like loop/loop.ts",
+    "write('invented/file.ts'); // like daemon/loop/loop.ts",
   ])
     t.strictSame(found(text), [], text);
   for (const [text, finding] of Object.entries({

@@ -1,7 +1,7 @@
 // The parts of the drill that need no hosts: the witness's judgement, and the days of the seeds.
 
 import t from 'tap';
-import { Random } from '../../sim/random.ts';
+import { Random } from '../../lab/sim/random.ts';
 import { badDays, daysOf } from '../support/drill/days.ts';
 import { type Call, type Sighting, wrongSightings } from '../support/drill/judgement.ts';
 

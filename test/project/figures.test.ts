@@ -7,11 +7,11 @@ import { type AddressInfo, connect, createServer } from 'node:net';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import t from 'tap';
-import { drawResults } from '../../bench/figures.ts';
-import { limitMs, REGIONS, roundTripMs } from '../../bench/harness/regions.ts';
-import { relayTo, SHAPE, Uplink } from '../../bench/harness/relay.ts';
-import { SWEEPS } from '../../bench/sweeps.ts';
 import { projectPath } from '../../daemon/own-files.ts';
+import { drawResults } from '../../lab/bench/figures.ts';
+import { limitMs, REGIONS, roundTripMs } from '../../lab/bench/harness/regions.ts';
+import { relayTo, SHAPE, Uplink } from '../../lab/bench/harness/relay.ts';
+import { SWEEPS } from '../../lab/bench/sweeps.ts';
 import { testdir } from '../support/testdir.ts';
 
 const read = (path: string) => readFileSync(projectPath(path), 'utf8');

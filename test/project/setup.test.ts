@@ -1,4 +1,5 @@
-// Runs copies of setup.mjs and run.mjs in an empty project, with stand-ins for npm, the compiler and the bundler.
+// Runs copies of tools/setup.mjs and tools/run.mjs in an empty project, with stand-ins for npm, the compiler and the
+// bundler.
 
 import { spawnSync } from 'node:child_process';
 import { readFileSync, unlinkSync } from 'node:fs';
@@ -11,7 +12,7 @@ import { testdir } from '../support/testdir.ts';
 
 t.test('setup installs nothing through a linked node_modules, but builds with it', async (t) => {
   const cwd = testdir(t, {
-    'setup.mjs': readFileSync(projectPath('setup.mjs')),
+    'tools/setup.mjs': readFileSync(projectPath('tools/setup.mjs')),
     'package.json': '{}',
     'npm-cli.js': 'console.log("npm ran"); process.exitCode = 1;',
     page: { 'build.mjs': '' },
@@ -21,7 +22,7 @@ t.test('setup installs nothing through a linked node_modules, but builds with it
   });
   const env = { npm_execpath: join(cwd, 'npm-cli.js') };
   const setup = (...args: string[]) =>
-    spawnSync(process.execPath, ['setup.mjs', ...args], { cwd, env, encoding: 'utf8' });
+    spawnSync(process.execPath, ['tools/setup.mjs', ...args], { cwd, env, encoding: 'utf8' });
   t.match(setup(), { status: 1, stdout: /^$/, stderr: /symbolic link.*--build-only/ });
   t.has(setup('--build-only'), { status: 0, stdout: '' });
   unlinkSync(join(cwd, 'node_modules'));
@@ -31,15 +32,15 @@ t.test('setup installs nothing through a linked node_modules, but builds with it
 /** Returns a project with the real launcher, and with these texts as its setup and its program. */
 const launcherWith = (t: Test, setup: string, program: string): string =>
   testdir(t, {
-    'run.mjs': readFileSync(projectPath('run.mjs')),
+    'tools/run.mjs': readFileSync(projectPath('tools/run.mjs')),
     'package.json': '{ "type": "module" }',
-    'setup.mjs': setup,
+    'tools/setup.mjs': setup,
     'program.js': program,
     dist: { daemon: { 'signals.js': `export const NO_DEBUGGER = '${NO_DEBUGGER}';` } },
   });
 
 const launch = (cwd: string, ...args: string[]) =>
-  spawnSync(process.execPath, ['run.mjs', 'program.js', ...args], { cwd, encoding: 'utf8' });
+  spawnSync(process.execPath, ['tools/run.mjs', 'program.js', ...args], { cwd, encoding: 'utf8' });
 
 t.test('[KEY-6] the launcher sets up, and then runs the program without a debugger', async (t) => {
   const program = 'console.log(...process.execArgv, ...process.argv.slice(2)); process.exitCode = 7;';
@@ -60,7 +61,11 @@ t.test('the launcher fails if a signal kills the program', async (t) => {
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
   t.test(`the launcher passes ${signal} on, and waits for the program`, async (t) => {
     const program = `process.on('${signal}', () => process.exit(5)); process.stdin.resume(); console.log('ready');`;
-    const launcher = new Program(['program.js'], { main: 'run.mjs', cwd: launcherWith(t, '', program), input: null });
+    const launcher = new Program(['program.js'], {
+      main: 'tools/run.mjs',
+      cwd: launcherWith(t, '', program),
+      input: null,
+    });
     await launcher.printed('ready');
     t.equal((await launcher.end(signal)).code, 5);
   });
@@ -70,7 +75,7 @@ t.test('[KEY-6] every npm script that runs built code uses the launcher', async 
   const running = Object.values(scripts).filter((command) => command.includes('dist/'));
   t.ok(running.includes(scripts.start!));
   t.strictSame(
-    running.filter((command) => !command.startsWith('node run.mjs dist/')),
+    running.filter((command) => !command.startsWith('node tools/run.mjs dist/')),
     [],
   );
 });

@@ -66,7 +66,7 @@ t.test('only keys/ can sign', async (t) => {
   const broken: string[] = [];
   for (const { path, folder, imports } of sources) {
     // The bench's faulty member signs what no guard would.
-    if (folder === 'keys' || path === 'bench/faulty-member.ts') continue;
+    if (folder === 'keys' || path === 'lab/bench/faulty-member.ts') continue;
     for (const { target, own, names } of imports) {
       if (own && topOf(target) === 'keys')
         for (const name of names) if (privateNames.includes(name)) broken.push(`${path} imports ${name} of ${target}`);
@@ -107,7 +107,7 @@ t.test('[EXACT-1] no entrance or display has a lossy decoder of its own', async 
     'keys/text-file.ts': 'free text with U+FFFD is refused by its callers',
     'client/connect.ts': 'a key file is ASCII',
     'client/ledger/ask-node.ts': 'the proved parts of an answer are hex',
-    'inspect/reports/self-report.ts': 'it reads diagnostics',
+    'daemon/inspect/reports/self-report.ts': 'it reads diagnostics',
     'cli/shared/cluster.ts': 'it reads the log of a replica',
     'cli/shared/passphrase.ts': 'a passphrase with U+FFFD is refused',
   };

@@ -183,8 +183,8 @@ t.test('the checks of the tree find planted faults', async (t) => {
   const broken = (path: string, target: string) => brokenImports(sourceOf(path, `import type { A } from '${target}';`));
   for (const [path, target] of [
     ['page/a.ts', '../daemon/config.ts'],
-    ['daemon/node/a.ts', '../../sim/run.ts'],
-    ['cli/node/a.ts', '../../sim/run.ts'],
+    ['daemon/node/a.ts', '../../lab/sim/run.ts'],
+    ['cli/node/a.ts', '../../lab/sim/run.ts'],
     ['daemon/replica/a.ts', '../http/routes.ts'],
     ['protocol/wire/a.ts', '../core.ts'],
     ['daemon/new/a.ts', 'zod'],

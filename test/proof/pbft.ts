@@ -1,7 +1,7 @@
 // The model of chained PBFT in one epoch, and its invariant. docs/explain/proof.md explains how to read it, and
 // docs/reference/spec.md has the rules. A `Member` is an honest member. Faulty members sign everything, so a quorum has
 // signed as soon as its honest members have.
-// sim/checks/model-checks.ts checks the conditions of these steps on the messages of the real core.
+// lab/sim/checks/model-checks.ts checks the conditions of these steps on the messages of the real core.
 //
 // No paper covers our chained PBFT or our quarantine, and a simulator finds only the forks that it happens to reach. A
 // model checker would cover a few members and views; an inductive invariant covers all. The models are TypeScript that

@@ -3,12 +3,12 @@
 
 import t from 'tap';
 import { toHex } from '../../crypto/bytes.ts';
+import { SimClient } from '../../lab/sim/users/clients.ts';
+import { Operators } from '../../lab/sim/users/operators.ts';
+import { Cluster, type ClusterOptions } from '../../lab/sim/world/cluster.ts';
+import type { CrashPoint } from '../../lab/sim/world/replica.ts';
 import { mainsOf, membersMin, protocols } from '../../protocol/base/modes.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
-import { SimClient } from '../../sim/users/clients.ts';
-import { Operators } from '../../sim/users/operators.ts';
-import { Cluster, type ClusterOptions } from '../../sim/world/cluster.ts';
-import type { CrashPoint } from '../../sim/world/replica.ts';
 import { text } from '../support/core/cluster-world.ts';
 
 t.setTimeout(0);

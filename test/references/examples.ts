@@ -8,8 +8,8 @@
 
 import { readFileSync } from 'node:fs';
 import { STATUS_CODES } from 'node:http';
+import { users } from '../../apps/examples/accounts/users.ts';
 import { projectPath } from '../../daemon/own-files.ts';
-import { users } from '../../examples/accounts/users.ts';
 import { formatJson, sentences } from './markdown.ts';
 
 export interface Answer {
@@ -139,7 +139,7 @@ const withLedger: readonly Example[] = [
   {
     title: 'Submit to a ledger, and prove the outcome',
     about:
-      'This example and the next one use a second network, which runs the ledger `examples/accounts/ledger.ts`. ' +
+      'This example and the next one use a second network, which runs the ledger `apps/examples/accounts/ledger.ts`. ' +
       'The file `payment` holds a transfer of 5 to Alice, signed with `UserKey` of the [SDK](sdk.md). ' +
       'Each entry of `proof.outcomes` proves the [outcome](ledger.md#outcomes) of one transaction.',
     command: `curl -s "$API/v1/transactions?wait=outcome&receipts=none" ${BYTES} --data-binary @payment`,

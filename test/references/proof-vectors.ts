@@ -7,6 +7,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { Ledger } from '../../apps/ledger/ledger.ts';
 import { NO_CLAIM, questionFields } from '../../client/ledger/answer-forms.ts';
 import { chainOf } from '../../client/ledger/certified-state.ts';
 import { fateQuestion, readTransaction } from '../../client/ledger/fate.ts';
@@ -17,7 +18,6 @@ import { toBase64 } from '../../crypto/base64.ts';
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { blockForm } from '../../daemon/http/forms.ts';
 import { UserKey } from '../../keys/user-key.ts';
-import { Ledger } from '../../ledger/ledger.ts';
 import { type Certificate, voteSigningBytes } from '../../protocol/base/certificate.ts';
 import type { Protocol } from '../../protocol/base/modes.ts';
 import { asHeight, asReplicaId } from '../../protocol/base/types.ts';

@@ -3,13 +3,13 @@
 // Suite: long, split, background, 40 s.
 
 import t from 'tap';
-import { Random } from '../../sim/random.ts';
-import { type Attack, type AttackSetting, attackIn, drawAttack, type Lie, vary } from '../../sim/search/attack.ts';
-import { AttackSearch } from '../../sim/search/search.ts';
-import { type AttackResult, BOUNDS, tryAttack } from '../../sim/search/trial.ts';
-import { checkRate } from '../../sim/trials/slowed.ts';
-import { Cluster } from '../../sim/world/cluster.ts';
-import { standInKey } from '../../sim/world/signatures.ts';
+import { Random } from '../../lab/sim/random.ts';
+import { type Attack, type AttackSetting, attackIn, drawAttack, type Lie, vary } from '../../lab/sim/search/attack.ts';
+import { AttackSearch } from '../../lab/sim/search/search.ts';
+import { type AttackResult, BOUNDS, tryAttack } from '../../lab/sim/search/trial.ts';
+import { checkRate } from '../../lab/sim/trials/slowed.ts';
+import { Cluster } from '../../lab/sim/world/cluster.ts';
+import { standInKey } from '../../lab/sim/world/signatures.ts';
 import { WEAKENINGS } from '../support/planted/weakenings.ts';
 import { synod } from '../support/program.ts';
 import { casesOf, runsIn } from '../support/suite.ts';

@@ -2,11 +2,11 @@
 
 import t from 'tap';
 import { toHex } from '../../crypto/bytes.ts';
+import { Random } from '../../lab/sim/random.ts';
+import { PatientClient, type Service } from '../../lab/sim/users/clients.ts';
+import { Cluster } from '../../lab/sim/world/cluster.ts';
+import { standInKey } from '../../lab/sim/world/signatures.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
-import { Random } from '../../sim/random.ts';
-import { PatientClient, type Service } from '../../sim/users/clients.ts';
-import { Cluster } from '../../sim/world/cluster.ts';
-import { standInKey } from '../../sim/world/signatures.ts';
 
 t.test('SES-3: a client whose session the chain has forgotten begins another one', async (t) => {
   let height = 0;

@@ -3,16 +3,16 @@
 // Suite: long, background, 10 s.
 
 import t from 'tap';
-import { CHAPTERS, type CourseStep, type RealStep } from '../../page/playground/course.ts';
-import { LEVELS } from '../../page/playground/levels.ts';
+import { CHAPTERS, type CourseStep, type RealStep } from '../../lab/course/page/course.ts';
+import { LEVELS } from '../../lab/course/page/levels.ts';
+import { heardAt, tallyAt, walletsAt } from '../../lab/course/play/moment.ts';
+import { shortNameOf } from '../../lab/course/play/payments.ts';
+import { type LogCell, type Picture, pictureAt } from '../../lab/course/play/picture.ts';
+import { FRAME_MS, play, SILENCE_MS, WRITE_MS } from '../../lab/course/play/play.ts';
+import { countsAt, raceScript } from '../../lab/course/play/race.ts';
+import { scriptOf } from '../../lab/course/play/script.ts';
+import type { Story } from '../../lab/course/play/stories.ts';
 import { type Protocol, protocols } from '../../protocol/base/modes.ts';
-import { heardAt, tallyAt, walletsAt } from '../../sim/play/moment.ts';
-import { shortNameOf } from '../../sim/play/payments.ts';
-import { type LogCell, type Picture, pictureAt } from '../../sim/play/picture.ts';
-import { FRAME_MS, play, SILENCE_MS, WRITE_MS } from '../../sim/play/play.ts';
-import { countsAt, raceScript } from '../../sim/play/race.ts';
-import { scriptOf } from '../../sim/play/script.ts';
-import type { Story } from '../../sim/play/stories.ts';
 
 t.setTimeout(0);
 

@@ -2,7 +2,7 @@
 // Suite: long, split, background, 50 s.
 
 import t from 'tap';
-import { CELLS, nameOfCell, tryCell } from '../../sim/search/grid.ts';
+import { CELLS, nameOfCell, tryCell } from '../../lab/sim/search/grid.ts';
 import { synod } from '../support/program.ts';
 import { casesOf, runsIn } from '../support/suite.ts';
 

@@ -2,12 +2,12 @@
 // Suite: long, 10 s.
 
 import t from 'tap';
+import { CheckFailure, type CheckName } from '../../lab/sim/failure.ts';
+import { Random } from '../../lab/sim/random.ts';
+import { simulate } from '../../lab/sim/run.ts';
+import { LedgerTrial } from '../../lab/sim/trials/ledger.ts';
+import { Cluster } from '../../lab/sim/world/cluster.ts';
 import * as signing from '../../protocol/app/signing.ts';
-import { CheckFailure, type CheckName } from '../../sim/failure.ts';
-import { Random } from '../../sim/random.ts';
-import { simulate } from '../../sim/run.ts';
-import { LedgerTrial } from '../../sim/trials/ledger.ts';
-import { Cluster } from '../../sim/world/cluster.ts';
 
 t.setTimeout(0);
 

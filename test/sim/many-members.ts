@@ -1,15 +1,15 @@
 // Measures what grows with the number of members, in the simulator. It runs the real cores, but charges nothing for
 // processor time. `node dist/test/sim/many-members.js [n ...]` prints the table of docs/explain/benchmarks.md. It is
-// here, because bench/ may not import sim/.
+// here, because lab/bench/ may not import lab/sim/.
 
-import { median } from '../../bench/harness/histogram.ts';
-import { REGIONS, roundTripMs } from '../../bench/harness/regions.ts';
-import { ms, table, whole } from '../../bench/report.ts';
-import { Random } from '../../sim/random.ts';
-import { OpenLoad } from '../../sim/users/open-load.ts';
-import { Cluster } from '../../sim/world/cluster.ts';
-import { standInKey } from '../../sim/world/signatures.ts';
-import { wireBytes } from '../../sim/world/uplink.ts';
+import { median } from '../../lab/bench/harness/histogram.ts';
+import { REGIONS, roundTripMs } from '../../lab/bench/harness/regions.ts';
+import { ms, table, whole } from '../../lab/bench/report.ts';
+import { Random } from '../../lab/sim/random.ts';
+import { OpenLoad } from '../../lab/sim/users/open-load.ts';
+import { Cluster } from '../../lab/sim/world/cluster.ts';
+import { standInKey } from '../../lab/sim/world/signatures.ts';
+import { wireBytes } from '../../lab/sim/world/uplink.ts';
 
 const SIZES = [4, 7, 10, 16, 22, 31, 64];
 const LOAD = { bundlesPerSecond: 100, bytes: 200 };

@@ -1,9 +1,14 @@
-// Each condition of sim/checks/model-checks.ts refuses a history that breaks it, and accepts the nearest one that does
-// not. The same check catches bugs in the real core, here and in test/support/planted/pbft.ts.
+// Each condition of lab/sim/checks/model-checks.ts refuses a history that breaks it, and accepts the nearest one that
+// does not. The same check catches bugs in the real core, here and in test/support/planted/pbft.ts.
 // Suite: long, 6 s.
 
 import t from 'tap';
 import { native } from '../../crypto/native.ts';
+import { ModelChecks } from '../../lab/sim/checks/model-checks.ts';
+import { simulate } from '../../lab/sim/run.ts';
+import { SimClient } from '../../lab/sim/users/clients.ts';
+import { Cluster } from '../../lab/sim/world/cluster.ts';
+import { SimReplica } from '../../lab/sim/world/replica.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import {
   asHash,
@@ -20,11 +25,6 @@ import { ChainState } from '../../protocol/engine/chain-state.ts';
 import { genesisEpoch } from '../../protocol/epoch/document.ts';
 import type { PbftState } from '../../protocol/pbft/state.ts';
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
-import { ModelChecks } from '../../sim/checks/model-checks.ts';
-import { simulate } from '../../sim/run.ts';
-import { SimClient } from '../../sim/users/clients.ts';
-import { Cluster } from '../../sim/world/cluster.ts';
-import { SimReplica } from '../../sim/world/replica.ts';
 import { Wrong } from '../support/planted/pbft.ts';
 
 t.setTimeout(0);

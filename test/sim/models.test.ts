@@ -2,10 +2,10 @@
 // do. The exercises are other ones than the course shows.
 
 import t from 'tap';
-import type { Model } from '../../sim/play/model.ts';
-import { PaxosModel } from '../../sim/play/paxos-model.ts';
-import { RaftModel } from '../../sim/play/raft-model.ts';
-import { Random } from '../../sim/random.ts';
+import type { Model } from '../../lab/course/play/model.ts';
+import { PaxosModel } from '../../lab/course/play/paxos-model.ts';
+import { RaftModel } from '../../lab/course/play/raft-model.ts';
+import { Random } from '../../lab/sim/random.ts';
 
 const SEEDS = Array.from({ length: 150 }, (_, seed) => seed);
 

@@ -2,8 +2,8 @@
 // Suite: long, 15 s.
 
 import t from 'tap';
-import { EventQueue } from '../../sim/world/timeline.ts';
-import { Uplink } from '../../sim/world/uplink.ts';
+import { EventQueue } from '../../lab/sim/world/timeline.ts';
+import { Uplink } from '../../lab/sim/world/uplink.ts';
 import { overload } from '../support/core/overload.ts';
 
 t.setTimeout(0);

@@ -3,8 +3,8 @@
 
 import { availableParallelism } from 'node:os';
 import t from 'tap';
-import { askAll } from '../../cli/sim/workers.ts';
 import { moduleUrl } from '../../daemon/own-files.ts';
+import { askAll } from '../../lab/sim/cli/workers.ts';
 import { ALL_PLANTED } from '../support/planted/all.ts';
 import type { Caught } from '../support/planted/worker.ts';
 

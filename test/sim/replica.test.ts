@@ -1,10 +1,10 @@
 // The simulator builds a replica's parts from the epoch in force, as the daemon does.
 
 import t from 'tap';
-import type { Persister, PersisterParts } from '../../loop/persister.ts';
-import { Operators } from '../../sim/users/operators.ts';
-import { Cluster } from '../../sim/world/cluster.ts';
-import { SimReplica } from '../../sim/world/replica.ts';
+import type { Persister, PersisterParts } from '../../daemon/loop/persister.ts';
+import { Operators } from '../../lab/sim/users/operators.ts';
+import { Cluster } from '../../lab/sim/world/cluster.ts';
+import { SimReplica } from '../../lab/sim/world/replica.ts';
 
 t.test('a write is slow by the view timeout of the current epoch', async (t) => {
   const timeouts: number[] = [];

@@ -1,13 +1,13 @@
-// The simulator runs the daemon's decision of a node's role (loop/role.ts), so it must find bugs there.
+// The simulator runs the daemon's decision of a node's role (daemon/loop/role.ts), so it must find bugs there.
 // Each planted bug hides one fact from the decision, as a lost condition would.
 // Suite: long, background, 10 s.
 
 import t, { type Test } from 'tap';
-import { nextRole, type Role, type Situation } from '../../loop/role.ts';
-import { simulate } from '../../sim/run.ts';
-import { Operators } from '../../sim/users/operators.ts';
-import { Cluster } from '../../sim/world/cluster.ts';
-import { SimReplica } from '../../sim/world/replica.ts';
+import { nextRole, type Role, type Situation } from '../../daemon/loop/role.ts';
+import { simulate } from '../../lab/sim/run.ts';
+import { Operators } from '../../lab/sim/users/operators.ts';
+import { Cluster } from '../../lab/sim/world/cluster.ts';
+import { SimReplica } from '../../lab/sim/world/replica.ts';
 
 t.setTimeout(0);
 

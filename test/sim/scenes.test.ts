@@ -2,13 +2,13 @@
 // Suite: long, 20 s.
 
 import t, { type Test } from 'tap';
-import { healthStatusOf, safetyOf } from '../../page/playground/reading.ts';
+import { healthStatusOf, safetyOf } from '../../lab/course/page/reading.ts';
+import { frameAt, walletsAt } from '../../lab/course/play/moment.ts';
+import { play, type Run } from '../../lab/course/play/play.ts';
+import { canRun, SCENE_NAMES, type SceneName, sceneOf } from '../../lab/course/play/scenes.ts';
+import { type Act, act } from '../../lab/course/play/script.ts';
+import { Random } from '../../lab/sim/random.ts';
 import { protocols } from '../../protocol/base/modes.ts';
-import { frameAt, walletsAt } from '../../sim/play/moment.ts';
-import { play, type Run } from '../../sim/play/play.ts';
-import { canRun, SCENE_NAMES, type SceneName, sceneOf } from '../../sim/play/scenes.ts';
-import { type Act, act } from '../../sim/play/script.ts';
-import { Random } from '../../sim/random.ts';
 
 t.setTimeout(600_000);
 

@@ -1,9 +1,9 @@
 // Scripts as links.
 
 import t from 'tap';
-import { play } from '../../sim/play/play.ts';
-import { sceneOf } from '../../sim/play/scenes.ts';
-import { act, momentIn, parseScript, scriptText } from '../../sim/play/script.ts';
+import { play } from '../../lab/course/play/play.ts';
+import { sceneOf } from '../../lab/course/play/scenes.ts';
+import { act, momentIn, parseScript, scriptText } from '../../lab/course/play/script.ts';
 
 const { script } = sceneOf('dies', 'raft');
 

@@ -2,10 +2,10 @@
 // Suite: short, 10 s.
 
 import t from 'tap';
+import { simulate } from '../../lab/sim/run.ts';
+import { SimClient } from '../../lab/sim/users/clients.ts';
+import { Cluster } from '../../lab/sim/world/cluster.ts';
 import { protocols } from '../../protocol/base/modes.ts';
-import { simulate } from '../../sim/run.ts';
-import { SimClient } from '../../sim/users/clients.ts';
-import { Cluster } from '../../sim/world/cluster.ts';
 
 t.setTimeout(0);
 

@@ -4,10 +4,10 @@
 
 import { availableParallelism } from 'node:os';
 import t from 'tap';
-import { simulateAll } from '../../cli/sim/workers.ts';
+import { simulateAll } from '../../lab/sim/cli/workers.ts';
+import type { RunResult, SimulationOptions } from '../../lab/sim/run.ts';
+import { RunTotals } from '../../lab/sim/tally.ts';
 import { protocols } from '../../protocol/base/modes.ts';
-import type { RunResult, SimulationOptions } from '../../sim/run.ts';
-import { RunTotals } from '../../sim/tally.ts';
 import { casesOf } from '../support/suite.ts';
 
 // The runs take minutes, and longer on a busy machine.

@@ -7,25 +7,25 @@ import t from 'tap';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { projectPath } from '../../daemon/own-files.ts';
+import { CHECKS, CheckFailure, type CheckName } from '../../lab/sim/checks/checks.ts';
+import { brokenForEver } from '../../lab/sim/faults/faults.ts';
+import { tryOldKeys } from '../../lab/sim/faults/old-keys.ts';
+import { drawPlan } from '../../lab/sim/plan.ts';
+import { type SimulationOptions, simulate } from '../../lab/sim/run.ts';
+import { shrink } from '../../lab/sim/shrink.ts';
+import { checkProgress } from '../../lab/sim/trials/progress.ts';
+import { simulateWithLog } from '../../lab/sim/trials/real-log.ts';
+import { SimClient } from '../../lab/sim/users/clients.ts';
+import { Operators } from '../../lab/sim/users/operators.ts';
+import { Cluster, type ClusterOptions, calm } from '../../lab/sim/world/cluster.ts';
+import { fair } from '../../lab/sim/world/network.ts';
+import { keyPair, standInCrypto, standInKey } from '../../lab/sim/world/signatures.ts';
 import { voteSigningBytes } from '../../protocol/base/certificate.ts';
 import { protocols } from '../../protocol/base/modes.ts';
 import { byzantineQuorums } from '../../protocol/base/quorum.ts';
 import { asEpoch, asHash, asHeight, asReplicaId, asView, asWallTime } from '../../protocol/base/types.ts';
 import type { Decided } from '../../protocol/core.ts';
 import { EpochChain, firstSpan } from '../../protocol/verify/verify.ts';
-import { CHECKS, CheckFailure, type CheckName } from '../../sim/checks/checks.ts';
-import { brokenForEver } from '../../sim/faults/faults.ts';
-import { tryOldKeys } from '../../sim/faults/old-keys.ts';
-import { drawPlan } from '../../sim/plan.ts';
-import { type SimulationOptions, simulate } from '../../sim/run.ts';
-import { shrink } from '../../sim/shrink.ts';
-import { checkProgress } from '../../sim/trials/progress.ts';
-import { simulateWithLog } from '../../sim/trials/real-log.ts';
-import { SimClient } from '../../sim/users/clients.ts';
-import { Operators } from '../../sim/users/operators.ts';
-import { Cluster, type ClusterOptions, calm } from '../../sim/world/cluster.ts';
-import { fair } from '../../sim/world/network.ts';
-import { keyPair, standInCrypto, standInKey } from '../../sim/world/signatures.ts';
 import { openLogStore } from '../../storage/log-store.ts';
 import { BoundFromNothing, caughtAt, PLANTED, patched, simulateWith } from '../support/planted/pbft.ts';
 import { type Run, synod } from '../support/program.ts';
@@ -57,8 +57,8 @@ t.test('GEN-2: the same seed gives the same run, in this process and in another 
   }
 });
 
-t.test('nothing in sim/ depends on the machine', async (t) => {
-  const folder = projectPath('sim/');
+t.test('nothing in lab/sim/ depends on the machine', async (t) => {
+  const folder = projectPath('lab/sim/');
   const asks =
     /\bDate\b|Math\.random\(|\bperformance\b|\bprocess\.\w|\bset(Timeout|Immediate|Interval)\b|randomBytes|node:(os|fs|net|child_process)/;
   for (const file of readdirSync(folder, { recursive: true, encoding: 'utf8' }).filter((path) =>

@@ -2,7 +2,7 @@
 // Suite: long, 10 s.
 
 import t from 'tap';
-import { type Smuggling, smuggle } from '../../sim/faults/smuggler.ts';
+import { type Smuggling, smuggle } from '../../lab/sim/faults/smuggler.ts';
 import { overload } from '../support/core/overload.ts';
 
 t.setTimeout(0);

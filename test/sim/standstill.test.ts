@@ -1,9 +1,9 @@
 // The fifth bound of progress (SECURITY.md): a standstill ends within 6 T for each primary that is tried.
 
 import t from 'tap';
-import { watchWaits } from '../../sim/trials/waits.ts';
-import { SimClient } from '../../sim/users/clients.ts';
-import { Cluster } from '../../sim/world/cluster.ts';
+import { watchWaits } from '../../lab/sim/trials/waits.ts';
+import { SimClient } from '../../lab/sim/users/clients.ts';
+import { Cluster } from '../../lab/sim/world/cluster.ts';
 
 const T = 500;
 

@@ -2,15 +2,15 @@
 // Suite: long, background, 10 s.
 
 import t from 'tap';
+import { type AnswerShape, reshapeIn, SHAPES } from '../../lab/sim/faults/truthful-liar.ts';
+import { Random } from '../../lab/sim/random.ts';
+import { checkServed } from '../../lab/sim/trials/served.ts';
+import { SimClient } from '../../lab/sim/users/clients.ts';
+import { Cluster } from '../../lab/sim/world/cluster.ts';
+import { SimDisk } from '../../lab/sim/world/disk.ts';
+import { standInKey } from '../../lab/sim/world/signatures.ts';
 import type { Protocol } from '../../protocol/base/modes.ts';
 import { CatchUp } from '../../protocol/engine/catch-up.ts';
-import { type AnswerShape, reshapeIn, SHAPES } from '../../sim/faults/truthful-liar.ts';
-import { Random } from '../../sim/random.ts';
-import { checkServed } from '../../sim/trials/served.ts';
-import { SimClient } from '../../sim/users/clients.ts';
-import { Cluster } from '../../sim/world/cluster.ts';
-import { SimDisk } from '../../sim/world/disk.ts';
-import { standInKey } from '../../sim/world/signatures.ts';
 import { patched } from '../support/planted/pbft.ts';
 
 t.setTimeout(0);

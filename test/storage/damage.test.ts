@@ -5,13 +5,13 @@ import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:f
 import { join } from 'node:path';
 import t from 'tap';
 import { native } from '../../crypto/native.ts';
+import { Random } from '../../lab/sim/random.ts';
+import { simulate } from '../../lab/sim/run.ts';
+import { SimDisk } from '../../lab/sim/world/disk.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import { lacks } from '../../protocol/chain/gaps.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogRecord } from '../../protocol/chain/log-records.ts';
-import { Random } from '../../sim/random.ts';
-import { simulate } from '../../sim/run.ts';
-import { SimDisk } from '../../sim/world/disk.ts';
 import { asidesOf, keepFiles, setLogAside } from '../../storage/damage/aside.ts';
 import { checkBlocks } from '../../storage/damage/check-records.ts';
 import {

@@ -1,9 +1,9 @@
 // A `State` and its store without a `Ledger`.
 // It writes no ids and no outcomes, so a test knows every entry of the map.
 
-import type { Executed, OrderedBlock, Result } from '../../ledger/application.ts';
-import { State } from '../../ledger/state.ts';
-import { type StateContext, Store } from '../../ledger/store.ts';
+import { State } from '../../apps/ledger/state.ts';
+import { type StateContext, Store } from '../../apps/ledger/store.ts';
+import type { Executed, OrderedBlock, Result } from '../../daemon/app/contract/application.ts';
 
 export class BareState<Value = unknown> extends State<Value> {
   readonly store: Store;

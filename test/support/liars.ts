@@ -1,17 +1,17 @@
 // Byzantine replicas. A liar is an honest core whose input, output or clock is changed from outside. A liar has only
 // its own key. The same lies run in the simulator and around the real daemon (test/e2e/adversaries.test.ts). For f
-// colluding liars that see everything, see sim/faults/conspiracy.ts.
+// colluding liars that see everything, see lab/sim/faults/conspiracy.ts.
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
+import { forged, Rivals, spoilt } from '../../lab/sim/faults/rivals.ts';
+import { heardInstead } from '../../lab/sim/signing-facts.ts';
+import type { Cluster } from '../../lab/sim/world/cluster.ts';
 import { byzantineQuorums } from '../../protocol/base/quorum.ts';
 import { asHash, asMillis, asReplicaId, asView, type ReplicaId } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { Core, Input } from '../../protocol/core.ts';
 import { encodePayload } from '../../protocol/wire/codec.ts';
 import type { NewView, ReplicaMessage, SignedMessage, ViewChange } from '../../protocol/wire/replica-messages.ts';
-import { forged, Rivals, spoilt } from '../../sim/faults/rivals.ts';
-import { heardInstead } from '../../sim/signing-facts.ts';
-import type { Cluster } from '../../sim/world/cluster.ts';
 import { nudged } from './wire/altered-messages.ts';
 
 /** The actions that a liar has in addition to those of its core. */

@@ -7,13 +7,14 @@
 import { native } from '../../crypto/native.ts';
 import { checkAgainstGenesis, loadConfig, loadGenesis, passphraseSource } from '../../daemon/config.ts';
 import { exitNow } from '../../daemon/exit.ts';
+import { laneOf } from '../../daemon/loop/kinds.ts';
 import { MemberNode } from '../../daemon/node/member.ts';
 import { loadKeys } from '../../daemon/node/node-keys.ts';
 import type { Lane, PeerTransport } from '../../daemon/ports.ts';
 import { createLogs } from '../../daemon/telemetry/logging.ts';
 import { signBytes } from '../../keys/keypair.ts';
 import { loadKey } from '../../keys/keystore.ts';
-import { laneOf } from '../../loop/kinds.ts';
+import { randomFrom } from '../../lab/sim/random.ts';
 import { byzantineQuorums } from '../../protocol/base/quorum.ts';
 import { asEpoch, asReplicaId, type ReplicaId } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
@@ -21,7 +22,6 @@ import type { Core } from '../../protocol/core.ts';
 import { firstSpan, openFrame, signingBytes } from '../../protocol/verify/verify.ts';
 import { decodeFrame, encodeFrame, encodePayload, isRefusal } from '../../protocol/wire/codec.ts';
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
-import { randomFrom } from '../../sim/random.ts';
 import { LIES, type LieName, LyingReplica } from './liars.ts';
 
 const [lie = '', configFile = ''] = process.argv.slice(2);

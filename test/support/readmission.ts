@@ -3,12 +3,12 @@
 
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import type { Cluster, Tamper } from '../../lab/sim/world/cluster.ts';
+import { SimDisk } from '../../lab/sim/world/disk.ts';
+import type { SimGuard } from '../../lab/sim/world/guard.ts';
 import { denies } from '../../protocol/verify/conflict.ts';
 import { encodePayload } from '../../protocol/wire/codec.ts';
 import type { ReplicaMessage, ReplicaPledge } from '../../protocol/wire/replica-messages.ts';
-import type { Cluster, Tamper } from '../../sim/world/cluster.ts';
-import { SimDisk } from '../../sim/world/disk.ts';
-import type { SimGuard } from '../../sim/world/guard.ts';
 
 /** Restarts the replica with nothing but its key. */
 export function wipe(cluster: Cluster, id: number): SimGuard {

@@ -2,11 +2,11 @@
 
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { recordTo } from '../../cli/sim/record.ts';
-import { drawPlan } from '../../sim/plan.ts';
-import { SimClient } from '../../sim/users/clients.ts';
-import { Cluster } from '../../sim/world/cluster.ts';
-import { standInKey } from '../../sim/world/signatures.ts';
+import { recordTo } from '../../lab/sim/cli/record.ts';
+import { drawPlan } from '../../lab/sim/plan.ts';
+import { SimClient } from '../../lab/sim/users/clients.ts';
+import { Cluster } from '../../lab/sim/world/cluster.ts';
+import { standInKey } from '../../lab/sim/world/signatures.ts';
 
 /** How far the clock of node-3 is ahead. */
 export const SKEW_MS = 600;

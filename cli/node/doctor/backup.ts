@@ -8,8 +8,8 @@ import { existsSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { withLastApp } from '../../../daemon/access/own-reader.ts';
 import { hasApp } from '../../../daemon/app/host.ts';
 import type { NodeConfig } from '../../../daemon/config.ts';
+import { age } from '../../../daemon/inspect/why/words.ts';
 import { noteOf, readNote } from '../../../daemon/node/backup-note.ts';
-import { age } from '../../../inspect/why/words.ts';
 import { inspectKeyFile } from '../../shared/key-files.ts';
 import { type DoctorFinding, ok, warn } from './finding.ts';
 

@@ -6,10 +6,10 @@
 
 import { toHex } from '../../../crypto/bytes.ts';
 import type { NodeConfig } from '../../../daemon/config.ts';
+import type { NetworkSnapshot } from '../../../daemon/inspect/reports/feed.ts';
+import { median } from '../../../daemon/inspect/why/service.ts';
+import { age, counted } from '../../../daemon/inspect/why/words.ts';
 import { describeBuild, ownBuild, version } from '../../../daemon/version.ts';
-import type { NetworkSnapshot } from '../../../inspect/reports/feed.ts';
-import { median } from '../../../inspect/why/service.ts';
-import { age, counted } from '../../../inspect/why/words.ts';
 import { quorumsOf } from '../../../protocol/base/modes.ts';
 import { printable } from '../../../protocol/base/printable.ts';
 import { type Build, commonWire } from '../../../protocol/base/versions.ts';

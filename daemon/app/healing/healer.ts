@@ -21,11 +21,11 @@
 // sets the state aside, and executes its log again. The next round reads the new state, and ends the record.
 
 import { setTimeout as pause } from 'node:timers/promises';
-import type { Lack } from '../../../ledger/application.ts';
 import { contiguousFrom } from '../../../protocol/chain/gaps.ts';
 import { reasonOf } from '../../../storage/errors.ts';
 import type { Transfer, Turn } from '../../nodes/transfer.ts';
 import type { AppProcess } from '../app-process.ts';
+import type { Lack } from '../contract/application.ts';
 import type { Executor, ExecutorParts } from '../executor.ts';
 import { recordLack, scrubState } from './scrub.ts';
 

@@ -1,9 +1,9 @@
 // Finds damage in an application's files, and records it. A running node and `synod repair` share this file.
 
-import type { Lack } from '../../../ledger/application.ts';
 import { reasonOf } from '../../../storage/errors.ts';
 import type { DamageRecord } from '../../damage.ts';
 import type { AppProcess } from '../app-process.ts';
+import type { Lack } from '../contract/application.ts';
 import type { AppHost } from '../host.ts';
 
 const NOTES = ['synod-chain', 'synod-epoch', 'synod-diverged'] as const;

@@ -5,6 +5,7 @@ import t from 'tap';
 import type { Bytes } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import type { Crypto } from '../../../crypto/provider.ts';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
 import { asHash, asHeight, asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { makeCore } from '../../../protocol/cores.ts';
@@ -19,7 +20,6 @@ import {
 } from '../../../protocol/verify/verify.ts';
 import { decodePayload, encodePayload } from '../../../protocol/wire/codec.ts';
 import type { ReplicaMessage } from '../../../protocol/wire/replica-messages.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
 import { batch, batchesIn, submitted } from '../../support/core/batches.ts';
 import { adding, controlFor, EpochWorld, opened, rekey, replicaKey } from '../../support/core/epoch-world.ts';
 import { Solo } from '../../support/core/solo.ts';

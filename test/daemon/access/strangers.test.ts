@@ -22,8 +22,8 @@ import { ClientSlots } from '../../../daemon/transport/client-slots.ts';
 import { KeyHints } from '../../../daemon/transport/server.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { makeTlsIdentity } from '../../../keys/tls-identity.ts';
+import { settingOf } from '../../../lab/sim/world/setting.ts';
 import { asEpoch } from '../../../protocol/base/types.ts';
-import { settingOf } from '../../../sim/world/setting.ts';
 import { eventually } from '../../support/eventually.ts';
 import {
   alive,

@@ -2,11 +2,11 @@
 
 import t from 'tap';
 import { native } from '../../../crypto/native.ts';
+import { LOOP_LIMITS } from '../../../daemon/loop/limits.ts';
 import { CarryOverQueue } from '../../../daemon/node/carry-over-queue.ts';
-import { LOOP_LIMITS } from '../../../loop/limits.ts';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
+import { keyPair } from '../../../lab/sim/world/signatures.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
-import { keyPair } from '../../../sim/world/signatures.ts';
 import { text } from '../../support/core/cluster-world.ts';
 import { EpochWorld } from '../../support/core/epoch-world.ts';
 import { eventually } from '../../support/eventually.ts';

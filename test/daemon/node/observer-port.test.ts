@@ -1,8 +1,8 @@
 // When an observer takes bundles, and what it knows right after a start.
 
 import t from 'tap';
+import { diagnose } from '../../../daemon/inspect/why/diagnosis.ts';
 import { ObserverPort } from '../../../daemon/node/observer-port.ts';
-import { diagnose } from '../../../inspect/why/diagnosis.ts';
 import { asHeight, asMillis } from '../../../protocol/base/types.ts';
 import { Observer } from '../../../protocol/engine/observer.ts';
 import { openLogStore } from '../../../storage/log-store.ts';

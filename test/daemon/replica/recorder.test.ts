@@ -10,14 +10,6 @@ import { crc32 } from '../../../crypto/crc32.ts';
 import { native } from '../../../crypto/native.ts';
 import { loadConfig } from '../../../daemon/config.ts';
 import {
-  filesMaxOf,
-  RECORDER_LIMITS,
-  Recorder,
-  type RecorderOptions,
-  segmentBytesOf,
-} from '../../../daemon/replica/recorder.ts';
-import { folderAt, type SegmentFolder, segmentName } from '../../../daemon/replica/segment-files.ts';
-import {
   encodeEnd,
   encodeHead,
   encodeState,
@@ -29,7 +21,17 @@ import {
   type SegmentHead,
   STEPS_MAX,
   type StepRecord,
-} from '../../../inspect/replay/format.ts';
+} from '../../../daemon/inspect/replay/format.ts';
+import {
+  filesMaxOf,
+  RECORDER_LIMITS,
+  Recorder,
+  type RecorderOptions,
+  segmentBytesOf,
+} from '../../../daemon/replica/recorder.ts';
+import { folderAt, type SegmentFolder, segmentName } from '../../../daemon/replica/segment-files.ts';
+import { randomFrom } from '../../../lab/sim/random.ts';
+import { settingOf } from '../../../lab/sim/world/setting.ts';
 import { LayoutWriter } from '../../../protocol/base/layout.ts';
 import { encodeMsgpack } from '../../../protocol/base/msgpack.ts';
 import { asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
@@ -37,8 +39,6 @@ import { genesisEpoch } from '../../../protocol/epoch/document.ts';
 import { decodeStep, encodeStep } from '../../../protocol/recording/recording.ts';
 import { decodeSnapshot, encodeSnapshot } from '../../../protocol/recording/snapshot.ts';
 import { SNAPSHOT_VERSION } from '../../../protocol/recording/snapshot-writer.ts';
-import { randomFrom } from '../../../sim/random.ts';
-import { settingOf } from '../../../sim/world/setting.ts';
 import { Submitter } from '../../support/chaos/load.ts';
 import { ChaosStage } from '../../support/chaos/stage.ts';
 import { type Out, Solo, type Step, said, text } from '../../support/core/solo.ts';

@@ -6,6 +6,10 @@
 import t, { type Test } from 'tap';
 import { type Bytes, equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
+import { diagnose } from '../../../daemon/inspect/why/diagnosis.ts';
+import { LOOP_LIMITS } from '../../../daemon/loop/limits.ts';
+import { LAZY_WRITE_MS_MAX } from '../../../daemon/loop/pending.ts';
+import { SHARE_LIMITS, SHARE_PRICES } from '../../../daemon/loop/shares.ts';
 import { CurrentReplica } from '../../../daemon/node/current-replica.ts';
 import type { Logger, Meter, PeerTransport } from '../../../daemon/ports.ts';
 import { Clock } from '../../../daemon/replica/clock.ts';
@@ -13,14 +17,11 @@ import { frameInbox } from '../../../daemon/replica/frames.ts';
 import { Speaker } from '../../../daemon/replica/persist-then-send.ts';
 import { Replica } from '../../../daemon/replica/replica.ts';
 import { lanes } from '../../../daemon/transport/options.ts';
-import { diagnose } from '../../../inspect/why/diagnosis.ts';
 import { GuardRefusal } from '../../../keys/errors.ts';
 import type { Guard } from '../../../keys/guard/guard.ts';
 import type { GuardState, PledgeBatch, ProposalPosition } from '../../../keys/guard/rules.ts';
 import { type SimulationKey, simulationKey } from '../../../keys/simulation-key.ts';
-import { LOOP_LIMITS } from '../../../loop/limits.ts';
-import { LAZY_WRITE_MS_MAX } from '../../../loop/pending.ts';
-import { SHARE_LIMITS, SHARE_PRICES } from '../../../loop/shares.ts';
+import { settingOf } from '../../../lab/sim/world/setting.ts';
 import { InvariantViolation } from '../../../protocol/base/assert.ts';
 import { type VotePhase, voteSigningBytes } from '../../../protocol/base/certificate.ts';
 import { byzantineQuorums } from '../../../protocol/base/quorum.ts';
@@ -60,7 +61,6 @@ import type {
   ReplicaPledge,
   Status,
 } from '../../../protocol/wire/replica-messages.ts';
-import { settingOf } from '../../../sim/world/setting.ts';
 import { StorageError } from '../../../storage/errors.ts';
 import { type LogStore, openLogStore } from '../../../storage/log-store.ts';
 import { batch } from '../../support/core/batches.ts';

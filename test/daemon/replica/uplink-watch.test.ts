@@ -1,10 +1,10 @@
 // Full uplinks over time: the report and its diagnosis.
 
 import t from 'tap';
+import { diagnose } from '../../../daemon/inspect/why/diagnosis.ts';
+import { healthStatusOf, judge } from '../../../daemon/inspect/why/health.ts';
+import { diagnoseNetwork } from '../../../daemon/inspect/why/network.ts';
 import { UplinkWatch } from '../../../daemon/replica/uplink-watch.ts';
-import { diagnose } from '../../../inspect/why/diagnosis.ts';
-import { healthStatusOf, judge } from '../../../inspect/why/health.ts';
-import { diagnoseNetwork } from '../../../inspect/why/network.ts';
 import type { UplinkLoad } from '../../../protocol/explanation.ts';
 import { begin, codesOf, T } from '../../support/core/why-cluster.ts';
 

@@ -8,11 +8,11 @@ import { cpSync, existsSync, readFileSync, renameSync, rmSync, writeFileSync } f
 import { setTimeout as pause } from 'node:timers/promises';
 import { RLP } from '@ethereumjs/rlp';
 import t, { type Test } from 'tap';
-import { CHAIN_ID, EthAccount, funding, transactionHash } from '../../../bench/harness/ethereum.ts';
+import { checkHeaders } from '../../../apps/drivers/evm/export-file.ts';
+import { bytesOf, hex, quantity } from '../../../apps/drivers/evm/geth.ts';
+import { callRpc } from '../../../apps/drivers/shared/setup.ts';
 import { fetchAccountProof, verifyAccountProof } from '../../../client/ledger/evm.ts';
-import { checkHeaders } from '../../../drivers/evm/export-file.ts';
-import { bytesOf, hex, quantity } from '../../../drivers/evm/geth.ts';
-import { callRpc } from '../../../drivers/shared/setup.ts';
+import { CHAIN_ID, EthAccount, funding, transactionHash } from '../../../lab/bench/harness/ethereum.ts';
 import { eventually } from '../../support/eventually.ts';
 import { balance } from '../../support/ledgers/balancer.ts';
 import { HONEST, LedgerNet, LIAR, MEMBERS } from '../../support/ledgers/ledger-net.ts';

@@ -41,7 +41,7 @@ const bundle = (entry: string, resolveDir: string) =>
     write: false,
   }).outputFiles[0]!.text;
 
-await node(projectPath('pack.mjs'), root);
+await node(projectPath('tools/pack.mjs'), root);
 // The installed tools stay outside the repository too, because other tests read and copy its files meanwhile.
 const tools = join(root, 'tools');
 mkdirSync(tools);
@@ -107,7 +107,9 @@ t.test('the site has the playground, and a reference of every module that the pa
 t.test('synod-client needs no native module, no daemon and no types of Node', async (t) => {
   const files = readdirSync(join(root, 'synod-client'), { recursive: true, encoding: 'utf8' });
   t.strictSame(
-    files.filter((file) => /\.node$|synod-client\/dist\/(cli|daemon|storage|sim|test)\//.test(file)),
+    files.filter((file) =>
+      /\.node$|synod-client\/dist\/(cli\/|daemon\/(?!app(\/contract|$))|storage\/|lab\/|test\/)/.test(file),
+    ),
     [],
   );
   writeFileSync(
@@ -206,6 +208,6 @@ t.test('in Chromium the client submits, follows and verifies, and the simulator 
     return seen;
   })()`);
   t.strictSame(seen, [42, 42, 'receipt-invalid']);
-  await page.addScriptTag({ content: bundle('./sim/world/cluster.ts', projectPath('.')) });
+  await page.addScriptTag({ content: bundle('./lab/sim/world/cluster.ts', projectPath('.')) });
   t.equal(await page.evaluate('typeof synod.Cluster'), 'function');
 });

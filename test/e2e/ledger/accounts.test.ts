@@ -9,7 +9,7 @@ import { Program } from '../../support/program.ts';
 
 t.setTimeout(600_000);
 
-const demo = new Program([], { main: modulePath('examples/accounts/demo.ts') });
+const demo = new Program([], { main: modulePath('apps/examples/accounts/demo.ts') });
 try {
   await demo.printed(/^Open http\S+ /m);
   t.match(demo.stdout, /^Alice has 5 at height \d+/);

@@ -118,7 +118,7 @@ t.test('a state is tied to its chain and to its last block, and says what is dur
   const chain = { chainId: hashes[0]!, name: 'test' };
   const own = { ...chain, hashAt: async (height: number) => hashes[height] };
   const foreign = { name: 'ForeignState' };
-  for (const path of [modulePath('examples/audit-log/ledger.ts'), module]) {
+  for (const path of [modulePath('apps/examples/audit-log/ledger.ts'), module]) {
     const host = appHostOf({ app: path, dataDir: testdir(t) })!;
     const first = await host.start('state', { chain });
     const block = {

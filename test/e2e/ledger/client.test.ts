@@ -29,7 +29,7 @@ const FOREVER_MS = 3_600_000;
 
 t.test('a user of a ledger', async (t) => {
   const net = new EpochNet(t, testdir(t));
-  const app = modulePath('examples/tickets/ledger.ts');
+  const app = modulePath('apps/examples/tickets/ledger.ts');
   await net.ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000', '--app', app);
   const tokenOf = async (name: string, role: string) =>
     /synod_\S+/.exec((await net.synod('token', 'create', name, 'net/node-1', '--role', role)).stdout)![0];

@@ -9,8 +9,8 @@ import { inOrder, readControlFile, writeControlFile } from '../../../cli/shared/
 import { openKeyFile } from '../../../cli/shared/key-files.ts';
 import { certifiedQuery, connect, verifyState } from '../../../client/index.ts';
 import { CERTIFIED_FILE, readCertified } from '../../../daemon/app/certified.ts';
+import { transactionHashHex } from '../../../daemon/app/contract/skips.ts';
 import { SecretKey, signBytes } from '../../../keys/keypair.ts';
-import { transactionHashHex } from '../../../ledger/skips.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
 import { controlSigningBytes } from '../../../protocol/epoch/control.ts';
 import { encodeControl, encodeControlBody } from '../../../protocol/verify/verify.ts';

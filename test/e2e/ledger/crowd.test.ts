@@ -4,9 +4,9 @@
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { users } from '../../../apps/examples/accounts/users.ts';
 import { LedgerClient, verifyFateProof } from '../../../client/index.ts';
 import { QUEUE_MAX } from '../../../daemon/access/budget.ts';
-import { users } from '../../../examples/accounts/users.ts';
 import { eventually } from '../../support/eventually.ts';
 import { EpochNet } from '../../support/hosts/epoch-net.ts';
 import { testdir } from '../../support/testdir.ts';

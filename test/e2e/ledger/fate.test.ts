@@ -1,6 +1,6 @@
-// Users click twice, lose their tabs, and race behind a balancer, while nodes lag, die and lie. In the end each knows the
-// proved fate of each payment, and the balances equal what they were told.
-// SYNOD_SEED repeats the random choices, and SYNOD_FATE_ROUNDS makes the run longer.
+// Users click twice, lose their tabs, and race behind a balancer, while nodes lag, die and lie. In the end each knows
+// the proved fate of each payment, and the balances equal what they were told. SYNOD_SEED repeats the random choices,
+// and SYNOD_FATE_ROUNDS makes the run longer.
 // Suite: long, 40 s.
 
 import assert from 'node:assert/strict';
@@ -10,11 +10,11 @@ import { createServer } from 'node:http';
 import { type AddressInfo, connect, createServer as createRelay, type Socket } from 'node:net';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
+import { users } from '../../../apps/examples/accounts/users.ts';
 import { seeded } from '../../../cli/app/blocks.ts';
 import { type Fate, LedgerClient, verifyFateProof, verifyProof } from '../../../client/index.ts';
 import { toHex } from '../../../crypto/bytes.ts';
 import { modulePath } from '../../../daemon/own-files.ts';
-import { users } from '../../../examples/accounts/users.ts';
 import { eventually } from '../../support/eventually.ts';
 import { EpochNet, GENESIS } from '../../support/hosts/epoch-net.ts';
 import { checkPayments } from '../../support/ledgers/payment-rules.ts';
@@ -23,7 +23,7 @@ import { testdir } from '../../support/testdir.ts';
 
 t.setTimeout(0);
 
-const app = modulePath('examples/accounts/ledger.ts');
+const app = modulePath('apps/examples/accounts/ledger.ts');
 const seed = process.env.SYNOD_SEED ?? String(Date.now() % 1e6);
 const random = seeded(seed);
 const PATIENT = { timeoutMs: 180_000 };

@@ -14,7 +14,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import t, { type Test } from 'tap';
 import { fetchValueProof, LedgerClient, UserKey, verifyValueProof } from '../../../client/index.ts';
 import { modulePath } from '../../../daemon/own-files.ts';
-import { Random, seedOf } from '../../../sim/random.ts';
+import { Random, seedOf } from '../../../lab/sim/random.ts';
 import { eventually } from '../../support/eventually.ts';
 import { EpochNet } from '../../support/hosts/epoch-net.ts';
 import { needs } from '../../support/ledgers/programs.ts';

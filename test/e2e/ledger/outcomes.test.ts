@@ -10,6 +10,7 @@ import { join } from 'node:path';
 import axe from 'axe-core';
 import { buildSync } from 'esbuild';
 import t from 'tap';
+import { demoUsers } from '../../../apps/examples/auction/ledger.ts';
 import { orComplain } from '../../../cli/shared/errors.ts';
 import { findNetwork } from '../../../cli/shared/network.ts';
 import { dropEpochs, LedgerClient, verifyOutcomeProof, verifyProof, verifyReceipt } from '../../../client/index.ts';
@@ -20,7 +21,6 @@ import { Peers } from '../../../daemon/app/peers.ts';
 import { loadConfig } from '../../../daemon/config.ts';
 import { Nodes } from '../../../daemon/nodes/nodes.ts';
 import { modulePath } from '../../../daemon/own-files.ts';
-import { demoUsers } from '../../../examples/auction/ledger.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { fillerTransaction } from '../../../protocol/engine/filler.ts';
 import { launchBrowser } from '../../support/browser.ts';
@@ -35,7 +35,7 @@ t.test('outcomes', async (t) => {
   const net = new EpochNet(t, testdir(t));
   const at = (path: string) => join(net.dir, path);
   const names = [0, 1, 2, 3].map((i) => `node-${i}`);
-  const app = modulePath('examples/auction/ledger.ts');
+  const app = modulePath('apps/examples/auction/ledger.ts');
   await net.ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000', '--app', app);
   for (const name of names) {
     const config = net.config(name);

@@ -7,7 +7,7 @@ import { gzipSync } from 'node:zlib';
 import axe from 'axe-core';
 import type { Response as Download } from 'playwright-core';
 import t from 'tap';
-import type { NetworkSnapshot, Update } from '../../../inspect/reports/feed.ts';
+import type { NetworkSnapshot, Update } from '../../../daemon/inspect/reports/feed.ts';
 import { launchBrowser } from '../../support/browser.ts';
 import { PATIENCE_MS } from '../../support/eventually.ts';
 import { EpochNet } from '../../support/hosts/epoch-net.ts';

@@ -7,11 +7,11 @@ import { openGuard } from '../../../keys/guard/guard.ts';
 import type { PledgeLayouts } from '../../../keys/guard/pledges.ts';
 import { type PledgePayload, VoteGuard } from '../../../keys/guard/rules.ts';
 import { firstState, NO_CHAIN, type SignState } from '../../../keys/guard/sign-state.ts';
+import { Random } from '../../../lab/sim/random.ts';
 import { GUARDED_HEIGHTS_MAX } from '../../../protocol/base/bounds.ts';
 import { asEpoch, asHeight, asView } from '../../../protocol/base/types.ts';
 import { encodePayload } from '../../../protocol/wire/codec.ts';
 import { frameSigningBytes } from '../../../protocol/wire/frame.ts';
-import { Random } from '../../../sim/random.ts';
 import {
   A,
   B,

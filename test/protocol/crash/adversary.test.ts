@@ -4,14 +4,14 @@
 
 import t, { type Test } from 'tap';
 import { toHex } from '../../../crypto/bytes.ts';
+import { CheckFailure } from '../../../lab/sim/checks/checks.ts';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
+import { Operators } from '../../../lab/sim/users/operators.ts';
+import { Cluster, type ClusterOptions } from '../../../lab/sim/world/cluster.ts';
+import type { CrashPoint } from '../../../lab/sim/world/replica.ts';
 import { mainsOf, type Protocol } from '../../../protocol/base/modes.ts';
 import { asEpoch, asHeight, asView } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
-import { CheckFailure } from '../../../sim/checks/checks.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
-import { Operators } from '../../../sim/users/operators.ts';
-import { Cluster, type ClusterOptions } from '../../../sim/world/cluster.ts';
-import type { CrashPoint } from '../../../sim/world/replica.ts';
 import { boundsOf, msUntil, text } from '../../support/core/cluster-world.ts';
 import { PLANTED_FAST } from '../../support/planted/fast.ts';
 import { PLANTED_PAXOS } from '../../support/planted/paxos.ts';

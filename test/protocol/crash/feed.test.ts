@@ -2,10 +2,10 @@
 // Suite: long, 4 s.
 
 import t from 'tap';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
+import { Cluster } from '../../../lab/sim/world/cluster.ts';
 import type { Protocol } from '../../../protocol/base/modes.ts';
 import type { ReplicaMessage } from '../../../protocol/wire/replica-messages.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
-import { Cluster } from '../../../sim/world/cluster.ts';
 import { overload } from '../../support/core/overload.ts';
 import { T } from '../../support/core/solo.ts';
 

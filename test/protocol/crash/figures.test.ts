@@ -5,12 +5,12 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import t from 'tap';
 import { projectPath } from '../../../daemon/own-files.ts';
+import { play } from '../../../lab/course/play/play.ts';
+import { countsAt, raceScript } from '../../../lab/course/play/race.ts';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
+import { Cluster, calm } from '../../../lab/sim/world/cluster.ts';
 import { mainsOf, membersMin, type Protocol, protocols, quorumsOf } from '../../../protocol/base/modes.ts';
 import { fastQuorum } from '../../../protocol/base/quorum.ts';
-import { play } from '../../../sim/play/play.ts';
-import { countsAt, raceScript } from '../../../sim/play/race.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
-import { Cluster, calm } from '../../../sim/world/cluster.ts';
 
 t.setTimeout(0);
 

@@ -3,13 +3,13 @@
 
 import t from 'tap';
 import { native } from '../../../crypto/native.ts';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
+import { Cluster } from '../../../lab/sim/world/cluster.ts';
 import { mainsOf, membersMin, type Protocol } from '../../../protocol/base/modes.ts';
 import { asHeight, asMillis, asReplicaId } from '../../../protocol/base/types.ts';
 import { beginTransfer, isWell, type Lead, transferLeadership } from '../../../protocol/crash/leadership-transfer.ts';
 import type { CrashState } from '../../../protocol/crash/state.ts';
 import { decodeStep, encodeStep } from '../../../protocol/recording/recording.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
-import { Cluster } from '../../../sim/world/cluster.ts';
 import { text } from '../../support/core/cluster-world.ts';
 import { connected, inOtherEpoch, silentFor, status, statusWith, withPeers } from '../../support/core/crash-solo.ts';
 import { follower as paxosFollower } from '../../support/core/paxos-solo.ts';

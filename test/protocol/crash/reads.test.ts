@@ -3,6 +3,11 @@
 
 import t from 'tap';
 import { native } from '../../../crypto/native.ts';
+import { CheckFailure } from '../../../lab/sim/checks/checks.ts';
+import { Linearizability } from '../../../lab/sim/checks/linearizability.ts';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
+import { Cluster } from '../../../lab/sim/world/cluster.ts';
+import { settingOf } from '../../../lab/sim/world/setting.ts';
 import { READS_PENDING_MAX } from '../../../protocol/base/bounds.ts';
 import { mainsOf, type Protocol, protocols } from '../../../protocol/base/modes.ts';
 import { asEpoch, asHeight, asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
@@ -13,11 +18,6 @@ import type { ReadContext } from '../../../protocol/crash/reads.ts';
 import type { CrashState } from '../../../protocol/crash/state.ts';
 import { decodeEpoch, encodeEpoch, epochDocument, genesisEpoch } from '../../../protocol/epoch/document.ts';
 import type { ReplicaMessage } from '../../../protocol/wire/replica-messages.ts';
-import { CheckFailure } from '../../../sim/checks/checks.ts';
-import { Linearizability } from '../../../sim/checks/linearizability.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
-import { Cluster } from '../../../sim/world/cluster.ts';
-import { settingOf } from '../../../sim/world/setting.ts';
 import { batch } from '../../support/core/batches.ts';
 import { CrashSolo, chainOf, connected, heard, plain, stateOf } from '../../support/core/crash-solo.ts';
 import { multi, follower as paxosFollower, leader as paxosLeader } from '../../support/core/paxos-solo.ts';

@@ -3,6 +3,8 @@
 import t from 'tap';
 import { type Bytes, concat, equalBytes } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
+import { settingOf } from '../../../lab/sim/world/setting.ts';
 import { InvariantViolation } from '../../../protocol/base/assert.ts';
 import { asEpoch, asHash, asHeight, asMillis, asWallTime } from '../../../protocol/base/types.ts';
 import {
@@ -17,8 +19,6 @@ import { blockTransactionsMax, type GenesisDocument } from '../../../protocol/ch
 import { bodyMarks } from '../../../protocol/chain/transaction-tree.ts';
 import type { ChainState } from '../../../protocol/engine/chain-state.ts';
 import { decodeStoredBlock, encodeBody, encodeStoredBlock, isRefusal } from '../../../protocol/wire/codec.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
-import { settingOf } from '../../../sim/world/setting.ts';
 import {
   build,
   extended,

@@ -3,6 +3,7 @@
 import t from 'tap';
 import { equalBytes } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
+import { SimDisk } from '../../../lab/sim/world/disk.ts';
 import { InvariantViolation } from '../../../protocol/base/assert.ts';
 import { asHeight, asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import { encodeHeader } from '../../../protocol/chain/block.ts';
@@ -10,7 +11,6 @@ import { ChainState, type Extension } from '../../../protocol/engine/chain-state
 import { inherit, recoverChainState } from '../../../protocol/engine/recover.ts';
 import { encodeCheckpointCertificate, encodeCheckpointContent } from '../../../protocol/wire/codec.ts';
 import type { CheckpointContent, CheckpointVote, Status } from '../../../protocol/wire/replica-messages.ts';
-import { SimDisk } from '../../../sim/world/disk.ts';
 import { A, B, checkpointAt, Host, signatures } from '../../support/core/engine-kit.ts';
 import { replica, restart } from '../../support/core/pbft-kit.ts';
 import {

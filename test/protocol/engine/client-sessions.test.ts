@@ -3,6 +3,7 @@
 import t from 'tap';
 import { type Bytes, concat, equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
 import { asHash, asHeight } from '../../../protocol/base/types.ts';
 import { type Block, bodyHash, logLeafData } from '../../../protocol/chain/block.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
@@ -17,7 +18,6 @@ import {
   sessionKey,
 } from '../../../protocol/engine/client-sessions.ts';
 import { decodeStoredBlock, encodeStoredBlock, isRefusal } from '../../../protocol/wire/codec.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
 import {
   build,
   entry,

@@ -3,6 +3,9 @@
 // Suite: long, background, 5 s.
 
 import t from 'tap';
+import type { SimClient } from '../../../lab/sim/users/clients.ts';
+import { Operators } from '../../../lab/sim/users/operators.ts';
+import type { Cluster } from '../../../lab/sim/world/cluster.ts';
 import type { Protocol } from '../../../protocol/base/modes.ts';
 import { byzantineQuorums } from '../../../protocol/base/quorum.ts';
 import { asMillis, asReplicaId, asWallTime } from '../../../protocol/base/types.ts';
@@ -14,9 +17,6 @@ import {
   timeProblem,
 } from '../../../protocol/engine/wall-clock.ts';
 import { asVerified } from '../../../protocol/wire/replica-messages.ts';
-import type { SimClient } from '../../../sim/users/clients.ts';
-import { Operators } from '../../../sim/users/operators.ts';
-import type { Cluster } from '../../../sim/world/cluster.ts';
 import { begin, between, boundsOf, clientOf, everywhere, orders, text } from '../../support/core/cluster-world.ts';
 import { genesis, quorums } from '../../support/core/engine-kit.ts';
 import { parameters } from '../../support/wire/fixtures.ts';

@@ -3,14 +3,14 @@
 
 import t from 'tap';
 import { toHex } from '../../../crypto/bytes.ts';
-import { reportSchema } from '../../../inspect/why/schema.ts';
+import { reportSchema } from '../../../daemon/inspect/why/schema.ts';
+import { Random } from '../../../lab/sim/random.ts';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
+import { OpenLoad } from '../../../lab/sim/users/open-load.ts';
+import { Cluster, calm } from '../../../lab/sim/world/cluster.ts';
+import { standInKey } from '../../../lab/sim/world/signatures.ts';
 import { asHeight, asReplicaId } from '../../../protocol/base/types.ts';
 import type { FetchBlocks } from '../../../protocol/wire/replica-messages.ts';
-import { Random } from '../../../sim/random.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
-import { OpenLoad } from '../../../sim/users/open-load.ts';
-import { Cluster, calm } from '../../../sim/world/cluster.ts';
-import { standInKey } from '../../../sim/world/signatures.ts';
 import { overload } from '../../support/core/overload.ts';
 import { fetches, proposals, replica, votes } from '../../support/core/pbft-kit.ts';
 import { heard, history, type Out, type Solo, sentKinds, T } from '../../support/core/solo.ts';

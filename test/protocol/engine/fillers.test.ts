@@ -3,10 +3,10 @@
 // Suite: long, 4 s.
 
 import t from 'tap';
+import { fillWhileQuiet } from '../../../lab/sim/users/fillers.ts';
+import { Cluster } from '../../../lab/sim/world/cluster.ts';
+import { keyPair } from '../../../lab/sim/world/signatures.ts';
 import { isFiller } from '../../../protocol/engine/filler.ts';
-import { fillWhileQuiet } from '../../../sim/users/fillers.ts';
-import { Cluster } from '../../../sim/world/cluster.ts';
-import { keyPair } from '../../../sim/world/signatures.ts';
 import { load } from '../../support/core/torment.ts';
 import { wipe, witness } from '../../support/readmission.ts';
 

@@ -4,15 +4,15 @@
 
 import t from 'tap';
 import { toHex } from '../../../crypto/bytes.ts';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
+import { fillWhileQuiet } from '../../../lab/sim/users/fillers.ts';
+import type { Cluster } from '../../../lab/sim/world/cluster.ts';
+import { standInKey } from '../../../lab/sim/world/signatures.ts';
 import { protocols } from '../../../protocol/base/modes.ts';
 import { asHeight, asReplicaId, asWallTime } from '../../../protocol/base/types.ts';
 import { encodeGrant, NO_END } from '../../../protocol/chain/grant.ts';
 import { BUCKET_SESSIONS_MAX, SessionTable } from '../../../protocol/engine/client-sessions.ts';
 import { fillerAt, isMemberFiller } from '../../../protocol/engine/filler.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
-import { fillWhileQuiet } from '../../../sim/users/fillers.ts';
-import type { Cluster } from '../../../sim/world/cluster.ts';
-import { standInKey } from '../../../sim/world/signatures.ts';
 import { begin, type Options, text } from '../../support/core/cluster-world.ts';
 import { EpochWorld, start } from '../../support/core/epoch-world.ts';
 

@@ -2,13 +2,13 @@
 
 import t from 'tap';
 import { FRONTIER_INTERVAL } from '../../../crypto/sparse-tree.ts';
+import { SimDisk } from '../../../lab/sim/world/disk.ts';
 import { InvariantViolation } from '../../../protocol/base/assert.ts';
 import { asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import type { LogRecord } from '../../../protocol/chain/log-records.ts';
 import { epochOf } from '../../../protocol/engine/begin-epoch.ts';
 import { Observer } from '../../../protocol/engine/observer.ts';
 import { Pbft } from '../../../protocol/pbft/pbft.ts';
-import { SimDisk } from '../../../sim/world/disk.ts';
 import { EpochWorld, longWorld, sha256, start } from '../../support/core/epoch-world.ts';
 import { block, chainOf, genesis, recoveryProof, stateAt4, world } from '../../support/core/three-epochs.ts';
 

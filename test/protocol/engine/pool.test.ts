@@ -3,13 +3,13 @@
 import t from 'tap';
 import { toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
+import { settingOf } from '../../../lab/sim/world/setting.ts';
 import { asHash, asHeight, asMillis, asReplicaId, asWallTime } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { ChainState, type Extension } from '../../../protocol/engine/chain-state.ts';
 import { Pool } from '../../../protocol/engine/pool.ts';
 import { POOL_LIMITS } from '../../../protocol/engine/pool-limits.ts';
 import { decodeBundle, encodeBundlePayload } from '../../../protocol/wire/codec.ts';
-import { settingOf } from '../../../sim/world/setting.ts';
 import { fc } from '../../support/property.ts';
 
 // These tests take seconds on an idle machine, but much longer beside a whole suite.

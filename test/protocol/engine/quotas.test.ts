@@ -6,8 +6,13 @@ import { join } from 'node:path';
 import t from 'tap';
 import { compareBytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
+import { describeAction, formatterOf, headline } from '../../../daemon/inspect/why/words.ts';
 import { BlockBudget, DiskWatch } from '../../../daemon/node/disk.ts';
-import { describeAction, formatterOf, headline } from '../../../inspect/why/words.ts';
+import { Random } from '../../../lab/sim/random.ts';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
+import { Operators } from '../../../lab/sim/users/operators.ts';
+import type { Cluster } from '../../../lab/sim/world/cluster.ts';
+import { standInKey } from '../../../lab/sim/world/signatures.ts';
 import { LayoutReader } from '../../../protocol/base/layout.ts';
 import { protocols } from '../../../protocol/base/modes.ts';
 import { asHeight, asReplicaId, asWallTime } from '../../../protocol/base/types.ts';
@@ -23,11 +28,6 @@ import {
   sessionKey,
   validBlocksMax,
 } from '../../../protocol/engine/client-sessions.ts';
-import { Random } from '../../../sim/random.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
-import { Operators } from '../../../sim/users/operators.ts';
-import type { Cluster } from '../../../sim/world/cluster.ts';
-import { standInKey } from '../../../sim/world/signatures.ts';
 import { addChecksum, keys, verifyChecksum } from '../../../storage/layout.ts';
 import { openLogStore } from '../../../storage/log-store.ts';
 import { begin, boundsOf, clientOf, everywhere, orders, started, text } from '../../support/core/cluster-world.ts';

@@ -3,6 +3,7 @@
 import t from 'tap';
 import { concat, equalBytes } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
+import { SimDisk } from '../../../lab/sim/world/disk.ts';
 import type { Protocol } from '../../../protocol/base/modes.ts';
 import { encodeMsgpack } from '../../../protocol/base/msgpack.ts';
 import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
@@ -24,7 +25,6 @@ import {
   verifyMessage,
 } from '../../../protocol/verify/verify.ts';
 import { encodePayload } from '../../../protocol/wire/codec.ts';
-import { SimDisk } from '../../../sim/world/disk.ts';
 import { proposed, World } from '../../support/core/chain-state-kit.ts';
 import {
   adding,

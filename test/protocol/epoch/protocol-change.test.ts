@@ -5,14 +5,14 @@
 
 import t from 'tap';
 import { native } from '../../../crypto/native.ts';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
+import { Operators } from '../../../lab/sim/users/operators.ts';
+import { Cluster } from '../../../lab/sim/world/cluster.ts';
 import { type Protocol, proofOf } from '../../../protocol/base/modes.ts';
 import { asEpoch } from '../../../protocol/base/types.ts';
 import { signersOf } from '../../../protocol/verify/epoch-chain.ts';
 import { ChainVerifier, EpochChain } from '../../../protocol/verify/verify.ts';
 import { decodeCertificate, decodeStoredBlock, isRefusal } from '../../../protocol/wire/codec.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
-import { Operators } from '../../../sim/users/operators.ts';
-import { Cluster } from '../../../sim/world/cluster.ts';
 
 t.setTimeout(0);
 

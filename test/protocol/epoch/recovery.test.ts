@@ -14,6 +14,8 @@ import { keepEpochs, writeEpochs } from '../../../daemon/node/epoch-files.ts';
 import { openOwnLog } from '../../../daemon/node/own-log.ts';
 import { openGuard } from '../../../keys/guard/guard.ts';
 import { freezeEpoch } from '../../../keys/guard/sign-state-file.ts';
+import { Cluster } from '../../../lab/sim/world/cluster.ts';
+import { standInCrypto } from '../../../lab/sim/world/signatures.ts';
 import type { Certificate } from '../../../protocol/base/certificate.ts';
 import { asEpoch, asHeight, asView, type Hash, type Height } from '../../../protocol/base/types.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
@@ -30,8 +32,6 @@ import {
 } from '../../../protocol/verify/verify.ts';
 import type { WireReceipt } from '../../../protocol/wire/client-messages.ts';
 import { bodyOf } from '../../../protocol/wire/codec.ts';
-import { Cluster } from '../../../sim/world/cluster.ts';
-import { standInCrypto } from '../../../sim/world/signatures.ts';
 import { openLogStore } from '../../../storage/log-store.ts';
 import { openStore } from '../../../storage/open.ts';
 import {

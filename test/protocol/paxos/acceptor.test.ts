@@ -2,12 +2,12 @@
 // test/support/core/paxos-solo.ts explains the notation.
 
 import t from 'tap';
+import { simulate } from '../../../lab/sim/run.ts';
 import { asEpoch, asHeight, asReplicaId, asView, type ReplicaId } from '../../../protocol/base/types.ts';
 import type { LogRecord } from '../../../protocol/chain/log-records.ts';
 import { Acceptor } from '../../../protocol/paxos/acceptor.ts';
 import { decodeHardState, encodeHardState } from '../../../protocol/paxos/hard-state.ts';
 import type { AcceptedMessage, PaxosPledge } from '../../../protocol/wire/replica-messages.ts';
-import { simulate } from '../../../sim/run.ts';
 import { valueIn } from '../../support/core/paxos-kit.ts';
 import {
   bareAcceptor,

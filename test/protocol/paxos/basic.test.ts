@@ -2,7 +2,7 @@
 // test/support/core/paxos-solo.ts explains the notation.
 
 import t from 'tap';
-import { SimClient } from '../../../sim/users/clients.ts';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
 import { begin, orders } from '../../support/core/paxos-kit.ts';
 import { HEARTBEAT, type Options, PaxosSolo } from '../../support/core/paxos-solo.ts';
 import { T, text } from '../../support/core/solo.ts';

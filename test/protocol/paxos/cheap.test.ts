@@ -4,19 +4,19 @@
 // Suite: long, background, 8 s.
 
 import t from 'tap';
+import { CheckFailure } from '../../../lab/sim/checks/checks.ts';
+import { simulate } from '../../../lab/sim/run.ts';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
+import { Cluster } from '../../../lab/sim/world/cluster.ts';
+import { fair } from '../../../lab/sim/world/network.ts';
+import { SimReplica } from '../../../lab/sim/world/replica.ts';
+import { settingOf } from '../../../lab/sim/world/setting.ts';
 import { checkpointQuorum, mainsOf } from '../../../protocol/base/modes.ts';
 import { asEpoch, asHeight, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import { decodeHardState, encodeHardState } from '../../../protocol/paxos/hard-state.ts';
 import { encodePayload } from '../../../protocol/wire/codec.ts';
 import { PROMISED_SLOTS_MAX } from '../../../protocol/wire/limits.ts';
 import type { PaxosPromise, ReplicaMessage, WorkingSet } from '../../../protocol/wire/replica-messages.ts';
-import { CheckFailure } from '../../../sim/checks/checks.ts';
-import { simulate } from '../../../sim/run.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
-import { Cluster } from '../../../sim/world/cluster.ts';
-import { fair } from '../../../sim/world/network.ts';
-import { SimReplica } from '../../../sim/world/replica.ts';
-import { settingOf } from '../../../sim/world/setting.ts';
 import { HEARTBEAT, PaxosSolo, RETRANSMIT } from '../../support/core/paxos-solo.ts';
 import { T } from '../../support/core/solo.ts';
 import { newTally, twinned } from '../../support/core/twin.ts';

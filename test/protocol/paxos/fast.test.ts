@@ -4,14 +4,14 @@
 
 import t from 'tap';
 import { native } from '../../../crypto/native.ts';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
+import { Cluster } from '../../../lab/sim/world/cluster.ts';
+import { settingOf } from '../../../lab/sim/world/setting.ts';
 import type { Protocol } from '../../../protocol/base/modes.ts';
 import { crashQuorums, fastQuorum } from '../../../protocol/base/quorum.ts';
 import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import { FastPaxos } from '../../../protocol/paxos/fast.ts';
 import type { Bound, PromisedValue } from '../../../protocol/paxos/proposer.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
-import { Cluster } from '../../../sim/world/cluster.ts';
-import { settingOf } from '../../../sim/world/setting.ts';
 import { HEARTBEAT, PaxosSolo } from '../../support/core/paxos-solo.ts';
 import { altered, epoch, other, T } from '../../support/core/solo.ts';
 

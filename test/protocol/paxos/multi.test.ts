@@ -3,9 +3,9 @@
 
 import t from 'tap';
 import { equalBytes } from '../../../crypto/bytes.ts';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
+import { calm } from '../../../lab/sim/world/cluster.ts';
 import { asView } from '../../../protocol/base/types.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
-import { calm } from '../../../sim/world/cluster.ts';
 import { begin, elections, leaderOf, orders } from '../../support/core/paxos-kit.ts';
 import { follower, HEARTBEAT, isLeaderless, leader, multi } from '../../support/core/paxos-solo.ts';
 import { epoch, T, text } from '../../support/core/solo.ts';

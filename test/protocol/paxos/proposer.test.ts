@@ -2,10 +2,10 @@
 // test/support/core/paxos-solo.ts explains the notation.
 
 import t from 'tap';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
 import { asHeight, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import { boundsOf, Proposer } from '../../../protocol/paxos/proposer.ts';
 import type { PaxosPromise } from '../../../protocol/wire/replica-messages.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
 import { begin, leaderOf, orders, promiseOf, valueIn } from '../../support/core/paxos-kit.ts';
 import { follower, four, HEARTBEAT, isLeaderless, leader, one, peer, two } from '../../support/core/paxos-solo.ts';
 import { epoch, other, T } from '../../support/core/solo.ts';

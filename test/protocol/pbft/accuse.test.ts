@@ -11,6 +11,10 @@ import { native } from '../../../crypto/native.ts';
 import { CurrentReplica } from '../../../daemon/node/current-replica.ts';
 import { collectEvidenceFile, EVIDENCE_LIMITS, EvidenceBook } from '../../../daemon/replica/evidence-book.ts';
 import type { Replica } from '../../../daemon/replica/replica.ts';
+import { Rivals } from '../../../lab/sim/faults/rivals.ts';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
+import { Cluster, calm } from '../../../lab/sim/world/cluster.ts';
+import { settingOf } from '../../../lab/sim/world/setting.ts';
 import { type Certificate, voteSigningBytes } from '../../../protocol/base/certificate.ts';
 import { asHeight, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
@@ -35,10 +39,6 @@ import {
   type SignedMessage,
   type Vote,
 } from '../../../protocol/wire/replica-messages.ts';
-import { Rivals } from '../../../sim/faults/rivals.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
-import { Cluster, calm } from '../../../sim/world/cluster.ts';
-import { settingOf } from '../../../sim/world/setting.ts';
 import { blocks, cases, opening, proposal, sibling, viewChangeOf, vote, voteOn } from '../../support/core/offences.ts';
 import {
   asking,

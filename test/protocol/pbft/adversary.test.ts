@@ -5,14 +5,14 @@
 
 import t, { type Test } from 'tap';
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';
+import { Rivals, spoilt } from '../../../lab/sim/faults/rivals.ts';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
+import { type Cluster, calm } from '../../../lab/sim/world/cluster.ts';
 import { asView, asWallTime, hexOf } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { POOL_LIMITS } from '../../../protocol/engine/pool-limits.ts';
 import type { ReplicaMessage } from '../../../protocol/wire/replica-messages.ts';
-import { Rivals, spoilt } from '../../../sim/faults/rivals.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
-import { type Cluster, calm } from '../../../sim/world/cluster.ts';
 import { batch } from '../../support/core/batches.ts';
 import {
   begin,

@@ -7,11 +7,11 @@
 
 import t from 'tap';
 import { decodeSignState, encodeSignState, firstState } from '../../../keys/guard/sign-state.ts';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
+import { Cluster, calm, type Tamper } from '../../../lab/sim/world/cluster.ts';
+import { SimDisk } from '../../../lab/sim/world/disk.ts';
 import { asEpoch, asHeight, asView } from '../../../protocol/base/types.ts';
 import type { ReplicaMessage } from '../../../protocol/wire/replica-messages.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
-import { Cluster, calm, type Tamper } from '../../../sim/world/cluster.ts';
-import { SimDisk } from '../../../sim/world/disk.ts';
 import { heard, join, proposal, Solo, vote } from '../../support/core/solo.ts';
 import { load } from '../../support/core/torment.ts';
 import { rollBack, snapshot, type Witness, wipe, witness } from '../../support/readmission.ts';

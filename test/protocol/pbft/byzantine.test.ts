@@ -5,7 +5,12 @@
 import t from 'tap';
 import { toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
-import { FetchServer } from '../../../loop/server.ts';
+import { FetchServer } from '../../../daemon/loop/server.ts';
+import { Conspiracy } from '../../../lab/sim/faults/conspiracy.ts';
+import { shirk } from '../../../lab/sim/faults/dawdler.ts';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
+import { Cluster, calm } from '../../../lab/sim/world/cluster.ts';
+import { keyPair } from '../../../lab/sim/world/signatures.ts';
 import { type Certificate, voteSigningBytes } from '../../../protocol/base/certificate.ts';
 import { asEpoch, asHash, asHeight, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
@@ -23,11 +28,6 @@ import {
   isRefusal,
 } from '../../../protocol/wire/codec.ts';
 import type { ReplicaMessage, SignedMessage, ViewChange, Vote } from '../../../protocol/wire/replica-messages.ts';
-import { Conspiracy } from '../../../sim/faults/conspiracy.ts';
-import { shirk } from '../../../sim/faults/dawdler.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
-import { Cluster, calm } from '../../../sim/world/cluster.ts';
-import { keyPair } from '../../../sim/world/signatures.ts';
 import { openLogStore } from '../../../storage/log-store.ts';
 import { UPLINK } from '../../support/core/batches.ts';
 import { fillOtherBuckets } from '../../support/core/full-table.ts';

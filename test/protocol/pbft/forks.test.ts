@@ -1,4 +1,4 @@
-// More than f replicas collude (sim/faults/conspiracy.ts), and the chain forks. Checks that honest keys stay
+// More than f replicas collude (lab/sim/faults/conspiracy.ts), and the chain forks. Checks that honest keys stay
 // consistent, and which members are accused. Whole clusters in virtual time.
 // SEEDS=200 runs more seeds, and SEED=n runs one.
 // Suite: long, 20 s.
@@ -6,6 +6,10 @@
 import t from 'tap';
 import { toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
+import { Conspiracy } from '../../../lab/sim/faults/conspiracy.ts';
+import { Cluster } from '../../../lab/sim/world/cluster.ts';
+import { SimReplica } from '../../../lab/sim/world/replica.ts';
+import { standInCrypto } from '../../../lab/sim/world/signatures.ts';
 import type { Certificate } from '../../../protocol/base/certificate.ts';
 import { byzantineQuorums } from '../../../protocol/base/quorum.ts';
 import { asHeight, type ReplicaId } from '../../../protocol/base/types.ts';
@@ -17,10 +21,6 @@ import { Audit, type Branch } from '../../../protocol/verify/audit.ts';
 import { encodeEvidence, evidenceOf, verifyEvidence } from '../../../protocol/verify/verify.ts';
 import { decodePayload, isRefusal } from '../../../protocol/wire/codec.ts';
 import { asVerified, type NewView, type Verified } from '../../../protocol/wire/replica-messages.ts';
-import { Conspiracy } from '../../../sim/faults/conspiracy.ts';
-import { Cluster } from '../../../sim/world/cluster.ts';
-import { SimReplica } from '../../../sim/world/replica.ts';
-import { standInCrypto } from '../../../sim/world/signatures.ts';
 import { faultsOf } from '../../support/core/cluster-world.ts';
 import { saidByHonest } from '../../support/core/said.ts';
 import { load, torment } from '../../support/core/torment.ts';

@@ -3,10 +3,10 @@
 // Suite: long.
 
 import t from 'tap';
+import { shirk } from '../../../lab/sim/faults/dawdler.ts';
+import type { Cluster } from '../../../lab/sim/world/cluster.ts';
+import type { Faults } from '../../../lab/sim/world/network.ts';
 import { asHeight, asView } from '../../../protocol/base/types.ts';
-import { shirk } from '../../../sim/faults/dawdler.ts';
-import type { Cluster } from '../../../sim/world/cluster.ts';
-import type { Faults } from '../../../sim/world/network.ts';
 import {
   begin,
   boundsOf,

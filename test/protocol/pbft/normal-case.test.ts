@@ -3,6 +3,7 @@
 import t from 'tap';
 import { equalBytes } from '../../../crypto/bytes.ts';
 import { certificateIn } from '../../../keys/guard/recovery.ts';
+import { calm } from '../../../lab/sim/world/cluster.ts';
 import { InvariantViolation } from '../../../protocol/base/assert.ts';
 import { WINDOW_MAX } from '../../../protocol/base/bounds.ts';
 import { isLater } from '../../../protocol/base/certificate.ts';
@@ -11,7 +12,6 @@ import type { Block } from '../../../protocol/chain/block.ts';
 import { ChainState } from '../../../protocol/engine/chain-state.ts';
 import { encodePayload, LINKS_MAX } from '../../../protocol/wire/codec.ts';
 import type { PrePrepare } from '../../../protocol/wire/replica-messages.ts';
-import { calm } from '../../../sim/world/cluster.ts';
 import { batch } from '../../support/core/batches.ts';
 import { afterViews, begin, everywhere, orders, views } from '../../support/core/cluster-world.ts';
 import {

@@ -2,10 +2,10 @@
 // Suite: long, background, 25 s.
 
 import t from 'tap';
+import { Random } from '../../../lab/sim/random.ts';
+import type { Cluster } from '../../../lab/sim/world/cluster.ts';
 import { asEpoch } from '../../../protocol/base/types.ts';
 import { betterPrimary, type Geography, receiptTimes } from '../../../protocol/pbft/geography.ts';
-import { Random } from '../../../sim/random.ts';
-import type { Cluster } from '../../../sim/world/cluster.ts';
 import { type Region, spread, tripsBetween } from '../../support/core/regions.ts';
 
 t.setTimeout(0);

@@ -3,11 +3,11 @@
 import t from 'tap';
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
 import { asHeight, asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { Input } from '../../../protocol/core.ts';
 import { Pbft } from '../../../protocol/pbft/pbft.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
 import { batchesIn } from '../../support/core/batches.ts';
 import { begin, between, everywhere, orders, views } from '../../support/core/cluster-world.ts';
 import { adding, controlFor, EpochWorld, start } from '../../support/core/epoch-world.ts';

@@ -4,14 +4,14 @@
 
 import t from 'tap';
 import { toHex } from '../../../crypto/bytes.ts';
+import { Dawdler } from '../../../lab/sim/faults/dawdler.ts';
+import { Random } from '../../../lab/sim/random.ts';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
+import { Cluster } from '../../../lab/sim/world/cluster.ts';
+import { fair } from '../../../lab/sim/world/network.ts';
 import type { GenesisDocument } from '../../../protocol/chain/genesis.ts';
 import type { Input } from '../../../protocol/core.ts';
 import { Pbft } from '../../../protocol/pbft/pbft.ts';
-import { Dawdler } from '../../../sim/faults/dawdler.ts';
-import { Random } from '../../../sim/random.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
-import { Cluster } from '../../../sim/world/cluster.ts';
-import { fair } from '../../../sim/world/network.ts';
 import { T, viewChange } from '../../support/core/solo.ts';
 
 // Takes much longer when the whole suite runs in parallel.

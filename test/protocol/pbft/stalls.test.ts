@@ -2,9 +2,9 @@
 // slow-primary.test.ts has whole clusters.
 
 import t from 'tap';
+import { WriteLag } from '../../../daemon/loop/persister.ts';
 import { Clock } from '../../../daemon/replica/clock.ts';
 import { LoopLag } from '../../../daemon/replica/loop-lag.ts';
-import { WriteLag } from '../../../loop/persister.ts';
 import { asReplicaId } from '../../../protocol/base/types.ts';
 import {
   asking,

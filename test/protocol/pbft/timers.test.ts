@@ -2,11 +2,11 @@
 // T is 500 ms. suspicion.test.ts has the allowance and the failed views, and liveness.test.ts measures whole outages.
 
 import t from 'tap';
+import type { Cluster } from '../../../lab/sim/world/cluster.ts';
 import { asHeight, asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import type { Input } from '../../../protocol/core.ts';
 import { CoreOutbox } from '../../../protocol/engine/outbox.ts';
 import type { Status } from '../../../protocol/wire/replica-messages.ts';
-import type { Cluster } from '../../../sim/world/cluster.ts';
 import { batch } from '../../support/core/batches.ts';
 import { afterViews, begin, between, everywhere, orders, started, views } from '../../support/core/cluster-world.ts';
 import {

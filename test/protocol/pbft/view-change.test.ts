@@ -3,6 +3,7 @@
 
 import t from 'tap';
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';
+import { SimDisk } from '../../../lab/sim/world/disk.ts';
 import type { Certificate } from '../../../protocol/base/certificate.ts';
 import { byzantineQuorums } from '../../../protocol/base/quorum.ts';
 import { asView, asWallTime } from '../../../protocol/base/types.ts';
@@ -10,7 +11,6 @@ import { recoverChainState } from '../../../protocol/engine/recover.ts';
 import { decodeHardState } from '../../../protocol/pbft/hard-state.ts';
 import { encodeCertificate, encodePayload, encodeStoredBlock } from '../../../protocol/wire/codec.ts';
 import type { PbftPledge } from '../../../protocol/wire/replica-messages.ts';
-import { SimDisk } from '../../../sim/world/disk.ts';
 import { Host, signatures } from '../../support/core/engine-kit.ts';
 import {
   asking,

@@ -1,14 +1,14 @@
 // Terms, votes and elections in Raft. The tests play the peers of node 2 of three, or run whole clusters.
 
 import t from 'tap';
+import { CheckFailure } from '../../../lab/sim/checks/checks.ts';
+import { simulate } from '../../../lab/sim/run.ts';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
+import type { Cluster } from '../../../lab/sim/world/cluster.ts';
 import { asHeight, asMillis, asView } from '../../../protocol/base/types.ts';
 import { Election, leaderless } from '../../../protocol/crash/election.ts';
 import type { CrashState } from '../../../protocol/crash/state.ts';
 import { isUpToDate } from '../../../protocol/raft/log.ts';
-import { CheckFailure } from '../../../sim/checks/checks.ts';
-import { simulate } from '../../../sim/run.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
-import type { Cluster } from '../../../sim/world/cluster.ts';
 import {
   CrashSolo,
   connected,

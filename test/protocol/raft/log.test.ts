@@ -2,6 +2,9 @@
 
 import t from 'tap';
 import { native } from '../../../crypto/native.ts';
+import { CheckFailure } from '../../../lab/sim/checks/checks.ts';
+import { simulate } from '../../../lab/sim/run.ts';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
 import { asEpoch, asHeight, asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
 import type { Input } from '../../../protocol/core.ts';
@@ -11,9 +14,6 @@ import { Progress } from '../../../protocol/raft/progress.ts';
 import { Raft } from '../../../protocol/raft/raft.ts';
 import { encodePayload } from '../../../protocol/wire/codec.ts';
 import { asVerified, type ReplicaMessage, type ReplicaPledge } from '../../../protocol/wire/replica-messages.ts';
-import { CheckFailure } from '../../../sim/checks/checks.ts';
-import { simulate } from '../../../sim/run.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
 import { CrashSolo, connected } from '../../support/core/crash-solo.ts';
 import { begin, genesis, leaderOf, logOf, orders, valueIn } from '../../support/core/raft-kit.ts';
 import {

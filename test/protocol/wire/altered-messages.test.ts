@@ -4,6 +4,7 @@
 
 import t from 'tap';
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';
+import { calm } from '../../../lab/sim/world/cluster.ts';
 import { decodeMsgpack, type WireValue } from '../../../protocol/base/msgpack.ts';
 import { asHeight, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import { signingBytes, verifyFrame } from '../../../protocol/verify/verify.ts';
@@ -20,7 +21,6 @@ import {
 } from '../../../protocol/wire/codec.ts';
 import { isKindOf } from '../../../protocol/wire/kinds.ts';
 import { outlineOf } from '../../../protocol/wire/replica-messages.ts';
-import { calm } from '../../../sim/world/cluster.ts';
 import { begin, culprits, everywhere, orders, retained, text } from '../../support/core/cluster-world.ts';
 import { wipe } from '../../support/readmission.ts';
 import { fieldsOf, mutantsOf } from '../../support/wire/altered-messages.ts';

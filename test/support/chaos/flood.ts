@@ -7,6 +7,7 @@ import WebSocket from 'ws';
 import type { KnownReplica, Network } from '../../../cli/shared/network.ts';
 import type { Bytes } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
 import { asEpoch } from '../../../protocol/base/types.ts';
 import {
   decodeFrame,
@@ -16,7 +17,6 @@ import {
   type Message,
 } from '../../../protocol/wire/codec.ts';
 import { Handshake } from '../../../protocol/wire/handshake.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
 import { eventually } from '../eventually.ts';
 
 const bufferedBytesMax = 256 << 10;

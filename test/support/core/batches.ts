@@ -1,11 +1,11 @@
 // Moves for the tests of lanes, with one PBFT core (solo.ts).
 
+import { SimClient } from '../../../lab/sim/users/clients.ts';
+import { standInKey } from '../../../lab/sim/world/signatures.ts';
 import { asReplicaId, asView } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { BatchName, BundleBatch, Outline, ReplicaMessage } from '../../../protocol/wire/replica-messages.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
-import { standInKey } from '../../../sim/world/signatures.ts';
 import { batchName, epoch, heard, type Out, Solo, type Step, said, T } from './solo.ts';
 
 /** U in bytes per ms, and the credit of a lane in bytes, for four members with the default parameters. */

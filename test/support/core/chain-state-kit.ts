@@ -3,6 +3,8 @@
 import { createHash } from 'node:crypto';
 import { type Bytes, concat } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
+import { settingOf } from '../../../lab/sim/world/setting.ts';
 import { asHeight, asReplicaId, asWallTime } from '../../../protocol/base/types.ts';
 import { type Block, type BlockHeader, blockHash, encodeHeader } from '../../../protocol/chain/block.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
@@ -14,8 +16,6 @@ import {
   bucketOf,
   sessionKey,
 } from '../../../protocol/engine/client-sessions.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
-import { settingOf } from '../../../sim/world/setting.ts';
 import { controlFor, EpochWorld, sha256 } from './epoch-world.ts';
 import { other, small, text } from './solo.ts';
 

@@ -1,12 +1,12 @@
 // Setup, queries and time bounds for tests that drive a simulated cluster by hand.
 
+import { SimClient } from '../../../lab/sim/users/clients.ts';
+import { Cluster, type Tamper } from '../../../lab/sim/world/cluster.ts';
+import { keyPair, standInKey } from '../../../lab/sim/world/signatures.ts';
 import { byzantineQuorums } from '../../../protocol/base/quorum.ts';
 import { asHeight, type Millis } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { Input, Ready } from '../../../protocol/core.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
-import { Cluster, type Tamper } from '../../../sim/world/cluster.ts';
-import { keyPair, standInKey } from '../../../sim/world/signatures.ts';
 import { T } from './solo.ts';
 
 export const text = (value: string) => Buffer.from(value);

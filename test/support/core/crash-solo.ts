@@ -3,6 +3,7 @@
 
 import { leafHash } from '../../../crypto/merkle.ts';
 import { MerkleTree } from '../../../crypto/tree.ts';
+import { SimDisk } from '../../../lab/sim/world/disk.ts';
 import { assert } from '../../../protocol/base/assert.ts';
 import { asEpoch, asHeight, asMillis, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
@@ -19,7 +20,6 @@ import type { CoreOptions, CoreRecovery } from '../../../protocol/engine/start.t
 import type { SharedPeer } from '../../../protocol/engine/state.ts';
 import { encodePayload } from '../../../protocol/wire/codec.ts';
 import { asVerified, type ReplicaMessage, type Status } from '../../../protocol/wire/replica-messages.ts';
-import { SimDisk } from '../../../sim/world/disk.ts';
 import { genesisWith, sha256, start } from './epoch-world.ts';
 import { epoch, other, small, T } from './solo.ts';
 

@@ -1,13 +1,13 @@
 // A host for the parts of protocol/engine/, so that a test can drive each of them without a core.
 
+import { SimClient } from '../../../lab/sim/users/clients.ts';
+import { settingOf } from '../../../lab/sim/world/setting.ts';
 import { byzantineQuorums } from '../../../protocol/base/quorum.ts';
 import { asHeight, asReplicaId, asWallTime } from '../../../protocol/base/types.ts';
 import { ChainState } from '../../../protocol/engine/chain-state.ts';
 import { Checkpoints, checkpointContentOf } from '../../../protocol/engine/checkpoints.ts';
 import { CoreOutbox } from '../../../protocol/engine/outbox.ts';
 import type { CheckpointContent, CheckpointVote } from '../../../protocol/wire/replica-messages.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
-import { settingOf } from '../../../sim/world/setting.ts';
 import { sha256 } from './epoch-world.ts';
 import { epoch, other, said, signatureOf, small, text } from './solo.ts';
 

@@ -5,6 +5,7 @@ import { type Bytes, toHex } from '../../../crypto/bytes.ts';
 import { inclusionProof, leafHash } from '../../../crypto/merkle.ts';
 import { native } from '../../../crypto/native.ts';
 import { type SimulationKey, simulationKey } from '../../../keys/simulation-key.ts';
+import { inclusionIn } from '../../../lab/sim/faults/old-keys.ts';
 import { type Certificate, voteSigningBytes } from '../../../protocol/base/certificate.ts';
 import { quorumsOf } from '../../../protocol/base/modes.ts';
 import { asHash, asHeight, asReplicaId, asView, asWallTime, type Height } from '../../../protocol/base/types.ts';
@@ -38,7 +39,6 @@ import {
 import { encodeCertificate } from '../../../protocol/wire/certificate.ts';
 import type { StateHere } from '../../../protocol/wire/client-messages.ts';
 import { decodeBundle, encodeBundlePayload } from '../../../protocol/wire/codec.ts';
-import { inclusionIn } from '../../../sim/faults/old-keys.ts';
 
 export const { sha256 } = native;
 export const start = 1_700_000_000_000;

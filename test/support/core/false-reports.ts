@@ -1,11 +1,11 @@
 // Ways in which members falsify their reports. The liars go on ordering honestly.
 
-import type { MemberAnswer } from '../../../inspect/reports/overview.ts';
-import { decodeReport, encodeReport, type SelfReport } from '../../../inspect/reports/self-report.ts';
-import { reasonCodes } from '../../../inspect/why/reasons.ts';
-import { appStages } from '../../../inspect/why/schema.ts';
+import type { MemberAnswer } from '../../../daemon/inspect/reports/overview.ts';
+import { decodeReport, encodeReport, type SelfReport } from '../../../daemon/inspect/reports/self-report.ts';
+import { reasonCodes } from '../../../daemon/inspect/why/reasons.ts';
+import { appStages } from '../../../daemon/inspect/why/schema.ts';
+import { Random, seedOf } from '../../../lab/sim/random.ts';
 import { phases, waitKinds } from '../../../protocol/explanation.ts';
-import { Random, seedOf } from '../../../sim/random.ts';
 import { type Look, TROUBLE_AT, type WatchedRun } from './watched-run.ts';
 
 // biome-ignore lint/suspicious/noExplicitAny: a report as JSON, which a lie may bend in any way

@@ -2,12 +2,12 @@
 // under the load of users that each wait for one transaction.
 
 import { toHex } from '../../../crypto/bytes.ts';
+import { SimClient, validForIn } from '../../../lab/sim/users/clients.ts';
+import { Cluster } from '../../../lab/sim/world/cluster.ts';
+import { standInKey } from '../../../lab/sim/world/signatures.ts';
+import { wireBytes } from '../../../lab/sim/world/uplink.ts';
 import { isByzantine, type Protocol } from '../../../protocol/base/modes.ts';
 import type { GenesisDocument } from '../../../protocol/chain/genesis.ts';
-import { SimClient, validForIn } from '../../../sim/users/clients.ts';
-import { Cluster } from '../../../sim/world/cluster.ts';
-import { standInKey } from '../../../sim/world/signatures.ts';
-import { wireBytes } from '../../../sim/world/uplink.ts';
 
 export interface Overload {
   readonly protocol: Protocol;

@@ -7,6 +7,9 @@
 //   again accepted 4 a1          a pledge is retransmitted
 
 import { toHex } from '../../../crypto/bytes.ts';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
+import { SimDisk } from '../../../lab/sim/world/disk.ts';
+import { standInKey } from '../../../lab/sim/world/signatures.ts';
 import type { Protocol } from '../../../protocol/base/modes.ts';
 import { asHeight, asMillis, asReplicaId, asView, asWallTime, type Hash } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
@@ -25,9 +28,6 @@ import {
   type Status,
   type WorkingSet,
 } from '../../../protocol/wire/replica-messages.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
-import { SimDisk } from '../../../sim/world/disk.ts';
-import { standInKey } from '../../../sim/world/signatures.ts';
 import { adding, controlFor, genesisWith, sha256, start } from './epoch-world.ts';
 import { epoch, signatureOf, T, text } from './solo.ts';
 

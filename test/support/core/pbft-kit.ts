@@ -3,6 +3,7 @@
 import type { Bytes } from '../../../crypto/bytes.ts';
 import { leafHash, nodeHash } from '../../../crypto/merkle.ts';
 import { native } from '../../../crypto/native.ts';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
 import type { Certificate, VotePhase } from '../../../protocol/base/certificate.ts';
 import { asHeight, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
@@ -16,7 +17,6 @@ import type {
   Status,
   ViewChange,
 } from '../../../protocol/wire/replica-messages.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
 import {
   epoch,
   heard,

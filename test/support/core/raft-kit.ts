@@ -1,15 +1,15 @@
 // Raft logs, and Raft clusters in virtual time.
 
 import { native } from '../../../crypto/native.ts';
+import type { SimClient } from '../../../lab/sim/users/clients.ts';
+import { Cluster } from '../../../lab/sim/world/cluster.ts';
+import { settingOf } from '../../../lab/sim/world/setting.ts';
 import { asHeight, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
 import type { LogRecord } from '../../../protocol/chain/log-records.ts';
 import { makeValue } from '../../../protocol/crash/value.ts';
 import { ChainState } from '../../../protocol/engine/chain-state.ts';
 import { EntryLog } from '../../../protocol/raft/log.ts';
-import type { SimClient } from '../../../sim/users/clients.ts';
-import { Cluster } from '../../../sim/world/cluster.ts';
-import { settingOf } from '../../../sim/world/setting.ts';
 import { epoch, text } from './solo.ts';
 
 export const { genesis } = settingOf(3, {}, { realSignatures: false, protocol: 'raft' });

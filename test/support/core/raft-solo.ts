@@ -1,9 +1,9 @@
 // One Raft replica in each role, node 2 of three, and the messages of its peers.
 
+import { SimClient } from '../../../lab/sim/users/clients.ts';
 import { asHeight, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
 import { decodeHardState } from '../../../protocol/raft/hard-state.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
 import { CrashSolo, chainOf, heard, type Step, status } from './crash-solo.ts';
 import { epoch, small, text } from './solo.ts';
 

@@ -1,10 +1,10 @@
 // A simulated cluster whose members are in cloud regions, with users who arrive at random.
 
+import { Random } from '../../../lab/sim/random.ts';
+import { OpenLoad } from '../../../lab/sim/users/open-load.ts';
+import { Cluster } from '../../../lab/sim/world/cluster.ts';
+import { standInKey } from '../../../lab/sim/world/signatures.ts';
 import type { Protocol } from '../../../protocol/base/modes.ts';
-import { Random } from '../../../sim/random.ts';
-import { OpenLoad } from '../../../sim/users/open-load.ts';
-import { Cluster } from '../../../sim/world/cluster.ts';
-import { standInKey } from '../../../sim/world/signatures.ts';
 
 /** Median round trips between AWS regions in ms (cloudping.co, July 2025). A column has the place of its row. */
 const TRIPS = {

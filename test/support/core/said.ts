@@ -1,12 +1,12 @@
 // Records the messages of replicas across restarts, to check that no honest replica signs conflicting statements.
 
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';
+import type { Cluster } from '../../../lab/sim/world/cluster.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
 import { conflictOf, denies, positionName } from '../../../protocol/verify/conflict.ts';
 import { controlIn } from '../../../protocol/verify/epoch-chain.ts';
 import { encodePayload } from '../../../protocol/wire/codec.ts';
 import type { PbftPledge, ReplicaMessage, ViewChange, Vote } from '../../../protocol/wire/replica-messages.ts';
-import type { Cluster } from '../../../sim/world/cluster.ts';
 
 /** Checks that no two pledges of a replica conflict, across all receivers and restarts. */
 export class EverythingSaid {

@@ -2,12 +2,12 @@
 // simulated cluster by hand; the same text always prints the same. docs/explain/simulator.md lists the commands.
 
 import { toHex } from '../../../crypto/bytes.ts';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
+import { Cluster } from '../../../lab/sim/world/cluster.ts';
+import { standInKey } from '../../../lab/sim/world/signatures.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
 import type { Candidate } from '../../../protocol/explanation.ts';
 import type { ReplicaMessage } from '../../../protocol/wire/replica-messages.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
-import { Cluster } from '../../../sim/world/cluster.ts';
-import { standInKey } from '../../../sim/world/signatures.ts';
 import { LIES, type LieName, lieIn } from '../liars.ts';
 import { faultsOf } from './cluster-world.ts';
 

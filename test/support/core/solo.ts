@@ -1,6 +1,9 @@
 // One core, driven step by step, for the tests of rules.
 
 import { native } from '../../../crypto/native.ts';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
+import { SimDisk } from '../../../lab/sim/world/disk.ts';
+import { settingOf } from '../../../lab/sim/world/setting.ts';
 import type { Certificate, VotePhase } from '../../../protocol/base/certificate.ts';
 import { byzantineQuorums } from '../../../protocol/base/quorum.ts';
 import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
@@ -26,9 +29,6 @@ import type {
   Vote,
 } from '../../../protocol/wire/replica-messages.ts';
 import { asVerified } from '../../../protocol/wire/replica-messages.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
-import { SimDisk } from '../../../sim/world/disk.ts';
-import { settingOf } from '../../../sim/world/setting.ts';
 
 export const text = (value: string) => Buffer.from(value);
 export const epoch = asEpoch(0);

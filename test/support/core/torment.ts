@@ -1,9 +1,9 @@
 // Seeded transient faults and retrying clients, for tests that drive a cluster themselves.
-// For whole runs, see sim/run.ts.
+// For whole runs, see lab/sim/run.ts.
 
+import { SimClient } from '../../../lab/sim/users/clients.ts';
+import type { Cluster } from '../../../lab/sim/world/cluster.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
-import type { Cluster } from '../../../sim/world/cluster.ts';
 
 const text = (value: string) => Buffer.from(value);
 

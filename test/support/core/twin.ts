@@ -3,15 +3,15 @@
 
 import { concat, equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
+import { CheckFailure } from '../../../lab/sim/checks/checks.ts';
+import { Random } from '../../../lab/sim/random.ts';
+import { SimReplica } from '../../../lab/sim/world/replica.ts';
 import type { Core, Input } from '../../../protocol/core.ts';
 import { restoreCore } from '../../../protocol/cores.ts';
 import type { CoreRecovery } from '../../../protocol/engine/start.ts';
 import { decodeStep, digestOf, encodeStep } from '../../../protocol/recording/recording.ts';
 import { decodeSnapshot, encodeSnapshot } from '../../../protocol/recording/snapshot.ts';
 import type { WireContext } from '../../../protocol/wire/codec.ts';
-import { CheckFailure } from '../../../sim/checks/checks.ts';
-import { Random } from '../../../sim/random.ts';
-import { SimReplica } from '../../../sim/world/replica.ts';
 
 /** The coverage of a run with twins. */
 export interface TwinTally {

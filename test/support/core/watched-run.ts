@@ -4,22 +4,22 @@
 import type { Bytes } from '../../../crypto/bytes.ts';
 import { toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
+import type { NetworkSnapshot } from '../../../daemon/inspect/reports/feed.ts';
+import { type MemberAnswer, Overview } from '../../../daemon/inspect/reports/overview.ts';
+import { decodeReport, encodeReport, type SelfReport } from '../../../daemon/inspect/reports/self-report.ts';
 import { type OpenRequest, SERVED, ServiceMeter, WITHDRAWN } from '../../../daemon/telemetry/service-meter.ts';
-import type { NetworkSnapshot } from '../../../inspect/reports/feed.ts';
-import { type MemberAnswer, Overview } from '../../../inspect/reports/overview.ts';
-import { decodeReport, encodeReport, type SelfReport } from '../../../inspect/reports/self-report.ts';
+import type { Fault } from '../../../lab/sim/faults/faults.ts';
+import { Injector } from '../../../lab/sim/faults/injector.ts';
+import { Random, seedOf } from '../../../lab/sim/random.ts';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
+import { Cluster } from '../../../lab/sim/world/cluster.ts';
+import { SimReplica, type Surroundings } from '../../../lab/sim/world/replica.ts';
+import { standInCrypto, standInKey } from '../../../lab/sim/world/signatures.ts';
 import { mainsOf, type Protocol, quorumsAmong } from '../../../protocol/base/modes.ts';
 import type { ReplicaId } from '../../../protocol/base/types.ts';
 import type { Ready } from '../../../protocol/core.ts';
 import { EpochChain } from '../../../protocol/verify/verify.ts';
 import { encodeCertificate } from '../../../protocol/wire/codec.ts';
-import type { Fault } from '../../../sim/faults/faults.ts';
-import { Injector } from '../../../sim/faults/injector.ts';
-import { Random, seedOf } from '../../../sim/random.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
-import { Cluster } from '../../../sim/world/cluster.ts';
-import { SimReplica, type Surroundings } from '../../../sim/world/replica.ts';
-import { standInCrypto, standInKey } from '../../../sim/world/signatures.ts';
 
 /** The course of each run, in ms. Clients are quiet at its end. */
 export const TROUBLE_AT = 2_500;

@@ -1,13 +1,13 @@
 // Runs `synod why` on a simulated cluster, so that tests can compare the diagnosis with the injected faults.
 
-import { decodeReport, encodeReport, type SelfReport } from '../../../inspect/reports/self-report.ts';
-import { type Cause, diagnose } from '../../../inspect/why/diagnosis.ts';
-import { type Asked, diagnoseNetwork, networkFormatter } from '../../../inspect/why/network.ts';
-import { describeCause, formatterOf } from '../../../inspect/why/words.ts';
+import { decodeReport, encodeReport, type SelfReport } from '../../../daemon/inspect/reports/self-report.ts';
+import { type Cause, diagnose } from '../../../daemon/inspect/why/diagnosis.ts';
+import { type Asked, diagnoseNetwork, networkFormatter } from '../../../daemon/inspect/why/network.ts';
+import { describeCause, formatterOf } from '../../../daemon/inspect/why/words.ts';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
+import { Cluster } from '../../../lab/sim/world/cluster.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { Explanation } from '../../../protocol/explanation.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
-import { Cluster } from '../../../sim/world/cluster.ts';
 
 export const T = 500;
 

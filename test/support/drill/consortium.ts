@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
-import type { Random } from '../../../sim/random.ts';
+import type { Random } from '../../../lab/sim/random.ts';
 import { eventually } from '../eventually.ts';
 import { laptop, type Said, type Shell, type Site } from './machines.ts';
 import { pages } from './pages.ts';

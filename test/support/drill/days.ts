@@ -1,7 +1,7 @@
 // The bad days, and how a seed draws a sequence of them.
 
 import assert from 'node:assert/strict';
-import type { Random } from '../../../sim/random.ts';
+import type { Random } from '../../../lab/sim/random.ts';
 import { applicationsSlow, applicationsThrow, transactionSkipped } from './applications.ts';
 import type { Consortium } from './consortium.ts';
 import { disksDamaged } from './disks.ts';

@@ -3,7 +3,7 @@
 
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
-import type { Damage } from '../../../inspect/why/damage.ts';
+import type { Damage } from '../../../daemon/inspect/why/damage.ts';
 import { damages } from '../chaos/damage.ts';
 import { filesIn, harms } from '../chaos/damage-net.ts';
 import { eventually } from '../eventually.ts';

@@ -7,9 +7,9 @@
 import assert from 'node:assert/strict';
 import { randomBytes, randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { follow } from '../../../bench/harness/subscribers.ts';
 import { LedgerClient, UserKey } from '../../../client/index.ts';
 import type { LedgerRequest } from '../../../client/ledger/ledger-client.ts';
+import { follow } from '../../../lab/bench/harness/subscribers.ts';
 import { eventually } from '../eventually.ts';
 import { PAUSE_MS } from './judgement.ts';
 import { PATIENCE_MS } from './machines.ts';

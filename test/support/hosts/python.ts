@@ -4,7 +4,7 @@ import { spawnSync } from 'node:child_process';
 import { dirname } from 'node:path';
 import { projectPath } from '../../../daemon/own-files.ts';
 
-export const VERIFY_PY = projectPath('examples/python/verify.py');
+export const VERIFY_PY = projectPath('apps/examples/python/verify.py');
 
 /** Debian's PyNaCl belongs to Debian's Python, which need not be the first on the PATH. */
 const program = ['python3', '/usr/bin/python3'].find((name) => spawnSync(name, ['-c', 'import nacl']).status === 0);

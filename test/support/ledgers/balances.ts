@@ -1,7 +1,7 @@
 // A ledger of balances that a test can damage.
 
+import { Ledger } from '../../../apps/ledger/index.ts';
 import type { Signed } from '../../../client/index.ts';
-import { Ledger } from '../../../ledger/index.ts';
 
 export const balanceOf = (account: number): number => 7_700_000_000 + account;
 

@@ -1,8 +1,8 @@
 // A ledger that a few transactions make large. Its keys and values are noise, so no compression hides their size.
 
 import { createHash } from 'node:crypto';
+import { Ledger } from '../../../apps/ledger/index.ts';
 import type { Signed } from '../../../client/index.ts';
-import { Ledger } from '../../../ledger/index.ts';
 
 const noise = (seed: string, bytes: number) => createHash('shake128', { outputLength: bytes }).update(seed).digest();
 

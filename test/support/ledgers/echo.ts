@@ -1,7 +1,7 @@
 // A ledger for the tests of displays: it stores what it is told, and has a hook and a timer that leave outcomes.
 
+import { type Effect, Ledger, type OrderedBlock } from '../../../apps/ledger/index.ts';
 import type { Signed } from '../../../client/index.ts';
-import { type Effect, Ledger, type OrderedBlock } from '../../../ledger/index.ts';
 
 // biome-ignore lint/style/noDefaultExport: an application is its module's default export
 export default class Echo extends Ledger {

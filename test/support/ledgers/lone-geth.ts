@@ -3,10 +3,10 @@
 
 import { mkdirSync } from 'node:fs';
 import { setTimeout as pause } from 'node:timers/promises';
+import { bytesOf } from '../../../apps/drivers/evm/geth.ts';
+import { callRpc, sha256 } from '../../../apps/drivers/shared/setup.ts';
 import { AppProcess } from '../../../daemon/app/app-process.ts';
 import { appModule } from '../../../daemon/own-files.ts';
-import { bytesOf } from '../../../drivers/evm/geth.ts';
-import { callRpc, sha256 } from '../../../drivers/shared/setup.ts';
 import { isFiller } from '../../../protocol/engine/filler.ts';
 import { freePort } from '../hosts/epoch-net.ts';
 import { answersWith } from './balancer.ts';

@@ -4,12 +4,12 @@
 // Transactions are encoded as usual, but their signature is only the sender's number, so that thousands cost nothing.
 
 import { RLP } from '@ethereumjs/rlp';
-import { Backlog, doneMessageOf } from '../../../drivers/evm/backlog.ts';
-import { debtKinds } from '../../../drivers/evm/debts.ts';
-import { baseFeeAfter, bytesOf, type EvmHead, type Geth, GethError, quantity } from '../../../drivers/evm/geth.ts';
-import { PendingPool } from '../../../drivers/evm/pool.ts';
-import { chooseBlock } from '../../../drivers/evm/seal.ts';
-import type { EvmAccount, Senders } from '../../../drivers/evm/senders.ts';
+import { Backlog, doneMessageOf } from '../../../apps/drivers/evm/backlog.ts';
+import { debtKinds } from '../../../apps/drivers/evm/debts.ts';
+import { baseFeeAfter, bytesOf, type EvmHead, type Geth, GethError, quantity } from '../../../apps/drivers/evm/geth.ts';
+import { PendingPool } from '../../../apps/drivers/evm/pool.ts';
+import { chooseBlock } from '../../../apps/drivers/evm/seal.ts';
+import type { EvmAccount, Senders } from '../../../apps/drivers/evm/senders.ts';
 
 export const GAS_LIMIT = 30_000_000;
 export const MEMBERS = ['honest', 'liar', 'third', 'fourth'];

@@ -1,8 +1,8 @@
-// What a user of examples/accounts sees. The same checks run against a `TestChain` and against a real network.
+// What a user of apps/examples/accounts sees. The same checks run against a `TestChain` and against a real network.
 
 import type { Test } from 'tap';
+import { users } from '../../../apps/examples/accounts/users.ts';
 import type { ExecutedFate, Fate, SendOptions, UserKey } from '../../../client/index.ts';
-import { users } from '../../../examples/accounts/users.ts';
 
 interface Chain {
   readonly chainId: Uint8Array;

@@ -1,7 +1,7 @@
 // A ledger of registers: any user may write a number under a key.
 
+import { type Effect, Ledger } from '../../../apps/ledger/index.ts';
 import type { Signed } from '../../../client/index.ts';
-import { type Effect, Ledger } from '../../../ledger/index.ts';
 
 // biome-ignore lint/style/noDefaultExport: synod loads an application from the default export
 export default class Registers extends Ledger<number> {

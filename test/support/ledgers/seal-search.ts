@@ -5,7 +5,7 @@
 // largest part of a bound that the attack reaches, so a score above 1 breaks DRV-6 or DRV-17. The search keeps the best
 // attack, and tries changes of it.
 
-import { type Random, randomFrom } from '../../../sim/random.ts';
+import { type Random, randomFrom } from '../../../lab/sim/random.ts';
 import { GAS_LIMIT, ModelChain, type ModelFields, RICH } from './model-geth.ts';
 
 interface Stage {

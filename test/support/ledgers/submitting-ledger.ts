@@ -1,8 +1,8 @@
 // The ledger of accounts, with queries that make it submit by itself: `submit/COUNT` and `tick`. The query `heard` then
 // gives the heights that the node has reported, or the code of its refusal. `admit` refuses the transaction "bad".
 
-import Accounts from '../../../examples/accounts/ledger.ts';
-import type { AppNode } from '../../../ledger/application.ts';
+import Accounts from '../../../apps/examples/accounts/ledger.ts';
+import type { AppNode } from '../../../daemon/app/contract/application.ts';
 
 // biome-ignore lint/style/noDefaultExport: synod loads an application from the default export
 export default class Submitting extends Accounts {

@@ -1,11 +1,11 @@
 // Bugs in Cheap Paxos, planted as in pbft.ts. Each lets replicas choose a value without knowing the earlier choices.
 
+import { SimReplica } from '../../../lab/sim/world/replica.ts';
 import type { Height, ReplicaId } from '../../../protocol/base/types.ts';
 import { Acceptor } from '../../../protocol/paxos/acceptor.ts';
 import { CheapPaxos } from '../../../protocol/paxos/cheap.ts';
 import type { Cast } from '../../../protocol/paxos/learner.ts';
 import { MultiPaxos } from '../../../protocol/paxos/multi.ts';
-import { SimReplica } from '../../../sim/world/replica.ts';
 import { type PlantedBug, patched } from './pbft.ts';
 
 const { configure } = Acceptor.prototype;

@@ -1,11 +1,11 @@
 // Bugs in Fast Paxos, planted one at a time as in pbft.ts: what its paper warns of.
 
+import { SimReplica } from '../../../lab/sim/world/replica.ts';
 import type { Quorums } from '../../../protocol/base/quorum.ts';
 import type { ReplicaId } from '../../../protocol/base/types.ts';
 import { Acceptor } from '../../../protocol/paxos/acceptor.ts';
 import { FastPaxos } from '../../../protocol/paxos/fast.ts';
 import { highest } from '../../../protocol/paxos/proposer.ts';
-import { SimReplica } from '../../../sim/world/replica.ts';
 import { type PlantedBug, patched } from './pbft.ts';
 
 // The cast exposes protected methods.

@@ -1,12 +1,12 @@
 // Bugs in Paxos, planted one at a time as in pbft.ts:
 // the mistakes that the papers warn of, and those of published implementations.
 
+import { SimReplica } from '../../../lab/sim/world/replica.ts';
 import type { Protocol } from '../../../protocol/base/modes.ts';
 import { asEpoch, asView } from '../../../protocol/base/types.ts';
 import { Acceptor } from '../../../protocol/paxos/acceptor.ts';
 import { Learner } from '../../../protocol/paxos/learner.ts';
 import { Proposer } from '../../../protocol/paxos/proposer.ts';
-import { SimReplica } from '../../../sim/world/replica.ts';
 import { type PlantedBug, patched, SpeaksTooSoon } from './pbft.ts';
 
 const { prepare, accept, restore } = Acceptor.prototype;

@@ -3,15 +3,18 @@
 // Production code has no hooks for these bugs.
 
 import { native } from '../../../crypto/native.ts';
-import { VoteGuard } from '../../../keys/guard/rules.ts';
-import { decodeSignState, encodeSignState, firstState } from '../../../keys/guard/sign-state.ts';
 import {
   type EncodedPledge,
   Persister,
   type PersisterParts,
   type StoredIn,
   type Write,
-} from '../../../loop/persister.ts';
+} from '../../../daemon/loop/persister.ts';
+import { VoteGuard } from '../../../keys/guard/rules.ts';
+import { decodeSignState, encodeSignState, firstState } from '../../../keys/guard/sign-state.ts';
+import type { CheckName } from '../../../lab/sim/checks/checks.ts';
+import { type RunResult, type SimulationOptions, simulate } from '../../../lab/sim/run.ts';
+import { SimReplica } from '../../../lab/sim/world/replica.ts';
 import type { Protocol } from '../../../protocol/base/modes.ts';
 import { byzantineQuorums } from '../../../protocol/base/quorum.ts';
 import { asEpoch, asHeight, asMillis, asView } from '../../../protocol/base/types.ts';
@@ -33,9 +36,6 @@ import {
   type SignedMessage,
   type Verified,
 } from '../../../protocol/wire/replica-messages.ts';
-import type { CheckName } from '../../../sim/checks/checks.ts';
-import { type RunResult, type SimulationOptions, simulate } from '../../../sim/run.ts';
-import { SimReplica } from '../../../sim/world/replica.ts';
 
 export interface PlantedBug {
   readonly name: string;

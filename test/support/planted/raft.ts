@@ -1,9 +1,9 @@
 // Bugs in Raft, planted as in pbft.ts: violations of the paper's rules, and mistakes of real implementations.
 
+import { SimReplica } from '../../../lab/sim/world/replica.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
 import { EntryLog } from '../../../protocol/raft/log.ts';
 import { Progress } from '../../../protocol/raft/progress.ts';
-import { SimReplica } from '../../../sim/world/replica.ts';
 import { type PlantedBug, patched, SpeaksTooSoon } from './pbft.ts';
 
 const { heldBy } = Progress.prototype;

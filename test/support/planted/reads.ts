@@ -1,10 +1,10 @@
 // Bugs in reads, planted one at a time as in pbft.ts: what the papers warn of (Ongaro's dissertation, section 6.4;
 // Paxos Made Live, section 5.2).
 
+import { SimReplica } from '../../../lab/sim/world/replica.ts';
 import type { Core, ReadAnswer, Ready } from '../../../protocol/core.ts';
 import { Lease } from '../../../protocol/crash/lease.ts';
 import type { CoreRecovery } from '../../../protocol/engine/start.ts';
-import { SimReplica } from '../../../sim/world/replica.ts';
 import type { PlantedPaxosBug } from './paxos.ts';
 import { patched } from './pbft.ts';
 

@@ -1,9 +1,9 @@
 // Weakenings of the rules of progress, planted one at a time.
 // They test the search (sim/search), as the bugs of pbft.ts test the checks.
 
+import type { SimReplica } from '../../../lab/sim/world/replica.ts';
 import type { PbftState } from '../../../protocol/pbft/state.ts';
 import { suspecting } from '../../../protocol/pbft/suspicion.ts';
-import type { SimReplica } from '../../../sim/world/replica.ts';
 import { Wrong } from './pbft.ts';
 
 /** Returns the class of a replica whose state is spoiled in each step. */

@@ -1,6 +1,6 @@
 // A process that looks for planted bugs, one after the other, as planted.test.ts asks. It ends with its parent.
 
-import type { CheckName } from '../../../sim/checks/checks.ts';
+import type { CheckName } from '../../../lab/sim/checks/checks.ts';
 import { ALL_PLANTED } from './all.ts';
 import { caughtAt } from './pbft.ts';
 

@@ -11,13 +11,13 @@ import { Gateway, type GatewayOptions } from '../../../daemon/gateway/gateway.ts
 import type { GatewayLimits } from '../../../daemon/gateway/limits.ts';
 import { HttpApi, type HttpListen } from '../../../daemon/http/http-api.ts';
 import type { HttpLimits } from '../../../daemon/http/limits.ts';
+import { Incidents } from '../../../daemon/inspect/reports/incidents.ts';
 import type { AdmissionResult, ReadPoint, ReplicaEvents, ReplicaPort } from '../../../daemon/ports.ts';
 import type { EvidenceSource } from '../../../daemon/replica/evidence-book.ts';
 import { Metrics } from '../../../daemon/telemetry/metrics.ts';
 import { Reporter } from '../../../daemon/telemetry/reporter.ts';
 import type { ClientSocket } from '../../../daemon/transport/client.ts';
 import { Transport } from '../../../daemon/transport/peers.ts';
-import { Incidents } from '../../../inspect/reports/incidents.ts';
 import type { ClientSigner } from '../../../keys/client-key.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import type { Certificate } from '../../../protocol/base/certificate.ts';

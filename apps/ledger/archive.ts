@@ -1,0 +1,105 @@
+// The results and outcomes of the blocks that the node's log keeps, so that users can look them up and get proofs.
+// The tables are written in the block's own database transaction, and no snapshot holds them. A node that has started
+// from a snapshot fills in the earlier outcomes (outcome-rows.ts). It gets no earlier results or positions, because no
+// hash covers those, so a source could lie about them.
+
+import type { OrderedBlock, Result } from '../../daemon/app/contract/application.ts';
+import { transactionHashHex } from '../../daemon/app/contract/skips.ts';
+import { CheckedTable } from './checked-table.ts';
+import { OutcomeRows } from './outcome-rows.ts';
+import type { Database } from './sqlite.ts';
+import { entryOf, type Occurrence, TransactionIndex } from './transaction-index.ts';
+
+/** Each block drops the rows of at most this many old blocks. */
+const DROPPED_BLOCKS_MAX = 16;
+
+/** An outcome as JSON. If it is that of a transaction, also its position and its hash. */
+export interface OutcomeLine {
+  readonly line: string;
+  readonly position?: number;
+  readonly hash?: string;
+}
+
+export class Archive {
+  readonly outcomes: OutcomeRows;
+  readonly index: TransactionIndex;
+  /** The results of the blocks from `start` up to, but without, `end` are kept. The store keeps both with its head. */
+  blocks = { start: 0, end: 0 };
+  /** By height: the number of the block's first outcome, a line break, and the codes. */
+  readonly #results: CheckedTable;
+
+  constructor(database: Database) {
+    this.#results = new CheckedTable(database, 'results');
+    this.outcomes = new OutcomeRows(database);
+    this.index = new TransactionIndex(database);
+  }
+
+  /**
+   * Stores a block's results, and the positions of its transactions. Drops those of blocks below `lowest`.
+   * @param first the number of the block's first outcome
+   */
+  note(block: OrderedBlock, results: readonly Result[], outcomes: readonly OutcomeLine[], first: number, lowest = 0) {
+    const { height, transactions } = block;
+    const entries: string[] = [];
+    outcomes.forEach(({ position, hash }, offset) => {
+      if (position !== undefined) entries[position] = entryOf(hash!, true, height, position, first + offset);
+    });
+    results.forEach((result, position) => {
+      entries[position] ??= entryOf(
+        transactionHashHex(transactions[position]!),
+        result === 'applied',
+        height,
+        position,
+      );
+    });
+    this.index.add(height, entries, lowest);
+    const codes = results.map((each) => (each === 'applied' ? 0 : each.refused));
+    this.#results.put(height, `${first}\n${JSON.stringify(codes)}`);
+    this.blocks = { start: this.blocks.end === height ? this.blocks.start : height, end: height + 1 };
+    const start = Math.min(lowest, height, this.blocks.start + DROPPED_BLOCKS_MAX);
+    if (start <= this.blocks.start) return;
+    this.blocks.start = start;
+    this.#results.drop(0, start);
+    this.outcomes.dropBelow(this.#block(start)!.first);
+  }
+
+  /** Stores and indexes the true outcomes of a batch. `height` and `head` are those of the present state. */
+  fill(batch: string | null, head: string, height: number, lowest: number): void {
+    const entries = this.outcomes
+      .fill(batch, head, lowest)
+      .flatMap((each) => (each.transaction ? entryOf(each.transaction, true, each.height, -1, each.number) : []));
+    this.index.add(height, entries, lowest);
+  }
+
+  /** Returns a JSON list, with 0 or the code of the refusal for each transaction. */
+  results(height: number): string | undefined {
+    return this.#block(height)?.codes;
+  }
+
+  /**
+   * Returns the number of the last outcome before this block, or of the block's first if no earlier one is kept.
+   * Undefined if the block's results are not kept.
+   */
+  before(height: number): number | undefined {
+    const first = this.firstOf(height);
+    return first !== undefined && first > this.outcomes.extent.oldest ? first - 1 : first;
+  }
+
+  /** Returns the number of the block's first outcome. Undefined if the block's results are not kept. */
+  firstOf(height: number): number | undefined {
+    return this.#block(height)?.first;
+  }
+
+  /** Returns where the transaction with this hash was executed. Undefined if it is unknown, or was dropped. */
+  find(hash: string): Occurrence | undefined {
+    const found = this.index.find(hash);
+    if (found?.number !== undefined) return found.number >= this.outcomes.extent.oldest ? found : undefined;
+    return found && found.height >= this.blocks.start ? found : undefined;
+  }
+
+  #block(height: number) {
+    if (!Number.isInteger(height) || height < this.blocks.start || height >= this.blocks.end) return undefined;
+    const [first, codes] = this.#results.get(height).split('\n');
+    return { first: Number(first), codes };
+  }
+}

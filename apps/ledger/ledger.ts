@@ -1,0 +1,377 @@
+// The main file of this folder: `Ledger`, the base class for an application with signed transactions. An author writes
+// `apply`, and gets safe repeats, timers, storage, snapshots, and outcomes that users can prove. See
+// docs/learn/ledger.md.
+//
+// A block runs the hook `begin`, then the timers that are due, and then each transaction in these steps:
+//   1. Check the signature, the times, and that the id is unused. Otherwise nothing changes, and there is no outcome.
+//   2. Use up the id.
+//   3. Call `apply`. If it refuses or throws, undo its writes, but keep the id used.
+//   4. Append the outcome, applied or refused, to the log of outcomes, which the application hash covers.
+// A transaction that the operators have signed to skip takes the same steps, but reaches no code of the author.
+// Its outcome is the refusal `skipped`.
+//
+// Invariants:
+//   - A signed transaction has at most one outcome, because only the copy that uses the id gets one.
+//   - Only a transaction uses an id, and its outcome names the signer and the id. Proofs that a transaction will
+//     never be applied rest on this (client/ledger/fate.ts).
+//   - An exception that every member gets alike becomes the refusal `app-threw`, so no transaction can halt the chain.
+//   - Nothing is cut short. A transaction that passes a limit is refused with a code that names the limit.
+//   - An error that another host might not have, such as a full disk or stack, stops the application instead.
+//     Treating that error as a refusal would give this member another hash than the others.
+//
+// A provable refusal of a copy, or of a forgery with the same body, would be true, and would still mislead. The price
+// is that a wrong signature has only a node's claim as its answer.
+// A passed limit refuses the transaction even if the ledger catches the error. Otherwise a `catch` around a loop would
+// apply half of a refund, and report success.
+// The application's code decides how a block is executed, and the epoch's rules do not. A switch by those rules would
+// split the members whose applications bring their own copy of synod.
+//
+// Example: Alice signs a payment with the id `rent-may`, and it is applied. Somebody submits the same bytes again.
+// The copy is refused as `id-used`, without an outcome. Nobody can prove that her payment was refused.
+//
+// The other files: state.ts is the author's view of the data, and values.ts limits the values. store.ts makes one
+// database transaction of each block, over stored-map.ts (the Merkle map) and archive.ts (old outcomes).
+// used-ids.ts keeps the ids, and signature-threads.ts checks signatures on the other cores.
+// copy.ts writes snapshots, keep-time.ts makes blocks for timers, and test-chain.ts runs a ledger in a unit test.
+
+import { findUse, idName, recordOf } from '../../client/ledger/id-bucket.ts';
+import {
+  bodyHashOf,
+  envelopeIn,
+  isSameEnvelope,
+  readChecked,
+  readSigned,
+  type Signed,
+} from '../../client/ledger/user-transaction.ts';
+import type { Bytes } from '../../crypto/bytes.ts';
+import { isWellFormed } from '../../crypto/utf8.ts';
+import type {
+  Application,
+  Executed,
+  OrderedBlock,
+  Refusal,
+  Result,
+  TracedStep,
+} from '../../daemon/app/contract/application.ts';
+import { SKIPPED, transactionHashHex, withoutSkipped } from '../../daemon/app/contract/skips.ts';
+import {
+  APP_FAILURES,
+  flawOf,
+  isLocalFault,
+  LEDGER_LIMITS,
+  refusalFor,
+  TOO_DEEP,
+} from '../../daemon/app/contract/values.ts';
+import { isId, isSpan, LIFETIME_MS } from '../../keys/user-key.ts';
+import type { OutcomeLine } from './archive.ts';
+import { IDLE_LAG_MS, keepTime } from './keep-time.ts';
+import { checkSignatures } from './signature-threads.ts';
+import { checkedText, State, TIMERS } from './state.ts';
+import { misused, type StateContext, Store } from './store.ts';
+import { bucketOf, storeBucket, sweepIds, withoutDue } from './used-ids.ts';
+
+/** Nothing, or `applied`, means applied without a value. A refusal's code has 1 to 64 characters of printable ASCII. */
+// biome-ignore lint/suspicious/noConfusingVoidType: a method may end without `return`
+export type Effect<Value = unknown, Event = unknown> = void | 'applied' | Refusal | Applied<Value, Event>;
+type Applied<Value, Event> = { readonly value?: Value; readonly events?: readonly Event[] };
+
+/** A refusal, or the JSON object with the value and the events. */
+type Judged = Refusal | string;
+
+/** A transaction of a block, with its position among all that synod has given. */
+type Entry = { readonly transaction: Bytes; readonly position: number; readonly isSkipped: boolean };
+
+/** The block that is being executed. */
+interface Execution {
+  /** Without its skipped transactions. */
+  readonly block: OrderedBlock;
+  readonly outcomes: OutcomeLine[];
+  /** The number of the block's first outcome. */
+  readonly first: number;
+  readonly keptUntil: number;
+  /** Says whether the signature at a position is valid. Undefined if the ledger has its own `read`. */
+  readonly isValid: ((position: number) => boolean) | undefined;
+}
+
+const DAY_MS = 86_400_000;
+const TIME_DIGITS = 16;
+const NAME_AT = TIMERS.length + TIME_DIGITS + 1;
+const timeIn = (key: string): number => Number(key.slice(TIMERS.length, NAME_AT - 1));
+
+/**
+ * The base class of a ledger. Write `apply`, and perhaps `init`, `begin` and `timer`. No method may be async.
+ * `Value` is the type of all stored values, or a `ByKey`. `Body` is the type that honest clients send. `apply` never
+ * gets that type, because a stranger can sign any JSON.
+ *
+ * @example Names that belong to the first user who claims them
+ * ```ts
+ * import type { Signed } from 'synod';
+ * import { type Effect, Ledger } from 'synod/ledger';
+ *
+ * export default class Names extends Ledger<string> {
+ *   apply({ signer, body: { name } }: Signed): Effect {
+ *     if (typeof name !== 'string' || !/^[a-z]{1,32}$/.test(name)) return { refused: 'bad-name' };
+ *     if (this.state.get(`name/${name}`) !== undefined) return { refused: 'name-taken' };
+ *     this.state.set(`name/${name}`, signer);
+ *     return { events: [{ claimed: name }] };
+ *   }
+ * }
+ * ```
+ */
+export abstract class Ledger<Value = unknown, Body = Signed['body']> implements Application {
+  /** Only for the compiler, which takes the types of a `LedgerClient` from here. It has no value. */
+  declare readonly ledgerTypes: { readonly stored: Value; readonly body: Body };
+  readonly #store = new Store();
+  readonly state = new State<Value>(this.#store);
+  readonly snapshots = this.#store.snapshots;
+  readonly healing = this.#store.healing;
+  readonly refusesSkipped = true;
+  /** The time of the earliest timer. */
+  #dueAt = Number.POSITIVE_INFINITY;
+  #loggedHeight = 0;
+  /** In the block that is being executed. */
+  #timerThrew = false;
+
+  /**
+   * Judges a transaction whose signature and times are right, and whose id is unused.
+   * A refusal or an exception undoes its writes, but uses up its id.
+   */
+  abstract apply(signed: Signed, block: OrderedBlock): Effect;
+
+  /** Writes the first state, from the settings in the genesis document. */
+  init?(settings: Readonly<Record<string, unknown>>): void;
+
+  /** Runs first in each block. An exception here stops the application. */
+  begin?(block: OrderedBlock): Effect;
+
+  /**
+   * Runs once for each timer that is due, before the block's transactions. A refusal or an exception undoes its writes.
+   */
+  timer?(name: string, block: OrderedBlock): Effect;
+
+  /**
+   * Override this for other signatures, and give the same function to the `LedgerClient` as `read`.
+   * The result must depend only on the bytes, and the signature must cover all of it.
+   * Each signer needs a name of its own, in up to 256 characters of valid Unicode.
+   */
+  read(transaction: Bytes): Signed | Refusal {
+    return readSigned(transaction, this.state.chainId);
+  }
+
+  /**
+   * [FATE-2] Returns for how many milliseconds after this block a user may safely repeat an id that the block has used.
+   * Override this for another time than a day, or return `Infinity`. On a running chain, change it by `block.version`.
+   */
+  safeRepeatMs(_block: OrderedBlock): number {
+    return DAY_MS;
+  }
+
+  /**
+   * [OUT-5] Sets a timer for a time in milliseconds since 1970. Timers run by time, then by name. A repeated call
+   * changes nothing.
+   *
+   * @throws {@link ClientError} `limit-passed` if the name has more than 233 characters.
+   * @throws {@link ClientError} `state-misused` if the time is no whole number from 0 on, the class has no method
+   *   `timer`, or no block and no `init` is running.
+   */
+  schedule(name: string, time: number): void {
+    const key = `${TIMERS}${String(time).padStart(TIME_DIGITS, '0')}/${name}`;
+    if (typeof name !== 'string' || !Number.isSafeInteger(time) || time < 0)
+      throw misused('schedule a name for a whole number of milliseconds');
+    if (key.length > LEDGER_LIMITS.keyChars) throw this.#store.pass('keyChars');
+    if (this.timer === undefined) throw misused('write the method timer');
+    this.#store.write(key, 'true');
+  }
+
+  /**
+   * Opens the stored state, and returns its position. If no block is stored yet, runs `init`. synod calls this.
+   *
+   * @throws {@link ClientError} `sqlite-missing`, `state-format` or `state-damaged`; and whatever `init` throws.
+   */
+  open(chain: StateContext) {
+    const store = this.#store;
+    store.hook = 'init';
+    const opened = store.open(chain, () => {
+      storeBucket(store.parts.map, { prefix: '', since: 0, records: [] });
+      store.step('init', () => this.init?.(JSON.parse(chain.settings ?? '{}')));
+    });
+    this.#lookAhead();
+    if (chain.node !== undefined && this.timer !== undefined)
+      void keepTime(chain.node, () => ({ height: store.height, dueAt: this.#dueAt + IDLE_LAG_MS }));
+    return opened;
+  }
+
+  /**
+   * Executes a block, and stores it atomically. synod calls this, and restarts the application after an exception.
+   *
+   * @throws {@link ClientError} `state-damaged`, or `state-misused` if a method of the ledger is async.
+   * @throws whatever `begin` throws, and any error of the disk, the stack or the memory.
+   */
+  execute(block: OrderedBlock): Executed {
+    const { kept, isSkipped } = withoutSkipped(block);
+    const isStandard = this.read === Ledger.prototype.read;
+    const isValid = isStandard ? checkSignatures(block.transactions, this.state.chainId) : undefined;
+    this.#timerThrew = false;
+    const executed = this.#store.execute(block, (outcomes, first) => {
+      const execution = { block: kept, outcomes, first, keptUntil: this.#keptUntil(kept), isValid };
+      sweepIds(this.#store.parts.map, block);
+      this.#begin(kept, outcomes);
+      this.#store.hook = null;
+      for (const key of this.#timers(LEDGER_LIMITS.timersPerBlock))
+        if (timeIn(key) <= block.time) this.#runTimer(key, kept, outcomes);
+      return block.transactions.map((transaction, position) => {
+        const entry = { transaction, position, isSkipped: isSkipped[position] === true };
+        return this.#store.step(position, (traced) => this.#transact(entry, execution, traced));
+      });
+    });
+    this.#lookAhead();
+    return this.#timerThrew ? { ...executed, timerThrew: true } : executed;
+  }
+
+  /**
+   * Answers the queries of the SDK. The path `state` has a key in UTF-8 as its data, and `OWN_PATHS` has the others.
+   *
+   * @throws {@link ClientError} `state-damaged`, or `state-misused` before `open`.
+   */
+  query(path: string, data: Bytes) {
+    return this.#store.query(path, data);
+  }
+
+  /** [FATE-2] A repeat that is signed at the end of the safe time may be held back for a whole lifetime. */
+  #keptUntil(block: OrderedBlock): number {
+    const ms = typeof this.safeRepeatMs === 'function' ? this.safeRepeatMs(block) : undefined;
+    if (typeof ms !== 'number' || !(ms >= 0)) throw misused('make safeRepeatMs a method that returns 0 to Infinity');
+    return Math.min(Number.MAX_SAFE_INTEGER, block.time + Math.ceil(ms) + LIFETIME_MS.max);
+  }
+
+  /** Returns the keys of the earliest timers. */
+  #timers(limit: number): string[] {
+    return this.timer === undefined ? [] : this.#store.parts.map.scan({ prefix: TIMERS }, limit).map(([key]) => key);
+  }
+
+  /** Notes when the next timer is due, for `keepTime`. */
+  #lookAhead(): void {
+    this.#dueAt = Math.min(...this.#timers(1).map(timeIn));
+  }
+
+  #begin(block: OrderedBlock, outcomes: OutcomeLine[]): void {
+    if (this.begin === undefined) return;
+    this.#store.hook = 'begin';
+    this.#store.step('begin', (traced) => {
+      const judged = this.#judged(this.begin?.(block));
+      if (judged !== '{}')
+        outcomes.push({ line: this.#settle({ height: block.height, time: block.time }, judged, 0, traced) });
+    });
+  }
+
+  #runTimer(key: string, block: OrderedBlock, outcomes: OutcomeLine[]): void {
+    const timer = key.slice(NAME_AT);
+    this.#store.step(`timer ${timer}`, (traced) => {
+      this.#store.write(key, undefined);
+      const judged = this.#guarded(block, traced, () => this.#judged(this.timer?.(timer, block)));
+      this.#timerThrew ||= typeof judged !== 'string' && APP_FAILURES.includes(judged.refused);
+      const start = { height: block.height, time: block.time, timer };
+      outcomes.push({ line: this.#settle(start, judged, 1, traced) });
+    });
+  }
+
+  /**
+   * [OUT-1] Only the occurrence that uses the id has an outcome.
+   * So no copy can prove that a paid payment was refused.
+   */
+  #transact(entry: Entry, { block, outcomes, first, keptUntil, isValid }: Execution, traced: TracedStep): Result {
+    const { transaction, position, isSkipped } = entry;
+    const { height, time } = block;
+    const signed = isValid ? readChecked(transaction, isValid(position)) : this.#readOwn(entry, block, traced);
+    if ('refused' in signed) return isSkipped ? SKIPPED : signed;
+    // [FATE-1]
+    if (time < signed.start) return { refused: 'too-early' };
+    if (time > signed.expires) return { refused: 'expired' };
+    const { map } = this.#store.parts;
+    const { signer, id } = signed;
+    const name = idName(signed);
+    const bucket = withoutDue(bucketOf(map, name), time);
+    if (findUse(bucket, name) !== undefined) return { refused: 'id-used' };
+    const record = recordOf(name, { time, keptUntil, number: first + outcomes.length });
+    storeBucket(map, { ...bucket, records: [...bucket.records, record] });
+    const flaw = flawOf(signed.body, LEDGER_LIMITS.bodyDepth, Number.POSITIVE_INFINITY);
+    // [FATE-8] Before `apply`, which may change the body.
+    const bodyHash = flaw === null ? bodyHashOf(signed) : undefined;
+    const judged =
+      flaw === null
+        ? this.#guarded(block, traced, () => (isSkipped ? SKIPPED : this.#judged(this.apply(signed, block))))
+        : { refused: flaw === TOO_DEEP ? refusalFor('bodyDepth') : 'malformed' };
+    const hash = transactionHashHex(transaction);
+    const fields = { height, time, transaction: hash, signer, id, keptUntil, bodyHash };
+    outcomes.push({ line: this.#settle(fields, judged, 0, traced), position, hash });
+    return typeof judged === 'string' ? 'applied' : judged;
+  }
+
+  #readOwn({ transaction, isSkipped }: Entry, block: OrderedBlock, traced: TracedStep): Signed | Refusal {
+    // [APP-48] The ledger's own `read` may be the code that fails.
+    if (isSkipped) return readSigned(transaction, this.state.chainId);
+    const signed = this.#guarded(block, traced, () => this.read(transaction));
+    this.#store.undo(0);
+    return 'refused' in signed || this.#isWellRead(transaction, signed) ? signed : { refused: 'malformed' };
+  }
+
+  /**
+   * [FATE-3] False if the ledger's own `read` has returned no envelope, or another one than a `UserKey` has signed.
+   * A verifier reads such bytes with `readSigned`, so it would look for their fate under the wrong id.
+   */
+  #isWellRead(transaction: Bytes, signed: Signed): boolean {
+    const { signer, id } = signed;
+    if (typeof signer !== 'string' || !isWellFormed(signer) || signer.length > LEDGER_LIMITS.keyChars) return false;
+    if (!isId(id) || !isSpan(signed)) return false;
+    const usual = envelopeIn(transaction);
+    if (usual === null || isSameEnvelope(usual, signed)) return true;
+    return 'refused' in readSigned(transaction, this.state.chainId);
+  }
+
+  /** Returns the outcome as JSON, given its first fields. For a refusal, undoes all but the first few writes. */
+  #settle(fields: object, judged: Judged, kept: number, traced: TracedStep): string {
+    const start = JSON.stringify(fields).slice(0, -1);
+    if (typeof judged !== 'string') this.#store.undo(kept);
+    const rest = typeof judged === 'string' ? judged : JSON.stringify(judged);
+    traced.outcome = rest === '{}' ? `${start}}` : `${start},${rest.slice(1)}`;
+    return traced.outcome;
+  }
+
+  /**
+   * [MAP-7] Returns the result of `work`, or the refusal for a passed limit, or the refusal `app-threw`.
+   * Rethrows an error that another host might not have.
+   * The message of an error may differ between versions of Node, so every other error has the same code.
+   */
+  #guarded<Value>(block: OrderedBlock, traced: TracedStep, work: () => Value): Value | Refusal {
+    try {
+      const value = work();
+      this.#store.throwCaught();
+      return value;
+    } catch (error) {
+      if (isLocalFault(error) || this.#store.fault !== undefined) throw this.#store.fault ?? error;
+      const { passed } = this.#store;
+      this.#store.passed = undefined;
+      if (passed !== undefined) return { refused: passed.refused };
+      traced.error = error instanceof Error ? String(error.stack) : 'a value that is no Error';
+      // One line for each block, because strangers choose how often this happens.
+      if (this.#loggedHeight < block.height && this.#store.parts.chain.trace === undefined)
+        process.stderr.write(`block ${block.height}: refused as app-threw: ${traced.error.slice(0, 2_000)}\n`);
+      this.#loggedHeight = block.height;
+      return { refused: 'app-threw' };
+    }
+  }
+
+  /** Returns a copy of a method's result, which later steps cannot change. Throws if the result has another form. */
+  #judged(effect: Effect): Judged {
+    if (effect === undefined || effect === 'applied') return '{}';
+    if (effect instanceof Promise) this.#store.fault ??= misused('no method of a Ledger may be async');
+    const { refused, value, events } = Object(effect);
+    if (typeof refused === 'string' && refused.length > LEDGER_LIMITS.refusalChars)
+      throw this.#store.pass('refusalChars');
+    if (typeof refused === 'string' && /^[ -~]+$/.test(refused)) return { refused };
+    const isKnown =
+      typeof effect === 'object' && Object.keys(effect ?? [0]).every((name) => name === 'value' || name === 'events');
+    if (!isKnown || !Array.isArray(events ?? [])) throw misused('return nothing, { refused } or { value, events }');
+    return checkedText(this.#store, { value, events }, 'outcomeChars');
+  }
+}

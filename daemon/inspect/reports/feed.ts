@@ -1,0 +1,152 @@
+// The messages of `GET /v1/events`, from a replica or from `synod console`. Each server-sent event is unnamed, and its
+// data is one `Update` in JSON. The schemas give the types and the OpenAPI document, so their descriptions are public
+// text.
+//
+// An update has a whole network snapshot, which replaces the previous one, and the entries since the last update. So a
+// reader that reconnects needs no earlier state. Members are identified by name, because ids change with the epoch.
+
+import { z } from 'zod';
+import type { JsonOf } from '../../../protocol/base/types.ts';
+import { serviceCodes } from '../why/health.ts';
+import { networkStates } from '../why/network.ts';
+import { codeSchema } from '../why/schema.ts';
+import { actionCodes } from '../why/words.ts';
+import { gapsSchema } from './self-report.ts';
+
+const int = z.int();
+const text = z.string();
+const texts = z.array(text);
+const at = int.describe("Milliseconds since 1970, by the sender's clock.");
+
+export const findingSchema = z.object({ code: text, who: texts, words: text });
+const findings = z.array(findingSchema);
+
+/** Some causes have further fields (docs/reference/causes.md). */
+const cause = findingSchema.loose().extend({
+  since: z.number().nullable(),
+  by: texts.describe('The members that report the cause. Empty if it follows from all reports together.'),
+  isClaim: z.boolean().describe('True if too few members say so to rule out a lie.'),
+  action: z.looseObject({ code: z.enum(actionCodes), who: texts, count: int, words: text }).nullable(),
+});
+
+const service = z.object({
+  code: z.enum(serviceCodes),
+  waitingMs: int.describe('The wait of the oldest submission.'),
+  commitMs: int.nullable().describe('From submission to decision, in the last seconds.'),
+  usualMs: int.nullable().describe("The same, in this network's past."),
+  users: int.describe('At least this many users have asked for something in the last seconds.'),
+  unserved: int.describe('At least this many of them fail or are overdue.'),
+});
+
+const app = z.object({
+  code: codeSchema.optional(),
+  settled: int.describe('The highest height that the member has executed, signed or seen certified.'),
+  proved: int.describe('The highest height that the member has seen certified.'),
+  differs: z.boolean().describe("True if the member's state contradicts those of too many others, or a stored one."),
+  isWorking: z.boolean(),
+  pauseReason: text.optional(),
+  culprit: text.optional().describe('The hash of the transaction at which the application keeps failing.'),
+});
+
+const member = z
+  .object({
+    name: text,
+    publicKey: text,
+    keyEpoch: int.describe('The epoch in which the member got this key.'),
+    state: z.enum(['voting', 'not-voting', 'away', 'faulty']),
+    words: text.nullable().describe("The member's own headline."),
+    problem: text.nullable().describe('The reason why the member has given no report.'),
+    own: z
+      .object({
+        ready: z.boolean(),
+        primary: text,
+        phase: text,
+        stable: int,
+        pool: int,
+        gaps: gapsSchema,
+        app: app.optional(),
+      })
+      .nullable()
+      .describe("From the member's own report."),
+    hears: texts.nullable().describe('The members from which it receives messages, by its own report.'),
+    distance: z
+      .object({
+        tripsMs: z.array(int.nullable()).describe('The round trip to each member, in the order of `members`.'),
+        receiptMs: int.nullable().describe('The time that the network alone needs for a receipt at this member.'),
+        betterPrimary: text.nullable().describe('The member to which the lead will move, if the figures stay.'),
+      })
+      .optional()
+      .describe("From the member's own report, under PBFT."),
+    view: int.nullable(),
+    height: int.nullable(),
+    hash: text.nullable(),
+    behindMs: int.nullable().describe('For how long a higher block has been known. 0 at the head.'),
+    heardMsAgo: int.nullable(),
+    votes: z.object({ heard: int, of: int }).nullable().describe('Votes arrived for `heard` of `of` sampled blocks.'),
+    version: text.nullable(),
+    clockOffMs: int.nullable(),
+    diskLow: z.boolean(),
+    diskFreeBytes: int.nullable(),
+  })
+  .describe('One member. Null means unknown.');
+
+const change = z.object({
+  from: z.enum(['pool', 'file']).describe('pool: submitted, but not yet ordered. file: from `synod console --change`.'),
+  epoch: int.describe('The epoch that the change would begin.'),
+  words: texts,
+  signed: texts.describe('The operators with a valid signature.'),
+  unsigned: texts,
+  need: int.describe('The number of signatures that are required.'),
+});
+
+export const networkSnapshotSchema = z.object({
+  at,
+  source: z
+    .object({ kind: z.enum(['replica', 'console']), name: text })
+    .describe('The program that verified the signed reports of the members: a node, or `synod console`.'),
+  chain: z.object({ name: text, chainId: text, protocol: text, access: z.enum(['open', 'closed']) }),
+  level: z.enum(['well', 'warning', 'stopped']).describe('With a warning there is a cause, but no outage.'),
+  headline: text.describe('The sentence of `synod why`.'),
+  action: text.nullable(),
+  service: service.describe('What users get.'),
+  state: z
+    .object({ certified: int.nullable(), waitingMs: int })
+    .nullable()
+    .describe("The last height at which a quorum signed the application's state, and the wait of the blocks above it."),
+  phase: z.enum(networkStates),
+  causes: z.array(cause),
+  quorum: int,
+  mayFail: int,
+  members: z.array(member).describe('In the order of their ids.'),
+  epoch: int,
+  view: int,
+  primary: text.nullable().describe('Null between views.'),
+  head: z.object({ height: int, hash: text }),
+  waiting: z.object({ bundles: int, oldestMs: int.nullable() }).describe('The bundles in the pool.'),
+  accusations: findings.describe('Codes: proven-faulty, accused, false-snapshot, disputed-snapshot, fork.'),
+  warnings: findings.describe('Future trouble. Codes: disk, clock, versions, keys.'),
+  changes: z.array(change),
+});
+
+const entry = z.discriminatedUnion('type', [
+  z.object({ type: z.literal('block'), at, height: int, hash: text, proposer: text, transactions: int }),
+  z.object({ type: z.literal('commit'), at, height: int, ms: int.describe('From submission of a sampled bundle.') }),
+  z.object({ type: z.literal('view-change'), at, view: int, reason: text }),
+  z.object({ type: z.literal('view'), at, view: int, primary: text }),
+  z.object({ type: z.literal('epoch'), at, epoch: int }),
+]);
+
+export const updateSchema = z
+  .object({
+    first: z.boolean().describe('True for the first update of a connection: forget all earlier entries.'),
+    snapshot: networkSnapshotSchema.describe('The present state, which replaces the previous snapshot.'),
+    entries: z.array(entry).describe('Since the last update, oldest first. Under load, blocks are sampled.'),
+  })
+  .describe('The JSON data of each event of an endless stream.');
+
+export type Update = JsonOf<typeof updateSchema>;
+export type NetworkSnapshot = Update['snapshot'];
+export type FeedEntry = Update['entries'][number];
+export type Finding = NetworkSnapshot['warnings'][number];
+export type MemberStatus = NetworkSnapshot['members'][number];
+export type ChangeUnderWay = NetworkSnapshot['changes'][number];

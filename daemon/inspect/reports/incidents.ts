@@ -1,0 +1,326 @@
+// A node's incidents of the last seven days, and the comparison of all members' lists. It answers "what happened last
+// night?" when the network is well again. No I/O: daemon/telemetry/ stores the list.
+//
+// Each node looks at its network snapshot about once a second. A trouble goes through these states:
+//   seen    It has lasted less than 3 s in all, and is not listed. Every start has such a trouble.
+//   open    It is listed. If it returns within 60 s, it continues the same incident.
+//   closed  It has been absent for 60 s.
+// All causes of one outage form one incident, named after the cause that led for the longest time. Troubles that users
+// do not notice are kept apart by cause, so a warning that lasts for days hides no outage. A gap between two looks
+// becomes an incident too: the node did not run.
+//
+// The list has at most 100 incidents, and the least grave one makes room. Durations come from the monotonic clock. If
+// the wall clock is set, the stored times move with it.
+//
+// Any member's list may be a lie, so the lists are compared. Incidents with the same cause that overlap in time form a
+// group, with at most one from each member. A group of f + 1 members is confirmed, and each of its figures is one that
+// f + 1 members reach. So liars can neither invent a confirmed incident nor make one look worse. A smaller group is
+// shown as a claim, with the names of its sources.
+//
+// One event, such as a rolling upgrade, has many causes in a row. So brief warnings within a minute are told as one.
+//
+// Example: of four members, three report an outage with waits of 20 s, 21 s and 900 s. The confirmed incident shows 21
+// s.
+
+import { z } from 'zod';
+import { printable, printableUpTo } from '../../../protocol/base/printable.ts';
+import { type ServiceCode, serviceCodes } from '../why/health.ts';
+import { age, counted } from '../why/words.ts';
+import type { NetworkSnapshot } from './feed.ts';
+
+export const INCIDENTS_MAX = 100;
+export const INCIDENT_AGE_MS_MAX = 7 * 86_400_000;
+/** A shorter trouble is no incident. Every start has one, while the node connects. */
+const TROUBLE_MS_MIN = 3_000;
+/** A trouble that returns within this time continues its incident. */
+export const QUIET_MS = 60_000;
+/** A longer warning is an event of its own. */
+const BRIEF_MS = 300_000;
+/** A node that has not looked for this long did not run. */
+const GAP_MS = 5_000;
+/** If the two clocks differ by more than this between two looks, the wall clock was set. */
+const CLOCK_STEP_MS = 1_000;
+/** A cause has its full words after this time. Later ones may describe the recovery. */
+const WORDS_MS = 15_000;
+const CAUSES_MAX = 32;
+const WHO_MAX = 16;
+const WORDS_MAX = 400;
+
+const count = z.int().min(0);
+const time = count.max(2 ** 48).describe('Milliseconds since 1970.');
+
+const incidentSchema = z.object({
+  began: time,
+  ended: time.describe('The last time at which the trouble was seen.'),
+  level: z.enum(['warning', 'stopped']),
+  code: z.string().max(64).describe('The cause that led for the longest time.'),
+  who: z.array(z.string().max(64)).max(WHO_MAX),
+  words: z.string().max(WORDS_MAX),
+  service: z.enum(serviceCodes).nullable().describe('The worst that users got. Null while the node did not run.'),
+  waitedMs: count.describe('The longest wait.'),
+  unserved: count.describe('The most users that were not served at one time.'),
+});
+
+/** The list of one node, on disk and on the wire. `at` is that node's present time. */
+export const incidentListSchema = z.object({ at: time, incidents: z.array(incidentSchema).max(INCIDENTS_MAX) });
+
+const told = incidentSchema.extend({
+  isOpen: z.boolean(),
+  felt: z.string().describe('What users got, in words.'),
+  accordingTo: z.array(z.string()).describe('The members that report the incident, if they are too few to confirm it.'),
+});
+export const toldIncidentsSchema = incidentListSchema.extend({ incidents: z.array(told) });
+
+export type KeptIncident = z.output<typeof incidentSchema>;
+export type IncidentList = z.output<typeof incidentListSchema>;
+export type ToldIncidents = z.output<typeof toldIncidentsSchema>;
+
+const rankOf = (service: ServiceCode | null): number => (service === null ? -1 : serviceCodes.indexOf(service));
+
+/** 2: an outage. 1: users noticed. 0: they were served, or this node does not know. */
+const gravityOf = ({ level, service }: KeptIncident): number =>
+  level === 'stopped' ? 2 : Number(rankOf(service) > rankOf('served'));
+
+/**
+ * Returns the key under which troubles form one incident. Troubles that users notice are joined, whatever their causes.
+ * Other troubles are kept apart, so that a warning of days hides nothing.
+ */
+const kindOf = (incident: KeptIncident): string => String(gravityOf(incident) || `${incident.code} ${incident.who}`);
+
+const lengthOf = ({ began, ended }: KeptIncident): number => ended - began;
+
+interface Open {
+  readonly incident: KeptIncident;
+  /** For how long each cause has led. */
+  readonly causes: Map<string, number>;
+  troubleMs: number;
+}
+
+/** Builds one node's list of incidents from its network snapshots. The top of this file gives the rules. */
+export class Incidents {
+  readonly #name: string;
+  readonly #log: (event: 'began' | 'ended', incident: KeptIncident) => void;
+  readonly #open = new Map<string, Open>();
+  #kept: KeptIncident[];
+  /** The last look, by the wall clock and by the monotonic one. */
+  #at: number;
+  #mono: number | null = null;
+
+  /** `stored.at` is the last time at which the node is known to have run. */
+  constructor(name: string, stored: IncidentList, log: (event: 'began' | 'ended', incident: KeptIncident) => void) {
+    this.#name = name;
+    this.#log = log;
+    this.#kept = stored.incidents;
+    this.#at = stored.at;
+    for (const incident of this.#kept.filter(({ ended }) => stored.at - ended <= QUIET_MS)) {
+      const causes = new Map([[`${incident.code} ${incident.who}`, lengthOf(incident)]]);
+      this.#open.set(kindOf(incident), { incident, causes, troubleMs: TROUBLE_MS_MIN });
+    }
+  }
+
+  get list(): IncidentList {
+    return { at: this.#at, incidents: this.#kept };
+  }
+
+  /**
+   * Call this about once a second, with the wall clock and the monotonic one.
+   * Without a snapshot, only absences are noted.
+   */
+  note(
+    snapshot: Pick<NetworkSnapshot, 'level' | 'headline' | 'causes' | 'service' | 'state'> | null,
+    at: number,
+    mono: number,
+  ): void {
+    const ms = Math.round(this.#mono === null ? Math.max(0, at - this.#at) : mono - this.#mono);
+    // If the clock was set, the past moves with it, so that ages and durations stay right.
+    const step = at - this.#at - ms;
+    if (Math.abs(step) > CLOCK_STEP_MS)
+      for (const incident of new Set([...this.#kept, ...[...this.#open.values()].map((open) => open.incident)]))
+        [incident.began, incident.ended] = [Math.max(0, incident.began + step), Math.max(0, incident.ended + step)];
+    [this.#at, this.#mono] = [at, mono];
+    const span = { began: Math.max(0, at - ms), ended: at };
+    if (ms > GAP_MS) {
+      const cause = { code: 'not-running', who: [this.#name], words: `${this.#name} did not run` };
+      this.#extend({ ...span, level: 'warning', ...cause, service: null, waitedMs: 0, unserved: 0 }, ms);
+    } else if (snapshot !== null && snapshot.level !== 'well') {
+      const { level, headline, causes, service, state } = snapshot;
+      const cause = causes.find(({ words }) => headline.includes(words));
+      const { code, who, words } = cause ?? { code: 'cause-unknown', who: [], words: 'the cause is unknown' };
+      const named = { code, who: who.slice(0, WHO_MAX), words: words.slice(0, WORDS_MAX) };
+      const waits = [
+        service.waitingMs,
+        service.commitMs ?? 0,
+        service.code === 'uncertified' ? (state?.waitingMs ?? 0) : 0,
+      ];
+      const felt = { service: service.code, waitedMs: Math.round(Math.max(...waits)), unserved: service.unserved };
+      this.#extend({ ...span, level, ...named, ...felt }, ms);
+    }
+    for (const [kind, { incident }] of this.#open) if (at - incident.ended > QUIET_MS) this.#close(kind, incident);
+  }
+
+  #extend(seen: KeptIncident, ms: number): void {
+    const kind = kindOf(seen);
+    const before = this.#open.get(kind);
+    if (before && seen.began - before.incident.ended > QUIET_MS) this.#close(kind, before.incident);
+    const open = this.#open.get(kind) ?? { incident: seen, causes: new Map<string, number>(), troubleMs: 0 };
+    this.#open.set(kind, open);
+    const { incident, causes } = open;
+    // A blip long before, such as at the start of the node, must not date the incident.
+    if (open.troubleMs < TROUBLE_MS_MIN && seen.began - incident.ended > GAP_MS) incident.began = seen.began;
+    const { code, who, words } = seen;
+    const key = `${code} ${who}`;
+    if (code !== 'cause-unknown' && (causes.has(key) || causes.size < CAUSES_MAX))
+      causes.set(key, (causes.get(key) ?? 0) + ms);
+    const isSettled = key === `${incident.code} ${incident.who}` && (causes.get(key) ?? 0) > WORDS_MS;
+    if (!isSettled && causes.get(key) === Math.max(...causes.values())) Object.assign(incident, { code, who, words });
+    if (rankOf(seen.service) > rankOf(incident.service)) incident.service = seen.service;
+    incident.ended = seen.ended;
+    incident.waitedMs = Math.max(incident.waitedMs, seen.waitedMs);
+    incident.unserved = Math.max(incident.unserved, seen.unserved);
+    open.troubleMs += ms;
+    if (open.troubleMs >= TROUBLE_MS_MIN && open.troubleMs - ms < TROUBLE_MS_MIN) this.#begin(incident);
+  }
+
+  /**
+   * Adds the incident to the list, and makes room for it. Only a new incident deletes old ones, so a clock that is
+   * wrong at a calm start deletes none.
+   */
+  #begin(incident: KeptIncident): void {
+    const kept = this.#kept.filter(({ ended }) => this.#at - ended <= INCIDENT_AGE_MS_MAX);
+    const [least] = kept.toSorted((a, b) => gravityOf(a) - gravityOf(b) || a.ended - b.ended);
+    this.#kept = [...kept.filter((each) => kept.length < INCIDENTS_MAX || each !== least), incident];
+    this.#log('began', incident);
+  }
+
+  #close(kind: string, incident: KeptIncident): void {
+    this.#open.delete(kind);
+    if (this.#kept.includes(incident)) this.#log('ended', incident);
+  }
+}
+
+/** True if the incident is only the beginning or the end of a graver one. */
+function isPartOf(incident: KeptIncident, graver: KeptIncident): boolean {
+  const isWithin = incident.began >= graver.began - 2 * GAP_MS && incident.ended <= graver.ended + 2 * GAP_MS;
+  return isWithin && incident.service !== null && gravityOf(incident) < gravityOf(graver);
+}
+
+const clausesOf = (words: string): string[] => words.split('; ', 8);
+const FIGURES = /(^| )\d[\d.,]*( (ms|s|min|h|days)\b)?/g;
+
+/** Joins the members' lists, by name. Confirmed incidents come first, and among them the newest. */
+export function tellIncidents(lists: ReadonlyMap<string, IncidentList>, oneHonest: number, now: number): ToldIncidents {
+  const all = [...lists].flatMap(([by, { at, incidents }]) => {
+    // A small difference is the age of the answer, and no wrong clock.
+    const shift = (time: number) =>
+      Math.min(now, Math.max(0, Math.abs(now - at) > 2 * GAP_MS ? time + now - at : time));
+    return incidents
+      .filter((each) => at - each.ended <= INCIDENT_AGE_MS_MAX && !incidents.some((other) => isPartOf(each, other)))
+      .map((each) => ({
+        ...each,
+        by,
+        shapes: clausesOf(each.words).map((clause) => clause.replace(FIGURES, '')),
+        began: shift(each.began),
+        ended: shift(each.ended),
+        isOpen: at - each.ended < TROUBLE_MS_MIN,
+      }));
+  });
+  const alike = new Map<string, (typeof all)[]>();
+  for (const each of all.sort((a, b) => lengthOf(b) - lengthOf(a))) {
+    const key = `${gravityOf(each)} ${each.code} ${each.who} ${each.shapes[0]}`;
+    const groups = alike.get(key) ?? [];
+    const fits = (other: typeof each) =>
+      other.by !== each.by && Math.max(other.began, each.began) - Math.min(other.ended, each.ended) <= GAP_MS;
+    const group = groups.find((members) => members.every(fits));
+    group?.push(each);
+    alike.set(key, group ? groups : [...groups, [each]]);
+  }
+  const incidents = [...alike.values()].flat().map((group) => {
+    /** Returns a figure that at least one honest member reaches. */
+    const most = (figure: (each: (typeof all)[number]) => number) =>
+      group.map(figure).sort((a, b) => b - a)[Math.min(oneHonest, group.length) - 1]!;
+    const { level, code, who, words, shapes } = group[group.length >> 1]!;
+    // A liar must not add words to a confirmed incident.
+    const agreed = clausesOf(words).filter((_, i) => most((each) => Number(each.shapes.includes(shapes[i]!))) === 1);
+    const began = -most((each) => -each.began);
+    const incident = {
+      began,
+      ended: Math.max(
+        began,
+        most((each) => each.ended),
+      ),
+      level,
+      code: printable(code),
+      who: who.map(printable),
+      words: printableUpTo(WORDS_MAX)(agreed.join('; ')),
+      service: serviceCodes[most((each) => rankOf(each.service))] ?? null,
+      waitedMs: most((each) => each.waitedMs),
+      unserved: most((each) => each.unserved),
+    };
+    const accordingTo = group.length < oneHonest ? group.map(({ by }) => by) : [];
+    return {
+      ...incident,
+      isOpen: most((each) => Number(each.isOpen)) === 1,
+      felt: describeFelt(incident),
+      accordingTo,
+    };
+  });
+  return { at: now, incidents: asEvents(incidents).sort((a, b) => isClaim(a) - isClaim(b) || b.ended - a.ended) };
+}
+
+type ToldIncident = z.output<typeof told>;
+
+const isClaim = ({ accordingTo }: ToldIncident): number => Number(accordingTo.length > 0);
+const isBrief = (each: KeptIncident): boolean => each.level === 'warning' && lengthOf(each) <= BRIEF_MS;
+
+/** Joins each brief warning to the warning beside it. A claim changes nothing about a confirmed incident. */
+function asEvents(incidents: readonly ToldIncident[]): ToldIncident[] {
+  const events: ToldIncident[] = [];
+  const rank = (each: ToldIncident) => 2 * isClaim(each) + Number(isBrief(each));
+  for (const part of incidents.toSorted((a, b) => rank(a) - rank(b) || a.began - b.began)) {
+    const isNear = (time: number) => part.began - QUIET_MS <= time && time <= part.ended + QUIET_MS;
+    const fits = ({ began, ended, level, who, accordingTo }: ToldIncident) => {
+      if (accordingTo.length > 0 && `${accordingTo}` !== `${part.accordingTo}`) return false;
+      const isWithin = began - QUIET_MS <= part.began && part.ended <= ended + QUIET_MS;
+      const isRetold = isClaim(part) && part.level === 'warning' && part.who.every((name) => who.includes(name));
+      return (isWithin && isRetold) || (level === 'warning' && isBrief(part) && (isNear(began) || isNear(ended)));
+    };
+    const event = events.find(fits);
+    if (event === undefined) events.push({ ...part });
+    else if (event.level === 'warning' && isClaim(event) === isClaim(part)) Object.assign(event, joined(event, part));
+  }
+  return events;
+}
+
+function joined(event: ToldIncident, part: ToldIncident): ToldIncident {
+  const others = part.who.filter((name) => !event.who.includes(name));
+  const both = {
+    ...event,
+    began: Math.min(event.began, part.began),
+    ended: Math.max(event.ended, part.ended),
+    isOpen: event.isOpen || part.isOpen,
+    who: [...event.who, ...others].slice(0, WHO_MAX),
+    words: others.length > 0 ? `${event.words}; then ${clausesOf(part.words)[0]}`.slice(0, WORDS_MAX) : event.words,
+    service: rankOf(part.service) > rankOf(event.service) ? part.service : event.service,
+    waitedMs: Math.max(event.waitedMs, part.waitedMs),
+    unserved: Math.max(event.unserved, part.unserved),
+  };
+  return { ...both, felt: describeFelt(both) };
+}
+
+const FELT: Record<ServiceCode, string> = {
+  idle: 'a quorum worked, and no user asked',
+  served: 'users were served',
+  lapsed: 'known users stayed away',
+  slow: 'service was slow',
+  partial: 'some users were not served',
+  unknown: 'it is unknown whether users were served',
+  uncertified: 'no result could be proved',
+  stopped: 'users were not served',
+};
+
+function describeFelt(incident: KeptIncident): string {
+  const { service, waitedMs, unserved } = incident;
+  if (service === null) return 'its users were not served';
+  const waited = gravityOf(incident) > 0 && waitedMs >= 1_000 ? `, a submission waited at least ${age(waitedMs)}` : '';
+  return `${FELT[service]}${waited}${unserved > 0 ? `, at least ${counted(unserved, 'user')} failed` : ''}`;
+}

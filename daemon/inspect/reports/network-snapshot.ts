@@ -1,0 +1,227 @@
+// Builds the parts of a network snapshot that do not depend on the health status: the members, the head, the pool,
+// warnings of future trouble, and waiting epoch changes. overview.ts calls it with the reports that the health checker
+// found credible.
+//
+// A credible report may still hold false figures. So a figure about the whole network is the median of the reports, and
+// a waiting change shows only the operators' signatures that are valid. A member's row shows its own report. If there
+// is none, the row shows the median of what its peers see.
+
+import { equalBytes, toHex } from '../../../crypto/bytes.ts';
+import { native } from '../../../crypto/native.ts';
+import { quorumsOf } from '../../../protocol/base/modes.ts';
+import { SeenSignatures, verifyOnce } from '../../../protocol/base/seen.ts';
+import type { Member, ReplicaId } from '../../../protocol/base/types.ts';
+import type { BlockHeader } from '../../../protocol/chain/block.ts';
+import type { Genesis } from '../../../protocol/chain/genesis.ts';
+import { controlSigningBytes } from '../../../protocol/epoch/control.ts';
+import { epochMismatch } from '../../../protocol/epoch/successor.ts';
+import type { Explanation } from '../../../protocol/explanation.ts';
+import {
+  type Control,
+  decodeControl,
+  type EpochChain,
+  type EpochDocument,
+  signaturesNeeded,
+} from '../../../protocol/verify/verify.ts';
+import { describeChange } from '../change.ts';
+import { describeDamage } from '../why/damage.ts';
+import { answers, diagnose, isBetweenViews } from '../why/diagnosis.ts';
+import type { Margin } from '../why/margin.ts';
+import { median } from '../why/service.ts';
+import { age, counted, formatterOf, headline } from '../why/words.ts';
+import type { ChangeUnderWay, FeedEntry, Finding, MemberStatus } from './feed.ts';
+import type { Ring } from './ring.ts';
+import type { SelfReport } from './self-report.ts';
+
+const DISK_WARNING_DAYS = 14;
+/** A waiting change appears in every snapshot, but its signatures are verified once. */
+const seen = new SeenSignatures(512);
+
+interface Known {
+  readonly genesis: Genesis;
+  readonly epochs: EpochChain;
+  readonly document: EpochDocument;
+  readonly ring: Ring;
+  readonly reports: readonly SelfReport[];
+  /** The explanation whose view is shown. */
+  readonly lead: Explanation | null;
+  readonly head: Pick<Explanation, 'height' | 'hash'>;
+  readonly margin: Margin;
+  readonly problemOf: (name: string) => string | null;
+  readonly faulty: readonly ReplicaId[];
+}
+
+export function factsOf(known: Known) {
+  const { genesis, document, reports, lead, head, margin } = known;
+  const members = document.members.map((member) => memberStatusOf(member, known));
+  // The middle figure cannot be a liar's, unless it lies between honest ones.
+  const pool = median(reports, ({ explanation }) => explanation.pool.bundles);
+  const state = median(reports, (each) => (each.state ? (each.state.certified ?? -1) : -2))?.state;
+  const waitingMs = median(reports, (each) => each.state?.waitingMs ?? -1)?.state?.waitingMs ?? 0;
+  const controls = new Map(reports.flatMap((report) => report.controls).map((bytes) => [toHex(bytes), bytes]));
+  return {
+    at: Date.now(),
+    chain: {
+      name: genesis.name,
+      chainId: toHex(genesis.chainId),
+      protocol: document.protocol,
+      access: document.issuers ? 'closed' : 'open',
+    } as const,
+    quorum: quorumsOf(document).quorum,
+    mayFail: margin.mayFail,
+    members,
+    epoch: document.epoch,
+    view: lead?.view ?? 0,
+    primary: lead === null || isBetweenViews(lead) ? null : (members[lead.primary]?.name ?? null),
+    head: { height: head.height, hash: toHex(head.hash) },
+    waiting: {
+      bundles: pool?.explanation.pool.bundles ?? 0,
+      oldestMs: median(reports, ({ oldestMs }) => oldestMs ?? -1)?.oldestMs ?? null,
+    },
+    state: state ? { certified: state.certified, waitingMs } : null,
+    warnings: [...warningsOf(members, known)],
+    changes: [...controls.values()]
+      .map((bytes) => decodeControl(native.sha256, bytes))
+      .flatMap((control) => ('refused' in control ? [] : (changeOf('pool', control, document) ?? [])))
+      .filter(({ signed }) => signed.length > 0),
+  };
+}
+
+export const blockEntry = (header: BlockHeader, hash: string, { members }: EpochDocument): FeedEntry => ({
+  type: 'block',
+  at: Date.now(),
+  height: header.height,
+  hash,
+  proposer: members[header.proposer]?.name ?? '',
+  transactions: header.transactionCount,
+});
+
+/** Returns null unless the change would end this epoch. Only valid signatures count. */
+export function changeOf(
+  from: ChangeUnderWay['from'],
+  control: Control,
+  document: EpochDocument,
+): ChangeUnderWay | null {
+  const { body, digest, signatures } = control;
+  if (epochMismatch(document, control, null) !== null) return null;
+  const message = controlSigningBytes(document.chainId, digest);
+  const signed: string[] = [];
+  const unsigned: string[] = [];
+  for (const { name, operatorKey } of document.members) {
+    if (operatorKey === undefined) continue;
+    const signature = signatures.find((each) => equalBytes(each.operatorKey, operatorKey))?.signature;
+    (signature && verifyOnce(native, seen, operatorKey, message, signature) ? signed : unsigned).push(name);
+  }
+  const { need } = signaturesNeeded(document);
+  return { from, epoch: document.epoch + 1, words: body.changes.map(describeChange), signed, unsigned, need };
+}
+
+function memberStatusOf({ id, name, publicKey }: Member, known: Known): MemberStatus {
+  const { epochs, document, ring, reports, head, margin, faulty } = known;
+  const own = reports.find(({ explanation }) => explanation.self === id);
+  const views = reports.flatMap(({ explanation }) =>
+    explanation.peers
+      .filter(({ replica, heardAt }) => replica === id && heardAt !== null)
+      .map((peer) => ({ ...peer, msAgo: explanation.at - (peer.heardAt ?? 0), answers: answers(explanation, peer) })),
+  );
+  const position = own?.explanation ?? median(views, ({ height }) => height);
+  const votes = median(
+    views.flatMap((view) => view.votes ?? []),
+    ({ heard }) => heard,
+  );
+  const presence = own !== undefined || views.some((view) => view.answers) ? 'not-voting' : 'away';
+  const first = epochs.documents.find(({ members }) =>
+    members.some((each) => each.name === name && equalBytes(each.publicKey, publicKey)),
+  );
+  const names = document.members.map((member) => member.name);
+  const stateUnlessFaulty = margin.voting.includes(id) ? 'voting' : presence;
+  const behindMsAt = (height: number) => (height >= head.height ? 0 : ring.behindMs(height, Date.now()));
+  return {
+    name,
+    publicKey: toHex(publicKey),
+    keyEpoch: (first ?? document).epoch,
+    state: faulty.includes(id) ? 'faulty' : stateUnlessFaulty,
+    ...(own ? ownOf(own, names) : { words: null, own: null, hears: null }),
+    problem: own ? null : known.problemOf(name),
+    view: position?.view ?? null,
+    height: position?.height ?? null,
+    hash: own ? toHex(own.explanation.hash) : null,
+    behindMs: position ? behindMsAt(position.height) : null,
+    heardMsAgo: own ? 0 : (median(views, ({ msAgo }) => msAgo)?.msAgo ?? null),
+    votes: votes ? { heard: votes.heard, of: votes.of } : null,
+    version: own?.version ?? null,
+    clockOffMs: own?.explanation.clock?.offMs ?? null,
+    diskLow: reports.some(({ explanation }) => explanation.disks.low.includes(id)),
+    diskFreeBytes: own?.disk?.freeBytes ?? null,
+  };
+}
+
+function ownOf(
+  report: SelfReport,
+  names: readonly string[],
+): Pick<MemberStatus, 'words' | 'own' | 'hears' | 'distance'> {
+  const { explanation, gaps = [], state, app: trouble } = report;
+  const isWorking = (!trouble || trouble.stage === 'starting') && state?.differsAt === undefined;
+  const { code, settled, proved = 0 } = state ?? {};
+  const pauseReason = trouble?.pauseReason;
+  const differs = state?.differsAt !== undefined || pauseReason === 'contradicts';
+  const culprit = trouble?.failing?.transaction;
+  const app = settled === undefined ? {} : { app: { code, settled, proved, differs, isWorking, pauseReason, culprit } };
+  const { primary, phase, stable, pool, peers, distance } = explanation;
+  const diagnosis = diagnose(report);
+  const formatter = formatterOf(explanation, names);
+  return {
+    words: headline(diagnosis, explanation, formatter),
+    own: {
+      ready: diagnosis.ready,
+      primary: formatter.nameOf(primary),
+      phase,
+      stable,
+      pool: pool.bundles,
+      gaps,
+      ...app,
+    },
+    hears: peers.filter((peer) => answers(explanation, peer)).map(({ replica }) => formatter.nameOf(replica)),
+    ...(distance && {
+      distance: {
+        ...distance,
+        tripsMs: [...distance.tripsMs],
+        betterPrimary: names[distance.betterPrimary ?? -1] ?? null,
+      },
+    }),
+  };
+}
+
+/** A disk that has lost data once deserves a look, so a healed part is shown for a day. */
+const HEALED_WARNING_MS = 86_400_000;
+
+function* warningsOf(statuses: readonly MemberStatus[], { reports, document }: Known): Generator<Finding> {
+  for (const [id, { name, diskLow, clockOffMs }] of statuses.entries()) {
+    const own = reports.find(({ explanation }) => explanation.self === id && explanation.peers.length > 0);
+    const days = own?.disk?.daysToFull ?? Number.POSITIVE_INFINITY;
+    const outlook = diskLow ? 'is nearly full' : `will be full within ${counted(days, 'day')} at this rate`;
+    if (diskLow || days <= DISK_WARNING_DAYS)
+      yield { code: 'disk', who: [name], words: `the disk of ${name} ${outlook}` };
+    for (const damage of own?.damage ?? [])
+      if (damage.isHealed && (own?.wallClock ?? 0) - damage.at < HEALED_WARNING_MS)
+        yield { code: 'healed', who: [name], words: describeDamage(damage, name) };
+    const off = Math.abs(clockOffMs ?? 0);
+    const allowed = own?.explanation.clock?.driftMsMax ?? 0;
+    if (off > allowed / 2)
+      yield {
+        code: 'clock',
+        who: [name],
+        words: `the clock of ${name} is ${age(off)} off, and the limit is ${age(allowed)}`,
+      };
+  }
+  const versions = new Set(statuses.flatMap(({ version }) => version ?? []));
+  if (versions.size > 1)
+    yield { code: 'versions', who: [], words: `the members run different versions: ${[...versions].join(', ')}` };
+  const { need, operators } = signaturesNeeded(document);
+  if (need >= operators)
+    yield {
+      code: 'keys',
+      who: [],
+      words: `a change of members needs ${counted(need, 'operator key')} and ${operators} exist, so none may be lost`,
+    };
+}

@@ -1,0 +1,270 @@
+// Builds a network snapshot from the signed reports of the members. This is the main file of reports/.
+// daemon/telemetry/watch.ts calls it with the latest answers, for a node's own page, `synod console` and the commands
+// that ask a network.
+//
+// An operator needs one answer to "is the network well?". But a faulty member signs its report too, and may lie in it,
+// or blame an honest member. A signature shows only who said something. So a snapshot rests on proofs, or on enough
+// members that one of them is honest.
+//
+// `update` takes these steps:
+//   1. health-checker.ts verifies the certificates in the reports, and compares the reports with them and with each
+//      other. It sets aside the reports that are proven false or contradicted. convictions.ts verifies the evidence.
+//   2. ../why/health.ts computes the health status and its causes from the remaining reports. This file adds the
+//      findings of step 1 to the causes.
+//   3. steady.ts delays a change that has only just begun, so that the headline does not flicker.
+//   4. network-snapshot.ts adds the plain facts: members, heights, warnings and waiting changes.
+//
+// Invariants: the head of a snapshot is a proven block, and never a member's claim. A member counts as faulty only by a
+// proof, or if more than f members contradict it. The health checker's findings last for one epoch, but a
+// convicted key stays on record. This class does no I/O.
+//
+// Example: of four members, node-3 reports height 900 without a certificate, and the other three are at height 12. The
+// head stays at 12. If the claim lasts for 1.25 s, the report of node-3 is set aside, and the snapshot says that the
+// others contradict it.
+//
+// The other files of this folder:
+//   self-report.ts  the report of one member
+//   feed.ts         the schemas of a snapshot and of the event feed
+//   ring.ts         the newest entries of that feed
+//   incidents.ts     the incidents of the last days
+
+import { equalBytes, toHex } from '../../../crypto/bytes.ts';
+import { native } from '../../../crypto/native.ts';
+import type { Crypto } from '../../../crypto/provider.ts';
+import { quorumsOf } from '../../../protocol/base/modes.ts';
+import { printable } from '../../../protocol/base/printable.ts';
+import type { Member, ReplicaId } from '../../../protocol/base/types.ts';
+import { blockHash, decodeHeader } from '../../../protocol/chain/block.ts';
+import type { Genesis } from '../../../protocol/chain/genesis.ts';
+import type { EpochChain } from '../../../protocol/verify/verify.ts';
+import { describeDamage, remedyFor, WITHOUT_PROMISES } from '../why/damage.ts';
+import { isFault } from '../why/diagnosis.ts';
+import { healthStatusOf, type Judgement, judge, type ToldCause } from '../why/health.ts';
+import { marginFor } from '../why/margin.ts';
+import { reasonOf } from '../why/reasons.ts';
+import { median } from '../why/service.ts';
+import { Convictions } from './convictions.ts';
+import type { Finding, NetworkSnapshot } from './feed.ts';
+import { HealthChecker } from './health-checker.ts';
+import { blockEntry, factsOf } from './network-snapshot.ts';
+import { Ring } from './ring.ts';
+import type { SelfReport } from './self-report.ts';
+import { Steady } from './steady.ts';
+
+/** A member's fresh report and its age in ms, or the reason why there is none. */
+export interface MemberAnswer {
+  readonly report: SelfReport | null;
+  readonly ageMs?: number;
+  readonly problem: string;
+}
+
+/** By member. A member that has not been asked is absent. */
+type Answers = ReadonlyMap<string, MemberAnswer>;
+
+export interface OverviewParts {
+  readonly genesis: Genesis;
+  readonly epochs: EpochChain;
+  /** The name of the health checker's own node, if it has one. */
+  readonly localNode?: string | undefined;
+  /** Set inside a node, which fills the ring itself. */
+  readonly ring?: Ring;
+  /** The simulator has its own signatures. */
+  readonly crypto?: Crypto;
+}
+
+export class Overview {
+  readonly ring: Ring;
+  readonly #parts: OverviewParts;
+  /** For each member, the height of its last commit time in the ring. */
+  readonly #timed = new Map<ReplicaId, number>();
+  readonly #convictions: Convictions;
+  #healthChecker: HealthChecker;
+  readonly #steady = new Steady();
+  #last: NetworkSnapshot | null = null;
+
+  constructor(parts: OverviewParts) {
+    this.ring = parts.ring ?? new Ring();
+    this.#parts = parts;
+    this.#convictions = new Convictions({ crypto: native, ...parts });
+    this.#healthChecker = new HealthChecker(parts.epochs.last, this.#convictions, parts.crypto ?? native);
+  }
+
+  /** True if the last snapshot held back a change that has only just begun. */
+  get isSettling(): boolean {
+    return this.#steady.isSettling;
+  }
+
+  /** Returns the snapshot for the latest answers. Adds the changes to the ring. `now` is monotonic. */
+  update(answers: Answers, now: number): NetworkSnapshot {
+    const { genesis, epochs, localNode, ring, crypto = native } = this.#parts;
+    const document = epochs.last;
+    if (document.epoch !== this.#healthChecker.document.epoch) {
+      this.#healthChecker = new HealthChecker(document, this.#convictions, crypto);
+      this.#timed.clear();
+      this.#steady.epochAt = now;
+      if (!ring) this.ring.add({ type: 'epoch', at: Date.now(), epoch: document.epoch });
+    }
+    const all = new Map(
+      document.members.flatMap(({ id, name }) => {
+        const report = answers.get(name)?.report;
+        return report ? [[id, report] as const] : [];
+      }),
+    );
+    const ageMs = Math.max(0, ...[...answers.values()].map((answer) => (answer.report && answer.ageMs) || 0));
+    const { reports, findings } = this.#healthChecker.checkHealth(
+      all,
+      now,
+      ageMs,
+      idsOf(document.members, answers, isDown),
+    );
+    const liars = document.members.flatMap(({ id, name }) =>
+      findings.some(({ code, who }) => code !== 'accused' && who.includes(name)) ? id : [],
+    );
+    const judgement = this.#steady.next(this.#judge(answers, reports, findings, liars, now), now);
+    const { code, figures, causes, margin, network } = judgement;
+    const lead = median(reports, ({ explanation }) => explanation.view + explanation.primary / document.members.length);
+    const proven = reports.flatMap(({ explanation }) => explanation.proven);
+    const problemOf = (name: string) => (answers.has(name) ? problemIn(answers.get(name)!) : null);
+    const known = {
+      problemOf,
+      genesis,
+      epochs,
+      document,
+      ring: this.ring,
+      reports,
+      head: this.#healthChecker.head,
+      margin,
+    };
+    const snapshot: NetworkSnapshot = {
+      ...factsOf({ ...known, lead: lead?.explanation ?? null, faulty: [...liars, ...proven] }),
+      ...healthStatusOf(judgement),
+      source: ring ? { kind: 'replica', name: localNode ?? '' } : { kind: 'console', name: 'synod console' },
+      service: { code, ...figures },
+      phase: network.state,
+      causes,
+      accusations: [
+        ...findings,
+        ...causes.flatMap(({ code, who, words }) => (code === 'proven-faulty' ? { code, who, words } : [])),
+      ],
+    };
+    if (!ring && reports.length > 0) this.#record(snapshot, reports);
+    return snapshot;
+  }
+
+  #judge(
+    answers: Answers,
+    reports: readonly SelfReport[],
+    findings: readonly Finding[],
+    liars: readonly ReplicaId[],
+    now: number,
+  ): Judgement {
+    const { document, provenAt } = this.#healthChecker;
+    const { members, protocol, parameters } = document;
+    const asked = idsOf(members, answers, () => true)
+      .filter((id) => !liars.includes(id))
+      .map((id) => ({ replica: id, report: reports.find(({ explanation }) => explanation.self === id) ?? null }));
+    const found = judge({
+      protocol,
+      names: members.map(({ name }) => name),
+      timeoutMs: parameters.viewTimeoutMs,
+      asked,
+      doubt: {
+        localNode: members.find(({ name }) => name === this.#parts.localNode)?.id ?? null,
+        down: idsOf(members, answers, isDown),
+        provenMsAgo: provenAt === null ? null : now - provenAt,
+      },
+    });
+    const voting = found.margin.voting.filter((id) => !liars.includes(id));
+    const margin = marginFor(voting, { ...found.margin, quorum: quorumsOf(document).quorum });
+    const refusing = idsOf(members, answers, ({ problem }) => problem === 'read-refused').map(
+      (id) => members[id]!.name,
+    );
+    // Otherwise a healthy network would look like an outage.
+    // A faulty member must not be able to hide the health status.
+    if (refusing.length > quorumsOf(document).f) {
+      const words = `reading is closed to this key at ${refusing.join(', ')}`;
+      const causes = [toldOf({ code: 'read-refused', who: refusing, words })];
+      return { ...found, code: 'unknown', words: 'nothing is known of the network', isOutage: false, causes };
+    }
+    // A member that only this health checker cannot use comes last, because the network is not affected.
+    const unheard = found.causes.filter(({ code }) => code === 'recording-missing');
+    const said = found.causes.filter((each) => !unheard.includes(each));
+    const isLast = (cause: { code: string }) =>
+      !isFault(cause) && (cause.code === 'uplink-full' || /served|idle/.test(found.code));
+    const isFirst = ({ code }: Finding) => code === 'fork' || (code !== 'accused' && !found.isOutage);
+    const causes = [
+      ...findings.filter(isFirst).map(toldOf),
+      ...[...answers].flatMap(([name, { problem }]) => (problem === WITHOUT_PROMISES ? toldOf(observingOf(name)) : [])),
+      ...said.filter((cause) => !isLast(cause)),
+      ...findings.filter((each) => !isFirst(each)).map(toldOf),
+      ...unheard.flatMap(({ who }) => who).map((name) => toldOf(unheardOf(name, answers))),
+      ...said.filter(isLast),
+    ];
+    // Only a proof overrules what users get.
+    const fork = { code: 'stopped', words: 'no receipt can be trusted', isOutage: true } as const;
+    return { ...found, margin, causes, ...(causes[0]?.code === 'fork' && fork) };
+  }
+
+  #record(snapshot: NetworkSnapshot, reports: readonly SelfReport[]): void {
+    const { at, view, primary, causes } = snapshot;
+    const { head, document } = this.#healthChecker;
+    const last = this.#last;
+    this.#last = snapshot;
+    if (view !== last?.view || primary !== last.primary)
+      this.ring.add(
+        primary === null
+          ? { type: 'view-change', at, view, reason: causes[0]?.words ?? '' }
+          : { type: 'view', at, view, primary },
+      );
+    if (last !== null && head.height > last.head.height) {
+      const bytes = reports.find(
+        ({ header }) => header && decodeHeader(header) && equalBytes(blockHash(native.sha256, header), head.hash),
+      )?.header;
+      const header = bytes && decodeHeader(bytes);
+      if (header) this.ring.add(blockEntry(header, toHex(head.hash), document));
+    }
+    const fresh = reports.flatMap(({ explanation: { self, height }, commits }) => {
+      const from = this.#timed.get(self) ?? height;
+      const to = Math.max(from, Math.min(height, head.height));
+      this.#timed.set(self, to);
+      return commits.filter((commit) => commit.height > from && commit.height <= to);
+    });
+    const [slowest] = fresh.sort((a, b) => b.ms - a.ms);
+    if (slowest) this.ring.add({ type: 'commit', at, ...slowest });
+  }
+}
+
+const idsOf = (members: readonly Member[], answers: Answers, has: (answer: MemberAnswer) => boolean): ReplicaId[] =>
+  members.flatMap(({ id, name }) => (answers.has(name) && has(answers.get(name)!) ? id : []));
+
+const isDown = ({ report, problem }: MemberAnswer): boolean => report === null && reasonOf(problem) === 'refused';
+
+/** Returns why an answer has no report that counts. */
+const problemIn = ({ report, problem }: MemberAnswer): string =>
+  report ? `its report of epoch ${report.explanation.epoch} is ignored` : printable(problem);
+
+function unheardOf(name: string, answers: Answers): Finding {
+  const words = `${name} gives no signed report (${problemIn(answers.get(name)!)}), although its peers hear it`;
+  return { code: 'report-missing', who: [name], words };
+}
+
+function observingOf(name: string): Finding {
+  const words = describeDamage({ part: 'promises', what: 'the member only observes', isHealed: false }, name);
+  return { code: 'damaged', who: [name], words };
+}
+
+function toldOf(finding: Finding): ToldCause {
+  const { who, code } = finding;
+  const action = { code: 'look', who, count: who.length, words: remedyOf(finding) } as const;
+  return { ...finding, since: null, by: [], isClaim: code === 'accused', action };
+}
+
+function remedyOf({ code, who: [name] }: Finding): string {
+  if (code === 'read-refused')
+    return "run this in a member's folder as its user, with --passphrase-file if its node has never run; or give --key with a key that has a grant";
+  if (code === 'damaged') return `at ${name}, ${remedyFor('promises')}`;
+  if (code === 'fork') return 'stop the clients, and find the culprits with `synod audit`';
+  if (code === 'accused') return `verify the evidence of ${name} with \`synod evidence\``;
+  if (code === 'report-missing') return `check the address and the log of ${name}`;
+  return `do not trust the page of ${name}; examine its host, and replace the member if it was tampered with`;
+}

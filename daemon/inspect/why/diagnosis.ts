@@ -1,0 +1,700 @@
+// Finds what blocks one replica, from its own report: the core's explain(), and a few facts about its node. /readyz,
+// `synod why` and the metrics all use this diagnosis. No I/O.
+//
+// A cause has a stable code (docs/reference/causes.md), the members concerned and a start time. The most urgent cause
+// comes first, and causes that only follow from another are omitted. For example, a replica without a quorum does not
+// also report missing votes. Most waits count only after half a view timeout, because shorter ones are normal.
+//
+// The report is believed as it is. words.ts makes the sentences, and network.ts combines several diagnoses.
+
+import type { z } from 'zod';
+import { asMillis, type Height, type Millis, plus, type ReplicaId, type View } from '../../../protocol/base/types.ts';
+import type { Explanation, PeerView, Wait } from '../../../protocol/explanation.ts';
+import type { Damage, DamagePart } from './damage.ts';
+import { duplicatesOf } from './duplicates.ts';
+import { type Margin, marginOf, voteless } from './margin.ts';
+import { claimsOf, type Reason, type ReasonCode, reasonsOf } from './reasons.ts';
+import type { reportSchema } from './schema.ts';
+import { overdueMs } from './service.ts';
+import { splitOf } from './states.ts';
+import type { ActionCode } from './words.ts';
+
+type ReportFields = z.output<typeof reportSchema>;
+
+/** A replica's explain(), and a few facts about its node. schema.ts describes the fields. */
+export type Report = Readonly<Omit<ReportFields, 'explanation'> & { explanation: Explanation }>;
+export type AppTrouble = NonNullable<Report['app']>;
+export type AppProgress = NonNullable<Report['state']>;
+export type AppCode = NonNullable<AppProgress['code']>;
+export type PauseReason = NonNullable<AppTrouble['pauseReason']>;
+
+export type ReplicaState = 'idle' | 'ordering' | 'view-change' | 'catching-up' | 'quarantine' | 'cut-off' | 'draining';
+
+/**
+ * `who`: the members concerned, by ascending id. `since`: null if unknown. Codes are stable (docs/reference/causes.md).
+ */
+export type Cause = ReplicaCause | NetworkCause;
+
+/** Causes that one replica can detect alone. */
+export type ReplicaCause =
+  | About<'draining'>
+  /** Two processes use this member's key at once. `addresses` are their IP addresses. */
+  | (About<'duplicate-process'> & { readonly addresses: readonly string[] })
+  /** These peers ask for more than their share of this replica's time. */
+  | About<'throttled'>
+  /** The uplinks of these members stay full. This limits the rate, and is no fault. */
+  | About<'uplink-full'>
+  /** The user `name` keeps `open` reads waiting at this node. This is no fault either. */
+  | (About<'readers-wait'> & { readonly name: string; readonly open: number })
+  /** This member's uplink carries `mbit` Mbit/s, which is well below the chain's `uplinkMbit`. */
+  | (About<'uplink-slow'> & NonNullable<Report['slowUplink']>)
+  /** A part of this node's stored data is damaged. */
+  | (About<'damaged'> & Damage)
+  | (About<'application'> & AppTrouble)
+  /** A block or a query waits `ms` for the application. */
+  | (About<'app-slow'> & { readonly ms: number })
+  /** No quorum has lately signed this node's state. */
+  | About<'unproved'>
+  /**
+   * The log outgrows its limits, because the application needs all blocks,
+   * or those above its durable `height`.
+   */
+  | (About<'log-pinned'> & { readonly stage: 'whole' | 'durable'; readonly height: number })
+  /**
+   * The application hashes differ, first seen at `height`. `groups`: the members with equal hashes, the
+   * largest first. `who`: the members outside the largest group, or all if there is a tie. `without`:
+   * the members that run no application.
+   */
+  | (About<'app-split'> & {
+      readonly height: number;
+      readonly groups: readonly (readonly ReplicaId[])[];
+      readonly without: readonly ReplicaId[];
+      readonly need: number;
+    })
+  /**
+   * This replica (`who`) does not vote, because it may have forgotten votes (REC-1). Standing: `have` of `need` peers
+   * have answered, and `from` have not. Readmission: a block at `height` or above must be decided. View:
+   * the others must enter `view`.
+   */
+  | (About<'quarantine'> & {
+      readonly stage: 'standing' | 'readmission' | 'view';
+      readonly height: Height;
+      readonly view: View;
+      readonly have: number;
+      readonly need: number;
+      readonly from: readonly ReplicaId[];
+    })
+  /** Too few members answer for a quorum. `who`: the silent ones. */
+  | (About<'no-quorum'> & Counted)
+  /** [RLY-2] This observer (`who`) reaches too few members, and no source that reaches them. */
+  | (About<'observer-cut-off'> & Counted)
+  /**
+   * No view is active. `who` is empty at first. Asked: too few request the view. Opening: its primary (`who`) has not
+   * opened it. In crash-fault mode: Leader: `have` replicas hear no leader; `who` is this replica, if others hear one.
+   * Promise, vote: an election is running. Noted: the leader's working set is not noted yet. In the remaining stages
+   * `who` are reachable members that have not acted.
+   */
+  | (About<'view-change'> & Counted & { readonly view: View; readonly stage: ElectionStage | 'asked' | 'opening' })
+  /**
+   * Cheap Paxos: a new leader needs a promise from one member of the latest working set, `who` (CHP-2). `from`: its
+   * reachable members that have not promised; empty if all are down.
+   */
+  | (About<'working-set'> & { readonly from: readonly ReplicaId[] })
+  /** This replica (`who`) is behind and makes progress. `from`: the peers that it has asked. */
+  | (About<'catching-up'> & Behind)
+  /** This replica (`who`) is behind and has made no progress for a while. `from`: reachable peers that are ahead. */
+  | (About<'behind'> & Behind)
+  /** This replica (`who`) lacks a certified block. `from`: the reachable signers. */
+  | (About<'block-missing'> & { readonly height: Height; readonly from: readonly ReplicaId[] })
+  /** This replica (`who`) cannot send its votes in time, because a synced write takes `ms`. */
+  | (About<'disk-slow'> & { readonly ms: number })
+  /** These members say that their disks are nearly full. Up to `lowMax` of them are only a warning. */
+  | (About<'disk-low'> & { readonly lowMax: number })
+  /**
+   * The wall clock of this replica (`who`) is `offMs` ahead (negative: behind).
+   * The other clocks date the blocks meanwhile (BLK-9).
+   */
+  | (About<'clock-off'> & { readonly offMs: number })
+  /**
+   * The next block's time is `offMs` ahead of the clocks (negative: behind), so it gets no votes. `who`: the primary.
+   */
+  | (About<'proposal-misdated'> & { readonly height: Height; readonly offMs: number })
+  /** An accepted block is short of votes; who: those that answer and have not voted. */
+  | (About<'votes-missing'> & Counted & { readonly height: Height; readonly phase: 'prepare' | 'promise' | 'commit' })
+  /** Bundles wait and nothing is proposed; who: the primary. */
+  | (About<'proposal-missing'> & { readonly height: Height; readonly bundles: number })
+  /** The window is used up until a checkpoint is signed by a quorum; who: those that answer and have not signed it. */
+  | (About<'checkpoint-missing'> & Counted & { readonly height: Height })
+  | (About<'primary-silent'> & { readonly view: View })
+  /** The primary (`who`) is often late (PACE-2). At `lateMsMax` this replica suspects it. */
+  | (About<'primary-slow'> & {
+      readonly view: View;
+      readonly lateMs: number;
+      readonly lateMsMax: number;
+    })
+  /** The event loop or disk of this replica (`who`) stalled. `since`: the end of the stall. */
+  | (About<'stalled'> & { readonly what: 'loop' | 'disk'; readonly ms: number })
+  /**
+   * The primary (`who`) has proposed two blocks for one height. `from`:
+   * the peers that vote for the other block.
+   */
+  | (About<'two-proposals'> & { readonly height: Height; readonly from: readonly ReplicaId[] })
+  /**
+   * These have signed two statements that contradict each other. The proof is kept, and they are still members.
+   */
+  | About<'proven-faulty'>
+  /** These members answer, but their votes do not arrive. */
+  | About<'not-voting'>
+  /** Both replicas reach a quorum, but not each other, or only with small frames. */
+  | (About<'link-down'> & { readonly pairs: readonly (readonly [ReplicaId, ReplicaId])[] })
+  /** A quorum answers without these. */
+  | (About<'member-away'> & Counted);
+
+/** The kinds of Wait in an election. */
+type ElectionStage = 'leader' | 'promise' | 'vote' | 'noted';
+
+/** Causes that appear only when several replicas are asked. */
+export type NetworkCause =
+  /** The replica gives no report, but its peers receive its messages. */
+  | About<'recording-missing'>
+  /** These replicas run but reach no quorum. The others continue without them. */
+  | (About<'cut-off'> & Counted)
+  /** Enough replicas run, but no quorum of them is connected. */
+  | (About<'split'> & Counted & { readonly groups: readonly (readonly ReplicaId[])[] })
+  /** These replicas ask for a view that too few others want, and do not vote meanwhile. */
+  | (About<'asks-alone'> & { readonly view: View })
+  /** These members run other code than most, and the chain does not say which is right. */
+  | About<'app-code'>
+  /** These members run no application, and the others are too few to certify a state. */
+  | (About<'app-missing'> & Counted)
+  /** These members report no trouble, but their signatures of the state do not arrive. */
+  | About<'not-signing'>
+  /** Users of these members get this error. */
+  | (About<'requests-fail'> & { readonly answer: string })
+  /** None of those that were asked answers. */
+  | About<'unreachable'>;
+
+export type CauseCode = Cause['code'];
+
+interface About<Code extends string> {
+  readonly code: Code;
+  readonly who: readonly ReplicaId[];
+  readonly since: Millis | null;
+  /** Only for a cause about connections. */
+  readonly reasons?: readonly Reason[];
+}
+
+/** `have` out of `of` members are reachable, have voted or have asked; `need` are required. */
+interface Counted {
+  readonly have: number;
+  readonly need: number;
+  readonly of: number;
+}
+
+interface Behind {
+  readonly height: Height;
+  readonly to: Height;
+  readonly from: readonly ReplicaId[];
+  readonly chunks: { readonly have: number; readonly need: number } | null;
+}
+
+/** The smallest fix, applied to any `count` of `who`. `wait`: the problem resolves itself. */
+export interface Action {
+  readonly code: ActionCode;
+  readonly who: readonly ReplicaId[];
+  readonly count: number;
+  readonly reason?: ReasonCode;
+  /** With `answer`. */
+  readonly answer?: string;
+  /** With `repair`. */
+  readonly part?: DamagePart;
+  /** With `code`. */
+  readonly about?: PauseReason | 'stopped' | 'unnamed' | 'skip';
+  /** With `skip`: the hash, in hex. */
+  readonly transaction?: string;
+}
+
+export interface Diagnosis {
+  readonly state: ReplicaState;
+  /** The most urgent cause comes first. Empty if nothing is wrong. */
+  readonly causes: readonly ReplicaCause[];
+  /** True if this replica can serve a user now. */
+  readonly ready: boolean;
+  readonly action: Action | null;
+  /** The members that vote as this replica sees them, and how many more may fail. */
+  readonly margin: Margin;
+}
+
+/** The ways in which a node fails its own trial, or lags behind the others. No user can cause one of them. */
+export const notReadyCodes = [
+  'draining',
+  'quarantine',
+  'no-quorum',
+  'observer-cut-off',
+  'working-set',
+  'view-change',
+  'catching-up',
+  'behind',
+  'block-missing',
+  'application',
+  'app-slow',
+  'unproved',
+  'damaged',
+] as const;
+
+type NotReady = Extract<Cause, { readonly code: (typeof notReadyCodes)[number] }>;
+
+/**
+ * Returns the cause for which a load balancer should avoid this replica, if any. All replicas change the view
+ * together, and keep the submissions meanwhile. All applications may fall behind together, and still answer queries:
+ * that counts only if the others are ahead, or if the state is being rebuilt.
+ */
+export function notReadyOf(causes: readonly Cause[], { explanation: { at, baseTimeoutMs }, isLagging }: Report) {
+  return causes.find((cause): cause is NotReady => {
+    if (cause.code === 'view-change') return at - (cause.since ?? 0) > overdueMs(baseTimeoutMs);
+    if (cause.code === 'app-slow' || (cause.code === 'application' && cause.stage === 'behind'))
+      return isLagging === true;
+    // A member without its promises takes no submissions, and a node without its tokens refuses its users.
+    if (cause.code === 'damaged') return cause.part === 'promises' || cause.part === 'tokens';
+    return notReadyCodes.some((code) => code === cause.code);
+  });
+}
+
+/** False for a cause that leaves a replica healthy. */
+export const isFault = ({ code }: { readonly code: string }): boolean =>
+  code !== 'uplink-full' && code !== 'readers-wait';
+
+export function diagnose(report: Report): Diagnosis {
+  const { explanation, draining } = report;
+  const causes = draining
+    ? [drainingOf(explanation)]
+    : [...duplicatesOf(report), ...withFailures(report, causesOf(report))];
+  for (const damage of report.damage ?? [])
+    if (!damage.isHealed) causes.push({ code: 'damaged', who: [explanation.self], since: null, ...damage });
+  const throttled = explanation.peers.flatMap(({ replica }) => (report.throttled?.includes(replica) ? replica : []));
+  if (throttled.length > 0) causes.push({ code: 'throttled', who: throttled, since: null });
+  causes.push(...appCausesOf(report), ...logPinnedOf(report));
+  if (report.slowUplink)
+    causes.push({ code: 'uplink-slow', who: [explanation.self], since: null, ...report.slowUplink });
+  else if (report.isUplinkFull) causes.push({ code: 'uplink-full', who: [explanation.self], since: null });
+  if (report.service?.readers)
+    causes.push({ code: 'readers-wait', who: [explanation.self], since: null, ...report.service.readers });
+  const answering = explanation.peers.filter((peer) => answers(explanation, peer));
+  return {
+    state: stateOf(explanation, causes),
+    causes,
+    ready: notReadyOf(causes, report) === undefined,
+    action: actionOf(causes),
+    margin: marginOf(report, answering, causes),
+  };
+}
+
+/**
+ * True if the peer is connected and sent a message within two view timeouts.
+ * A dead connection may still look open.
+ */
+export function answers({ at, baseTimeoutMs }: Explanation, { connected, heardAt }: PeerView): boolean {
+  return connected && heardAt !== null && at - heardAt <= 2 * baseTimeoutMs;
+}
+
+/** Longer waits are reported, because the view may be abandoned after a whole timeout. */
+const patienceMs = ({ baseTimeoutMs }: Explanation): number => baseTimeoutMs / 2;
+
+const betweenViews: readonly Wait['what'][] = ['view-change', 'new-view', 'leader', 'promise', 'vote'];
+
+/**
+ * Returns the wait of a replica without an active view. Its view is the requested one, whose primary does not lead yet.
+ */
+export const waitBetweenViews = ({ phase, waits }: Explanation): Wait | undefined =>
+  phase === 'quarantine' ? undefined : waits.find(({ what }) => betweenViews.includes(what));
+
+export const isBetweenViews = (explanation: Explanation): boolean => waitBetweenViews(explanation) !== undefined;
+
+function stateOf({ phase }: Explanation, causes: readonly Cause[]): ReplicaState {
+  const has = (code: CauseCode) => causes.some((cause) => cause.code === code);
+  if (has('draining')) return 'draining';
+  if (phase === 'quarantine') return 'quarantine';
+  if (has('no-quorum') || has('observer-cut-off')) return 'cut-off';
+  if (phase === 'view-change') return 'view-change';
+  if (has('catching-up') || has('behind')) return 'catching-up';
+  // A checkpoint that is being fetched although nobody is believed to be ahead: no reason for an alarm.
+  return phase === 'catching-up' ? 'ordering' : phase;
+}
+
+/** Returns what the trial of the application has found. */
+function appCausesOf(report: Report): ReplicaCause[] {
+  const { app, state, explanation } = report;
+  const own = { who: [explanation.self], since: null };
+  const causes: ReplicaCause[] = splitOf(report);
+  if (app) return [{ code: 'application', ...own, ...app }, ...causes];
+  const ms = state?.lagMs ?? 0;
+  if (ms > overdueMs(explanation.baseTimeoutMs) / 2) causes.push({ code: 'app-slow', ...own, ms });
+  return state?.failingMs ? [...causes, { code: 'unproved', ...own }] : causes;
+}
+
+/** If the whole log is kept, a low disk is reason enough, since no limit would free it. */
+function logPinnedOf({ state, explanation: { self, disks } }: Report): ReplicaCause[] {
+  const pin = state?.pinsLog;
+  if (pin === undefined || !(pin.isBeyondLimits || disks.low.includes(self))) return [];
+  return [{ code: 'log-pinned', who: [self], since: null, stage: pin.isWhole ? 'whole' : 'durable', height: pin.from }];
+}
+
+const drainingOf = ({ self }: Explanation): ReplicaCause => ({ code: 'draining', who: [self], since: null });
+
+function causesOf(report: Report): ReplicaCause[] {
+  const { explanation } = report;
+  const { at, self, waits, peers } = explanation;
+  if (report.reach?.isCutOff) {
+    const { have, need, of } = report.reach;
+    return [{ code: 'observer-cut-off', who: [self], since: null, have, need, of }];
+  }
+  const away = peers.filter((peer) => !answers(explanation, peer)).map(({ replica }) => replica);
+  // [REC-1] A quarantine comes first: no other repair lets the replica vote.
+  let causes: ReplicaCause[] = quarantineOf(explanation);
+  const noQuorum = noQuorumOf(explanation, away);
+  // The local disk comes next, unless a quorum or a working set is missing.
+  const ownDisk = ownDiskOf(report);
+  const { proven } = explanation;
+  const guilty: ReplicaCause[] = proven.length > 0 ? [{ code: 'proven-faulty', who: proven, since: null }] : [];
+  if (noQuorum !== null) return [...causes, noQuorum, ...(ownDisk === null ? [] : [ownDisk]), ...guilty];
+  if (ownDisk !== null) causes.push(ownDisk);
+  const stalled = ownDisk === null ? stalledOf(explanation) : null;
+  if (stalled !== null) causes.push(stalled);
+  const misdated = explanation.clock?.misdated ?? null;
+  if (misdated !== null)
+    causes.push({ code: 'proposal-misdated', who: [explanation.primary], since: null, ...misdated });
+  const present = (who: readonly ReplicaId[]) => who.filter((id) => id !== self && !away.includes(id));
+  for (const wait of explanation.phase === 'quarantine' ? [] : waits) {
+    const late = at - wait.since > patienceMs(explanation);
+    const { missing, otherwise = [] } = wait;
+    // Those that voted for another block are honest, or liars that another cause names.
+    const silent = missing.filter((id) => !otherwise.includes(id));
+    const cause = twoProposalsOf(explanation, wait) ?? causeOf(explanation, wait, present(silent), late);
+    // One block in flight represents all, because they wait for the same thing.
+    if (cause !== null && !causes.some(({ code }) => code === cause.code)) causes.push(cause);
+  }
+  // Missing votes make the primary late too, so the waits come first.
+  const slow = primarySlowOf(explanation);
+  if (slow !== null) causes.push(slow);
+  // [CHP-2] No election succeeds without the working set.
+  const set = causes.find(({ code }) => code === 'working-set');
+  if (set !== undefined) causes = [set, ...causes.filter((each) => each !== set && each.code !== 'view-change')];
+  // A missing block is a more precise cause than being behind.
+  const behind = causes.some(({ code }) => code === 'block-missing') ? null : behindOf(explanation, away);
+  if (behind !== null) causes.push(behind);
+  const isBlamed = (id: ReplicaId) => causes.some(({ code, who }) => code !== 'clock-off' && who.includes(id));
+  const silent = voteless(
+    explanation,
+    peers.filter(({ replica }) => !away.includes(replica) && !isBlamed(replica)),
+  );
+  if (silent.length > 0) {
+    const since = earliestOf(silent.flatMap(({ votes }) => votes?.silentSince ?? []));
+    causes.push({ code: 'not-voting', who: silent.map(({ replica }) => replica), since });
+  }
+  causes.push(...guilty);
+  const clockOff = clockOffOf(explanation);
+  if (clockOff !== null) causes.push(clockOff);
+  const isNamed = ({ code, who }: ReplicaCause, id: ReplicaId) =>
+    (code === 'primary-silent' || code === 'working-set') && who.includes(id);
+  const gone = away.filter((id) => !causes.some((cause) => isNamed(cause, id)));
+  if (gone.length > 0)
+    causes.push({ code: 'member-away', who: gone, since: lastHeard(explanation, gone), ...counted(explanation, away) });
+  return withLowDisks(explanation, causes);
+}
+
+/**
+ * Adds the reasons of failed connections.
+ * A peer that answers only in small frames is a cause of its own, and explains waits.
+ */
+function withFailures(report: Report, causes: readonly ReplicaCause[]): ReplicaCause[] {
+  const { explanation } = report;
+  const claims = claimsOf(report);
+  const about = (ids: readonly ReplicaId[]) => claims.filter(({ who }) => ids.includes(who[0]!));
+  const who = about(explanation.peers.flatMap((peer) => (answers(explanation, peer) ? peer.replica : []))).flatMap(
+    (claim) => (claim.code === 'small-frames' ? claim.who : []),
+  );
+  const all = [...causes];
+  const pairs = who.map((id) => [explanation.self, id] as const);
+  const position = causes.findLastIndex(({ code }) => code === 'quarantine' || code === 'no-quorum') + 1;
+  if (who.length > 0) all.splice(position, 0, { code: 'link-down', who, since: null, pairs });
+  return all.map((cause) =>
+    awayCodes.includes(cause.code) ? withReasons(cause, about(cause.who), Number.POSITIVE_INFINITY) : cause,
+  );
+}
+
+const awayCodes: readonly CauseCode[] = ['no-quorum', 'member-away', 'link-down', 'primary-silent'];
+
+export function withReasons<C extends Cause>(cause: C, claims: readonly Reason[], liarsMax: number): C {
+  return claims.length === 0 ? cause : { ...cause, reasons: reasonsOf(claims, liarsMax) };
+}
+
+/** True if so many disks are low that only control and grant transactions are ordered. */
+export const isDiskStop = (cause: Cause): boolean => cause.code === 'disk-low' && cause.who.length > cause.lowMax;
+
+/**
+ * Adds low disks as the last cause.
+ * If they stop the chain, they come first, since even a quarantine ends only with new blocks.
+ */
+function withLowDisks({ disks: { low, lowMax } }: Explanation, causes: ReplicaCause[]): ReplicaCause[] {
+  if (low.length === 0) return causes;
+  const cause: ReplicaCause = { code: 'disk-low', who: low, since: null, lowMax };
+  return isDiskStop(cause) ? [cause, ...causes.filter(({ code }) => code !== 'proposal-missing')] : [...causes, cause];
+}
+
+/** More than f votes for another block: one of them is honest, and votes for what the primary has signed. */
+function twoProposalsOf(
+  { primary, peers }: Explanation,
+  { otherwise = [], need, height, since }: Wait,
+): ReplicaCause | null {
+  const faultyMax = peers.length + 1 - need;
+  return otherwise.length > faultyMax
+    ? { code: 'two-proposals', who: [primary], since, height, from: otherwise }
+    : null;
+}
+
+function quarantineOf({ self, phase, waits }: Explanation): ReplicaCause[] {
+  if (phase !== 'quarantine') return [];
+  return waits.map(({ what, since, height, view, have, need, missing: from }) => {
+    const stage = what === 'standing' || what === 'readmission' ? what : 'view';
+    return { code: 'quarantine', stage, who: [self], since, height, view, have, need, from };
+  });
+}
+
+const counted = ({ peers, quorum }: Explanation, away: readonly ReplicaId[]): Counted => ({
+  have: peers.length + 1 - away.length,
+  need: quorum,
+  of: peers.length + 1,
+});
+
+function noQuorumOf(explanation: Explanation, away: readonly ReplicaId[]): ReplicaCause | null {
+  const count = counted(explanation, away);
+  if (count.have >= count.need) return null;
+  return { code: 'no-quorum', who: away, since: quorumLostAt(explanation, away), ...count };
+}
+
+/** Returns the time at which too many peers had become silent for a quorum. */
+function quorumLostAt({ peers, quorum }: Explanation, away: readonly ReplicaId[]): Millis | null {
+  const times = peers.filter(({ replica }) => away.includes(replica)).map(({ heardAt }) => heardAt);
+  const short = quorum - (peers.length + 1 - away.length);
+  return times.sort((a, b) => (b ?? 0) - (a ?? 0))[short - 1] ?? null;
+}
+
+function lastHeard({ peers }: Explanation, who: readonly ReplicaId[]): Millis | null {
+  const times = peers.flatMap(({ replica, heardAt }) => (who.includes(replica) && heardAt !== null ? [heardAt] : []));
+  return latestOf(times);
+}
+
+export const latestOf = (times: readonly Millis[]): Millis | null =>
+  times.length === 0 ? null : asMillis(Math.max(...times));
+export const earliestOf = (times: readonly Millis[]): Millis | null =>
+  times.length === 0 ? null : asMillis(Math.min(...times));
+
+function ownDiskOf({ explanation, writingMs }: Report): ReplicaCause | null {
+  const { at, self, waits } = explanation;
+  // The others may order without its votes, so that nothing waits for them.
+  const ms = Math.max(writingMs, ...waits.map(({ missing, since }) => (missing.includes(self) ? at - since : 0)));
+  return ms > patienceMs(explanation) ? { code: 'disk-slow', who: [self], since: plus.millis(at, -ms), ms } : null;
+}
+
+/** Returns the longer of the loop and disk stalls, if it lasted half a timeout and ended less than two timeouts ago. */
+function stalledOf(explanation: Explanation): ReplicaCause | null {
+  const { at, self, stalls, baseTimeoutMs } = explanation;
+  let longest: ReplicaCause | null = null;
+  let most = patienceMs(explanation);
+  for (const what of ['loop', 'disk'] as const) {
+    const last = stalls[what];
+    if (last === null || last.ms <= most || at - last.at > 2 * baseTimeoutMs) continue;
+    most = last.ms;
+    longest = { code: 'stalled', who: [self], since: last.at, what, ms: last.ms };
+  }
+  return longest;
+}
+
+/**
+ * Returns a cause if this replica's wall clock differs from those of its peers by more than the chain allows.
+ */
+function clockOffOf({ self, clock }: Explanation): ReplicaCause | null {
+  const offMs = clock?.offMs ?? 0;
+  return clock === null || Math.abs(offMs) <= clock.driftMsMax
+    ? null
+    : { code: 'clock-off', who: [self], since: null, offMs };
+}
+
+/** Reports a slow primary when its account is a quarter full. A shorter delay may be temporary. */
+function primarySlowOf({ pace, primary, view }: Explanation): ReplicaCause | null {
+  if (pace === null || pace.lateMs <= pace.lateMsMax / 4) return null;
+  const { lateMs, lateMsMax, owedSince } = pace;
+  return { code: 'primary-slow', who: [primary], since: owedSince, view, lateMs, lateMsMax };
+}
+
+/** The tolerated time without progress. Peers are asked in turn, each for one timeout. */
+const GAIN_TIMEOUTS_MAX = 4;
+
+function behindOf(explanation: Explanation, away: readonly ReplicaId[]): ReplicaCause | null {
+  const { at, self, phase, height, highestSeen: to, catchUp, baseTimeoutMs, window, peers } = explanation;
+  if (to <= height) return null;
+  const since = catchUp?.since ?? null;
+  const chunks = catchUp?.chunks ?? null;
+  if (since !== null && at - since > GAIN_TIMEOUTS_MAX * baseTimeoutMs) {
+    const ahead = peers.filter((peer) => peer.height > height && !away.includes(peer.replica));
+    const from = ahead.map(({ replica }) => replica);
+    return { code: 'behind', who: [self], from, since, height, to, chunks };
+  }
+  // Blocks within the window arrive through voting. A larger gap needs catch-up.
+  const near = to <= height + window && (since === null || at - since <= baseTimeoutMs);
+  if (phase !== 'catching-up' && near) return null;
+  return { code: 'catching-up', who: [self], from: catchUp?.asked ?? [], since, height, to, chunks };
+}
+
+/**
+ * `who`: the reachable members of `wait.missing`.
+ * Returns null if nothing is wrong yet, or if another cause explains the wait.
+ */
+function causeOf(explanation: Explanation, wait: Wait, who: readonly ReplicaId[], late: boolean): ReplicaCause | null {
+  const { at, self, view, pool, peers, baseTimeoutMs } = explanation;
+  const { what, height, since, have, need } = wait;
+  const count = { have, need, of: peers.length + 1 };
+  switch (what) {
+    case 'view-change':
+      return { code: 'view-change', stage: 'asked', who: late ? who : [], since, view: wait.view, ...count };
+    case 'new-view':
+      return { code: 'view-change', stage: 'opening', who: late ? who : [], since, view: wait.view, ...count };
+    case 'leader': {
+      // If too few others miss the leader, blame this replica, once the others have had time to notice.
+      const isAlone = have < need && who.length > 0 && at - since > 2 * baseTimeoutMs;
+      const cause = { code: 'view-change', stage: what, since, view: wait.view, ...count } as const;
+      return late ? { ...cause, who: isAlone ? [self] : [] } : null;
+    }
+    // A leader may move to another view by itself, which takes only a moment.
+    case 'promise':
+    case 'vote':
+    case 'noted':
+      return late ? { code: 'view-change', stage: what, who, since, view: wait.view, ...count } : null;
+    case 'phase-1':
+      return late && who.length > 0 ? { code: 'votes-missing', phase: 'promise', who, since, height, ...count } : null;
+    case 'heartbeat':
+      return { code: 'primary-silent', who: wait.missing, since, view };
+    case 'lead':
+      return null; // its own disk
+    case 'working-set': {
+      // A member that has returned is late only if it was asked long enough ago.
+      const run = explanation.waits.find((each) => each.what === 'promise');
+      const isLate = run !== undefined && at - run.since > patienceMs(explanation);
+      return isLate || who.length === 0 ? { code: what, who: wait.missing, since, from: who } : null;
+    }
+    case 'standing':
+    case 'readmission':
+      return null; // its quarantine
+    case 'prepare':
+    case 'commit':
+      return late && who.length > 0 ? { code: 'votes-missing', phase: what, who, since, height, ...count } : null;
+    case 'checkpoint':
+      return late && who.length > 0 ? { code: 'checkpoint-missing', who, since, height, ...count } : null;
+    case 'block':
+      return late ? { code: 'block-missing', who: [self], from: who, since, height } : null;
+    case 'pre-prepare':
+      return late && !wait.missing.includes(self) && who.length > 0
+        ? { code: 'proposal-missing', who, since, height, bundles: pool.bundles }
+        : null;
+  }
+}
+
+/**
+ * Returns the fix for the first cause, which often removes the others.
+ * A quarantine needs answers, which absent members cannot give.
+ */
+export function actionOf(causes: readonly Cause[]): Action | null {
+  const [first, ...others] = causes;
+  if (first === undefined) return null;
+  // A lower limit would free nothing there.
+  const pinned = others.find(({ code, who }) => code === 'log-pinned' && who.some((id) => first.who.includes(id)));
+  if (first.code === 'disk-low' && pinned !== undefined) return actionFor(pinned);
+  const isWaiting = first.code === 'quarantine' && first.stage === 'standing';
+  const away = others.find(({ code }) => code === 'no-quorum' || code === 'member-away');
+  return actionFor(isWaiting && away !== undefined ? away : first);
+}
+
+/**
+ * If a connection fails for a known reason, the action removes that reason.
+ * It never concerns a membership or a key.
+ */
+export function actionFor(cause: Cause): Action | null {
+  const plain = plainActionFor(cause);
+  const [first] = cause.reasons ?? [];
+  if (plain === null || first === undefined || first.code === 'no-answer') return plain;
+  // A member that refuses, or does not dial, is most likely not running.
+  if (plain.code !== 'connect' && ['refused', 'no-address'].includes(first.code))
+    return { ...plain, reason: first.code };
+  const who = first.code === 'unknown-recovery' || first.code === 'key-refused' ? first.by : first.who;
+  return { code: 'connect', who, count: who.length, reason: first.code };
+}
+
+/** Each row has an action, and the causes that always need it. The default is `look`. */
+const plainActions: readonly (readonly [ActionCode, ...CauseCode[]])[] = [
+  ['start', 'unreachable', 'member-away'],
+  ['connect', 'split', 'cut-off', 'observer-cut-off', 'link-down'],
+  ['spread', 'readers-wait'],
+  ['widen', 'uplink-full'],
+  ['uplink', 'uplink-slow'],
+  ['disk', 'disk-slow'],
+  ['clock', 'clock-off'],
+  ['stop', 'duplicate-process'],
+  ['replace', 'proven-faulty'],
+  ['wait', 'catching-up', 'two-proposals', 'proposal-missing', 'proposal-misdated', 'primary-silent', 'primary-slow'],
+];
+
+function plainActionFor(cause: Cause): Action | null {
+  const { code, who } = cause;
+  const all = (code: ActionCode): Action => ({ code, who, count: code === 'wait' ? 0 : who.length });
+  switch (code) {
+    case 'draining':
+      return null;
+    case 'no-quorum':
+      return { code: 'start', who, count: cause.need - cause.have };
+    case 'working-set':
+      return cause.from.length === 0 ? { code: 'start', who, count: 1 } : { code: 'look', who: cause.from, count: 1 };
+    case 'quarantine':
+      if (cause.stage === 'view') return all('wait');
+      return cause.stage === 'readmission'
+        ? { code: 'submit', who, count: 0 }
+        : { code: 'look', who: cause.from, count: Math.min(cause.from.length, cause.need - cause.have) };
+    case 'view-change':
+      if (cause.stage === 'leader' && who.length > 0) return all('connect');
+      return cause.stage !== 'opening' && who.length > 0
+        ? { code: 'look', who, count: Math.min(who.length, cause.need - cause.have) }
+        : all('wait');
+    case 'votes-missing':
+    case 'checkpoint-missing':
+      return { code: 'look', who, count: Math.min(who.length, cause.need - cause.have) };
+    case 'behind':
+    case 'block-missing':
+      return { code: 'look', who, count: Math.min(who.length, 1) };
+    case 'app-split':
+      return all(cause.groups.some(({ length }) => length >= cause.need) ? 'rebuild' : 'compare');
+    case 'app-code':
+      return { ...all('code'), about: 'unnamed' };
+    case 'app-missing':
+      return { code: 'run', who, count: cause.need - cause.have };
+    case 'damaged':
+      return { ...all('repair'), part: cause.part };
+    case 'log-pinned':
+      return all(cause.stage === 'whole' ? 'export' : 'store');
+    case 'requests-fail':
+      return { ...all('answer'), answer: cause.answer };
+    case 'application':
+      if (cause.stage === 'stopped') return all('start-app');
+      if (cause.pauseReason !== undefined) return { ...all('code'), about: cause.pauseReason };
+      if (cause.mismatch !== undefined) return all('set-aside');
+      // If only one member fails at a transaction, its host is at fault.
+      if (who.length > 1 && cause.failing?.transaction !== undefined)
+        return { ...all('code'), about: 'skip', transaction: cause.failing.transaction };
+      if (who.length > 1 && (cause.stage === 'failed' || cause.stage === 'hung'))
+        return { ...all('code'), about: 'stopped' };
+      return all(cause.stage === 'diverged' ? 'rebuild' : 'look');
+    case 'disk-low':
+      return { code: 'free', who, count: who.length - (isDiskStop(cause) ? cause.lowMax : 0) };
+    case 'stalled':
+      return all(cause.what === 'disk' ? 'disk' : 'look');
+  }
+  return all(plainActions.find((row) => row.includes(code))?.[0] ?? 'look');
+}

@@ -1,0 +1,45 @@
+// Turns the reports of two processes with one key into causes. A replica's transport notices the duplicate among its
+// peers, and the report names the member and the addresses. No I/O.
+//
+// One replica's diagnosis repeats what that replica saw. A network's diagnosis names a member or an address only if
+// more replicas report it than may lie. So a liar cannot make an operator stop an honest process.
+
+import type { ReplicaId } from '../../../protocol/base/types.ts';
+import type { Cause, Diagnosis, Report } from './diagnosis.ts';
+
+/** A member whose key is used by several processes at once, and their IP addresses. */
+export type Duplicate = NonNullable<Report['duplicates']>[number];
+
+type DuplicateCause = Extract<Cause, { code: 'duplicate-process' }>;
+
+const causeOf = (id: ReplicaId, addresses: readonly string[]): DuplicateCause => ({
+  code: 'duplicate-process',
+  who: [id],
+  since: null,
+  addresses,
+});
+
+export const duplicatesOf = ({ explanation, duplicates = [] }: Report): DuplicateCause[] =>
+  explanation.peers.flatMap(({ replica }) => {
+    const found = duplicates.find((each) => each.replica === replica);
+    return found === undefined ? [] : [causeOf(replica, found.addresses)];
+  });
+
+/** Returns only the members and addresses that more than `liarsMax` replicas report. */
+export function confirmedDuplicates(
+  respondents: readonly { readonly replica: ReplicaId; readonly diagnosis: Diagnosis }[],
+  liarsMax: number,
+): { cause: Cause; by: ReplicaId[] }[] {
+  const claims = respondents.flatMap(({ replica, diagnosis }) =>
+    diagnosis.causes.flatMap((cause) => (cause.code === 'duplicate-process' ? [{ ...cause, replica }] : [])),
+  );
+  const sources = (some: typeof claims) => [...new Set(some.map(({ replica }) => replica))];
+  return [...new Set(claims.flatMap(({ who }) => who))].flatMap((id) => {
+    const about = claims.filter(({ who }) => who.includes(id));
+    const addresses = [...new Set(about.flatMap((claim) => claim.addresses))].filter(
+      (address) => sources(about.filter((claim) => claim.addresses.includes(address))).length > liarsMax,
+    );
+    const by = sources(about);
+    return by.length > liarsMax ? [{ cause: causeOf(id, addresses), by }] : [];
+  });
+}

@@ -1,0 +1,31 @@
+// One replica's own diagnosis as JSON (docs/reference/causes.md), for the HTTP API and `synod why`. Each cause and
+// action has its stable code for programs, and its sentence for people.
+//
+// The form shows what this one replica believes. Nothing in it is compared with other members' reports.
+
+import { toHex } from '../../../crypto/bytes.ts';
+import type { ReplicaId } from '../../../protocol/base/types.ts';
+import { diagnose, isFault, type Report } from './diagnosis.ts';
+import { marginForm } from './margin.ts';
+import { describeAction, describeCause, describePeer, describeWait, formatterOf, headline } from './words.ts';
+
+/** `named` gives the form of a member. */
+export function diagnosisForm<Name>(report: Report, names: readonly string[], named: (id: ReplicaId) => Name) {
+  const { explanation } = report;
+  const diagnosis = diagnose(report);
+  const { state, causes, ready, action, margin } = diagnosis;
+  const formatter = formatterOf(explanation, names);
+  return {
+    healthy: !causes.some(isFault),
+    ready,
+    state,
+    words: headline(diagnosis, explanation, formatter),
+    causes: causes.map((cause) => ({ ...cause, who: cause.who.map(named), words: describeCause(cause, formatter) })),
+    action:
+      action === null ? null : { ...action, who: action.who.map(named), words: describeAction(action, formatter) },
+    margin: marginForm(margin, named),
+    waits: explanation.waits.map((wait) => describeWait(wait, formatter)),
+    heard: explanation.peers.map((peer) => describePeer(peer, formatter)),
+    explanation: { ...explanation, hash: toHex(explanation.hash) },
+  };
+}

@@ -1,0 +1,537 @@
+// Diagnoses a network from the reports of several replicas. health.ts calls it, and adds whether users are served. No
+// I/O.
+//
+// It first shifts all reports to one clock, and works out which replicas run and hear each other. Then it merges the
+// replicas' own causes (diagnosis.ts). If a blamed replica reports a problem of its own, only that root cause is kept.
+// For example, three replicas miss the votes of node-2, and node-2 reports a slow disk: the one cause is that disk.
+//
+// A cause that blames another replica is only a claim, unless `witnesses` replicas report it or the blamed replica
+// admits it.
+
+import { asReplicaId, type Millis, plus, type ReplicaId } from '../../../protocol/base/types.ts';
+import type { Explanation } from '../../../protocol/explanation.ts';
+import type { Action, Cause, CauseCode, Diagnosis, ReplicaCause, Report } from './diagnosis.ts';
+import {
+  actionFor,
+  actionOf,
+  answers,
+  diagnose,
+  earliestOf,
+  isBetweenViews,
+  isDiskStop,
+  isFault,
+  latestOf,
+  withReasons,
+} from './diagnosis.ts';
+import { confirmedDuplicates } from './duplicates.ts';
+import { countsVotes, type Margin, marginFor } from './margin.ts';
+import { claimsOf, type Reason } from './reasons.ts';
+import { isToldBy, stateCauses } from './states.ts';
+import { type Formatter, nameIn } from './words.ts';
+
+/** A replica that was asked; null: it gave no answer. */
+export interface Asked {
+  readonly replica: ReplicaId;
+  readonly report: Report | null;
+}
+
+export const networkStates = ['idle', 'ordering', 'view-change', 'stopped', 'unreachable'] as const;
+
+export interface NamedCause {
+  readonly cause: Cause;
+  /** The reporting replicas; empty if the cause follows from all answers together. */
+  readonly by: readonly ReplicaId[];
+  /** [WHY-15] True if the cause blames others, and too few replicas report it. */
+  readonly isClaim?: boolean;
+}
+
+export interface NetworkDiagnosis {
+  readonly state: (typeof networkStates)[number];
+  /** The most severe cause comes first. */
+  readonly causes: readonly NamedCause[];
+  readonly action: Action | null;
+  /** The members that vote according to the reports, and how many more may fail. */
+  readonly margin: Margin;
+  /** Every replica that was asked. The diagnosis is null if it did not answer. */
+  readonly replicas: readonly { readonly replica: ReplicaId; readonly diagnosis: Diagnosis | null }[];
+}
+
+/** A replica that answered. Its times are shifted to a common clock, since all were asked at once. */
+interface Respondent {
+  readonly replica: ReplicaId;
+  readonly explanation: Explanation;
+  readonly report: Report;
+  readonly diagnosis: Diagnosis;
+  /** The replicas that it receives from, including itself. */
+  readonly hears: ReadonlySet<ReplicaId>;
+  readonly claims: readonly Reason[];
+}
+
+export function diagnoseNetwork({
+  members,
+  quorum,
+  asked,
+  witnesses = 1,
+}: {
+  readonly members: number;
+  readonly quorum: number;
+  readonly asked: readonly Asked[];
+  /** So many replicas must blame another one, or it is a claim. */
+  readonly witnesses?: number;
+}): NetworkDiagnosis {
+  const respondents = respondentsOf(asked);
+  const replicas = asked.map(({ replica }) => ({
+    replica,
+    diagnosis: respondents.find((respondent) => respondent.replica === replica)?.diagnosis ?? null,
+  }));
+  if (respondents.length === 0) {
+    const cause: Cause = { code: 'unreachable', who: asked.map(({ replica }) => replica), since: null };
+    const margin = marginFor([], { members, quorum, votesCounted: false });
+    const causes = [{ cause, by: [] }];
+    return { state: 'unreachable', causes, action: actionFor(cause), margin, replicas };
+  }
+  const all = Array.from({ length: members }, (_, id) => asReplicaId(id));
+  const network = connectivityOf(all, quorum, asked, respondents);
+  const states = stateCauses(respondents, members, quorum, witnesses);
+  const own = ownCauses(respondents, network, witnesses).filter(
+    ({ cause }) => !states.some((each) => isToldBy(cause, each.cause)),
+  );
+  // [REC-1] [CHP-2] These come first:
+  // more than f quarantines, or a missing working set, stop a network even if a quorum answers.
+  const first = own.filter(({ cause, isClaim }) => firstCodes.includes(cause.code) && !isClaim);
+  const disks = own.filter(({ cause }) => cause.code === 'disk-low');
+  const isFull = disks.some(({ cause }) => isDiskStop(cause));
+  const others = [...own.filter((each) => !first.includes(each) && !disks.includes(each)), ...states];
+  const set = first.find(({ cause }) => cause.code === 'working-set')?.cause.who ?? [];
+  const guilty = respondents.flatMap(({ explanation }) => explanation.proven);
+  const connections = network.causes
+    .flatMap((cause) => lessAway(cause, set))
+    .flatMap((cause) => lessGuilty(cause, guilty))
+    .flatMap((cause) => saidOf(cause, respondents, witnesses));
+  const causes: NamedCause[] = isFull
+    ? [...disks, ...first, ...connections, ...others]
+    : [...first, ...connections, ...others, ...disks];
+  const duplicates = confirmedDuplicates(respondents, Math.floor((members - 1) / 3));
+  causes.splice(network.stopped || isFull || set.length > 0 ? causes.length : 0, 0, ...duplicates);
+  const unsigned = all.filter((id) => {
+    const saying = respondents.filter(({ diagnosis }) => diagnosis.margin.unsigned?.includes(id));
+    return saying.length >= Math.min(witnesses, asked.length) || saying.some(({ replica }) => replica === id);
+  });
+  const isNamed = (id: ReplicaId) => causes.some(({ cause }) => cause.code !== 'unproved' && cause.who.includes(id));
+  const who = unsigned.filter(
+    (id) => !isNamed(id) && respondents.some((each) => each.replica === id && each.report.state),
+  );
+  if (who.length > 0) causes.push({ cause: { code: 'not-signing', who, since: null }, by: [] });
+  causes.sort((a, b) => Number(isFault(b.cause)) - Number(isFault(a.cause)));
+  const main = respondents.filter(({ replica }) => network.inQuorum.has(replica));
+  return {
+    state: network.stopped || isFull || set.length > 0 ? 'stopped' : stateOf(main, network),
+    causes,
+    action: actionOf(causes.map(({ cause }) => cause)),
+    margin: marginFor(
+      all.filter((id) => isVoting(id, respondents, network)),
+      {
+        members,
+        quorum,
+        ...(unsigned.length > 0 && { unsigned }),
+        votesCounted: respondents.some(({ explanation }) => countsVotes(explanation)),
+      },
+    ),
+    replicas,
+  };
+}
+
+/**
+ * True if the replica votes, according to itself and most others. False if any replica has evidence against it.
+ */
+function isVoting(id: ReplicaId, respondents: readonly Respondent[], { out }: Connectivity): boolean {
+  if (out.has(id) || respondents.some(({ explanation }) => explanation.proven.includes(id))) return false;
+  const saysSo = ({ diagnosis }: Respondent) => diagnosis.margin.voting.includes(id);
+  const itself = respondents.find(({ replica }) => replica === id);
+  const others = respondents.filter(({ replica }) => replica !== id && !out.has(replica));
+  return (itself === undefined || saysSo(itself)) && 2 * others.filter(saysSo).length >= others.length;
+}
+
+/** If only one end of a connection says that it is broken, that is a claim. */
+function saidOf(cause: Cause, respondents: readonly Respondent[], witnesses: number): NamedCause[] {
+  if (cause.code !== 'link-down' || witnesses === 1) return [{ cause, by: [] }];
+  const deaf = (pair: readonly ReplicaId[]) => {
+    const ends = respondents.filter(({ replica }) => pair.includes(replica));
+    return ends.flatMap((end) =>
+      ends.some((other) => !end.hears.has(other.replica)) || pair.some((id) => losesLarge(end, id)) ? end.replica : [],
+    );
+  };
+  return [false, true].flatMap((isClaim) => {
+    const pairs = cause.pairs.filter((pair) => deaf(pair).length < 2 === isClaim);
+    const [who, by] = [pairs.flat(), pairs.flatMap(deaf)].map((ids) => [...new Set(ids)].sort(byId));
+    return pairs.length === 0 ? [] : [{ cause: { ...cause, pairs, who: who! }, by: by!, isClaim }];
+  });
+}
+
+const firstCodes: readonly CauseCode[] = ['quarantine', 'working-set'];
+
+/** Removes from `member-away` the members that a missing working set already names. */
+function lessAway(cause: Cause, set: readonly ReplicaId[]): Cause[] {
+  if (cause.code !== 'member-away') return [cause];
+  const who = cause.who.filter((id) => !set.includes(id));
+  return who.length === 0 && cause.who.length > 0 ? [] : [{ ...cause, who }];
+}
+
+/**
+ * Removes the guilty members from a cause about connections.
+ * The others have closed those connections on purpose.
+ */
+function lessGuilty(cause: Cause, guilty: readonly ReplicaId[]): Cause[] {
+  if (!cause.who.some((id) => guilty.includes(id))) return [cause];
+  if (cause.code === 'link-down') {
+    const pairs = cause.pairs.filter((pair) => !pair.some((id) => guilty.includes(id)));
+    return pairs.length === 0 ? [] : [{ ...cause, pairs, who: [...new Set(pairs.flat())].sort(byId) }];
+  }
+  if (cause.code !== 'cut-off' && cause.code !== 'member-away') return [cause];
+  const who = cause.who.filter((id) => !guilty.includes(id));
+  return who.length === 0 ? [] : [{ ...cause, who }];
+}
+
+function respondentsOf(asked: readonly Asked[]): Respondent[] {
+  const reports = asked.flatMap(({ replica, report }) => (report === null ? [] : [{ replica, report }]));
+  const latest = Math.max(...reports.map(({ report }) => report.explanation.at));
+  return reports.map(({ replica, report }) => {
+    const explanation = moved(report.explanation, latest - report.explanation.at);
+    const heard = explanation.peers.filter((peer) => answers(explanation, peer)).map((peer) => peer.replica);
+    const diagnosis = diagnose({ ...report, explanation });
+    // A claim counts for the replica that was asked, and only against a peer that it misses.
+    const claims = claimsOf(report)
+      .filter(({ code, who }) => code === 'small-frames' || !heard.includes(who[0]!))
+      .map((claim) => ({ ...claim, by: [replica] }));
+    return { replica, report, explanation, diagnosis, claims, hears: new Set([replica, ...heard]) };
+  });
+}
+
+function moved(explanation: Explanation, by: number): Explanation {
+  const { at, waits, peers, catchUp, pace, stalls } = explanation;
+  const later = (time: Millis | null) => (time === null ? null : plus.millis(time, by));
+  const laterStall = (stall: typeof stalls.loop) => stall && { ...stall, at: plus.millis(stall.at, by) };
+  return {
+    ...explanation,
+    at: plus.millis(at, by),
+    waits: waits.map((wait) => ({ ...wait, since: plus.millis(wait.since, by) })),
+    peers: peers.map((peer) => ({
+      ...peer,
+      heardAt: later(peer.heardAt),
+      votes: peer.votes === null ? null : { ...peer.votes, silentSince: later(peer.votes.silentSince) },
+    })),
+    catchUp: catchUp === null ? null : { ...catchUp, since: plus.millis(catchUp.since, by) },
+    pace: pace === null ? null : { ...pace, owedSince: later(pace.owedSince) },
+    stalls: { ...stalls, loop: laterStall(stalls.loop), disk: laterStall(stalls.disk) },
+  };
+}
+
+// ---- who runs, and who hears whom -----------------------------------------------------------------------------------
+
+interface Connectivity {
+  readonly causes: readonly Cause[];
+  /** Nothing can be ordered. */
+  readonly stopped: boolean;
+  /** Replicas that are unreachable or reach no quorum. Their missing messages need no further cause. */
+  readonly out: ReadonlySet<ReplicaId>;
+  readonly inQuorum: ReadonlySet<ReplicaId>;
+  /** So many of the replicas that run are not needed for a quorum. */
+  readonly spare: number;
+}
+
+function connectivityOf(
+  all: ReplicaId[],
+  quorum: number,
+  asked: readonly Asked[],
+  respondents: Respondent[],
+): Connectivity {
+  const answered = new Set(respondents.map(({ replica }) => replica));
+  const isHeard = (id: ReplicaId) => respondents.some(({ replica, hears }) => replica !== id && hears.has(id));
+  const down = all.filter((id) => !answered.has(id) && !isHeard(id));
+  const hidden = all.filter((id) => !answered.has(id) && isHeard(id));
+  const up = all.length - down.length;
+  const count = { have: up, need: quorum, of: all.length };
+  const causes: Cause[] = [];
+  const silentEndpoints = hidden.filter((id) => asked.some(({ replica }) => replica === id));
+  const inQuorum = new Set(respondents.filter(({ hears }) => hears.size >= quorum).map(({ replica }) => replica));
+  const stranded = respondents.filter(({ replica }) => !inQuorum.has(replica));
+  const out = new Set([...down, ...stranded.map(({ replica }) => replica)]);
+  const isSplit = inQuorum.size + hidden.length < quorum;
+  const voteless = respondents.filter(
+    ({ replica, diagnosis }) => inQuorum.has(replica) && diagnosis.state === 'quarantine',
+  );
+  const stopped = up < quorum || inQuorum.size + hidden.length - voteless.length < quorum;
+  if (up < quorum) {
+    causes.push({ code: 'no-quorum', who: down, since: silentSince(down, respondents, quorum - up), ...count });
+  } else if (isSplit) {
+    const groups = groupsOf(respondents);
+    const who = groups.length > 1 ? groups.slice(1).flat() : stranded.map(({ replica }) => replica);
+    causes.push({ code: 'split', who: who.sort(byId), groups, since: lostSince(stranded), ...count });
+  } else if (stranded.length > 0) {
+    const who = stranded.map(({ replica }) => replica).sort(byId);
+    causes.push({ code: 'cut-off', who, since: lostSince(stranded), ...count, have: inQuorum.size + hidden.length });
+  }
+  if (up >= quorum && down.length > 0)
+    causes.push({ code: 'member-away', who: down, since: silentSince(down, respondents, 1), ...count });
+  const connected = respondents.filter(({ replica }) => inQuorum.has(replica));
+  const pairs = up < quorum || isSplit ? [] : brokenPairs(connected, hidden);
+  if (pairs.length > 0)
+    causes.push({ code: 'link-down', who: [...new Set(pairs.flat())].sort(byId), since: null, pairs });
+  if (silentEndpoints.length > 0) causes.push({ code: 'recording-missing', who: silentEndpoints, since: null });
+  const claims = respondents.flatMap((respondent) => respondent.claims);
+  const explained = causes.map((cause) => {
+    const isOfDown = cause.code === 'no-quorum' || cause.code === 'member-away';
+    const concerns = ({ who: [to], by: [from] }: Reason) =>
+      down.includes(to!) ? isOfDown : !isOfDown && (cause.who.includes(to!) || cause.who.includes(from!));
+    return cause.code === 'recording-missing'
+      ? cause
+      : withReasons(cause, claims.filter(concerns), Math.floor((all.length - 1) / 3));
+  });
+  return { causes: explained, stopped, out, inQuorum, spare: inQuorum.size + hidden.length - quorum };
+}
+
+/** Returns when the `nth` last of these replicas became silent. Null if it was never heard. */
+function silentSince(who: readonly ReplicaId[], respondents: readonly Respondent[], nth: number): Millis | null {
+  const times = who.map((id) => lastHeardBy(respondents, id));
+  return times.sort((a, b) => (b ?? 0) - (a ?? 0))[nth - 1] ?? null;
+}
+
+function lastHeardBy(respondents: readonly Respondent[], id: ReplicaId): Millis | null {
+  const times = respondents.flatMap(({ explanation }) => {
+    const heardAt = explanation.peers.find(({ replica }) => replica === id)?.heardAt ?? null;
+    return heardAt === null ? [] : [heardAt];
+  });
+  return latestOf(times);
+}
+
+/** Returns the earliest reported time of losing the quorum. */
+function lostSince(respondents: readonly Respondent[]): Millis | null {
+  const times = respondents.flatMap(({ diagnosis }) =>
+    diagnosis.causes.flatMap(({ code, since }) => (code === 'no-quorum' && since !== null ? [since] : [])),
+  );
+  return earliestOf(times);
+}
+
+const hearEachOther = (a: Respondent, b: Respondent): boolean => a.hears.has(b.replica) && b.hears.has(a.replica);
+
+/** Returns the groups of directly or indirectly connected replicas, the largest first. */
+function groupsOf(respondents: readonly Respondent[]): ReplicaId[][] {
+  const left = new Set(respondents);
+  const groups: ReplicaId[][] = [];
+  for (const first of respondents) {
+    if (!left.delete(first)) continue;
+    const group = [first];
+    for (const member of group)
+      for (const other of left)
+        if (hearEachOther(member, other)) {
+          left.delete(other);
+          group.push(other);
+        }
+    groups.push(group.map(({ replica }) => replica).sort(byId));
+  }
+  return groups.sort((a, b) => b.length - a.length);
+}
+
+const losesLarge = ({ claims }: Respondent, to: ReplicaId): boolean =>
+  claims.some(({ code, who }) => code === 'small-frames' && who.includes(to));
+
+/** A path that loses large packets also loses the reports, so its other end may be `hidden`. */
+function brokenPairs(respondents: readonly Respondent[], hidden: readonly ReplicaId[]): [ReplicaId, ReplicaId][] {
+  return respondents.flatMap((a, index) => {
+    const isBroken = (b: Respondent) => !hearEachOther(a, b) || losesLarge(a, b.replica) || losesLarge(b, a.replica);
+    const ends = respondents.slice(index + 1).flatMap((b) => (isBroken(b) ? b.replica : []));
+    return [...ends, ...hidden.filter((id) => losesLarge(a, id))].map((id): [ReplicaId, ReplicaId] => [a.replica, id]);
+  });
+}
+
+// ---- what they say of themselves and of each other ------------------------------------------------------------------
+
+/** The analysis of connections reports these better than a single replica can. */
+const connectionCodes: readonly CauseCode[] = ['no-quorum', 'member-away', 'link-down'];
+/** Local causes, independent of other replicas. */
+const selfCodes: readonly CauseCode[] = ['draining', 'quarantine', 'disk-slow', 'stalled', 'clock-off'];
+/** The local causes that keep a replica from voting in time. */
+const hinderingCodes: readonly CauseCode[] = selfCodes.filter((code) => code !== 'clock-off');
+/** A replica with one of these causes cannot vote or propose. */
+const lackingCodes: readonly CauseCode[] = [...hinderingCodes, 'proposal-misdated', 'catching-up', 'behind'];
+
+function ownCauses(respondents: readonly Respondent[], connections: Connectivity, witnesses: number): NamedCause[] {
+  const { stopped, out, inQuorum } = connections;
+  const isLed = respondents.some(({ replica, explanation }) => inQuorum.has(replica) && !isBetweenViews(explanation));
+  const found = new Map<string, NamedCause>();
+  const isConfirmed = ({ code }: Cause, id: ReplicaId) => {
+    const saying = respondents.filter(({ diagnosis }) =>
+      diagnosis.causes.some((each) => each.code === code && each.who.includes(id)),
+    );
+    return saying.length >= witnesses || saying.some(({ replica }) => replica === id);
+  };
+  const inView = respondents.filter(
+    ({ explanation }) => !isBetweenViews(explanation) && explanation.phase !== 'quarantine',
+  );
+  const isFew = respondents.length - inView.length <= connections.spare && isLed;
+  for (const respondent of respondents)
+    for (const reported of respondent.diagnosis.causes) {
+      const cause = isFew ? aloneOf(reported, respondent) : reported;
+      if (connectionCodes.includes(cause.code) || cause.code === 'duplicate-process') continue;
+      if (cause.code === 'app-split' || (cause.code === 'working-set' && isLed)) continue;
+      if (isElection(cause) && isFollowing(cause, respondent, respondents, connections)) continue;
+      if (cause.code === 'primary-slow' && hinderedBackups(cause.who, respondents) > connections.spare) continue;
+      const isOwn =
+        selfCodes.includes(cause.code) ||
+        ['application', 'damaged', 'log-pinned', 'proven-faulty'].includes(cause.code);
+      if (!isOwn && (stopped || out.has(respondent.replica))) continue;
+      // These count members that are down or cut off, too.
+      const isWhole = isOwn || cause.code === 'disk-low' || cause.code === 'working-set';
+      // Named only if most of the others say so: one alone may have missed its votes.
+      const isHeard = (id: ReplicaId) => cause.code === 'not-voting' && isVoting(id, respondents, connections);
+      const who = isWhole
+        ? cause.who
+        : cause.who.filter((id) => !out.has(id) && !isHeard(id) && !isExplained(cause, id, respondents));
+      if (who.length === 0 && cause.who.length > 0 && !isElection(cause)) continue;
+      if (cause.code === 'view-change' && who.length === 0 && somebodyLacks(respondents)) continue;
+      const isClaim = !who.every((id) => isConfirmed(reported, id) || id === respondent.replica);
+      const key = `${keyOf(cause, who)} ${isClaim}`;
+      const { cause: before = { ...cause, who }, by = [] } = found.get(key) ?? {};
+      const joined = { ...before, ...merged(before, { who, since: cause.since }) };
+      found.set(key, { cause: joined, by: [...by, respondent.replica], isClaim });
+    }
+  return [...found.values()].sort((a, b) => b.by.length - a.by.length);
+}
+
+/** A request for a view that the others do not share says something about its sender only. */
+const aloneOf = (cause: ReplicaCause, { replica }: Respondent): Cause =>
+  cause.code === 'view-change' && (cause.stage === 'asked' || cause.stage === 'opening')
+    ? { code: 'asks-alone', who: [replica], since: cause.since, view: cause.view }
+    : cause;
+
+const isStage = (cause: Cause, ...stages: readonly string[]): boolean =>
+  cause.code === 'view-change' && stages.includes(cause.stage);
+const isRunning = (cause: Cause): boolean => isStage(cause, 'promise', 'vote');
+/** True if the cause means that a replica has no leader, in crash-fault mode. */
+const isElection = (cause: Cause): boolean => isRunning(cause) || isStage(cause, 'leader');
+
+/**
+ * True if this cause only follows from another:
+ * a reported broken connection, a missing working set, or a running election.
+ */
+function isFollowing(
+  cause: Cause,
+  { replica }: Respondent,
+  respondents: readonly Respondent[],
+  { causes }: Connectivity,
+): boolean {
+  if (causes.some(({ code, who }) => code === 'link-down' && who.includes(replica))) return true;
+  if (respondents.some(({ diagnosis }) => diagnosis.causes.some(({ code }) => code === 'working-set'))) return true;
+  const isWaiting = isStage(cause, 'leader') && cause.who.length === 0;
+  return isWaiting && respondents.some(({ diagnosis }) => diagnosis.causes.some(isRunning));
+}
+
+/**
+ * True if a replica reports that it cannot vote or propose. That explains a view change which no member delays.
+ */
+const somebodyLacks = (respondents: readonly Respondent[]): boolean =>
+  respondents.some(({ diagnosis }) => diagnosis.causes.some(({ code }) => lackingCodes.includes(code)));
+
+/**
+ * Counts the backups that say why their own votes are late.
+ * If a quorum needs one of them, any primary would be late.
+ */
+const hinderedBackups = (primary: readonly ReplicaId[], respondents: readonly Respondent[]): number =>
+  respondents.filter(
+    ({ replica, diagnosis }) =>
+      !primary.includes(replica) && diagnosis.causes.some(({ code }) => hinderingCodes.includes(code)),
+  ).length;
+
+/** Several members with one of these are one cause. */
+const unitedCodes: readonly CauseCode[] = [
+  ...selfCodes.filter((code) => code !== 'quarantine'),
+  'not-voting',
+  'app-slow',
+  'unproved',
+  'asks-alone',
+  'proven-faulty',
+  'disk-low',
+  'uplink-full',
+];
+
+/** Equal for causes that differ only in when they were noticed, or in whom they name if members are united. */
+function keyOf(cause: Cause, who: readonly ReplicaId[]): string {
+  if (unitedCodes.includes(cause.code)) return cause.code;
+  if (cause.code === 'application' && cause.failing?.transaction !== undefined)
+    return `${cause.code} ${cause.failing.height} ${cause.failing.transaction}`;
+  if (cause.code === 'application') return `${cause.code} ${cause.stage} ${cause.mismatch} ${cause.pauseReason}`;
+  if (cause.code === 'damaged') return `${cause.code} ${who} ${cause.part}`;
+  if (cause.code === 'log-pinned') return `${cause.code} ${cause.stage}`;
+  // Fields that only some of them have.
+  const some: { code: string; view?: number; height?: number; to?: number; phase?: string; stage?: string } = cause;
+  const view = some.stage === 'leader' ? undefined : some.view; // each replica may have a different last view
+  return [cause.code, who, view, some.height, some.to, some.phase, some.stage].join(' ');
+}
+
+function merged(
+  before: Cause,
+  { who, since }: Pick<Cause, 'who' | 'since'>,
+): { who: readonly ReplicaId[]; since: Millis | null } {
+  const earlier = before.since === null || (since !== null && since < before.since) ? since : before.since;
+  return { who: [...new Set([...before.who, ...who])].sort(byId), since: earlier };
+}
+
+/** True if the blamed replica reports a problem of its own that explains this cause. */
+function isExplained(cause: Cause, blamed: ReplicaId, respondents: readonly Respondent[]): boolean {
+  const other = respondents.find(({ replica }) => replica === blamed);
+  if (other === undefined) return false;
+  const { causes } = other.diagnosis;
+  const has = (...codes: readonly CauseCode[]) => causes.some(({ code }) => codes.includes(code));
+  const asksInVain = causes.some((each) => each.code === 'view-change' && each.stage === 'asked');
+  switch (cause.code) {
+    case 'not-voting':
+      return has(...lackingCodes, 'block-missing', 'view-change');
+    case 'votes-missing':
+      if (respondents.some(({ diagnosis }) => diagnosis.causes.some(({ code }) => code === 'two-proposals')))
+        return true;
+      if (has(...lackingCodes, 'block-missing', 'proposal-missing', 'view-change')) return true;
+      // A replica cannot commit a block before it is prepared.
+      return (
+        cause.phase === 'commit' && causes.some((each) => each.code === 'votes-missing' && each.phase === 'prepare')
+      );
+    case 'proposal-missing':
+      return has(...lackingCodes, 'checkpoint-missing', 'view-change');
+    case 'view-change':
+      if (has(...lackingCodes)) return true;
+      if (isStage(cause, 'leader')) return false;
+      // A candidate, or a follower of a leader, does not vote.
+      if (isRunning(cause)) return causes.some(isRunning) || !isBetweenViews(other.explanation);
+      return asksInVain && (cause.stage === 'opening' || other.explanation.view < cause.view);
+    case 'asks-alone':
+    case 'checkpoint-missing':
+      return has(...lackingCodes);
+    default:
+      return false;
+  }
+}
+
+// ---- the whole ------------------------------------------------------------------------------------------------------
+
+function stateOf(main: readonly Respondent[], { spare }: Connectivity): 'idle' | 'ordering' | 'view-change' {
+  const states = main.map(({ diagnosis }) => diagnosis.state);
+  const between = states.filter((state) => state === 'view-change').length;
+  if (between > spare || between === states.length) return 'view-change';
+  return states.includes('ordering') ? 'ordering' : 'idle';
+}
+
+/**
+ * Returns the Formatter for a network.
+ * Ages count from the common moment, and use the latest contact that any replica had.
+ */
+export function networkFormatter(asked: readonly Asked[], names: readonly string[]): Formatter {
+  const respondents = respondentsOf(asked);
+  const at = respondents[0]?.explanation.at;
+  return {
+    nameOf: nameIn(names),
+    at: at ?? (0 as Millis), // nobody answered: there is no age to tell
+    heardAt: (id) =>
+      at !== undefined && respondents.some(({ replica }) => replica === id) ? at : lastHeardBy(respondents, id),
+  };
+}
+
+const byId = (a: ReplicaId, b: ReplicaId): number => a - b;

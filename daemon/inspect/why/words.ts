@@ -1,0 +1,469 @@
+// Turns a diagnosis into text: one sentence for each cause and action, without the full stop. The commands, the HTTP
+// API and the pages all use these sentences. Programs read the codes instead, so a sentence may change.
+//
+// A report is untrusted, and its text could hold control characters for a terminal. So names and kinds are made
+// printable here, and a list shows at most twelve names.
+
+import { printable } from '../../../protocol/base/printable.ts';
+import { asReplicaId, type Millis, type ReplicaId } from '../../../protocol/base/types.ts';
+import type { Explanation, PeerView } from '../../../protocol/explanation.ts';
+import { describeDamage, remedyFor } from './damage.ts';
+import type { Action, AppTrouble, Cause, Diagnosis, ReplicaState } from './diagnosis.ts';
+import { isDiskStop, isFault, waitBetweenViews } from './diagnosis.ts';
+import type { Margin } from './margin.ts';
+import { codeRemedies, pauseSentences } from './pauses.ts';
+import type { Reason, ReasonCode } from './reasons.ts';
+
+/** The context for building sentences. */
+export interface Formatter {
+  nameOf(replica: ReplicaId): string;
+  /** Ages are counted from here. */
+  readonly at: Millis;
+  /** Returns when the last message from this replica arrived; null if none has. */
+  heardAt(replica: ReplicaId): Millis | null;
+}
+
+export const nameIn =
+  (names: readonly string[]): Formatter['nameOf'] =>
+  (replica) =>
+    printable(names[replica] ?? `replica ${replica}`);
+
+export function formatterOf(explanation: Explanation, names: readonly string[]): Formatter {
+  const { at, self, peers } = explanation;
+  return {
+    at,
+    // An observer has no place among the members.
+    nameOf: (replica) =>
+      replica === self && peers.length === 0 && self >= names.length ? 'this node' : nameIn(names)(replica),
+    heardAt: (replica) => (replica === self ? at : (peers.find((peer) => peer.replica === replica)?.heardAt ?? null)),
+  };
+}
+
+const states: Record<ReplicaState, string> = {
+  idle: 'idle',
+  ordering: 'ordering',
+  'view-change': 'between views',
+  'catching-up': 'catching up',
+  quarantine: 'in quarantine',
+  'cut-off': 'cut off',
+  draining: 'shutting down',
+};
+
+/** The one line that says how a replica is: `healthy`, or its first cause and what to do. */
+export function headline(diagnosis: Diagnosis, explanation: Explanation, formatter: Formatter): string {
+  const { state, causes, margin } = diagnosis;
+  const first = causes[0];
+  const isAtWork = state === 'idle' || state === 'ordering';
+  if (first !== undefined && isDiskStop(first)) return `nothing is ordered: ${describeCause(first, formatter)}`;
+  if (first !== undefined && !isFault(first)) return `at capacity: ${describeCause(first, formatter)}`;
+  if (first !== undefined) return `${isAtWork ? 'degraded' : states[state]}: ${describeCause(first, formatter)}`;
+  return `healthy: ${describeHealthy(state, explanation, formatter, margin)}`;
+}
+
+export function describeHealthy(
+  state: ReplicaState,
+  explanation: Explanation,
+  formatter: Formatter,
+  margin: Margin,
+): string {
+  const votes = explanation.peers.length === 0 ? '' : `${describeMargin(margin)}; `; // empty for a non-member
+  return `${votes}${states[state]} ${describePosition(explanation, formatter)}${describeChainAhead(explanation)}`;
+}
+
+/** `4 of 4 vote; 1 more may fail`. */
+export function describeMargin(margin: Margin): string {
+  const { voting, members, votesCounted } = margin;
+  return `${voting.length} of ${members} ${votesCounted ? 'vote' : 'answer'}; ${describeMayFail(margin)}`;
+}
+
+export const describeMayFail = ({ mayFail }: Margin): string =>
+  mayFail === 0 ? 'no further replica may fail' : `${mayFail} more may fail`;
+
+/** An addition to a headline while blocks are ordered; empty if the chain is not ahead. */
+function describeChainAhead(explanation: Explanation): string {
+  const aheadMs = explanation.clock?.chainAheadMs ?? 0;
+  return aheadMs === 0 ? '' : `; the chain is ${age(aheadMs)} ahead of the clocks, and goes on`;
+}
+
+/** Returns the replica's position: `at height 9 in view 2 under east`. */
+export function describePosition(explanation: Explanation, formatter: Formatter): string {
+  const { height, view, primary } = explanation;
+  const between = waitBetweenViews(explanation);
+  if (between === undefined) return `at height ${height} in view ${view} under ${formatter.nameOf(primary)}`;
+  return between.what === 'leader'
+    ? `at height ${height}, without a leader`
+    : `at height ${height}, asking for view ${between.view}`;
+}
+
+/** A sentence gives at most this many reasons. */
+const REASONS_MAX = 3;
+
+export function describeCause(cause: Cause, formatter: Formatter): string {
+  const reasons = (cause.reasons ?? []).slice(0, REASONS_MAX).map((reason) => describeReason(reason, formatter));
+  return [describeWithoutReasons(cause, formatter), ...reasons].join('; ');
+}
+
+/** Says why connections fail. If the reason is not confirmed, names the members that claim it. */
+function describeReason({ code, who, by, isConfirmed, builds }: Reason, formatter: Formatter): string {
+  const them = named(who, formatter);
+  const sayers = named(by, formatter);
+  const versions = builds?.map((build, i) => `${formatter.nameOf((i === 0 ? who : by)[0]!)} runs ${printable(build)}`);
+  const words = {
+    'unknown-recovery': `a recovery that the operators signed is not accepted at ${sayers}`,
+    'wire-format': `no wire format is shared with ${them}${versions ? `: ${versions.join(', ')}` : ''}`,
+    'other-chain': `another chain answers at the address of ${them}`,
+    'wrong-key': `another key answers at the address of ${them}`,
+    'key-refused': `the key of ${sayers} is not accepted by ${them}`,
+    'name-unknown': `the host name of ${them} is not found`,
+    'certificate-expired': `the TLS certificate of ${them} has expired`,
+    'certificate-invalid': `the TLS certificate of ${them} is not accepted`,
+    'small-frames': `the network to ${them} loses large packets, and only small frames pass`,
+    refused: `connections to ${them} are refused`,
+    'no-answer': `connections to ${them} time out`,
+    'no-address': `no address of ${them} is known`,
+  }[code];
+  return isConfirmed ? words : `${words} (according to ${sayers})`;
+}
+
+const connectionRemedies: Record<ReasonCode, string> = {
+  'unknown-recovery': 'compare the recovery with the published hash, and run `synod recover accept` at {any}',
+  'wire-format': 'give {any} and the others versions that share a wire format (docs/how-to/upgrade.md)',
+  'other-chain': 'check the address of {any}, and compare the genesis documents',
+  'wrong-key': 'check the address of {any}, and that both ends are in the same epoch',
+  'key-refused': 'check that {any} and the others are in the same epoch',
+  'name-unknown': 'correct the host name of {any}, or its DNS record',
+  'certificate-expired': 'renew the TLS certificate of {any}',
+  'certificate-invalid': 'check the name and the issuer of the TLS certificate of {any}',
+  'small-frames': 'check the MTU on the paths to {any}, and let ICMP pass',
+  refused: 'check the address, the port and the firewall of {any}',
+  'no-answer': 'repair the network between {any} and the others',
+  'no-address': 'add the address of {any} to `peers`',
+};
+
+function describeWithoutReasons(cause: Cause, formatter: Formatter): string {
+  const who = () => named(cause.who, formatter);
+  const lasting = cause.since === null ? '' : ` for ${age(formatter.at - cause.since)}`;
+  switch (cause.code) {
+    case 'draining':
+      return `${who()} ${cause.who.length === 1 ? 'is' : 'are'} shutting down`;
+    case 'quarantine': {
+      const lost = `${who()} has not voted${lasting}, because it does not know what its key has signed`;
+      if (cause.stage === 'view') return `${lost}; it votes again when the others have entered view ${cause.view}`;
+      return cause.stage === 'readmission'
+        ? `${lost}; it votes again when block ${cause.height} is decided`
+        : `${lost}; ${cause.have} of the ${cause.need} required replicas have reported their progress, missing ${named(cause.from, formatter)}`;
+    }
+    case 'no-quorum':
+      return `${cause.have} of ${cause.of} replicas answer, ${cause.need} are needed; ${lastHeard(cause.who, formatter)}`;
+    case 'observer-cut-off':
+      return `this observer takes no transactions: ${cause.have} of ${cause.of} members answer it, ${cause.need} are needed, and no source reaches them`;
+    case 'working-set': {
+      const any = named(cause.who, formatter, 'or');
+      const why = 'only the latest working set knows what was chosen';
+      return cause.from.length === 0
+        ? `nothing can be ordered${lasting} until ${any} is back: ${why}`
+        : `nothing can be ordered${lasting} until ${any} promises: ${why}; ${named(cause.from, formatter)} ${answer(cause.from)} and ${has(cause.from)} not promised`;
+    }
+    case 'view-change': {
+      if (cause.stage === 'opening')
+        return cause.who.length === 0
+          ? `no view is active: view ${cause.view} is being opened${lasting}`
+          : `no view is active: ${who()} has not opened view ${cause.view}${lasting}`;
+      if (cause.stage !== 'asked') return describeElection(cause, lasting, formatter);
+      const short = `no view is active${lasting}: ${cause.have} of ${cause.of} replicas ask for view ${cause.view}, ${cause.need} are needed`;
+      return cause.who.length === 0 ? short : `${short}; ${who()} ${answer(cause.who)} and ${has(cause.who)} not asked`;
+    }
+    case 'catching-up': {
+      const asks = cause.from.length === 0 ? '' : `, asks ${named(cause.from, formatter)}`;
+      const gained = cause.since === null ? '' : `, last made progress ${age(formatter.at - cause.since)} ago`;
+      return `${who()} is catching up: at height ${cause.height} of ${cause.to}${chunksOf(cause)}${asks}${gained}`;
+    }
+    case 'behind': {
+      const stuck = `${who()} is behind: at height ${cause.height} of ${cause.to}${chunksOf(cause)}, and nothing has come${lasting}`;
+      const ahead = `${answer(cause.from)} and ${cause.from.length === 1 ? 'is' : 'are'} ahead`;
+      return cause.from.length === 0
+        ? `${stuck}; no replica that is ahead answers`
+        : `${stuck}; ${named(cause.from, formatter)} ${ahead}`;
+    }
+    case 'block-missing': {
+      const signed = cause.from.length === 0 ? '' : `; ${named(cause.from, formatter)} signed for it`;
+      return `${who()} lacks the certified block ${cause.height}${lasting}${signed}`;
+    }
+    case 'damaged':
+      return describeDamage(cause, who());
+    case 'log-pinned':
+      return cause.stage === 'whole'
+        ? `the whole log of ${who()} is kept, whatever its limits say, because the application has no snapshots and no export`
+        : `the log of ${who()} exceeds its limits, because the application has not stored the blocks${cause.who.length === 1 ? ` above height ${cause.height}` : ''}`;
+    case 'application':
+      if (cause.pauseReason !== undefined) return `the application of ${who()} ${pauseSentences[cause.pauseReason]}`;
+      if (cause.mismatch !== undefined) return `the application's state at ${who()} ${mismatchTexts[cause.mismatch]}`;
+      return describeAppTrouble(cause, who(), cause.who.length === 1);
+    case 'app-slow':
+      return `the application is slow at ${who()}: work waits ${age(cause.ms)} for it`;
+    case 'unproved':
+      return `too few members sign the state of ${who()}`;
+    case 'not-signing':
+      return `${who()} ${answer(cause.who)} and ${has(cause.who)} not signed the state lately`;
+    case 'requests-fail':
+      return cause.answer === 'app-threw'
+        ? 'the application throws (`app-threw`)'
+        : `the answer is \`${cause.answer}\``;
+    case 'app-split':
+      return describeSplit(cause, formatter);
+    case 'app-code':
+      return `the application's code at ${who()} differs from that of the others, and the chain names no application`;
+    case 'app-missing':
+      return `no state can ever be certified: ${describeMissingApplication(cause.who, formatter)}, and ${cause.need} of ${cause.of} members must run one`;
+    case 'disk-slow':
+      return `the ${cause.who.length === 1 ? `disk of ${who()} is` : `disks of ${who()} are`} slow: a synced write takes ${age(cause.ms)}`;
+    case 'disk-low': {
+      const disks = cause.who.length === 1 ? `the disk of ${who()} is` : `the disks of ${who()} are`;
+      return isDiskStop(cause)
+        ? `${disks} nearly full, so all but control and grant transactions are refused`
+        : `${disks} nearly full; with ${cause.lowMax + 1} such disks, submissions are refused`;
+    }
+    case 'clock-off': {
+      const blocks = 'blocks are dated by the others';
+      return cause.who.length === 1
+        ? `the clock of ${who()} is ${apart(cause.offMs)} those of the others; ${blocks}`
+        : `the clocks of ${who()} differ from those of the others; ${blocks}`;
+    }
+    case 'proposal-misdated':
+      return `block ${cause.height}, as ${who()} proposes it, is ${apart(cause.offMs)} the clocks, so nobody votes for it`;
+    case 'votes-missing':
+      return `block ${cause.height} has ${cause.have} of ${cause.of} ${cause.phase}s${lasting}, ${cause.need} are needed; ${who()} ${answer(cause.who)} and ${has(cause.who)} not ${cause.phase === 'promise' ? 'promised' : 'voted'}`;
+    case 'proposal-missing':
+      return `${counted(cause.bundles, 'bundle')} ${cause.bundles === 1 ? 'waits' : 'wait'}, and block ${cause.height} has not come from ${who()}, the primary,${lasting}`;
+    case 'checkpoint-missing':
+      return `nothing is proposed before the checkpoint at ${cause.height}, which has ${cause.have} of ${cause.of} signatures${lasting}, ${cause.need} are needed; ${who()} ${answer(cause.who)} and ${has(cause.who)} not signed`;
+    case 'primary-silent':
+      return `${who()}, the primary of view ${cause.view}, has not been heard${lasting}`;
+    case 'primary-slow':
+      return `${who()}, the primary of view ${cause.view}, lets bundles wait too long: it was late for ${age(cause.lateMs)}, and at ${age(cause.lateMsMax)} it is suspected`;
+    case 'stalled':
+      return cause.what === 'disk'
+        ? `the disk of ${who()} itself took ${age(cause.ms)}${ago(cause.since, formatter)}: it blames nobody for that time`
+        : `${who()} itself stalled for ${age(cause.ms)}${ago(cause.since, formatter)} (event loop): it blames nobody for that time`;
+    case 'two-proposals':
+      return `${who()}, the primary, has proposed two blocks for height ${cause.height}: ${named(cause.from, formatter)} ${cause.from.length === 1 ? 'votes' : 'vote'} for another one`;
+    case 'proven-faulty':
+      return `${who()} ${cause.who.length === 1 ? 'is' : 'are'} proven faulty: the proof is two signed statements that contradict each other (\`synod evidence\`)`;
+    case 'duplicate-process': {
+      const at = cause.addresses.map(printable).join(' and ') || 'addresses that the replicas see differently';
+      return `two processes use the key of ${who()}, at ${at}`;
+    }
+    case 'throttled':
+      return `the messages of ${who()} cost more than a member's share, and are throttled`;
+    case 'readers-wait':
+      return `the readers of the user ${cause.name} keep ${cause.open} reads waiting at ${who()}`;
+    case 'uplink-full':
+      return `the ${cause.who.length === 1 ? `uplink of ${who()} is` : `uplinks of ${who()} are`} full`;
+    case 'uplink-slow':
+      return `the uplink of ${who()} carries only ${cause.mbit.toFixed(1)} Mbit/s, and \`uplinkMbit\` is ${cause.needMbit}`;
+    case 'not-voting':
+      return `${who()} ${answer(cause.who)} and ${cause.who.length === 1 ? 'does' : 'do'} not vote${lasting}`;
+    case 'asks-alone':
+      return `only ${who()} ${cause.who.length === 1 ? 'asks' : 'ask'} for view ${cause.view}, and ${cause.who.length === 1 ? 'does' : 'do'} not vote meanwhile`;
+    case 'member-away':
+      return `${lastHeard(cause.who, formatter)}; ${cause.have} of ${cause.of} answer, ${cause.need} are needed`;
+    case 'recording-missing':
+      return `no report comes from ${who()}, and the peers hear ${cause.who.length === 1 ? 'it' : 'them'}`;
+    case 'cut-off':
+      return `${who()} ${cause.who.length === 1 ? 'runs and does' : 'run and do'} not hear a quorum${lasting}; the others do, ${cause.have} of ${cause.of}`;
+    case 'split':
+      return `${cause.have} of ${cause.of} replicas run, and no ${cause.need} of them hear each other${lasting}: ${describeGroups(cause.groups, formatter)}`;
+    case 'link-down':
+      return cause.pairs
+        .map(([a, b]) => `${formatter.nameOf(a)} and ${formatter.nameOf(b)} do not hear each other`)
+        .join(', ');
+    case 'unreachable':
+      return `${who()} cannot be reached`;
+  }
+}
+
+/** Describes what a leader or candidate waits for, in crash-fault mode. */
+function describeElection(
+  { stage, who, view, have, need, of }: Extract<Cause, { code: 'view-change' }>,
+  lasting: string,
+  formatter: Formatter,
+): string {
+  const lack = (done: string) =>
+    who.length === 0 ? '' : `; ${named(who, formatter)} ${answer(who)} and ${has(who)} not ${done}`;
+  const owner = formatter.nameOf(asReplicaId(view % of)); // in crash-fault mode, member 0 owns view 0 of every epoch
+  if (stage === 'noted')
+    return `nothing new is ordered before the working set of view ${view} is noted by all its members, and by ${need} of ${of} replicas${lasting}: ${have} ${have === 1 ? 'has' : 'have'} done so${lack('noted it')}`;
+  if (stage === 'leader') {
+    const said = `${have} of ${of} replicas ${have === 1 ? 'says' : 'say'}`;
+    if (who.length > 0)
+      return `${named(who, formatter)} hears no leader${lasting}, and others do: ${said} so, ${need} must for another to be elected`;
+    const next = have >= need ? 'enough to start an election' : `${need} must for one to be elected`;
+    return `no leader is heard${lasting}: ${said} so, ${next}`;
+  }
+  const [votes, done] = stage === 'vote' ? ['votes', 'voted'] : ['promises', 'promised'];
+  return `no leader is elected: ${owner} is a candidate in view ${view} and has ${have} of ${of} ${votes}${lasting}, ${need} are needed${lack(done)}`;
+}
+
+const chunksOf = ({ chunks }: Extract<Cause, { code: 'catching-up' | 'behind' }>): string =>
+  chunks === null ? '' : ` (${chunks.have} of ${chunks.need} chunks of a checkpoint)`;
+
+/** `{all}` stands for the action's members, `{any}` for as many as are needed, and `{how}` for its detail. */
+const remedies = {
+  start: "bring back {any}; `synod why` in a node's folder quotes its last fatal error; if one runs, {how}",
+  connect: '{how}',
+  code: '{how}',
+  answer: 'read the log of {all}, and {how}',
+  'start-app': 'read the log of `synod app serve` at {all}, and restart it',
+  look: 'look at the log of {any}',
+  disk: 'look at the disk of {all}: a vote is sent only when it is durable',
+  free: 'free some space on {any}: enlarge the volume, delete other files, or lower `retainMiB`',
+  clock: 'set the clock of {all} (NTP)',
+  replace: 'replace {all}: add another member first, then remove {all} (`synod member add`, `synod member remove`)',
+  stop: 'stop the second process of {all}; if its operator did not start it, replace the key (`synod member rotate`)',
+  spread: 'give a heavy reader a token of its own, or move the readers of {all} to observers',
+  widen: 'nothing is broken; for a higher rate, give {all} more bandwidth, or submit through other members',
+  uplink: 'give {all} more bandwidth, or lower the parameter (`synod param set uplinkMbit=N`)',
+  rebuild:
+    'give {all} the same deterministic application as the others (`synod app check`); then stop {all}, run `synod app set-aside`, and start again',
+  compare:
+    'compare the versions of the application, and run `synod app check`; then stop each member whose state is wrong, and run `synod app set-aside` there; when those run again, have `synod app switch VERSION --repair` signed',
+  'set-aside':
+    'stop {all}, run `synod app set-aside` there, and start again; a state that is only ahead needs nothing if its node catches up',
+  export:
+    'enlarge the volume of {all} and set `retainBlocks` to "all" without `retainMiB`, or give the application `export` and `import`; `pruneWithoutSnapshots` frees space too, but then no backup holds the state',
+  repair: 'at {all}, {how}',
+  store:
+    "enlarge the volume of {all}, or get the application going (see the node's log); lower limits free nothing until then",
+  run: 'start {any} with the application (`appSocket`, or `--app` in development)',
+  submit: 'submit transactions if the network is idle: new blocks end the quarantine',
+  wait: 'nothing yet: this will resolve itself, or another cause will appear',
+};
+
+export type ActionCode = keyof typeof remedies;
+export const actionCodes = Object.keys(remedies) as ActionCode[]; // the keys of the literal above
+
+export function describeAction(action: Action, formatter: Formatter): string {
+  const { code, who, count } = action;
+  const all = named(who, formatter);
+  const some = count === 1 ? named(who, formatter, 'or') : `any ${count} of ${all}`;
+  const text = remedies[code].replace('{how}', detailOf(action));
+  return text.replace(/{all}|{any}/g, (mark) => (mark === '{any}' && count < who.length ? some : all));
+}
+
+function detailOf({ code, reason, about, answer, part, transaction = '' }: Action): string {
+  if (about !== undefined) return codeRemedies[about].replace('{transaction}', transaction);
+  if (part !== undefined) return remedyFor(part);
+  if (answer?.endsWith('-threw')) return 'compare the exception with the last settings (`synod changes`)';
+  if (answer !== undefined) return `look up \`${answer}\` in docs/reference/`;
+  if (code === 'connect') return connectionRemedies[reason ?? 'no-answer'];
+  return reason ? 'check its address and port' : 'it hangs or its network is broken';
+}
+
+/** Describes a peer's last message, and how many of its recent votes arrived. */
+export function describePeer(peer: PeerView, formatter: Formatter): string {
+  const { replica, connected, heardAt, heard, height, view, votes } = peer;
+  const share = votes === null || votes.of === 0 ? '' : `, ${votes.heard} of ${votes.of} votes heard`;
+  const connection = connected ? share : ', not connected';
+  if (heardAt === null) return `${formatter.nameOf(replica)}: nothing was ever heard${connection}`;
+  const kind = printable(heard ?? 'a message');
+  return `${formatter.nameOf(replica)}: ${kind} ${age(formatter.at - heardAt)} ago, at height ${height} in view ${view}${connection}`;
+}
+
+const ofView: readonly string[] = ['view-change', 'new-view', 'lead', 'promise', 'vote', 'noted'];
+
+export function describeWait(
+  { what, height, view, have, need, missing, since }: Explanation['waits'][number],
+  formatter: Formatter,
+): string {
+  const lasting = `for ${age(formatter.at - since)}`;
+  if (what === 'readmission') return `readmission: until block ${height} is decided, ${lasting}`;
+  if (what === 'standing')
+    return `standing: ${have} of ${need} answers needed, missing ${named(missing, formatter)}, ${lasting}`;
+  if (what === 'leader')
+    return `leader: none is heard, as ${have} say and ${need} must, missing ${named(missing, formatter)}, ${lasting}`;
+  const where = ofView.includes(what) ? `view ${view}` : `block ${height}`;
+  return `${what} for ${where}: ${have} of ${need} needed, missing ${named(missing, formatter)}, ${lasting}`;
+}
+
+/** At most this many names are listed. */
+const NAMES_MAX = 12;
+
+export const named = (who: readonly ReplicaId[], { nameOf }: Pick<Formatter, 'nameOf'>, last?: 'or'): string =>
+  listed(who.map(nameOf), last);
+
+export function listed(all: readonly string[], last = 'and'): string {
+  const names = all.slice(0, NAMES_MAX);
+  if (all.length > NAMES_MAX) names.push(`${all.length - NAMES_MAX} more`);
+  const end = names.pop() ?? 'nobody';
+  return names.length === 0 ? end : `${names.join(', ')} ${last} ${end}`;
+}
+
+function lastHeard(who: readonly ReplicaId[], formatter: Formatter): string {
+  const texts = who.slice(0, NAMES_MAX).map((id) => {
+    const at = formatter.heardAt(id);
+    return at === null
+      ? `${formatter.nameOf(id)} was never heard`
+      : `${formatter.nameOf(id)} was last heard ${age(formatter.at - at)} ago`;
+  });
+  if (who.length > NAMES_MAX) texts.push(`${who.length - NAMES_MAX} more are away`);
+  return texts.join(', ');
+}
+
+/** Formats a duration, rounded for people. */
+export function age(ms: number): string {
+  if (ms < 1_000) return `${Math.max(0, Math.round(ms))} ms`;
+  if (ms < 120_000) return `${(ms / 1_000).toFixed(1)} s`;
+  if (ms < 7_200_000) return `${Math.round(ms / 60_000)} min`;
+  if (ms < 172_800_000) return `${Math.round(ms / 3_600_000)} h`;
+  return `${Math.round(ms / 86_400_000)} days`;
+}
+
+const ago = (at: Millis | null, formatter: Formatter): string => (at === null ? '' : `, ${age(formatter.at - at)} ago`);
+const apart = (offMs: number): string => `${age(Math.abs(offMs))} ${offMs > 0 ? 'ahead of' : 'behind'}`;
+const answer = (who: readonly ReplicaId[]): string => (who.length === 1 ? 'answers' : 'answer');
+const has = (who: readonly ReplicaId[]): string => (who.length === 1 ? 'has' : 'have');
+export const counted = (count: number, thing: string): string => `${count} ${thing}${count === 1 ? '' : 's'}`;
+
+/** Names the one member whose application differs, or else lists the groups with equal hashes. */
+function describeSplit(
+  { who, groups, height, without }: Extract<Cause, { code: 'app-split' }>,
+  formatter: Formatter,
+): string {
+  const first = `first seen at height ${height}`;
+  const idle = without.length === 0 ? '' : `; ${describeMissingApplication(without, formatter)}`;
+  const others = groups.find((group) => !group.some((id) => who.includes(id)));
+  return who.length === 1 && groups.length === 2 && others !== undefined
+    ? `the application of ${named(who, formatter)} differs from ${others.length === 1 ? 'that' : 'those'} of ${named(others, formatter)}, ${first}${idle}`
+    : `the applications differ, ${first}; their hashes form the groups ${describeGroups(groups, formatter)}${idle}`;
+}
+
+const describeGroups = (groups: readonly (readonly ReplicaId[])[], formatter: Formatter): string =>
+  groups.map((group) => `{${named(group, formatter)}}`).join(' ');
+
+const describeMissingApplication = (who: readonly ReplicaId[], formatter: Formatter): string =>
+  `${named(who, formatter)} ${who.length === 1 ? 'runs' : 'run'} no application`;
+
+const mismatchTexts = {
+  foreign: 'is of another chain or history, so it is refused (`app-state-foreign`)',
+  ahead: 'is ahead of the log, so submissions are refused there',
+};
+
+/** The sentence about several members names no height, because each has its own, unless all name one transaction. */
+function describeAppTrouble({ stage, height, failing, fetched }: AppTrouble, who: string, isOne: boolean): string {
+  if (failing !== undefined && (isOne || failing.transaction !== undefined)) {
+    const where = `in block ${failing.height}${failing.transaction ? `, at transaction ${failing.transaction}` : ''}`;
+    return `the application of ${who} keeps ${stage === 'hung' ? 'hanging' : 'failing'} ${where}, and is restarted after pauses of up to 10 s`;
+  }
+  const at = (words: string) => (isOne ? `${words} height ${height}` : '');
+  const trouble = {
+    starting: 'is still starting',
+    stopped: 'does not answer at its socket',
+    failed: `has failed${at(' after')}, and is restarted`,
+    hung: `hangs${at(' after')}, and is restarted if that lasts`,
+    behind: `is far behind${at(', at')}, so submissions are refused there`,
+    restoring: `lacks blocks${at(' above')}, and ${isOne && fetched ? `has fetched ${fetched.chunks} of the ${fetched.of} chunks of` : 'waits for'} a snapshot`,
+    stranded: `lacks blocks${at(' above')} and has no snapshots, so it needs a node or a backup that has those blocks`,
+    diverged: `differs from the others${at(', first seen at')}`,
+  }[stage];
+  return `the application of ${who} ${trouble}`;
+}

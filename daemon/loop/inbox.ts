@@ -1,0 +1,396 @@
+// Turns frames from peers into inputs of the core. Checking signatures is the largest cost of a message, so the inbox
+// checks as late and as seldom as it can. It also keeps a peer that floods from delaying the others.
+//
+// A frame passes these stages:
+//   1. `push` puts the frame into its sender's queue for votes, or into that for bulk data. A full queue drops the
+//      frame, and the peer retransmits it later.
+//   2. A vote, a status or a small batch is decoded at once, to see whether it needs a turn. A vote waits until it can
+//      complete a quorum (LOOP-1). This cuts the steps for a block from six to three.
+//   3. `take` serves the queues for one turn, and drops each frame that the core does not want.
+//   4. The signatures of the remaining frames are verified. An invalid frame is refused with a code. Every other
+//      frame becomes an input.
+//
+// Invariants:
+//   - The core receives only verified messages.
+//   - An unverified vote can cause a turn, but only verified votes can make the inbox drop another vote (LOOP-2). So
+//     forged votes cannot displace the real ones.
+//   - Each peer has its own queues and limits, so no peer can take the room of another.
+//   - Frames of the next epoch are kept for that epoch, within a limit. A frame of another epoch is no offence.
+//
+// Example: of four members, three are a quorum. A backup has counted the primary's prepare and its own. Two more
+// prepares arrive before the next turn. The first is verified and completes the quorum, and the second is dropped
+// without a check. Only at a few sampled heights does the core want all votes (engine/turnout.ts).
+
+import { equalBytes, toHex } from '../../crypto/bytes.ts';
+import type { Epoch, Hash, ReplicaId } from '../../protocol/base/types.ts';
+import type { Core, Input } from '../../protocol/core.ts';
+import { countsIn, epochIn } from '../../protocol/verify/verify.ts';
+import type {
+  Outline,
+  PrePrepare,
+  ReplicaMessage,
+  SignedMessage,
+  Verified,
+  Vote,
+} from '../../protocol/wire/replica-messages.ts';
+import { canBeCarried, isAnswer, isRequestKind, isVote, type Lane, laneOf } from './kinds.ts';
+import { LOOP_LIMITS } from './limits.ts';
+import type { PeerShares } from './shares.ts';
+
+/** A frame as it came, from an authenticated peer. */
+export interface Arrived<Frame> {
+  readonly from: ReplicaId;
+  readonly frame: Frame;
+  /** The key that the peer authenticated with. Undefined if that is its key in the current epoch. */
+  readonly key?: Uint8Array | undefined;
+}
+
+/** Why a frame yields no message: it is invalid, or belongs to another epoch (null if that epoch is unknown). */
+export type NotOpened = { readonly refused: string; readonly kind: string } | { readonly ofEpoch: Epoch | null };
+
+/** How frames become messages. In the daemon they are bytes, in the simulator messages that go by value. */
+export interface Opener<Frame> {
+  readonly epoch: Epoch;
+  sizeOf(frame: Frame): number;
+  /** Returns undefined for an unknown kind. */
+  kindOf(frame: Frame): string | undefined;
+  open(arrived: Arrived<Frame>): SignedMessage<ReplicaMessage> | NotOpened;
+  /** Verifies signatures and certificates. On failure, counts the refusal and returns null. */
+  check(
+    signed: SignedMessage<ReplicaMessage>,
+    arrived: Pick<Arrived<Frame>, 'from' | 'key'>,
+  ): Verified<ReplicaMessage> | null;
+}
+
+export interface InboxParts<Frame> {
+  readonly core: Pick<Core, 'wants' | 'presses' | 'needs'>;
+  /** Absent if members are trusted, or if work takes no time, as in the simulator. */
+  readonly shares?: PeerShares | undefined;
+  readonly opener: Opener<Frame>;
+  /** Milliseconds of any clock. */
+  readonly now: () => number;
+  /** Called for a frame that an honest peer would not send. */
+  readonly refused: (from: ReplicaId, code: string, kind: string) => void;
+  /** Called when a frame is dropped because its sender's share of the queue is full. */
+  readonly dropped: () => void;
+}
+
+/** Small, frequent kinds. They are decoded on arrival, to see whether a turn is due. */
+const mayWait: Partial<Record<string, true>> = { prepare: true, commit: true, status: true, batch: true };
+const SMALL_BYTES = 8 << 10;
+
+const nobody: ReadonlySet<ReplicaId> = new Set();
+
+/** [SHARE-3] A turn serves the queues with the lowest number first. */
+const PRIORITY = { usual: 0, afterVotes: 1, inDebt: 2 } as const;
+
+interface Queued<Frame> extends Arrived<Frame> {
+  readonly at: number;
+  /** Counts the frames of all peers. */
+  readonly number: number;
+  /** Set if the frame was decoded on arrival. */
+  readonly signed: SignedMessage<ReplicaMessage> | null;
+}
+
+/** The waiting frames of one peer. A frame's kind decides its lane, whichever connection brought it. */
+interface Queue<Frame> {
+  readonly from: ReplicaId;
+  readonly lane: Lane;
+  readonly frames: Queued<Frame>[];
+  bytes: number;
+  /** When the queue last had its turn, as a count of frames taken. */
+  servedAt: number;
+}
+
+export class PeerInbox<Frame> {
+  readonly #parts: InboxParts<Frame>;
+  readonly #queues = { vote: new Map<ReplicaId, Queue<Frame>>(), bulk: new Map<ReplicaId, Queue<Frame>>() };
+  /** The queues that are not empty. */
+  readonly #filled = new Set<Queue<Frame>>();
+  #pushed = 0;
+  #taken = 0;
+  #isBehind = false;
+  /** The votes in the queue, and the votes that the current turn has verified. */
+  readonly #waiting = new CastVotes();
+  readonly #votes = new CastVotes();
+  /** The signatures of the batches that the current turn has verified. */
+  readonly #batches = new Set<string>();
+  /** [EPO-22] Frames from peers that have already begun the next epoch. */
+  readonly #early = new Map<ReplicaId, { readonly frames: Arrived<Frame>[]; bytes: number }>();
+
+  constructor(parts: InboxParts<Frame>) {
+    this.#parts = parts;
+  }
+
+  /** Frames that wait. */
+  get size(): number {
+    return this.#pushed - this.#taken;
+  }
+  get bytes(): number {
+    return [...this.#filled].reduce((sum, { bytes }) => sum + bytes, 0);
+  }
+  /** True if the last turn had no time for all frames that were due. */
+  get isBehind(): boolean {
+    return this.#isBehind;
+  }
+  /** When the oldest waiting frame arrived, or null. The backlog of a peer in debt does not count: it is no stall. */
+  get oldestAt(): number | null {
+    const times = [...this.#filled].flatMap((queue) => (this.#owes(queue) ? [] : queue.frames[0]!.at)); // not empty
+    return times.length === 0 ? null : Math.min(...times);
+  }
+
+  /**
+   * [SHARE-2] True if the peer's connection of this lane should not be read now.
+   * Either connection can fill either queue.
+   */
+  isBlocked(from: ReplicaId, lane: Lane): boolean {
+    const { shares } = this.#parts;
+    const { framesPerPeerMax, frameBytesPerPeerMax } = LOOP_LIMITS;
+    const votes = this.#queue(from, 'vote');
+    const bulk = this.#queue(from, 'bulk');
+    const bytes = votes.bytes + bulk.bytes;
+    if (bytes >= frameBytesPerPeerMax || shares?.isThrottled(from, 'vote')) return true;
+    const isHalfFull = bytes >= frameBytesPerPeerMax / 2 || bulk.frames.length >= framesPerPeerMax / 2;
+    return lane === 'bulk' && (isHalfFull || shares?.isThrottled(from, 'bulk') === true);
+  }
+
+  /**
+   * Queues a frame, and returns true if a turn is due. Frames beyond a queue's limit are dropped;
+   * the peer will retransmit.
+   */
+  push(arrived: Arrived<Frame>): boolean {
+    const { opener, now, dropped, shares } = this.#parts;
+    const { from, frame, key } = arrived;
+    const kind = opener.kindOf(frame);
+    const queue = this.#queue(from, isRequestKind(kind) ? 'bulk' : laneOf(kind));
+    const cost = shares?.meter(opener.sizeOf(frame));
+    const isFull = queue.frames.length >= LOOP_LIMITS.framesPerPeerMax;
+    if (isFull) dropped();
+    const signed = isFull ? 'unwanted' : this.#glance(arrived, kind);
+    if (signed === 'unwanted') {
+      shares?.charge(from, 'vote', cost?.() ?? 0);
+      return false;
+    }
+    queue.frames.push({ from, frame, key, at: now(), number: this.#pushed++, signed });
+    queue.bytes += opener.sizeOf(frame);
+    this.#filled.add(queue);
+    if (shares?.isThrottled(from, queue.lane)) return false;
+    return signed === null || this.presses(signed.message, signed.sender);
+  }
+
+  #queue(from: ReplicaId, lane: Lane): Queue<Frame> {
+    const queue = this.#queues[lane].get(from) ?? { from, lane, frames: [], bytes: 0, servedAt: 0 };
+    this.#queues[lane].set(from, queue);
+    return queue;
+  }
+
+  #owes({ from, lane }: Queue<Frame>): boolean {
+    return this.#parts.shares?.isInDebt(from, lane) === true;
+  }
+
+  /**
+   * [LOOP-1] True if this waiting message, or this replica's own pledge, needs a turn now. Also notes a vote as
+   * waiting.
+   */
+  presses(message: ReplicaMessage, sender: ReplicaId): boolean {
+    const { core } = this.#parts;
+    if (core.presses === undefined) return true;
+    if (!isVote(message)) return core.presses(message, sender, nobody);
+    this.#waiting.add(message, sender);
+    return core.presses(message, sender, this.#waiting.like(message));
+  }
+
+  /**
+   * Decodes a frame of a kind that may wait.
+   * Returns null for other kinds and for irregular frames, which the turn handles.
+   */
+  #glance(arrived: Arrived<Frame>, kind = ''): SignedMessage<ReplicaMessage> | 'unwanted' | null {
+    const { opener, core } = this.#parts;
+    if (core.presses === undefined || arrived.key !== undefined || mayWait[kind] === undefined) return null;
+    if (opener.sizeOf(arrived.frame) > SMALL_BYTES) return null;
+    const signed = opener.open(arrived);
+    if (!('message' in signed)) return null;
+    const { message, sender } = signed;
+    const isPlain = sender === arrived.from && 'epoch' in message && message.epoch === opener.epoch;
+    if (!isPlain) return null;
+    return core.wants(message, sender) ? signed : 'unwanted';
+  }
+
+  /** Turns as many frames into inputs as one turn has time for. */
+  take(inputs: Input[]): void {
+    const { opener, now, shares } = this.#parts;
+    const began = now();
+    this.#waiting.clear();
+    this.#votes.clear();
+    this.#batches.clear();
+    for (const input of inputs) {
+      if (input.type !== 'own' || !isVote(input.signed.message)) continue;
+      this.#votes.add(input.signed.message, input.signed.sender);
+      shares?.voted();
+    }
+    // Only a queue that is served can get into debt during the turn.
+    const ranks = new Map<Queue<Frame>, number>();
+    for (const queue of this.#filled) this.#rank(queue, ranks);
+    while (ranks.size > 0) {
+      const [queue] = [...ranks].reduce((first, other) => (other[1] < first[1] ? other : first));
+      const { from, frame, key, signed } = queue.frames.shift()!; // a ranked queue is not empty
+      queue.bytes -= opener.sizeOf(frame);
+      queue.servedAt = ++this.#taken;
+      if (queue.frames.length === 0) this.#filled.delete(queue);
+      const arrived = { from, frame, key };
+      const cost = shares?.meter(opener.sizeOf(frame));
+      const checked = signed === null ? this.#open(arrived) : this.#check(arrived, signed);
+      const isFirst = checked !== null && this.#note(checked);
+      shares?.charge(from, queue.lane, this.#dueFor(from, isFirst ? checked : null, cost?.() ?? 0));
+      if (checked !== null)
+        inputs.push({ type: 'message', signed: checked, ...(checked.sender !== from && { via: from }) });
+      this.#rank(queue, ranks);
+      if (now() - began > LOOP_LIMITS.turnMsMax) break;
+    }
+    this.#isBehind = ranks.size > 0;
+  }
+
+  /**
+   * [SHARE-3] Sets the queue's rank in this turn; the lowest goes first. While time suffices, frames are taken in their
+   * order of arrival. Otherwise votes come first, and the peers are served in rotation. A peer in debt always comes
+   * last.
+   */
+  #rank(queue: Queue<Frame>, ranks: Map<Queue<Frame>, number>): void {
+    const { from, lane, frames, servedAt } = queue;
+    const [next] = frames;
+    if (next === undefined || this.#parts.shares?.isThrottled(from, lane)) return void ranks.delete(queue);
+    // No count of frames exceeds `#pushed`, so the priority always decides first.
+    const order = this.#isBehind ? servedAt : next.number;
+    ranks.set(queue, this.#priorityOf(queue) * (this.#pushed + 1) + order);
+  }
+
+  #priorityOf(queue: Queue<Frame>): number {
+    if (this.#owes(queue)) return PRIORITY.inDebt;
+    return this.#isBehind && queue.lane === 'bulk' ? PRIORITY.afterVotes : PRIORITY.usual;
+  }
+
+  /**
+   * Notes a verified vote, proposal or batch. Returns false if this turn already has one from that sender at the same
+   * position.
+   */
+  #note({ message, sender, signature }: SignedMessage<ReplicaMessage>): boolean {
+    if (message.kind === 'batch') return this.#batches.size < this.#batches.add(toHex(signature)).size;
+    if (isVote(message)) return this.#votes.add(message, sender);
+    return (message.kind !== 'pre-prepare' && message.kind !== 'outline') || this.#votes.proposed(message, sender);
+  }
+
+  /** [SHARE-1] Returns what the peer owes for a frame that cost `ms`. `signed` is null if the frame was of no use. */
+  #dueFor(from: ReplicaId, signed: SignedMessage<ReplicaMessage> | null, ms: number): number {
+    const { core, shares } = this.#parts;
+    if (signed === null || shares === undefined) return ms;
+    const { message, sender } = signed;
+    if (message.kind === 'batch' && sender === from) return shares.bodies(sender, message.bundles, ms);
+    if (core.needs?.(message, sender) !== true) return ms;
+    // [SHARE-4] The owner of a batch pays for it, and not the peer that relays it.
+    if (message.kind === 'batch') shares.charge(sender, 'bulk', shares.bodies(sender, message.bundles, ms));
+    return 0;
+  }
+
+  /** Returns all waiting frames for the next epoch, starting with those that were kept for it. */
+  leave(): readonly Arrived<Frame>[] {
+    const waiting = [...this.#filled].flatMap(({ frames }) => frames).sort((a, b) => a.number - b.number);
+    return [...[...this.#early.values()].flatMap(({ frames }) => frames), ...waiting];
+  }
+
+  /** Decodes and verifies a frame. Returns null if the frame is refused, unwanted, or of another epoch. */
+  #open(arrived: Arrived<Frame>): Verified<ReplicaMessage> | null {
+    const { from, frame, key } = arrived;
+    const { opener } = this.#parts;
+    // [EPO-23] Every frame under another key belongs to a later epoch, except answers to this replica's requests.
+    if (key !== undefined && !isAnswer(opener.kindOf(frame))) return this.#keep(arrived);
+    const signed = opener.open(arrived);
+    if ('ofEpoch' in signed) return this.#ofOtherEpoch(arrived, signed.ofEpoch);
+    // [LANE-4] A relayed batch may bear a key that its owner has only in another epoch.
+    if ('refused' in signed && signed.refused === 'sender-unknown' && signed.kind === 'batch') return null;
+    if ('refused' in signed) return this.#refuse(from, signed.refused, signed.kind);
+    const epoch = epochIn(signed.message);
+    if (epoch !== null && !countsIn(opener.epoch, epoch, signed.message.kind) && signed.message.kind !== 'status')
+      return this.#ofOtherEpoch(arrived, epoch);
+    return this.#check(arrived, signed);
+  }
+
+  /** Verifies a decoded message if the core wants it. Returns null if the message is unwanted or refused. */
+  #check(arrived: Arrived<Frame>, signed: SignedMessage<ReplicaMessage>): Verified<ReplicaMessage> | null {
+    const { core, opener } = this.#parts;
+    const { from } = arrived;
+    const { message, sender } = signed;
+    if (!core.wants(message, sender, isVote(message) ? this.#votes.like(message) : undefined)) return null;
+    // Only some kinds may be relayed (PBFT-NV-5, LANE-4). Other messages must come from their signer.
+    if (sender !== from && !canBeCarried(message.kind)) return this.#refuse(from, 'not-the-sender', message.kind);
+    return opener.check(signed, arrived);
+  }
+
+  #refuse(from: ReplicaId, code: string, kind: string): null {
+    this.#parts.refused(from, code, kind);
+    return null;
+  }
+
+  /**
+   * [EPO-13] [EPO-22] Keeps a frame of the next epoch, and ignores those of other epochs without blaming the sender.
+   * Each peer has its own share of the space, and retransmits what does not fit.
+   */
+  #ofOtherEpoch(arrived: Arrived<Frame>, epoch: Epoch | null): null {
+    const { opener } = this.#parts;
+    const isKept = epoch === opener.epoch + 1 && !isAnswer(opener.kindOf(arrived.frame));
+    return isKept ? this.#keep(arrived) : null;
+  }
+
+  /** Keeps a frame for the next epoch, if its sender's share has room. Returns null, because there is no input now. */
+  #keep(arrived: Arrived<Frame>): null {
+    const { from, frame } = arrived;
+    const bytes = this.#parts.opener.sizeOf(frame);
+    const kept = this.#early.get(from) ?? { frames: [], bytes: 0 };
+    const { earlyFramesPerPeerMax, earlyBytesPerPeerMax } = LOOP_LIMITS;
+    if (kept.frames.length >= earlyFramesPerPeerMax || kept.bytes + bytes > earlyBytesPerPeerMax) return null;
+    kept.frames.push(arrived);
+    kept.bytes += bytes;
+    this.#early.set(from, kept);
+    return null;
+  }
+}
+
+/** The hash that each replica has voted for. Null: its vote may be spent on an unknown one. */
+type VotesAtPosition = Record<Vote['kind'], Map<ReplicaId, Hash | null>>;
+
+/** [LOOP-2] The votes of each replica. As in the core, only a replica's first vote at a place counts (PBFT-P-3). */
+class CastVotes {
+  /** By height, then by view. */
+  readonly #positions = new Map<number, Map<number, VotesAtPosition>>();
+
+  /** Returns the replicas that have cast this vote. Beyond a quorum, no further vote needs a check. */
+  like({ kind, view, height, hash }: Vote): ReadonlySet<ReplicaId> {
+    const votes = this.#positions.get(height)?.get(view)?.[kind];
+    if (votes === undefined) return nobody;
+    const voters = new Set<ReplicaId>();
+    for (const [voter, voted] of votes) if (voted !== null && equalBytes(voted, hash)) voters.add(voter);
+    return voters;
+  }
+
+  /** Returns true for the sender's first vote at this place. */
+  add({ kind, view, height, hash }: Omit<Vote, 'epoch' | 'hash'> & { hash: Hash | null }, sender: ReplicaId): boolean {
+    const views = this.#positions.get(height) ?? new Map<number, VotesAtPosition>();
+    const position = views.get(view) ?? { prepare: new Map(), commit: new Map() };
+    this.#positions.set(height, views.set(view, position));
+    if (position[kind].has(sender)) return false;
+    position[kind].set(sender, hash);
+    return true;
+  }
+
+  /**
+   * Notes a proposal, and returns true if it is the first at its position. The core may count the proposal as its
+   * sender's prepare (PBFT-PP-5), or refuse it. So no prepare of that sender is sure to count.
+   */
+  proposed(proposal: PrePrepare | Outline, sender: ReplicaId): boolean {
+    const { height } = (proposal.kind === 'outline' ? proposal : proposal.block).header;
+    return this.add({ kind: 'prepare', view: proposal.view, height, hash: null }, sender);
+  }
+
+  clear(): void {
+    if (this.#positions.size > 0) this.#positions.clear();
+  }
+}

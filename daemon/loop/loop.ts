@@ -1,0 +1,210 @@
+// The event loop around a core, without any I/O of its own. It does the caller's duties of protocol/core.ts. The daemon
+// drives the loop with real sockets and files, and the simulator with simulated ones. So the simulator also tests the
+// order of writes and sends, on which safety depends.
+//
+// Inputs only queue up when they arrive. A *turn* takes what has arrived, and steps the core once:
+//
+//   frames, bundles ──▶ turn ──▶ core.step ──▶ deliver, then persister.ts: send at once ‖ persist, then sign and send
+//        ▲                                                                       │
+//        └────── own votes, once they are durable and signed ────────────────────┘
+//
+// The owner of the loop calls `turn` after the loop has called `wake`, and at `wakeAt` at the latest. Under load more
+// inputs share one turn, and more votes share one write, so the cost for each input falls.
+//
+// Invariants:
+//   - A turn never waits for the disk or the network.
+//   - A vote is signed and counted only after its write is durable.
+//   - Every queue has a bound (limits.ts). A bundle (a client's list of transactions) beyond the bound is refused, and
+//     a frame beyond the bound is dropped.
+//   - After the epoch has ended, no turn runs. `leave` returns the waiting bundles and frames for the next epoch.
+//
+// Example: a PBFT backup among four members. The proposal causes the first turn, which starts a write. The replica's
+// own prepare comes back, and completes no quorum, so it waits. Another backup's prepare completes the quorum, and
+// causes the second turn, which pledges the commit. The third commit causes the third turn, which delivers the block.
+//
+// The other files:
+//
+//   inbox.ts, kinds.ts         queue, filter and verify the frames of peers
+//   shares.ts                  limits the time that one peer can take from this replica
+//   persister.ts, pending.ts   persist, then send; group commit
+//   server.ts, reading.ts      answer catch-up requests from the log, when the core's budget allows it
+//   role.ts                    decides whether a node runs this loop as a member, or only observes
+
+import { asHeight, asMillis, type Height, type Millis, type ReplicaId } from '../../protocol/base/types.ts';
+import type { SignedBundle } from '../../protocol/chain/bundle.ts';
+import { contiguousFrom, type Extent } from '../../protocol/chain/gaps.ts';
+import type { Core, Input, Ready, Serving } from '../../protocol/core.ts';
+import { type BlockSigner, type Proven, withProofs } from '../../protocol/engine/crash-proof.ts';
+import { encodePayload } from '../../protocol/wire/codec.ts';
+import { asVerified, type FetchBlock } from '../../protocol/wire/replica-messages.ts';
+import type { Arrived, PeerInbox } from './inbox.ts';
+import type { FetchAnswer } from './kinds.ts';
+import { LOOP_LIMITS } from './limits.ts';
+
+export interface LoopParts<Frame> {
+  readonly self: ReplicaId;
+  readonly inbox: PeerInbox<Frame>;
+  readonly log: Extent;
+  /** [CFT-PR-1] In crash-fault mode: the proof of a block is this replica's signature. */
+  readonly blockSigner?: BlockSigner | undefined;
+  /** [STALL-3] How far the wall clock is ahead of the clock of the turns, in milliseconds. */
+  readonly wallAheadMs: () => number;
+  /** [DISK-2] Default: never. */
+  readonly isDiskLow?: (() => boolean) | undefined;
+  /**
+   * [STALL-1] Returns this replica's stalls since the last call, and its `lag` if that has changed.
+   * `lateMs` is how late this step is.
+   */
+  readonly stalls: (lateMs: number) => readonly Input[];
+  readonly step: Core['step'];
+  readonly deliver: (blocks: readonly Proven[]) => void;
+  /** Duties 1 to 3 (persister.ts). */
+  readonly speak: (ready: Ready) => void;
+  /** [LIVE-1] Answers a request from this replica's own log. The answer is null if the log cannot give the block. */
+  readonly askLog: (request: FetchBlock, take: (answer: FetchAnswer | null) => void) => void;
+  /** [BUDGET-3] Answers a peer's request, and then calls `done` with the bytes that have left. */
+  readonly serve: (serving: Serving, done: (bytes: number) => void) => void;
+  /** Called when a turn is due. */
+  readonly wake: () => void;
+}
+
+/** Unprocessed inputs, for the next epoch. */
+export interface Left<Frame> {
+  readonly bundles: readonly SignedBundle[];
+  /** Senders have their ids of the epoch that has ended. */
+  readonly frames: readonly Arrived<Frame>[];
+}
+
+export class Loop<Frame> {
+  readonly #parts: LoopParts<Frame>;
+  #inputs: Input[] = [];
+  #bundles = 0;
+  #bundleBytes = 0;
+  #wakeAt: Millis = asMillis(0);
+  #hasEnded = false;
+  #lowest: Height = asHeight(0);
+  #wallAheadMs = 0;
+  #isDiskLow = false;
+
+  constructor(parts: LoopParts<Frame>) {
+    this.#parts = parts;
+  }
+
+  /** The deadline for the next turn, even if nothing arrives. */
+  get wakeAt(): Millis {
+    return this.#wakeAt;
+  }
+
+  /** [EPO-12] True once the epoch has ended. No more turns run, and new inputs wait for the next epoch. */
+  get hasEnded(): boolean {
+    return this.#hasEnded;
+  }
+
+  /** Inputs that wait for the next turn, besides frames. */
+  get waiting(): number {
+    return this.#inputs.length;
+  }
+
+  // ---- what comes in ----------------------------------------------------------------------------------------------
+
+  /** Queues a peer's frame, and asks for a turn if the frame cannot wait. */
+  frame(arrived: Arrived<Frame>): void {
+    if (this.#parts.inbox.push(arrived)) this.#parts.wake();
+  }
+
+  input(input: Input): void {
+    this.#inputs.push(input);
+    this.#parts.wake();
+  }
+
+  /** Queues a client's bundle for the next turn. Returns false if the queue is full. */
+  submit(bundle: SignedBundle): boolean {
+    const { bundlesMax, bundleBytesMax } = LOOP_LIMITS;
+    if (this.#bundles >= bundlesMax || this.#bundleBytes >= bundleBytesMax) return false;
+    this.#bundles += 1;
+    this.#bundleBytes += bundle.payload.length;
+    this.input({ type: 'bundle', bundle });
+    return true;
+  }
+
+  /** Takes inputs from the persister, such as this replica's own pledges. */
+  back(inputs: readonly Input[]): void {
+    this.#inputs.push(...inputs);
+    if (inputs.some((input) => this.#isDue(input))) this.#parts.wake();
+  }
+
+  /** [LOOP-1] True if the input needs a turn now. An own vote that completes no quorum can wait. */
+  #isDue(input: Input): boolean {
+    return input.type !== 'own' || this.#parts.inbox.presses(input.signed.message, this.#parts.self);
+  }
+
+  // ---- a turn -----------------------------------------------------------------------------------------------------
+
+  /** Runs one turn, and returns the Ready after passing it on. Null if the core needed no step. */
+  turn(now: Millis): Ready | null {
+    const { inbox, log, step, blockSigner, deliver, speak } = this.#parts;
+    if (this.#hasEnded) return null;
+    const inputs = this.#inputs;
+    this.#inputs = [];
+    this.#bundles = 0;
+    this.#bundleBytes = 0;
+    inbox.take(inputs);
+    if (contiguousFrom(log) !== this.#lowest) {
+      this.#lowest = contiguousFrom(log);
+      inputs.push({ type: 'retained', lowest: this.#lowest });
+    }
+    if ((this.#parts.isDiskLow?.() ?? false) !== this.#isDiskLow) {
+      this.#isDiskLow = !this.#isDiskLow;
+      inputs.push({ type: 'disk', isLow: this.#isDiskLow });
+    }
+    // No frame was wanted, and no timer is due.
+    if (inputs.length === 0 && now < this.#wakeAt) return null;
+    const asked = step([...this.#ownStalls(now), ...inputs], now);
+    const ready = withProofs(asked, blockSigner);
+    this.#wakeAt = ready.wakeAt;
+    this.#hasEnded = ready.ended !== null;
+    // Deliver first: sending wakes the peers, which would compete for the processor while a client waits.
+    if (ready.deliver.length > 0) deliver(ready.deliver);
+    speak(this.#withoutOwnRequests(ready));
+    for (const each of ready.serve)
+      this.#parts.serve(each, (bytes) => this.input({ type: 'answered', peer: each.to, bytes }));
+    // The core may have ended before it took every bundle, so pass them all on. The next pool recognizes duplicates.
+    if (this.#hasEnded) this.#inputs.unshift(...inputs.filter(({ type }) => type === 'bundle'));
+    return ready;
+  }
+
+  /** [LIVE-1] Passes the core's requests to itself on to the log, and returns the rest. */
+  #withoutOwnRequests(ready: Ready): Ready {
+    const { self, askLog } = this.#parts;
+    if (!ready.send.some(({ to }) => to === self)) return ready;
+    const take = (message: FetchAnswer | null) => {
+      if (message === null) return;
+      // The answer never leaves this process, so it needs no signature.
+      const answer = { sender: self, message, payload: encodePayload(message), signature: new Uint8Array(64) };
+      this.input({ type: 'message', signed: asVerified(answer) });
+    };
+    for (const { to, message } of ready.send) if (to === self && message.kind === 'fetch-block') askLog(message, take);
+    return { ...ready, send: ready.send.filter(({ to }) => to !== self) };
+  }
+
+  /**
+   * Returns inputs for the stalls since the last step and for a change of the wall clock.
+   * They precede all other inputs.
+   */
+  #ownStalls(now: Millis): Input[] {
+    const { stalls, wallAheadMs } = this.#parts;
+    const told: Input[] = [...stalls(now - this.#wakeAt)];
+    const aheadMs = wallAheadMs();
+    if (aheadMs !== this.#wallAheadMs) {
+      this.#wallAheadMs = aheadMs;
+      told.push({ type: 'wall', aheadMs });
+    }
+    return told;
+  }
+
+  /** [EPO-12] Returns the unprocessed bundles and frames after the epoch has ended. */
+  leave(): Left<Frame> {
+    const bundles = this.#inputs.flatMap((input) => (input.type === 'bundle' ? [input.bundle] : []));
+    return { bundles, frames: this.#parts.inbox.leave() };
+  }
+}

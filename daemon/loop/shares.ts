@@ -1,0 +1,224 @@
+// Gives each peer a fair share of this replica's event loop, disk and uplink (SHARE-1 to SHARE-4). A faulty member
+// could otherwise slow the chain with valid messages that nobody needs. Crash-fault mode has no shares.
+//
+// Each peer has two accounts of time, one for votes and one for bulk data. Work that ordering needs is free, and the
+// protocol limits how much of it a peer can cause. All other work is timed, and charged to the peer that caused it.
+// Passing time pays the debts, at the rate of the peer's share.
+//
+//   debt up to half of the credit   the peer's frames are taken as usual
+//   debt above half of the credit   the peer is in debt: its frames come last in each turn of the loop
+//   debt above the credit           the peer is throttled: its frames wait, and its connection is not read
+//
+// A peer is throttled only while there is contention, mainly for a second after each vote of this replica. So an idle
+// replica serves a peer's catch-up at full speed. A debt of one peer never throttles another.
+//
+// The bodies of bundles (lists of transactions) are paid in advance, because nobody knows yet whether they will be
+// ordered. A body is refunded when it is decided, unless another sender competes. All members judge alike, because a
+// batch that a quorum holds is ordered in any case.
+//
+// Time is measured, because a list of prices or rates for each kind of message would miss the next expensive one. A
+// peer only waits, and is never punished, because an honest member that catches up looks like one that only asks. In
+// the same way, a member that sends for many clients looks like one that makes its bundles up. So valid bundles
+// compete only with other bundles. SECURITY.md, "Limits of the shares", says what remains possible. The simulator has
+// the queues but no accounts, because work takes no time there.
+//
+// Example: with f = 1, a backup floods this busy replica with useless requests. The backup spends its credit of 250 ms,
+// and is throttled. From then on its bulk account earns 150 ms in a second, and a part of the price of the bundles that
+// others want ordered. Its votes use the other account, so they still count.
+
+import { toHex } from '../../crypto/bytes.ts';
+import { BoundedCache } from '../../crypto/cache.ts';
+import type { ReplicaId } from '../../protocol/base/types.ts';
+import type { SignedBundle } from '../../protocol/chain/bundle.ts';
+import type { Core } from '../../protocol/core.ts';
+import type { Lane } from './kinds.ts';
+
+export const SHARE_LIMITS = {
+  /** The part of the time that f peers get together, and the least part of one peer. */
+  share: { vote: 0.05, bulk: 0.15 },
+  shareMin: 0.01,
+  primaryFactor: 2,
+  /** An account that owes more waits. */
+  creditMs: 250,
+  /** The most for one piece of work, because a garbage collection may fall into the measurement. */
+  chargeMsMax: { vote: 100, bulk: 500 },
+  /**
+   * Shares bind for this long after a vote of this replica. For as long, a source of bundles competes with the others.
+   */
+  contentionMs: 1_000,
+  /** A peer is reported if it has waited again and again for this long. */
+  reportMs: 1_000,
+} as const;
+
+/** Prices in milliseconds, for work that no stopwatch here can see. */
+export const SHARE_PRICES = {
+  /** Measured time counts twice, for the core's step, the flight recorder and the garbage. */
+  measured: 2,
+  frame: 0.01,
+  byteIn: 2 / 2 ** 20,
+  /** To read a byte from the log or to write it, and to send it. */
+  byteOut: 8 / 2 ** 20,
+  /** To ask the disk for an answer, whatever its size. */
+  read: 0.2,
+  connection: 10,
+  /** To order a bundle, one of its transactions, and a new session. */
+  bundle: 0.2,
+  transaction: 0.002,
+  session: 0.5,
+  /** Each vote of this replica pays for a peer's vote that comes too late to be needed. */
+  lateVote: 0.25,
+} as const;
+
+interface Account {
+  debtMs: number;
+  paidAt: number;
+  /** The lane's income at `paidAt`. */
+  incomeMs: number;
+}
+
+export interface SharesParts {
+  readonly core: Pick<Core, 'primary'>;
+  readonly faultyMax: number;
+  /** Milliseconds of any clock. */
+  readonly now: () => number;
+  /** Returns a function that tells how much work this replica has done since the call, in milliseconds. */
+  readonly stopwatch: () => () => number;
+}
+
+export class PeerShares {
+  readonly #parts: SharesParts;
+  readonly #faulty: number;
+  readonly #accounts = { vote: new Map<ReplicaId, Account>(), bulk: new Map<ReplicaId, Account>() };
+  /** The income of each account since the start, besides time. */
+  readonly #incomeMs = { vote: 0, bulk: 0 };
+  /** When each peer, and this replica's own clients, last brought a bundle. */
+  readonly #sources = new Map<ReplicaId, number>();
+  /**
+   * By digest: what each peer has paid for a body, so that a copy takes nobody's refund.
+   * Twice as many bodies as the store holds.
+   */
+  readonly #paid = new BoundedCache<Map<ReplicaId, number>, string>(12_288);
+  readonly #throttled = new Map<ReplicaId, { readonly since: number; readonly at: number }>();
+  #contendedAt = Number.NEGATIVE_INFINITY;
+  #primary: ReplicaId | undefined;
+
+  constructor(parts: SharesParts) {
+    this.#parts = parts;
+    this.#faulty = Math.max(1, parts.faultyMax);
+    this.#primary = parts.core.primary;
+  }
+
+  /** Call this before a frame is handled. Returns a function that tells what the frame has cost. */
+  meter(bytes: number): () => number {
+    const { measured, frame, byteIn } = SHARE_PRICES;
+    const elapsed = this.#parts.stopwatch();
+    return () => measured * elapsed() + frame + byteIn * bytes;
+  }
+
+  /** Adds `ms` to the debt of the peer's account for this lane. A negative charge is a refund. */
+  charge(peer: ReplicaId, lane: Lane, ms: number): void {
+    const { chargeMsMax, creditMs } = SHARE_LIMITS;
+    const account = this.#account(peer, lane);
+    account.debtMs += Math.min(ms, chargeMsMax[lane]);
+    // Time that nobody else wanted is not owed later.
+    if (!this.#isContended(account.paidAt)) account.debtMs = Math.min(account.debtMs, creditMs);
+  }
+
+  /** True if the peer has spent half of its credit. A flood stays near the whole credit, now above it and now below. */
+  isInDebt(peer: ReplicaId, lane: Lane): boolean {
+    return this.#account(peer, lane).debtMs > SHARE_LIMITS.creditMs / 2;
+  }
+
+  /** [SHARE-2] True if the peer's frames of this lane must wait. */
+  isThrottled(peer: ReplicaId, lane: Lane): boolean {
+    const at = this.#parts.now();
+    if (!this.#isContended(at) || this.#account(peer, lane).debtMs <= SHARE_LIMITS.creditMs) return false;
+    const before = this.#throttled.get(peer);
+    const goesOn = before !== undefined && at - before.at < SHARE_LIMITS.reportMs;
+    this.#throttled.set(peer, { since: goesOn ? before.since : at, at });
+    return true;
+  }
+
+  /** Returns the peers that keep asking for more than their share. */
+  throttled(): ReplicaId[] {
+    const { reportMs } = SHARE_LIMITS;
+    const now = this.#parts.now();
+    return [...this.#throttled].flatMap(([peer, { since, at }]) =>
+      now - at < reportMs && at - since >= reportMs ? peer : [],
+    );
+  }
+
+  /** Notes a vote of this replica. */
+  voted(): void {
+    this.#contendedAt = this.#parts.now();
+    this.#incomeMs.vote += SHARE_PRICES.lateVote;
+  }
+
+  /**
+   * [SHARE-4] Notes bundles that a peer or this replica's clients want ordered.
+   * Every other peer earns a part of their price.
+   */
+  offered(source: ReplicaId, bundles: readonly SignedBundle[]): void {
+    if (bundles.length === 0) return;
+    const earnedMs = priceOf(bundles) / 2 / this.#faulty;
+    this.#account(source, 'bulk').incomeMs += earnedMs;
+    this.#incomeMs.bulk += earnedMs;
+    this.#sources.set(source, this.#parts.now());
+  }
+
+  /**
+   * [SHARE-4] Notes the verified bodies of a batch that took `ms`, and returns what their sender owes.
+   */
+  bodies(from: ReplicaId, bundles: readonly SignedBundle[], ms: number): number {
+    const { core, now } = this.#parts;
+    const priceMs = priceOf(bundles);
+    const dueMs = Math.max(ms, priceMs);
+    this.offered(from, bundles);
+    const hasRival = [...this.#sources].some(([id, at]) => id !== from && now() - at < SHARE_LIMITS.contentionMs);
+    // A flood can slow the blocks until votes are rare, and that must not lift the shares.
+    if (hasRival && bundles.length > 0) this.#contendedAt = now();
+    for (const bundle of hasRival && from !== core.primary ? [] : bundles) {
+      const key = toHex(bundle.digest);
+      // Each body has its own price. Otherwise small bodies that are decided would pay for a large one that is not.
+      this.#paid.set(key, (this.#paid.get(key) ?? new Map()).set(from, (dueMs * priceOf([bundle])) / priceMs));
+    }
+    return dueMs;
+  }
+
+  /** [SHARE-4] Refunds what peers have paid for these decided bundles. */
+  decided(bundles: readonly SignedBundle[]): void {
+    for (const { digest } of bundles)
+      for (const [peer, ms] of this.#paid.get(toHex(digest)) ?? []) this.charge(peer, 'bulk', -ms);
+  }
+
+  #isContended(now: number): boolean {
+    return now - this.#contendedAt < SHARE_LIMITS.contentionMs;
+  }
+
+  /** [SHARE-1] Returns the account, after paying with the time and the income since the last call. */
+  #account(peer: ReplicaId, lane: Lane): Account {
+    const { share, shareMin, primaryFactor } = SHARE_LIMITS;
+    const { primary } = this.#parts.core;
+    // A new primary's proposals must not wait for what it sent during the view change.
+    if (primary !== undefined && primary !== this.#primary) this.#accounts.bulk.delete(primary);
+    this.#primary = primary;
+    const now = this.#parts.now();
+    const incomeMs = this.#incomeMs[lane];
+    const account = this.#accounts[lane].get(peer) ?? { debtMs: 0, paidAt: now, incomeMs };
+    this.#accounts[lane].set(peer, account);
+    const rate = Math.max(shareMin, share[lane] / this.#faulty) * (peer === primary ? primaryFactor : 1);
+    account.debtMs = Math.max(0, account.debtMs - rate * (now - account.paidAt) - (incomeMs - account.incomeMs));
+    account.paidAt = now;
+    account.incomeMs = incomeMs;
+    return account;
+  }
+}
+
+/** Returns the estimated time to order these bundles, in ms. */
+function priceOf(bundles: readonly SignedBundle[]): number {
+  const { bundle, transaction, session, byteOut } = SHARE_PRICES;
+  let ms = 0;
+  for (const { sequence, transactions, payload } of bundles)
+    ms += bundle + transaction * transactions.length + byteOut * payload.length + (sequence === 1 ? session : 0);
+  return ms;
+}

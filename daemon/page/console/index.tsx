@@ -1,0 +1,174 @@
+// The console of a live network. This is the main file of console/. The most important facts come first: one sentence
+// on whether users are served, then the quorum, accusations, figures, members, causes and the past.
+//
+// The console computes no diagnosis. Its server, a node or `synod console`, verifies the members' signed reports and
+// sends a network snapshot about twice a second (daemon/inspect/reports/feed.ts). So the console is as trustworthy as
+// that server, and its first line names the server. Only the check of a receipt runs in the browser.
+//
+// The page is in one of four states:
+//   connecting  No update has arrived yet.
+//   refused     The server wants a token, and the page asks for one.
+//   live        The page shows the latest snapshot.
+//   lost        The server has failed or fallen silent. The last snapshot stays, and the headline gives its time.
+//
+// An old snapshot must never look like a healthy network, and a lost server must not look like a stopped network.
+// Example: the node that serves the page crashes. The headline turns red, names that node, and adds "The network may
+// still be ordering". The page reconnects by itself.
+//
+// source.ts has the connection, history.ts keeps the last ten minutes, and verifier.ts checks receipts. Each other file
+// draws one or more cards. Most cards draw nothing if they have nothing to say.
+
+import './console.css';
+import { useEffect, useState } from 'preact/hooks';
+import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';
+import { duration, explorerAddress } from '../format.ts';
+import { type HealthStatus, TONES } from '../model.ts';
+import { Headline } from '../views/headline.tsx';
+import { Seats } from '../views/seats.tsx';
+import { TimeAxis } from '../views/time-axis.tsx';
+import { Card, Epoch, Figures, Findings, TokenForm } from './cards.tsx';
+import { Distances } from './distances.tsx';
+import { WhoHearsWhom } from './hearing.tsx';
+import { HISTORY_MS, type History, timelineOf } from './history.ts';
+import { PastTroubles } from './incidents.tsx';
+import { Members } from './members.tsx';
+import { Receipt } from './receipt.tsx';
+import { useFeed } from './source.ts';
+import { Way } from './way.tsx';
+
+const TITLES = { good: '', warn: 'Warning: ', bad: 'Alarm: ' } as const;
+
+export function Console() {
+  const { history, lost, heardAt, refusal, signIn } = useFeed();
+  const snapshot = history?.snapshot;
+  const healthStatus = refusal ? closedHealthStatus(refusal) : healthStatusOf(snapshot, lost, heardAt);
+  const title = `${history || lost ? TITLES[healthStatus.tone] : ''}${snapshot?.chain.name ?? 'synod'} console`;
+  useEffect(() => {
+    document.title = title;
+  }, [title]);
+  return (
+    <div class={lost ? 'console lost' : 'console'}>
+      {snapshot && <Origin {...snapshot} />}
+      <Headline {...healthStatus} />
+      {refusal && <TokenForm give={signIn} />}
+      {history && <Network history={history} lost={lost} />}
+      {!history && lost && (
+        <p class="more">
+          The <a href="#playground">playground</a> needs no network.
+        </p>
+      )}
+      {(history || lost) && (
+        <div class="cards tools">
+          {snapshot && <Way snapshot={snapshot} />}
+          <Receipt />
+        </div>
+      )}
+    </div>
+  );
+}
+
+const closedHealthStatus = (code: string): HealthStatus => ({
+  tone: 'warn',
+  words: code === 'token-missing' ? 'this console needs a token' : `this node refuses the token (${code})`,
+  action: 'ask its operator for a token with the role "read", from "synod token create"',
+});
+
+function healthStatusOf(snapshot: NetworkSnapshot | undefined, lost: boolean, heardAt: number): HealthStatus {
+  if (snapshot === undefined)
+    return lost
+      ? {
+          tone: 'warn',
+          words: 'this server sends no events of a network',
+          action: 'open the HTTP address of a running replica, or run "synod console"',
+        }
+      : { tone: 'warn', words: 'connecting', action: null };
+  if (!lost) return { tone: TONES[snapshot.level], words: snapshot.headline, action: snapshot.action };
+  const isReplica = snapshot.source.kind === 'replica';
+  return {
+    tone: 'bad',
+    words: `no answer from ${isReplica ? snapshot.source.name : '"synod console"'}, the source of this page; the snapshot below is from ${new Date(heardAt).toLocaleString()}. The network may still be ordering`,
+    action: `${isReplica ? 'open the console of another replica' : 'check that the command still runs'}. This page reconnects by itself`,
+  };
+}
+
+function Origin({ chain, source, epoch }: NetworkSnapshot) {
+  return (
+    <p class="origin soft">
+      <b>{chain.name}</b>
+      <span>{chain.protocol}</span>
+      {epoch > 0 && <a href={explorerAddress('epoch', epoch)}>epoch {epoch}</a>}
+      <span class="mono" title={chain.chainId}>
+        chain {chain.chainId.slice(0, 8)}
+      </span>
+      <span>
+        {source.kind === 'replica'
+          ? `served by ${source.name}, which you must trust`
+          : 'from the signed answers of the replicas'}
+      </span>
+    </p>
+  );
+}
+
+function Network({ history, lost }: { history: History; lost: boolean }) {
+  const { snapshot } = history;
+  const { members, quorum, mayFail, accusations, warnings } = snapshot;
+  // Without a quorum nobody's vote counts. The seats then show who answers, and so how many must return.
+  const noQuorum = snapshot.causes.some(({ code }) => code === 'no-quorum');
+  const seats = members.map(({ name, state }, id) => ({
+    id,
+    name,
+    counts: state === 'voting' || (noQuorum && state === 'not-voting'),
+  }));
+  const voting = seats.filter(({ counts }) => counts).length;
+  const margin = voting < quorum ? `${quorum - voting} too few` : `${mayFail || 'no'} more may fail`;
+  const causes = snapshot.causes.filter(
+    ({ words }) => !snapshot.headline.includes(words) && !accusations.some((each) => each.words === words),
+  );
+  const caption = `${voting} of ${seats.length} ${noQuorum ? 'answer' : 'vote'}, a decision takes ${quorum}: ${margin}`;
+  return (
+    <div class="network">
+      <Seats seats={seats} quorum={quorum} words={snapshot.level === 'well' ? `a decision takes ${quorum}` : caption} />
+      {/* A screen reader announces an accusation only if the region existed before. */}
+      <section aria-label="Accusations" aria-live="assertive">
+        <Findings title="Accused members" tone="bad" findings={accusations}>
+          <a href="#explorer">Check the evidence in the explorer</a>
+        </Findings>
+      </section>
+      <Figures {...history} />
+      <WhoHearsWhom {...snapshot} />
+      <Members {...snapshot} noQuorum={noQuorum} />
+      <Distances {...snapshot} />
+      <Findings title="Other causes" tone="warn" findings={causes} />
+      <Findings title="Trouble ahead" tone="warn" findings={warnings} />
+      <Epoch {...snapshot} />
+      <PastTroubles {...snapshot} />
+      <Past history={history} lost={lost} />
+    </div>
+  );
+}
+
+function Past({ history, lost }: { history: History; lost: boolean }) {
+  const [span, setSpan] = useState(60_000);
+  const [paused, setPaused] = useState<History | null>(null);
+  const shown = paused ?? history;
+  const to = shown.snapshot.at;
+  const clock = paused || lost ? { label: (at: number) => new Date(at).toLocaleTimeString('en-GB') } : {};
+  return (
+    <Card title="Timeline">
+      <div class="spans small">
+        {[15_000, 60_000, HISTORY_MS].map((ms) => (
+          <button key={ms} type="button" aria-pressed={ms === span} onClick={() => setSpan(ms)}>
+            {duration(ms)}
+          </button>
+        ))}
+        <button type="button" aria-pressed={paused !== null} onClick={() => setPaused(paused ? null : history)}>
+          Pause
+        </button>
+      </div>
+      <TimeAxis {...timelineOf(shown)} from={to - span} to={to} {...clock} />
+      {shown.since > to - span && (
+        <p class="soft small">The record covers only the last {duration(to - shown.since)}.</p>
+      )}
+    </Card>
+  );
+}

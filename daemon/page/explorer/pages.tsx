@@ -1,0 +1,537 @@
+// The pages of the explorer: the latest blocks, a block, a transaction, an outcome, a key of the state, a list of keys,
+// an epoch, and evidence (proof of equivocation). Each is a function that fetches and verifies, and then returns what
+// to show. index.tsx chooses one by the address, and shows any error that it throws.
+//
+// A fact from chain.ts or the ledger client goes into `Proved`. Anything that only the node says is marked as its
+// claim. The node may point to where a transaction is, but the page then checks that the proved block holds that very
+// hash.
+
+import type { ComponentChildren } from 'preact';
+import { useMemo, useState } from 'preact/hooks';
+import * as z from 'zod';
+import type { ProvenOutcome } from '../../../client/ledger/proven-outcome.ts';
+import { bodyIn, readSigned } from '../../../client/ledger/user-transaction.ts';
+import { encodeEpochsFile } from '../../../client/proofs/epochs-file.ts';
+import { describeOffence } from '../../../client/proofs/offences.ts';
+import { type Bytes, equalBytes, toHex } from '../../../crypto/bytes.ts';
+import { visible, visibleBytes, visibleJson } from '../../../crypto/exact-text.ts';
+import { native } from '../../../crypto/native.ts';
+import { isWellFormed } from '../../../crypto/utf8.ts';
+import { quorumsOf } from '../../../protocol/base/modes.ts';
+import { asEpoch } from '../../../protocol/base/types.ts';
+import { decodeControl, decodeEpochProof } from '../../../protocol/verify/verify.ts';
+import { describeChange } from '../../inspect/change.ts';
+import { capital, count, explorerAddress, list, sentence } from '../format.ts';
+import { type ExploredChain, jsonAt, NotProved, type ProvedBlock } from './chain.ts';
+import { type Execution, executionOf, fateAt, outcomeNumbered } from './outcomes.ts';
+import { BytesView, Claimed, dateOf, Facts, Hex, Json, Proved, Save, To } from './parts.tsx';
+
+export interface ExplorerPage {
+  readonly title: string;
+  readonly body: ComponentChildren;
+}
+
+const BLOCKS = 12;
+const ROWS = 100;
+const PREVIEW_BYTES = 200;
+const resultsSchema = z.object({
+  results: z.array(z.union([z.literal('applied'), z.object({ refused: z.string() }), z.null()])),
+});
+const evidenceSchema = z.object({
+  evidence: z.array(z.object({ id: z.string(), culprit: z.object({ name: z.string() }) })),
+});
+const positionSchema = z.object({
+  stage: z.string(),
+  words: z.string(),
+  height: z.int().nullable(),
+  index: z.int().nullish(),
+});
+
+const hashOf = (bytes: Bytes): string => toHex(native.sha256(bytes));
+
+/** Returns the node's words for each transaction of a block. None if it runs no application, or has dropped them. */
+async function resultsAt(height: number): Promise<string[]> {
+  const { results = [] } = await jsonAt(`v1/results/${height}`, resultsSchema).catch(() => ({ results: [] }));
+  return results.map((each) => {
+    if (each === null) return 'not for the application';
+    return each === 'applied' ? each : `refused: ${visible(each.refused)}`;
+  });
+}
+
+async function blocks(chain: ExploredChain, below: string): Promise<ExplorerPage> {
+  const { epochs, genesis } = chain;
+  const headers = await chain.headers(BLOCKS, below === '' ? undefined : Number(below));
+  const { evidence } = await jsonAt('v1/evidence', evidenceSchema);
+  const lowest = headers.at(-1)?.height ?? 1;
+  const body = (
+    <>
+      <Proved title="Blocks" trust={epochs.trustUpTo(epochs.last.epoch)}>
+        {headers.length === 0 && <p>The node shows no block.</p>}
+        <ul class="rows">
+          {headers.map(({ height, time, transactionCount }) => (
+            <li key={height}>
+              <To page="block" name={height}>
+                Block {height}
+              </To>
+              <span>{count(transactionCount, 'transaction')}</span>
+              <span class="soft">{dateOf(time)}</span>
+            </li>
+          ))}
+        </ul>
+        <p class="soft small">
+          {lowest > 1 && (
+            <>
+              <To page="blocks" name={lowest}>
+                Earlier blocks
+              </To>
+              .{' '}
+            </>
+          )}
+          Nothing proves that there is no later block or epoch. The latest epoch here is{' '}
+          <To page="epoch" name={epochs.last.epoch} />.
+        </p>
+      </Proved>
+      {evidence.length > 0 && (
+        <Claimed title="Evidence">
+          <ul class="rows">
+            {evidence.map(({ id, culprit }) => (
+              <li key={id}>
+                <To page="evidence" name={id}>
+                  Check an accusation of {visible(culprit.name)}
+                </To>
+              </li>
+            ))}
+          </ul>
+        </Claimed>
+      )}
+    </>
+  );
+  return { title: `The chain "${genesis.name}"`, body };
+}
+
+async function block(chain: ExploredChain, name: string): Promise<ExplorerPage> {
+  const found = await chain.block(Number(name));
+  const { header, hash, document, form } = found;
+  const nameOf = (id: number) => document.members[id]?.name ?? `member ${id}`;
+  const trust = chain.epochs.trustUpTo(header.epoch);
+  const facts = {
+    Time: dateOf(header.time),
+    Hash: <Hex of={hash} />,
+    'Proposed by': nameOf(header.proposer),
+    'Signed by': list(form.certificate.signatures.map(({ replica }) => nameOf(replica))),
+    Epoch: <To page="epoch" name={header.epoch} />,
+    Neighbours: (
+      <>
+        {header.height > 1 && (
+          <>
+            <To page="block" name={header.height - 1}>
+              Previous
+            </To>{' '}
+            ·{' '}
+          </>
+        )}
+        <To page="block" name={header.height + 1}>
+          Next
+        </To>
+      </>
+    ),
+  };
+  const [results, executed] = await Promise.all([resultsAt(header.height), executionOf(chain, found)]);
+  const body = (
+    <>
+      <Proved title="Block" trust={trust}>
+        <Facts of={facts} />
+        <Save name={`block-${header.height}.chain`} label="Save the proof" make={() => chain.chainFile(found)} />
+      </Proved>
+      {executed !== null && executed.steps.length > 0 && (
+        <Proved title="Hook and timers" trust={executed.steps[0]!.provedAt.trust}>
+          <ul class="rows">
+            {executed.steps.map((step) => (
+              <li key={step.number}>
+                <To page="outcome" name={step.number}>
+                  Outcome {step.number}
+                </To>
+                <span class="line">{subjectOf(step)}</span>
+                <span class="small">{statusOf(step)}</span>
+              </li>
+            ))}
+          </ul>
+          {executed.places === null && <p class="soft small">The node does not prove that this list is complete.</p>}
+        </Proved>
+      )}
+      <Proved title={count(header.transactionCount, 'transaction')} trust={trust}>
+        <Transactions block={found} claims={results} places={executed?.places} />
+      </Proved>
+    </>
+  );
+  return { title: `Block ${header.height}`, body };
+}
+
+const statusOf = ({ refused }: ProvenOutcome) => (refused === undefined ? 'applied' : `refused: ${visible(refused)}`);
+const subjectOf = ({ timer }: ProvenOutcome) =>
+  timer === undefined ? "The block's hook" : `The timer ${visibleJson(timer)}`;
+
+interface TransactionsProps {
+  readonly block: ProvedBlock;
+  readonly claims: string[];
+  readonly places: Execution['places'] | undefined;
+}
+
+/** Leaves out the start of a transaction only if that start is a valid signature with its envelope. */
+function Preview({ bytes, chainId }: { bytes: Bytes; chainId: Bytes }) {
+  const signed = useMemo(() => readSigned(bytes, chainId), [bytes]);
+  return (
+    <span class="mono line">
+      {'signer' in signed && <span class="signer soft small">{signed.signer.slice(0, 8)}… signs </span>}
+      {visibleBytes('signer' in signed ? bodyIn(bytes) : bytes, PREVIEW_BYTES)}
+    </span>
+  );
+}
+
+function Transactions({ block: { header, transactions }, claims, places }: TransactionsProps) {
+  const [shown, setShown] = useState(ROWS);
+  return (
+    <>
+      <ul class="rows">
+        {transactions.slice(0, shown).map(({ bytes }, index) => (
+          <li key={String(index)}>
+            <To page="transaction" name={`${header.height}/${index}`}>
+              Number {index}
+            </To>
+            <Preview bytes={bytes} chainId={header.chainId} />
+            {places && (
+              <span class="small">{places.has(index) ? statusOf(places.get(index)!) : 'no outcome here'}</span>
+            )}
+            {claims[index] && !places?.has(index) && (
+              <span class="claim stamp small">the node claims: {claims[index]}</span>
+            )}
+          </li>
+        ))}
+      </ul>
+      {shown < transactions.length && (
+        <button type="button" class="edge" onClick={() => setShown(shown + 10 * ROWS)}>
+          Show more
+        </button>
+      )}
+    </>
+  );
+}
+
+/** The name is HEIGHT/INDEX, or the hash of a transaction or a bundle. */
+async function transaction(chain: ExploredChain, name: string): Promise<ExplorerPage> {
+  const [height = 0, index = 0] = name.split('/').map(Number);
+  const position = name.includes('/')
+    ? { stage: 'decided', height, index, words: '' }
+    : await jsonAt(`v1/explain/${encodeURIComponent(name)}`, positionSchema);
+  if (position.stage !== 'decided')
+    return {
+      title: 'Not in a block',
+      body: <Claimed title="Transaction">{sentence(visible(position.words))}</Claimed>,
+    };
+  const found = await chain.block(position.height ?? 0);
+  const at = position.index ?? 0;
+  const { header, transactions } = found;
+  if (transactions[at] === undefined) throw new Error(`block ${header.height} has no transaction ${at}`);
+  const { bytes, bundle } = transactions[at];
+  if (!name.includes('/') && name !== hashOf(bytes) && name !== toHex(bundle.digest))
+    throw new NotProved('another-transaction');
+  const signed = readSigned(bytes, chain.genesis.chainId);
+  const facts = {
+    Position: (
+      <>
+        number {at} in{' '}
+        <To page="block" name={header.height}>
+          block {header.height}
+        </To>
+        , {dateOf(header.time)}
+      </>
+    ),
+    'SHA-256': <span class="mono">{hashOf(bytes)}</span>,
+    'Submitted by': <Hex of={bundle.client} />,
+    'Signed by': 'signer' in signed && <span class="mono">{signed.signer}</span>,
+    Id: 'signer' in signed && visible(signed.id),
+    Expires: 'signer' in signed && dateOf(signed.expires),
+    'Signed body': 'signer' in signed && <BytesView of={bodyIn(bytes)} />,
+    [count(bytes.length, 'byte')]: <BytesView of={bytes} />,
+  };
+  const body = (
+    <>
+      {await fateSheet(chain, found, at)}
+      <Proved title="Order" trust={chain.epochs.trustUpTo(header.epoch)}>
+        <Facts of={facts} />
+        <Save name={`${header.height}-${at}.receipt`} label="Save the receipt" make={() => chain.receipt(found, at)} />
+      </Proved>
+    </>
+  );
+  return { title: `Transaction ${hashOf(bytes).slice(0, 8)}`, body };
+}
+
+const NEVER = {
+  conflict: 'This signer has used its id for another body.',
+  never: 'It has expired.',
+};
+
+/** Shows the fate of a transaction's bytes, and whether it is the copy at this index that had the effect. */
+async function fateSheet(chain: ExploredChain, block: ProvedBlock, index: number) {
+  const { header, transactions } = block;
+  const { bytes } = transactions[index]!;
+  const fate = await fateAt(chain, bytes, header.height);
+  const save = (proof: string) => (
+    <Save name={`${hashOf(bytes).slice(0, 8)}.fate`} label="Save the proof" make={() => proof} />
+  );
+  if (fate === null || !('proof' in fate)) {
+    const claim = (await resultsAt(header.height))[index];
+    return (
+      <Claimed title="Outcome">
+        <p class="value">{claim ? capital(claim) : 'Unknown'}</p>
+        <p class="soft">
+          {fate?.status === 'pruned'
+            ? 'The node says that it has pruned the outcome or the id. Ask a node with more history.'
+            : 'No outcome is proved. The same bytes may have had an effect in another place, or may have one later.'}
+          {fate?.status === 'unknown' && ` The transaction expires at ${dateOf(fate.until)}.`}
+        </p>
+      </Claimed>
+    );
+  }
+  if (fate.status === 'never' || fate.status === 'conflict')
+    return (
+      <Proved title="Outcome" trust={fate.provedAt.trust}>
+        <p class="value">Never applied</p>
+        <p>{NEVER[fate.status]} It has had no effect, and never will.</p>
+        {save(fate.proof)}
+      </Proved>
+    );
+  const isThisBlock = fate.height === header.height;
+  const isAlone =
+    fate.transaction === hashOf(bytes) && transactions.filter((each) => equalBytes(each.bytes, bytes)).length === 1;
+  const places = isThisBlock && !isAlone ? (await executionOf(chain, block))?.places : null;
+  if (isThisBlock && (isAlone || places?.has(index))) return <Outcome of={fate}>{save(fate.proof)}</Outcome>;
+  const original = [...(places ?? [])].find(([, { number }]) => number === fate.number)?.[0];
+  return (
+    <Proved title="Outcome" trust={fate.provedAt.trust}>
+      <p class="value">{isThisBlock && !places ? 'One of several copies' : 'A copy, which had no effect'}</p>
+      <p>
+        This payment was executed only once, in{' '}
+        <To page="block" name={fate.height}>
+          block {fate.height}
+        </To>
+        {original !== undefined && ` as number ${original}`}.{' '}
+        <To page="outcome" name={fate.number}>
+          See that outcome
+        </To>
+        .
+      </p>
+    </Proved>
+  );
+}
+
+function Outcome({ of, children }: { of: ProvenOutcome; children: ComponentChildren }) {
+  const { height, transaction, value, events, provedAt } = of;
+  const facts = {
+    Of: transaction === undefined ? subjectOf(of) : <span class="mono">{transaction}</span>,
+    Executed: (
+      <>
+        in{' '}
+        <To page="block" name={height}>
+          block {height}
+        </To>
+        , {dateOf(of.time)}
+      </>
+    ),
+    Value: value !== undefined && <Json of={value} />,
+    Events: events !== undefined && <Json of={events} />,
+  };
+  return (
+    <Proved title="Outcome" trust={provedAt.trust}>
+      <p class="value">{capital(statusOf(of))}</p>
+      <Facts of={facts} />
+      {children}
+    </Proved>
+  );
+}
+
+/** The name is a number in the log of outcomes. The outcome may be that of a transaction, a timer or the hook. */
+async function outcome(chain: ExploredChain, name: string): Promise<ExplorerPage> {
+  const { found, proof } = await outcomeNumbered(chain, Number(name));
+  const body = (
+    <Outcome of={found}>
+      <Save name={`${found.number}.outcomes`} label="Save the proof" make={() => proof} />
+    </Outcome>
+  );
+  return { title: `Outcome ${found.number}`, body };
+}
+
+/** The name is PREFIX, or for a later page the JSON `[prefix, after]`. */
+const listPage =
+  (isLater: boolean) =>
+  async ({ ledger }: ExploredChain, name: string): Promise<ExplorerPage> => {
+    const [prefix, after]: [string, string?] = isLater ? JSON.parse(name) : [name];
+    const { entries, next, trust, proof, ...state } = await ledger.list({ prefix, after });
+    const facts = {
+      Prefix: <span class="mono">{visibleJson(prefix)}</span>,
+      After: after !== undefined && <span class="mono">{visibleJson(after)}</span>,
+      'As of': <AsOf {...state} />,
+    };
+    const body = (
+      <Proved title={count(entries.length, 'key')} trust={trust}>
+        <Facts of={facts} />
+        <ul class="rows entries">
+          {entries.map(([key, value]) => (
+            <li key={key}>
+              <span class="mono">
+                {isWellFormed(key) ? (
+                  <To page="key" name={key}>
+                    {visible(key)}
+                  </To>
+                ) : (
+                  visible(key)
+                )}
+              </span>
+              <span class="mono line">{visibleJson(value)}</span>
+            </li>
+          ))}
+        </ul>
+        <p>
+          {next === null ? 'No key is missing here, and no more follow.' : 'No key is missing here, and more follow. '}
+          {next !== null && (
+            <To page="list-after" name={JSON.stringify([prefix, next])}>
+              Next page
+            </To>
+          )}
+        </p>
+        <Save name="list.proof" label="Save the proof" make={() => proof} />
+      </Proved>
+    );
+    return { title: 'A list of keys', body };
+  };
+
+function AsOf({ height, time }: { height: number; time: number }) {
+  if (height === 0) return <>the first state</>;
+  return (
+    <>
+      <To page="block" name={height}>
+        block {height}
+      </To>
+      , {dateOf(time)}
+    </>
+  );
+}
+
+async function key({ ledger }: ExploredChain, name: string): Promise<ExplorerPage> {
+  const { value, trust, proof, ...state } = await ledger.value(name);
+  const facts = {
+    Key: <span class="mono">{visible(name)}</span>,
+    Value:
+      value === undefined ? 'The key is absent.' : <BytesView of={new TextEncoder().encode(JSON.stringify(value))} />,
+    'As of': <AsOf {...state} />,
+  };
+  const body = (
+    <Proved title="State" trust={trust}>
+      <Facts of={facts} />
+      <Save name="value.proof" label="Save the proof" make={() => proof} />
+    </Proved>
+  );
+  return { title: 'A key of the state', body };
+}
+
+async function epoch({ epochs, genesis }: ExploredChain, name: string): Promise<ExplorerPage> {
+  const document = epochs.at(asEpoch(Number(name)));
+  if (document === undefined) throw new Error(`the node proves no epoch above ${epochs.last.epoch}`);
+  const { epoch, members, start, app, parameters, protocol } = document;
+  const proof = epoch > 0 && decodeEpochProof(native.sha256, epochs.proofs[epoch - 1]!);
+  const control = proof && 'control' in proof && decodeControl(native.sha256, proof.control);
+  const facts = {
+    Begins:
+      epoch === 0 ? (
+        'with the genesis document'
+      ) : (
+        <>
+          after{' '}
+          <To page="block" name={start.height}>
+            block {start.height}
+          </To>
+          , which ends{' '}
+          <To page="epoch" name={epoch - 1}>
+            epoch {epoch - 1}
+          </To>
+        </>
+      ),
+    Change: control && 'body' in control && visible(control.body.changes.map(describeChange).join('; ')),
+    'Followed by': epoch < epochs.last.epoch && (
+      <To page="epoch" name={epoch + 1}>
+        epoch {epoch + 1}
+      </To>
+    ),
+    Protocol: `${protocol}, with a quorum of ${quorumsOf(document).quorum} of ${members.length}`,
+    Members: members.map((member) => (
+      <p key={member.name}>
+        <b>{member.name}</b> <Hex of={member.publicKey} />
+      </p>
+    )),
+    Application: app && <Json of={app} />,
+    Parameters: <Json of={parameters} />,
+  };
+  const body = (
+    <Proved title="Epoch" trust={epochs.trustUpTo(asEpoch(Math.max(0, epoch - 1)))}>
+      <Facts of={facts} />
+      <Save
+        name={`${epoch}.epochs`}
+        label="Save the proofs"
+        make={() => encodeEpochsFile(genesis.chainId, epochs.proofs.slice(0, epoch))}
+      />
+    </Proved>
+  );
+  return { title: `Epoch ${epoch}`, body };
+}
+
+async function evidence(chain: ExploredChain, id: string): Promise<ExplorerPage> {
+  const { file, pieces } = await chain.evidence(id);
+  const body = (
+    <Proved title="Evidence" trust={chain.epochs.trustUpTo(chain.epochs.last.epoch)}>
+      {pieces.length === 0 && <p>The signatures in this file accuse nobody.</p>}
+      {pieces.map(({ bytes, proven: { culprit, conflict } }) => (
+        <div key={hashOf(bytes)}>
+          <p class="alarm">
+            {culprit.name} {describeOffence(conflict)}.
+          </p>
+          <Facts
+            of={{ 'Signed by': <Hex of={culprit.publicKey} />, Epoch: <To page="epoch" name={conflict.epoch} /> }}
+          />
+        </div>
+      ))}
+      <Save name="evidence.witness" label="Save the proof" make={() => file} />
+    </Proved>
+  );
+  return { title: 'Evidence', body };
+}
+
+export const pages = new Map(
+  Object.entries({
+    blocks,
+    block,
+    transaction,
+    outcome,
+    key,
+    epoch,
+    evidence,
+    list: listPage(false),
+    'list-after': listPage(true),
+  }),
+);
+
+/**
+ * Returns the address of the page that a search means.
+ * A hash may also be a key, so the node's claim decides between those.
+ */
+export async function searched(text: string): Promise<string> {
+  const [, page, name] = /^(block|transaction|outcome|key|list|epoch|evidence) (.*)$/s.exec(text) ?? [];
+  if (page !== undefined) return explorerAddress(page, name!);
+  const term = text.trim().toLowerCase();
+  if (/^\d{1,15}(\/\d+)?$/.test(term)) return explorerAddress(term.includes('/') ? 'transaction' : 'block', term);
+  const { stage } = /^[0-9a-f]{64}$/.test(term)
+    ? await jsonAt(`v1/explain/${term}`, positionSchema)
+    : { stage: 'unknown' };
+  if (stage !== 'unknown') return explorerAddress('transaction', term);
+  const { evidence = [] } = /^[0-9a-f]{32}$/.test(term) ? await jsonAt('v1/evidence', evidenceSchema) : {};
+  return evidence.some(({ id }) => id === term) ? explorerAddress('evidence', term) : explorerAddress('key', text);
+}

@@ -1,0 +1,108 @@
+// The shell of the web page: navigation, light and dark, and the routes. This is the main file of daemon/page/. A node
+// and `synod console` serve the page, and build.mjs bundles it.
+//
+// The page has four parts, which differ in where their data comes from and in what they trust:
+//   console/     the present state of a live network. It shows what its server says, and names that server.
+//   explorer/    blocks, transactions and state. It verifies them in the browser, and marks the rest as claims.
+//   playground/  the simulator, running in the browser. It needs no network.
+//   incident/    flight recordings that the user drops onto the page. They are replayed in the browser.
+// model.ts, views/ and format.ts are what the parts share.
+//
+// The route is in the address's fragment, and every request has a relative path. So the server needs no routing, and
+// the page also works below a proxy's prefix or from a host of static files. Only the console is part of the first
+// download: the other parts bring verifiers or whole cores, and load on demand. If a part throws while it renders, a
+// message replaces that part, and the navigation still works.
+//
+// Every replica serves the page, because a dashboard for Grafana needs an installation and cannot verify a receipt. The
+// page makes no diagnosis of its own: its headline comes from daemon/inspect/why/, as in the terminal.
+//
+// `preact` renders, and drawings are plain SVG, because a chart library would be larger than the whole console. Text
+// from a replica, a URL or a file never becomes markup, which the content security policy enforces with Trusted Types.
+// A test keeps the first view under 150 KB compressed. If the server dies, the parts that have not loaded are
+// unavailable.
+//
+// Example: for `#explorer/block/7` the shell loads the explorer, which reads the rest of the fragment itself. With no
+// fragment the shell shows the console, or the playground if the server has no network.
+
+import './look.css';
+import { type FunctionComponent, render } from 'preact';
+import { useEffect, useErrorBoundary, useLayoutEffect, useState } from 'preact/hooks';
+import { Console } from './console/index.tsx';
+import { capital } from './format.ts';
+import { Headline } from './views/headline.tsx';
+import { Top } from './views/top.tsx';
+
+const ROUTES = ['console', 'explorer', 'playground', 'incident'] as const;
+type Route = (typeof ROUTES)[number];
+
+const loaders = {
+  explorer: () => import('./explorer/index.tsx').then((part) => part.Explorer).catch(() => NotLoaded),
+  playground: () => import('../../lab/course/page/index.tsx').then((part) => part.Playground).catch(() => NotLoaded),
+  incident: () => import('../../lab/incident/index.tsx').then((part) => part.Incident).catch(() => NotLoaded),
+};
+
+// Without a network there is nothing to watch. A host of static files may answer every path with this page.
+if (location.hash === '')
+  void fetch('v1/genesis').then(
+    ({ ok, status, headers }) => {
+      const isAbsent = ok ? !headers.get('content-type')?.includes('json') : status === 403 || status === 404;
+      if (isAbsent && location.hash === '') location.replace('#playground');
+    },
+    () => undefined,
+  );
+render(<Shell />, document.getElementById('page')!);
+
+function Shell() {
+  const [route, setRoute] = useState(currentRoute);
+  useLayoutEffect(() => addEventListener('hashchange', () => setRoute(currentRoute())), []);
+  useLayoutEffect(() => {
+    document.title = `synod ${route}`;
+  }, [route]);
+  return (
+    <>
+      <Top>
+        <nav aria-label="Pages">
+          {ROUTES.map((each) => (
+            <a key={each} href={`#${each}`} aria-current={each === route ? 'page' : undefined}>
+              {capital(each)}
+            </a>
+          ))}
+        </nav>
+      </Top>
+      <main>
+        <Part key={route} route={route} />
+      </main>
+    </>
+  );
+}
+
+function Part({ route }: { route: Route }) {
+  const [error] = useErrorBoundary();
+  const [View, setView] = useState<FunctionComponent | null>(() => (route === 'console' ? Console : null));
+  useEffect(() => {
+    if (route !== 'console') void loaders[route]().then((view) => setView(() => view));
+  }, [route]);
+  if (error) return <Headline tone="bad" words={`this page cannot show its data; ${error}`} action="reload the page" />;
+  return View === null ? (
+    <p class="more" role="status">
+      Loading…
+    </p>
+  ) : (
+    <View />
+  );
+}
+
+function NotLoaded() {
+  return (
+    <Headline
+      tone="bad"
+      words="this part of the page did not load"
+      action="check that the server runs, then reload the page"
+    />
+  );
+}
+
+/** The rest of the fragment belongs to the route. */
+function currentRoute(): Route {
+  return ROUTES.find((route) => location.hash.startsWith(`#${route}`)) ?? 'console';
+}

@@ -1,0 +1,201 @@
+// Users of the HTTP API of synod, CometBFT or etcd, in their own process, for sweeps.ts. Each user has one connection
+// and one transaction in flight. They write to raw sockets, because Node's HTTP client costs about as much as the
+// servers that it would measure.
+//
+// A transaction counts when it is committed, in all three systems. CometBFT answers earlier, so its users also wait
+// until their transaction is in a block. A refused transaction is sent again, and its latency counts from the first
+// attempt. A phase begins and ends at a commit, so that a slow system's rate does not depend on where its blocks fall.
+
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { get } from 'node:http';
+import { connect, type Socket } from 'node:net';
+import { json } from 'node:stream/consumers';
+import type { Address } from '../../../daemon/config.ts';
+import { Histogram, type Quantiles } from './histogram.ts';
+import { pause, type Report } from './task.ts';
+
+export interface UsersTask {
+  readonly kind: 'users';
+  readonly dialect: 'synod' | 'cometbft' | 'etcd';
+  /** The users are spread evenly over these. */
+  readonly apis: readonly Address[];
+  readonly users: number;
+  /** At least 32. */
+  readonly transactionBytes: number;
+  readonly warmupMs: number;
+  readonly ms: number;
+}
+
+export interface UsersResult {
+  readonly transactions: number;
+  readonly seconds: number;
+  /** Counted from the first attempt, so refusals add to it. */
+  readonly latencyMs: Quantiles;
+  /** Refusals and broken connections, from the warm-up on. */
+  readonly refusals: number;
+  /** CometBFT's rounds that decided nothing, from the warm-up on. */
+  readonly failedRounds: number;
+}
+
+/** The most by which a phase is prolonged, and the longest wait for the last answers. */
+export const PATIENCE_MS = 20_000;
+const RETRY_MS = 20;
+const POLL_MS = 3;
+/** A transaction begins with a unique name. A multiple of 3 bytes can be turned into base64 apart from the rest. */
+const NAME_BYTES = 24;
+
+export async function runUsers(task: UsersTask, tell: (report: Report) => void): Promise<UsersResult> {
+  const requestOf = requestsOf(task);
+  const blocks = task.dialect === 'cometbft' ? new CometBlocks(task.apis[0]!) : null;
+  const prefix = randomBytes(4).toString('hex');
+  const latency = new Histogram();
+  let serial = 0;
+  let commits = 0;
+  let refusals = 0;
+  let isMeasuring = false;
+  let isOver = false;
+  let onCommit = () => {};
+  const user = async (connection: Connection) => {
+    while (!isOver) {
+      const name = prefix + String(serial++).padStart(NAME_BYTES - prefix.length, '0');
+      const since = performance.now();
+      const inBlock = blocks?.expect(name);
+      while (!isTaken(task, await connection.ask(requestOf(name)))) {
+        if (isOver) return;
+        refusals += 1;
+        await pause(RETRY_MS);
+      }
+      await inBlock;
+      commits += 1;
+      onCommit();
+      if (isMeasuring) latency.record(performance.now() - since);
+    }
+  };
+  // A block answers many users at once, so a phase ends at a commit.
+  // It also lasts until there are as many commits as users.
+  const phase = (ms: number, mark: 'begin' | 'end') =>
+    new Promise<number>((resolve) => {
+      const due = performance.now() + ms;
+      const enough = commits + task.users;
+      const finish = () => {
+        onCommit = () => {};
+        isMeasuring = mark === 'begin';
+        tell({ type: 'mark', name: mark });
+        resolve(performance.now());
+      };
+      const timer = setTimeout(finish, ms + PATIENCE_MS);
+      onCommit = () => {
+        if (commits < enough || performance.now() < due) return;
+        onCommit = () => {};
+        clearTimeout(timer);
+        // The other answers of this block belong to this phase too.
+        setImmediate(finish);
+      };
+    });
+  const connections = Array.from({ length: task.users }, (_, i) => new Connection(task.apis[i % task.apis.length]!));
+  // One at a time, so that no server's backlog overflows.
+  for (const connection of connections) await once(connection.open(), 'connect');
+  const users = Promise.all(connections.map(user));
+  const began = await phase(task.warmupMs, 'begin');
+  const seconds = ((await phase(task.ms, 'end')) - began) / 1_000;
+  isOver = true;
+  // The next load must not inherit a queue.
+  await Promise.race([users, pause(PATIENCE_MS)]);
+  const latencyMs = latency.quantiles();
+  return { transactions: latencyMs.count, seconds, latencyMs, refusals, failedRounds: blocks?.failedRounds ?? 0 };
+}
+
+/** Returns a function that makes the request for the transaction of a name. */
+function requestsOf({ dialect, transactionBytes }: UsersTask): (name: string) => string {
+  // The stores of CometBFT and etcd take the name as a key, and the rest as its value.
+  const rest = '='.padEnd(transactionBytes - NAME_BYTES, 'x');
+  const rest64 = btoa(rest);
+  const post = (path: string, type: string, body: string) =>
+    `POST ${path} HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/${type}\r\nContent-Length: ${body.length}\r\n\r\n${body}`;
+  if (dialect === 'synod') return (name) => post('/v1/transactions?receipts=none', 'octet-stream', name + rest);
+  if (dialect === 'etcd') return (name) => post('/v3/kv/put', 'json', `{"key":"${btoa(name)}","value":"${rest64}"}`);
+  return (name) =>
+    post('/', 'json', `{"jsonrpc":"2.0","id":1,"method":"broadcast_tx_sync","params":{"tx":"${btoa(name)}${rest64}"}}`);
+}
+
+/** CometBFT refuses with status 200 too. If a connection broke, it may have the transaction already. */
+const isTaken = ({ dialect }: UsersTask, answer: string): boolean =>
+  answer.startsWith('HTTP/1.1 200') && (dialect !== 'cometbft' || /"code":0|already exists/.test(answer));
+
+const readBuffer = Buffer.alloc(65_536);
+
+class Connection {
+  readonly #api: Address;
+  #socket: Socket | null = null;
+  #answer = '';
+  #resolve = (_answer: string) => {};
+
+  constructor(api: Address) {
+    this.#api = api;
+  }
+
+  open(): Socket {
+    const onread = { buffer: readBuffer, callback: (bytes: number) => this.#read(bytes) };
+    this.#socket = connect({ ...this.#api, noDelay: true, onread });
+    return this.#socket
+      .on('error', () => undefined)
+      .on('close', () => {
+        this.#socket = null;
+        this.#resolve('');
+      });
+  }
+
+  /** Resolves to the answer with its head, or to '' if the connection breaks. */
+  ask(request: string): Promise<string> {
+    this.#answer = '';
+    (this.#socket ?? this.open()).write(request, 'latin1');
+    return new Promise((resolve) => {
+      this.#resolve = resolve;
+    });
+  }
+
+  #read(bytes: number): true {
+    this.#answer += readBuffer.toString('latin1', 0, bytes);
+    const headEnd = this.#answer.indexOf('\r\n\r\n');
+    const length = /content-length: (\d+)/i.exec(this.#answer)?.[1];
+    const isWhole = length ? this.#answer.length >= headEnd + 4 + Number(length) : this.#answer.endsWith('0\r\n\r\n');
+    if (headEnd >= 0 && isWhole) this.#resolve(this.#answer);
+    return true;
+  }
+}
+
+interface CometAnswer {
+  readonly result?: {
+    readonly block: { header: { height: string }; data: { txs: string[] }; last_commit: { round: number } };
+  };
+}
+
+/** CometBFT answers before it orders, so its users wait until their transaction stands in a block. */
+class CometBlocks {
+  failedRounds = 0;
+  readonly #waiting = new Map<string, () => void>();
+
+  constructor(api: Address) {
+    void this.#follow(api);
+  }
+
+  expect(name: string): Promise<void> {
+    return new Promise((resolve) => this.#waiting.set(btoa(name), resolve));
+  }
+
+  async #follow(api: Address): Promise<never> {
+    for (let path = '/block'; ; await pause(POLL_MS)) {
+      const [response] = await once(get({ ...api, path }), 'response');
+      // The cast: another shape throws below, and ends the run.
+      const block = ((await json(response)) as CometAnswer).result?.block;
+      if (block === undefined) continue;
+      path = `/block?height=${Number(block.header.height) + 1}`;
+      this.failedRounds += block.last_commit.round;
+      for (const name of block.data.txs.map((each) => each.slice(0, (NAME_BYTES * 4) / 3))) {
+        this.#waiting.get(name)?.();
+        this.#waiting.delete(name);
+      }
+    }
+  }
+}

@@ -1,0 +1,160 @@
+// The bench's parts `links` and `users`: measure the rate of HTTP users as their number rises, on thin uplinks and on
+// the loopback interface. CometBFT and etcd get the same load if they are on the PATH. figures.ts draws the results.
+//
+// The systems run one at a time, each on a fresh cluster, and several rounds repeat the whole sequence. So a drift of
+// the machine's speed affects all systems. On thin uplinks a rate is also compared with the best possible one, at which
+// the uplinks carry nothing but one copy of each transaction for each other member.
+
+import { membersMin, type Protocol } from '../../protocol/base/modes.ts';
+import { behindRelay, type Host, inNamespaces, isIsolated, onLoopback } from './harness/hosts.ts';
+import { PATIENCE_MS, type UsersResult, type UsersTask } from './harness/http-users.ts';
+import { type Usage, usageOf } from './harness/process-stats.ts';
+import { findRivals, type Rival, type System, startSystem } from './harness/systems.ts';
+import { startWorker } from './harness/task.ts';
+import { describeMachine, loadNow, type Machine, machineLine, ms, table, whole } from './report.ts';
+
+export const SWEEPS = ['links', 'users'] as const;
+
+export interface SweepPlan {
+  readonly revision: string;
+  /** Null: the loopback interface, with the fewest members that tolerate one fault. */
+  readonly links: { readonly mbit: readonly number[]; readonly delayMs: number } | null;
+  /** The number of members on the loopback interface, if it is not the fewest. */
+  readonly n: number | undefined;
+  readonly protocols: readonly Protocol[];
+  readonly users: readonly number[];
+  readonly transactionBytes: number;
+  readonly seconds: number;
+  /** Before the first load on a new cluster of synod. */
+  readonly warmupSeconds: number;
+  readonly rounds: number;
+}
+
+export interface Point extends Omit<UsersResult, 'failedRounds'> {
+  /** The program with its protocol or version. */
+  readonly system: string;
+  readonly members: number;
+  readonly users: number;
+  readonly viewChanges: number;
+  /** Of all members together, and of the users' process. */
+  readonly cpuSeconds: { readonly members: number; readonly users: number };
+  /** Of the largest member, at the end. */
+  readonly residentBytes: number;
+}
+
+export interface SweepResult extends SweepPlan {
+  readonly machine: Machine;
+  readonly network: 'loopback' | 'network namespaces with tbf' | 'a relay in user space';
+  readonly points: readonly Point[];
+}
+
+/** The load under which V8 compiles synod's code. The other programs are compiled already. */
+const WARMUP_USERS = 40;
+
+export async function sweep(plan: SweepPlan, say: (what: string) => void): Promise<SweepResult> {
+  const { links, transactionBytes, seconds } = plan;
+  const loadBefore = loadNow();
+  const namespaces = links !== null && isIsolated ? inNamespaces(links.mbit) : null;
+  const limiter = namespaces ? 'network namespaces with tbf' : 'a relay in user space';
+  const network = links === null ? 'loopback' : limiter;
+  const systems = [
+    ...plan.protocols.map((name) => [name, `synod ${name}`] as const),
+    ...[...findRivals()].map(([name, version]) => [name, `${name} ${version}`] as const),
+  ];
+  const runs = Array.from({ length: plan.rounds }, () => systems).flat();
+  const points: Point[] = [];
+  for (const [name, label] of runs) {
+    const hosts = namespaces ?? (await hostsOf(plan, name));
+    const system = await startSystem(name, hosts);
+    const dialect = name === 'cometbft' || name === 'etcd' ? name : 'synod';
+    const load = { dialect, apis: hosts.map(({ api }) => api), transactionBytes, ms: 1_000 * seconds } as const;
+    try {
+      if (dialect === 'synod' && plan.warmupSeconds > 0)
+        await measure(system, {
+          kind: 'users',
+          ...load,
+          users: WARMUP_USERS,
+          warmupMs: 0,
+          ms: 1_000 * plan.warmupSeconds,
+        });
+      for (const users of plan.users) {
+        say(`${points.length + 1} of ${runs.length * plan.users.length}: ${label}, users: ${users}, ${network}`);
+        const measured = await measure(system, { kind: 'users', ...load, users, warmupMs: 400 * seconds });
+        points.push({ system: label, members: hosts.length, users, ...measured });
+      }
+    } finally {
+      await system.stop();
+    }
+  }
+  return { ...plan, machine: describeMachine(loadBefore), network, points };
+}
+
+function hostsOf({ links, n }: SweepPlan, name: Protocol | Rival): Promise<Host[]> {
+  if (links !== null) return behindRelay(links.mbit, () => links.delayMs);
+  return onLoopback(n ?? membersMin(protocolLike(name)));
+}
+
+/** Returns the protocol of synod that needs as many members as this system. */
+function protocolLike(name: Protocol | Rival): Protocol {
+  if (name === 'cometbft') return 'pbft';
+  return name === 'etcd' ? 'raft' : name;
+}
+
+async function measure(system: System, task: UsersTask): Promise<Omit<Point, 'system' | 'members' | 'users'>> {
+  const viewBefore = await system.view();
+  const marks: { members: Usage[]; users: Usage[] }[] = [];
+  const worker = startWorker({
+    task,
+    msMax: task.warmupMs + task.ms + 3 * PATIENCE_MS + 60_000,
+    onMark: () => marks.push({ members: system.usage(), users: [usageOf(worker.pid) ?? []].flat() }),
+  });
+  const { failedRounds, ...result } = await worker.result<UsersResult>();
+  const begin = marks[0]!;
+  const end = marks[1]!; // a worker that ends well has sent both
+  const cpu = (usages: readonly Usage[]) => usages.reduce((sum, { cpuSeconds }) => sum + cpuSeconds, 0);
+  return {
+    ...result,
+    viewChanges: (await system.view()) - viewBefore + failedRounds,
+    cpuSeconds: { members: cpu(end.members) - cpu(begin.members), users: cpu(end.users) - cpu(begin.users) },
+    residentBytes: Math.max(0, ...end.members.map(({ residentBytes }) => residentBytes)),
+  };
+}
+
+/**
+ * Returns transactions per second, or null without a limit.
+ * Every byte must reach n-1 members, and all uplinks can share that work.
+ */
+export function bestRate({ links, transactionBytes }: SweepPlan): number | null {
+  if (links === null) return null;
+  return (125_000 * links.mbit.reduce((sum, each) => sum + each)) / (links.mbit.length - 1) / transactionBytes;
+}
+
+/** Returns three lines: what was measured, how, and where. */
+export function captionOf({ links, transactionBytes, network, revision, machine }: SweepResult): string[] {
+  const rates = new Set(links?.mbit).size === 1 ? links?.mbit[0] : links?.mbit.join(', ');
+  const delay = links?.delayMs ? `, ${links.delayMs} ms apart` : '';
+  return [
+    links === null
+      ? 'All members on one machine'
+      : `${links.mbit.length} members with uplinks of ${rates} Mbit/s${delay}`,
+    `Transactions of ${whole(transactionBytes)} bytes; ${network}; revision ${revision}`,
+    machineLine(machine),
+  ];
+}
+
+export function sweepTable(result: SweepResult): string {
+  const best = bestRate(result);
+  const [title = '', ...notes] = captionOf(result);
+  const rows = result.points.map(({ transactions, seconds, latencyMs, cpuSeconds, ...point }) => [
+    `${point.system}, n=${point.members}`,
+    ...[point.users, transactions / seconds].map(whole),
+    best === null ? '-' : (transactions / seconds / best).toFixed(2),
+    ...[latencyMs.p50, latencyMs.p99].map(ms),
+    ...[point.viewChanges, point.refusals, (1e6 * cpuSeconds.members) / Math.max(1, transactions)].map(whole),
+    ...[cpuSeconds.members, cpuSeconds.users].map((each) => (each / seconds).toFixed(2)),
+    whole(point.residentBytes / 2 ** 20),
+  ]);
+  const head = ',users,tx/s,of best,p50,p99,new views,refused,CPU ms/1000 tx,cores,load cores,RSS MiB'.split(',');
+  if (best !== null) notes.push(`The best possible rate is ${whole(best)} tx/s.`);
+  return `${[table(title, [head, ...rows]), ...notes].join('\n')}\n`;
+}

@@ -1,0 +1,21 @@
+// The entry point of the playground without the rest of the page. daemon/page/build.mjs puts it into one HTML file,
+// dist/playground.html, which needs no server.
+//
+// That file's content security policy forbids all requests. So nothing that this file imports may fetch anything.
+
+import '../../../daemon/page/look.css';
+import { render } from 'preact';
+import { Top } from '../../../daemon/page/views/top.tsx';
+import { Playground } from './index.tsx';
+
+render(
+  <>
+    <Top>
+      <span class="soft">Learn Paxos by playing it</span>
+    </Top>
+    <main>
+      <Playground />
+    </main>
+  </>,
+  document.getElementById('page')!,
+);

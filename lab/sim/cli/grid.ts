@@ -1,0 +1,43 @@
+// `synod sim --grid` and `synod sim --cell`: runs the honest grid (lab/sim/search/grid.ts), or one of its cells.
+//
+// The cells run in a random order, so a run with a time limit takes a random part of the grid.
+
+import { randomInt } from 'node:crypto';
+import { availableParallelism } from 'node:os';
+import { EXIT, usageError } from '../../../cli/shared/errors.ts';
+import { note, writeLine } from '../../../cli/shared/output.ts';
+import { moduleUrl } from '../../../daemon/own-files.ts';
+import { Random } from '../random.ts';
+import { CELLS, type CellResult, type GridCell, nameOfCell } from '../search/grid.ts';
+import type { SimOptions } from './sim.ts';
+import { askAll } from './workers.ts';
+
+const replayOf = (cell: GridCell): string => `synod sim --cell ${nameOfCell(cell)}`;
+
+/** Returns the exit code. */
+export async function runGrid({ grid, cell: name, jobs = availableParallelism(), json }: SimOptions): Promise<number> {
+  const chosen = CELLS.filter((cell) => name === undefined || name === nameOfCell(cell));
+  if (chosen.length === 0)
+    throw usageError(`--cell: the grid has no cell ${name}`, 'Give a name that --grid has printed.');
+  const end = typeof grid === 'number' ? performance.now() + 1_000 * grid : Number.POSITIVE_INFINITY;
+  function* cells() {
+    for (const cell of new Random(randomInt(2 ** 32)).shuffled(chosen)) if (performance.now() < end) yield cell;
+  }
+  const results: (CellResult & { readonly cell: GridCell })[] = [];
+  await askAll(moduleUrl('lab/sim/cli/worker.ts'), cells(), {
+    jobs: Math.min(jobs, chosen.length),
+    nameOf: replayOf,
+    done: (answer, cell) => {
+      const result = answer as CellResult; // the worker answers a cell with its result
+      results.push({ cell, ...result });
+      if (name === undefined) note(`cell ${nameOfCell(cell)}: ${result.failure ?? 'passes'}`);
+    },
+  });
+  const failed = results.filter(({ failure }) => failure !== null);
+  const details = (name === undefined ? failed : results).map(({ cell, failure, lines }) =>
+    [failure === null ? 'PASS' : `FAIL  ${failure}`, ...lines, `replay: ${replayOf(cell)}`].join('\n      '),
+  );
+  const total = `${results.length} of the ${CELLS.length} cells ran, and ${failed.length} failed`;
+  await writeLine(json ? JSON.stringify(results) : [...details, total].join('\n'));
+  return failed.length === 0 ? EXIT.ok : EXIT.failure;
+}

@@ -1,0 +1,203 @@
+// `synod sim`: the command line of the deterministic simulator (sim/, docs/explain/simulator.md). This is the main file
+// of its folder.
+//
+// Bugs of consensus need rare orders of crashes, delays and lies, which real processes almost never produce and cannot
+// repeat. The simulator runs the real protocol code in virtual time, and draws every choice from a seed. This file
+// defines the options, rejects combinations that make no sense, and selects a mode:
+//   seeds (the default)   Run each seed and check safety and progress (run.ts). `--record` adds record.ts.
+//   --script              Run one scenario of the playground (run.ts). `--svg` draws it (film.ts).
+//   --search              Look for the attacks that slow honest users most (search.ts).
+//   --attack              Replay one attack that a search has printed (search.ts).
+//   --grid, --cell        Load honest networks of many shapes, or one of them (grid.ts).
+// workers.ts spreads the work over several processes. The simulator is imported only when a mode runs, so that
+// `synod --help` stays fast.
+//
+// Example: `synod sim --seeds 1..1000` reports that seed 63 fails, and that its faults 2, 5 and 9 are enough. `synod
+// sim --seed 63 --faults 2,5,9 --trace` then prints every event of that smaller run, the same on every machine.
+
+import { Command, InvalidArgumentError, Option } from 'commander';
+import { usageError } from '../../../cli/shared/errors.ts';
+import { type OptionsOf, wholeNumber } from '../../../cli/shared/options.ts';
+import { isByzantine, membersMin, protocols, quorumsAmong } from '../../../protocol/base/modes.ts';
+
+/** Seeds are 32 bits. */
+const SEED_MAX = 0xffff_ffff;
+const FAULT_NUMBER_MAX = 100_000;
+/** The options that shape a seeded run. An attack brings its own setting. */
+const RUN_OPTIONS = 'seeds protocol n f ms realSignatures changes faults record svg trace'.split(' ');
+
+const define = () =>
+  new Command('sim')
+    .summary('test the consensus code in a deterministic simulation with faults')
+    .description(
+      'Test the consensus code in a deterministic simulation of whole clusters, with crashes, partitions, disk ' +
+        'faults and lying replicas. Each run is determined by a number, its seed, so a failure can be repeated ' +
+        'exactly.',
+    )
+    .option('--seed <n>', 'run only this seed; with --search, the seed of the search', wholeNumber(0, SEED_MAX))
+    .option('--seeds <a..b>', 'run this range of seeds, including both ends (default: 1..100)', seedRange)
+    .addOption(new Option('--protocol <name>', 'the consensus protocol to simulate').choices(protocols).default('pbft'))
+    .option(
+      '--n <n>',
+      'the number of replicas: at most 31, and at least 4 for pbft or 3 for the other protocols (default: a ' +
+        'random number up to 7, determined by the seed)',
+      wholeNumber(3, 31),
+    )
+    .option(
+      '--f <n>',
+      'the number of replicas that may be faulty at the same time, by staying down, lying or losing their data ' +
+        '(default: as many as the cluster tolerates)',
+      wholeNumber(0, 15),
+    )
+    .option(
+      '--ms <ms>',
+      'the simulated milliseconds during which faults are injected; afterwards the cluster must recover',
+      wholeNumber(1_000, 3_600_000),
+      60_000,
+    )
+    .option(
+      '--real-signatures',
+      'use real Ed25519 signatures and the real wire encoding in every run, which is slower (default: in 1 of ' +
+        'every 16 runs)',
+    )
+    .option('--changes', 'include reconfigurations in every run (default: in 1 of every 3 runs)')
+    .option('--no-changes', 'include no reconfigurations')
+    .option(
+      '--faults <list>',
+      "with --seed: inject only these of the seed's faults, by the numbers that a failure report prints, such as " +
+        '2,5,9; `none` injects no fault',
+      faultList,
+    )
+    .option('--no-shrink', 'after a failure, do not search for the smallest set of faults that still causes it')
+    .option(
+      '--jobs <n>',
+      'the number of processes that simulate in parallel (default: one for each processor core)',
+      wholeNumber(1, 256),
+    )
+    .option('--trace', 'with --seed or --script: print every event of the run')
+    .option(
+      '--record <dir>',
+      "with --seed: record each replica's steps in this directory, for `synod replay DIR/node-0`",
+    )
+    .option(
+      '--svg',
+      'with --script: print the scenario as an animated SVG picture, which ends at the time `at=` in the ' +
+        "scenario's URL",
+    )
+    .addOption(
+      new Option(
+        '--script <url|file>',
+        'instead of seeds, run a scenario from `synod playground`: give its URL, or a file that contains the URL',
+      ).conflicts('seed seeds protocol n f ms realSignatures changes faults record'.split(' ')),
+    )
+    .addOption(
+      new Option(
+        '--search <seconds>',
+        "instead of seeds, search for this many seconds for an attack in which Byzantine members break pbft's " +
+          'promised limits on waiting time, throughput or leader changes (SECURITY.md states the limits)',
+      )
+        .argParser(wholeNumber(1, 604_800))
+        .conflicts([...RUN_OPTIONS, 'script', 'attack']),
+    )
+    .addOption(
+      new Option(
+        '--attack <json|file>',
+        'repeat one attack that --search has printed: give its JSON, or a file that contains the JSON',
+      ).conflicts([...RUN_OPTIONS, 'script', 'seed']),
+    )
+    .addOption(
+      new Option(
+        '--grid [seconds]',
+        'instead of seeds, load honest pbft networks of many sizes, uplinks and distances, and crash their ' +
+          'primaries; with a time, run a random part of this grid',
+      )
+        .argParser(wholeNumber(1, 604_800))
+        .conflicts([...RUN_OPTIONS, 'script', 'seed', 'search', 'attack']),
+    )
+    .addOption(
+      new Option('--cell <name>', 'repeat one cell that --grid has printed').conflicts(
+        RUN_OPTIONS.concat('script', 'seed', 'search', 'attack', 'grid'),
+      ),
+    )
+    .option('--json', 'print JSON')
+    .addHelpText(
+      'after',
+      `
+A seed determines the cluster's size, its clients, its faults and the delay of every message. First, faults of many
+kinds come and go. Then a quorum is healed, while up to f replicas stay broken, and that quorum must order
+everything that was submitted.
+For a seed that fails, the command prints the failed check, the command that repeats the run, and the few faults
+that cause the failure. docs/explain/simulator.md says what is checked, and what is not modelled.
+--search combines Byzantine behaviours, keeps the combinations that hurt honest users most, and varies them. It
+prints the worst attack on each bound, with the command that repeats it.
+The exit code is 1 if a seed or cell fails, or if an attack breaks a bound. Progress goes to standard error.
+
+Examples:
+  $ synod sim
+  $ synod sim --seeds 1..10000
+  $ synod sim --changes --seeds 1..1000
+  $ synod sim --search 600
+  $ synod sim --seed 63 --trace | less
+  $ synod sim --seed 63 --faults 2,5,9
+  $ synod sim --seed 63 --record runs && synod replay runs/node-0`,
+    );
+
+export type SimOptions = OptionsOf<typeof define>;
+
+export const simCommand = () => define().action(sim);
+
+async function sim(options: SimOptions): Promise<void> {
+  if (options.script !== undefined) {
+    const { runScript } = await import('./run.ts');
+    process.exitCode = await runScript(options.script, options);
+    return;
+  }
+  if (options.search !== undefined || options.attack !== undefined) {
+    const { runAttack, runSearch } = await import('./search.ts');
+    const { search, attack = '' } = options;
+    process.exitCode = await (search === undefined ? runAttack(attack, options) : runSearch(search, options));
+    return;
+  }
+  if (options.grid !== undefined || options.cell !== undefined) {
+    const { runGrid } = await import('./grid.ts');
+    process.exitCode = await runGrid(options);
+    return;
+  }
+  if (options.n !== undefined && options.n < membersMin(options.protocol))
+    throw usageError(`--n ${options.n}: ${options.protocol} needs at least ${membersMin(options.protocol)} replicas`);
+  if (options.svg === true)
+    throw usageError('--svg needs --script', 'Give a link from `synod playground` as --script.');
+  if (options.seed !== undefined && options.seeds !== undefined)
+    throw usageError('--seed and --seeds exclude each other');
+  for (const [flag, value] of [
+    ['--trace', options.trace],
+    ['--faults', options.faults],
+    ['--record', options.record],
+  ] as const)
+    if (value !== undefined && options.seed === undefined) throw usageError(`${flag} is for one seed: give --seed`);
+  if (options.trace === true && options.json === true) throw usageError('--trace and --json exclude each other');
+  const { n = membersMin(options.protocol), f: wanted = 0 } = options;
+  const { f: tolerated } = quorumsAmong(options.protocol, n);
+  const least = (isByzantine(options.protocol) ? 3 : 2) * wanted + 1;
+  if (wanted > tolerated)
+    throw usageError(`--f ${wanted}: ${n} replicas tolerate ${tolerated}; give --n ${least} or more`);
+  // Loaded only here: nothing else needs it.
+  const { runSim } = await import('./run.ts');
+  process.exitCode = await runSim(options);
+}
+
+function seedRange(text: string): { readonly from: number; readonly to: number } {
+  const [, a = '', b = ''] = /^(\d{1,10})\.\.(\d{1,10})$/.exec(text) ?? [];
+  const from = Number(a);
+  const to = Number(b);
+  if (a !== '' && from <= to && to <= SEED_MAX) return { from, to };
+  throw new InvalidArgumentError(`a range such as 1..1000, up to ${SEED_MAX}.`);
+}
+
+function faultList(text: string): readonly number[] {
+  if (text === 'none') return [];
+  const parts = text.split(',');
+  if (!parts.every((part) => /^\d{1,6}$/.test(part) && Number(part) <= FAULT_NUMBER_MAX))
+    throw new InvalidArgumentError('numbers of faults, such as 2,5,9, or none.');
+  return parts.map(Number);
+}

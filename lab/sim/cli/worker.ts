@@ -1,0 +1,20 @@
+// The child process of workers.ts. It receives one seed, attack or cell at a time, simulates it, and sends back the
+// result.
+//
+// A result depends only on its task, so it does not matter which worker gets a task. The worker ends when its parent
+// disconnects or dies.
+
+import { takeSignals } from '../../../daemon/signals.ts';
+import type { SimulationOptions } from '../run.ts';
+import type { Attack } from '../search/attack.ts';
+import { type GridCell, tryCell } from '../search/grid.ts';
+import { tryAttack } from '../search/trial.ts';
+import { simulateWithLog } from '../trials/real-log.ts';
+
+takeSignals({ hold: false });
+process.on('message', async (task: SimulationOptions | Attack | GridCell) => {
+  if ('lies' in task) process.send?.(tryAttack(task, { isHasty: true }));
+  else process.send?.('layout' in task ? tryCell(task) : await simulateWithLog(task));
+});
+// A worker has nothing to save, and `process.exit` can hang in a busy process (see daemon/exit.ts).
+process.on('disconnect', () => process.kill(process.pid, 'SIGKILL'));

@@ -1,0 +1,476 @@
+// The main file of the simulator: `simulate` turns one seed into one run of a whole cluster, and returns the first
+// check that failed. `synod sim` calls it for each seed. docs/explain/simulator.md lists the faults and the checks.
+//
+// Bugs in consensus need rare coincidences, such as a crash between two writes during a view change. Real processes
+// seldom meet them, and never twice. So the simulator runs the real cores and the real loop in one thread and in
+// virtual time, with simulated disks, clocks, connections and clients.
+//
+// A run has three phases:
+//   1. Safety. Everything may fail at once, even all replicas. The chain may stop, but no check of checks/ may fail.
+//   2. Liveness. The temporary faults end, and up to f replicas stay broken. The other replicas are called healed. They
+//      must end their quarantines (non-voting recovery after amnesia), order every submitted bundle, and reach
+//      one head.
+//   3. Trials. The run tests single promises, one after the other: a slow primary cannot slow the users down, a new
+//      client is served, a stopped member returns, and a signed epoch change (reconfiguration) is decided.
+//      Every honest node must then serve all its blocks. Last, a small ledger tests which states the members sign.
+//
+// Invariant: the options alone determine the run. Nothing reads a real clock or an unseeded random number. Each user of
+// randomness has its own stream (random.ts), and the faults are drawn before the run begins. So removing one fault
+// leaves the other faults as they were. Tests pin seeds, so never change the order of the draws within a stream.
+//
+// Example: a seed draws 19 faults, and a check fails. `synod sim` runs the seed again with fewer and fewer faults
+// (shrink.ts), and finds that fault 17 is enough. `synod sim --seed N --faults 17 --trace` then prints that short run,
+// message by message.
+//
+// How the folder fits together:
+//   plan.ts   draws the cluster, the clients' habits and the faults from the seed
+//   world/    the cluster: virtual time, network, disks, signatures and replicas (begin with cluster.ts)
+//   faults/   the list of faults, the injector that applies them, and the liars
+//   users/    clients, operators and issuers
+//   checks/   the properties that must hold at every step
+//   trials/   the properties that need an experiment, mostly in the last phase
+//   search/   uses the same cluster to search for attacks on the bounds of progress
+//   play/     uses the same cluster to run the scripts of the playground
+
+import { toHex } from '../../crypto/bytes.ts';
+import type { SimulationKey } from '../../keys/simulation-key.ts';
+import { isByzantine, quorumsAmong } from '../../protocol/base/modes.ts';
+import type { SignedBundle } from '../../protocol/chain/bundle.ts';
+import { BUCKET_SESSIONS_MAX, SessionTable } from '../../protocol/engine/client-sessions.ts';
+import { SETTLED_TIMEOUTS } from './checks/bounds-of-progress.ts';
+import { CheckFailure, type CheckName, fail } from './checks/checks.ts';
+import { Changes } from './faults/changes.ts';
+import { brokenForEver, type Fault } from './faults/faults.ts';
+import { Injector } from './faults/injector.ts';
+import { tryOldKeys } from './faults/old-keys.ts';
+import { memberIn } from './membership.ts';
+import { drawPlan, FORGETFUL_WITH_CHANGES_MAX, MAINS_WELL_MS, type Plan, type PlanOptions } from './plan.ts';
+import { Random, STREAM, seedOf } from './random.ts';
+import { LedgerTrial } from './trials/ledger.ts';
+import { checkLostTails } from './trials/lost-tails.ts';
+import { checkProgress } from './trials/progress.ts';
+import { checkChange, checkRetention, checkReturn, eventually, LIVENESS_MS_MAX } from './trials/promises.ts';
+import { checkRights } from './trials/rights.ts';
+import { checkServed, checkTruthfulLiar } from './trials/served.ts';
+import { checkRate } from './trials/slowed.ts';
+import { checkTurnout } from './trials/turnout.ts';
+import { watchWaits } from './trials/waits.ts';
+import { type Habits, PatientClient } from './users/clients.ts';
+import { Courier } from './users/courier.ts';
+import { fillWhileQuiet } from './users/fillers.ts';
+import { Issuers } from './users/issuers.ts';
+import { Cluster } from './world/cluster.ts';
+import type { SimReplica, Surroundings } from './world/replica.ts';
+import { keyPair, standInKey } from './world/signatures.ts';
+
+export interface SimulationOptions extends PlanOptions, Pick<Surroundings, 'diskOf'> {
+  /** Numbers of the faults that happen; null: all that were drawn. */
+  readonly only?: readonly number[] | null;
+  /** Called with each line of a readable trace. */
+  readonly onLine?: (line: string) => void;
+  /** A planted bug. */
+  readonly Replica?: typeof SimReplica;
+}
+
+export interface Failure {
+  readonly check: CheckName;
+  readonly message: string;
+  /** Milliseconds from the start. */
+  readonly atMs: number;
+  /** The stack trace, for debugging the simulator itself. */
+  readonly stack: string;
+}
+
+export interface RunResult {
+  readonly seed: number;
+  readonly n: number;
+  readonly realSignatures: boolean;
+  /** Null if all checks passed. */
+  readonly failure: Failure | null;
+  /** Runs with the same digest are identical. */
+  readonly digest: string;
+  readonly simulatedMs: number;
+  /** From the beginning of the liveness phase until everything was ordered. */
+  readonly recoveryMs: number;
+  readonly events: number;
+  readonly messages: number;
+  readonly blocks: number;
+  readonly acknowledged: number;
+  /** Reads that were answered with a read point. */
+  readonly reads: number;
+  readonly viewChanges: number;
+  readonly crashes: number;
+  /** The last epoch that was reached. */
+  readonly epochs: number;
+  /** Quarantines that ended. */
+  readonly readmissions: number;
+  readonly faults: number;
+}
+
+/** Clients keep submitting for this long in the liveness phase, so that there is something to order. */
+const STILL_BUSY_MS = 1_000;
+/**
+ * How long a healed replica may stay in quarantine. The limit is the same, because readmission needs decided blocks.
+ */
+export const READMISSION_MS_MAX = LIVENESS_MS_MAX;
+/** This share of the runs ends with damage to all logs. */
+const DAMAGE_SHARE = 1 / 3;
+/** In this share of the runs, a member catches up from a truthful liar, if some member keeps all blocks. */
+const TRUTHFUL_LIAR_SHARE = 1 / 6;
+const HEADS_AGREE_MS_MAX = 60_000;
+/** No run can open a million sessions. The size is no parameter of a chain, so the other entries count as taken. */
+const SMALL_TABLE_POSITIONS = 24;
+/** Clients that always have a small bundle waiting, or soon. */
+const STEADY: Partial<Habits> = { clients: 1, everyMs: 100, ahead: 1, bytesMin: 1, bytesMax: 64, validFor: 3_000 };
+const BUSY = { spread: 0, clients: 4, everyMs: 20, ahead: 2, validFor: 3_000 } as const;
+const NEWCOMER: Partial<Habits> = { ...STEADY, everyMs: 20, ahead: 2, sessionBundles: 1_000_000 };
+
+/** Runs one seed through all phases. A failed check, or any other error during the phases, is returned as `failure`. */
+export function simulate(options: SimulationOptions): RunResult {
+  return new Simulation(options).run();
+}
+
+class Simulation {
+  readonly #options: SimulationOptions;
+  readonly #plan: Plan;
+  readonly #faults: readonly Fault[];
+  readonly #cluster: Cluster;
+  readonly #keyOf: (name: string) => SimulationKey;
+  /** Undefined on an open chain. */
+  readonly #issuers: Issuers | undefined;
+  readonly #changes: Changes;
+  readonly #broken: ReadonlySet<number>;
+  /** The broken members, and the one that a trial makes faulty. */
+  readonly #faulty: Set<number>;
+  #healedAt = 0;
+  #recoveryMs = 0;
+
+  constructor(options: SimulationOptions) {
+    const { seed, only, onLine, Replica, protocol = 'pbft' } = options;
+    this.#options = options;
+    this.#plan = drawPlan(options);
+    const { n, parameters, realSignatures, operators, spare, issuers, faults } = this.#plan;
+    this.#faults = only == null ? faults : faults.filter((_, number) => only.includes(number));
+    this.#cluster = new Cluster({
+      n,
+      spare,
+      issuers,
+      operators,
+      seed,
+      protocol,
+      parameters,
+      realSignatures,
+      history: false,
+      diskOf: options.diskOf,
+      ...(Replica === undefined ? {} : { Replica }),
+    });
+    if (onLine !== undefined) this.#cluster.trace.sink = onLine;
+    this.#keyOf = realSignatures ? keyPair : standInKey;
+    this.#issuers = issuers === undefined ? undefined : new Issuers(this.#cluster, this.#keyOf);
+    this.#broken = brokenForEver(this.#faults, n);
+    this.#faulty = new Set(this.#broken);
+    this.#changes = new Changes(this.#cluster, { broken: this.#broken, realSignatures });
+  }
+
+  run(): RunResult {
+    let failure: Failure | null = null;
+    const restoreTables = this.#hasSmallTable ? shrinkTables() : null;
+    try {
+      this.#live();
+      this.#tryPrimaryOrTurnout();
+      this.#tryPromises();
+      this.#tryDamage();
+      this.#checkExemptions();
+      this.#tryTruthfulLiar();
+      checkServed(this.#cluster);
+      this.#tryLedger();
+    } catch (error) {
+      failure = this.#failureOf(error);
+    }
+    restoreTables?.();
+    const { trace, timeline, checks, viewChanges, readmissions, nodes, messages } = this.#cluster;
+    return {
+      seed: this.#options.seed,
+      n: this.#plan.n,
+      realSignatures: this.#plan.realSignatures,
+      failure,
+      digest: trace.digest(),
+      simulatedMs: timeline.now - timeline.start,
+      recoveryMs: this.#recoveryMs,
+      events: timeline.happened,
+      messages,
+      blocks: checks.chain.size,
+      acknowledged: checks.acknowledgedCount,
+      reads: checks.history.answered,
+      viewChanges,
+      crashes: nodes.reduce((sum, { crashes }) => sum + crashes, 0),
+      epochs: Math.max(...nodes.map(({ epoch }) => epoch.epoch)),
+      readmissions,
+      faults: this.#faults.length,
+    };
+  }
+
+  get #hasSmallTable(): boolean {
+    return this.#faults.some(({ kind }) => kind === 'small-table');
+  }
+
+  /** The members that store the log and have no permanent fault. */
+  get #healed(): number[] {
+    return this.#changes.mains.filter((id) => !this.#broken.has(id));
+  }
+
+  #failureOf(error: unknown): Failure {
+    const atMs = this.#cluster.now - this.#cluster.start;
+    const cause = error instanceof Error && error.cause instanceof Error ? error.cause : error;
+    const stack = cause instanceof Error ? (cause.stack ?? '') : '';
+    if (error instanceof CheckFailure) return { check: error.check, message: error.message, atMs, stack };
+    // Any other exception is a bug in the simulator or in the simulated code.
+    return {
+      check: 'no-invariant-breaks',
+      message: error instanceof Error ? error.message : String(error),
+      atMs,
+      stack,
+    };
+  }
+
+  /** Runs the safety phase, and then the liveness phase. */
+  #live(): void {
+    const cluster = this.#cluster;
+    const { seed, ms } = this.#options;
+    const { base, retain, noticeMs, f, spare } = this.#plan;
+    cluster.faults = base;
+    for (const { id, disk } of cluster.nodes) disk.retain = retain[id] ?? retain[0]!;
+    const changes = this.#changes;
+    const issuers = this.#issuers;
+    const forgetfulMax = spare > 0 ? Math.min(f, FORGETFUL_WITH_CHANGES_MAX) : f;
+    const injector = new Injector(cluster, { faults: this.#faults, f: forgetfulMax, seed, noticeMs, changes, issuers });
+    const clients = this.#clients('client', this.#plan.habits);
+    const readers = this.#readers();
+    const silence = () => {
+      for (const client of [...clients, ...readers]) client.stop();
+    };
+    fillWhileQuiet(cluster, this.#keyOf);
+    cluster.run(ms + this.#plan.troubleMs);
+    injector.heal();
+    cluster.remark('the safety phase is over');
+    this.#healedAt = cluster.now;
+    watchWaits(cluster, this.#faulty);
+    cluster.run(STILL_BUSY_MS + (this.#options.protocol === 'cheap-paxos' ? MAINS_WELL_MS : 0));
+    // A quarantine ends through client traffic, or else through fillers (REC-13).
+    if (this.#plan.endsQuietly) silence();
+    const isReadmitted = (id: number) => !cluster.nodes[id]!.guard.quarantined;
+    if (!cluster.until(() => this.#healed.every(isReadmitted), READMISSION_MS_MAX))
+      fail(
+        'readmitted',
+        `in quarantine for ${READMISSION_MS_MAX / 1000} s, ${this.#plan.endsQuietly ? 'on a quiet chain' : 'with traffic'}; ${this.#describeStatus(this.#healed)}`,
+      );
+    silence();
+    const open = () => clients.reduce((sum, client) => sum + client.open, 0);
+    if (!cluster.until(() => open() === 0, LIVENESS_MS_MAX))
+      fail(
+        'everything-is-ordered',
+        `${open()} bundles were not ordered in ${LIVENESS_MS_MAX / 1000} s by a quorum of healed replicas; ${this.#describeStatus(this.#healed)}`,
+      );
+    this.#recoveryMs = cluster.now - this.#healedAt;
+    this.#awaitHeads();
+    for (const id of this.#healed) cluster.checks.atEnd(cluster.nodes[id]!.id, cluster.height(id));
+    tryOldKeys(cluster, new Random(seedOf(seed, STREAM.oldKeys)));
+    if (this.#plan.watchesProgress) this.#withClients('steady', STEADY, () => checkProgress(cluster, this.#healed));
+  }
+
+  /** Fails unless all healed replicas reach the head. Observers, including removed members, must also reach it. */
+  #awaitHeads(): void {
+    const cluster = this.#cluster;
+    const head = () => cluster.chain.size;
+    // [EPO-19] A removed node may still take itself for a member.
+    const isMember = (id: number) => memberIn(cluster.latestEpoch, id) !== null;
+    const agree = () =>
+      this.#healed.every((id) => cluster.height(id) === head()) &&
+      cluster.nodes.every(({ id, disk }) => this.#broken.has(id) || isMember(id) || disk.head === head());
+    if (!cluster.until(agree, HEADS_AGREE_MS_MAX))
+      fail(
+        'heads-agree',
+        `healed replicas stay apart for ${HEADS_AGREE_MS_MAX / 1000} s; ${this.#describeStatus(this.#healed)}`,
+      );
+  }
+
+  /** Runs a trial while new clients submit. */
+  #withClients(prefix: string, habits: Partial<Habits>, trial: (clients: readonly PatientClient[]) => void): void {
+    const clients = this.#clients(prefix, { ...this.#plan.habits, lifetimeMs: undefined, ...habits });
+    this.#awaitIssuers();
+    trial(clients);
+    for (const client of clients) client.stop();
+  }
+
+  #awaitIssuers(): void {
+    if (!eventually(this.#cluster, () => this.#issuers?.isDone !== false))
+      fail('signed-is-ordered', `a grant or a revocation is not decided; ${this.#describeStatus(this.#healed)}`);
+  }
+
+  #tryPromises(): void {
+    const cluster = this.#cluster;
+    const random = new Random(seedOf(this.#options.seed, STREAM.promises));
+    cluster.remark('the promises are tried');
+    // A stranger opens sessions and leaves. It fills a small table, and must not get into a closed chain.
+    const stranger = new Courier(cluster, this.#keyOf('stranger'));
+    for (let i = this.#hasSmallTable ? SMALL_TABLE_POSITIONS : 1; i > 0; i--) {
+      const bundle = stranger.wrap(Uint8Array.of(i));
+      cluster.submitToAll(this.#issuers?.watch(bundle) ?? bundle);
+    }
+    this.#withClients('newcomer', NEWCOMER, (clients) => {
+      if (!eventually(cluster, () => clients.every(({ isServed }) => isServed)))
+        fail('newcomer-is-served', `a new client is not served; ${this.#describeStatus(this.#healed)}`);
+      checkReturn(cluster, this.#healed, random);
+    });
+    const courier = new Courier(cluster, this.#keyOf('courier'));
+    if (this.#plan.operators)
+      this.#withClients('bystander', NEWCOMER, () => checkChange(cluster, this.#changes, courier, random));
+    if (this.#plan.operators && this.#issuers) checkRights(cluster, this.#changes, courier, random);
+    this.#issuers?.check();
+    checkRetention(cluster);
+  }
+
+  #tryDamage(): void {
+    const cluster = this.#cluster;
+    const random = new Random(seedOf(this.#options.seed, STREAM.damage));
+    if (!isByzantine(cluster.latestEpoch.protocol) || !random.chance(DAMAGE_SHARE)) return;
+    const healed = this.#healed;
+    // A replica that has lost writes counts among the f, so the bound on waits promises nothing now.
+    for (const id of healed) this.#faulty.add(id);
+    this.#withClients('victim', NEWCOMER, () => checkLostTails(cluster, healed, random));
+  }
+
+  /** Adds one more faulty member, if the network tolerates one: a slow primary, or a backup that does not vote. */
+  #tryPrimaryOrTurnout(): void {
+    const cluster = this.#cluster;
+    const { members } = this.#changes;
+    const { protocol = 'pbft', seed } = this.#options;
+    const { dawdling } = this.#plan;
+    const brokenMembers = members.filter((id) => this.#broken.has(id)).length;
+    if (brokenMembers >= Math.min(this.#plan.f, quorumsAmong(protocol, members.length).f) || !isByzantine(protocol))
+      return;
+    if (dawdling === null) {
+      const mute = this.#healed.find((id) => id !== cluster.primary)!; // a quorum is healed
+      return this.#withFaulty(mute, () =>
+        this.#withClients('busy', BUSY, () => checkTurnout(cluster, this.#healed, mute)),
+      );
+    }
+    this.#issuers?.set('users', 1);
+    this.#awaitIssuers();
+    cluster.run(this.#healedAt + SETTLED_TIMEOUTS * cluster.latestEpoch.parameters.viewTimeoutMs - cluster.now);
+    const shape = {
+      members: this.#healed,
+      key: this.#keyOf('users'),
+      random: new Random(seedOf(seed, STREAM.openLoad)),
+    };
+    this.#withFaulty(cluster.primary, () => checkRate(cluster, dawdling, shape));
+  }
+
+  #tryTruthfulLiar(): void {
+    const random = new Random(seedOf(this.#options.seed, STREAM.truthfulLiar));
+    if (!random.chance(TRUTHFUL_LIAR_SHARE)) return;
+    const healed = this.#healed;
+    // The liar and its victim may be more than f, so the bound on waits promises nothing now.
+    for (const id of healed) this.#faulty.add(id);
+    this.#withClients('witness', NEWCOMER, () => checkTruthfulLiar(this.#cluster, healed, random));
+  }
+
+  #tryLedger(): void {
+    const random = new Random(seedOf(this.#options.seed, STREAM.ledger));
+    new LedgerTrial(this.#cluster.latestEpoch, random, (line) => this.#cluster.remark(line)).run();
+  }
+
+  #withFaulty(id: number, trial: () => void): void {
+    this.#faulty.add(id);
+    trial();
+    if (!this.#broken.has(id)) this.#faulty.delete(id);
+  }
+
+  /**
+   * The proof's model makes no claim about a faulty replica (checks/model-checks.ts).
+   * So only a planned fault may make a replica one.
+   */
+  #checkExemptions(): void {
+    const rolledBack = this.#faults.flatMap((fault) => (fault.kind === 'rollback' ? fault.node : []));
+    for (const { id } of this.#cluster.nodes)
+      if (this.#cluster.isFaulty(id) && !this.#broken.has(id) && !rolledBack.includes(id))
+        fail('only-the-faulty-are-exempt', `node-${id} is exempt from the model, and no fault has made it faulty`);
+  }
+
+  #describeStatus(healed: readonly number[]): string {
+    return healed
+      .map((id) => {
+        const e = this.#cluster.nodes[id]!.core?.explain();
+        return e === undefined ? `node-${id} down` : `node-${id} ${e.phase} at height ${e.height} in view ${e.view}`;
+      })
+      .join(', ');
+  }
+
+  /** Starts two clients that keep asking a random running replica for a read point. */
+  #readers(): { stop(): void }[] {
+    const { readEveryMs } = this.#plan;
+    if (readEveryMs === null) return [];
+    const cluster = this.#cluster;
+    return [0, 1].map((i) => {
+      const random = new Random(seedOf(this.#options.seed, STREAM.readers, i));
+      let isStopped = false;
+      const later = () => cluster.after(1 + random.exponential(readEveryMs), read);
+      const read = () => {
+        if (isStopped) return;
+        const live = cluster.live();
+        const nodes = live.map((id) => cluster.nodes[id]!);
+        // [FRESH-1] Under PBFT a read goes to all members. In crash-fault mode one member answers it.
+        if (nodes.some(({ epoch }) => isByzantine(epoch.protocol))) {
+          const ids = cluster.checks.history.beginAt(nodes.length);
+          for (const [index, node] of nodes.entries()) node.reads.push({ type: 'read', id: ids[index]! });
+        } else if (nodes.length > 0) random.pick(nodes).input({ type: 'read', id: cluster.checks.history.begin() });
+        later();
+      };
+      later();
+      return {
+        stop: () => {
+          isStopped = true;
+        },
+      };
+    });
+  }
+
+  #clients(prefix: string, habits: Habits): PatientClient[] {
+    const cluster = this.#cluster;
+    const service = {
+      genesis: cluster.genesis,
+      after: (delay: number, run: () => void) => cluster.after(delay, run),
+      live: () => cluster.live(),
+      submit: (to: number, bundle: SignedBundle) => {
+        cluster.checks.history.submitted(toHex(bundle.digest));
+        cluster.submit(to, this.#issuers?.watch(bundle) ?? bundle);
+      },
+      // A liar's height is not a receipt.
+      height: (id: number) => (cluster.byzantine.has(id) ? 0 : cluster.height(id)),
+      timeAt: (height: number) => cluster.checks.headers[height - 1]?.time ?? 0,
+      now: () => cluster.now,
+      positionOf: (digest: string) => cluster.positionOf(digest),
+      acknowledge: (digest: string, height: number) => cluster.checks.acknowledged(digest, height),
+    };
+    return Array.from({ length: habits.clients }, (_, i) => {
+      const name = `${prefix}-${i}`;
+      const random = new Random(
+        seedOf(this.#options.seed, prefix === 'client' ? STREAM.clients : STREAM.trialClients, i),
+      );
+      this.#issuers?.set(name, 1);
+      return new PatientClient(service, { name, key: this.#keyOf(name), random, habits });
+    });
+  }
+}
+
+/** [SES-5] Leaves only a few entries in every table of this process. Returns a function that undoes this. */
+function shrinkTables(): () => void {
+  const { prototype } = SessionTable;
+  const { sizeOf } = prototype;
+  prototype.sizeOf = function (bucket) {
+    return sizeOf.call(this, bucket) + BUCKET_SESSIONS_MAX - (bucket === 0 ? SMALL_TABLE_POSITIONS : 0);
+  };
+  return () => {
+    prototype.sizeOf = sizeOf;
+  };
+}

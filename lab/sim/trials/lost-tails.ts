@@ -1,0 +1,64 @@
+// [DMG-7] The check `damage-heals` under PBFT: the logs of all replicas lose their last writes at once.
+//
+// Each replica restarts as daemon/node/log-healer.ts leaves it. Its log is that of an earlier moment, which differs
+// between replicas. Its key has given up the view (REC-6). The later blocks are stored without a decision or a promise,
+// and only one replica salvages each of them. So some blocks that users have receipts for are decided in no log, and
+// only the locks in the sign-states remember them. The chain must go on from those blocks, and all other checks still
+// apply.
+
+import { toHex } from '../../../crypto/bytes.ts';
+import { asHeight } from '../../../protocol/base/types.ts';
+import type { LogRecord } from '../../../protocol/chain/log-records.ts';
+import { fail } from '../failure.ts';
+import type { Random } from '../random.ts';
+import type { Cluster } from '../world/cluster.ts';
+import type { SimDisk } from '../world/disk.ts';
+import { eventually } from './promises.ts';
+
+const APART_MS_MAX = 60;
+
+const blocksOf = ({ decided, accepted }: SimDisk) => [...decided, ...accepted];
+
+/** Returns one replica for each block, by the block's hash in hex. The replica is drawn from those that store it. */
+function drawKeepers(cluster: Cluster, healed: readonly number[], random: Random): Map<string, number> {
+  const holders = new Map<string, number[]>();
+  for (const id of healed)
+    for (const [, { hash }] of blocksOf(cluster.nodes[id]!.disk))
+      holders.set(toHex(hash), [...(holders.get(toHex(hash)) ?? []), id]);
+  return new Map([...holders].map(([hash, ids]) => [hash, random.pick(ids)]));
+}
+
+/** Clients must keep submitting. */
+export function checkLostTails(cluster: Cluster, healed: readonly number[], random: Random): void {
+  const copies = healed.map((id) => {
+    const copy = cluster.nodes[id]!.disk.copy();
+    cluster.run(random.next() * APART_MS_MAX);
+    return copy;
+  });
+  cluster.remark('the logs of all replicas are damaged');
+  for (const id of healed) cluster.crash(id);
+  const keepers = drawKeepers(cluster, healed, random);
+  for (const [index, id] of healed.entries()) {
+    const node = cluster.nodes[id]!;
+    const copy = copies[index]!;
+    const salvaged = blocksOf(node.disk)
+      .filter(([height, { hash }]) => height > copy.head && keepers.get(toHex(hash)) === id)
+      .map(
+        ([at, { hash }]): LogRecord => ({
+          type: 'block',
+          height: asHeight(at),
+          hash,
+          bytes: node.disk.block(at, hash)!,
+        }),
+      );
+    node.disk.become(copy);
+    node.disk.recover();
+    if (salvaged.length > 0) node.disk.write(salvaged);
+    node.keyring.giveUpLog();
+    cluster.checks.lostLog(node.id);
+  }
+  const goal = cluster.chain.size + 2;
+  for (const id of healed) cluster.boot(id);
+  if (!eventually(cluster, () => healed.every((id) => cluster.height(id) >= goal)))
+    fail('damage-heals', `after damage to all logs, the heights stay at ${healed.map((id) => cluster.height(id))}`);
+}

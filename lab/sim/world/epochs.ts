@@ -1,0 +1,169 @@
+// The verification context of every epoch that a replica has reached: its members' keys, and cached results. All
+// replicas of a cluster share one instance, so a message is verified once for each epoch, and not once for each
+// receiver.
+//
+// On a real connection a frame names its sender by key. A simulated message is an object with a member number, which
+// may mean another member in the receiver's epoch. `asHeardIn` translates that number through the key. This file also
+// fetches and verifies the blocks and checkpoints that a simulated observer takes from other nodes.
+
+import { equalBytes, toHex } from '../../../crypto/bytes.ts';
+import type { Crypto } from '../../../crypto/provider.ts';
+import { isRequest } from '../../../daemon/loop/kinds.ts';
+import type { SimulationKey } from '../../../keys/simulation-key.ts';
+import { asHeight } from '../../../protocol/base/types.ts';
+import { STATE_CHUNKS } from '../../../protocol/engine/chain-state.ts';
+import type { FetchedState } from '../../../protocol/engine/observer.ts';
+import type { EpochDocument } from '../../../protocol/epoch/document.ts';
+import { signersOf } from '../../../protocol/verify/epoch-chain.ts';
+import type { VerifyContext } from '../../../protocol/verify/verify.ts';
+import {
+  type SeenSignatures,
+  verifyCertificate,
+  verifyCheckpoint,
+  verifyMessage,
+} from '../../../protocol/verify/verify.ts';
+import { isRefusal } from '../../../protocol/wire/codec.ts';
+import type {
+  CertifiedBlock,
+  ReplicaMessage,
+  SignedMessage,
+  Verified,
+} from '../../../protocol/wire/replica-messages.ts';
+import { asVerified } from '../../../protocol/wire/replica-messages.ts';
+import { originOf, signingFactsOf } from '../signing-facts.ts';
+import type { SimReplica } from './replica.ts';
+
+type Verification = Verified<ReplicaMessage> | string;
+
+interface KnownEpoch {
+  readonly context: VerifyContext;
+  /** Stand-in signatures are verified once per epoch, not once per receiver. */
+  readonly results: WeakMap<SignedMessage<ReplicaMessage>, Verification>;
+}
+
+export class KnownEpochs {
+  readonly #crypto: Crypto;
+  /** All replicas share one cache of valid signatures. */
+  readonly #seen: SeenSignatures | undefined;
+  readonly #epochs = new Map<number, KnownEpoch>();
+  readonly #translations = new WeakMap<
+    SignedMessage<ReplicaMessage>,
+    Map<number, SignedMessage<ReplicaMessage> | null>
+  >();
+  /** Replacement keys, by public key. */
+  readonly #newKeys = new Map<string, SimulationKey>();
+
+  constructor(crypto: Crypto, seen: SeenSignatures | undefined) {
+    this.#crypto = crypto;
+    this.#seen = seen;
+  }
+
+  know(document: EpochDocument): void {
+    const { epoch, parameters } = document;
+    if (this.#epochs.has(epoch)) return;
+    const context = { ...signersOf(document, this.#crypto, this.#seen), parameters, document };
+    this.#epochs.set(epoch, { context, results: new WeakMap() });
+  }
+
+  /** Undefined if no replica has reached the epoch. */
+  contextOf(epoch: number): VerifyContext | undefined {
+    return this.#epochs.get(epoch)?.context;
+  }
+
+  /** Registers a future key of a replica. */
+  bringKey(key: SimulationKey): void {
+    this.#newKeys.set(toHex(key.publicKey), key);
+  }
+
+  keyOf(publicKey: Uint8Array): SimulationKey | undefined {
+    return this.#newKeys.size === 0 ? undefined : this.#newKeys.get(toHex(publicKey));
+  }
+
+  /** Returns the public key that signed a message. */
+  senderKey(signed: SignedMessage<ReplicaMessage>): Uint8Array | undefined {
+    return this.contextOf(originOf(signed) ?? 0)?.members[signed.sender]?.publicKey;
+  }
+
+  /** Returns the message with its sender's number in another epoch. Null if no member of that epoch has the key. */
+  asHeardIn(epoch: number, signed: SignedMessage<ReplicaMessage>): SignedMessage<ReplicaMessage> | null {
+    const origin = originOf(signed) ?? epoch;
+    if (origin === epoch) return signed;
+    const byEpoch = this.#translations.get(signed) ?? new Map<number, SignedMessage<ReplicaMessage> | null>();
+    this.#translations.set(signed, byEpoch);
+    let heard = byEpoch.get(epoch);
+    if (heard === undefined) {
+      const key = this.senderKey(signed);
+      const member = this.contextOf(epoch)?.members.find(
+        ({ publicKey }) => key !== undefined && equalBytes(publicKey, key),
+      );
+      if (member === undefined) heard = null;
+      else heard = member.id === signed.sender ? signed : { ...signed, sender: member.id };
+      byEpoch.set(epoch, heard);
+    }
+    return heard;
+  }
+
+  /** Returns the verified message, or the refusal code. */
+  verify(epoch: number, signed: SignedMessage<ReplicaMessage>): Verification {
+    const facts = signingFactsOf(signed);
+    if (facts?.trusted === true && facts.epoch === epoch) return asVerified(signed);
+    const { context, results } = this.#epochs.get(epoch)!; // the receiver has reached this epoch
+    let result = results.get(signed);
+    if (result === undefined) {
+      const verified = verifyMessage(signed, context);
+      result = isRefusal(verified) ? verified.refused : verified;
+      results.set(signed, result);
+    }
+    return typeof result === 'string' ? (this.#ofFormerMember(signed, epoch) ?? result) : result;
+  }
+
+  /** [EPO-17] Blocks from this height on; their last certificate is checked, as a client does. */
+  certified(node: SimReplica, from: number): readonly CertifiedBlock[] {
+    const blocks: CertifiedBlock[] = [];
+    // With a wide window, the next certificate may lie beyond one answer.
+    while ((blocks.at(-1)?.certificate ?? null) === null) {
+      const next = from + blocks.length;
+      const answer = node.answer({ kind: 'fetch-blocks', from: asHeight(next), to: asHeight(next + 20) });
+      if (answer?.kind !== 'blocks' || answer.blocks.length === 0) return [];
+      blocks.push(...answer.blocks);
+    }
+    const certificate = blocks.at(-1)?.certificate ?? null;
+    const context = certificate === null ? undefined : this.contextOf(certificate.epoch);
+    return context !== undefined && certificate !== null && verifyCertificate(certificate, context) === null
+      ? blocks
+      : [];
+  }
+
+  /**
+   * [EPO-20] Returns the node's stable checkpoint with its state. Verifies the signatures;
+   * the installer verifies the digest.
+   */
+  certifiedState(node: SimReplica): FetchedState | null {
+    const proof = node.answer({ kind: 'fetch-checkpoint' });
+    if (proof?.kind !== 'checkpoint-proof') return null;
+    const { checkpoint: certificate, headerBytes } = proof;
+    const context = this.contextOf(certificate.epoch);
+    if (context === undefined || verifyCheckpoint(certificate, context) !== null) return null;
+    const chunks = new Map<number, Uint8Array>();
+    for (let chunk = 0; chunk < STATE_CHUNKS; chunk++) {
+      const answer = node.answer({ kind: 'fetch-state', height: certificate.height, chunk });
+      if (answer?.kind !== 'state-chunk') return null;
+      chunks.set(chunk, answer.bytes);
+    }
+    return { certificate, headerBytes, chunks };
+  }
+
+  /**
+   * [EPO-14] Accepts a request under a former member's key, because the sender is behind.
+   * The answers carry their own proofs.
+   */
+  #ofFormerMember(signed: SignedMessage<ReplicaMessage>, epoch: number): Verified<ReplicaMessage> | null {
+    if (!isRequest(signed.message)) return null;
+    for (let before = epoch - 1; before >= 0; before--) {
+      const context = this.contextOf(before);
+      const verified = context === undefined ? undefined : verifyMessage(signed, context);
+      if (verified !== undefined && !isRefusal(verified)) return verified;
+    }
+    return null;
+  }
+}

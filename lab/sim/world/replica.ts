@@ -1,0 +1,676 @@
+// One simulated replica: the real core and the real loop (daemon/loop/), with a simulated network and disk, in a
+// process that can crash at any time. This class does for the simulator what daemon/ does for a real node. It reaches
+// the cluster only through `Surroundings`. Planted bugs may override the `protected` members.
+//
+// The process is in one of three states:
+//   down      `isUp` is false. Only the log (disk.ts) and the files of the vote guard (keyring.ts) remain.
+//   member    `core` is set. Inputs wake the loop, and each turn of the loop takes no virtual time.
+//   observer  The node is no member of its epoch, or is behind. It has no core, and polls other nodes for blocks.
+// `boot` chooses between member and observer by the daemon's own rule (daemon/loop/role.ts). It runs after a crash, and
+// also at the end of an epoch or of an observer's role.
+//
+// Invariants:
+//   - After a crash, the core is built only from what the disk and the guard's file hold.
+//   - No timer of an earlier process fires. Each start and crash raises `life`, and a timer checks that number.
+//   - The log and the guard are two files with separate writes. Either may finish first, and a crash keeps or loses
+//     each unfinished write as a whole. `CrashPoint` names the moments at which a fault can strike.
+//
+// Example: the core accepts a proposal, and wants to send a prepare. Both writes begin. The log's write completes after
+// 2 ms, and a fault strikes at 'log-written' and loses the guard's write. The prepare was never signed, because that
+// needs both writes. After the restart, the core finds the accepted block in its log, and no mark of it in its guard.
+
+import { ascii, type Bytes, equalBytes } from '../../../crypto/bytes.ts';
+import { native } from '../../../crypto/native.ts';
+import { PeerInbox } from '../../../daemon/loop/inbox.ts';
+import { type FetchAnswer, type FetchRequest, isRequest } from '../../../daemon/loop/kinds.ts';
+import { LOOP_LIMITS } from '../../../daemon/loop/limits.ts';
+import { Loop } from '../../../daemon/loop/loop.ts';
+import { LAZY_WRITE_MS_MAX } from '../../../daemon/loop/pending.ts';
+import { Persister, type PersisterParts, type StoredIn } from '../../../daemon/loop/persister.ts';
+import {
+  type Course,
+  type Goal,
+  hasArrived,
+  type Listing,
+  mayGiveUp,
+  nextRole,
+  type Role,
+  type Situation,
+} from '../../../daemon/loop/role.ts';
+import { FetchServer } from '../../../daemon/loop/server.ts';
+import { assert } from '../../../protocol/base/assert.ts';
+import { undecidedMax } from '../../../protocol/base/bounds.ts';
+import { isByzantine } from '../../../protocol/base/modes.ts';
+import { asReplicaId, type Epoch, type ReplicaId } from '../../../protocol/base/types.ts';
+import type { Block } from '../../../protocol/chain/block.ts';
+import { contiguousFrom } from '../../../protocol/chain/gaps.ts';
+import type { Genesis } from '../../../protocol/chain/genesis.ts';
+import { storedParameters } from '../../../protocol/chain/genesis.ts';
+import type { LogRecord, RecoveredLog } from '../../../protocol/chain/log-records.ts';
+import { unprovable } from '../../../protocol/chain/provable.ts';
+import type { Audience, Core, EpochEnd, Input, Ready } from '../../../protocol/core.ts';
+import { makeCore } from '../../../protocol/cores.ts';
+import { epochOf, fits } from '../../../protocol/engine/begin-epoch.ts';
+import type { BlockSigner } from '../../../protocol/engine/crash-proof.ts';
+import type { FetchedState } from '../../../protocol/engine/observer.ts';
+import { Observer } from '../../../protocol/engine/observer.ts';
+import type { Inheritance } from '../../../protocol/engine/recover.ts';
+import type { CoreRecovery, QuarantineStart } from '../../../protocol/engine/start.ts';
+import { type EpochDocument, genesisEpoch } from '../../../protocol/epoch/document.ts';
+import { tracesIn } from '../../../protocol/pbft/quarantine.ts';
+import { epochIn } from '../../../protocol/verify/verify.ts';
+import type {
+  CertifiedBlock,
+  ReplicaMessage,
+  ReplicaPledge,
+  SignedMessage,
+  Verified,
+} from '../../../protocol/wire/replica-messages.ts';
+import { RetentionPins } from '../../../storage/retention-pins.ts';
+import { fail, type ResourceUse } from '../checks/checks.ts';
+import { memberIn, nodeOf } from '../membership.ts';
+import { SimClock } from './clock.ts';
+import { SimDisk } from './disk.ts';
+import type { Content, SimGuard } from './guard.ts';
+import { Keyring } from './keyring.ts';
+import type { EventQueue } from './timeline.ts';
+import { Alarm } from './timeline.ts';
+
+/** An observer's polling interval. */
+const OBSERVE_MS = 40;
+
+/** The interval at which a member checks whether its epoch has ended (EPO-19). */
+const SCOUT_MS = 3_000;
+
+/** How long an observer that may give up waits for a block (EPO-32). The daemon's minute is longer than most runs. */
+const GIVE_UP_MS = 3_000;
+
+/** The cluster as a replica sees it. */
+export interface Surroundings {
+  readonly timeline: EventQueue;
+  readonly genesis: Genesis;
+  /** Returns an empty disk. Default: a plain SimDisk. */
+  readonly diskOf?: ((replica: ReplicaId, world: Surroundings) => SimDisk) | undefined;
+  /** In milliseconds, a new draw for each write. */
+  writeMs(replica: ReplicaId): number;
+  /** `payload`: of the message, if it is encoded already. `bytes`: what the guard lets the replica sign. */
+  sign<M extends ReplicaMessage>(replica: ReplicaId, message: M, payload?: Bytes, bytes?: Bytes): Verified<M>;
+  /**
+   * Returns the message with its sender's number in this replica's epoch. Null if no member of that epoch has the key.
+   */
+  heard(replica: SimReplica, signed: SignedMessage<ReplicaMessage>): SignedMessage<ReplicaMessage> | null;
+  /** Verifies with protocol/verify/verify.ts. On failure, records the refusal and returns null. */
+  verify(replica: ReplicaId, signed: SignedMessage<ReplicaMessage>): Verified<ReplicaMessage> | null;
+  /** Decodes and verifies. On failure, records the refusal and returns null. */
+  verifyBytes(replica: ReplicaId, bytes: Bytes): Verified<ReplicaMessage> | null;
+  /** Returns the replica's signature that a block is decided. */
+  signDecided(replica: ReplicaId, position: Parameters<BlockSigner['sign']>[0]): Bytes;
+  /** `to` are members of the sender's epoch. */
+  send(from: SimReplica, to: Audience, signed: SignedMessage<ReplicaMessage>): void;
+  /** `to` is the node that sent the request. */
+  answer(from: SimReplica, to: ReplicaId, signed: SignedMessage<ReplicaMessage>): void;
+  /** Certified blocks from this height on, as some replica serves them; often none. */
+  blocksFor(replica: SimReplica, from: number): readonly CertifiedBlock[];
+  /** Reports that the replica has verified and stored such a block. */
+  followed(replica: SimReplica, block: Block): void;
+  /** Returns a stable checkpoint above this height, with its state. Null if no reachable node has one. */
+  checkpointFor(replica: SimReplica, above: number): FetchedState | null;
+  /** Returns the latest epoch that this replica or a reachable node can prove. */
+  latestEpochFor(replica: SimReplica): EpochDocument;
+  /** Reports that the replica has begun a new epoch, with a new core, and with new connections unless they stay. */
+  began(replica: SimReplica, staysConnected?: boolean): void;
+  /** Reports that the core now counts its own pledge. */
+  counted(replica: SimReplica, signed: SignedMessage<ReplicaMessage>): void;
+  /** Reports a Ready, after its messages were sent. */
+  observe(replica: SimReplica, ready: Ready): void;
+  /** The core threw. */
+  broke(replica: SimReplica, error: unknown): void;
+  /** Reports a possible crash point. True if the replica crashed. */
+  strikes(replica: SimReplica, point: CrashPoint): boolean;
+}
+
+/** The points of a write at which a process may crash. */
+export type CrashPoint = 'write-begun' | 'log-written' | 'guard-written' | 'spoken' | 'epoch-ended';
+
+/** The fate of the writes that a crash interrupts. */
+export interface InterruptedWrites {
+  readonly log: 'lost' | 'kept';
+  readonly guard: 'lost' | 'kept';
+}
+
+/** A message, and the node that it came from. */
+interface Heard {
+  readonly signed: SignedMessage<ReplicaMessage>;
+  readonly from: ReplicaId;
+}
+
+export class SimReplica {
+  /** The permanent node number. In the first epoch it is also the member number. */
+  readonly id: ReplicaId;
+  /** The member number in `epoch`. Null for an observer. */
+  member: ReplicaId | null;
+  /** True if the node is a member of this epoch, or was one of an earlier epoch. */
+  wasMember = false;
+  readonly disk: SimDisk;
+  /** The guard of the current or most recent key. */
+  guard: SimGuard;
+  readonly keyring: Keyring;
+  readonly clock: SimClock;
+  /** Null: the process is down. */
+  core: Core | null = null;
+  /** The epoch that this replica is in. */
+  epoch: EpochDocument;
+  #ending: EpochEnd | null = null;
+  /** Increases with every start and stop, which cancels the timers of the previous process. */
+  life = 0;
+  crashes = 0;
+  /** The process hangs until then. */
+  stalledUntil = 0;
+  /**
+   * [DISK-2] True if the node tells its core that its disk is nearly full. A fault sets this, and writes still succeed.
+   */
+  isDiskLow = false;
+  /** The adversary's filter for inputs, if any. */
+  inputFilter: ((inputs: readonly Input[]) => readonly Input[]) | null = null;
+  /** Reads that the next step takes first. They cause no step, so a run is the same with and without them. */
+  readonly reads: Input[] = [];
+  protected readonly world: Surroundings;
+  readonly #server: FetchServer;
+  /** This field and the next three belong to the running core. */
+  #inbox: PeerInbox<Heard> | null = null;
+  #loop: Loop<Heard> | null = null;
+  #persister: Persister | null = null;
+  /** The writes in progress. */
+  readonly #writing: { log: readonly LogRecord[] | null; guard: Content | null } = { log: null, guard: null };
+  #lazy = false;
+  /** True if a pledge was signed since the last completed write. */
+  #hasPledged = false;
+  #woken = false;
+  /** Rings when the core needs its next step. */
+  readonly #alarm: Alarm;
+  #alarmLife = 0;
+  #turns = 0;
+  #isObserving = false;
+  /** True if the operator starts this node with `--observe`, as after any refusal. */
+  #mayObserve = false;
+  /** How the last role of this process ended. `boot` takes it. */
+  #last: Course['last'] = 'none';
+
+  constructor(id: ReplicaId, world: Surroundings) {
+    this.id = id;
+    this.world = world;
+    this.disk = world.diskOf?.(id, world) ?? new SimDisk();
+    const { genesis, timeline } = world;
+    this.epoch = genesisEpoch(native.sha256, genesis);
+    this.member = memberIn(this.epoch, id);
+    const publicKey = genesis.initial.members[id]?.publicKey ?? new Uint8Array(32); // replaced when the node joins
+    this.keyring = new Keyring(genesis.chainId);
+    this.guard = this.keyring.guardOf(publicKey);
+    this.clock = new SimClock(timeline);
+    this.#alarm = new Alarm(timeline, () => this.#ring());
+    const { sha256 } = native;
+    this.#server = new FetchServer({
+      log: this.disk,
+      sha256,
+      wire: { sha256, parameters: storedParameters },
+    });
+  }
+
+  /** True if the process runs, as a member or an observer. */
+  get isUp(): boolean {
+    return this.core !== null || this.#isObserving;
+  }
+
+  // ---- start and crash ----------------------------------------------------------------------------------------------
+
+  /** `connected`: the peers whose connections stay open from the previous epoch. */
+  boot(inherited: Inheritance | null = null, endsQuarantine = false, connected: readonly ReplicaId[] = []): void {
+    this.life += 1;
+    this.#stops();
+    this.#woken = false;
+    this.#lazy = false;
+    this.stalledUntil = 0;
+    this.#isObserving = false;
+    this.#ending = null;
+    this.disk.pins = new RetentionPins(() => this.world.timeline.now);
+    const log = this.disk.recover();
+    this.#openEpoch(log);
+    const lack = this.member === null ? null : this.disk.lacks(this.guard.durable.floor);
+    if (lack !== null) fail('durable-before-spoken', `the log of node-${this.id} ${lack}`);
+    const last = this.#last;
+    this.#last = 'none';
+    if (last === 'none') this.#learnEpochs(); // EPO-32
+    const goal = this.#goalAfter(last);
+    if (goal !== null) return this.#observe(goal);
+    assert(this.member !== null, 'a member is listed in its epoch');
+    this.guard.open(this.epoch.epoch);
+    if (endsQuarantine) {
+      this.guard.rules.endQuarantine(); // REC-14
+      this.guard.settle();
+    }
+    const quarantine = this.#quarantine(log);
+    const guard = this.guard.recovery;
+    if (inherited === null || quarantine !== null) this.core = this.makeCore({ log, connected, quarantine, guard });
+    else {
+      this.core = this.makeCore({ log: null, inherited, connected, quarantine, guard });
+      this.#assertAlike(this.core, { log, connected, guard });
+    }
+    this.#runs(this.core, this.member);
+    this.wake();
+    // Without operators no epoch ends.
+    if (this.world.genesis.initial.members[0]?.operatorKey !== undefined) this.#scout(null);
+  }
+
+  /** [EPO-35] Returns the goal if the next role is that of an observer, and null if the node is a member now. */
+  #goalAfter(last: Course['last']): Goal | null {
+    const own = this.#listingIn(this.epoch);
+    const latest = this.#listingIn(this.disk.latestEpoch ?? this.epoch);
+    const marks = own.isMember ? this.guard.durable.marks.epoch : null;
+    const role = this.roleIn({ mayObserve: this.#mayObserve, last, own, latest, marks });
+    if (role.kind === 'member') return null;
+    if (role.kind === 'observer')
+      return hasArrived(role.until, own, latest.epoch) ? this.#goalAfter('arrived') : role.until;
+    assert(!own.isMember, 'no member is refused');
+    this.#mayObserve = true;
+    return this.#goalAfter('none');
+  }
+
+  protected roleIn(situation: Situation): Role {
+    return nextRole(situation);
+  }
+
+  #listingIn(document: EpochDocument): Listing {
+    return { epoch: document.epoch, isMember: memberIn(document, this.id) !== null };
+  }
+
+  /** [EPO-18] Asks the reachable nodes for later epochs, and returns the latest that is known. */
+  #learnEpochs(): Epoch {
+    const { disk } = this;
+    const heard = this.world.latestEpochFor(this);
+    if (disk.latestEpoch === null || heard.epoch > disk.latestEpoch.epoch) disk.latestEpoch = heard;
+    return disk.latestEpoch.epoch;
+  }
+
+  /** Ends the current role, and begins the next one. */
+  #goOn(last: Course['last'], ...from: Parameters<SimReplica['boot']>): void {
+    this.#last = last;
+    this.boot(...from);
+  }
+
+  #runs(core: Core, self: ReplicaId): void {
+    const { world, disk, clock } = this;
+    const { timeline } = world;
+    const inbox = new PeerInbox<Heard>({
+      core,
+      opener: {
+        epoch: this.epoch.epoch,
+        sizeOf: ({ signed }) => signed.payload.length,
+        kindOf: ({ signed }) => signed.message.kind,
+        open: ({ frame: { signed } }) => world.heard(this, signed) ?? { ofEpoch: epochIn(signed.message) },
+        check: (signed) => this.accepts(signed),
+      },
+      now: () => timeline.now,
+      refused: () => {},
+      dropped: () => {},
+    });
+    const persister = this.persisterOf({
+      viewTimeoutMs: this.epoch.parameters.viewTimeoutMs,
+      now: () => timeline.now,
+      log: disk,
+      guard: this.guard,
+      voice: {
+        sendStatement: (to, message) => {
+          // PBFT-PP-5: the signature of a proposal is a vote.
+          const bytes = message.kind === 'pre-prepare' ? this.guard.proposalBytes(message) : undefined;
+          world.send(this, to, world.sign(this.id, message, undefined, bytes));
+        },
+        sign: ({ pledge, payload }) => {
+          this.#hasPledged = true;
+          return world.sign(this.id, pledge, payload, this.pledgeBytes(pledge, payload));
+        },
+        send: (to, signed) => world.send(this, to, signed),
+        refused: (_, { code }) => {
+          assert(code !== 'guard-quarantined', 'a replica in quarantine signs nothing that binds');
+          assert(code !== 'guard-log-behind', 'the log is not behind what was promised on it');
+        },
+      },
+      back: (inputs) => {
+        for (const input of inputs) if (input.type === 'own') world.counted(this, input.signed);
+        loop.back(inputs);
+      },
+    });
+    const { epoch, protocol } = this.epoch;
+    const loop = new Loop({
+      self,
+      inbox,
+      log: disk,
+      blockSigner: isByzantine(protocol)
+        ? undefined
+        : { self, epoch, sign: (position) => world.signDecided(this.id, position) },
+      wallAheadMs: () => clock.wallAheadMs(),
+      isDiskLow: () => this.isDiskLow,
+      stalls: () => {
+        const ms = persister.takeStallMs();
+        return ms > 0 ? [{ type: 'stalled', what: 'disk', ms }] : [];
+      },
+      step: (inputs, now) => core.step([...this.reads.splice(0), ...(this.inputFilter?.(inputs) ?? inputs)], now),
+      deliver: () => {}, // `observe` gets the blocks
+      speak: (ready) => persister.take(ready),
+      serve: ({ to, request, bytesMax }, done) =>
+        done(this.#serve(asReplicaId(nodeOf(this.epoch, to)), request, bytesMax)),
+      askLog: (request, take) => take(this.answer(request)),
+      wake: () => this.wake(),
+    });
+    this.#inbox = inbox;
+    this.#persister = persister;
+    this.#loop = loop;
+  }
+
+  protected persisterOf(parts: PersisterParts): Persister {
+    return new Persister(parts);
+  }
+
+  /** Stops the core, and drops the writes in progress. */
+  #stops(): void {
+    this.core = null;
+    this.#inbox = null;
+    this.#loop = null;
+    this.#persister = null;
+    Object.assign(this.#writing, { log: null, guard: null });
+  }
+
+  /** [EPO-12] Checks that the inherited state equals the state recovered from the log. */
+  #assertAlike(core: Core, recovery: CoreRecovery): void {
+    if (!equalBytes(core.snapshot(), this.#coreFrom(recovery).snapshot()))
+      fail(
+        'no-invariant-breaks',
+        `node-${this.id} begins epoch ${this.epoch.epoch} with a state that differs from its log`,
+      );
+  }
+
+  /** [EPO-12] Reads the current epoch from the log. A new key gets its own guard file. */
+  #openEpoch(log: RecoveredLog): void {
+    this.epoch = epochOf(native.sha256, this.world.genesis, log);
+    this.member = memberIn(this.epoch, this.id);
+    if (this.member === null) return;
+    this.wasMember = true;
+    const { publicKey } = this.epoch.members[this.member]!; // as just found
+    this.guard = this.keyring.guardOf(publicKey);
+  }
+
+  /** [EPO-17] Fetches blocks from any node until the goal is reached, as daemon/node/observer.ts does. */
+  #observe(goal: Goal): void {
+    const { genesis } = this.world;
+    this.#isObserving = true;
+    this.member = null;
+    const observer = new Observer(
+      { sha256: native.sha256, genesis },
+      this.disk.writes === 0 ? null : this.disk.recover(),
+    );
+    let progressAt = this.world.timeline.now;
+    const pull = () => {
+      const { now } = this.world.timeline;
+      const blocks = this.world.blocksFor(this, observer.height + 1);
+      const state = blocks.length === 0 ? this.world.checkpointFor(this, observer.height) : null;
+      if (state !== null) this.disk.write(observer.install(state)); // EPO-20
+      if (blocks.length > 0)
+        this.disk.write(blocks.flatMap(({ block, certificate }) => observer.take(block, certificate)));
+      for (const { block } of blocks) this.world.followed(this, block);
+      if (blocks.length > 0 || state !== null) progressAt = now;
+      if (hasArrived(goal, this.#listingIn(observer.document), this.#learnEpochs())) this.#goOn('arrived');
+      else if (mayGiveUp(goal) && now - progressAt >= GIVE_UP_MS) this.#goOn('gave-up');
+      else return this.#soon(OBSERVE_MS, pull);
+      this.world.began(this);
+    };
+    this.#soon(OBSERVE_MS, pull);
+  }
+
+  /** [EPO-19] Ends the member's role if its epoch has provably ended, and no peer leads it to the end. */
+  #scout(stuckAt: number | null): void {
+    this.#soon(SCOUT_MS, () => {
+      if (this.core === null || this.#learnEpochs() <= this.epoch.epoch) return this.#scout(null);
+      if (stuckAt !== this.disk.head) return this.#scout(this.disk.head);
+      this.#goOn('behind');
+    });
+  }
+
+  /** [REC-1] Makes the log's traces of this key's votes durable before catch-up overwrites them, as the daemon does. */
+  #quarantine(log: RecoveredLog): QuarantineStart | null {
+    if (!this.guard.quarantined) return null;
+    this.guard.abstain(tracesIn(log, this.epoch.epoch));
+    this.guard.settle();
+    const nonce = native.sha256(ascii(`nonce ${this.id} ${this.life}`));
+    return { nonce, abstained: this.guard.abstained };
+  }
+
+  /** Creates the core from the recovered state. */
+  protected makeCore(recovery: CoreRecovery): Core {
+    return this.#coreFrom(recovery);
+  }
+
+  #coreFrom(recovery: CoreRecovery): Core {
+    const { epoch: document } = this;
+    const { genesis } = this.world;
+    const self = this.member!; // only a member has a core
+    const options = { genesis, document, self, sha256: native.sha256 };
+    return makeCore(options, recovery, this.clock.now());
+  }
+
+  /** Ends the process. False if it was already down. */
+  crash({ log, guard }: InterruptedWrites): boolean {
+    if (!this.isUp) return false;
+    this.#isObserving = false;
+    const writing = this.#writing;
+    if (writing.log !== null && log === 'kept') this.disk.write(writing.log);
+    if (writing.guard !== null && guard === 'kept') this.guard.kept(writing.guard);
+    this.#stops();
+    this.clock.stop();
+    this.life += 1;
+    this.crashes += 1;
+    return true;
+  }
+
+  // ---- inputs -------------------------------------------------------------------------------------------------------
+
+  input(input: Input): void {
+    if (input.type === 'bundle') this.#loop?.submit(input.bundle);
+    else this.#loop?.input(input);
+  }
+
+  /** Receives a message, which waits for a turn. A node that is no member here is answered at once, as a client is. */
+  arrive(from: ReplicaId, signed: SignedMessage<ReplicaMessage>): void {
+    if (this.core === null) return;
+    const { message } = signed;
+    const member = memberIn(this.epoch, from);
+    if (isRequest(message) && (member === null || this.world.heard(this, signed) === null)) {
+      if (this.accepts(signed) !== null) this.#serve(from, message);
+    }
+    // A sender that is a member only of another epoch retransmits in that epoch.
+    else if (member !== null) this.#loop?.frame({ from: member, frame: { signed, from } });
+  }
+
+  /** Sends a node the answer to its request, and returns the bytes of the answer. */
+  #serve(to: ReplicaId, request: FetchRequest, bytesMax?: number): number {
+    const answer = this.answer(request, to, bytesMax);
+    if (answer === null) return 0;
+    const signed = this.world.sign(this.id, answer);
+    this.world.answer(this, to, signed);
+    return signed.payload.length;
+  }
+
+  /** Answers a catch-up request from the disk. Null if the data is missing. */
+  answer(request: FetchRequest, from?: ReplicaId, bytesMax?: number): FetchAnswer | null {
+    const answer = this.#server.answer(request, from, bytesMax);
+    assert(!(answer instanceof Promise), 'a simulated disk answers at once');
+    return answer;
+  }
+
+  /** Receives corrupted bytes. If they still hold a valid message, it arrives like any other. */
+  arriveBytes(from: ReplicaId, bytes: Bytes): void {
+    const signed = this.core === null ? null : this.acceptsBytes(bytes);
+    if (signed !== null) this.arrive(from, signed);
+  }
+
+  protected accepts(signed: SignedMessage<ReplicaMessage>): Verified<ReplicaMessage> | null {
+    return this.world.verify(this.id, signed);
+  }
+
+  protected acceptsBytes(bytes: Bytes): Verified<ReplicaMessage> | null {
+    return this.world.verifyBytes(this.id, bytes);
+  }
+
+  // ---- a turn -------------------------------------------------------------------------------------------------------
+
+  protected wake(): void {
+    if (this.#woken) return;
+    this.#woken = true;
+    this.#soon(Math.max(0, this.stalledUntil - this.world.timeline.now), () => this.#turn());
+  }
+
+  /** Schedules a call. A restart cancels it, and a stall postpones it. */
+  #soon(ms: number, run: () => void): void {
+    const { life } = this;
+    const { timeline } = this.world;
+    timeline.after(ms, () => {
+      if (this.life !== life) return;
+      if (this.stalledUntil > timeline.now) return this.#soon(this.stalledUntil - timeline.now, run);
+      run();
+    });
+  }
+
+  #turn(): void {
+    const loop = this.#loop;
+    if (loop === null) return;
+    this.#woken = false;
+    try {
+      const ready = loop.turn(this.clock.now());
+      if (ready === null) return;
+      this.#ending = ready.ended;
+      this.world.observe(this, ready);
+      this.#persistSoon();
+    } catch (error) {
+      this.world.broke(this, error);
+      return;
+    }
+    if (this.#loop !== loop) return; // crashed during the turn
+    this.#turns += 1;
+    this.#alarmLife = this.life;
+    this.#alarm.set(this.clock.until(loop.wakeAt));
+  }
+
+  /** Called if no turn has run since the alarm was set. */
+  #ring(): void {
+    if (this.life !== this.#alarmLife) return;
+    const restMs = this.stalledUntil - this.world.timeline.now;
+    if (restMs <= 0) return this.wake();
+    const turns = this.#turns;
+    this.#soon(restMs, () => {
+      if (this.#turns === turns) this.wake();
+    });
+  }
+
+  // ---- persist, then send -------------------------------------------------------------------------------------------
+
+  #persistSoon(): void {
+    const persister = this.#persister;
+    if (persister === null) return;
+    const { due } = persister;
+    if (due === 'now') return this.#persist(persister);
+    if (due === null) {
+      if (this.#ending !== null && !persister.isWriting) this.#nextEpoch(this.#ending);
+      return;
+    }
+    if (this.#lazy) return;
+    this.#lazy = true;
+    this.#soon(LAZY_WRITE_MS_MAX, () => {
+      this.#lazy = false;
+      if (persister.due !== null) this.#persist(persister);
+    });
+  }
+
+  /**
+   * Begins the writes of the log and of the guard's file. Either may be durable first, and a crash may come between.
+   */
+  #persist(persister: Persister): void {
+    const writing = this.#writing;
+    const { records, guard } = persister.begin();
+    // [LOG-22] The real log would refuse this write.
+    const [bare] = unprovable(records.filter((record) => record.type === 'decided'));
+    if (bare !== undefined) fail('blocks-are-served', `node-${this.id} writes block ${bare.height} without a proof`);
+    writing.log = records.length > 0 ? records : null;
+    writing.guard = guard ? this.guard.beginWrite() : null;
+    const { log, guard: content } = writing;
+    if (this.world.strikes(this, 'write-begun')) return;
+    if (log !== null)
+      this.#soon(this.world.writeMs(this.id), () => {
+        this.disk.write(log);
+        this.#stored('log', persister);
+      });
+    if (content !== null)
+      this.#soon(this.world.writeMs(this.id), () => {
+        this.guard.written(content);
+        this.#stored('guard', persister);
+      });
+  }
+
+  #stored(file: StoredIn, persister: Persister): void {
+    this.#writing[file] = null;
+    this.#hasPledged = false;
+    if (!persister.stored(file)) {
+      this.world.strikes(this, `${file}-written`);
+      return;
+    }
+    if (this.#hasPledged && this.world.strikes(this, 'spoken')) return;
+    this.#persistSoon();
+  }
+
+  /** [EPO-12] Starts the next epoch once the end of this one is durable. Works like a restart, but keeps the pool. */
+  #nextEpoch({ next, waiting, endsQuarantine }: EpochEnd): void {
+    if (this.world.strikes(this, 'epoch-ended')) return;
+    const before = this.core!; // as below
+    const chainState = before.successor;
+    const { bundles, frames } = this.#loop!.leave(); // it has ended, and did not crash
+    // [EPO-22] An own change leaves the members as they are, and so their connections.
+    const staysConnected = next.ownChanges !== undefined;
+    const connected = before.explain().peers.flatMap((peer) => (staysConnected && peer.connected ? peer.replica : []));
+    this.#goOn(
+      'epoch-ended',
+      chainState === null ? null : { chainState, lowest: contiguousFrom(this.disk) },
+      endsQuarantine,
+      connected,
+    );
+    if (this.core !== null && this.core !== before) this.core.takeOver(before);
+    for (const bundle of [...waiting, ...bundles])
+      if (fits(bundle, this.epoch.parameters)) this.input({ type: 'bundle', bundle });
+    this.world.began(this, staysConnected);
+    for (const { frame } of frames) this.arrive(frame.from, frame.signed); // EPO-22
+  }
+
+  /** Returns the bytes that the guard lets this replica sign. */
+  protected pledgeBytes(pledge: ReplicaPledge, payload: Bytes): Bytes | undefined {
+    return this.guard.pledgeBytes(pledge, payload);
+  }
+
+  /** The age of the write in progress, or 0. As in daemon/replica/persist-then-send.ts. */
+  get writingMs(): number {
+    return this.#persister?.writingMs ?? 0;
+  }
+
+  // ---- use of resources ---------------------------------------------------------------------------------------------
+
+  resourceUse(): ResourceUse | null {
+    if (this.core === null) return null;
+    const { disk } = this;
+    return {
+      explanation: this.core.explain(),
+      inFlightMax: undecidedMax(this.epoch.parameters),
+      undecidedOnDisk: disk.blockCount - disk.decided.size,
+      decidedOnDisk: disk.decided.size,
+      // The retained blocks, or all blocks from the stable or a pinned checkpoint on (LOG-8, LOG-20).
+      decidedMax: Math.max(disk.retain, disk.head - Math.min(disk.stable, disk.pinnedFrom) + 1),
+      marks: this.guard.marks.votes.size,
+      inbox: (this.#loop?.waiting ?? 0) + (this.#inbox?.size ?? 0),
+      inboxMax: LOOP_LIMITS.framesPerPeerMax * this.world.genesis.initial.members.length * 2,
+    };
+  }
+}

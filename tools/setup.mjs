@@ -1,0 +1,188 @@
+// Makes a fresh clone runnable: installs the pinned dependencies and compiles TypeScript to dist/. The launcher of the
+// npm scripts, tools/run.mjs, calls it first. It prints nothing if there is nothing to do. It is plain JavaScript
+// without dependencies, since it runs before they are installed.
+
+import { spawnSync } from 'node:child_process';
+import {
+  existsSync,
+  lstatSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  utimesSync,
+  writeFileSync,
+} from 'node:fs';
+import { tmpdir } from 'node:os';
+import { basename, dirname, join, relative, sep } from 'node:path';
+import { fileURLToPath } from 'node:url';
+
+const NODE_MIN = [20, 19];
+const root = dirname(dirname(fileURLToPath(import.meta.url)));
+/** The compiler takes the folders of `include`, and leaves those of `exclude` to the bundler. */
+const { include = [], exclude = [] } = JSON.parse(readFileSync(join(root, 'tsconfig.json'), 'utf8'));
+/**
+ * Written after a successful build. dist/.tsbuildinfo is not enough, since a failed or type-only run also updates it.
+ */
+const builtStamp = join(root, 'dist', '.built');
+
+requireNode();
+if (!process.argv.includes('--build-only')) {
+  install();
+  probeDatabase();
+}
+build();
+noteCommit();
+
+function requireNode() {
+  const [major = 0, minor = 0] = process.versions.node.split('.').map(Number);
+  if (major > NODE_MIN[0] || (major === NODE_MIN[0] && minor >= NODE_MIN[1])) return;
+  fail(
+    `Node ${NODE_MIN.join('.')} or later is needed, this is ${process.versions.node}. Get it from https://nodejs.org.`,
+  );
+}
+
+function install() {
+  // npm writes the hidden lockfile when it has finished: its age is the age of the installation.
+  const installed = timeOf(join(root, 'node_modules', '.package-lock.json'));
+  if (installed !== undefined && installed >= (timeOf(join(root, 'package-lock.json')) ?? 0)) return;
+  if (lstatSync(join(root, 'node_modules'), { throwIfNoEntry: false })?.isSymbolicLink())
+    fail(
+      'node_modules is a symbolic link, and `npm ci` would empty its target. Remove the link, or run `node tools/setup.mjs --build-only`.',
+    );
+  say(installed === undefined ? 'installing dependencies' : 'package-lock.json has changed, installing dependencies');
+  // Skip install scripts: the native packages carry prebuilt binaries. Include dev dependencies for the compiler.
+  run(npm(), ['ci', '--ignore-scripts', '--no-audit', '--no-fund', '--include=dev'], 'npm ci');
+}
+
+/**
+ * Checks that the database runs, once per installation and Node version, so that no replica crashes on it later. A
+ * prebuilt binary that does not fit this Node aborts the process with SIGABRT (rocksdb 5.2.1 does from Node 22 on).
+ * Tries the engine that storage/open.ts would choose:
+ * rocksdb before Node 22 if it has a binary, otherwise classic-level.
+ */
+function probeDatabase() {
+  const stamp = join(root, 'node_modules', '.synod-database');
+  const here = `${process.version} ${process.platform} ${process.arch}`;
+  if (existsSync(stamp) && readFileSync(stamp, 'utf8') === here) return;
+  const [major = 0] = process.versions.node.split('.').map(Number);
+  const rocks = `
+    const db = load(() => require('rocksdb'))(process.argv[1]);
+    const check = (next) => (error) => (error ? process.exit(1) : next());
+    db.open({}, check(() => db.put('key', 'value', { sync: true }, check(() => db.close(check(() => process.exit(0)))))));`;
+  const classic = `
+    const { ClassicLevel } = load(() => require('classic-level'));
+    const db = new ClassicLevel(process.argv[1]);
+    db.put('key', 'value', { sync: true }).then(() => db.close()).catch(() => process.exit(1));`;
+  const missing = 3;
+  const outcomes = [];
+  for (const [name, script] of Object.entries({
+    ...(major < 22 ? { rocksdb: rocks } : {}),
+    'classic-level': classic,
+  })) {
+    const load = `const load = (from) => { try { return from(); } catch { process.exit(${missing}); } };`;
+    const directory = mkdtempSync(join(tmpdir(), 'synod-setup-'));
+    const { status, signal } = spawnSync(process.execPath, ['-e', `${load}${script}`, directory], {
+      cwd: root,
+      stdio: 'ignore',
+    });
+    rmSync(directory, { recursive: true, force: true });
+    if (status === 0) {
+      writeFileSync(stamp, here);
+      return;
+    }
+    outcomes.push(`${name}: ${status === missing ? 'no binary for this platform' : (signal ?? `exit code ${status}`)}`);
+    if (status !== missing) break;
+  }
+  fail(
+    `the database does not run under Node ${process.versions.node} here (${outcomes.join('; ')}). Try Node 20 or 24.`,
+  );
+}
+
+function build() {
+  const pageSources = exclude.flatMap((folder) => filesIn(join(root, folder), ''));
+  const sources = include
+    .flatMap((folder) => filesIn(join(root, folder), '.ts'))
+    .filter((path) => !path.endsWith('.d.ts') && !pageSources.includes(path));
+  const outputs = new Set(sources.map((path) => join(root, 'dist', `${relative(root, path).slice(0, -3)}.js`)));
+  const page = join(root, 'dist', 'www');
+  for (const name of ['index.html', 'main.js', 'main.css']) outputs.add(join(page, name));
+  outputs.add(join(root, 'dist', 'playground.html'));
+  // Nothing may stay in dist/ without a source. Another file may still import the deleted one, so compile again.
+  for (const path of filesIn(join(root, 'dist'), '.js')) {
+    if (outputs.has(path) || path.startsWith(join(page, sep))) continue;
+    // Tests import some modules of the page.
+    if (existsSync(join(root, `${relative(join(root, 'dist'), path).slice(0, -3)}.ts`))) continue;
+    rmSync(builtStamp, { force: true });
+    rmSync(path);
+    rmSync(`${path}.map`, { force: true });
+  }
+  const complete = [...outputs].every((path) => existsSync(path));
+  const built = timeOf(builtStamp);
+  const inputs = [
+    ...sources,
+    ...pageSources,
+    join(root, 'docs', 'reference', 'spec.md'), // the course quotes its rules
+    join(root, 'tsconfig.json'),
+    join(root, 'package-lock.json'),
+  ];
+  if (complete && built !== undefined && inputs.every((path) => (timeOf(path) ?? 0) <= built)) return;
+  say(`compiling ${sources.length} files`);
+  // The incremental compiler trusts its cache and would not rewrite a lost file.
+  if (!complete) rmSync(join(root, 'dist', '.tsbuildinfo'), { force: true });
+  const startedAt = new Date();
+  run(
+    [process.execPath],
+    [join(root, 'node_modules', 'typescript', 'bin', 'tsc'), '-p', 'tsconfig.json'],
+    'the compiler',
+  );
+  run([process.execPath], [join(root, 'daemon/page/build.mjs')], 'the bundler');
+  // Date the stamp at the start of the build, so that files edited meanwhile count as newer.
+  writeFileSync(builtStamp, `built by tools/setup.mjs with Node ${process.versions.node}\n`);
+  utimesSync(builtStamp, startedAt, startedAt);
+}
+
+/** Writes the commit that `synod --version` names. It ends in `.changed` if files differ from that commit. */
+function noteCommit() {
+  const git = (...args) => spawnSync('git', args, { cwd: root, encoding: 'utf8' }).stdout ?? '';
+  // A copy without its own history may lie inside another repository.
+  const commit = existsSync(join(root, '.git')) ? git('rev-parse', 'HEAD').slice(0, 12) : '';
+  const file = join(root, 'dist', 'commit');
+  if (commit === '') return rmSync(file, { force: true });
+  const text = `${commit}${git('status', '--porcelain') === '' ? '' : '.changed'}\n`;
+  if (!existsSync(file) || readFileSync(file, 'utf8') !== text) writeFileSync(file, text);
+}
+
+function run([command, ...first], args, what) {
+  const { status, signal, error } = spawnSync(command, [...first, ...args], { cwd: root, stdio: 'inherit' });
+  if (status === 0) return;
+  fail(`${what} failed (${error?.message ?? signal ?? `exit code ${status}`}); see above, then try again.`);
+}
+
+function npm() {
+  // npm passes its own path to its scripts. Using that path needs no shell and no PATH.
+  const npmCli = process.env.npm_execpath;
+  if (npmCli !== undefined && basename(npmCli) === 'npm-cli.js') return [process.execPath, npmCli];
+  return process.platform === 'win32' ? ['cmd', '/c', 'npm'] : ['npm'];
+}
+
+function filesIn(folder, ending) {
+  if (!existsSync(folder)) return [];
+  return readdirSync(folder, { recursive: true, withFileTypes: true })
+    .filter((entry) => entry.isFile() && entry.name.endsWith(ending))
+    .map((entry) => join(entry.parentPath, entry.name));
+}
+
+function timeOf(path) {
+  return statSync(path, { throwIfNoEntry: false })?.mtimeMs;
+}
+
+function say(sentence) {
+  process.stderr.write(`setup: ${sentence}\n`);
+}
+
+function fail(sentence) {
+  say(sentence);
+  process.exit(1);
+}
