@@ -10,7 +10,7 @@
 //   - Text from other members or from foreign files is made printable before it reaches the terminal.
 //
 // Each file of a command exports a function that builds the command with commander. The folders are:
-//   dev/          demo, playground and dev: try synod on one machine
+//   dev/          demo and dev: try synod on one machine
 //   genesis/      init, keys and genesis: create a network
 //   node/         the commands about one node's process and files: start, doctor, backup, restore, repair, replay
 //   log/          submit, ledger and follow: an ordinary client
@@ -18,7 +18,6 @@
 //   diagnose/     status, why, explain and console: the health of a running network
 //   reconfigure/  member, param, control, grant and recover: epoch changes (reconfiguration) and the allowlist
 //   app/          test, run and upgrade an application
-//   sim/          the command line of the simulator
 //   shared/       code that several of these folders use
 //
 // Example: for `synod verify a.receipt --network genesis.json`, `program` imports only audit/verify.ts, because the
@@ -39,7 +38,6 @@ import { installPipeHandling, ReaderGone } from './shared/output.ts';
 const groups: Record<string, Record<string, () => Promise<CommandUnknownOpts>>> = {
   'Try it:': {
     demo: async () => (await import('./dev/demo.ts')).demoCommand(),
-    playground: async () => (await import('../lab/course/serve.ts')).playgroundCommand(),
     dev: async () => (await import('./dev/dev.ts')).devCommand(),
   },
   'Set up and run:': {
@@ -71,7 +69,6 @@ const groups: Record<string, Record<string, () => Promise<CommandUnknownOpts>>> 
     why: async () => (await import('./diagnose/why.ts')).whyCommand(),
     explain: async () => (await import('./diagnose/explain.ts')).explainCommand(),
     replay: async () => (await import('./node/replay.ts')).replayCommand(),
-    sim: async () => (await import('../lab/sim/cli/sim.ts')).simCommand(),
   },
   'Change members and parameters:': {
     member: async () => (await import('./reconfigure/member.ts')).memberCommand(),
@@ -90,10 +87,9 @@ const groups: Record<string, Record<string, () => Promise<CommandUnknownOpts>>> 
   'Help:': { completion: async () => completionCommand() },
 };
 
-/** Returns the exit code; nothing is thrown. */
-export async function run(args: readonly string[]): Promise<number> {
-  installPipeHandling();
-  try {
+/** Runs `synod`. Returns the exit code; nothing is thrown. */
+export const run = (args: readonly string[]): Promise<number> =>
+  exitCodeOf(async () => {
     // [EXACT-1] Node has replaced the invalid bytes already, so two different arguments may look the same here.
     const damaged = args.findIndex((arg) => arg.includes('\uFFFD'));
     if (damaged >= 0)
@@ -104,6 +100,16 @@ export async function run(args: readonly string[]): Promise<number> {
     // `synod complete -- ARGUMENTS`: the last argument may be half a command's name.
     if (args[0] === 'complete') await complete(await program(args.length > 3 ? args[2] : undefined), args.slice(2));
     else await (await program(args[0])).parseAsync(args, { from: 'user' });
+  });
+
+/** Runs another program's command on this process's arguments, with the errors and exit codes of `synod`. */
+export const runCommand = (command: CommandUnknownOpts): Promise<number> =>
+  exitCodeOf(() => throwing(command).parseAsync());
+
+async function exitCodeOf(work: () => Promise<unknown>): Promise<number> {
+  installPipeHandling();
+  try {
+    await work();
     // Commands that choose their own exit code (audit, demo) have set it.
     return typeof process.exitCode === 'number' ? process.exitCode : EXIT.ok;
   } catch (error) {
@@ -161,13 +167,11 @@ Exit codes:
   );
   for (const command of commands) all.addCommand(command);
   all.commandsGroup('Help:').helpCommand(true);
-  for (const command of everyCommand(all)) {
-    // Errors are thrown to `run`, which prints them once; commander's own printing stays silent.
-    command.exitOverride().configureOutput({ outputError: () => undefined });
-  }
-  return all;
+  return throwing(all);
 }
 
-function everyCommand(command: CommandUnknownOpts): CommandUnknownOpts[] {
-  return [command, ...command.commands.flatMap(everyCommand)];
+/** Makes a command and its subcommands throw their errors, so that only `exitCodeOf` prints them. */
+function throwing<Some extends CommandUnknownOpts>(command: Some): Some {
+  for (const each of command.commands) throwing(each);
+  return command.exitOverride().configureOutput({ outputError: () => undefined });
 }

@@ -34,6 +34,7 @@ for (const [to, from] of Object.entries({
   'node/LICENSE': node.license,
   'lib/dist/www/LICENSE.preact': 'node_modules/preact/LICENSE',
   'playground.html': 'dist/playground.html',
+  'incident.html': 'dist/incident.html',
   'bin/synod': 'deploy/synod.sh',
   'install.sh': 'deploy/install.sh',
   'enable.sh': 'deploy/enable.sh',

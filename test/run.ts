@@ -173,6 +173,7 @@ function checks(): Job[] {
       tap: false,
     },
     { name: 'purity of protocol/ (tsc)', command: [...tsc, 'protocol/tsconfig.json'], tap: false },
+    { name: 'types of the pages of lab/ (tsc)', command: [...tsc, 'lab/tsconfig.json'], tap: false },
     { name: 'types of page/ (tsc)', command: [...tsc, 'daemon/page/tsconfig.json'], tap: false },
   ];
 }

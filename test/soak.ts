@@ -1,5 +1,5 @@
 // `npm run soak`: tries what CI's fixed seeds cannot show. The honest grid comes first. Of the remaining time, half
-// goes to fresh seeds, and most of the rest to the search for attacks. Each is a call of `synod sim`, which prints
+// goes to fresh seeds, and most of the rest to the search for attacks. Each is a call of `npm run sim`, which prints
 // every failure with the command that replays it. The last tenth searches for attacks on the EVM's rules of sealing.
 
 import { spawnSync } from 'node:child_process';
@@ -23,8 +23,8 @@ const SEALING_ATTACKS = 25;
 let failures = 0;
 
 function sim(...args: readonly (string | number)[]): void {
-  console.log(`synod sim ${args.join(' ')}`);
-  const { status, signal } = spawnSync(process.execPath, [modulePath('cli/main.ts'), 'sim', ...args.map(String)], {
+  console.log(`npm run sim -- ${args.join(' ')}`);
+  const { status, signal } = spawnSync(process.execPath, [modulePath('lab/sim/cli/sim.ts'), ...args.map(String)], {
     stdio: 'inherit',
   });
   if (signal !== null) process.kill(process.pid, signal);

@@ -56,6 +56,7 @@ try {
       'CHANGELOG.md',
       'SECURITY.md',
       'dist/playground.html',
+      'dist/incident.html',
       ...['dist/commit'].filter(existsSync),
       // The scripts and the files for containers work only at the top of a release folder.
       ...filesIn('deploy').filter(

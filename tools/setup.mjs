@@ -108,7 +108,9 @@ function build() {
   const outputs = new Set(sources.map((path) => join(root, 'dist', `${relative(root, path).slice(0, -3)}.js`)));
   const page = join(root, 'dist', 'www');
   for (const name of ['index.html', 'main.js', 'main.css']) outputs.add(join(page, name));
-  outputs.add(join(root, 'dist', 'playground.html'));
+  // The daemon builds without apps/ and lab/.
+  const hasLab = existsSync(join(root, 'lab'));
+  if (hasLab) for (const name of ['playground.html', 'incident.html']) outputs.add(join(root, 'dist', name));
   // Nothing may stay in dist/ without a source. Another file may still import the deleted one, so compile again.
   for (const path of filesIn(join(root, 'dist'), '.js')) {
     if (outputs.has(path) || path.startsWith(join(page, sep))) continue;
@@ -124,6 +126,7 @@ function build() {
     ...sources,
     ...pageSources,
     join(root, 'docs', 'reference', 'spec.md'), // the course quotes its rules
+    join(root, 'lab/build.mjs'),
     join(root, 'tsconfig.json'),
     join(root, 'package-lock.json'),
   ];
@@ -138,6 +141,7 @@ function build() {
     'the compiler',
   );
   run([process.execPath], [join(root, 'daemon/page/build.mjs')], 'the bundler');
+  if (hasLab) run([process.execPath], [join(root, 'lab/build.mjs')], 'the bundler');
   // Date the stamp at the start of the build, so that files edited meanwhile count as newer.
   writeFileSync(builtStamp, `built by tools/setup.mjs with Node ${process.versions.node}\n`);
   utimesSync(builtStamp, startedAt, startedAt);

@@ -1,5 +1,5 @@
-// Builds the static site: the playground as its first page, and the reference of the SDK below sdk/.
-// Usage: `npm run site [-- FOLDER]`; the default folder is dist-site/. It runs in the root of the project.
+// Builds the static site: the playground as its first page, the incident viewer, and the reference of the SDK below
+// sdk/. Usage: `npm run site [-- FOLDER]`; the default folder is dist-site/. It runs in the root of the project.
 //
 // TypeDoc generates the reference from the docstrings of every module that package.json exports. It needs the
 // JavaScript API of TypeScript 6, which TypeScript 7 lacks, so this folder has a compiler of its own.
@@ -53,6 +53,7 @@ linkToMainModule(reference);
 typedoc.validate(reference);
 await typedoc.generateDocs(reference, join(destination, 'sdk'));
 copyFileSync('dist/playground.html', join(destination, 'index.html'));
+copyFileSync('dist/incident.html', join(destination, 'incident.html'));
 if (typedoc.logger.hasErrors() || typedoc.logger.validationWarningCount > 0) process.exit(1);
 console.log(`The playground: ${join(destination, 'index.html')}`);
 console.log(`The reference of the SDK: ${join(destination, 'sdk', 'index.html')}`);

@@ -16,8 +16,7 @@
 // Example: `synod dev --app ledger.js --watch` starts four replicas, each with its own process of ledger.js. After each
 // edit of the file, they execute the chain again under the new code (dev-watch.ts).
 //
-// The other files: dev-driver.ts helps with geth and ABCI, demo.ts is a scripted demonstration, and playground.ts
-// serves the simulator's page.
+// The other files: dev-driver.ts helps with geth and ABCI, and demo.ts is a scripted demonstration.
 
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -93,7 +92,7 @@ export const devCommand = () => define().action(dev);
 async function dev(args: string[], options: Options): Promise<void> {
   if (options.app === undefined && args.length > 0) throw usageError(`${args[0]} is unknown without --app`);
   const module = options.app && appModule(options.app);
-  if (options.watch && (module === undefined || setupOf(module) !== undefined))
+  if (options.watch && (module === undefined || (await setupOf(module)) !== undefined))
     throw usageError('--watch needs --app with a module of your own');
   await checkDriver(module, argumentsFor(0, args));
   // No default: the keys in the current folder may already run on other hosts.
@@ -102,9 +101,9 @@ async function dev(args: string[], options: Options): Promise<void> {
   const { protocol, basePort } = options;
   try {
     if (!existsSync(join(directory, GENESIS_FILE))) {
-      const setup = setupOf(module);
+      const setup = await setupOf(module);
       const local = { settings: setup && (await devSettingsOf(setup, args)), options: argumentsFor(0, args) };
-      const parameters = { ...parametersFor(options) };
+      const parameters = { ...(await parametersFor(options)) };
       const plan = { directory, name: 'dev', protocol, parameters, app: await foundedApp(options, local) };
       await createLocalNetwork(plan, replicasOf(options), basePort);
     }
@@ -128,7 +127,7 @@ async function runReplicas(
   const names = replicas.map(({ name }) => name).filter((name) => existsSync(configOf(name)));
   if (names.length === 0)
     throw usageError(`${directory} holds no replica's directory`, 'Give the directory that `synod init` wrote.');
-  const setup = setupOf(module);
+  const setup = await setupOf(module);
   const { genesis } = findGenesis({ network: directory });
   const { settings = '{}' } = factsOf(genesis);
   // [CHP-1] An auxiliary has no blocks to execute.

@@ -79,7 +79,7 @@ export async function foundedApp(
   if (app === undefined) return undefined;
   const module = appModule(app);
   const settings = appSettings === undefined ? JSON.stringify(local?.settings ?? {}) : readSettings(appSettings);
-  const setup = setupOf(module);
+  const setup = await setupOf(module);
   if (setup !== undefined) {
     await orDriverUnusable(() => setup.checkSettings(settings));
     return { name: driverOf(module)!, version: setup.versionOf(settings), code: codeHashOf(module), settings };
@@ -89,7 +89,7 @@ export async function foundedApp(
 }
 
 /** Returns the protocol parameters that a driver prefers. */
-export const parametersFor = ({ app }: AppChoice) => setupOf(app && appModule(app))?.parameters;
+export const parametersFor = async ({ app }: AppChoice) => (await setupOf(app && appModule(app)))?.parameters;
 
 /**
  * Throws if a driver is chosen for a chain without issuers. A driver limits the work for each client key,

@@ -218,7 +218,7 @@ async function assemble(files: readonly string[], options: OptionsOf<typeof defi
     app: await foundedApp(options),
   };
   const { document } = newGenesis(
-    { name, protocol, members, parameters: { ...parametersFor(options), ...parametersOf(param) }, ...rest },
+    { name, protocol, members, parameters: { ...(await parametersFor(options)), ...parametersOf(param) }, ...rest },
     () => 'Correct that option or party. Members count from 0, in the order of the files.',
   );
   await tryFounding(rest.app, options.appOption);

@@ -109,7 +109,7 @@ async function init(directory: string, options: Options): Promise<void> {
     name: options.name,
     protocol,
     replicas,
-    parameters: { ...parametersFor(options), ...parametersOf(options.param ?? []) },
+    parameters: { ...(await parametersFor(options)), ...parametersOf(options.param ?? []) },
     issuers: options.issuer?.map((key) => toHex(keyOf(key))),
     app,
     passphrase,

@@ -9,8 +9,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { Option } from 'commander';
-import { type DriverSetup, readGenesisFile, readOptions } from '../../apps/drivers/shared/setup.ts';
 import { AppProcess } from '../../daemon/app/app-process.ts';
+import { type DriverSetup, readGenesisFile, readOptions } from '../../daemon/app/contract/driver.ts';
 import { appModule } from '../../daemon/own-files.ts';
 import type { AppVersion } from '../../protocol/chain/app.ts';
 import { reasonOf } from '../../storage/errors.ts';
@@ -75,12 +75,12 @@ function warnOf(result: TrialResult | undefined): void {
 
 /** Tries the settings of a new network, and prints a warning if there is one. Does nothing for other applications. */
 export async function tryFounding(app: AppVersion | undefined, options: readonly string[] = []): Promise<void> {
-  if (app !== undefined && isDriver(app)) warnOf(await trial(app, setupOf(appModule(app.name))!, options));
+  if (app !== undefined && isDriver(app)) warnOf(await trial(app, (await setupOf(appModule(app.name)))!, options));
 }
 
 /** Tries the settings that a switch can change, on a small first state. Undefined if they do not affect the program. */
 export async function tryRunning(app: AppVersion | undefined, options: readonly string[] = []) {
-  const setup = app && isDriver(app) ? setupOf(appModule(app.name)) : undefined;
+  const setup = app && isDriver(app) ? await setupOf(appModule(app.name)) : undefined;
   if (app === undefined || setup?.blockSecondsMax === undefined) return undefined;
   const given = Object.entries(JSON.parse(app.settings)).filter(([field]) => setup.switchable.includes(field));
   const settings = JSON.stringify({ ...setup.devSettings, ...Object.fromEntries(given) });
@@ -102,7 +102,7 @@ export async function checkDriverSwitch(
 ): Promise<void> {
   const { first, current, next } = apps;
   if (first === undefined || !isDriver(next)) return;
-  const setup = setupOf(appModule(next.name))!; // it is a driver
+  const setup = (await setupOf(appModule(next.name)))!; // it is a driver
   await orDriverUnusable(() => {
     const [before = [], after = []] = [first, next].map(({ settings }) =>
       Object.entries(setup.checkSettings(settings)),

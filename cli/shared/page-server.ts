@@ -1,4 +1,4 @@
-// The web server of `synod console` and `synod playground`. It serves the built page, and the routes that the caller
+// The web server of `synod console`. It serves the built page, and the routes that the caller
 // adds.
 //
 // The server has no authentication, and the console uses the operator's key and tokens. So the server listens only on

@@ -1,5 +1,5 @@
-// The geometry of the pictures in which replicas stand in a circle. The pages and the SVG film of `synod sim` share it,
-// so that they draw the same figure.
+// The geometry of the pictures in which replicas stand in a circle. The pages and the SVG film of `npm run sim` share
+// it, so that they draw the same figure.
 //
 // Coordinates are those of SVG: y grows downwards. Member 0 is at the top, or just left of it if the number of members
 // is even, and the other members follow clockwise.

@@ -1,16 +1,14 @@
 // The shell of the web page: navigation, light and dark, and the routes. This is the main file of daemon/page/. A node
 // and `synod console` serve the page, and build.mjs bundles it.
 //
-// The page has four parts, which differ in where their data comes from and in what they trust:
+// The page has two parts, which differ in where their data comes from and in what they trust:
 //   console/     the present state of a live network. It shows what its server says, and names that server.
 //   explorer/    blocks, transactions and state. It verifies them in the browser, and marks the rest as claims.
-//   playground/  the simulator, running in the browser. It needs no network.
-//   incident/    flight recordings that the user drops onto the page. They are replayed in the browser.
 // model.ts, views/ and format.ts are what the parts share.
 //
 // The route is in the address's fragment, and every request has a relative path. So the server needs no routing, and
-// the page also works below a proxy's prefix or from a host of static files. Only the console is part of the first
-// download: the other parts bring verifiers or whole cores, and load on demand. If a part throws while it renders, a
+// the page also works below a proxy's prefix. Only the console is part of the first
+// download: the explorer brings the verifiers, and loads on demand. If a part throws while it renders, a
 // message replaces that part, and the navigation still works.
 //
 // Every replica serves the page, because a dashboard for Grafana needs an installation and cannot verify a receipt. The
@@ -22,7 +20,7 @@
 // unavailable.
 //
 // Example: for `#explorer/block/7` the shell loads the explorer, which reads the rest of the fragment itself. With no
-// fragment the shell shows the console, or the playground if the server has no network.
+// fragment the shell shows the console.
 
 import './look.css';
 import { type FunctionComponent, render } from 'preact';
@@ -32,24 +30,11 @@ import { capital } from './format.ts';
 import { Headline } from './views/headline.tsx';
 import { Top } from './views/top.tsx';
 
-const ROUTES = ['console', 'explorer', 'playground', 'incident'] as const;
+const ROUTES = ['console', 'explorer'] as const;
 type Route = (typeof ROUTES)[number];
 
-const loaders = {
-  explorer: () => import('./explorer/index.tsx').then((part) => part.Explorer).catch(() => NotLoaded),
-  playground: () => import('../../lab/course/page/index.tsx').then((part) => part.Playground).catch(() => NotLoaded),
-  incident: () => import('../../lab/incident/index.tsx').then((part) => part.Incident).catch(() => NotLoaded),
-};
+const loadExplorer = () => import('./explorer/index.tsx').then((part) => part.Explorer).catch(() => NotLoaded);
 
-// Without a network there is nothing to watch. A host of static files may answer every path with this page.
-if (location.hash === '')
-  void fetch('v1/genesis').then(
-    ({ ok, status, headers }) => {
-      const isAbsent = ok ? !headers.get('content-type')?.includes('json') : status === 403 || status === 404;
-      if (isAbsent && location.hash === '') location.replace('#playground');
-    },
-    () => undefined,
-  );
 render(<Shell />, document.getElementById('page')!);
 
 function Shell() {
@@ -80,7 +65,7 @@ function Part({ route }: { route: Route }) {
   const [error] = useErrorBoundary();
   const [View, setView] = useState<FunctionComponent | null>(() => (route === 'console' ? Console : null));
   useEffect(() => {
-    if (route !== 'console') void loaders[route]().then((view) => setView(() => view));
+    if (route !== 'console') void loadExplorer().then((view) => setView(() => view));
   }, [route]);
   if (error) return <Headline tone="bad" words={`this page cannot show its data; ${error}`} action="reload the page" />;
   return View === null ? (

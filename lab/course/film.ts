@@ -1,5 +1,5 @@
-// Draws a run of the playground as an animated SVG, for `synod sim --script LINK --svg`. The picture in the README is
-// made in this way.
+// Draws a run of the playground as an animated SVG, for `npm run sim -- --script LINK --svg`. The picture in the README
+// is made in this way.
 //
 // The animation uses only SMIL elements and no script, so it also plays inside an <img>. Every element has the same
 // duration, and appears during its own part of that loop. The output depends only on the run, so a test can compare it

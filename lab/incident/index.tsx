@@ -83,7 +83,7 @@ export function Incident() {
           <p class="soft">
             Copy <span class="mono">data/recorder/</span> from each replica. The files stay in this browser.
             <br />
-            For an example, run <span class="mono">synod sim --seed 9 --record example</span>.
+            For an example, run <span class="mono">npm run sim -- --seed 9 --record example</span>.
           </p>
         )}
       </div>

@@ -1,5 +1,5 @@
 // The main file of the simulator: `simulate` turns one seed into one run of a whole cluster, and returns the first
-// check that failed. `synod sim` calls it for each seed. docs/explain/simulator.md lists the faults and the checks.
+// check that failed. `npm run sim` calls it for each seed. docs/explain/simulator.md lists the faults and the checks.
 //
 // Bugs in consensus need rare coincidences, such as a crash between two writes during a view change. Real processes
 // seldom meet them, and never twice. So the simulator runs the real cores and the real loop in one thread and in
@@ -18,9 +18,9 @@
 // randomness has its own stream (random.ts), and the faults are drawn before the run begins. So removing one fault
 // leaves the other faults as they were. Tests pin seeds, so never change the order of the draws within a stream.
 //
-// Example: a seed draws 19 faults, and a check fails. `synod sim` runs the seed again with fewer and fewer faults
-// (shrink.ts), and finds that fault 17 is enough. `synod sim --seed N --faults 17 --trace` then prints that short run,
-// message by message.
+// Example: a seed draws 19 faults, and a check fails. `npm run sim` runs the seed again with fewer and fewer faults
+// (shrink.ts), and finds that fault 17 is enough. `npm run sim -- --seed N --faults 17 --trace` then prints that short
+// run, message by message.
 //
 // How the folder fits together:
 //   plan.ts   draws the cluster, the clients' habits and the faults from the seed

@@ -1,6 +1,6 @@
-// Minimizes the faults of a failing run by delta debugging (Zeller and Hildebrandt, 2002). `synod sim` calls it after a
-// failure. It removes halves of the list first, then smaller pieces. If the same check still fails, the removed faults
-// were not needed.
+// Minimizes the faults of a failing run by delta debugging (Zeller and Hildebrandt, 2002). `npm run sim` calls it after
+// a failure. It removes halves of the list first, then smaller pieces. If the same check still fails, the removed
+// faults were not needed.
 //
 // This works because the faults are drawn before the run (plan.ts): removing one leaves the others unchanged. No single
 // fault can be removed from the result, unless `runsMax` ended the search. A different, shorter list may still exist.

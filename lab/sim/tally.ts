@@ -1,4 +1,4 @@
-// Adds up the results of many runs, for the summary that `synod sim` prints. The totals show that the seeds did
+// Adds up the results of many runs, for the summary that `npm run sim` prints. The totals show that the seeds did
 // exercise something: blocks, crashes, view changes, epochs. The order in which runs finish does not change them.
 
 import type { RunResult } from './run.ts';

@@ -14,7 +14,7 @@ import { NO_DEBUGGER } from '../../daemon/signals.ts';
 import { LogOutput } from '../../daemon/telemetry/log-output.ts';
 import { eventually } from '../support/eventually.ts';
 import { freePort } from '../support/hosts/epoch-net.ts';
-import { Program, synod } from '../support/program.ts';
+import { npmRunSim, Program, synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
 
 t.setTimeout(0);
@@ -112,7 +112,7 @@ t.test('[KEY-6] a debugger that an option opens is closed, and the log says so',
 
 t.test('[KEY-6] every place that starts Node forbids the debugger', async (t) => {
   const textOf = (path: string) => readFileSync(projectPath(path), 'utf8');
-  const sources = ['bench', 'cli', 'client', 'crypto', 'daemon', 'examples', 'keys', 'ledger', 'loop', 'sim', 'storage']
+  const sources = ['apps/examples', 'apps/ledger', 'cli', 'client', 'crypto', 'daemon', 'keys', 'lab', 'storage']
     .flatMap((folder) =>
       readdirSync(projectPath(folder), { recursive: true, encoding: 'utf8' }).map((path) => join(folder, path)),
     )
@@ -169,9 +169,9 @@ t.test('[KEY-6] no child can open a debugger, even before its first line', async
   t.teardown(() => network.end());
   await eventually('four replicas and their applications', () => lines().length >= 8);
   await network.end('SIGTERM');
-  await synod(['sim', '--seeds', '1..2', '--ms', '1000', '--jobs', '2'], { env, cwd: dir });
+  await npmRunSim(['--seeds', '1..2', '--ms', '1000', '--jobs', '2'], { env, cwd: dir });
   const found = new Set(lines().map((line) => line.replace(/.*\/(?:cli|daemon)\/(.*)\.[jt]s /, '$1 ')));
-  t.strictSame([...found].sort(), ['app/child undefined', 'main undefined', 'sim/worker undefined']);
+  t.strictSame([...found].sort(), ['app/child undefined', 'main undefined', 'worker undefined']);
 });
 
 t.test('no signal ends a replica without a line in its log', async (t) => {

@@ -7,7 +7,7 @@ import { promisify } from 'node:util';
 import t from 'tap';
 import { projectPath } from '../../daemon/own-files.ts';
 import { eventually } from '../support/eventually.ts';
-import { Program, synod } from '../support/program.ts';
+import { npmRunSim, Program, synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
 
 t.setTimeout(0);
@@ -30,7 +30,7 @@ t.test('the README names the version of the package', async (t) => {
 
 t.test('the simulator draws the moving picture of the README', async (t) => {
   const script = /--svg --script '(.*)'/.exec(read('docs/learn/playground.md'))![1]!;
-  const { stdout } = await synod(['sim', '--svg', '--script', script]);
+  const { stdout } = await npmRunSim(['--svg', '--script', script]);
   t.match(readme, '(docs/liar.svg)');
   t.equal(read('docs/liar.svg'), stdout, 'docs/learn/playground.md has the command that redraws it');
   for (const part of ['<animateMotion', 'node-0 lies', '✓ paid']) t.match(stdout, part);

@@ -12,10 +12,11 @@ import { testdir } from '../support/testdir.ts';
 
 t.test('setup installs nothing through a linked node_modules, but builds with it', async (t) => {
   const cwd = testdir(t, {
-    'tools/setup.mjs': readFileSync(projectPath('tools/setup.mjs')),
+    tools: { 'setup.mjs': readFileSync(projectPath('tools/setup.mjs')) },
+    'tsconfig.json': '{}',
     'package.json': '{}',
     'npm-cli.js': 'console.log("npm ran"); process.exitCode = 1;',
-    page: { 'build.mjs': '' },
+    daemon: { page: { 'build.mjs': '' } },
     dist: {},
     shared: { typescript: { bin: { tsc: '' } } },
     node_modules: t.fixture('symlink', 'shared'),
@@ -32,9 +33,8 @@ t.test('setup installs nothing through a linked node_modules, but builds with it
 /** Returns a project with the real launcher, and with these texts as its setup and its program. */
 const launcherWith = (t: Test, setup: string, program: string): string =>
   testdir(t, {
-    'tools/run.mjs': readFileSync(projectPath('tools/run.mjs')),
+    tools: { 'run.mjs': readFileSync(projectPath('tools/run.mjs')), 'setup.mjs': setup },
     'package.json': '{ "type": "module" }',
-    'tools/setup.mjs': setup,
     'program.js': program,
     dist: { daemon: { 'signals.js': `export const NO_DEBUGGER = '${NO_DEBUGGER}';` } },
   });

@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { projectPath } from '../../daemon/own-files.ts';
-import { handWritten, type Source, sources, tests, topOf } from '../support/sources.ts';
+import { handWritten, layerOf, type Source, sources, tests } from '../support/sources.ts';
 
 const root = projectPath('.');
 
@@ -68,7 +68,7 @@ t.test('only keys/ can sign', async (t) => {
     // The bench's faulty member signs what no guard would.
     if (folder === 'keys' || path === 'lab/bench/faulty-member.ts') continue;
     for (const { target, own, names } of imports) {
-      if (own && topOf(target) === 'keys')
+      if (own && layerOf(target) === 'keys')
         for (const name of names) if (privateNames.includes(name)) broken.push(`${path} imports ${name} of ${target}`);
       if (target.replace(/^node:/, '') === 'crypto')
         for (const name of names) if (signing.includes(name)) broken.push(`${path} imports ${name} of ${target}`);
@@ -90,7 +90,7 @@ t.test('folders are filled in one way', async (t) => {
     ...(renamers.includes(path) ? [] : linesWith(text, /\brename(Sync)?\(|\brename(Sync)? as /)),
     ...linesWith(text, /\breaddir(Sync)?\([^()]*\)\)?\.length/),
   ];
-  const product = sources.filter(({ path, folder }) => path !== 'storage/files.ts' && folder !== 'bench');
+  const product = sources.filter(({ path, folder }) => path !== 'storage/files.ts' && folder !== 'lab/bench');
   t.strictSame(
     product.flatMap((source) => otherWays(source).map((line) => `${source.path}:${line}`)),
     [],
@@ -114,7 +114,7 @@ t.test('[EXACT-1] no entrance or display has a lossy decoder of its own', async 
   // The schema of a genesis document allows only ASCII.
   const isLossy = (line: string) =>
     /new TextDecoder\(|from 'node:readline'/.test(line) && !/^\s*(\*|\/\/)|parseGenesis\(/.test(line);
-  const lossy = sources.filter(({ folder, text }) => folder !== 'bench' && text.split('\n').some(isLossy));
+  const lossy = sources.filter(({ folder, text }) => folder !== 'lab/bench' && text.split('\n').some(isLossy));
   t.strictSame(lossy.map(({ path }) => path).sort(), Object.keys(allowed).sort());
 });
 

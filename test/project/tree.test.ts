@@ -3,38 +3,47 @@
 import { readFileSync } from 'node:fs';
 import t from 'tap';
 import { projectPath } from '../../daemon/own-files.ts';
-import { type Source, sourceOf, sources, tests, topOf } from '../support/sources.ts';
+import { layerOf, type Source, sourceOf, sources, tests } from '../support/sources.ts';
 
-/** For each top-level folder: the folders that it may import, types included. */
+const BASE = 'crypto protocol keys';
+const DAEMON = `${BASE} storage client daemon/loop daemon/inspect daemon/app/contract daemon cli`;
+
+/** For each layer: the layers that it may import, types included. The daemon's come first, so they import no other. */
 const folders: Readonly<Record<string, string>> = {
   crypto: '',
   protocol: 'crypto',
   storage: 'crypto protocol',
   keys: 'crypto protocol',
-  inspect: 'crypto protocol',
-  loop: 'crypto protocol keys',
-  client: 'crypto protocol keys',
-  ledger: 'crypto protocol keys client',
-  sim: 'crypto protocol keys storage loop',
-  daemon: 'crypto protocol keys storage loop client ledger inspect',
-  drivers: 'client ledger',
-  page: 'crypto protocol inspect client sim',
-  cli: 'crypto protocol keys storage client ledger inspect daemon drivers sim',
-  examples: 'crypto protocol keys client ledger daemon cli',
-  bench: 'crypto protocol keys storage loop client ledger inspect daemon drivers cli examples',
+  client: BASE,
+  'daemon/inspect': 'crypto protocol',
+  'daemon/loop': BASE,
+  'daemon/app/contract': `${BASE} client`,
+  'daemon/page': 'crypto protocol daemon/inspect client',
+  daemon: `${BASE} storage client daemon/loop daemon/inspect daemon/app/contract`,
+  cli: `${BASE} storage client daemon/inspect daemon/app/contract daemon`,
+  'apps/ledger': `${BASE} client daemon/app/contract`,
+  'apps/drivers': 'client apps/ledger daemon/app/contract',
+  'apps/examples': `${BASE} client apps/ledger daemon cli`,
+  'lab/sim': `${BASE} storage daemon/loop`,
+  'lab/course/play': `${BASE} daemon/loop lab/sim`,
+  'lab/course/page': 'crypto protocol daemon/inspect daemon/page lab/sim lab/course/play',
+  'lab/course': `${DAEMON} lab/sim lab/course/play`,
+  'lab/incident': 'crypto protocol client daemon/inspect daemon/page lab/course/page',
+  'lab/sim/cli': `${DAEMON} lab/sim lab/course/play lab/course`,
+  'lab/bench': `${DAEMON} apps/ledger apps/drivers apps/examples`,
 };
 
 /** The parts of a folder. Each imports only the parts before it. A loose file that is not named here is in no part. */
 const parts: Readonly<Record<string, string>> = {
   protocol: 'base chain wire epoch verify app explanation.ts engine recording shell.ts pbft crash paxos raft cores.ts',
   keys: 'guard',
-  inspect: 'why reports replay',
+  'daemon/inspect': 'why reports replay',
   client: 'net submit follow ledger proofs',
-  sim: 'checks world users faults trials search play',
+  'lab/sim': 'checks world users faults trials search',
   daemon: 'access nodes replica telemetry transport gateway app http node',
-  drivers: 'shared evm abci',
-  page: 'views console explorer playground incident',
-  cli: 'shared audit node reconfigure genesis log diagnose app sim dev',
+  'apps/drivers': 'shared evm abci',
+  'daemon/page': 'views console explorer',
+  cli: 'shared audit node reconfigure genesis log diagnose app dev',
 };
 
 /** The packages that a folder may import. A folder that is not named here may import any. */
@@ -43,16 +52,19 @@ const packages: Readonly<Record<string, string>> = {
   protocol: 'zod msgpackr',
   storage: 'rocksdb classic-level msgpackr',
   keys: 'zod @noble/ed25519 @noble/hashes',
-  inspect: 'zod',
-  loop: '',
+  'daemon/inspect': 'zod',
+  'daemon/loop': '',
   client: 'ws zod msgpackr @noble/hashes @ethereumjs/mpt @ethereumjs/rlp',
-  ledger: '',
-  sim: '',
-  page: 'preact zod synod:sources',
+  'apps/ledger': '',
+  'lab/sim': '',
+  'daemon/page': 'preact zod',
+  'lab/course/play': '',
+  'lab/course/page': 'preact synod:sources',
+  'lab/incident': 'preact zod',
 };
 
 /** These folders run in a browser too, and import no module of Node. */
-const portable = ['protocol', 'inspect', 'page'];
+const portable = ['protocol', 'daemon/inspect', 'daemon/page', 'lab/course/page', 'lab/incident'];
 
 const exported = Object.values<string>(JSON.parse(readFileSync(projectPath('package.json'), 'utf8')).exports).map(
   (path) => path.replace(/^\.\/dist\/(.*)\.js$/, '$1.ts'),
@@ -70,25 +82,26 @@ const isNodeModule = (name: string): boolean => name.startsWith('node:');
 /** Returns `@noble/hashes` for `@noble/hashes/sha2.js`. */
 const packageOf = (name: string): string => name.split('/', name.startsWith('@') ? 2 : 1).join('/');
 
+const stepsOf = (path: string): string[] => path.slice(layerOf(path).length + 1).split('/');
+
 /** Returns the position of a file's part in its folder, or -1. */
 function rankOf(path: string): number {
   // The contract names the engine's ChainState, and the engine fills the contract's Ready: they are one layer.
-  const part = path === 'protocol/core.ts' ? 'engine' : (path.split('/')[1] ?? '');
-  return wordsOf(parts[topOf(path)]).indexOf(part);
+  const part = path === 'protocol/core.ts' ? 'engine' : (stepsOf(path)[0] ?? '');
+  return wordsOf(parts[layerOf(path)]).indexOf(part);
 }
 
 function brokenImports({ path, folder, imports }: Source): string[] {
   const allowed = folders[folder];
   if (allowed === undefined) return [`${folder}/ is not in the table`];
-  const needsPart = folder === 'protocol' || (folder in parts && path.split('/').length > 2);
+  const needsPart = folder === 'protocol' || (folder in parts && stepsOf(path).length > 1);
   if (needsPart && rankOf(path) < 0) return [`${path} is in no part`];
   const isAllowed = (target: string): boolean => {
-    // The product runs on real clocks and real keys: only `synod sim` and the playground know the simulator.
-    if (topOf(target) === 'sim' && !/^(sim|cli\/sim|page\/playground)\//.test(path)) return false;
-    if (target === 'keys/simulation-key.ts' && folder !== 'sim') return false;
-    // Anybody can write a driver: ours use only what the package exports.
-    if (folder === 'drivers' && topOf(target) !== folder) return exported.includes(target);
-    if (topOf(target) !== folder) return wordsOf(allowed).includes(topOf(target));
+    if (target === 'keys/simulation-key.ts' && !/^lab\/(sim|course\/play)$/.test(folder)) return false;
+    // Anybody can write a driver: ours use only what the package exports, and their contract with the commands.
+    if (folder === 'apps/drivers' && layerOf(target) !== folder)
+      return [...exported, 'daemon/app/contract/driver.ts'].includes(target);
+    if (layerOf(target) !== folder) return wordsOf(allowed).includes(layerOf(target));
     return rankOf(path) < 0 || rankOf(target) <= rankOf(path);
   };
   const isAllowedPackage = (name: string): boolean =>
@@ -176,22 +189,23 @@ t.test('files are small, and begin with a description', async (t) => {
 });
 
 t.test("a type's name means one thing", async (t) => {
-  t.strictSame(repeatedTypes(sources.filter(({ folder }) => folder !== 'bench' && folder !== 'examples')), []);
+  t.strictSame(repeatedTypes(sources.filter(({ folder }) => folder !== 'lab/bench' && folder !== 'apps/examples')), []);
 });
 
 t.test('the checks of the tree find planted faults', async (t) => {
   const broken = (path: string, target: string) => brokenImports(sourceOf(path, `import type { A } from '${target}';`));
   for (const [path, target] of [
-    ['page/a.ts', '../daemon/config.ts'],
+    ['daemon/page/a.ts', '../config.ts'],
+    ['cli/node/a.ts', '../../apps/ledger/index.ts'],
     ['daemon/node/a.ts', '../../lab/sim/run.ts'],
     ['cli/node/a.ts', '../../lab/sim/run.ts'],
     ['daemon/replica/a.ts', '../http/routes.ts'],
     ['protocol/wire/a.ts', '../core.ts'],
     ['daemon/new/a.ts', 'zod'],
-    ['drivers/evm/a.ts', '../../client/net/http.ts'],
+    ['apps/drivers/evm/a.ts', '../../../client/net/http.ts'],
     ['new/a.ts', 'zod'],
-    ['loop/a.ts', 'ws'],
-    ['inspect/why/a.ts', 'node:fs'],
+    ['daemon/loop/a.ts', 'ws'],
+    ['daemon/inspect/why/a.ts', 'node:fs'],
   ] as const)
     t.equal(broken(path, target).length, 1, `${path} imports ${target}`);
   t.strictSame(broken('daemon/http/a.ts', '../replica/replica.ts'), []);

@@ -1,5 +1,5 @@
 // The bounds of progress (SECURITY.md) against known attacks, and the search that looks for unknown ones.
-// Replay an attack with `synod sim --attack JSON`.
+// Replay an attack with `npm run sim -- --attack JSON`.
 // Suite: long, split, background, 40 s.
 
 import t from 'tap';
@@ -11,7 +11,7 @@ import { checkRate } from '../../lab/sim/trials/slowed.ts';
 import { Cluster } from '../../lab/sim/world/cluster.ts';
 import { standInKey } from '../../lab/sim/world/signatures.ts';
 import { WEAKENINGS } from '../support/planted/weakenings.ts';
-import { synod } from '../support/program.ts';
+import { npmRunSim } from '../support/program.ts';
 import { casesOf, runsIn } from '../support/suite.ts';
 
 t.setTimeout(0);
@@ -213,21 +213,17 @@ if (runsIn('long'))
   });
 
 if (runsIn('release'))
-  t.test('synod sim --search prints the worst attacks, and --attack replays them', async (t) => {
-    const search = await synod(['sim', '--search', '1', '--seed', '15', '--jobs', '1']);
+  t.test('npm run sim -- --search prints the worst attacks, and --attack replays them', async (t) => {
+    const search = await npmRunSim(['--search', '1', '--seed', '15', '--jobs', '1']);
     t.equal(search.code, 0, search.stdout);
     // One group.
-    const scripts = [...search.stdout.matchAll(/^held .*\n +synod sim --attack '(.*)'$/gm)].map(
+    const scripts = [...search.stdout.matchAll(/^held .*\n +npm run sim -- --attack '(.*)'$/gm)].map(
       ([, script]) => script!,
     );
     t.equal(scripts.length, BOUNDS.length);
-    const replay = await synod(['sim', '--attack', scripts[0]!, '--json']); // as tested
+    const replay = await npmRunSim(['--attack', scripts[0]!, '--json']); // as tested
     // As above.
     t.match({ ...replay, result: JSON.parse(replay.stdout) }, { code: 0, result: { attack: JSON.parse(scripts[0]!) } });
     for (const script of ['{"lies":[]}', '{', 'no-such-file'])
-      t.match(
-        await synod(['sim', '--attack', script]),
-        { code: 2, stdout: '', stderr: /--attack: .*\[usage\]/s },
-        script,
-      );
+      t.match(await npmRunSim(['--attack', script]), { code: 2, stdout: '', stderr: /--attack: .*\[usage\]/s }, script);
   });

@@ -1,9 +1,9 @@
-// Corners of the honest grid. `synod sim --grid` runs all cells, and `synod sim --cell NAME` replays one.
+// Corners of the honest grid. `npm run sim -- --grid` runs all cells, and `npm run sim -- --cell NAME` replays one.
 // Suite: long, split, background, 50 s.
 
 import t from 'tap';
 import { CELLS, nameOfCell, tryCell } from '../../lab/sim/search/grid.ts';
-import { synod } from '../support/program.ts';
+import { npmRunSim } from '../support/program.ts';
 import { casesOf, runsIn } from '../support/suite.ts';
 
 t.setTimeout(0);
@@ -20,7 +20,7 @@ for (const name of casesOf(
   });
 
 if (runsIn('release'))
-  t.test('synod sim --cell replays a cell', async (t) => {
-    t.match(await synod(['sim', '--cell', '4,5,5,far,64000,40']), { code: 0, stdout: /after the crash: \d+ % served/ });
-    t.match(await synod(['sim', '--cell', '3']), { code: 2, stdout: '', stderr: /--cell: .*\[usage\]/s });
+  t.test('npm run sim -- --cell replays a cell', async (t) => {
+    t.match(await npmRunSim(['--cell', '4,5,5,far,64000,40']), { code: 0, stdout: /after the crash: \d+ % served/ });
+    t.match(await npmRunSim(['--cell', '3']), { code: 2, stdout: '', stderr: /--cell: .*\[usage\]/s });
   });

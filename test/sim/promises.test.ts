@@ -23,7 +23,7 @@ import { isFiller } from '../../protocol/engine/filler.ts';
 import { decodeControl, isControl } from '../../protocol/epoch/control.ts';
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
 import { patched, Wrong } from '../support/planted/pbft.ts';
-import { synod } from '../support/program.ts';
+import { npmRunSim } from '../support/program.ts';
 import { casesOf, runsIn } from '../support/suite.ts';
 import { testdir } from '../support/testdir.ts';
 
@@ -239,10 +239,10 @@ if (runsIn('long'))
   });
 
 if (runsIn('long'))
-  t.test('synod sim --record refuses a small table, which a replay cannot repeat', async (t) => {
+  t.test('npm run sim -- --record refuses a small table, which a replay cannot repeat', async (t) => {
     const [run] = runsFor({ fault: 'small-table' });
     const flags = ['--seed', run!.seed, '--n', base.n, '--ms', base.ms, '--record', testdir(t)].map(String);
-    t.match(await synod(['sim', ...flags]), { code: 2, stderr: /--record: fault \d+ .* small table.*\[usage\]/ });
+    t.match(await npmRunSim([...flags]), { code: 2, stderr: /--record: fault \d+ .* small table.*\[usage\]/ });
   });
 
 if (runsIn('long'))

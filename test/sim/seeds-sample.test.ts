@@ -31,7 +31,7 @@ for (const protocol of protocols)
     const run = (seed: number) => simulate({ seed, protocol, ms, n: null, realSignatures: null });
     for (const seed of SEEDS) {
       const { failure, digest } = run(seed);
-      t.same(failure, null, `synod sim --protocol ${protocol} --seed ${seed} --ms ${ms}`);
+      t.same(failure, null, `npm run sim -- --protocol ${protocol} --seed ${seed} --ms ${ms}`);
       if (seed === SEEDS[0]) t.equal(run(seed).digest, digest, 'GEN-2: the same seed goes the same way');
     }
   });

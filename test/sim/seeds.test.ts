@@ -44,7 +44,7 @@ t.test(
       },
     });
     for (const { seed, failure } of failed)
-      t.fail(`synod sim --seed ${seed} --ms ${SAFETY_MS}: ${failure?.check}, ${failure?.message}`);
+      t.fail(`npm run sim -- --seed ${seed} --ms ${SAFETY_MS}: ${failure?.check}, ${failure?.message}`);
     const { seeds, crashes, viewChanges, realSignatures } = tally.totals;
     const { simulatedMs } = tally.totals;
     const minutes = (performance.now() - began) / 60_000;
@@ -78,7 +78,7 @@ t.test(
         epochs.set(protocol, (epochs.get(protocol) ?? 0) + last);
         if (failure !== null)
           t.fail(
-            `synod sim --protocol ${protocol} --seed ${seed} --ms ${FAMILY_MS}: ${failure.check}, ${failure.message}`,
+            `npm run sim -- --protocol ${protocol} --seed ${seed} --ms ${FAMILY_MS}: ${failure.check}, ${failure.message}`,
           );
       },
     });

@@ -28,7 +28,7 @@ import type { Decided } from '../../protocol/core.ts';
 import { EpochChain, firstSpan } from '../../protocol/verify/verify.ts';
 import { openLogStore } from '../../storage/log-store.ts';
 import { BoundFromNothing, caughtAt, PLANTED, patched, simulateWith } from '../support/planted/pbft.ts';
-import { type Run, synod } from '../support/program.ts';
+import { npmRunSim, type Run, synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
 
 // Takes much longer when the whole suite runs in parallel.
@@ -42,7 +42,7 @@ const life = (seed: number, more: Partial<SimulationOptions> = {}): SimulationOp
   ...more,
 });
 
-const synodSim = (...args: readonly (string | number)[]): Promise<Run> => synod(['sim', ...args.map(String)]);
+const synodSim = (...args: readonly (string | number)[]): Promise<Run> => npmRunSim([...args.map(String)]);
 
 // ---- determinism ----------------------------------------------------------------------------------------------------
 
@@ -400,7 +400,7 @@ t.test('a failure is shrunk: every remaining fault is needed', async (t) => {
 
 // ---- the command line -----------------------------------------------------------------------------------------------
 
-t.test('synod sim: one seed, a range, a trace, JSON', async (t) => {
+t.test('npm run sim: one seed, a range, a trace, JSON', async (t) => {
   const one = await synodSim('--seed', 7, '--ms', 2_000);
   t.match(one, { code: 0, stdout: /^PASS {2}1 seed, 0 failed/ });
   t.match(one.stdout, /simulated hours; .* in each minute/);
@@ -416,22 +416,25 @@ t.test('synod sim: one seed, a range, a trace, JSON', async (t) => {
   t.match(wrong, { code: 2, stderr: /--faults 999: seed 7 has \d+ faults.*\[usage\]/ }, 'no replay of what never was');
 });
 
-t.test('synod sim --changes: the operators change the epoch in every run, and with --no-changes in none', async (t) => {
-  const drawn = (changes: boolean | null) =>
-    [1, 2, 3, 4, 5, 6].filter((seed) => drawPlan(life(seed, { changes })).spare > 0).length;
-  t.equal(drawn(true), 6);
-  t.equal(drawn(false), 0);
-  t.ok(drawn(null) > 0 && drawn(null) < 6, 'else it is drawn');
-  const epochsOf = async (...flags: readonly string[]) => {
-    const run = await synodSim('--seeds', '1..2', '--ms', 3_000, '--jobs', 1, '--json', ...flags);
-    t.equal(run.code, 0, run.stdout);
-    return JSON.parse(run.stdout).epochs as number;
-  };
-  t.ok((await epochsOf('--changes')) >= 1, 'they reach the lives');
-  t.equal(await epochsOf('--no-changes'), 0);
-});
+t.test(
+  'npm run sim -- --changes: the operators change the epoch in every run, and with --no-changes in none',
+  async (t) => {
+    const drawn = (changes: boolean | null) =>
+      [1, 2, 3, 4, 5, 6].filter((seed) => drawPlan(life(seed, { changes })).spare > 0).length;
+    t.equal(drawn(true), 6);
+    t.equal(drawn(false), 0);
+    t.ok(drawn(null) > 0 && drawn(null) < 6, 'else it is drawn');
+    const epochsOf = async (...flags: readonly string[]) => {
+      const run = await synodSim('--seeds', '1..2', '--ms', 3_000, '--jobs', 1, '--json', ...flags);
+      t.equal(run.code, 0, run.stdout);
+      return JSON.parse(run.stdout).epochs as number;
+    };
+    t.ok((await epochsOf('--changes')) >= 1, 'they reach the lives');
+    t.equal(await epochsOf('--no-changes'), 0);
+  },
+);
 
-t.test('synod sim: the summary and its digest depend on the seeds, and not on the number of processes', async (t) => {
+t.test('npm run sim: the summary and its digest depend on the seeds, and not on the number of processes', async (t) => {
   const summary = async (seeds: string, jobs: number) => {
     const { stdout } = await synodSim('--seeds', seeds, '--ms', 3_000, '--jobs', jobs, '--json');
     return { ...JSON.parse(stdout), wallMs: 0, simulatedHoursPerMinute: 0 };
@@ -442,7 +445,7 @@ t.test('synod sim: the summary and its digest depend on the seeds, and not on th
   t.not((await summary('3..3', 1)).digest, whole.digest);
 });
 
-t.test('synod sim: wrong flags are named', async (t) => {
+t.test('npm run sim: wrong flags are named', async (t) => {
   const wrong: readonly (readonly [readonly (string | number)[], RegExp])[] = [
     [['--seed', 'x'], /--seed/],
     [['--seeds', '9..2'], /--seeds.*a range such as/],

@@ -142,3 +142,7 @@ export class Program {
 
 /** Runs to its end. */
 export const synod = (args: readonly string[], options?: RunOptions): Promise<Run> => new Program(args, options).ended;
+
+/** Runs the program of `npm run sim` to its end. */
+export const npmRunSim = (args: readonly string[], options?: RunOptions): Promise<Run> =>
+  synod(args, { ...options, main: modulePath('lab/sim/cli/sim.ts') });

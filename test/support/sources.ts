@@ -23,7 +23,12 @@ interface Import {
   readonly names: readonly string[];
 }
 
-export const topOf = (path: string): string => path.split('/')[0] ?? '';
+/** These folders lie inside others, and are layers of their own. */
+const NESTED =
+  /^(daemon\/(loop|inspect|page|app\/contract)|lab\/sim\/cli|lab\/course\/(play|page)|(apps|lab)\/\w+)(?=\/)/;
+
+/** Returns the folder whose rules of imports hold for a file. */
+export const layerOf = (path: string): string => NESTED.exec(path)?.[0] ?? path.split('/')[0] ?? '';
 
 export const handWritten = projectFiles.filter(
   (path) => !/^(test\/(vectors|fixtures)\/|package-lock\.json$)/.test(path),
@@ -37,7 +42,7 @@ export const sources = all.filter(({ folder }) => folder !== 'test');
 export const tests = all.filter(({ folder }) => folder === 'test');
 
 export function sourceOf(path: string, text: string): Source {
-  return { path, folder: topOf(path), text, imports: importsOf(path, text) };
+  return { path, folder: layerOf(path), text, imports: importsOf(path, text) };
 }
 
 function importsOf(path: string, text: string): Import[] {

@@ -6,8 +6,8 @@
 
 import { join } from 'node:path';
 import type { ExecTxResult, ResponseFinalizeBlock } from 'cosmjs-types/tendermint/abci/types';
+import { sha256 } from '../../../daemon/app/contract/driver.ts';
 import { type Database, openSqlite } from '../../ledger/index.ts';
-import { sha256 } from '../shared/setup.ts';
 
 const schema = `
   PRAGMA journal_mode = WAL;

@@ -6,8 +6,9 @@
 import type { IncomingMessage, Server } from 'node:http';
 import { setTimeout as pause } from 'node:timers/promises';
 import { z } from 'zod';
+import type { LocalOptions } from '../../../daemon/app/contract/driver.ts';
 import { type AppNode, decodeUtf8, parseExact } from '../../ledger/index.ts';
-import { type LocalOptions, parse } from '../shared/setup.ts';
+import { parse } from '../shared/setup.ts';
 import { Allowance, inTurns, isReplaying, REPLAYING, serveUsers } from '../shared/users.ts';
 import type { Abci } from './connection.ts';
 import type { Added, Mempool } from './mempool.ts';

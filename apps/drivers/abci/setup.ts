@@ -5,15 +5,9 @@
 import { existsSync } from 'node:fs';
 import { delimiter, resolve } from 'node:path';
 import { z } from 'zod';
+import { type DriverSetup, type LocalOptions, readGenesisFile } from '../../../daemon/app/contract/driver.ts';
 import { parsePortable } from '../../ledger/index.ts';
-import {
-  callRpc,
-  commonSettings,
-  type DriverSetup,
-  type LocalOptions,
-  parse,
-  readGenesisFile,
-} from '../shared/setup.ts';
+import { callRpc, commonSettings, parse } from '../shared/setup.ts';
 
 const whole = z
   .union([z.int(), z.string().regex(/^-?\d{1,19}$/)])

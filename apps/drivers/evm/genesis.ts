@@ -6,8 +6,9 @@
 // geth.
 
 import { z } from 'zod';
+import { readGenesisFile } from '../../../daemon/app/contract/driver.ts';
 import { parseExact, parsePortable } from '../../ledger/index.ts';
-import { commonSettings, parse, readGenesisFile } from '../shared/setup.ts';
+import { commonSettings, parse } from '../shared/setup.ts';
 
 const address = z
   .string()

@@ -10,9 +10,9 @@ import { connect } from 'node:net';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import type { LocalOptions } from '../../../daemon/app/contract/driver.ts';
 import type { AppContext } from '../../ledger/index.ts';
 import { connectTo, socketPath } from '../shared/program.ts';
-import type { LocalOptions } from '../shared/setup.ts';
 
 /** The versions that the tests have run, the newest first. */
 export const GETH_VERSIONS = ['1.17.11'];

@@ -11,8 +11,8 @@ import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { finished } from 'node:stream/promises';
+import type { LocalOptions } from '../../../daemon/app/contract/driver.ts';
 import type { AppNode } from '../../ledger/index.ts';
-import type { LocalOptions } from './setup.ts';
 
 const CONNECTIONS_MAX = 2_000;
 /** A connection takes no further work while it has this much. So one larger piece always fits. */

@@ -52,11 +52,6 @@ export function Console() {
       <Headline {...healthStatus} />
       {refusal && <TokenForm give={signIn} />}
       {history && <Network history={history} lost={lost} />}
-      {!history && lost && (
-        <p class="more">
-          The <a href="#playground">playground</a> needs no network.
-        </p>
-      )}
       {(history || lost) && (
         <div class="cards tools">
           {snapshot && <Way snapshot={snapshot} />}

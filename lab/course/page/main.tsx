@@ -1,5 +1,4 @@
-// The entry point of the playground without the rest of the page. daemon/page/build.mjs puts it into one HTML file,
-// dist/playground.html, which needs no server.
+// The entry point of the playground. lab/build.mjs puts it into dist/playground.html, which needs no server.
 //
 // That file's content security policy forbids all requests. So nothing that this file imports may fetch anything.
 

@@ -183,7 +183,7 @@ function Share({ run, at }: { run: Run; at: number }) {
         <input class="mono" readOnly value={link} onFocus={({ currentTarget }) => currentTarget.select()} />
       </label>
       <p class="soft small">
-        <span class="mono">synod sim --script 'LINK'</span> repeats the run, with the trace{' '}
+        <span class="mono">npm run sim -- --script 'LINK'</span> repeats the run, with the trace{' '}
         <span class="mono digest">{run.digest}</span>.
       </p>
       <details>

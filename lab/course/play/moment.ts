@@ -1,5 +1,5 @@
 // Reads one moment out of a finished run (play.ts): each replica's role and state, the messages in flight, and who is
-// paid. The playground and the SVG film of `synod sim` both draw from these functions, so they show the same.
+// paid. The playground and the SVG film of `npm run sim` both draw from these functions, so they show the same.
 //
 // Every function depends only on the run and a time, so a viewer can jump to any moment. The functions translate into
 // the words of each protocol's paper, and add nothing that did not happen.

@@ -1,5 +1,5 @@
 // Runs a script (script.ts) on the real cores, under the simulator's checks, and records all that a page draws. This is
-// the main file of play/. The playground calls `play` in the browser, and `synod sim` calls it in Node.
+// the main file of play/. The playground calls `play` in the browser, and `npm run sim` calls it in Node.
 //
 // A visitor wants to pause, rewind, and try something else. A core cannot run backwards, so `play` computes the whole
 // run in advance, and returns it as data: a `Run`. It has a frame of the replicas' states for every 20 ms, and every

@@ -1,4 +1,5 @@
-// `synod sim --grid` and `synod sim --cell`: runs the honest grid (lab/sim/search/grid.ts), or one of its cells.
+// `npm run sim -- --grid` and `npm run sim -- --cell`: runs the honest grid (lab/sim/search/grid.ts), or one of its
+// cells.
 //
 // The cells run in a random order, so a run with a time limit takes a random part of the grid.
 
@@ -12,7 +13,7 @@ import { CELLS, type CellResult, type GridCell, nameOfCell } from '../search/gri
 import type { SimOptions } from './sim.ts';
 import { askAll } from './workers.ts';
 
-const replayOf = (cell: GridCell): string => `synod sim --cell ${nameOfCell(cell)}`;
+const replayOf = (cell: GridCell): string => `npm run sim -- --cell ${nameOfCell(cell)}`;
 
 /** Returns the exit code. */
 export async function runGrid({ grid, cell: name, jobs = availableParallelism(), json }: SimOptions): Promise<number> {

@@ -1,5 +1,5 @@
-// `synod sim --record`: writes a flight recording of each simulated replica, so that `synod replay` can show a failing
-// seed step by step.
+// `npm run sim -- --record`: writes a flight recording of each simulated replica, so that `synod replay` can show a
+// failing seed step by step.
 //
 // A subclass of the simulator's replica wraps the core's `step`, and writes the same format as a real node. Each
 // replica gets a folder. A replay begins at a snapshot and knows only steps. So a new segment begins whenever the core

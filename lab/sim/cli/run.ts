@@ -1,4 +1,4 @@
-// Runs the seeds of `synod sim`, or one script of the playground, and prints the result. sim.ts has the options.
+// Runs the seeds of `npm run sim`, or one script of the playground, and prints the result. sim.ts has the options.
 //
 // A seed and the options determine a run completely. So each failure is printed with the command that repeats it. The
 // first failures are also shrunk: the seed is run again with fewer faults, to find a small set that still fails. The
@@ -153,7 +153,7 @@ async function findingOf(setup: SimulationOptions, result: RunResult, mayShrink:
 }
 
 function replayOf({ seed, n, f, ms, realSignatures, changes, only, protocol = 'pbft' }: SimulationOptions): string {
-  const parts = ['synod sim --seed', seed, '--ms', ms];
+  const parts = ['npm run sim -- --seed', seed, '--ms', ms];
   if (protocol !== 'pbft') parts.push('--protocol', protocol);
   if (n !== null) parts.push('--n', n);
   if (f != null) parts.push('--f', f);

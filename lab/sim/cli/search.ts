@@ -1,5 +1,5 @@
-// `synod sim --search` and `synod sim --attack`: looks for Byzantine behaviour that breaks PBFT's bounds of progress,
-// and replays one such attack.
+// `npm run sim -- --search` and `npm run sim -- --attack`: looks for Byzantine behaviour that breaks PBFT's bounds of
+// progress, and replays one such attack.
 //
 // The search proposes attacks, worker processes simulate them, and the most harmful ones are varied further. Harm is
 // measured as a share of the bound, so a value above 1 means that the bound is broken. A search depends on the timing
@@ -18,7 +18,7 @@ import { askAll } from './workers.ts';
 
 const PROGRESS_MS = 60_000;
 
-const replayOf = (attack: Attack): string => `synod sim --attack '${JSON.stringify(attack)}'`;
+const replayOf = (attack: Attack): string => `npm run sim -- --attack '${JSON.stringify(attack)}'`;
 
 function sentenceOn(bound: ProgressBound, { harm }: AttackResult): string {
   const { share, sentence } = harm[bound];

@@ -1,4 +1,4 @@
-// `synod sim`: the command line of the deterministic simulator (sim/, docs/explain/simulator.md). This is the main file
+// `npm run sim`: the command line of the deterministic simulator (docs/explain/simulator.md). This is the main file
 // of its folder.
 //
 // Bugs of consensus need rare orders of crashes, delays and lies, which real processes almost never produce and cannot
@@ -9,16 +9,19 @@
 //   --search              Look for the attacks that slow honest users most (search.ts).
 //   --attack              Replay one attack that a search has printed (search.ts).
 //   --grid, --cell        Load honest networks of many shapes, or one of them (grid.ts).
-// workers.ts spreads the work over several processes. The simulator is imported only when a mode runs, so that
-// `synod --help` stays fast.
+// workers.ts spreads the work over several processes.
 //
-// Example: `synod sim --seeds 1..1000` reports that seed 63 fails, and that its faults 2, 5 and 9 are enough. `synod
-// sim --seed 63 --faults 2,5,9 --trace` then prints every event of that smaller run, the same on every machine.
+// Example: `npm run sim -- --seeds 1..1000` reports that seed 63 fails, and that its faults 2, 5 and 9 are enough. `npm
+// run sim -- --seed 63 --faults 2,5,9 --trace` then prints every event of that smaller run, the same on every machine.
 
 import { Command, InvalidArgumentError, Option } from 'commander';
+import { runCommand } from '../../../cli/program.ts';
 import { usageError } from '../../../cli/shared/errors.ts';
 import { type OptionsOf, wholeNumber } from '../../../cli/shared/options.ts';
 import { isByzantine, membersMin, protocols, quorumsAmong } from '../../../protocol/base/modes.ts';
+import { runGrid } from './grid.ts';
+import { runScript, runSim } from './run.ts';
+import { runAttack, runSearch } from './search.ts';
 
 /** Seeds are 32 bits. */
 const SEED_MAX = 0xffff_ffff;
@@ -27,8 +30,7 @@ const FAULT_NUMBER_MAX = 100_000;
 const RUN_OPTIONS = 'seeds protocol n f ms realSignatures changes faults record svg trace'.split(' ');
 
 const define = () =>
-  new Command('sim')
-    .summary('test the consensus code in a deterministic simulation with faults')
+  new Command('npm run sim --')
     .description(
       'Test the consensus code in a deterministic simulation of whole clusters, with crashes, partitions, disk ' +
         'faults and lying replicas. Each run is determined by a number, its seed, so a failure can be repeated ' +
@@ -87,7 +89,7 @@ const define = () =>
     .addOption(
       new Option(
         '--script <url|file>',
-        'instead of seeds, run a scenario from `synod playground`: give its URL, or a file that contains the URL',
+        'instead of seeds, run a scenario from `npm run playground`: give its URL, or a file that contains the URL',
       ).conflicts('seed seeds protocol n f ms realSignatures changes faults record'.split(' ')),
     )
     .addOption(
@@ -133,40 +135,35 @@ prints the worst attack on each bound, with the command that repeats it.
 The exit code is 1 if a seed or cell fails, or if an attack breaks a bound. Progress goes to standard error.
 
 Examples:
-  $ synod sim
-  $ synod sim --seeds 1..10000
-  $ synod sim --changes --seeds 1..1000
-  $ synod sim --search 600
-  $ synod sim --seed 63 --trace | less
-  $ synod sim --seed 63 --faults 2,5,9
-  $ synod sim --seed 63 --record runs && synod replay runs/node-0`,
+  $ npm run sim
+  $ npm run sim -- --seeds 1..10000
+  $ npm run sim -- --changes --seeds 1..1000
+  $ npm run sim -- --search 600
+  $ npm run sim -- --seed 63 --trace | less
+  $ npm run sim -- --seed 63 --faults 2,5,9
+  $ npm run sim -- --seed 63 --record runs && synod replay runs/node-0`,
     );
 
 export type SimOptions = OptionsOf<typeof define>;
 
-export const simCommand = () => define().action(sim);
-
 async function sim(options: SimOptions): Promise<void> {
   if (options.script !== undefined) {
-    const { runScript } = await import('./run.ts');
     process.exitCode = await runScript(options.script, options);
     return;
   }
   if (options.search !== undefined || options.attack !== undefined) {
-    const { runAttack, runSearch } = await import('./search.ts');
     const { search, attack = '' } = options;
     process.exitCode = await (search === undefined ? runAttack(attack, options) : runSearch(search, options));
     return;
   }
   if (options.grid !== undefined || options.cell !== undefined) {
-    const { runGrid } = await import('./grid.ts');
     process.exitCode = await runGrid(options);
     return;
   }
   if (options.n !== undefined && options.n < membersMin(options.protocol))
     throw usageError(`--n ${options.n}: ${options.protocol} needs at least ${membersMin(options.protocol)} replicas`);
   if (options.svg === true)
-    throw usageError('--svg needs --script', 'Give a link from `synod playground` as --script.');
+    throw usageError('--svg needs --script', 'Give a link from `npm run playground` as --script.');
   if (options.seed !== undefined && options.seeds !== undefined)
     throw usageError('--seed and --seeds exclude each other');
   for (const [flag, value] of [
@@ -181,8 +178,6 @@ async function sim(options: SimOptions): Promise<void> {
   const least = (isByzantine(options.protocol) ? 3 : 2) * wanted + 1;
   if (wanted > tolerated)
     throw usageError(`--f ${wanted}: ${n} replicas tolerate ${tolerated}; give --n ${least} or more`);
-  // Loaded only here: nothing else needs it.
-  const { runSim } = await import('./run.ts');
   process.exitCode = await runSim(options);
 }
 
@@ -201,3 +196,5 @@ function faultList(text: string): readonly number[] {
     throw new InvalidArgumentError('numbers of faults, such as 2,5,9, or none.');
   return parts.map(Number);
 }
+
+process.exitCode = await runCommand(define().action(sim));

@@ -1,5 +1,5 @@
 // An attack is plain data: a network, a load, the faulty members, and their lies. As JSON, it is also the script that
-// `synod sim --attack` replays.
+// `npm run sim -- --attack` replays.
 //
 // Each field has a short list of values, and a value that is listed twice is drawn twice as often. The search
 // (search.ts) draws from those lists, and varies an attack by drawing one field again. Every lie has every field, even

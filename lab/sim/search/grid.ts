@@ -1,4 +1,4 @@
-// The honest grid: networks without any faulty member, from a light load to overload. `synod sim --grid` runs it.
+// The honest grid: networks without any faulty member, from a light load to overload. `npm run sim -- --grid` runs it.
 //
 // Rules against liars can hurt an honest network: lateness causes traffic, and traffic causes more lateness. Seeded
 // runs are too small to show that. So the grid tries every combination of size, uplink, distance and bundle.

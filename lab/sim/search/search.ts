@@ -1,5 +1,5 @@
 // An adversary that searches for attacks on the bounds of progress (SECURITY.md). This is the main file of
-// search/, and `synod sim --search` drives it.
+// search/, and `npm run sim -- --search` drives it.
 //
 // Hand-written liars find only what their author has thought of, so this one combines lies at random. A harmful
 // combination is rare, so the search climbs towards it. Each trial gives a harm for each bound, as a number: a harm

@@ -1,5 +1,5 @@
 // Plays one attack, and compares what the honest users get with the bounds of progress (SECURITY.md). The search and
-// `synod sim --attack` call `tryAttack`. The attack alone determines the result.
+// `npm run sim -- --attack` call `tryAttack`. The attack alone determines the result.
 //
 // A plain "passed" would give the search no direction. So each bound gets a harm, at the member that fares worst. A
 // harm is a share of the bound, and above 1 it breaks the bound:

@@ -1,5 +1,5 @@
-// Runs the real log code (storage/) over the history of the simulated disks, in one run out of ten. `synod sim` enters
-// here, and `simulateWithLog` calls run.ts. docs/explain/adr/0014-one-loop.md gives the reasons.
+// Runs the real log code (storage/) over the history of the simulated disks, in one run out of ten. `npm run sim`
+// enters here, and `simulateWithLog` calls run.ts. docs/explain/adr/0014-one-loop.md gives the reasons.
 //
 // The real log returns promises, which virtual time cannot await. So simulated replicas use a synchronous model of the
 // log (world/disk.ts). If the model and the real log behaved differently, the simulator would test the wrong system.

@@ -43,7 +43,7 @@ import { Submitter } from '../../support/chaos/load.ts';
 import { ChaosStage } from '../../support/chaos/stage.ts';
 import { type Out, Solo, type Step, said, text } from '../../support/core/solo.ts';
 import { eventually } from '../../support/eventually.ts';
-import { type Run, synod } from '../../support/program.ts';
+import { npmRunSim, type Run, synod } from '../../support/program.ts';
 import { testdir } from '../../support/testdir.ts';
 
 t.setTimeout(0);
@@ -723,9 +723,9 @@ t.test('synod replay: a line for each step, a part of them, the state, and JSON'
   }
 });
 
-t.test('synod sim --record: a recording of each simulated replica, with a segment for each start', async (t) => {
+t.test('npm run sim -- --record: a recording of each simulated replica, with a segment for each start', async (t) => {
   const directory = join(testdir(t), 'runs');
-  const sim = (...args: readonly string[]) => synod(['sim', '--ms', '4000', '--no-changes', '--json', ...args]);
+  const sim = (...args: readonly string[]) => npmRunSim(['--ms', '4000', '--no-changes', '--json', ...args]);
   const ran = await sim('--seed', '9', '--record', directory);
   t.equal(ran.code, 0, ran.stderr);
   const { crashes, digest } = JSON.parse(ran.stdout);

@@ -1,9 +1,10 @@
-// The incident page in Chromium, as `synod playground` serves it.
+// The incident page in Chromium, as `npm run playground` serves it.
 // Suite: long, 15 s.
 
 import { join } from 'node:path';
 import axe from 'axe-core';
 import t from 'tap';
+import { modulePath } from '../../../daemon/own-files.ts';
 import { launchBrowser } from '../../support/browser.ts';
 import { eventually } from '../../support/eventually.ts';
 import { Program } from '../../support/program.ts';
@@ -16,7 +17,7 @@ t.test('open recordings, step through the outage, and drop a bad file', async (t
   t.setTimeout(300_000);
   const directory = join(testdir(t), 'night');
   recordOutage(directory);
-  const server = new Program(['playground']);
+  const server = new Program([], { main: modulePath('lab/course/serve.ts') });
   t.teardown(() => server.end('SIGTERM'));
   await server.printed(/http:\S+\s/);
   const url = /http:\S+/.exec(server.stdout)![0];
@@ -27,7 +28,7 @@ t.test('open recordings, step through the outage, and drop a bad file', async (t
   const errors: string[] = [];
   page.on('pageerror', (error) => errors.push(error.message));
   page.on('console', (message) => message.type() === 'error' && errors.push(message.text()));
-  await page.goto(new URL('#incident', url).href);
+  await page.goto(new URL('incident.html', url).href);
   await page.evaluate(axe.source);
   const violations = () =>
     page.evaluate('axe.run().then(({ violations }) => violations.map(({ id, nodes }) => id + nodes[0].html))');

@@ -1,31 +1,20 @@
-// The playground in Chromium, as static files below a path, under a strict content security policy,
-// and as one file from disk.
+// The playground in Chromium, as `npm run playground` serves it, and as one file from disk.
 // Suite: long, 50 s.
 
-import { once } from 'node:events';
-import { readFile } from 'node:fs/promises';
-import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import axe from 'axe-core';
 import t from 'tap';
-import { projectPath } from '../../../daemon/own-files.ts';
+import { modulePath, projectPath } from '../../../daemon/own-files.ts';
 import { CHAPTERS } from '../../../lab/course/page/course.ts';
 import { play } from '../../../lab/course/play/play.ts';
 import { sceneOf } from '../../../lab/course/play/scenes.ts';
 import { scriptText } from '../../../lab/course/play/script.ts';
 import { launchBrowser } from '../../support/browser.ts';
 import { eventually } from '../../support/eventually.ts';
-import { synod } from '../../support/program.ts';
+import { npmRunSim, Program } from '../../support/program.ts';
 import { testdir } from '../../support/testdir.ts';
 
-const TYPES: Record<string, string> = {
-  html: 'text/html',
-  js: 'text/javascript',
-  css: 'text/css',
-  svg: 'image/svg+xml',
-};
 const PHONE = { width: 375, height: 700 };
 /** A folder for screenshots. docs/playground.png is its course.png. */
 const { SYNOD_SCREENSHOTS: screenshots } = process.env;
@@ -66,22 +55,16 @@ const OVERLAPS = `async (moments) => {
 
 t.setTimeout(600_000);
 t.test('the course, the race, the game and a scene', { timeout: 600_000 }, async (t) => {
-  const server = createServer(async ({ url = '' }, response) => {
-    const [, name, type = ''] = /^\/any\/path\/([\w-]+\.(\w+))$/.exec(url) ?? [];
-    const body = await readFile(projectPath(`dist/www/${name}`)).catch(() => null);
-    response.setHeader('content-security-policy', "default-src 'self'; require-trusted-types-for 'script'");
-    response.writeHead(body ? 200 : 404, { 'content-type': TYPES[type] ?? 'text/plain' }).end(body);
-  }).listen(0, '127.0.0.1');
-  t.teardown(() => void server.close());
-  await once(server, 'listening');
-  const base = `http://127.0.0.1:${(server.address() as AddressInfo).port}/any/path/index.html`;
+  const server = new Program([], { main: modulePath('lab/course/serve.ts') });
+  t.teardown(() => server.end('SIGTERM'));
+  await server.printed(/http:\S+\s/);
+  const base = /http:\S+/.exec(server.stdout)![0];
   const browser = await launchBrowser();
   t.teardown(() => browser.close());
   const page = await browser.newPage({ viewport: { width: 1280, height: 800 }, reducedMotion: 'reduce' });
   page.setDefaultTimeout(60_000);
   page.on('pageerror', (error) => t.error(error));
-  // The page asks for a network before it opens on the course.
-  page.on('console', (message) => message.type() === 'error' && !/404/.test(message.text()) && t.fail(message.text()));
+  page.on('console', (message) => message.type() === 'error' && t.fail(message.text()));
   const button = (name: string | RegExp) => page.getByRole('button', { name, exact: true });
   const link = (name: string) => page.getByRole('link', { name, exact: true });
   const open = async (name: string) => {
@@ -158,7 +141,7 @@ t.test('the course, the race, the game and a scene', { timeout: 600_000 }, async
   await inspect('game');
   const file = join(testdir(t, { link: await page.getByLabel('Link to this moment').inputValue() }), 'link');
   for (const source of [page.url(), file]) {
-    const { code, stdout } = await synod(['sim', '--script', source, '--json']);
+    const { code, stdout } = await npmRunSim(['--script', source, '--json']);
     t.equal(code, 1);
     t.has(JSON.parse(stdout), { digest: await page.textContent('.digest'), fork: { culprits: ['node-0', 'node-1'] } });
   }

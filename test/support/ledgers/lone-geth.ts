@@ -4,8 +4,9 @@
 import { mkdirSync } from 'node:fs';
 import { setTimeout as pause } from 'node:timers/promises';
 import { bytesOf } from '../../../apps/drivers/evm/geth.ts';
-import { callRpc, sha256 } from '../../../apps/drivers/shared/setup.ts';
+import { callRpc } from '../../../apps/drivers/shared/setup.ts';
 import { AppProcess } from '../../../daemon/app/app-process.ts';
+import { sha256 } from '../../../daemon/app/contract/driver.ts';
 import { appModule } from '../../../daemon/own-files.ts';
 import { isFiller } from '../../../protocol/engine/filler.ts';
 import { freePort } from '../hosts/epoch-net.ts';

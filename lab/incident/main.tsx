@@ -1,0 +1,20 @@
+// The entry point of the incident viewer. lab/build.mjs puts it into dist/incident.html, which needs no server.
+//
+// That file's content security policy forbids all requests. So nothing that this file imports may fetch anything.
+
+import '../../daemon/page/look.css';
+import { render } from 'preact';
+import { Top } from '../../daemon/page/views/top.tsx';
+import { Incident } from './index.tsx';
+
+render(
+  <>
+    <Top>
+      <span class="soft">Replay an incident</span>
+    </Top>
+    <main>
+      <Incident />
+    </main>
+  </>,
+  document.getElementById('page')!,
+);
