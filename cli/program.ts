@@ -14,9 +14,9 @@
 //   genesis/      init, keys and genesis: create a network
 //   node/         the commands about one node's process and files: start, doctor, backup, restore, repair, replay
 //   log/          submit, ledger and follow: an ordinary client
-//   audit/        export, verify, evidence and audit: proofs that can be checked offline
-//   diagnose/     status, why, explain and console: the health of a running network
-//   reconfigure/  member, param, control, grant and recover: epoch changes (reconfiguration) and the allowlist
+//   audit/        verify and audit: proofs that can be checked offline
+//   diagnose/     status, why and console: the health of a running network
+//   reconfigure/  change, grant and recover: epoch changes (reconfiguration) and the allowlist
 //   app/          test, run and upgrade an application
 //   shared/       code that several of these folders use
 //
@@ -32,56 +32,73 @@ import { complete, completionCommand } from './shared/completion.ts';
 import { EXIT, explainError, usageError } from './shared/errors.ts';
 import { installPipeHandling, ReaderGone } from './shared/output.ts';
 
-/**
- * The commands under their headings, in the order of the help. Loading all of them takes longer than most commands do.
- */
-const groups: Record<string, Record<string, () => Promise<CommandUnknownOpts>>> = {
+/** Commands by name. Loading all of them takes longer than most commands do. `next` is the argument after the name. */
+type Loaders = Record<string, (next?: string) => Promise<CommandUnknownOpts>>;
+
+/** Returns the loader of a command that only groups others. If `next` names one of those, only that one is loaded. */
+const group =
+  (name: string, summary: string, example: string, loaders: Loaders) =>
+  async (next = '') => {
+    const command = new Command(name).summary(summary).description(`Commands that ${summary}.`);
+    for (const [each, load] of Object.entries(loaders))
+      if (each === next || !Object.hasOwn(loaders, next)) command.addCommand(await load());
+    return command.addHelpText('after', `\nExamples:\n  $ synod ${name} ${example}`);
+  };
+
+async function change() {
+  const { changeCommand } = await import('./reconfigure/control.ts');
+  const { memberCommand, paramCommand } = await import('./reconfigure/member.ts');
+  const { changeAppCommand } = await import('./app/change.ts');
+  const { changesCommand } = await import('./reconfigure/changes.ts');
+  return changeCommand([memberCommand(), paramCommand(), changeAppCommand()]).addCommand(changesCommand());
+}
+
+/** The commands under their headings, in the order of the help. */
+const groups: Record<string, Loaders> = {
   'Try it:': {
     demo: async () => (await import('./dev/demo.ts')).demoCommand(),
     dev: async () => (await import('./dev/dev.ts')).devCommand(),
   },
-  'Set up and run:': {
+  'Found and run:': {
     init: async () => (await import('./genesis/init.ts')).initCommand(),
     keys: async () => (await import('./genesis/keys.ts')).keysCommand(),
     genesis: async () => (await import('./genesis/genesis.ts')).genesisCommand(),
-    token: async () => (await import('./node/token.ts')).tokenCommand(),
-    app: async () => (await import('./app/app.ts')).appCommand(),
     start: async () => (await import('./node/start.ts')).startCommand(),
     observe: async () => (await import('./node/observe.ts')).observeCommand(),
-    probe: async () => (await import('./node/probe.ts')).probeCommand(),
-    'transfer-leadership': async () => (await import('./node/transfer-leadership.ts')).transferLeadershipCommand(),
+    app: async () => (await import('./app/app.ts')).appCommand(),
   },
-  'Write and read the log:': {
+  'Use it:': {
     submit: async () => (await import('./log/submit.ts')).submitCommand(),
-    ledger: async () => (await import('./log/ledger.ts')).ledgerCommand(),
     follow: async () => (await import('./log/follow.ts')).followCommand(),
-    export: async () => (await import('./audit/export.ts')).exportCommand(),
-  },
-  'Check proofs:': {
+    ledger: async () => (await import('./log/ledger.ts')).ledgerCommand(),
     verify: async () => (await import('./audit/verify.ts')).verifyCommand(),
-    evidence: async () => (await import('./audit/evidence.ts')).evidenceCommand(),
-    audit: async () => (await import('./audit/audit.ts')).auditCommand(),
   },
-  'Diagnose:': {
-    doctor: async () => (await import('./node/doctor.ts')).doctorCommand(),
+  'Look at it:': {
     status: async () => (await import('./diagnose/status.ts')).statusCommand(),
-    console: async () => (await import('./diagnose/console.ts')).consoleCommand(),
     why: async () => (await import('./diagnose/why.ts')).whyCommand(),
-    explain: async () => (await import('./diagnose/explain.ts')).explainCommand(),
-    replay: async () => (await import('./node/replay.ts')).replayCommand(),
+    console: async () => (await import('./diagnose/console.ts')).consoleCommand(),
+    doctor: async () => (await import('./node/doctor.ts')).doctorCommand(),
+    audit: group('audit', 'export blocks, and prove that members have lied', 'evidence --network net', {
+      export: async () => (await import('./audit/export.ts')).exportCommand(),
+      evidence: async () => (await import('./audit/evidence.ts')).evidenceCommand(),
+      forks: async () => (await import('./audit/audit.ts')).forksCommand(),
+    }),
   },
-  'Change members and parameters:': {
-    member: async () => (await import('./reconfigure/member.ts')).memberCommand(),
-    param: async () => (await import('./reconfigure/member.ts')).paramCommand(),
-    grant: async () => (await import('./reconfigure/grant.ts')).grantCommand(),
-    changes: async () => (await import('./reconfigure/changes.ts')).changesCommand(),
-    control: async () => (await import('./reconfigure/control.ts')).controlCommand(),
-  },
-  'Back up and repair:': {
+  'Keep a node:': {
     backup: async () => (await import('./node/backup.ts')).backupCommand(),
     restore: async () => (await import('./node/restore.ts')).restoreCommand(),
-    repair: async () => (await import('./node/repair.ts')).repairCommand(),
-    'convert-log': async () => (await import('./node/convert-log.ts')).convertLogCommand(),
+    node: group('node', 'probe, repair and manage one node', 'probe net/node-0', {
+      probe: async () => (await import('./node/probe.ts')).probeCommand(),
+      token: async () => (await import('./node/token.ts')).tokenCommand(),
+      repair: async () => (await import('./node/repair.ts')).repairCommand(),
+      replay: async () => (await import('./node/replay.ts')).replayCommand(),
+      'convert-log': async () => (await import('./node/convert-log.ts')).convertLogCommand(),
+      'transfer-leadership': async () => (await import('./node/transfer-leadership.ts')).transferLeadershipCommand(),
+    }),
+  },
+  'Change the network:': {
+    change,
+    grant: async () => (await import('./reconfigure/grant.ts')).grantCommand(),
     recover: async () => (await import('./reconfigure/recover.ts')).recoverCommand(),
   },
   'Help:': { completion: async () => completionCommand() },
@@ -99,7 +116,7 @@ export const run = (args: readonly string[]): Promise<number> =>
       );
     // `synod complete -- ARGUMENTS`: the last argument may be half a command's name.
     if (args[0] === 'complete') await complete(await program(args.length > 3 ? args[2] : undefined), args.slice(2));
-    else await (await program(args[0])).parseAsync(args, { from: 'user' });
+    else await (await program(args[0], args[1])).parseAsync(args, { from: 'user' });
   });
 
 /** Runs another program's command on this process's arguments, with the errors and exit codes of `synod`. */
@@ -122,7 +139,7 @@ async function exitCodeOf(work: () => Promise<unknown>): Promise<number> {
 }
 
 /** If the first argument names a command, only that command is loaded. */
-export async function program(first?: string): Promise<Command> {
+export async function program(first?: string, next?: string): Promise<Command> {
   const all = new Command('synod')
     .description(
       'A replicated log that stays correct while fewer than a third of its servers crash or lie, with proofs that ' +
@@ -136,7 +153,7 @@ export async function program(first?: string): Promise<Command> {
       `
 Examples:
   $ synod demo                            # run a demonstration on this machine, in half a minute
-  $ synod init net --unencrypted             # write the files of four replicas
+  $ synod init net --unencrypted          # write the files of four replicas
   $ synod dev --network net               # run all four in this terminal
   $ echo hello | synod submit --network net --receipt hello.receipt
   $ synod verify hello.receipt --network net
@@ -162,7 +179,7 @@ Exit codes:
   const named = known.filter(({ name }) => name === first);
   const commands = await Promise.all(
     (named.length > 0 || first === '--version' || first === '-V' ? named : known).map(async ({ heading, load }) =>
-      (await load()).helpGroup(heading),
+      (await load(next)).helpGroup(heading),
     ),
   );
   for (const command of commands) all.addCommand(command);

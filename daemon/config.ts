@@ -309,7 +309,7 @@ const configSchema = z.strictObject({
     .meta({ anyOf: [{ const: 0 }, { minimum: RECORDER_MIB_MIN, maximum: RECORDER_MIB_MAX }] })
     .default(256)
     .describe(
-      'The flight recorder may use this many MiB of disk, for the recent steps that `synod replay` can repeat. ' +
+      'The flight recorder may use this many MiB of disk, for the recent steps that `synod node replay` can repeat. ' +
         'More space reaches further into the past. 0 turns the recorder off.',
     ),
   limits: limitsSchema.prefault({}),

@@ -6,6 +6,6 @@ ENV MALLOC_ARENA_MAX=2
 VOLUME /var/lib/synod
 WORKDIR /var/lib/synod
 STOPSIGNAL SIGTERM
-HEALTHCHECK --interval=30s --timeout=20s --start-period=120s CMD ["synod", "probe", "config.json"]
+HEALTHCHECK --interval=30s --timeout=20s --start-period=120s CMD ["synod", "node", "probe", "config.json"]
 ENTRYPOINT ["synod"]
 CMD ["start", "config.json"]

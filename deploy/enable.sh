@@ -72,7 +72,7 @@ pid=$(systemctl show -P MainPID synod)
 while sleep 2; do
   [ "$pid" != 0 ] && [ "$(systemctl show -P MainPID synod)" = "$pid" ] || not_started
   # Only exit code 1 means "not yet". A node without an HTTP API cannot be probed.
-  if /opt/synod/bin/synod probe $config 2>/dev/null || [ $? -ne 1 ]; then break; fi
+  if /opt/synod/bin/synod node probe $config 2>/dev/null || [ $? -ne 1 ]; then break; fi
 done
 systemctl enable --quiet --now $units synod-backup.timer
 

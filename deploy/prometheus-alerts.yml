@@ -44,7 +44,7 @@ groups:
           severity: critical
         annotations:
           summary: "The probe at {{ $labels.instance }} gets no receipt on the users' road"
-          description: "Run its `synod probe --url` by hand, and then `synod why`."
+          description: "Run its `synod node probe --url` by hand, and then `synod why`."
 
       # This also catches a health status that keeps changing between troubles. A full uplink has its own rule.
       - alert: SynodServiceDegraded
@@ -157,7 +157,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.peer }} signed contradicting statements, says {{ $labels.member }}"
-          description: "Verify the proof with `synod evidence`, and replace the member."
+          description: "Verify the proof with `synod audit evidence`, and replace the member."
 
       - alert: SynodMemberNotVoting
         expr: >-

@@ -44,8 +44,6 @@ import { note, writeLine } from '../shared/output.ts';
 import { blocksOf, sampleContext, seeded } from './blocks.ts';
 import { serveCommand } from './serve.ts';
 import { setAsideCommand } from './set-aside.ts';
-import { addSkipCommand } from './skip.ts';
-import { addSwitchCommand } from './switch.ts';
 import { Twins } from './twins.ts';
 
 const examples = `
@@ -72,7 +70,7 @@ const define = () =>
     )
     .option(
       '--replay <file>',
-      'before the generated blocks, execute the real blocks in this file from `synod export`, each with the ' +
+      'before the generated blocks, execute the real blocks in this file from `synod audit export`, each with the ' +
         'application version that was active for it',
     )
     .option(
@@ -83,7 +81,7 @@ const define = () =>
     .option(
       '--repair',
       "with --certified: use the module's newest version for the replayed blocks after the certified height, to " +
-        'rehearse `synod app switch --repair`',
+        'rehearse `synod change app switch --repair`',
     )
     .option(
       '--backup <data>',
@@ -99,10 +97,10 @@ const define = () =>
     .addHelpText('after', examples);
 
 export function appCommand() {
-  const command = new Command('app')
-    .summary('test, run and upgrade the application that executes the blocks')
+  return new Command('app')
+    .summary('test and run the application that executes the blocks')
     .description(
-      'Test, run and upgrade an application: the deterministic state machine that executes the decided blocks, ' +
+      'Test and run an application: the deterministic state machine that executes the decided blocks, ' +
         'like an ABCI application in CometBFT. Members sign the hash of the resulting state separately, after the ' +
         'block; a state that a quorum has signed is called certified. One module contains the logic of all its ' +
         'versions, and each block says which version applies.',
@@ -111,9 +109,6 @@ export function appCommand() {
     .addCommand(define().action(check))
     .addCommand(setAsideCommand())
     .addCommand(serveCommand());
-  addSwitchCommand(command);
-  addSkipCommand(command);
-  return command;
 }
 
 async function check(file: string, local: string[], options: OptionsOf<typeof define>): Promise<void> {

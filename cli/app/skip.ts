@@ -1,5 +1,5 @@
-// `synod app skip`: drafts the repair that leaves one transaction out, because it stops the application.
-// Operators then sign and submit the file with `synod control`. The first block follows from the members' reports, as
+// `synod change app skip`: drafts the repair that leaves one transaction out, because it stops the application.
+// Operators then sign and submit the file with `synod change`. The first block follows from the members' reports, as
 // for any repair (reconfigure/app-plan.ts).
 
 import type { CommandUnknownOpts } from 'commander';
@@ -17,7 +17,7 @@ export function addSkipCommand(parent: CommandUnknownOpts): void {
     .description(
       'Draft a repair that keeps one transaction from the application, in the block at which the applications have ' +
         'stopped and in all later blocks. Use this if `synod why` names a transaction. The transaction stays in the ' +
-        'log, with the result `skipped`. Operators then sign and submit the file with `synod control`.',
+        'log, with the result `skipped`. Operators then sign and submit the file with `synod change`.',
     )
     .argument('<hash>', 'the SHA-256 of the transaction in hex, as `synod why` prints it')
     .action(async (given, options) => {

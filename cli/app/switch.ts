@@ -1,5 +1,5 @@
-// `synod app switch`: drafts the epoch change that upgrades the application to another version, code or settings.
-// Operators then sign and submit the file with `synod control`.
+// `synod change app switch`: drafts the epoch change that upgrades the application to another version, code or
+// settings. Operators then sign and submit the file with `synod change`.
 //
 // The hash of the code is taken from the members' reports, and all members must report the same one, except those left
 // behind by name. So the new code is installed first, and activated afterwards. This command loads no
@@ -23,7 +23,7 @@ const define = (parent: CommandUnknownOpts) =>
       'Draft a reconfiguration that activates new code, another version or new settings of the application. First ' +
         'install the new code on every member, and restart the application there. This command asks the members ' +
         'which code they have loaded, and records its hash. Operators then sign and submit the file with `synod ' +
-        'control`.',
+        'change`.',
     )
     .argument(
       '[version]',
@@ -48,7 +48,7 @@ const define = (parent: CommandUnknownOpts) =>
     )
     .option(
       '--undo',
-      'cancel the last --repair or `app skip`, if the nodes will not execute it because it would change ' +
+      'cancel the last --repair or `change app skip`, if the nodes will not execute it because it would change ' +
         'a certified state; for an ordinary rollback, switch to the old version instead',
     );
 

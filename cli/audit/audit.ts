@@ -1,5 +1,5 @@
-// `synod audit`: finds out which members are to blame for a fork or for other equivocation. This is the main file of
-// its folder.
+// `synod audit forks`: finds out which members are to blame for a fork or for other equivocation. This is the main file
+// of its folder.
 //
 // PBFT cannot prevent a fork if more than f members lie. But two quorums share at least f+1 members, so a fork leaves
 // signatures that contradict each other. This command collects such signatures offline:
@@ -57,7 +57,7 @@ import {
 } from './forks.ts';
 
 const define = () =>
-  offlineCommand('audit')
+  offlineCommand('forks')
     .summary('find a fork, and name the members that caused it')
     .description(
       'Compare the exported chains and the evidence of several replicas offline, to find a fork and name the ' +
@@ -65,7 +65,7 @@ const define = () =>
     )
     .argument(
       '<files...>',
-      "files of several replicas: from `synod export`, from `synod evidence --out`, or copied from a node's " +
+      "files of several replicas: from `synod audit export`, from `synod audit evidence --out`, or copied from a node's " +
         'folder data/evidence',
     )
     .option(
@@ -91,13 +91,13 @@ Exit codes:
   6  The chains fork, but these files are not enough to name f+1 members.
 
 Examples:
-  $ synod audit north.chain south.chain --network genesis.json
-  $ synod audit *.chain *.witness --network genesis.json --out guilty.witness --json`,
+  $ synod audit forks north.chain south.chain --network genesis.json
+  $ synod audit forks *.chain *.witness --network genesis.json --out guilty.witness --json`,
     );
 
 type Options = OptionsOf<typeof define>;
 
-export const auditCommand = () => define().action(audit);
+export const forksCommand = () => define().action(audit);
 
 async function audit(files: readonly string[], options: Options): Promise<void> {
   const genesis = findTrustedGenesis(options);
@@ -275,7 +275,7 @@ function describeNeed(need: Need): string {
     return `only certificates show where the histories diverge: give chain files that hold the blocks ${from} to ${to}, of both`;
   const { given } = need;
   const views = from === to ? `view ${to}` : `views ${from} to ${to}`;
-  const why = `the signers of the earlier commit had to show it when asking for a later view: give the new-views of ${views}, as every replica keeps them (\`synod evidence --out\`)`;
+  const why = `the signers of the earlier commit had to show it when asking for a later view: give the new-views of ${views}, as every replica keeps them (\`synod audit evidence --out\`)`;
   if (given.length === 0) return why;
   const isAll = given.length === to - from + 1;
   return `${why}; at hand: ${given.join(', ')}${isAll ? ', which do not lead to the later block: ask replicas that hold it for theirs' : ''}`;

@@ -1,9 +1,9 @@
-// `synod evidence`: collects the evidence (proofs of equivocation) that replicas have stored, from their HTTP APIs or
-// from one node's files.
+// `synod audit evidence`: collects the evidence (proofs of equivocation) that replicas have stored, from their HTTP
+// APIs or from one node's files.
 //
 // No replica is trusted. Each record is verified here against the genesis document and the epoch proofs, and an invalid
 // record is reported and skipped. So a replica can withhold evidence, but cannot accuse an honest member. `--out` also
-// saves the new-view messages that replicas keep, which `synod audit` needs for a fork across views.
+// saves the new-view messages that replicas keep, which `synod audit forks` needs for a fork across views.
 
 import { writeFileSync } from 'node:fs';
 import {
@@ -43,7 +43,7 @@ const define = () =>
     )
     .option(
       '--out <file>',
-      'also save the evidence to this new file, for `synod verify` or `synod audit`; the file includes the signed ' +
+      'also save the evidence to this new file, for `synod verify` or `synod audit forks`; the file includes the signed ' +
         'messages of past leader changes, which an audit may need',
     )
     .option('--json', 'print JSON')
@@ -56,10 +56,10 @@ run the command there with --offline.
 The exit code is 4 if no replica answers.
 
 Examples:
-  $ synod evidence --network net
-  $ synod evidence --offline --out north.witness
+  $ synod audit evidence --network net
+  $ synod audit evidence --offline --out north.witness
   $ synod verify north.witness --network genesis.json
-  $ synod audit *.chain *.witness --network genesis.json`,
+  $ synod audit forks *.chain *.witness --network genesis.json`,
     );
 
 type Options = OptionsOf<typeof define>;

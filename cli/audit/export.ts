@@ -1,5 +1,5 @@
-// `synod export`: writes decided blocks to a chain file, which `synod verify` can check with only the genesis document.
-// shared/chain-file.ts has the format.
+// `synod audit export`: writes decided blocks to a chain file, which `synod verify` can check with only the genesis
+// document. shared/chain-file.ts has the format.
 //
 // The blocks come from the running network, or with `--offline` from the log of one stopped node. After a fork, only
 // the second way shows which branch that node has.
@@ -60,9 +60,9 @@ If the network was reconfigured before the first block, the file includes the pr
 genesis file is always enough to verify the export.
 
 Examples:
-  $ synod export --network net --out net.chain
-  $ synod export --network net --from 1000 --to 2000 --out part.chain
-  $ synod export --offline --out north.chain
+  $ synod audit export --network net --out net.chain
+  $ synod audit export --network net --from 1000 --to 2000 --out part.chain
+  $ synod audit export --offline --out north.chain
   $ synod verify net.chain --network net/genesis.json`,
     );
 

@@ -1,4 +1,4 @@
-// Finds the height at which several chain files fork, for `synod audit` (audit.ts).
+// Finds the height at which several chain files fork, for `synod audit forks` (audit.ts).
 //
 // The files may be large, and may cover different ranges. So each file gets a cursor, and the cursors advance together,
 // lowest height first. The first height with two different hashes is the fork. Memory does not grow with the number of

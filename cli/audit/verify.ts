@@ -38,8 +38,8 @@ const define = () =>
     )
     .argument(
       '<file>',
-      'the proof: a receipt from `synod submit --receipt`, blocks from `synod export`, a file from `synod ' +
-        "evidence --out`, a block, a checkpoint, a file of epochs, or a proof of an application's result or state " +
+      'the proof: a receipt from `synod submit --receipt`, blocks from `synod audit export`, a file from `synod ' +
+        "audit evidence --out`, a block, a checkpoint, a file of epochs, or a proof of an application's result or state " +
         'from the SDK, the HTTP API or the block explorer',
     )
     .option(

@@ -40,7 +40,7 @@ export function consoleCommand() {
     .addOption(portOption())
     .option(
       '--change <file>',
-      'also show which operators have signed the reconfiguration in this file (see `synod control`); the file is ' +
+      'also show which operators have signed the reconfiguration in this file (see `synod change`); the file is ' +
         'read again as signatures are added',
     )
     .addHelpText(
@@ -93,7 +93,7 @@ const EXPLORED = ['blocks', 'blocks/{height}', 'results/{height}', 'proofs/{path
 async function relay(path: string, { endpoints }: Network) {
   let last: Reply | Problem = problem(
     'not-found',
-    "no node's HTTP API answers: see --replica, and `synod token --help`",
+    "no node's HTTP API answers: see --replica, and `synod node token --help`",
   );
   // A path with dots could lead the operator's token to another route.
   if (/(^|\/)(\.|%2e){1,2}([/?#]|$)|\\/i.test(path)) return problem('path-invalid');

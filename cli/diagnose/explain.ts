@@ -1,4 +1,4 @@
-// `synod explain`: shows how far a block, a bundle or a transaction has come, and what it waits for.
+// `synod why SUBJECT`: shows how far a block, a bundle or a transaction has come, and what it waits for.
 //
 // Replicas know different things: only one may have refused a transaction, or hold it in its pool (mempool). So each
 // replica answers for itself. The most advanced answer is printed first, with the names of its sources unless all
@@ -10,57 +10,16 @@
 import { InvalidArgumentError } from 'commander';
 import { z } from 'zod';
 import { printable, printableUpTo } from '../../protocol/base/printable.ts';
-import { latestEpochs, nodeReaderKey } from '../shared/clients.ts';
+import { latestEpochs, nodeReaderKey, type ReaderOptions, readerKey } from '../shared/clients.ts';
 import { Complaint } from '../shared/errors.ts';
-import {
-  askingCommand,
-  type Endpoint,
-  findEndpoints,
-  findNetwork,
-  isByAddress,
-  type Network,
-} from '../shared/network.ts';
-import { type OptionsOf, timeoutOption } from '../shared/options.ts';
+import { type Endpoint, findEndpoints, findNetwork, isByAddress, type Network } from '../shared/network.ts';
 import { paletteFor, writeLine } from '../shared/output.ts';
 import { describeProblem, fetchAnswer } from '../shared/replica-http.ts';
 import { askMembers, stages } from './details.ts';
 
-const define = () =>
-  askingCommand('explain')
-    .summary('show how far a block or transaction has come, and what it waits for')
-    .description(
-      'Show the current stage of one block, bundle or transaction, such as in the mempool, proposed or decided, ' +
-        'and what it is waiting for.',
-    )
-    .argument(
-      '<subject>',
-      'what to look up: a block height, the SHA-256 of a transaction as `synod submit` prints it, or the digest ' +
-        "of a client's bundle as `synod follow --json` prints it",
-      parseSubject,
-    )
-    .addOption(timeoutOption("how long to wait for each replica's answer", '3s'))
-    .option('--json', 'print JSON')
-    .addHelpText(
-      'after',
-      `
-A block is unknown, proposed, prepared, committed, decided or pruned.
-A transaction or bundle is unknown, refused, expired, pooled (in the mempool), proposed, prepared, committed or
-decided.
-Only the replica that refused a transaction remembers the refusal, and only for a while.
-A decided transaction is found only in the newest blocks. A decided bundle is found in all stored blocks.
-The exit code is 4 if no replica answers.
+type Options = ReaderOptions & { readonly timeout: number; readonly json?: boolean };
 
-Examples:
-  $ synod explain 42 --network net
-  $ echo hello | synod submit --network net        (prints the height and the SHA-256 of the transaction)
-  $ synod explain 5891b5b522d5df086d0ff0b110fbd9d21bb4fc7163af34d08286a2e846f6be03 --network net`,
-    );
-
-type Options = OptionsOf<typeof define>;
-
-export const explainCommand = () => define().action(explain);
-
-function parseSubject(text: string): string {
+export function parseSubject(text: string): string {
   const height = Number(text);
   if (/^\d{1,16}$/.test(text) && Number.isSafeInteger(height) && height > 0) return String(height);
   if (/^[0-9a-fA-F]{64}$/.test(text)) return text.toLowerCase();
@@ -83,7 +42,7 @@ interface Told {
   readonly problem: string | null;
 }
 
-async function explain(subject: string, options: Options): Promise<void> {
+export async function explain(subject: string, options: Options): Promise<void> {
   const told = (await askSigned(subject, options)) ?? (await askHttpApis(subject, options));
   const answered = told.flatMap(({ name, answer }) => (answer === null ? [] : [{ name, answer }]));
   answered.sort((a, b) => stages.indexOf(b.answer.stage) - stages.indexOf(a.answer.stage));
@@ -106,9 +65,15 @@ async function askSigned(subject: string, options: Options): Promise<Told[] | nu
   // A diagnosis must work even if the epoch proofs are damaged, or of later rules. The HTTP APIs need none.
   const network = isByAddress(options) ? null : await currentNetwork(options).catch(() => null);
   if (network === null) return null;
-  const answers = await askMembers(network, await nodeReaderKey(network), subject, answerSchema, {
-    timeoutMs: options.timeout,
-  });
+  const answers = await askMembers(
+    network,
+    await (options.key === undefined ? nodeReaderKey(network) : readerKey(options, network)),
+    subject,
+    answerSchema,
+    {
+      timeoutMs: options.timeout,
+    },
+  );
   if (answers.size === 0) return null;
   return network.epochs.last.members.map(({ name }) => {
     const http = network.endpoints.find((endpoint) => endpoint.name === name)?.http ?? null;

@@ -33,12 +33,13 @@ import {
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import { checkHealth, type HealthCheck } from '../shared/check-health.ts';
 import { readerCommand } from '../shared/clients.ts';
-import { EXIT } from '../shared/errors.ts';
+import { EXIT, usageError } from '../shared/errors.ts';
 import { isInstalled, unitAdvice } from '../shared/installed.ts';
 import { duration, type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { paletteFor, writeLine } from '../shared/output.ts';
 import { fetchAnswer } from '../shared/replica-http.ts';
 import { askMembers } from './details.ts';
+import { explain, parseSubject } from './explain.ts';
 
 const define = () =>
   readerCommand('why')
@@ -46,6 +47,12 @@ const define = () =>
     .description(
       'Say whether the network is healthy and commits transactions. If not, name the cause and what to do about ' +
         'it. The exit code is 0 only if the network is healthy.',
+    )
+    .argument(
+      '[subject]',
+      'instead, show how far this has come, and what it waits for: a block height, the SHA-256 of a transaction as ' +
+        '`synod submit` prints it, or the digest of a bundle as `synod follow --json` prints it',
+      parseSubject,
     )
     .addOption(timeoutOption("how long to wait for each member's answer", '3s'))
     .option(
@@ -62,16 +69,24 @@ HTTP addresses, a node does that for you, and the command prints that node's ans
 The codes in brackets and the JSON output are stable; docs/reference/causes.md describes them.
 The exit code is 1 if the network is not healthy, or if its health is unknown.
 
+A subject is unknown, refused, expired, pooled, proposed, prepared, committed, decided or pruned.
+Only the replica that refused a transaction remembers the refusal, and only for a while.
+A decided transaction is found only in the newest blocks, and a decided bundle in all stored blocks.
+With a subject, the exit code is 4 if no replica answers, and otherwise 0.
+
 Examples:
   $ synod why
   $ synod why --network net --since 8h
+  $ synod why 42 --network net
   $ synod why --replica http://10.0.0.1:8000 --json`,
     );
 
 export const whyCommand = () => define().action(why);
 
 /** Prints the health status. Sets exit code 1 unless the network is healthy. */
-async function why(options: OptionsOf<typeof define>): Promise<void> {
+async function why(subject: string | undefined, options: OptionsOf<typeof define>): Promise<void> {
+  if (subject !== undefined && options.since !== undefined) throw usageError('--since takes no subject');
+  if (subject !== undefined) return explain(subject, options);
   const checked = await checkHealth(options);
   if (typeof checked === 'string' || checked.snapshot.level !== 'well') process.exitCode = EXIT.failure;
   if (typeof checked === 'string') {

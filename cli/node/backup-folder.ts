@@ -177,6 +177,6 @@ const damaged = (path: string): Complaint =>
 
 const refused = (
   problem: string,
-  remedy = 'Restore what `synod backup` wrote; or leave data/sign-state out, put the rest in its place and run `synod repair CONFIG --readmit`.',
+  remedy = 'Restore what `synod backup` wrote; or leave data/sign-state out, put the rest in its place and run `synod node repair CONFIG --readmit`.',
 ): Complaint =>
   new Complaint({ code: 'not-a-backup', sentence: `this is not what \`synod backup\` wrote: ${problem}`, remedy });

@@ -1,5 +1,5 @@
-// `synod convert-log`: moves the log of a stopped node between RocksDB and LevelDB. storage/convert.ts does the work,
-// and verifies the copy before it replaces the log.
+// `synod node convert-log`: moves the log of a stopped node between RocksDB and LevelDB. storage/convert.ts does the
+// work, and verifies the copy before it replaces the log.
 //
 // RocksDB loads only under Node 20, so a node needs this command before it moves to a later Node. The command holds the
 // locks of the node's sign-state files, so the replica cannot start during the conversion.
@@ -42,8 +42,8 @@ The copy is verified before it replaces the log. The sign-state (the double-sign
 If the command is interrupted, the log stays usable. Run the command again to finish and to free the space.
 
 Examples:
-  $ synod convert-log net/node-3
-  $ synod convert-log net/node-3 --to rocksdb`,
+  $ synod node convert-log net/node-3
+  $ synod node convert-log net/node-3 --to rocksdb`,
     )
     .action(convert);
 }

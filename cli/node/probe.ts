@@ -1,4 +1,4 @@
-// `synod probe`: a check with an exit code, for containers and for monitors.
+// `synod node probe`: a check with an exit code, for containers and for monitors.
 //
 // By default the command requests /healthz or /readyz of the node on this host, because an image has no curl.
 // With `--url` it is a user instead. No node sees a dead balancer, an expired certificate or a proxy that drops tokens,
@@ -39,9 +39,9 @@ const define = () =>
       'after',
       `
 Examples:
-  $ synod probe
-  $ synod probe /etc/synod --ready
-  $ synod probe genesis.json --url https://node.example --token-file probe.token`,
+  $ synod node probe
+  $ synod node probe /etc/synod --ready
+  $ synod node probe genesis.json --url https://node.example --token-file probe.token`,
     );
 
 type Options = OptionsOf<typeof define>;
@@ -68,7 +68,8 @@ async function probeRoad(network: string | undefined, { url = '', tokenFile, tim
   if (!/^https?:/.test(url) || !URL.canParse(url)) throw usageError('--url: a URL such as https://node.example');
   const { document, genesis, epochs } = readNetwork({ network });
   const token = tokenFile && /synod_\S+_[0-9a-f]{64}/.exec(readFileSync(tokenFile, 'utf8'))?.[0];
-  if (tokenFile && !token) throw usageError(`${tokenFile} holds no token`, 'Save the output of `synod token create`.');
+  if (tokenFile && !token)
+    throw usageError(`${tokenFile} holds no token`, 'Save the output of `synod node token create`.');
   const headers = { 'content-type': 'application/octet-stream', ...(token && { authorization: `Bearer ${token}` }) };
   const signal = AbortSignal.timeout(timeout);
   const ask = async (route: string, post?: { method: 'POST'; body: Uint8Array }) => {

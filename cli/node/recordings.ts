@@ -1,4 +1,4 @@
-// Finds and reads the input of `synod replay`: one segment of a flight recording, or a folder of segments.
+// Finds and reads the input of `synod node replay`: one segment of a flight recording, or a folder of segments.
 //
 // A recording may come from somebody else's bug report, so its size is checked before it is read. A problem is returned
 // and not thrown, because the caller skips a segment that a running replica has just deleted or begun.

@@ -1,4 +1,4 @@
-// Checks the application's files of a stopped node, for `synod repair`. It only records the damage, because
+// Checks the application's files of a stopped node, for `synod node repair`. It only records the damage, because
 // the node heals at its next start.
 
 import { withLastApp } from '../../daemon/access/own-reader.ts';

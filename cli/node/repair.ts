@@ -1,5 +1,5 @@
-// `synod repair`: checks the files of a stopped replica, and brings the replica back after a loss or a move. See REC-1
-// to REC-6 in docs/reference/spec.md for the rules, and docs/explain/adr/0006-amnesia.md for the reasons.
+// `synod node repair`: checks the files of a stopped replica, and brings the replica back after a loss or a move. See
+// REC-1 to REC-6 in docs/reference/spec.md for the rules, and docs/explain/adr/0006-amnesia.md for the reasons.
 //
 // A replica has two stores. Its peers can replace the log. Nobody can replace the sign-state (double-sign protection),
 // which records what the key has signed. A running node repairs its log by itself (daemon/node/log-healer.ts). If the
@@ -22,7 +22,7 @@
 // The command cannot check the operator's claim behind `--moved`. If the original has voted since the copy, the replica
 // may vote twice.
 //
-// Example: the directory of node-3 is put back from last night's tar archive. `synod repair` reports that the
+// Example: the directory of node-3 is put back from last night's tar archive. `synod node repair` reports that the
 // sign-state is a copy, and advises `--readmit`. After that, node-3 starts, catches up, and votes again when its
 // quarantine has ended.
 
@@ -73,7 +73,7 @@ const define = () =>
         'prevent double-signing; a replica refuses to start from a copy of that file. Without an option, the ' +
         'command reads all stored data, and reports what is wrong and which option to use. ' +
         'Only pbft allows --log and --readmit; with the ' +
-        'other protocols, give the member a new key with `synod member rotate`.',
+        'other protocols, give the member a new key with `synod change member rotate`.',
     )
     .addArgument(nodeArgument())
     .option(
@@ -126,16 +126,16 @@ have the names that --readmit gave them.
 once, the copied sign-state is outdated and the replica could double-sign. In that case use --readmit.
 
 With every protocol except pbft, --log and --readmit are refused, because nothing can replace the lost data. Give
-such a replica a new key with \`synod member rotate\`.
+such a replica a new key with \`synod change member rotate\`.
 
 The exit code is 1 if a problem remains.
 
 Examples:
-  $ synod repair net/node-3
-  $ synod repair net/node-3 --log
-  $ synod repair net/node-3 --readmit
-  $ synod repair net/node-3 --undo
-  $ synod repair net/node-3 --moved`,
+  $ synod node repair net/node-3
+  $ synod node repair net/node-3 --log
+  $ synod node repair net/node-3 --readmit
+  $ synod node repair net/node-3 --undo
+  $ synod node repair net/node-3 --moved`,
     );
 
 type Options = OptionsOf<typeof define>;
@@ -172,7 +172,7 @@ async function repair(node: string | undefined, options: Options): Promise<void>
   if (advice.length === 0) return writeLine(next);
   if (isTrusted && advice.some((option) => option !== '--signed-states')) throw isLost;
   for (const question of questions) await writeLine(`first: ${question}`);
-  await writeLine(`next: synod repair${where} ${advice.join(' ')}`);
+  await writeLine(`next: synod node repair${where} ${advice.join(' ')}`);
 }
 
 interface Diagnosis {

@@ -1,4 +1,4 @@
-// `synod replay`: repeats what a replica did, step by step, from the files of its flight recorder.
+// `synod node replay`: repeats what a replica did, step by step, from the files of its flight recorder.
 //
 // A protocol core is a deterministic state machine (protocol/core.ts). A recording is a series of segments, and each
 // segment holds a snapshot of the core, then the inputs of each step with a digest of the step's result.
@@ -74,9 +74,9 @@ Exit codes:
   2  A file is not a recording, is damaged, or was written by another version.
 
 Examples:
-  $ synod replay net/node-0 --quiet
-  $ synod replay net/node-0/data/recorder/0000000017.flight --from 17.200 --to 17.204 --state
-  $ synod replay --json | jq 'select(.causes[]?.what == "refusal")'`,
+  $ synod node replay net/node-0 --quiet
+  $ synod node replay net/node-0/data/recorder/0000000017.flight --from 17.200 --to 17.204 --state
+  $ synod node replay --json | jq 'select(.causes[]?.what == "refusal")'`,
     );
 
 type Options = OptionsOf<typeof define>;

@@ -11,7 +11,7 @@
 //   5. Print which blocks may be lost, and what the operator must do before the start.
 //
 // With `--new-key` the replica gets a key that has signed nothing, so step 3 is not needed. The network must then learn
-// that key, by `synod member rotate` or by a recovery.
+// that key, by `synod change member rotate` or by a recovery.
 //
 // The command cannot check that the old process has ended for good. The operator must make sure of that.
 //
@@ -89,7 +89,7 @@ const define = () =>
     .option(
       '--new-key',
       'give the replica a newly generated key, which needs no quarantine; the network must then accept that key, ' +
-        'through `synod member rotate` or, if it has no quorum left, `synod recover`',
+        'through `synod change member rotate` or, if it has no quorum left, `synod recover`',
     )
     .option(
       '--history <data>',
@@ -110,7 +110,7 @@ Then restore, and start the node. The quarantine ends by itself, and \`synod why
 While this replica does not vote, a quorum of the other members must vote, so the command asks them first. Restore
 one member, wait until its quarantine has ended, and only then restore the next one.
 If you have only a plain copy of a node's directory, put the copy in place without the file data/sign-state, and run
-\`synod repair CONFIG --readmit\`.
+\`synod node repair CONFIG --readmit\`.
 With every protocol except pbft, a restored backup is only for reading: a replica that has lost its sign-state (its
 double-sign protection file) never votes with that key again.
 The backup itself is not changed.
@@ -184,14 +184,14 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, hist
   );
   if (remote !== undefined)
     await writeLine(
-      `first: change ${remote.host} in ${file}, which is not an address of this host, and see \`synod member address\``,
+      `first: change ${remote.host} in ${file}, which is not an address of this host, and see \`synod change member address\``,
     );
   if (usesTokens) await writeLine(`also: ${remedyFor('tokens')}; the node is not ready before that`);
   if (statSync(file).uid === 0) await writeLine(`first: change the owner of ${to}, unless root is to run the replica`);
   if (secret !== null) {
     await writeLine(`${to}: ${config.member}, with a new key: ${toHex(secret.publicKey)}`);
     return writeLine(
-      `next: \`synod recover freeze\` here and \`synod recover draft\` with --key ${config.member}=${join(to, NEW_KEY_FILE)}, or \`synod member rotate\` with that file as --key`,
+      `next: \`synod recover freeze\` here and \`synod recover draft\` with --key ${config.member}=${join(to, NEW_KEY_FILE)}, or \`synod change member rotate\` with that file as --key`,
     );
   }
   await writeLine(`${to}: ${config.member}, in quarantine`);

@@ -1,5 +1,5 @@
-// [SIGN-5] `synod repair --signed-states`: replaces a lost record of signed states by one in which the node's keys are
-// in doubt. An empty record would let the member contradict what it has signed. A key in doubt signs no state until
+// [SIGN-5] `synod node repair --signed-states`: replaces a lost record of signed states by one in which the node's keys
+// are in doubt. An empty record would let the member contradict what it has signed. A key in doubt signs no state until
 // the other members have certified a newer one, so the command is safe under every protocol, and asks nobody.
 
 import { toHex } from '../../crypto/bytes.ts';

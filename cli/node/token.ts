@@ -1,4 +1,4 @@
-// `synod token`: creates, lists and revokes the bearer tokens of one node's HTTP API.
+// `synod node token`: creates, lists and revokes the bearer tokens of one node's HTTP API.
 //
 // The command only edits files in the node's data directory, and a running node notices the change without a restart. A
 // token is printed once and cannot be shown again. Tokens are local: no other member knows them, and they are not on
@@ -28,14 +28,14 @@ export function tokenCommand() {
       `
 Run these commands as the node's user, or with sudo.
 Other synod commands read their tokens from the file that SYNOD_TOKEN_FILE names, or else from the file "tokens" in
-the directory of the node or network. Each line of that file has a URL and a token, as \`token create\` prints them.
+the directory of the node or network. Each line of that file has a URL and a token, as \`node token create\` prints them.
 
 Examples:
-  $ (umask 077; synod token create ops --role read >> tokens) && synod why
-  $ synod token revoke ops net/node-0`,
+  $ (umask 077; synod node token create ops --role read >> tokens) && synod why
+  $ synod node token revoke ops net/node-0`,
     );
   const add = (name: string, example: string) =>
-    command.command(name).addHelpText('after', `\nExamples:\n  $ synod token ${example}`);
+    command.command(name).addHelpText('after', `\nExamples:\n  $ synod node token ${example}`);
   add('create', 'create shop --role submit,read')
     .summary('create a token, and print it')
     .description('Create a token, and print it. The token cannot be shown again.')
@@ -72,7 +72,7 @@ Examples:
     .action(exportAll);
   add('import', 'import < tokens.json')
     .summary("add another node's tokens and revocations")
-    .description('Add the output of `token export` from standard input. A restored node is not ready before this.')
+    .description('Add the output of `node token export` from standard input. A restored node is not ready before this.')
     .addArgument(nodeArgument())
     .option('--none', 'import nothing, and declare that this node has all its tokens')
     .action(importAll);
@@ -88,7 +88,7 @@ async function exportAll(node: string | undefined): Promise<void> {
 async function importAll(node: string | undefined, { none }: { readonly none?: true }): Promise<void> {
   const tokens = new Tokens(findNode(node).dataDir);
   const set = none ? tokens.export() : parseAs(tokenSetSchema, process.stdin.isTTY ? '' : await text(process.stdin));
-  const problem = set === null ? 'it is no output of `synod token export`' : await tokens.import(set);
+  const problem = set === null ? 'it is no output of `synod node token export`' : await tokens.import(set);
   if (problem !== null)
     throw usageError(`standard input is not imported: ${problem}`, 'Revoke what is in the way, and export again.');
   await writeLine(`the tokens of this node: ${tokens.names().join(', ') || 'none'}`);
@@ -150,7 +150,7 @@ async function revoke(name: string, node: string | undefined): Promise<void> {
   announceDefault({ network: node });
   const record = tokens.read(name);
   if (!(await tokens.revoke(name)))
-    throw usageError(`there is no token ${name}`, '`synod token list` shows the names.');
+    throw usageError(`there is no token ${name}`, '`synod node token list` shows the names.');
   await writeLine(
     `${name} is revoked.${record?.roles.includes('submit') ? ` Its client key was ${record.clientKey}.` : ''}`,
   );

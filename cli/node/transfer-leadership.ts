@@ -1,5 +1,5 @@
-// `synod transfer-leadership`: makes the replica on this host pass the leadership to another member, for example before
-// maintenance. The replica keeps running and voting.
+// `synod node transfer-leadership`: makes the replica on this host pass the leadership to another member, for example
+// before maintenance. The replica keeps running and voting.
 //
 // The command writes a request file into the node's data directory, and waits for an answer file there. So only a user
 // who may write to that directory can move the leader, and no network route needs protection.
@@ -34,7 +34,7 @@ leader now.
 The exit code is 0 if another member is the leader afterwards.
 
 Examples:
-  $ synod transfer-leadership net/node-0`,
+  $ synod node transfer-leadership net/node-0`,
     );
 
 export const transferLeadershipCommand = () => define().action(transferLeadership);

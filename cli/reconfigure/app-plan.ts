@@ -1,5 +1,5 @@
-// Checks an upgrade of the application (`synod app switch`), or a skip (`synod app skip`), against what the members
-// report about their applications. The functions are pure.
+// Checks an upgrade of the application (`synod change app switch`), or a skip (`synod change app skip`), against what
+// the members report about their applications. The functions are pure.
 //
 // An ordinary switch applies to future blocks. A repair also applies to blocks that are already decided, because a bug
 // has stopped the applications there. A repair revokes all proofs from its first block on. So it begins

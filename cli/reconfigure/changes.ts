@@ -1,5 +1,5 @@
-// `synod changes`: lists every epoch change (reconfiguration) of a network, with its time and the operators who signed
-// it.
+// `synod change list`: lists every epoch change (reconfiguration) of a network, with its time and the operators who
+// signed it.
 //
 // The list is computed from epoch proofs that are verified here, starting from the genesis document. So a replica
 // cannot invent or alter a change. It can withhold the newest ones, so the longest chain of proofs among all sources is
@@ -19,7 +19,7 @@ import { askEpochs, longestOf } from '../shared/replica-http.ts';
 import type { EpochOptions } from './control.ts';
 
 export function changesCommand() {
-  return networkCommand('changes')
+  return networkCommand('list')
     .summary('list the past reconfigurations of the network')
     .description('List the past reconfigurations of the network: what changed, when, and which operators signed.')
     .option('--json', 'print JSON')
@@ -30,8 +30,8 @@ Every change is verified, starting from the genesis file. A replica cannot inven
 newest ones, so ask several replicas.
 
 Examples:
-  $ synod changes --network net
-  $ synod changes --network genesis.json --epochs data/epochs --json`,
+  $ synod change list --network net
+  $ synod change list --network genesis.json --epochs data/epochs --json`,
     )
     .action(changes);
 }

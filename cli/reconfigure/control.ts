@@ -1,14 +1,15 @@
-// `synod control`: shows, signs, combines and submits an epoch change (reconfiguration). This is the main file of its
+// `synod change`: shows, signs, combines and submits an epoch change (reconfiguration). This is the main file of its
 // folder.
 //
 // An epoch is a range of blocks with fixed members, keys, parameters and protocol. A control transaction ends one epoch
 // and defines the next. It needs the signatures of several operators, who work for different organisations and may keep
 // their keys offline. So the change travels as a file (shared/control-file.ts):
-//   1. Draft: `member`, `param` (both in member.ts) or `app switch` writes the file without signatures.
-//   2. Sign: each operator runs `control sign`, which first shows the effects (epoch-plan.ts). `control combine` merges
+//   1. Draft: `member`, `param` (both in member.ts) or `change app switch` writes the file without signatures.
+//   2. Sign: each operator runs `change sign`, which first shows the effects (epoch-plan.ts). `change combine` merges
 //      copies that were signed in parallel.
-//   3. Join: each new replica key signs too, with `member promote`, to confirm that its replica has nearly caught up.
-//   4. Submit: anybody runs `control submit`, which posts the change until an epoch proof shows the result.
+//   3. Join: each new replica key signs too, with `change member promote`, to confirm that its replica has nearly
+//      caught up.
+//   4. Submit: anybody runs `change submit`, which posts the change until an epoch proof shows the result.
 //
 // These commands are safe because:
 //   - The replicas check every change themselves. The plan calls the same rules, only to report a refusal earlier.
@@ -24,6 +25,7 @@
 // The other files: changes.ts lists past changes, grant.ts edits the allowlist of clients, and recover.ts ends an epoch
 // whose members can no longer order anything.
 
+import type { CommandUnknownOpts } from 'commander';
 import { Command } from 'commander';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -147,26 +149,27 @@ export async function epochAtHand(options: EpochOptions, changes: readonly Chang
 export const heightOf = ({ reported }: EpochAtHand, { height }: Pick<EpochOptions, 'height'>) =>
   height === undefined ? nextHeight(reported) : asHeight(height);
 
-export function controlCommand() {
-  const control = new Command('control')
-    .summary('review, sign and submit a reconfiguration')
+export function changeCommand(drafts: readonly CommandUnknownOpts[]) {
+  const control = new Command('change')
+    .summary('change the members, the parameters or the application')
     .description(
-      'Review, sign and submit a reconfiguration (an epoch change). An epoch is a range of blocks with fixed ' +
-        'members and parameters, and each reconfiguration begins a new one. `synod member`, `synod param` and ' +
-        '`synod app switch` draft the change as a file. Enough operators, by default a quorum, then sign the file ' +
+      'Draft, review, sign and submit a reconfiguration (an epoch change). An epoch is a range of blocks with fixed ' +
+        'members and parameters, and each reconfiguration begins a new one. `synod change member`, `synod change param` and ' +
+        '`synod change app switch` draft the change as a file. Enough operators, by default a quorum, then sign the file ' +
         'with their operator keys, and anybody submits it.',
     )
     .addHelpText(
       'after',
       `
 The file travels from operator to operator, and the operators' keys stay where they are. Each operator reviews the
-file, signs it and passes it on. Operators may also sign separate copies, which \`control combine\` merges.
+file, signs it and passes it on. Operators may also sign separate copies, which \`change combine\` merges.
 
 Examples:
-  $ synod control show add-east.json --network net/genesis.json
-  $ synod control sign add-east.json --key operators/north.key --network net/genesis.json
-  $ synod control combine add-east.json copy-of-south.json --out add-east-signed.json`,
+  $ synod change show add-east.json --network net/genesis.json
+  $ synod change sign add-east.json --key operators/north.key --network net/genesis.json
+  $ synod change combine add-east.json copy-of-south.json --out add-east-signed.json`,
     );
+  for (const draft of drafts) control.addCommand(draft);
   control.addCommand(
     epochCommand('show')
       .summary('show the effects of a change, and who has signed it')
@@ -174,7 +177,10 @@ Examples:
         'Show the effects of a change, and which operators have signed it. The exit code is 3 if the replicas would ' +
           'refuse the file as it is, for example because signatures are missing.',
       )
-      .argument('<file>', 'the file with the change, as `synod member`, `synod param` or `synod app switch` wrote it')
+      .argument(
+        '<file>',
+        'the file with the change, as `synod change member`, `synod change param` or `synod change app switch` wrote it',
+      )
       .option('--json', 'print JSON')
       .action(show),
   );
@@ -209,7 +215,7 @@ const defineSign = () =>
     .summary('sign a change with your operator key')
     .description(
       'Print the effects of a change, and add your signature as an operator. The command does not ask for ' +
-        'confirmation, so review the file with `synod control show` first. To sign offline, give the genesis file ' +
+        'confirmation, so review the file with `synod change show` first. To sign offline, give the genesis file ' +
         'as --network, and add --epochs if the network has been reconfigured before.',
     )
     .argument('<file>', 'the file with the change; the signature is added to this file, unless you give --out')
@@ -379,7 +385,7 @@ const notTaken = (last: string): Complaint =>
   new Complaint({
     code: 'control-not-decided',
     sentence: `the epoch has not ended: ${last}`,
-    remedy: '`synod control show` says what would be refused; it may still be decided until its last height.',
+    remedy: '`synod change show` says what would be refused; it may still be decided until its last height.',
   });
 
 /** The time between the two samples. */

@@ -1,5 +1,5 @@
-// Predicts the effects of an epoch change (reconfiguration) before operators sign it. `--plan`, `control show` and
-// `control sign` print the result. The functions are pure: they use only the epoch, the change and the heights that
+// Predicts the effects of an epoch change (reconfiguration) before operators sign it. `--plan`, `change show` and
+// `change sign` print the result. The functions are pure: they use only the epoch, the change and the heights that
 // replicas have reported.
 //
 // A valid change can still stop a network, for example if too few of the next members run. And an unsigned change is
@@ -380,7 +380,7 @@ function describeGain(gain: number): string {
 }
 
 function describeJoin({ name, behind, behindMax }: EpochPlan['joins'][number], isRecovery: boolean): string {
-  if (behind === null) return `${name} has not signed yet that it is there (\`synod member promote\`)`;
+  if (behind === null) return `${name} has not signed yet that it is there (\`synod change member promote\`)`;
   if (isRecovery) return `${name} has signed that it is there`;
   return `${name} was ${behind} blocks behind when it signed; ${behindMax} may be`;
 }

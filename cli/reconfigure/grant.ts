@@ -80,7 +80,7 @@ export function grantCommand() {
     .description(
       'Manage the allowlist of clients of a permissioned network (a closed chain). An entry of the list is a ' +
         'grant. An issuer signs each grant; issuers are the keys that `--issuer` named in the genesis file, or ' +
-        '`synod param issuers` later.',
+        '`synod change param issuers` later.',
     )
     .addHelpText(
       'after',
@@ -130,7 +130,8 @@ async function sign(client: string, options: SignOptions): Promise<void> {
     throw new Complaint({
       code: 'issuer-unknown',
       sentence: `${toHex(issuer.publicKey)} is not an issuer in epoch ${epoch}`,
-      remedy: 'Operators name issuers with `synod param issuers`. If a later epoch has begun, give --epochs FILE.',
+      remedy:
+        'Operators name issuers with `synod change param issuers`. If a later epoch has begun, give --epochs FILE.',
     });
   const change = { client: keyOf(client), name, share, end, epoch, serial };
   if (options.signWith !== undefined) note(`to be signed: ${describeGrant(change)}`);

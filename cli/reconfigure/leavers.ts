@@ -20,7 +20,7 @@ export function keptByLeavers({ members }: EpochDocument, next: Successor, lists
   return leavers.flatMap(({ name, operatorKey }) => {
     const kept = ['the blocks that it has read, its tokens, and its other keys under `clients` in any config'];
     if (next.members.some((each) => each.operatorKey && operatorKey && equalBytes(each.operatorKey, operatorKey)))
-      kept.push('its operator key (`synod member operator`)');
+      kept.push('its operator key (`synod change member operator`)');
     const own = grants.filter((grant) => `${grant.name}-`.startsWith(`${name}-`));
     for (const grant of own) kept.push(`the grant ${grant.name} (\`synod grant revoke ${grant.client}\`)`);
     const others = grants.filter((grant) => !own.includes(grant)).map((grant) => grant.name || grant.client);

@@ -1,10 +1,11 @@
-// `synod member` and `synod param`: draft an epoch change (reconfiguration). control.ts explains the steps that follow.
+// `synod change member` and `synod change param`: draft an epoch change (reconfiguration). control.ts explains the
+// steps that follow.
 //
 // Each subcommand only turns its arguments into a list of changes. `write` then finds the current epoch, and either
 // prints the plan or writes an unsigned file. It writes no file for a change that would be refused even with all
 // signatures. Nothing here changes the network: replicas are only asked for their status.
 //
-// `member promote` is the exception: it signs an existing file with a new replica key. The signature shows that
+// `change member promote` is the exception: it signs an existing file with a new replica key. The signature shows that
 // somebody holds the key, and states the height that the new replica has reached.
 
 import { Argument, Command, type CommandUnknownOpts } from 'commander';
@@ -67,30 +68,30 @@ export function memberCommand() {
     .summary('draft a change of the members, their keys or their addresses')
     .description(
       'Draft a reconfiguration of the members (the validator set). These commands change nothing in the network: ' +
-        'they write a file, which operators then sign and submit with `synod control`. Each member has a replica ' +
+        'they write a file, which operators then sign and submit with `synod change`. Each member has a replica ' +
         'key, with which its node votes, and usually an operator key, with which a person approves changes.',
     )
     .addHelpText(
       'after',
       `
-A change that brings in a new replica key also needs a signature of that key. Add it last, with \`synod member
+A change that brings in a new replica key also needs a signature of that key. Add it last, with \`synod change member
 promote\`, when the new replica has nearly caught up.
 
 Examples:
-  $ synod member add east --key east/replica.key --operator east-operator.key --address ws://10.0.0.5:7000 \\
+  $ synod change member add east --key east/replica.key --operator east-operator.key --address ws://10.0.0.5:7000 \\
       --network net/genesis.json --plan
-  $ synod member add east --key east/replica.key --operator east-operator.key --address ws://10.0.0.5:7000 \\
+  $ synod change member add east --key east/replica.key --operator east-operator.key --address ws://10.0.0.5:7000 \\
       --network genesis.json --replica http://10.0.0.1:8000 --replica http://10.0.0.5:8000 --plan
-  $ synod member remove north --network net --out remove-north.json
-  $ synod member rotate south --key new-south.key --network net/genesis.json --out rotate-south.json
-  $ synod member promote add-east.json --key east/replica.key --at 12345`,
+  $ synod change member remove north --network net --out remove-north.json
+  $ synod change member rotate south --key new-south.key --network net/genesis.json --out rotate-south.json
+  $ synod change member promote add-east.json --key east/replica.key --at 12345`,
     );
   changing(member, 'add')
     .summary('draft a change that adds a member')
     .description(
       'Draft a change that adds a voting member. Then start the new node with `synod start --observe`, and let ' +
-        'the operators sign the file with `synod control sign`. When the new node has caught up, sign the file with ' +
-        'its key too, using `synod member promote`. The member is added only when you finally run `synod control ' +
+        'the operators sign the file with `synod change sign`. When the new node has caught up, sign the file with ' +
+        'its key too, using `synod change member promote`. The member is added only when you finally run `synod change ' +
         'submit`.',
     )
     .argument('<name>', 'the name of the new member: 1 to 32 of a-z, 0-9 and -')
@@ -129,7 +130,7 @@ Examples:
     .description(
       "Draft a change that replaces the key with which a member's replica votes. First create the key with `synod " +
         "keys generate --sign-state`, name it as `nextKey` in the node's config, and restart the node. Then run " +
-        '`synod control sign` with the operator key, `synod member promote` with the new key, and `synod control ' +
+        '`synod change sign` with the operator key, `synod change member promote` with the new key, and `synod change ' +
         'submit`. The node switches keys by itself.',
     )
     .argument('<name>', 'the name of the member')
@@ -141,7 +142,7 @@ Examples:
     .summary("draft a change that ends a member's stolen replica key")
     .description(
       "Draft a change that replaces a member's replica key by one that nobody holds. The signature of the member's " +
-        'own operator is enough. The member then counts as failed, until `synod member rotate` gives it a new key.',
+        'own operator is enough. The member then counts as failed, until `synod change member rotate` gives it a new key.',
     )
     .argument('<name>', 'the name of the member')
     .action((name, options) => {
@@ -188,15 +189,15 @@ export function paramCommand() {
     .description(
       'Draft a reconfiguration of the consensus parameters, the protocol or the permissions. These commands ' +
         'change nothing in the network: they write a file, which operators then sign and submit with `synod ' +
-        'control`.',
+        'change`.',
     )
     .addHelpText(
       'after',
       `
 Examples:
-  $ synod param set blockBytesMax=786432 viewTimeoutMs=1000 --network net --plan
-  $ synod param policy 3 --network net/genesis.json --out policy.json
-  $ synod param protocol raft --network net --plan`,
+  $ synod change param set blockBytesMax=786432 viewTimeoutMs=1000 --network net --plan
+  $ synod change param policy 3 --network net/genesis.json --out policy.json
+  $ synod change param protocol raft --network net --plan`,
     );
   changing(param, 'rules')
     .summary('draft a change that activates a newer protocol version')
@@ -323,7 +324,7 @@ export async function write(options: ChangeOptions, changes: readonly Change[], 
     `${out}: ends epoch ${epoch.epoch}, needs ${signatures.need} operators' signatures${soleSigner ? `, or that of ${soleSigner}` : ''}`,
   );
   const epochs = epoch.epoch > 0 ? ' --epochs EPOCHS' : '';
-  await writeLine(`next: synod control sign ${out} --key OPERATOR.key --network GENESIS.json${epochs}`);
+  await writeLine(`next: synod change sign ${out} --key OPERATOR.key --network GENESIS.json${epochs}`);
 }
 
 const definePromote = () =>
@@ -332,7 +333,7 @@ const definePromote = () =>
     .description(
       'Add the signature of a new replica key to a drafted change, to confirm that its node exists and has nearly ' +
         'caught up. Unlike in etcd, this command only signs the file, and changes nothing in the network. A change ' +
-        'from `member add`, `member rotate` or `recover draft` needs this signature as well as those of the ' +
+        'from `change member add`, `change member rotate` or `recover draft` needs this signature as well as those of the ' +
         'operators.',
     )
     .argument('<file>', 'the file with the change; the signature is added to this file')

@@ -61,7 +61,7 @@ export async function freeze(node: string | undefined, { out, plan }: OptionsOf<
   const known = epochsOf(files).last;
   const isMember = known.members.some(({ name }) => name === config.member);
   if (isMember && isByzantine(known.protocol) && (await votesProblem(files)) === null)
-    throw unneeded('a quorum of the other members vote', '`synod repair CONFIG` says what this member needs.');
+    throw unneeded('a quorum of the other members vote', '`synod node repair CONFIG` says what this member needs.');
   const hadLog = hasRun(config);
   await withOwnLog(files, null, async (own) => {
     const { log } = own;
@@ -77,7 +77,7 @@ export async function freeze(node: string | undefined, { out, plan }: OptionsOf<
     if (!isByzantine(last.protocol))
       throw impossible(
         `a recovery needs pbft, not ${last.protocol}`,
-        'Start the members that have their sign-state. While a quorum runs, `synod member rotate` gives the others new keys.',
+        'Start the members that have their sign-state. While a quorum runs, `synod change member rotate` gives the others new keys.',
       );
     const signers = signersIn(last);
     const key = await votingKey(files, last);

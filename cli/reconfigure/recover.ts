@@ -82,13 +82,13 @@ export function recoverCommand() {
         'lost their sign-state (double-sign protection file). Run `recover freeze` on every surviving or restored ' +
         'node, including observers. To rule out a loss of blocks, more members than the network tolerates as faulty ' +
         '(2 of 4) must be frozen with an intact sign-state. Then run `recover draft` once. A quorum of the ' +
-        'operators signs the draft with `synod control sign`. Each new replica key also signs the draft, with ' +
-        '`synod member promote`. Finally, run `recover accept` on every node and client.',
+        'operators signs the draft with `synod change sign`. Each new replica key also signs the draft, with ' +
+        '`synod change member promote`. Finally, run `recover accept` on every node and client.',
     )
     .addHelpText(
       'after',
       `
-Use a recovery only if the network cannot continue otherwise. While a quorum still votes, \`synod repair --readmit\`
+Use a recovery only if the network cannot continue otherwise. While a quorum still votes, \`synod node repair --readmit\`
 brings back one member at a time.
 
 The steps:
@@ -100,7 +100,7 @@ The steps:
      member never votes again until it has accepted a recovery.
   3. Collect all files from step 2. \`recover draft --plan\` shows what would be lost, and \`--out\` writes the
      recovery.
-  4. A quorum of the operators signs the recovery with \`synod control sign\`. Each new key signs it with \`synod
+  4. A quorum of the operators signs the recovery with \`synod change sign\`. Each new key signs it with \`synod
      member promote --at 0\`.
   5. On each member, run \`recover accept\`, and then start the node.
 
@@ -139,7 +139,7 @@ const defineDraft = () =>
     .argument(
       '<files...>',
       'the files that `synod recover freeze` wrote on the nodes; you may add receipts and files from `synod ' +
-        'export`, which can reveal decided blocks that no surviving node has',
+        'audit export`, which can reveal decided blocks that no surviving node has',
     )
     .option(
       '--key <name=key>',
@@ -217,8 +217,8 @@ async function draft(files: readonly string[], options: OptionsOf<typeof defineD
     });
   await writeControlFile(out, recovery, false);
   await writeLine(`the hash of this recovery: ${toHex(recovery.digest)}`);
-  await writeLine(`next, a quorum of operators: synod control sign ${out} --key OPERATOR.key --network GENESIS.json`);
-  await writeLine(`next, each new key: synod member promote ${out} --key REPLICA.key --at 0`);
+  await writeLine(`next, a quorum of operators: synod change sign ${out} --key OPERATOR.key --network GENESIS.json`);
+  await writeLine(`next, each new key: synod change member promote ${out} --key REPLICA.key --at 0`);
   await writeLine(`last, at each member: synod recover accept ${out} --network NODE, and start the node`);
 }
 
@@ -369,7 +369,7 @@ async function checkNode(file: string, files: OwnFiles, epochs: EpochChain): Pro
     throw new Complaint({
       code: 'recovery-other-key',
       sentence: `${file} gives ${self.name} the key ${toHex(self.publicKey)}, and ${config.file} names another`,
-      remedy: `Name that key's file as \`key\` there. If it is lost, accept only the hash of the recovery; \`synod member rotate\` replaces the key once the others run.`,
+      remedy: `Name that key's file as \`key\` there. If it is lost, accept only the hash of the recovery; \`synod change member rotate\` replaces the key once the others run.`,
     });
   if (hasRun(config))
     await withOwnLog(files, null, ({ recovered }) => {
@@ -408,5 +408,5 @@ const notSigned = (file: string, code: string, field: string): Complaint =>
     refused: code,
     sentence: `${file} is not an acceptable recovery: ${field}`,
     remedy:
-      'A quorum of the operators must have signed it, and each new key: `synod control show` says what is missing.',
+      'A quorum of the operators must have signed it, and each new key: `synod change show` says what is missing.',
   });

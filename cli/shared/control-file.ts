@@ -1,5 +1,5 @@
 // Reads and writes the JSON file in which operators pass an epoch change (reconfiguration) to each other. Each operator
-// reviews the file with `synod control show`, signs it, and passes it on. Copies that were signed separately can be
+// reviews the file with `synod change show`, signs it, and passes it on. Copies that were signed separately can be
 // merged.
 //
 // Operators sign only the field `payload`, and every command decodes the change from that field. The fields `chainId`,
@@ -129,6 +129,6 @@ function malformed(file: string, problem: string): Complaint {
   return new Complaint({
     code: 'control-file-malformed',
     sentence: `${file}: ${problem}`,
-    remedy: 'Give a file that `synod member`, `synod param` or `synod control` wrote, unchanged.',
+    remedy: 'Give a file that `synod change member`, `synod change param` or `synod change` wrote, unchanged.',
   });
 }

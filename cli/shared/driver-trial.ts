@@ -118,7 +118,7 @@ export async function checkDriverSwitch(
       );
     const needed = setup.versionOf(next.settings);
     if (next.version < needed)
-      throw new Error(`these settings need the version ${needed}: \`synod app switch ${needed}\``);
+      throw new Error(`these settings need the version ${needed}: \`synod change app switch ${needed}\``);
     const able = offers?.filter((versions) => versions.includes(next.version)).length ?? quorum;
     if (next.version > (current?.version ?? 1) && able < quorum)
       throw new Error(`${able} members report a program that knows the version ${next.version}, and ${quorum} must`);

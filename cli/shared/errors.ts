@@ -78,13 +78,13 @@ export const complaints = {
   'epochs-unknown': [failure, 'a block is of an unknown epoch; give `--epochs`'],
   'control-file-malformed': [
     usage,
-    'the file is not a valid reconfiguration; give the file as `synod member`, `param` or `control` wrote it',
+    'the file is not a valid reconfiguration; give the file as `synod change` wrote it',
   ],
   'operator-unknown': [usage, 'the key is not an operator key of the current members; sign with one that is'],
   'control-overtaken': [failure, 'another reconfiguration took effect first; draft and sign this change again'],
   'control-not-decided': [
     failure,
-    'the reconfiguration has not taken effect, but may still do so; see `synod control show`',
+    'the reconfiguration has not taken effect, but may still do so; see `synod change show`',
   ],
   'issuer-unknown': [usage, "the key is not one of the current issuers; sign with an issuer's key"],
   'grant-ended': [usage, "the allowlist entry has already expired by the chain's time; give a later `--until`"],
@@ -112,7 +112,7 @@ export const complaints = {
   ],
   'nothing-to-undo': [
     failure,
-    '`repair --undo` is impossible: the quarantine has ended, or the previous sign-state file is missing',
+    '`node repair --undo` is impossible: the quarantine has ended, or the previous sign-state file is missing',
   ],
   'memory-file-malformed': [
     usage,
@@ -120,7 +120,7 @@ export const complaints = {
   ],
   'recovery-unneeded': [
     failure,
-    'the network can continue without a recovery; if a quorum still votes, use `synod repair`',
+    'the network can continue without a recovery; if a quorum still votes, use `synod node repair`',
   ],
   'recovery-without-base': [
     notProved,
@@ -151,11 +151,11 @@ export const complaints = {
   'app-check-history': [failure, 'the code executes old blocks to another state than the one that a quorum has signed'],
   'app-code-unconfirmed': [
     failure,
-    'some members do not report the code or the version that `app switch` would activate',
+    'some members do not report the code or the version that `change app switch` would activate',
   ],
   'app-repair-refused': [
     failure,
-    '`app switch --repair` or `app skip` would change a state that a quorum may have signed',
+    '`change app switch --repair` or `change app skip` would change a state that a quorum may have signed',
   ],
   'app-check-refused': [failure, 'the application has refused every sample, so the check shows too little'],
   'outcome-refused': [failure, 'the ledger has refused a submitted transaction, and that is proved'],
@@ -208,7 +208,7 @@ export const appMissing = (module: string): Complaint =>
 
 const healsItself =
   'A running node repairs its log by itself, if the volume has room for a second copy of the log. Start the node, ' +
-  'and wait until `synod why` names no damage. If that fails, check the disk, and run `synod repair CONFIG --log`.';
+  'and wait until `synod why` names no damage. If that fails, check the disk, and run `synod node repair CONFIG --log`.';
 
 const remedies: Record<ConfigProblem['refused'], string> = {
   'config-unreadable': 'Give the path of a config.json as `synod init` writes it, readable for this user.',
@@ -253,20 +253,20 @@ const keyAdvice: Partial<Record<KeyErrorCode | GuardErrorCode, string>> = {
   'key-passphrase-missing':
     'Give --passphrase-file FILE, name a passphraseFile in the config, or set SYNOD_PASSPHRASE.',
   'guard-missing':
-    'Is the volume of the data directory mounted, and was the directory not moved? If it is lost, `synod repair CONFIG --readmit` brings the replica back, at first without its vote.',
-  'guard-damaged': '`synod repair CONFIG --readmit` brings the replica back, at first without its vote.',
+    'Is the volume of the data directory mounted, and was the directory not moved? If it is lost, `synod node repair CONFIG --readmit` brings the replica back, at first without its vote.',
+  'guard-damaged': '`synod node repair CONFIG --readmit` brings the replica back, at first without its vote.',
   'guard-copied':
     'If the original replica still runs, do not start this copy. If the original stopped before the copy and ' +
-    'has not run since, use `synod repair CONFIG --moved`. Otherwise `synod repair CONFIG --readmit` brings the ' +
+    'has not run since, use `synod node repair CONFIG --moved`. Otherwise `synod node repair CONFIG --readmit` brings the ' +
     'replica back, at first without its vote.',
   'guard-wrong-owner':
     'Each key needs its own sign-state, and genesis.json must be unchanged, byte for byte: new line ends or a byte order mark make another chain.',
   'guard-unbound':
     'Check the document: `synod genesis show FILE --party DIR`. To join a running network, run `synod genesis join` with an empty folder.',
   'guard-frozen': 'Accept the recovery: `synod recover accept FILE --network NODE`. There is no other way to continue.',
-  'guard-behind': 'Stop any second process with this key. Then run `synod repair CONFIG`, which names the repair.',
+  'guard-behind': 'Stop any second process with this key. Then run `synod node repair CONFIG`, which names the repair.',
   'guard-memory-lost':
-    'Do not start this replica with this key again. Give it a new one (`synod member rotate`), start it with `--observe`, and let the other operators sign.',
+    'Do not start this replica with this key again. Give it a new one (`synod change member rotate`), start it with `--observe`, and let the other operators sign.',
   'guard-locked':
     'Is the replica running already? One key must never run twice. A backup or convert-log also holds the lock.',
   'guard-lock-unavailable': 'On Linux, install the flock command (util-linux).',
@@ -275,16 +275,16 @@ const keyAdvice: Partial<Record<KeyErrorCode | GuardErrorCode, string>> = {
 const storageAdvice: Partial<Record<StorageErrorCode, string>> = {
   'storage-damaged': healsItself,
   'storage-lost-writes': healsItself,
-  'storage-floor-passed': 'The sign-state may be an old copy. Run `synod repair CONFIG`, which names the repair.',
-  'storage-open-failed': 'Check owner, mode and free space of dataDir; `synod repair CONFIG` checks the files.',
-  'storage-read-failed': 'Check the disk; `synod repair CONFIG` checks the files.',
+  'storage-floor-passed': 'The sign-state may be an old copy. Run `synod node repair CONFIG`, which names the repair.',
+  'storage-open-failed': 'Check owner, mode and free space of dataDir; `synod node repair CONFIG` checks the files.',
+  'storage-read-failed': 'Check the disk; `synod node repair CONFIG` checks the files.',
   'storage-wrong-chain': 'Is dataDir right, and genesis.json that of this network, byte for byte?',
   'storage-format-newer': 'Install the version of synod that wrote the log, or a later one.',
   'storage-format-older': 'Run the release that wrote the log. This version converts none (docs/how-to/upgrade.md).',
   'storage-locked': 'Is the replica running already?',
   'storage-backend-unavailable':
-    'Run `synod convert-log CONFIG` once under Node 20. The log then opens under every Node.\n' +
-    '  Or, with pbft only: `synod repair CONFIG --log` moves the log aside, and the replica catches up from its peers. Repair one member at a time.',
+    'Run `synod node convert-log CONFIG` once under Node 20. The log then opens under every Node.\n' +
+    '  Or, with pbft only: `synod node repair CONFIG --log` moves the log aside, and the replica catches up from its peers. Repair one member at a time.',
   'storage-not-writable': 'Check owner, mode and free space of dataDir.',
   'storage-write-failed': 'Check the disk and its free space, then start again.',
 };

@@ -70,7 +70,7 @@ export const offlineCommand = (name: string) =>
   );
 
 /** Returns a new command that asks replicas. */
-export const askingCommand = (name: string) =>
+const askingCommand = (name: string) =>
   offlineCommand(name).addOption(
     whereOption(
       '--replica <url>',

@@ -157,7 +157,7 @@ export function authorizationFor(
     if (!URL.canParse(base) || !TOKEN.test(token) || rest.length > 0)
       throw usageError(
         `${file}, line ${index + 1}: a URL and a token are required`,
-        '`synod token create` prints such a line.',
+        '`synod node token create` prints such a line.',
       );
     if (new URL(url).href.startsWith(`${new URL(base).href.replace(/\/+$/, '')}/v1/`))
       headers = { authorization: `Bearer ${token}` };
@@ -167,7 +167,7 @@ export function authorizationFor(
 
 /** The refusals that no retry can change. */
 export const describeAccess: ReadonlyMap<string, string> = new Map([
-  ['token-missing', 'it wants a token; see `synod token --help` for the file `tokens` and SYNOD_TOKEN_FILE'],
+  ['token-missing', 'it wants a token; see `synod node token --help` for the file `tokens` and SYNOD_TOKEN_FILE'],
   ['token-unknown', 'it does not know the token in `tokens` or SYNOD_TOKEN_FILE; ask its operator for a new one'],
   ['role-missing', 'the token in `tokens` or SYNOD_TOKEN_FILE lacks the role; ask its operator for another one'],
   ['role-not-served', 'this port does not serve the role; see http.roles in its config'],

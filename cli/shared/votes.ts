@@ -4,7 +4,7 @@
 // forgotten votes no longer matter. A quarantine ends only with the help of a quorum of intact members (REC-3). Among
 // four members the quorum is three, so two members in quarantine would wait for each other for ever.
 //
-// So `restore` and `repair --readmit` first ask the other members, and refuse unless a quorum of them answers and
+// So `restore` and `node repair --readmit` first ask the other members, and refuse unless a quorum of them answers and
 // votes. `backup` only warns. `recover freeze` asks the opposite: it refuses if the network could still heal itself.
 
 import { ClientError } from '../../client/errors.ts';

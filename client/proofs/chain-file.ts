@@ -1,5 +1,5 @@
 // Reads a chain file: a range of decided blocks that proves itself against the genesis document. `synod
-// export` writes the file. `verify`, `audit`, `recover draft` and `app check` read it.
+// audit export` writes the file. `verify`, `audit`, `recover draft` and `app check` read it.
 //
 // The format is a stream, so memory does not grow with the number of blocks:
 //   prefix   a tag of 16 bytes, then the chain id (32 bytes)

@@ -1,6 +1,6 @@
 // The bytes of a chain file: a 16-byte tag, the chain id, the epoch proofs up to the first block's epoch, and one
-// record for each block (docs/reference/wire.md). `synod export` and the explorer page both write such files with these
-// functions. chain-file.ts reads them.
+// record for each block (docs/reference/wire.md). `synod audit export` and the explorer page both write such files with
+// these functions. chain-file.ts reads them.
 //
 // A block's record is the payload of a `follow-blocks` message with the block and its certificate. So a reader verifies
 // a file as a client verifies a stream from a replica, and needs to trust only the genesis document.

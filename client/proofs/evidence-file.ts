@@ -1,4 +1,4 @@
-// An evidence file holds signed messages for `synod verify` and `synod audit`.
+// An evidence file holds signed messages for `synod verify` and `synod audit forks`.
 //
 // The file has a 16-byte tag, the chain id, and then records (docs/reference/wire.md, "Evidence files"). A record is a
 // type byte, a 4-byte big-endian length, and one of these:

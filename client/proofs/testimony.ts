@@ -1,6 +1,6 @@
-// Reads a chain file for `synod audit` (cli/audit/forks.ts). A client asks whether a block can be trusted, but an audit
-// asks who signed it. So an audit also accepts blocks that old keys certified after their epoch ended, and a second end
-// of one epoch. Signatures and hash links are still verified.
+// Reads a chain file for `synod audit forks` (cli/audit/forks.ts). A client asks whether a block can be trusted, but an
+// audit asks who signed it. So an audit also accepts blocks that old keys certified after their epoch ended, and a
+// second end of one epoch. Signatures and hash links are still verified.
 //
 // Never use `Testimony` to decide whether a block is in the chain. `Runs` keeps the few headers and certificates that
 // the audit needs later, so that a long file is not held in memory.

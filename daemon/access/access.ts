@@ -116,7 +116,7 @@ export class Access {
     const token = tokenIn(authorization);
     // A submission with an operator's token must never be ordered under the anonymous key.
     if (isOpen && (token === undefined || role !== 'submit' || token.startsWith(OWN_TOKEN_PREFIX))) return null;
-    const remedy = `ask this node's operator for a token with the role ${role} (synod token create)`;
+    const remedy = `ask this node's operator for a token with the role ${role} (synod node token create)`;
     if (token === undefined) return { code: 'token-missing', message: `send "Authorization: Bearer TOKEN"; ${remedy}` };
     const bearer = this.#tokens.find(token);
     if (bearer === null)

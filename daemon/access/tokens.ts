@@ -1,4 +1,4 @@
-// The bearer tokens of one node's HTTP API. `synod token` creates and revokes them, and access.ts checks them.
+// The bearer tokens of one node's HTTP API. `synod node token` creates and revokes them, and access.ts checks them.
 //
 // A token has the form `synod_NAME_SECRET`, and belongs to the file `tokens/NAME` in the data directory. That file is
 // read for each request. So commands need no lock, and a running node sees every change at once.
@@ -11,7 +11,8 @@
 // member could act as its holder at the others.
 //
 // Nodes behind one balancer share their tokens by `export` and `import`. A revoked token never returns, by three rules:
-//   - A revocation leaves the file `tokens/revoked.HASH`. Exports and backups carry those files, and nothing drops them.
+//   - A revocation leaves the file `tokens/revoked.HASH`. Exports and backups carry those files, and nothing drops
+//     them.
 //   - A backup holds no token. A restored node has the file `tokens-lost`, and is not ready until an import.
 //   - That node refuses every export from before its restore, because later revocations may be lost with the old host.
 
@@ -43,7 +44,7 @@ const recordSchema = z.object({
 });
 type TokenRecord = z.output<typeof recordSchema>;
 
-/** The output of `synod token export`. It holds no token, but with a token it gives that token's client key. */
+/** The output of `synod node token export`. It holds no token, but with a token it gives that token's client key. */
 export const tokenSetSchema = z.object({
   at: z.iso.datetime(),
   tokens: z.record(z.string().regex(TOKEN_NAME), recordSchema),

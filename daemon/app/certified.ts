@@ -5,7 +5,7 @@
 //
 // [SIGN-4] The file has a checksum, and an empty second file says that the first one must exist. So a node can tell a
 // damaged or deleted record from that of a new node. If the node still has the record in memory, it writes the file
-// again. Otherwise the record is lost: the node signs no state, and leaves the file alone for `synod repair`.
+// again. Otherwise the record is lost: the node signs no state, and leaves the file alone for `synod node repair`.
 
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,4 @@
-// Remembers why this replica refused the most recent bundles. The core forgets what it refuses, but `synod explain` is
+// Remembers why this replica refused the most recent bundles. The core forgets what it refuses, but `synod why` is
 // asked afterwards (http/why.ts).
 //
 // The record is only for diagnosis. It is bounded, lives in memory, and never decides about a bundle that comes again.

@@ -32,7 +32,8 @@ const ABOUT = [
   'Every error is `{"error": {"code", "message", "field"?}}`; codes never change their meaning, messages may.',
   'An unknown Host is answered with 421 (`host-unknown`), and a page of another site with 403 (`origin-refused`).',
 ].join(' ');
-const TOKEN = 'From `synod token create`, valid at one node. Each operation names its role. An open role needs none.';
+const TOKEN =
+  'From `synod node token create`, valid at one node. Each operation names its role. An open role needs none.';
 const everyRoute: readonly ProblemCode[] = ['query-invalid', 'busy', 'damaged', 'internal'];
 const everyRole: readonly ProblemCode[] = ['token-missing', 'token-unknown', 'role-missing', 'role-not-served'];
 const location = { location: { description: 'Where the receipt will be.', schema: { type: 'string' } } };

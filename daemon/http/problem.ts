@@ -52,7 +52,7 @@ export const problems = {
   'sessions-full': [503, 'the chain has no room for another session'],
   'control-refused': [
     422,
-    'the control transaction is invalid, or may not end this epoch; `synod control show` says why',
+    'the control transaction is invalid, or may not end this epoch; `synod change show` says why',
   ],
   'not-granted': [
     403,

@@ -192,7 +192,7 @@ const replica = [
     handle: ({ evidence }) => json(200, evidenceForm(evidence ?? { pieces: [], newViews: [] })),
   }),
   route('getEvidenceFile', 'read', '/v1/evidence/{id}', {
-    summary: 'One item as a file, for `synod verify` and `synod audit`.',
+    summary: 'One item as a file, for `synod verify` and `synod audit forks`.',
     parameters: [parameters.evidence],
     type: BYTES,
     answer: binary('See docs/reference/wire.md, "Evidence files".'),

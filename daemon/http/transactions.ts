@@ -84,7 +84,7 @@ export class Transactions {
     if (isFault(job)) return job;
     let hasHungUp = false;
     void job.committed.then((found) => {
-      // The filler of `synod probe` is no evidence that users are served.
+      // The filler of `synod node probe` is no evidence that users are served.
       if (job.transactions.every(isFiller)) counted?.end(WITHDRAWN);
       if (hasHungUp) return counted?.end(HUNG_UP);
       counted?.end('refused' in found ? found.refused : SERVED);

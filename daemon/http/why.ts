@@ -1,6 +1,6 @@
 // GET /v1/why and GET /v1/explain: what this replica waits for, and how far a height, a bundle or a transaction has
 // come. This file gathers the facts, and daemon/inspect/why/ turns them into causes with stable codes and into
-// sentences. The client API uses the same class for `synod explain`.
+// sentences. The client API uses the same class for `synod why`.
 //
 // A digest may be that of a bundle or of a transaction. It is looked up in the log's index of bundles, the
 // application's index of transactions, the core, the recent refusals, and finally the newest blocks. The searches are

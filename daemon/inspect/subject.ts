@@ -1,4 +1,4 @@
-// Describes the subject of `synod explain` and /v1/explain, which is one height or one bundle (list of transactions).
+// Describes the subject of `synod why` and /v1/explain, which is one height or one bundle (list of transactions).
 // The sentence says how far the subject has come, and what it waits for. No I/O: daemon/http/why.ts collects the facts.
 //
 // The facts are those of one replica. If the subject is undecided and that replica's diagnosis has a cause, the

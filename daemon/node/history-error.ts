@@ -28,7 +28,7 @@ export const forkedHistory = (epoch: number, height: number): HistoryError =>
   new HistoryError(
     'history-fork',
     `the log has another history than the one that ended epoch ${epoch}: see block ${height}`,
-    'Somebody signed both with keys of that epoch. Keep this log for `synod audit` (`synod export --offline`), and start again with an empty dataDir.',
+    'Somebody signed both with keys of that epoch. Keep this log for `synod audit forks` (`synod audit export --offline`), and start again with an empty dataDir.',
   );
 
 /** The error for a node that received two ends of one epoch, and cannot choose between them. */

@@ -140,7 +140,10 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
   const config = await addOwnReader(context.config, secrets, context.genesis.chainId, logger);
   const nodeKey = () => readingKey(keys, epochs.last);
   if (replica.document.issuers === undefined)
-    logger.info({}, 'the chain is open: anybody who reaches a replica may write; `synod param issuers` closes it');
+    logger.info(
+      {},
+      'the chain is open: anybody who reaches a replica may write; `synod change param issuers` closes it',
+    );
   metrics.watch(replica, config.member);
   // An observer needs no backup. With an application, only a backup that holds the log counts.
   metrics.backupAgeMs = () => {

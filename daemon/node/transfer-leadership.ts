@@ -1,5 +1,5 @@
-// Carries `synod transfer-leadership` to the running node, through two files in the data directory. The node looks for
-// the request file once a second, and writes the answer file when it has finished.
+// Carries `synod node transfer-leadership` to the running node, through two files in the data directory. The node looks
+// for the request file once a second, and writes the answer file when it has finished.
 //
 // So the right to give the command is the right to write in that directory, and the node needs no port or token for it.
 

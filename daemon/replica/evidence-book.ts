@@ -1,6 +1,6 @@
 // Stores evidence (proofs of equivocation) against other replicas. A piece of evidence is a pair of conflicting
 // statements that one key has signed. The core finds such pairs, but forgets them at a restart. Operators need them
-// later, for `synod verify` and `synod audit`.
+// later, for `synod verify` and `synod audit forks`.
 //
 // The directory has one file for each piece. Each new-view that this replica entered also gets a file, which an audit
 // needs if the chain forked across a view change.

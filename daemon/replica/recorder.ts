@@ -1,6 +1,6 @@
-// The flight recorder writes the inputs of every core step to disk, so that `synod replay` can repeat the steps. A core
-// is deterministic, so its state and its inputs are enough to reproduce a bug. Of the output only a digest is kept,
-// with which a replay checks itself.
+// The flight recorder writes the inputs of every core step to disk, so that `synod node replay` can repeat the steps. A
+// core is deterministic, so its state and its inputs are enough to reproduce a bug. Of the output only a digest is
+// kept, with which a replay checks itself.
 //
 // Trouble comes without warning, so the recorder is on by default. It takes about a fortieth of a loaded replica's
 // processor time.

@@ -121,7 +121,7 @@ function startOf(cluster: BenchCluster): number {
 async function verify(cluster: BenchCluster) {
   await cluster.kill(fifth, 'SIGTERM');
   const file = join(cluster.directory, 'chain');
-  await run(['export', '--offline', '--network', join(cluster.directory, fifth, CONFIG_FILE), '--out', file]);
+  await run(['audit', 'export', '--offline', '--network', join(cluster.directory, fifth, CONFIG_FILE), '--out', file]);
   const genesis = join(cluster.directory, cluster.names[0]!, GENESIS_FILE);
   const { seconds, cpuSeconds } = await run(['verify', file, '--network', genesis]);
   rmSync(file);

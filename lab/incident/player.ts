@@ -44,7 +44,7 @@ export interface TrackPosition {
 
 /** One step of a replica, and its state afterwards. */
 export interface IncidentFrame {
-  /** As in `synod replay`: `17.204`. */
+  /** As in `synod node replay`: `17.204`. */
   readonly name: string;
   readonly inputs: readonly string[];
   readonly effects: readonly string[];

@@ -1,4 +1,4 @@
-// Reports the progress of one height or one bundle (list of transactions) at a PBFT replica, for `synod explain`.
+// Reports the progress of one height or one bundle (list of transactions) at a PBFT replica, for `synod why`.
 // These functions only read the state.
 //
 // They see only what the core holds: the pool, the undecided blocks, and the votes of the current view. For a decided

@@ -41,6 +41,6 @@ const knownView = (s: PbftState): number => Math.max(s.view.number, s.ownSignatu
 function assertKnown(known: boolean): void {
   assert(
     known,
-    'guard-behind: this key signed a vote that the guard does not remember. The disk was rolled back, or a second process has the key: stop that, then synod repair CONFIG --readmit',
+    'guard-behind: this key signed a vote that the guard does not remember. The disk was rolled back, or a second process has the key: stop that, then synod node repair CONFIG --readmit',
   );
 }

@@ -1,6 +1,6 @@
 // Describes a message between replicas in one line, such as `commit view 2 height 17 9f3a61c0`, for the traces of the
-// simulator and of `synod replay`. The line is for people and omits most fields, so nothing should parse it. It holds
-// only numbers, hex digits and fixed words, so a peer cannot put text into it.
+// simulator and of `synod node replay`. The line is for people and omits most fields, so nothing should parse it. It
+// holds only numbers, hex digits and fixed words, so a peer cannot put text into it.
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { Block } from '../chain/block.ts';

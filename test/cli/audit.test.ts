@@ -1,5 +1,5 @@
-// Tests `synod audit`, `synod evidence` and evidence in `synod verify`: which members they accuse after more than f
-// keys forge a fork. Also, a real replica sees a member sign two votes.
+// Tests `synod audit forks`, `synod audit evidence` and evidence in `synod verify`: which members they accuse after
+// more than f keys forge a fork. Also, a real replica sees a member sign two votes.
 // Suite: long, 40 s.
 
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
@@ -120,12 +120,12 @@ class Forger {
   }
 
   async audit(...args: string[]): Promise<Run & { readonly json: Report }> {
-    const run = await synod(['audit', ...args, '--network', this.path('genesis.json'), '--json']);
+    const run = await synod(['audit', 'forks', ...args, '--network', this.path('genesis.json'), '--json']);
     return { ...run, json: run.stdout === '' ? null : JSON.parse(run.stdout) };
   }
 
   words(...args: string[]): Promise<Run> {
-    return synod(['audit', ...args, '--network', this.path('genesis.json')]);
+    return synod(['audit', 'forks', ...args, '--network', this.path('genesis.json')]);
   }
 }
 
@@ -362,7 +362,7 @@ t.test('EVD-5, EPO-11: a fork in a later epoch names the members and keys of tha
   writeFileSync(path('genesis.json'), left.document);
   writeFileSync(path('net.epochs'), encodeEpochsFile(left.genesis.chainId, left.links));
   const audit = async (...args: string[]) => {
-    const run = await synod(['audit', ...args, '--network', path('genesis.json'), '--json']);
+    const run = await synod(['audit', 'forks', ...args, '--network', path('genesis.json'), '--json']);
     return { ...run, json: JSON.parse(run.stdout === '' ? 'null' : run.stdout) };
   };
   const a = await lateChain(path('a.chain'), left, 5, left.links);
@@ -384,7 +384,7 @@ t.test('EVD-5, EPO-11: a fork in a later epoch names the members and keys of tha
       [1, 'd', key('d')],
     ],
   );
-  const words = await synod(['audit', a, b, '--network', path('genesis.json')]);
+  const words = await synod(['audit', 'forks', a, b, '--network', path('genesis.json')]);
   t.match(words.stdout, /the chains fork at height 5, in epoch 1:/);
   t.match(words.stdout, new RegExp(`  b \\(epoch 1, key ${key('b2')}\\) signed commits of two blocks`));
   t.match(words.stdout, /4 of 5 members are named; f is 1, and a fork takes at least 2\n$/);
@@ -428,7 +428,7 @@ t.test('EVD-5, EPO-11: an epoch that ends twice is a fork, wherever the files be
   const later = ended(3, 'f');
   writeFileSync(path('genesis.json'), left.document);
   const audit = async (...args: string[]) => {
-    const run = await synod(['audit', ...args, '--network', path('genesis.json'), '--json']);
+    const run = await synod(['audit', 'forks', ...args, '--network', path('genesis.json'), '--json']);
     return { ...run, json: JSON.parse(run.stdout === '' ? 'null' : run.stdout) };
   };
   const names = (json: { culprits: { epoch: number; name: string }[] }) =>
@@ -445,7 +445,7 @@ t.test('EVD-5, EPO-11: an epoch that ends twice is a fork, wherever the files be
   const between = await audit(a, c);
   t.match(between, { code: 6, json: { verdict: 'too-few', fork: { height: 3 } } });
   t.strictSame(between.json.needs, [{ what: 'blocks', epoch: 0, from: 3, to: 4 }]);
-  const words = await synod(['audit', a, c, '--network', path('genesis.json')]);
+  const words = await synod(['audit', 'forks', a, c, '--network', path('genesis.json')]);
   t.match(words.stdout, /give chain files that hold the blocks 3 to 4/);
   const wholeLater = await lateChain(path('later.chain'), later, 1, []);
   const named = await audit(a, wholeLater);
@@ -605,7 +605,7 @@ t.test('ACC-1, ACC-2: a replica stores and serves evidence of double signing, al
   t.match(await fetch(`${http}/v1/evidence/${'0'.repeat(32)}`), { status: 404 });
   t.match(await fetch(`${http}/v1/evidence/..%2fsign-state`), { status: 404 });
 
-  const seen = await synod(['evidence', '--network', net, '--out', join(net, 'seen.witness')]);
+  const seen = await synod(['audit', 'evidence', '--network', net, '--out', join(net, 'seen.witness')]);
   t.equal(seen.code, 0, seen.stderr);
   t.match(
     seen.stdout,
@@ -618,14 +618,14 @@ t.test('ACC-1, ACC-2: a replica stores and serves evidence of double signing, al
 
   await puppet.close();
   await first.end();
-  const offline = await synod(['evidence', '--offline', '--network', configs[1]!, '--json']);
+  const offline = await synod(['audit', 'evidence', '--offline', '--network', configs[1]!, '--json']);
   t.match(
     JSON.parse(offline.stdout),
     { evidence: [{ id: piece?.id, keptBy: ['node-1'] }] },
     'from its files while it is down',
   );
-  t.match(await synod(['evidence', '--network', net]), { code: 4, stderr: /\[no-replica-answers\]/ });
-  t.match(await synod(['evidence', '--offline', '--network', configs[0]!]), {
+  t.match(await synod(['audit', 'evidence', '--network', net]), { code: 4, stderr: /\[no-replica-answers\]/ });
+  t.match(await synod(['audit', 'evidence', '--offline', '--network', configs[0]!]), {
     code: 0,
     stdout: /^no evidence against anybody/,
   });
@@ -636,12 +636,28 @@ t.test('ACC-1, ACC-2: a replica stores and serves evidence of double signing, al
     [piece?.id],
     'a restart forgets nothing',
   );
-  const running = await synod(['export', '--offline', '--network', configs[1]!, '--out', join(net, 'own.chain')]);
+  const running = await synod([
+    'audit',
+    'export',
+    '--offline',
+    '--network',
+    configs[1]!,
+    '--out',
+    join(net, 'own.chain'),
+  ]);
   t.match(running, { code: 1, stderr: /\[storage-locked\]/ }, 'a running replica keeps its log to itself');
   await second.end('SIGTERM');
-  const empty = await synod(['export', '--offline', '--network', configs[1]!, '--out', join(net, 'own.chain')]);
+  const empty = await synod([
+    'audit',
+    'export',
+    '--offline',
+    '--network',
+    configs[1]!,
+    '--out',
+    join(net, 'own.chain'),
+  ]);
   t.match(empty, { code: 1, stderr: /\[chain-empty\]/ });
-  const found = await synod(['audit', join(net, 'seen.witness'), ...genesisArgs]);
+  const found = await synod(['audit', 'forks', join(net, 'seen.witness'), ...genesisArgs]);
   t.match(found, { code: 5, stdout: /guilty, each by signatures of its own key:\n {2}node-3 signed commits/ });
   t.equal(toHex(secret.publicKey), toHex(genesis.initial.members[3]!.publicKey));
 });

@@ -60,26 +60,19 @@ tap.test('help, version, usage', async (t) => {
     'status',
     'why',
     'doctor',
-    'changes',
-    'explain',
     'submit',
     'follow',
-    'export',
     'backup',
     'restore',
-    'repair',
     'app',
-    'convert-log',
     'console',
-    'playground',
-    'probe',
     'verify',
-    'evidence',
     'audit',
-    'sim',
+    'node',
+    'change',
   ];
   for (const command of commands) t.match(help.stdout, new RegExp(`^  ${command}\\b`, 'm'));
-  t.match(help.stdout, /^Check proofs:\n {2}verify /m);
+  t.match(help.stdout, /^Use it:\n {2}submit /m);
   t.notMatch(help.stdout, /^Commands:/m, 'every command is in a group');
   const pages = await Promise.all(commands.map((command) => synod([command, '--help'])));
   for (const [index, page] of pages.entries()) {
@@ -306,7 +299,7 @@ tap.test(
     const home = join(net, 'node-3');
     const config = join(home, 'config.json');
     const signState = join(home, 'data', 'sign-state');
-    const looked = await synod(['repair', config]);
+    const looked = await synod(['node', 'repair', config]);
     t.match(looked, { code: 0, stdout: /sign-state: valid, has signed nothing yet\nlog: none yet\nnothing to repair/ });
 
     step(t, 'a backup has the evidence, and no marks');
@@ -321,7 +314,7 @@ tap.test(
     rmSync(evidence, { recursive: true });
     t.strictSame(readdirSync(out).sort(), ['config.json', 'config.schema.json', 'data', 'genesis.json', 'replica.key']);
     t.equal(statSync(join(out, 'replica.key')).mode & 0o777, 0o600);
-    t.match((await synod(['repair', join(out, 'config.json')])).stdout, /sign-state: in quarantine/);
+    t.match((await synod(['node', 'repair', join(out, 'config.json')])).stdout, /sign-state: in quarantine/);
     complains(t, await synod(['backup', config, '--out', out]), 'directory-not-empty', 2, /copy/);
 
     const back = join(net, 'back');
@@ -340,7 +333,7 @@ tap.test(
     t.strictSame(readdirSync(back).sort(), readdirSync(out).sort());
     t.equal(statSync(join(back, 'replica.key')).mode & 0o777, 0o600);
     t.equal(statSync(join(back, 'data', 'evidence', 'whole.witness')).mtimeMs, 1_000_000_000);
-    t.match((await synod(['repair', join(back, 'config.json')])).stdout, /sign-state: in quarantine/);
+    t.match((await synod(['node', 'repair', join(back, 'config.json')])).stdout, /sign-state: in quarantine/);
     complains(t, await synod(['restore', out, '--to', back]), 'directory-not-empty', 2, /back/);
     const elsewhere = (copy: string, fields: object) => {
       const named = join(copy, 'config.json');
@@ -394,34 +387,37 @@ tap.test(
     const bytes = readFileSync(signState);
     const { ino, birthtimeNs } = statSync(signState, { bigint: true });
     writeFileSync(`${signState}.home`, `${ino} ${birthtimeNs}\n`);
-    t.equal((await synod(['repair', config])).code, 0, 'at home');
+    t.equal((await synod(['node', 'repair', config])).code, 0, 'at home');
     const noted = (inode: bigint, born: bigint) => writeFileSync(`${signState}.home`, `${inode} ${born}\n`);
     const isBirthKept = birthtimeNs > 0n && birthtimeNs !== statSync(signState, { bigint: true }).ctimeNs;
     if (isBirthKept) {
       noted(ino + 1n, birthtimeNs);
-      t.equal((await synod(['repair', config])).code, 0, 'born once: a new mount may number it anew');
+      t.equal((await synod(['node', 'repair', config])).code, 0, 'born once: a new mount may number it anew');
       noted(ino, birthtimeNs + 1n);
-      t.equal((await synod(['repair', config])).code, 1, 'an inode is used again');
+      t.equal((await synod(['node', 'repair', config])).code, 1, 'an inode is used again');
     }
     noted(ino, 0n);
-    t.equal((await synod(['repair', config])).code, 0, 'where nobody knows when it was born, the inode counts');
+    t.equal((await synod(['node', 'repair', config])).code, 0, 'where nobody knows when it was born, the inode counts');
     noted(ino + 1n, isBirthKept ? birthtimeNs + 1n : 0n);
-    t.match(await synod(['repair', config]), { code: 1, stdout: /a copy.*\[guard-copied\]/ });
+    t.match(await synod(['node', 'repair', config]), { code: 1, stdout: /a copy.*\[guard-copied\]/ });
     complains(t, await quietStart(config), 'guard-copied', 2, /--moved[\s\S]*--readmit/);
-    complains(t, await synod(['repair', config, '--moved', '--readmit']), 'usage', 2, /readmit/);
+    complains(t, await synod(['node', 'repair', config, '--moved', '--readmit']), 'usage', 2, /readmit/);
     const marks = readFileSync(signState);
-    t.match(await synod(['repair', config, '--moved']), {
+    t.match(await synod(['node', 'repair', config, '--moved']), {
       code: 0,
       stdout: /new location accepted[\s\S]*nothing to repair/,
     });
-    t.match(await synod(['repair', config]), { code: 0 }, 'from now on');
+    t.match(await synod(['node', 'repair', config]), { code: 0 }, 'from now on');
     t.same(readFileSync(signState), marks, 'its marks are what they were');
 
     step(t, 'a damaged or missing sign-state leads to quarantine');
     writeFileSync(signState, bytes.subarray(1));
-    t.match(await synod(['repair', config]), { code: 1, stdout: /damaged \[guard-damaged\][\s\S]*next: .* --readmit/ });
-    complains(t, await synod(['repair', config, '--readmit']), 'votes-unknown', 4, /--force/);
-    t.match(await synod(['repair', config, '--readmit', '--force']), {
+    t.match(await synod(['node', 'repair', config]), {
+      code: 1,
+      stdout: /damaged \[guard-damaged\][\s\S]*next: .* --readmit/,
+    });
+    complains(t, await synod(['node', 'repair', config, '--readmit']), 'votes-unknown', 4, /--force/);
+    t.match(await synod(['node', 'repair', config, '--readmit', '--force']), {
       code: 0,
       stdout: /moved to[\s\S]*in quarantine/,
     });
@@ -431,17 +427,17 @@ tap.test(
       'nothing is deleted',
     );
     t.match(
-      await synod(['repair', config, '--readmit']),
+      await synod(['node', 'repair', config, '--readmit']),
       { code: 0, stdout: /^sign-state: in quarantine/ },
       'once is enough',
     );
     rmSync(signState);
-    t.match(await synod(['repair', config]), {
+    t.match(await synod(['node', 'repair', config]), {
       code: 1,
       stdout: /missing \[guard-missing\][\s\S]*first: is the volume of .* mounted\? Was the directory moved\?/,
     });
     for (const way of ['--log', '--moved'])
-      complains(t, await synod(['repair', config, way]), 'guard-missing', 2, /readmit/);
+      complains(t, await synod(['node', 'repair', config, way]), 'guard-missing', 2, /readmit/);
     complains(t, await quietStart(config), 'guard-missing', 1, /repair CONFIG --readmit/);
   },
 );
@@ -469,16 +465,21 @@ tap.test(
     const write = (more: object) =>
       writeFileSync(config, JSON.stringify({ ...document, genesis: '../genesis.json', member: 'node-9', ...more }));
     write({});
-    t.match(await ok('repair', config), {
+    t.match(await ok('node', 'repair', config), {
       stdout: /^sign-state: valid, has signed nothing yet\nlog: none yet\n.*start \S+ --observe\n$/,
     });
     const copy = join(dir, 'copy');
     await ok('backup', config, '--out', copy);
     t.notOk(existsSync(join(copy, 'data', 'sign-state')), 'a start would not take it from there');
-    t.match(await ok('repair', join(copy, 'config.json')), { stdout: /^sign-state: in quarantine/ });
+    t.match(await ok('node', 'repair', join(copy, 'config.json')), { stdout: /^sign-state: in quarantine/ });
     rmSync(`${key}.sign-state`);
-    t.match(await synod(['repair', config]), { code: 1, stdout: /missing \[guard-missing\][\s\S]* --readmit\n$/ });
-    t.match(await ok('repair', config, '--readmit'), { stdout: /replica\.key\.sign-state: made in quarantine/ });
+    t.match(await synod(['node', 'repair', config]), {
+      code: 1,
+      stdout: /missing \[guard-missing\][\s\S]* --readmit\n$/,
+    });
+    t.match(await ok('node', 'repair', config, '--readmit'), {
+      stdout: /replica\.key\.sign-state: made in quarantine/,
+    });
     t.notOk(existsSync(join(late, 'data', 'sign-state')));
 
     // The config has the first key and a next key.
@@ -486,28 +487,28 @@ tap.test(
     const own = join(home, 'config.json');
     await ok('keys', 'generate', join(home, 'new.key'), '--unencrypted', '--sign-state', genesis);
     writeFileSync(own, JSON.stringify({ ...JSON.parse(readFileSync(own, 'utf8')), nextKey: 'new.key' }));
-    t.match(await ok('repair', own), {
+    t.match(await ok('node', 'repair', own), {
       stdout: /^sign-state of replica\.key: valid.*\nsign-state of new\.key: valid.*\nlog: none yet\n/,
     });
     const both = join(dir, 'both');
     await ok('backup', own, '--out', both);
-    t.match(await ok('repair', join(both, 'config.json')), {
+    t.match(await ok('node', 'repair', join(both, 'config.json')), {
       stdout: /^sign-state of replica\.key: in quarantine.*\nsign-state of next\.key: in quarantine/,
     });
     t.equal(JSON.parse(readFileSync(join(both, 'config.json'), 'utf8')).nextKey, 'next.key');
     t.equal(statSync(join(both, 'next.key')).mode & 0o777, 0o600);
     // One of the two sign-states is lost, so the other may be out of date.
     rmSync(join(home, 'data', 'sign-state'));
-    await ok('repair', own, '--readmit', '--force');
-    t.match(await ok('repair', own), {
+    await ok('node', 'repair', own, '--readmit', '--force');
+    t.match(await ok('node', 'repair', own), {
       stdout: /^sign-state of replica\.key: in quarantine.*\nsign-state of new\.key: in quarantine/,
     });
     // The next key is now current, and its sign-state is lost. The first key's sign-state must not be used instead.
     const { nextKey: _, ...rest } = JSON.parse(readFileSync(own, 'utf8'));
     writeFileSync(own, JSON.stringify({ ...rest, key: 'new.key' }));
     rmSync(join(home, 'new.key.sign-state'));
-    t.match(await synod(['repair', own]), { code: 1, stdout: /^sign-state: missing \[guard-missing\]/ });
-    await ok('repair', own, '--readmit', '--force');
+    t.match(await synod(['node', 'repair', own]), { code: 1, stdout: /^sign-state: missing \[guard-missing\]/ });
+    await ok('node', 'repair', own, '--readmit', '--force');
     t.ok(existsSync(join(home, 'new.key.sign-state')));
     complains(t, await quietStart(config), 'config-genesis', 2, /node-9/);
   },

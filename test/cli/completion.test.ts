@@ -18,7 +18,7 @@ t.test('bash completes commands, options, choices and paths', { skip }, async (t
   writeFileSync(join(cwd, 'bin/synod'), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
   const lines = {
     'doc\t': 'doctor',
-    'member rot\teast --pl\t': 'member rotate east --plan',
+    'change member rot\teast --pl\t': 'change member rotate east --plan',
     'init net --protocol ra\t': 'init net --protocol raft',
     'why --network har\t': 'why --network harbour/',
     'start harbour/no\t': 'start harbour/node-0/',

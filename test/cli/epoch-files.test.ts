@@ -290,7 +290,16 @@ t.test('without a network directory, a plan asks the given HTTP APIs', async (t)
     if (address === null || typeof address === 'string') throw new Error('no port');
     return ['--replica', `http://127.0.0.1:${address.port}/`];
   };
-  const add = ['member', 'add', 'e', '--key', toHex(replicaKey('e').publicKey), '--network', at('genesis.json')];
+  const add = [
+    'change',
+    'member',
+    'add',
+    'e',
+    '--key',
+    toHex(replicaKey('e').publicKey),
+    '--network',
+    at('genesis.json'),
+  ];
   const members = [...(await api('a', 9_000, 10)), ...(await api('b', 8_990, 10))];
   const comes = await api('e', 1_000, 500);
   const stays = await api('e', 1_000, 10);
@@ -317,7 +326,7 @@ t.test('without a network directory, a plan asks the given HTTP APIs', async (t)
   t.match(await plan(), { epoch: 0, live: null, catchUp: [{ asked: 'no-http-api' }] });
 
   t.equal((await synod(...add, ...members, '--out', at('add.json'))).code, 0);
-  const shown = await synod('control', 'show', at('add.json'), '--network', at('genesis.json'), ...members, ...comes);
+  const shown = await synod('change', 'show', at('add.json'), '--network', at('genesis.json'), ...members, ...comes);
   t.match(shown.stdout, /^ends epoch 1:\n/);
   t.match(shown.stdout, /^e is \d+ blocks behind, 1024 may be; it gains \d+ a second; close in \d+ s$/m);
   t.match(await synod(...add, '--replica', 'nowhere', '--plan'), { code: 2, stderr: /an address such as http:/ });
@@ -577,6 +586,7 @@ t.test('from a plan to a fully signed change, without a cluster or a network', a
   for (const name of ['east', 'east-operator'])
     t.equal((await synod('keys', 'generate', at(`${name}.key`), '--unencrypted')).code, 0);
   const add = [
+    'change',
     'member',
     'add',
     'east',
@@ -597,39 +607,49 @@ t.test('from a plan to a fully signed change, without a cluster or a network', a
   t.equal((await synod(...add, ...genesisFlag, '--out', at('add.json'))).code, 0);
   t.equal((await synod(...add, ...genesisFlag, '--out', at('add.json'))).code, 2, 'never over another file');
   for (const i of [0, 1])
-    t.equal((await synod('control', 'sign', at('add.json'), '--key', operator(i), ...genesisFlag)).code, 0);
+    t.equal((await synod('change', 'sign', at('add.json'), '--key', operator(i), ...genesisFlag)).code, 0);
   t.equal(
-    (await synod('control', 'sign', at('add.json'), '--key', operator(2), ...genesisFlag, '--out', at('copy.json')))
+    (await synod('change', 'sign', at('add.json'), '--key', operator(2), ...genesisFlag, '--out', at('copy.json')))
       .code,
     0,
   );
-  t.equal((await synod('control', 'combine', at('add.json'), at('copy.json'), '--out', at('all.json'))).code, 0);
-  const early = await synod('control', 'show', at('all.json'), ...genesisFlag);
+  t.equal((await synod('change', 'combine', at('add.json'), at('copy.json'), '--out', at('all.json'))).code, 0);
+  const early = await synod('change', 'show', at('all.json'), ...genesisFlag);
   t.equal(early.code, 3);
   t.match(early.stdout, /\[control-join-missing\]/);
-  t.equal((await synod('member', 'promote', at('all.json'), '--key', at('east.key'), '--at', '7')).code, 0);
-  const done = await synod('control', 'show', at('all.json'), ...genesisFlag, '--height', '9');
+  t.equal((await synod('change', 'member', 'promote', at('all.json'), '--key', at('east.key'), '--at', '7')).code, 0);
+  const done = await synod('change', 'show', at('all.json'), ...genesisFlag, '--height', '9');
   t.equal(done.code, 0);
   t.match(done.stdout, /east was 2 blocks behind when it signed; 1024 may be\n/);
   t.match(done.stdout, /it can be ordered in the next block as it is\n$/);
-  const far = await synod('control', 'show', at('all.json'), ...genesisFlag, '--height', '2000');
+  const far = await synod('change', 'show', at('all.json'), ...genesisFlag, '--height', '2000');
   t.match(far.stdout, /1993 blocks behind; limit: 1024 \[control-join-far\]/, 'refused with the distance');
 
   const refused: [string[], string, number][] = [
-    [['member', 'remove', 'node-0', ...genesisFlag, '--out', at('x.json')], 'control-member-count', 3],
-    [['param', 'set', 'viewTimeoutMs=100', ...genesisFlag, '--out', at('x.json')], 'control-parameter', 3],
-    [['param', 'set', 'speed=100', ...genesisFlag, '--out', at('x.json')], 'usage', 2],
-    [['param', 'policy', '9', ...genesisFlag, '--out', at('x.json')], 'control-policy', 3],
+    [['change', 'member', 'remove', 'node-0', ...genesisFlag, '--out', at('x.json')], 'control-member-count', 3],
+    [['change', 'param', 'set', 'viewTimeoutMs=100', ...genesisFlag, '--out', at('x.json')], 'control-parameter', 3],
+    [['change', 'param', 'set', 'speed=100', ...genesisFlag, '--out', at('x.json')], 'usage', 2],
+    [['change', 'param', 'policy', '9', ...genesisFlag, '--out', at('x.json')], 'control-policy', 3],
     [
-      ['member', 'rotate', 'node-1', '--key', at('net/node-2/replica.key'), ...genesisFlag, '--out', at('x.json')],
+      [
+        'change',
+        'member',
+        'rotate',
+        'node-1',
+        '--key',
+        at('net/node-2/replica.key'),
+        ...genesisFlag,
+        '--out',
+        at('x.json'),
+      ],
       'control-key-taken',
       3,
     ],
-    [['member', 'remove', 'node-0', ...genesisFlag], 'usage', 2],
-    [['member', 'remove', 'node-0', '--plan'], 'usage', 2],
-    [['control', 'sign', at('all.json'), '--key', at('east-operator.key'), ...genesisFlag], 'operator-unknown', 2],
-    [['control', 'show', at('net/genesis.json'), ...genesisFlag], 'control-file-malformed', 2],
-    [['member', 'promote', at('all.json'), '--key', at('net/node-0/replica.key'), '--at', '1'], 'usage', 2],
+    [['change', 'member', 'remove', 'node-0', ...genesisFlag], 'usage', 2],
+    [['change', 'member', 'remove', 'node-0', '--plan'], 'usage', 2],
+    [['change', 'sign', at('all.json'), '--key', at('east-operator.key'), ...genesisFlag], 'operator-unknown', 2],
+    [['change', 'show', at('net/genesis.json'), ...genesisFlag], 'control-file-malformed', 2],
+    [['change', 'member', 'promote', at('all.json'), '--key', at('net/node-0/replica.key'), '--at', '1'], 'usage', 2],
   ];
   for (const [args, code, exit] of refused) {
     const run = await synod(...args);
@@ -641,7 +661,7 @@ t.test('from a plan to a fully signed change, without a cluster or a network', a
   const bent = JSON.parse(readFileSync(at('all.json'), 'utf8'));
   writeFileSync(at('bent.json'), JSON.stringify({ ...bent, epoch: 1 }));
   t.match(
-    (await synod('control', 'show', at('bent.json'), ...genesisFlag)).stderr,
+    (await synod('change', 'show', at('bent.json'), ...genesisFlag)).stderr,
     /not those of the payload \[control-file-malformed\]/,
   );
   t.equal(asEpoch(0), bent.epoch);
@@ -664,7 +684,7 @@ t.test('a change that was not applied is not reported as applied', async (t) => 
   world.idle(2).end(setting(5, abc));
   const { chainId } = world.genesis;
   const submit = (name: string, http: string) =>
-    synod('control', 'submit', at(name), '--network', at('genesis.json'), '--replica', http);
+    synod('change', 'submit', at(name), '--network', at('genesis.json'), '--replica', http);
 
   // The epoch ends before the change arrives, or while the change waits.
   const over = await fakeApi(t, { epochs: () => encodeEpochsFile(chainId, world.links) });
@@ -695,7 +715,7 @@ t.test('a change that was not applied is not reported as applied', async (t) => 
   const bent = Uint8Array.from(link!, (byte, i) => (i === link!.length - 100 ? byte ^ 1 : byte));
   const liar = await fakeApi(t, { epochs: () => encodeEpochsFile(chainId, [bent]) });
   const run = await synod(
-    'control',
+    'change',
     'submit',
     at(ours),
     '--network',
@@ -731,7 +751,19 @@ t.test('a plan is for the last epoch that any HTTP API of the network can prove'
     writeFileSync(at(`net/${member}/config.json`), JSON.stringify(config));
   }
   const planned = async (...args: string[]) => {
-    const plan = ['param', 'set', 'window=5', '--network', at('net'), '--height', '9', '--plan', '--json', ...args];
+    const plan = [
+      'change',
+      'param',
+      'set',
+      'window=5',
+      '--network',
+      at('net'),
+      '--height',
+      '9',
+      '--plan',
+      '--json',
+      ...args,
+    ];
     const { stdout, stderr } = await synod(...plan);
     return { plan: JSON.parse(stdout), stderr };
   };
@@ -747,5 +779,5 @@ t.test('a plan is for the last epoch that any HTTP API of the network can prove'
   writeFileSync(`${own}/d/epochs`, readFileSync(at('net.epochs')));
   writeFileSync(`${own}/genesis.json`, readFileSync(at('net/genesis.json')));
   t.match(await planned('--network', own), { plan: present }, "a silent replica's own proofs");
-  t.match(await synod('changes', '--network', own), { code: 0, stdout: /^epoch 2,/m });
+  t.match(await synod('change', 'list', '--network', own), { code: 0, stdout: /^epoch 2,/m });
 });

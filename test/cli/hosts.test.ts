@@ -112,7 +112,7 @@ t.test("root leaves only files of the node's user", { skip }, async (t) => {
   fs.chmodSync(dir, 0o755);
   fs.writeFileSync(at('../../pass'), 'only root may read this', { mode: 0o600 });
   for (const line of [
-    `token create ops ${node} --role read`,
+    `node token create ops ${node} --role read`,
     `keys generate ${at('new.key')} --sign-state --network ${node} --unencrypted`,
     `keys encrypt ${at('new.key')} --passphrase-file pass`,
     `recover accept ${'ab'.repeat(32)} --network ${node}`,

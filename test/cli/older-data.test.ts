@@ -44,7 +44,7 @@ t.test('[VER-7] no command uses a node or a backup with earlier rules', async (t
   const before = filesIn('.');
   for (const args of [
     ['start', 'net/node-2'],
-    ['repair', 'net/node-2', '--log'],
+    ['node', 'repair', 'net/node-2', '--log'],
     ['restore', 'old', '--to', 'new', '--force'],
   ])
     t.match(

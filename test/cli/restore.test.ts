@@ -124,7 +124,7 @@ t.test('[LOG-22] the commands find a block that has its checksums, and no proof'
   };
   await history(dataDir).finally(() => Object.assign(Batch.prototype, { put }));
   t.match(await synod(['backup', '--check', 'own'], { cwd }), { code: 3, stderr: /would not restore.*3: unprovable/ });
-  t.match(await synod(['repair', 'own'], { cwd }), { code: 1, stdout: /is damaged \(decided 3: unprovable\)/ });
+  t.match(await synod(['node', 'repair', 'own'], { cwd }), { code: 1, stdout: /is damaged \(decided 3: unprovable\)/ });
 });
 
 t.test('with `pruneWithoutSnapshots`, the check accepts a pruned log without a state', async (t) => {

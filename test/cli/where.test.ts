@@ -23,73 +23,71 @@ const config = at('net/node-1/config.json');
 const change = at('change.json');
 const key = at('net/operators/node-0.key');
 await synod(['init', net, '--unencrypted']);
-await synod(['param', 'set', 'window=5', '--network', genesis, '--out', change]);
+await synod(['change', 'param', 'set', 'window=5', '--network', genesis, '--out', change]);
 mkdirSync(at('empty'));
 process.chdir(at('empty'));
 t.teardown(() => process.chdir('/'));
 
 /** These commands make new networks or nodes, or read single files. `dev` takes --network, but no default. */
-const nowhere =
-  `demo, playground, init, keys show, keys encrypt, keys decrypt, genesis assemble, genesis show, genesis accept,
-  genesis sign, genesis join, observe, sim, member promote, control combine, restore, app serve, completion`.split(
-    /,\s+/,
-  );
+const nowhere = `demo, init, keys show, keys encrypt, keys decrypt, genesis assemble, genesis show, genesis accept,
+  genesis sign, genesis join, observe, change member promote, change combine, restore, app serve, completion`.split(
+  /,\s+/,
+);
 
 /** Every other command, with the arguments that it cannot do without. */
 const lines: Readonly<Record<string, readonly string[]>> = {
   'keys generate': ['new.key', '--unencrypted', '--sign-state'],
-  'token create': ['ops', '--role', 'read'],
-  'token list': [],
-  'token export': [],
-  'token import': ['--none'],
-  'token revoke': ['ops'],
+  'node token create': ['ops', '--role', 'read'],
+  'node token list': [],
+  'node token export': [],
+  'node token import': ['--none'],
+  'node token revoke': ['ops'],
   'app check': ['app.js', '--replay', 'net.chain'],
   'app set-aside': [],
-  'app skip': ['0'.repeat(64), '--plan'],
-  'app switch': ['2', '--plan'],
+  'change app skip': ['0'.repeat(64), '--plan'],
+  'change app switch': ['2', '--plan'],
   start: ['--app', 'none.js'],
-  probe: [],
-  'transfer-leadership': [],
+  'node probe': [],
+  'node transfer-leadership': [],
   submit: ['hello'],
   'ledger send': ['{}', '--key', key],
   'ledger fate': ['00'],
   'ledger get': ['key'],
   'ledger list': [],
   follow: [],
-  export: ['--out', 'net.chain'],
+  'audit export': ['--out', 'net.chain'],
   verify: [change],
-  evidence: [],
-  audit: [change],
+  'audit evidence': [],
+  'audit forks': [change],
   doctor: [],
   status: [],
   console: [],
   why: [],
-  explain: ['1'],
-  replay: [],
-  'member add': ['east', '--key', key, '--plan'],
-  'member remove': ['east', '--plan'],
-  'member revoke': ['east', '--plan'],
-  'member suspend': ['east', '--plan'],
-  'member resume': ['east', '--plan'],
-  'member rotate': ['east', '--key', key, '--plan'],
-  'member operator': ['east', '--key', key, '--plan'],
-  'member address': ['east', 'none', '--plan'],
-  'param rules': ['2', '--plan'],
-  'param set': ['window=5', '--plan'],
-  'param issuers': [key, '--plan'],
-  'param policy': ['3', '--plan'],
-  'param protocol': ['raft', '--plan'],
+  'node replay': [],
+  'change member add': ['east', '--key', key, '--plan'],
+  'change member remove': ['east', '--plan'],
+  'change member revoke': ['east', '--plan'],
+  'change member suspend': ['east', '--plan'],
+  'change member resume': ['east', '--plan'],
+  'change member rotate': ['east', '--key', key, '--plan'],
+  'change member operator': ['east', '--key', key, '--plan'],
+  'change member address': ['east', 'none', '--plan'],
+  'change param rules': ['2', '--plan'],
+  'change param set': ['window=5', '--plan'],
+  'change param issuers': [key, '--plan'],
+  'change param policy': ['3', '--plan'],
+  'change param protocol': ['raft', '--plan'],
   'grant add': [key, '--key', key],
   'grant revoke': [key, '--key', key],
   'grant submit': [change],
   'grant list': [],
-  changes: [],
-  'control show': [change],
-  'control sign': [change, '--key', key],
-  'control submit': [change, '--timeout', '1ms'],
+  'change list': [],
+  'change show': [change],
+  'change sign': [change, '--key', key],
+  'change submit': [change, '--timeout', '1ms'],
   backup: ['--out', 'copy'],
-  repair: [],
-  'convert-log': [],
+  'node repair': [],
+  'node convert-log': [],
   'recover freeze': ['--out', 'memory'],
   'recover draft': [change, '--plan'],
   'recover accept': [change],
@@ -123,14 +121,14 @@ t.test('every command looks in the current folder, and says so if no network is 
   for (const [name, args] of Object.entries(lines))
     await t.rejects(
       (await program()).parseAsync([...name.split(' '), ...args], { from: 'user' }),
-      { code: 'usage', exit: 2, message: ['verify', 'audit'].includes(name) ? distrust : nothingHere },
+      { code: 'usage', exit: 2, message: ['verify', 'audit forks'].includes(name) ? distrust : nothingHere },
       name,
     );
 });
 
 t.test('a command that cannot be undone names its default', async (t) => {
-  const names = `keys generate, token create, token revoke, submit, grant add, grant revoke, grant submit, control sign,
-    control submit, repair, convert-log, recover freeze, recover accept, start`.split(/,\s+/);
+  const names = `keys generate, node token create, node token revoke, submit, grant add, grant revoke, grant submit,
+    change sign, change submit, node repair, node convert-log, recover freeze, recover accept, start`.split(/,\s+/);
   // The line comes first, whether or not the command then succeeds. With damaged epoch proofs, none waits for a peer.
   const copy = at('copy');
   cpSync(node, copy, { recursive: true });
@@ -141,15 +139,23 @@ t.test('a command that cannot be undone names its default', async (t) => {
     const { stderr } = await synod([...name.split(' '), ...lines[name]!], { cwd: copy });
     t.match(stderr, new RegExp(said('the current folder')), name);
   }
-  t.match((await synod(['repair'], { env: { SYNOD_NETWORK: copy } })).stderr, new RegExp(said('SYNOD_NETWORK')));
-  t.match(await synod(['repair', node]), { code: 0, stderr: /^$/ }, 'a given node needs no such line');
+  t.match(
+    (await synod(['node', 'repair'], { env: { SYNOD_NETWORK: copy } })).stderr,
+    new RegExp(said('SYNOD_NETWORK')),
+  );
+  t.match(await synod(['node', 'repair', node]), { code: 0, stderr: /^$/ }, 'a given node needs no such line');
 });
 
 t.test('a verifier does not trust a genesis document that may have come with the file', async (t) => {
-  for (const name of ['verify', 'audit']) {
-    for (const cwd of [net, node]) t.match(await synod([name, change], { cwd }), { code: 2, stderr: distrust }, name);
-    t.match(await synod([name, change, '--network', '.'], { cwd: node }), { code: 3 }, 'the file is read');
-    t.match(await synod([name, change], { env: { SYNOD_NETWORK: net } }), { code: 3 });
+  for (const name of ['verify', 'audit forks']) {
+    for (const cwd of [net, node])
+      t.match(await synod([...name.split(' '), change], { cwd }), { code: 2, stderr: distrust }, name);
+    t.match(
+      await synod([...name.split(' '), change, '--network', '.'], { cwd: node }),
+      { code: 3 },
+      'the file is read',
+    );
+    t.match(await synod([...name.split(' '), change], { env: { SYNOD_NETWORK: net } }), { code: 3 });
   }
 });
 
@@ -160,7 +166,7 @@ t.test('a step that cannot be undone is refused if the defaults disagree', async
       code: 2,
       stderr: /the current folder is another node/,
     });
-  t.match(await synod(['repair'], { cwd, env: { SYNOD_NETWORK: cwd } }), { code: 0 });
+  t.match(await synod(['node', 'repair'], { cwd, env: { SYNOD_NETWORK: cwd } }), { code: 0 });
 });
 
 t.test('a folder with two different genesis documents names no network', async (t) => {
@@ -223,7 +229,7 @@ t.test('--replica adds an address or replaces that of its name', async (t) => {
 });
 
 t.test('the file `tokens` in the directory supplies tokens, unless SYNOD_TOKEN_FILE names another', async (t) => {
-  const { stdout } = await synod(['token', 'create', 'ops', node, '--role', 'read']);
+  const { stdout } = await synod(['node', 'token', 'create', 'ops', node, '--role', 'read']);
   const [url, token] = stdout.trim().split(' ');
   writeFileSync(join(node, 'tokens'), stdout);
   findNode(node);

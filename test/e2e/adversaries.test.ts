@@ -53,7 +53,7 @@ interface Attack {
   /** Runs before the clients start. */
   begin?(play: Play): Promise<void>;
   act?(play: Play): Promise<unknown>;
-  /** Runs afterwards. `verified` is the output of `synod verify` for the result of `synod evidence`. */
+  /** Runs afterwards. `verified` is the output of `synod verify` for the result of `synod audit evidence`. */
   readonly evidence?: { readonly of: string; readonly words: RegExp };
 }
 
@@ -104,15 +104,15 @@ function attack(name: string, title: string, { lies = {}, faulty = [], config, b
 }
 
 /**
- * Exports the honest replicas' evidence with `synod evidence`,
+ * Exports the honest replicas' evidence with `synod audit evidence`,
  * and checks it with `synod verify` and the genesis document alone.
  */
 async function checkEvidence({ t, stage }: Play, { of, words }: NonNullable<Attack['evidence']>): Promise<void> {
   for (const [index, name] of stage.honest.entries()) {
     const out = join(stage.directory, `${name}-${index}.witness`);
     const config = join(stage.directory, name, CONFIG_FILE);
-    const given = await eventually('synod evidence ends', () =>
-      synod(['evidence', '--offline', '--network', config, '--out', out, '--json']),
+    const given = await eventually('synod audit evidence ends', () =>
+      synod(['audit', 'evidence', '--offline', '--network', config, '--out', out, '--json']),
     );
     t.equal(given.code, 0, `${name}: ${given.stderr}`);
     const culprits = (JSON.parse(given.stdout).evidence ?? []).map(

@@ -148,7 +148,7 @@ part('memory')?.test(
       writeFileSync(file, JSON.stringify({ ...JSON.parse(readFileSync(file, 'utf8')), ...ports }));
       const second = await synod(['start', file]);
       t.match(second, { code: 2, stderr: /\[guard-copied\]/ }, 'a copy does not start');
-      t.match(await synod(['repair', join(home, 'config.json')]), { code: 1, stderr: /\[guard-locked\]/ });
+      t.match(await synod(['node', 'repair', join(home, 'config.json')]), { code: 1, stderr: /\[guard-locked\]/ });
 
       // A2, A19: the whole directory is lost; the key and the config come from a backup.
       const backup = join(stage.directory, 'backup');
@@ -167,10 +167,13 @@ part('memory')?.test(
       t.match(await synod(['backup', join(home, 'config.json'), '--out', whole, '--with-log']), { code: 0 });
       // Opening a log changes its files, and `restore` refuses a changed backup.
       cpSync(whole, `${whole}-opened`, { recursive: true });
-      const restored = await synod(['repair', join(`${whole}-opened`, 'config.json')]);
+      const restored = await synod(['node', 'repair', join(`${whole}-opened`, 'config.json')]);
       t.match(restored, { code: 0, stdout: /in quarantine[\s\S]*log: valid, blocks 1 to/ }, 'the log too, no marks');
       rmSync(join(data, 'log'), { recursive: true });
-      t.match(await synod(['repair', join(home, 'config.json'), '--log']), { code: 0, stdout: /nothing to repair/ });
+      t.match(await synod(['node', 'repair', join(home, 'config.json'), '--log']), {
+        code: 0,
+        stdout: /nothing to repair/,
+      });
       stage.start(patient);
       await eventually('it votes', () => isReady(stage));
       await votes(play, 'without a log');
@@ -178,7 +181,7 @@ part('memory')?.test(
       // The sign-state is lost, the log is there.
       await stage.kill([patient]);
       rmSync(join(data, 'sign-state'));
-      t.match(await synod(['repair', join(home, 'config.json'), '--readmit']), { code: 0 });
+      t.match(await synod(['node', 'repair', join(home, 'config.json'), '--readmit']), { code: 0 });
       stage.start(patient);
       await readmitted(play, () => true);
 

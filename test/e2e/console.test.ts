@@ -22,7 +22,7 @@ t.test('[CON-3] the headline names each outage, and no honest member is accused'
   const file = await net.change(
     'node-0',
     signed.map((name) => `net/operators/${name}.key`),
-    ['param', 'set', 'blockBundlesMax=512'],
+    ['change', 'param', 'set', 'blockBundlesMax=512'],
   );
   const program = new Program(['console', '--network', 'net', '--change', `${file}.1`], { cwd: net.dir });
   net.nodes.set('console', program);

@@ -42,7 +42,10 @@ for (const protocol of casesOf(protocols, ['pbft']))
       await order(own, 'one');
       await net.inEpoch(0, mains);
       const operators = names.slice(0, 3).map((name) => `net/operators/${name}.key`);
-      await net.submit('node-0', await net.change('node-0', operators, ['param', 'set', 'blockBundlesMax=512']));
+      await net.submit(
+        'node-0',
+        await net.change('node-0', operators, ['change', 'param', 'set', 'blockBundlesMax=512']),
+      );
       await net.inEpoch(1, mains);
       await net.kill(['own', 'node-1']);
       net.start('node-1');

@@ -33,7 +33,7 @@ write(
 await ok('init net --unencrypted --protocol raft --param viewTimeoutMs=3000');
 write('net/node-0/config.json', JSON.stringify({ ...net.config('node-0'), reading: 'closed' }));
 for (const name of ['node-0', 'node-1', 'node-2']) net.start(name, '--app', join(net.dir, 'ledger.mjs'));
-write('token', await ok('token create shop net/node-0 --role submit,read'));
+write('token', await ok('node token create shop net/node-0 --role submit,read'));
 const authorization = `Bearer ${/synod_\w+/.exec(readFileSync(join(net.dir, 'token'), 'utf8'))}`;
 
 type Proxy = (asked: IncomingMessage, answer: ServerResponse) => unknown;
@@ -64,7 +64,7 @@ const post = (body: string) =>
 
 t.test('a working probe is no evidence of users, and each broken proxy fails it', { timeout: 0 }, async (t) => {
   const probe = (timeout: string) =>
-    net.synod('probe', 'net/genesis.json', '--url', url, '--token-file', 'token', '--timeout', timeout);
+    net.synod('node', 'probe', 'net/genesis.json', '--url', url, '--token-file', 'token', '--timeout', timeout);
   await eventually('the probe passes', async () => (await probe('30s')).code === 0);
   t.match(await says(/"healthy":true,"level"/), { words: /the nodes pass their own trials, but no user/ });
   const cached = await post('synod-v1:filler\0');

@@ -59,7 +59,7 @@ t.test('[LOG-10] [LOG-18] an archive returns after the others have pruned', asyn
   }
   for (const name of pruning)
     await eventually(`${name} has pruned`, async () => ((await status(name))?.lowest ?? 0) > 10);
-  const exported = (...more: string[]) => synod('export', '--out', 'part.chain', ...more);
+  const exported = (...more: string[]) => synod('audit', 'export', '--out', 'part.chain', ...more);
   t.match(await exported('--network', 'net', '--to', '3'), { code: 1, stderr: /lies above 3.*blocks-missing/s });
   t.notOk(existsSync(join(dir, 'part.chain')));
 

@@ -25,9 +25,11 @@ t.test(
     // A mistake, found before the start: nothing is lost.
     await stop('node-3');
     const config = (name: string) => `net/${name}/config.json`;
-    await ok('repair', config('node-3'), '--readmit');
-    t.match(await ok('repair', config('node-3'), '--undo'), { stdout: /as it was before[\s\S]*valid, has signed/ });
-    t.match(await synod('repair', config('node-3'), '--undo'), { code: 1, stderr: /\[nothing-to-undo\]/ });
+    await ok('node', 'repair', config('node-3'), '--readmit');
+    t.match(await ok('node', 'repair', config('node-3'), '--undo'), {
+      stdout: /as it was before[\s\S]*valid, has signed/,
+    });
+    t.match(await synod('node', 'repair', config('node-3'), '--undo'), { code: 1, stderr: /\[nothing-to-undo\]/ });
 
     await ok('backup', config('node-3'), '--out', 'copy');
     renameSync(join(net.dir, 'net/node-3'), join(net.dir, 'burnt'));
@@ -36,7 +38,7 @@ t.test(
 
     // At first no member knows the outcome; later all do.
     await stop('node-2');
-    const readmit = () => synod('repair', config('node-2'), '--readmit');
+    const readmit = () => synod('node', 'repair', config('node-2'), '--readmit');
     t.match(await readmit(), { code: 4, stderr: /no answer from node-3: .*\[votes-unknown\]/ });
     start('node-3');
     await eventually('node-3 answers', async () => (await status('node-3')) !== null);
@@ -52,6 +54,10 @@ t.test(
     const transactions = (await ok('follow', '--network', 'net', '--from', '2', '--to', '3', '--json')).stdout;
     t.match(transactions, Buffer.from('synod-v1:filler\0').toString('base64'), 'what it has ordered says what it is');
     await stop('node-2');
-    t.match(await ok('repair', config('node-2'), '--readmit'), { stdout: /made in quarantine/ }, 'now it is its turn');
+    t.match(
+      await ok('node', 'repair', config('node-2'), '--readmit'),
+      { stdout: /made in quarantine/ },
+      'now it is its turn',
+    );
   },
 );

@@ -84,7 +84,7 @@ t.test('the doctor before a start', async (t) => {
   t.equal(checkOpenFiles(config, 5, 256).result, 'warn');
   t.equal(checkOpenFiles(config, 5, 65_536).result, 'ok');
   t.equal((await checkSpace({ ...config, diskReserveMiB: 2 ** 32 })).result, 'fail');
-  t.match(await net.synod('changes', '--network', 'net'), { code: 4, stdout: /^$/ });
+  t.match(await net.synod('change', 'list', '--network', 'net'), { code: 4, stdout: /^$/ });
   await net.ok('backup', config.file, '--out', 'early');
 });
 
@@ -99,16 +99,16 @@ t.test('a member is removed: its signature stays in the history, and its gauges 
     await net.change(
       'node-1',
       signed.map((name) => `net/operators/${name}.key`),
-      ['member', 'remove', 'node-0'],
+      ['change', 'member', 'remove', 'node-0'],
     ),
   );
   await net.inEpoch(1, names);
   await net.ok('submit', '--network', 'net', 'hello');
-  const [change] = JSON.parse((await net.ok('changes', '--network', 'net', '--json')).stdout);
+  const [change] = JSON.parse((await net.ok('change', 'list', '--network', 'net', '--json')).stdout);
   t.match(change, { epoch: 1, words: ['remove member node-0'], signed, unsigned: ['node-2'], recovery: false });
   t.ok(change.time >= began);
   t.match(
-    (await net.ok('changes', ...GENESIS, '--epochs', config.epochsFile)).stdout,
+    (await net.ok('change', 'list', ...GENESIS, '--epochs', config.epochsFile)).stdout,
     /^epoch 1, height \d+, 20.*Z\n.*\n.*node-4; not by node-2\n$/,
   );
   states.healthy = await scraped(

@@ -149,7 +149,7 @@ tap.test('a network under every command', async (t) => {
 
   await t.test('export and verify', async (t) => {
     await settled();
-    const done = await synod(['export', ...net, '--out', 'net.chain'], dir);
+    const done = await synod(['audit', 'export', ...net, '--out', 'net.chain'], dir);
     t.match(done, { code: 0, stdout: /^net\.chain: blocks 1 to \d+, 302 transactions/ });
     t.match(await synod(['verify', 'net.chain', ...genesisFlag], dir), {
       code: 0,
@@ -171,12 +171,12 @@ tap.test('a network under every command', async (t) => {
   // With the replicas stopped, export each chain from its log. All must be equal.
   for (const name of ['node-0', 'node-1']) {
     const own = await synod(
-      ['export', '--offline', '--network', `net/${name}/config.json`, '--out', `${name}.chain`],
+      ['audit', 'export', '--offline', '--network', `net/${name}/config.json`, '--out', `${name}.chain`],
       dir,
     );
     t.match(own, { code: 0, stdout: new RegExp(`^${name}\\.chain: blocks 1 to \\d+, 302 transactions`) }, own.stderr);
   }
-  t.match(await synod(['audit', 'node-0.chain', 'node-1.chain', 'net.chain', ...genesisFlag], dir), {
+  t.match(await synod(['audit', 'forks', 'node-0.chain', 'node-1.chain', 'net.chain', ...genesisFlag], dir), {
     code: 0,
     stdout: /where they overlap they are one chain\nnothing is proved against anybody\n$/,
   });
@@ -207,9 +207,9 @@ tap.test('why: two of four are stopped, and it says which; nothing is ordered, a
     stderr: '',
   });
   t.match(await synod(['submit', ...net], dir, 'hello\n'), { code: 0 });
-  t.match(await told(/^block 1 is decided: node-/, ['explain', '1', ...net]), { code: 0 });
+  t.match(await told(/^block 1 is decided: node-/, ['why', '1', ...net]), { code: 0 });
   const sha256 = '5891b5b522d5df086d0ff0b110fbd9d21bb4fc7163af34d08286a2e846f6be03';
-  t.match(await told(/is decided/, ['explain', sha256, ...net]), {
+  t.match(await told(/is decided/, ['why', sha256, ...net]), {
     code: 0,
     stdout: /^this transaction, number 0 of its bundle, is decided: block 1, index 0\n$/,
   });
@@ -226,7 +226,7 @@ tap.test('why: two of four are stopped, and it says which; nothing is ordered, a
   t.match(await told(heard, ['why', '--network', 'net/node-2/config.json']), { code: 1 });
   const fromDead = await told(/nothing is ordered: 2 of 4/, ['status', '--network', 'net/node-1']);
   t.match(fromDead.stdout, /\nnode-0 +\d.*\nnode-1 .*no report.*\n.*\n.*\nnothing is ordered: 2 of 4/, '[CON-7]');
-  const plan = await synod(['param', 'set', 'window=2', '--plan', '--network', 'net/node-0'], dir);
+  const plan = await synod(['change', 'param', 'set', 'window=2', '--plan', '--network', 'net/node-0'], dir);
   t.match(plan.stdout, 'node-0, node-2 answer; node-1, node-3 do not', '[CON-7] from one seat');
   const json = JSON.parse((await synod(['why', ...net, ...patient, '--json'], dir)).stdout);
   t.match(json, {
@@ -239,7 +239,7 @@ tap.test('why: two of four are stopped, and it says which; nothing is ordered, a
 
   const stuck = begun(t, ['submit', ...net, 'stuck'], dir);
   const position = createHash('sha256').update('stuck').digest('hex');
-  const explain = ['explain', position, ...net];
+  const explain = ['why', position, ...net];
   const waits = /is in a block that is not decided yet: block 2 is proposed, .*2 of 4 prepares|waits in the pool/;
   await told(waits, explain);
   await told(/Why not yet: 2 of 4 replicas answer, 3 are needed/, explain);

@@ -34,7 +34,7 @@ t.test("[AUTH-12] the main commands work in a node's folder, without the folders
     });
 
   const probe = await eventually('node-0 is ready', async () => {
-    const ended = await run('probe', '--ready');
+    const ended = await run('node', 'probe', '--ready');
     return ended.code === 0 && ended;
   });
   t.equal(probe.stdout, '');
@@ -48,16 +48,16 @@ t.test("[AUTH-12] the main commands work in a node's folder, without the folders
   await ok(/^proved: this transaction of 5 bytes/, 'verify', 'hello.receipt', '--network', '.');
   await ok(/ {2}0 {2}hello\n/, 'follow', '--from', 'oldest', '--to', '2');
   await ok(/^node-0 +0 +node-0 .*\nnode-1 .*\nnode-2 .*\nnode-3 /m, 'status');
-  await ok(/decided/, 'explain', '1');
+  await ok(/decided/, 'why', '1');
   await ok(/the chain is closed.* node-1-shop /s, 'grant', 'list');
-  await ok(/^no changes/, 'changes');
-  await ok(/^no evidence against anybody, says node-0/, 'evidence');
-  t.match((await run('param', 'set', 'window=5', '--plan')).stdout, /window: \d+ now, 5 then/);
+  await ok(/^no changes/, 'change', 'list');
+  await ok(/^no evidence against anybody, says node-0/, 'audit', 'evidence');
+  t.match((await run('change', 'param', 'set', 'window=5', '--plan')).stdout, /window: \d+ now, 5 then/);
   await prints(/^ports +ok +the replica runs.*\npeers +ok +3 of 3 answer/m, 'doctor');
-  await ok(/blocks 1 to/, 'export', '--out', 'net.chain');
-  await ok(/nothing is proved against anybody/, 'audit', 'net.chain', '--network', '.');
+  await ok(/blocks 1 to/, 'audit', 'export', '--out', 'net.chain');
+  await ok(/nothing is proved against anybody/, 'audit', 'forks', 'net.chain', '--network', '.');
   await ok(/node-0, without its log/, 'backup', '--out', join(root, 'backup'));
-  const { stdout: plan } = await run('member', 'rotate', 'node-1', '--key', issuer, '--plan');
+  const { stdout: plan } = await run('change', 'member', 'rotate', 'node-1', '--key', issuer, '--plan');
   t.match(plan, /node-1 keeps:.*its operator key.*the grant node-1-shop \(`synod grant revoke/s);
 
   // As on an installed host, the commands cannot open the replica key.
@@ -70,8 +70,8 @@ t.test("[AUTH-12] the main commands work in a node's folder, without the folders
   rmSync(join(cwd, 'data/reader.json'));
   t.ok(await prints(othersAnswer, 'status'), 'without the file, the replica key signs a pass');
   await stop();
-  await ok(/blocks 1 to/, 'export', '--offline', '--out', 'own.chain');
-  await ok(/^no evidence against anybody, says node-0/, 'evidence', '--offline');
-  await ok(/\nidentical\n$/, 'replay', '--quiet');
-  await ok(/nothing to repair; next: synod start\n$/, 'repair');
+  await ok(/blocks 1 to/, 'audit', 'export', '--offline', '--out', 'own.chain');
+  await ok(/^no evidence against anybody, says node-0/, 'audit', 'evidence', '--offline');
+  await ok(/\nidentical\n$/, 'node', 'replay', '--quiet');
+  await ok(/nothing to repair; next: synod start\n$/, 'node', 'repair');
 });

@@ -77,7 +77,15 @@ t.test('[RLY-1] [RLY-2] [RLY-4] [RLY-7] [EPO-36] users of hidden members submit 
   await Promise.all(['left', 'right'].map(isReady));
 
   step(t, 'HTTP needs a grant, and then answers in all three modes');
-  const { stdout, stderr } = await net.ok('token', 'create', 'shop', '--role', 'submit,read', 'net/left/config.json');
+  const { stdout, stderr } = await net.ok(
+    'node',
+    'token',
+    'create',
+    'shop',
+    '--role',
+    'submit,read',
+    'net/left/config.json',
+  );
   token = /synod_\S+/.exec(stdout)![0];
   t.match(await post('early'), { code: 403, error: { code: 'not-granted' } });
   await grant(/\b[0-9a-f]{64}\b/.exec((stdout + stderr).replace(token, ''))![0], 'shop');
@@ -126,8 +134,8 @@ t.test('[RLY-1] [RLY-2] [RLY-4] [RLY-7] [EPO-36] users of hidden members submit 
 
   step(t, "a session keeps its order through an epoch's end and an observer's death");
   const operators = [0, 1, 2].map((id) => `net/operators/node-${id}.key`);
-  const change = await net.change('left', operators, ['param', 'set', 'blockBundlesMax=512']);
-  const changing = net.ok('control', 'submit', change, '--network', 'net/left', '--timeout', '180s');
+  const change = await net.change('left', operators, ['change', 'param', 'set', 'blockBundlesMax=512']);
+  const changing = net.ok('change', 'submit', change, '--network', 'net/left', '--timeout', '180s');
   const receipts: Promise<{ height: number }>[] = [];
   const submitSome = async () => {
     for (let count = 0; count < 10; count++)

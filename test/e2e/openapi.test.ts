@@ -123,7 +123,7 @@ t.test('a network through two epochs', async (t) => {
   };
   await askAll();
   const operators = names.map((name) => `net/operators/${name}.key`);
-  await net.submit('node-0', await net.change('node-0', operators, ['param', 'set', 'blockBundlesMax=512']));
+  await net.submit('node-0', await net.change('node-0', operators, ['change', 'param', 'set', 'blockBundlesMax=512']));
   await net.inEpoch(1, names);
   t.equal((await order()).proof.receipts[0].epochs.length, 1);
   await eventually('the checkpoint is of epoch 1', async () =>

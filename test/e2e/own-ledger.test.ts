@@ -130,12 +130,12 @@ t.test('three ledgers stay equal, and each acknowledged payment counts once', { 
   await net.inEpoch(0, honest);
   const operators = honest.map((name) => `net/operators/${name}.key`);
   const key = ['--key', 'net/fresh/replica.key'];
-  const add = ['member', 'add', 'fresh', ...key, '--operator', 'operator.key', '--address', address];
+  const add = ['change', 'member', 'add', 'fresh', ...key, '--operator', 'operator.key', '--address', address];
   const { height } = await eventually('the newcomer answers', () => net.status('fresh'));
   const adding = await net.change('node-1', operators, add, [...key, '--at', `${height}`]);
   await round(() => net.submit('node-1', adding));
   await net.inEpoch(1, [...honest, 'fresh']);
-  const removing = await net.change('node-1', [...operators, 'operator.key'], ['member', 'remove', 'node-0']);
+  const removing = await net.change('node-1', [...operators, 'operator.key'], ['change', 'member', 'remove', 'node-0']);
   await round(() => net.submit('node-1', removing));
   await round(async () => {});
 

@@ -1,4 +1,4 @@
-// `synod transfer-leadership` against real replicas.
+// `synod node transfer-leadership` against real replicas.
 // Suite: long, 20 s.
 
 import { existsSync } from 'node:fs';
@@ -20,7 +20,7 @@ for (const protocol of ['pbft', 'raft'] as const)
       const stage = await ChaosStage.create(t, { protocol, parameters: { viewTimeoutMs: 5_000 } });
       const { directory } = stage;
       const transferLeadership = (name: string, timeout = '120s') =>
-        synod(['transfer-leadership', join(directory, name), '--timeout', timeout]);
+        synod(['node', 'transfer-leadership', join(directory, name), '--timeout', timeout]);
       await stage.up();
       t.equal((await synod(['submit', '--network', directory, 'before'])).code, 0);
       const leader = await stage.leader();

@@ -1,4 +1,4 @@
-// Tests every sentence of `synod why` and `synod explain`, and the answers of /v1/explain. Also runs both commands
+// Tests every sentence of `synod why` and `synod why`, and the answers of /v1/explain. Also runs both commands
 // against HTTP APIs that lie, are slow, or are unreachable. why.test.ts creates the stalled states.
 // Suite: long, 10 s.
 
@@ -327,7 +327,7 @@ const sentences: readonly (readonly [Cause, string])[] = [
   ],
   [
     { code: 'proven-faulty', who: ids(0), since: null },
-    'north is proven faulty: the proof is two signed statements that contradict each other (`synod evidence`)',
+    'north is proven faulty: the proof is two signed statements that contradict each other (`synod audit evidence`)',
   ],
   [
     { code: 'disk-low', who: ids(1), since: null, lowMax: 1 },
@@ -1007,7 +1007,7 @@ t.test('HTTP APIs that lie, are slow, or are unreachable give a code, and their 
     const args = ['--timeout', '60s', '--replica', await api(answer)];
     const [{ code: exit, stdout }, explained] = await Promise.all([
       synod(['why', ...args]),
-      synod(['explain', '1', ...args]),
+      synod(['why', '1', ...args]),
     ]);
     t.equal(exit, 1, code);
     t.match(stdout, new RegExp(`^nothing is known of the network: http://127[ -~]*\\[${code}\\]\\n$`));
@@ -1017,20 +1017,20 @@ t.test('HTTP APIs that lie, are slow, or are unreachable give a code, and their 
   const named = await api(() => healthText().replaceAll('"replica-0"', JSON.stringify(evil)));
   const { stdout } = await synod(['why', '--timeout', '60s', '--replica', named]);
   t.match(stdout, /^([ -~]+\n){2}$/, 'plain lines, whatever it is called');
-  t.match(await synod(['explain', '1', '--timeout', '700ms', '--replica', await api(() => null)]), { code: 4 });
+  t.match(await synod(['why', '1', '--timeout', '700ms', '--replica', await api(() => null)]), { code: 4 });
   const words = JSON.stringify({ replica: { name: evil }, stage: 'unknown', words: `${evil}${'y'.repeat(60_000)}` });
-  const told = await synod(['explain', '1', '--timeout', '60s', '--replica', await api(() => words)]);
+  const told = await synod(['why', '1', '--timeout', '60s', '--replica', await api(() => words)]);
   t.match(told, { code: 0, stdout: /^\?\[2Jgotcha\?y{1000,5000}\.{3}\n$/ });
 });
 
 t.test('usage: which replica, and what is a subject', async (t) => {
   t.match(await synod(['why']), { code: 2, stderr: /which network\? .* \[usage\]\n.*--network PATH/ });
   t.match(await synod(['why', '--replica', 'ftp://x']), { code: 2, stderr: /an address such as http:/ });
-  t.match(await synod(['explain', 'zero', '--replica', 'http://127.0.0.1:1']), {
+  t.match(await synod(['why', 'zero', '--replica', 'http://127.0.0.1:1']), {
     code: 2,
     stderr: /a height from 1, or 64/,
   });
-  t.match(await synod(['explain', '0', '--replica', 'http://127.0.0.1:1']), {
+  t.match(await synod(['why', '0', '--replica', 'http://127.0.0.1:1']), {
     code: 2,
     stderr: /a height from 1, or 64/,
   });

@@ -1,4 +1,4 @@
-// Tests `synod why` and `synod explain` without sockets. Every stalled state is created on a whole cluster in virtual
+// Tests `synod why` and `synod why` without sockets. Every stalled state is created on a whole cluster in virtual
 // time. The diagnosis must name exactly the injected faults. why-words.test.ts tests the sentences and the commands.
 // Suite: long, background, 10 s.
 

@@ -71,7 +71,7 @@ The [glossary](glossary.md) has all terms.`,
     '## Where',
     `A command about one node takes the argument \`[node]\`: the node's directory or config file.
 A command about a network takes \`--network\`.
-A few of those can also work on one node's files, such as \`export --offline\`; then \`--network\` names that node's directory.
+A few of those can also work on one node's files, such as \`audit export --offline\`; then \`--network\` names that node's directory.
 If you give neither, the command uses the path in the environment variable \`SYNOD_NETWORK\`, or else the current folder.
 \`verify\` and \`audit\` never use the current folder by default, because the sender of a proof could have put a false genesis file there.
 Before a step that cannot be undone, a command that uses a default prints which node or network that is, on standard error.

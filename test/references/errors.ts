@@ -27,7 +27,7 @@ const exits: Record<keyof typeof EXIT, string> = {
 };
 
 const histories: Record<HistoryError['code'], string> = {
-  'history-fork': 'the log differs from the history that ended its epoch; keep it for `synod audit`',
+  'history-fork': 'the log differs from the history that ended its epoch; keep it for `synod audit forks`',
   'epoch-fork': 'old keys have signed two histories; take the epochs of a replica that you trust',
   'rules-unknown': 'the network has switched to later rules; upgrade, and the data needs no repair',
 };
@@ -54,7 +54,7 @@ const changes: Record<(ControlProblem | ControlFlaw)['refused'], string> = {
   'control-rules': 'the rules do not rise, or the change of the rules is malformed',
   'control-rules-unconfirmed': 'a member has not stated that it knows the rules; upgrade it',
   'control-nothing': 'nothing changes',
-  'control-join-missing': 'a new key has not signed; run `synod member promote`',
+  'control-join-missing': 'a new key has not signed; run `synod change member promote`',
   'control-join-unneeded': 'a key that is not new has signed to join',
   'control-join-far': 'a new member was too far behind',
   'control-recovery': 'the recovery may not end this epoch',

@@ -481,7 +481,7 @@ t.test('a recording of a run in each protocol replays to the same state', async 
     const nodes = readdirSync(runs).filter((name) => name.startsWith('node-'));
     t.ok(nodes.length >= (protocol === 'pbft' ? 4 : 3));
     for (const node of nodes.slice(0, 1)) {
-      const { code, stdout, stderr } = await synod(['replay', `${runs}/${node}`, '--quiet']);
+      const { code, stdout, stderr } = await synod(['node', 'replay', `${runs}/${node}`, '--quiet']);
       t.equal(code, 0, `${protocol} ${node}: ${stderr}`);
       t.match(stdout, /identical\n$/, `${protocol} ${node}`);
     }

@@ -1,4 +1,4 @@
-// storage/convert.ts and `synod convert-log`, on real files. Only Node 20 loads both engines;
+// storage/convert.ts and `synod node convert-log`, on real files. Only Node 20 loads both engines;
 // under a later Node the refusal is tested.
 // Suite: long, every Node, no build, 5 s.
 
@@ -113,14 +113,14 @@ t.test('the command converts the log of a stopped node, or says what to do', asy
   await synod(['init', net, '--unencrypted']);
   const config = join(net, 'node-0/config.json');
   const path = join(net, 'node-0/data/log');
-  t.match(await synod(['convert-log', config]), { stderr: /\[no-log\]/ });
-  const whileRunning = await whileLocked((await ownFilesOf(config)).keys, () => synod(['convert-log', config]));
+  t.match(await synod(['node', 'convert-log', config]), { stderr: /\[no-log\]/ });
+  const whileRunning = await whileLocked((await ownFilesOf(config)).keys, () => synod(['node', 'convert-log', config]));
   t.match(whileRunning, { stderr: /\[guard-locked\]/ }, 'a replica excludes a conversion');
   if (hasBoth) {
     const kv = await openStore(path);
-    t.match(await synod(['convert-log', config]), { code: 1, stderr: /\[storage-locked\]/ });
+    t.match(await synod(['node', 'convert-log', config]), { code: 1, stderr: /\[storage-locked\]/ });
     await kv.close();
-    t.match(await synod(['convert-log', config]), {
+    t.match(await synod(['node', 'convert-log', config]), {
       code: 0,
       stdout: /from rocksdb to classic-level/,
       stderr: /^copying.*\nverifying/,
@@ -129,10 +129,10 @@ t.test('the command converts the log of a stopped node, or says what to do', asy
   }
   mkdirSync(path);
   writeFileSync(join(path, 'BACKEND'), 'rocksdb\n');
-  for (const command of ['start', 'convert-log'])
-    t.match(await synod([command, config]), {
+  for (const command of ['start', 'node convert-log'])
+    t.match(await synod([...command.split(' '), config]), {
       code: 1,
       stderr: /convert-log.*Node 20.*\n.*--log.*one member at a time/,
     });
-  t.match(await synod(['repair', config, '--log']), { code: 0 });
+  t.match(await synod(['node', 'repair', config, '--log']), { code: 0 });
 });

@@ -29,7 +29,9 @@ export function settingsReader<Settings>(first: string, read: (text: string) => 
     try {
       if (text !== last.text) last = { text, settings: read(text) };
     } catch (error) {
-      throw new Error(`the last switch has wrong settings; replace them with \`synod app switch --repair\`: ${error}`);
+      throw new Error(
+        `the last switch has wrong settings; replace them with \`synod change app switch --repair\`: ${error}`,
+      );
     }
     return last.settings;
   };

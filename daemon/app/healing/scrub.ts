@@ -1,4 +1,4 @@
-// Finds damage in an application's files, and records it. A running node and `synod repair` share this file.
+// Finds damage in an application's files, and records it. A running node and `synod node repair` share this file.
 
 import { reasonOf } from '../../../storage/errors.ts';
 import type { DamageRecord } from '../../damage.ts';

@@ -1,6 +1,6 @@
 // Replays a flight recording: restores a core from a segment's initial state, feeds it the recorded inputs, and
-// compares every result with the recording. This is the main file of replay/. `synod replay` and the incident viewer
-// use it.
+// compares every result with the recording. This is the main file of replay/. `synod node replay` and the incident
+// viewer use it.
 //
 // After an incident, a log shows only what somebody thought of logging. A core is deterministic (protocol/core.ts), so
 // its state and its inputs are enough to compute everything again: every message, decision and explanation. The

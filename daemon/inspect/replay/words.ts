@@ -1,6 +1,6 @@
-// Describes the inputs and effects of replayed steps, for `synod replay` and the incident viewer. Each description has
-// a kind and fields for programs, and a sentence for people. An input or event without a sentence of its own is printed
-// field by field, so a new kind is never hidden.
+// Describes the inputs and effects of replayed steps, for `synod node replay` and the incident viewer. Each description
+// has a kind and fields for programs, and a sentence for people. An input or event without a sentence of its own is
+// printed field by field, so a new kind is never hidden.
 //
 // The caller supplies the members' names. A recording is untrusted, so its free text is made printable first.
 

@@ -263,8 +263,8 @@ function remedyOf({ code, who: [name] }: Finding): string {
   if (code === 'read-refused')
     return "run this in a member's folder as its user, with --passphrase-file if its node has never run; or give --key with a key that has a grant";
   if (code === 'damaged') return `at ${name}, ${remedyFor('promises')}`;
-  if (code === 'fork') return 'stop the clients, and find the culprits with `synod audit`';
-  if (code === 'accused') return `verify the evidence of ${name} with \`synod evidence\``;
+  if (code === 'fork') return 'stop the clients, and find the culprits with `synod audit forks`';
+  if (code === 'accused') return `verify the evidence of ${name} with \`synod audit evidence\``;
   if (code === 'report-missing') return `check the address and the log of ${name}`;
   return `do not trust the page of ${name}; examine its host, and replace the member if it was tampered with`;
 }

@@ -1,5 +1,5 @@
 // The parts of a node that can be damaged, and who repairs each of them. daemon/damage.ts records the damage, and
-// `synod why`, the console, `synod repair` and `synod backup` describe it with the words of this file.
+// `synod why`, the console, `synod node repair` and `synod backup` describe it with the words of this file.
 
 import { z } from 'zod';
 
@@ -8,28 +8,28 @@ export const damageParts = {
   fork: {
     noun: 'the history',
     remedy:
-      'keep the log for `synod audit`, since two histories are signed; `synod repair --log` then sets the log aside',
+      'keep the log for `synod audit forks`, since two histories are signed; `synod node repair --log` then sets the log aside',
   },
   rollback: {
     noun: 'the memory of votes',
-    remedy: 'stop any second process with this key, and run `synod repair`',
+    remedy: 'stop any second process with this key, and run `synod node repair`',
   },
-  'sign-state': { noun: 'the sign-state', remedy: 'stop the node, and run `synod repair`' },
+  'sign-state': { noun: 'the sign-state', remedy: 'stop the node, and run `synod node repair`' },
   promises: {
     noun: 'the undecided part of the log',
-    remedy: 'give the member a new key (`synod member rotate`), if this lasts while the others decide',
+    remedy: 'give the member a new key (`synod change member rotate`), if this lasts while the others decide',
   },
   'signed-states': {
     noun: 'the record of signed states',
     remedy:
-      'stop the node, run `synod repair --signed-states`, and start the node; if the record then stays ' +
+      'stop the node, run `synod node repair --signed-states`, and start the node; if the record then stays ' +
       'incomplete, start the applications of the other members, or give this member a new key',
   },
   setup: {
     noun: "an operator's file",
     remedy: 'put the file back from a backup before the next start, or revoke it if it is a token',
   },
-  tokens: { noun: 'the set of tokens', remedy: 'run `synod token import` (docs/how-to/tokens.md)' },
+  tokens: { noun: 'the set of tokens', remedy: 'run `synod node token import` (docs/how-to/tokens.md)' },
   log: { noun: 'the log', remedy: null },
   epochs: { noun: 'the file of epoch proofs', remedy: null },
   state: { noun: "the application's state", remedy: null },

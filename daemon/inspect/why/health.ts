@@ -590,7 +590,7 @@ export function healthStatusOf({ code, words, isOutage, causes, margin }: Judgem
     return {
       level,
       headline: words,
-      action: 'unless these users have paused, try their road: `synod probe --url`',
+      action: 'unless these users have paused, try their road: `synod node probe --url`',
     } as const;
   if (code === 'unknown') return told(level, first === undefined ? words : `${words}: ${first.words}`);
   return {

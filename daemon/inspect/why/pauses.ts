@@ -18,14 +18,15 @@ const rebuild = 'stop the node, run `synod app set-aside`, and start again';
 
 /** words.ts puts the members' names in the place of `{all}`. */
 export const codeRemedies: Record<NonNullable<Action['about']>, string> = {
-  version: 'give {all} the code that `synod changes` or the genesis document names, and restart the application',
-  code: 'have the operators sign the new code (`synod app switch`), or give {all} the signed code and restart the application',
+  version: 'give {all} the code that `synod change list` or the genesis document names, and restart the application',
+  code: 'have the operators sign the new code (`synod change app switch`), or give {all} the signed code and restart the application',
   overtaken: `at {all}: ${rebuild}`,
   repair:
-    'ask again in a minute; if all members run and no state is certified by then, undo the repair (`synod app switch --undo`)',
-  contradicts: `give {all} code that executes old blocks as before (\`synod app check\`); then ${rebuild}; if no state has a quorum, have \`synod app switch VERSION --repair\` signed`,
+    'ask again in a minute; if all members run and no state is certified by then, undo the repair (`synod change app switch --undo`)',
+  contradicts: `give {all} code that executes old blocks as before (\`synod app check\`); then ${rebuild}; if no state has a quorum, have \`synod change app switch VERSION --repair\` signed`,
   stopped:
-    'read the error in the logs of {all}; if one block stops every application, ask again in some minutes for a transaction to skip, or install code with a new version, and have `synod app switch VERSION --repair` signed',
-  skip: 'run `synod app skip {transaction} --out skip.json`, and have the operators sign and submit that file (`synod control`)',
-  unnamed: 'give {all} the same code as the others; before an upgrade, name the application (`synod app switch`)',
+    'read the error in the logs of {all}; if one block stops every application, ask again in some minutes for a transaction to skip, or install code with a new version, and have `synod change app switch VERSION --repair` signed',
+  skip: 'run `synod change app skip {transaction} --out skip.json`, and have the operators sign and submit that file (`synod change`)',
+  unnamed:
+    'give {all} the same code as the others; before an upgrade, name the application (`synod change app switch`)',
 };

@@ -248,7 +248,7 @@ function describeWithoutReasons(cause: Cause, formatter: Formatter): string {
     case 'two-proposals':
       return `${who()}, the primary, has proposed two blocks for height ${cause.height}: ${named(cause.from, formatter)} ${cause.from.length === 1 ? 'votes' : 'vote'} for another one`;
     case 'proven-faulty':
-      return `${who()} ${cause.who.length === 1 ? 'is' : 'are'} proven faulty: the proof is two signed statements that contradict each other (\`synod evidence\`)`;
+      return `${who()} ${cause.who.length === 1 ? 'is' : 'are'} proven faulty: the proof is two signed statements that contradict each other (\`synod audit evidence\`)`;
     case 'duplicate-process': {
       const at = cause.addresses.map(printable).join(' and ') || 'addresses that the replicas see differently';
       return `two processes use the key of ${who()}, at ${at}`;
@@ -318,15 +318,16 @@ const remedies = {
   disk: 'look at the disk of {all}: a vote is sent only when it is durable',
   free: 'free some space on {any}: enlarge the volume, delete other files, or lower `retainMiB`',
   clock: 'set the clock of {all} (NTP)',
-  replace: 'replace {all}: add another member first, then remove {all} (`synod member add`, `synod member remove`)',
-  stop: 'stop the second process of {all}; if its operator did not start it, replace the key (`synod member rotate`)',
+  replace:
+    'replace {all}: add another member first, then remove {all} (`synod change member add`, `synod change member remove`)',
+  stop: 'stop the second process of {all}; if its operator did not start it, replace the key (`synod change member rotate`)',
   spread: 'give a heavy reader a token of its own, or move the readers of {all} to observers',
   widen: 'nothing is broken; for a higher rate, give {all} more bandwidth, or submit through other members',
-  uplink: 'give {all} more bandwidth, or lower the parameter (`synod param set uplinkMbit=N`)',
+  uplink: 'give {all} more bandwidth, or lower the parameter (`synod change param set uplinkMbit=N`)',
   rebuild:
     'give {all} the same deterministic application as the others (`synod app check`); then stop {all}, run `synod app set-aside`, and start again',
   compare:
-    'compare the versions of the application, and run `synod app check`; then stop each member whose state is wrong, and run `synod app set-aside` there; when those run again, have `synod app switch VERSION --repair` signed',
+    'compare the versions of the application, and run `synod app check`; then stop each member whose state is wrong, and run `synod app set-aside` there; when those run again, have `synod change app switch VERSION --repair` signed',
   'set-aside':
     'stop {all}, run `synod app set-aside` there, and start again; a state that is only ahead needs nothing if its node catches up',
   export:
@@ -353,7 +354,7 @@ export function describeAction(action: Action, formatter: Formatter): string {
 function detailOf({ code, reason, about, answer, part, transaction = '' }: Action): string {
   if (about !== undefined) return codeRemedies[about].replace('{transaction}', transaction);
   if (part !== undefined) return remedyFor(part);
-  if (answer?.endsWith('-threw')) return 'compare the exception with the last settings (`synod changes`)';
+  if (answer?.endsWith('-threw')) return 'compare the exception with the last settings (`synod change list`)';
   if (answer !== undefined) return `look up \`${answer}\` in docs/reference/`;
   if (code === 'connect') return connectionRemedies[reason ?? 'no-answer'];
   return reason ? 'check its address and port' : 'it hangs or its network is broken';

@@ -65,7 +65,7 @@ export function Console() {
 const closedHealthStatus = (code: string): HealthStatus => ({
   tone: 'warn',
   words: code === 'token-missing' ? 'this console needs a token' : `this node refuses the token (${code})`,
-  action: 'ask its operator for a token with the role "read", from "synod token create"',
+  action: 'ask its operator for a token with the role "read", from "synod node token create"',
 });
 
 function healthStatusOf(snapshot: NetworkSnapshot | undefined, lost: boolean, heardAt: number): HealthStatus {

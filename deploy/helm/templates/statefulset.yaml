@@ -70,9 +70,9 @@ spec:
             - --app-socket=/run/synod-app/app.sock
             {{- end }}
           # Each probe starts Node. A start may take ten minutes, for a log that needs repair.
-          startupProbe: { exec: { command: [synod, probe] }, periodSeconds: 5, timeoutSeconds: 20, failureThreshold: 120 }
-          livenessProbe: { exec: { command: [synod, probe] }, periodSeconds: 30, timeoutSeconds: 20, failureThreshold: 4 }
-          readinessProbe: { exec: { command: [synod, probe, --ready] }, periodSeconds: 10, timeoutSeconds: 20 }
+          startupProbe: { exec: { command: [synod, node, probe] }, periodSeconds: 5, timeoutSeconds: 20, failureThreshold: 120 }
+          livenessProbe: { exec: { command: [synod, node, probe] }, periodSeconds: 30, timeoutSeconds: 20, failureThreshold: 4 }
+          readinessProbe: { exec: { command: [synod, node, probe, --ready] }, periodSeconds: 10, timeoutSeconds: 20 }
           {{- end }}
         {{- if and .Values.backup.claim (not .Values.maintenance) }}
         # A CronJob could not mount the node's volume. The age of the newest backup decides, so a restart delays none.
@@ -87,7 +87,7 @@ spec:
               trap "exit 0" TERM
               while sleep 20 & wait; do
                 [ -z "$(find /var/backups/synod -maxdepth 2 -path '*/backup-*/config.json' -mmin -{{ .Values.backup.everyMinutes }})" ] || continue
-                synod probe || continue
+                synod node probe || continue
                 nice synod backup --out /var/backups/synod --keep {{ .Values.backup.keep }} --check || sleep 300 &
               done
           volumeMounts:

@@ -1,5 +1,5 @@
-// `npm run sim -- --record`: writes a flight recording of each simulated replica, so that `synod replay` can show a
-// failing seed step by step.
+// `npm run sim -- --record`: writes a flight recording of each simulated replica, so that `synod node replay` can show
+// a failing seed step by step.
 //
 // A subclass of the simulator's replica wraps the core's `step`, and writes the same format as a real node. Each
 // replica gets a folder. A replay begins at a snapshot and knows only steps. So a new segment begins whenever the core
@@ -47,7 +47,7 @@ export function recordTo(directory: string, setup: SimulationOptions): Recorded 
   const small = faults.findIndex(({ kind }) => kind === 'small-table');
   if (small >= 0 && setup.only?.includes(small) !== false)
     throw usageError(
-      `--record: fault ${small} of this seed is a small table of sessions, which \`synod replay\` cannot repeat`,
+      `--record: fault ${small} of this seed is a small table of sessions, which \`synod node replay\` cannot repeat`,
       'Name the other faults with --faults, or use --trace.',
     );
   const { protocol = 'pbft' } = setup;

@@ -79,7 +79,7 @@ const define = () =>
     .option('--trace', 'with --seed or --script: print every event of the run')
     .option(
       '--record <dir>',
-      "with --seed: record each replica's steps in this directory, for `synod replay DIR/node-0`",
+      "with --seed: record each replica's steps in this directory, for `synod node replay DIR/node-0`",
     )
     .option(
       '--svg',
@@ -141,7 +141,7 @@ Examples:
   $ npm run sim -- --search 600
   $ npm run sim -- --seed 63 --trace | less
   $ npm run sim -- --seed 63 --faults 2,5,9
-  $ npm run sim -- --seed 63 --record runs && synod replay runs/node-0`,
+  $ npm run sim -- --seed 63 --record runs && synod node replay runs/node-0`,
     );
 
 export type SimOptions = OptionsOf<typeof define>;

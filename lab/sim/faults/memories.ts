@@ -122,7 +122,7 @@ export class Memories {
     return true;
   }
 
-  /** Simulates `synod repair --readmit` after the rollback is detected. */
+  /** Simulates `synod node repair --readmit` after the rollback is detected. */
   #repair(id: number): void {
     const cluster = this.#cluster;
     if (!cluster.rolledBack.delete(id)) return;

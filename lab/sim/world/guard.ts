@@ -111,7 +111,7 @@ export class SimGuard {
 
   // ---- while no process has it open -------------------------------------------------------------------------------
 
-  /** [REC-1] Replaces a lost file with a quarantined one (`synod repair --readmit`). */
+  /** [REC-1] Replaces a lost file with a quarantined one (`synod node repair --readmit`). */
   lose(): void {
     this.#begin(firstState(this.#rules.content, asEpoch(0), true));
   }
@@ -121,7 +121,7 @@ export class SimGuard {
     this.#begin(firstState(this.#rules.content, asEpoch(0), false));
   }
 
-  /** [REC-6] The log is given up (`synod repair --log`). */
+  /** [REC-6] The log is given up (`synod node repair --log`). */
   giveUpLog(): void {
     this.#begin(withoutLog(decoded(this.file)));
   }

@@ -29,12 +29,12 @@ export class Keyring {
 
   // ---- while no process runs ----------------------------------------------------------------------------------------
 
-  /** [REC-1] Loses every file, and replaces it with a quarantined one, as `synod repair --readmit` does. */
+  /** [REC-1] Loses every file, and replaces it with a quarantined one, as `synod node repair --readmit` does. */
   lose(): void {
     for (const guard of this.#guards.values()) guard.lose();
   }
 
-  /** [REC-6] Records in every file that the log is lost, as `synod repair --log` does. */
+  /** [REC-6] Records in every file that the log is lost, as `synod node repair --log` does. */
   giveUpLog(): void {
     for (const guard of this.#guards.values()) guard.giveUpLog();
   }

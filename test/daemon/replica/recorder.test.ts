@@ -1,5 +1,5 @@
-// The flight recorder (daemon/replica/recorder.ts) and `synod replay`: the ring and its bounds, disks that fill and
-// fail, files that are torn, damaged or changed, and a real replica under load that is killed.
+// The flight recorder (daemon/replica/recorder.ts) and `synod node replay`: the ring and its bounds, disks that fill
+// and fail, files that are torn, damaged or changed, and a real replica under load that is killed.
 // Suite: long, 60 s.
 
 import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
@@ -50,7 +50,7 @@ t.setTimeout(0);
 
 const MiB = 1 << 20;
 
-const replay = (...args: readonly string[]): Promise<Run> => synod(['replay', ...args]);
+const replay = (...args: readonly string[]): Promise<Run> => synod(['node', 'replay', ...args]);
 
 /** A core that the test drives, with a recorder attached as in the loop. */
 class Flight {
@@ -659,7 +659,7 @@ function versioned(whole: Uint8Array, version: number): Uint8Array {
 
 // ---- the command line -----------------------------------------------------------------------------------------------
 
-t.test('synod replay: a line for each step, a part of them, the state, and JSON', async (t) => {
+t.test('synod node replay: a line for each step, a part of them, the state, and JSON', async (t) => {
   const { file, directory } = await record(t);
   const lines = (await replay(file)).stdout.trimEnd().split('\n');
   t.equal(lines.length, 8 + 4);

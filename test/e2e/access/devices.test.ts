@@ -83,28 +83,30 @@ t.test(
     const signed = async (draft: string, file: string) => {
       await run(`synod ${draft} --replica $OTHER --out ${file}`);
       for (const name of MEMBERS.slice(0, 3))
-        await as(name, `synod control sign ${file} --replica $OTHER --key operator.key`);
+        await as(name, `synod change sign ${file} --replica $OTHER --key operator.key`);
     };
-    await signed('member suspend south', 'suspend.json');
-    t.match(await run('synod control submit suspend.json'), 'epoch 1 began');
+    await signed('change member suspend south', 'suspend.json');
+    t.match(await run('synod change submit suspend.json'), 'epoch 1 began');
     t.match(
       await as('west', `mkdir laptop; cp genesis.json sign laptop; cd laptop\n${blocksOf('takeover', 'sh')[0]}`),
       'epoch 2 began',
       'one operator, in a new epoch',
     );
-    await t.rejects(run('synod export --key net/west/replica.key --out loot'), { message: /read-refused/ });
+    await t.rejects(run('synod audit export --key net/west/replica.key --out loot'), { message: /read-refused/ });
 
     const address = `ws://127.0.0.1:${port + 4}`;
     await run(`
     synod genesis join ${configOf(4)} --to net/clean --name west --address ${address} --unencrypted
     synod grant add net/clean/replica.key --key operator.pub --sign-with ssh-agent`);
     net.start('clean', '--observe');
-    await passes('synod probe net/clean --ready 2>&1 | grep tokens');
-    await run('synod token export net/north | synod token import net/clean');
-    await signed('member rotate west --key net/clean/replica.key', 'rotate.json');
-    await run('synod member promote rotate.json --key net/clean/replica.key --at 1; synod control submit rotate.json');
-    await signed(`member address west ${address}`, 'move.json');
-    await run('synod control submit move.json');
+    await passes('synod node probe net/clean --ready 2>&1 | grep tokens');
+    await run('synod node token export net/north | synod node token import net/clean');
+    await signed('change member rotate west --key net/clean/replica.key', 'rotate.json');
+    await run(
+      'synod change member promote rotate.json --key net/clean/replica.key --at 1; synod change submit rotate.json',
+    );
+    await signed(`change member address west ${address}`, 'move.json');
+    await run('synod change submit move.json');
     await t.resolves(passes('synod why --network net/clean'), 'the clean host is a member');
     const files = readdirSync(cwd, { recursive: true, encoding: 'utf8' }).filter((path) => path.endsWith('.key'));
     t.strictSame([...new Set(files.map((path) => basename(path)))].sort(), ['client.key', 'replica.key']);

@@ -207,7 +207,7 @@ t.test('AUTH-5: the key of a removed member reads nothing, despite its grant', a
   await stream.next();
   t.equal(await read({}, goneKey), 'follow-blocks');
   const operators = replicas.map(({ name }) => at('operators', `${name}.key`));
-  const file = await net.change(first.name, operators, ['member', 'remove', gone.name]);
+  const file = await net.change(first.name, operators, ['change', 'member', 'remove', gone.name]);
   await writer.submit(encodeControl(readControlFile(join(net.dir, file))));
   for (const { url } of replicas)
     await eventually(`${url} refuses`, async () => (await read({ url }, goneKey)) === 'read-refused');

@@ -54,31 +54,31 @@ t.test('GRANT-1 GRANT-6: grant, revoke offline, end a quarantine, and open the c
 
   // [CON-7] One replica does not answer for another.
   const other = `--network net --replica node-1=${stage.network.replicas[0]!.http}`;
-  await says('explain 1 --json', /"name":"node-1","http":"[^"]+","problem":"other-replica"/, other);
-  await says('evidence', /node-1: another replica answers/, other);
+  await says('why 1 --json', /"name":"node-1","http":"[^"]+","problem":"other-replica"/, other);
+  await says('audit evidence', /node-1: another replica answers/, other);
 
   const unseen = `${dead} --serial ${Date.now()}`;
   await says(unseen, /decided at height 4, and the client cannot write/, '--network net/genesis.json', slow);
 
   await stage.kill(['node-3']);
   rmSync(dataPaths(join(cwd, 'net/node-3/data')).signState);
-  await says('repair net/node-3/config.json --readmit --force', /quarantine/, '');
+  await says('node repair net/node-3/config.json --readmit --force', /quarantine/, '');
   stage.start('node-3');
   await eventually('node-3 is readmitted', () => stage.counts.has('readmitted'));
 
   const decide = async (draft: string, epoch: number) => {
     await says(`${draft} --out ${epoch}.json`, /ends epoch/);
     for (const name of stage.names.slice(1))
-      await says(`control sign ${epoch}.json --key net/operators/${name}.key`, /signed for/);
-    await says(`control submit ${epoch}.json`, new RegExp(`epoch ${epoch} began`), '--network net/node-1', {
+      await says(`change sign ${epoch}.json --key net/operators/${name}.key`, /signed for/);
+    await says(`change submit ${epoch}.json`, new RegExp(`epoch ${epoch} began`), '--network net/node-1', {
       SYNOD_TOKEN_FILE: '',
     });
     await stage.allEqual();
   };
-  await decide('member suspend node-2', 1);
+  await decide('change member suspend node-2', 1);
   await says('grant list', /member node-2 is suspended/);
   await says('grant add issuer.key --key issuer.key', /decided at height/, '--network net/genesis.json');
-  await decide('param issuers none', 2);
+  await decide('change param issuers none', 2);
   await says('submit x', /height \d+/);
   await says('status', /the chain is open/);
 

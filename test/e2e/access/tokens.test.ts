@@ -63,7 +63,7 @@ const base = net.api('node-0');
 const bearing = (token: string) => ({ authorization: `Bearer ${token}` });
 const tokenAt = async (node: string, name: string, ...roles: AccessRole[]) =>
   (await new Tokens(at(node, 'data')).create(name, roles)).token;
-const command = (...args: string[]) => net.ok('token', ...args, at('node-0', 'config.json'));
+const command = (...args: string[]) => net.ok('node', 'token', ...args, at('node-0', 'config.json'));
 
 /** Returns the error's code, or `ok`. */
 async function codeOf(url: string, token?: string, method = 'GET'): Promise<string> {
@@ -293,7 +293,7 @@ t.test('applications, observers, the console and a member that is behind still r
     await net.stop('console');
   }
 
-  await net.submit('node-0', await net.change('node-0', operators, ['param', 'set', 'blockBundlesMax=512']));
+  await net.submit('node-0', await net.change('node-0', operators, ['change', 'param', 'set', 'blockBundlesMax=512']));
   net.start('node-3');
   await net.nodes.get('node-3')!.printed(/"observing".*"started"/s);
 });

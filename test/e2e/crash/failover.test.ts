@@ -51,9 +51,12 @@ for (const protocol of protocols.filter((name) => name !== 'pbft'))
     t.equal(refused.code, 3, 'not without its word');
     t.match(refused.stderr, /receipt-trust/);
     const chain = join(folder, 'net.chain');
-    t.equal((await synod('export', '--network', directory, '--out', chain)).code, 0);
+    t.equal((await synod('audit', 'export', '--network', directory, '--out', chain)).code, 0);
     t.match((await synod('verify', chain, '--network', genesis)).stdout, /decided by a majority, say node-\d/);
-    t.match((await synod('audit', chain, '--network', genesis)).stderr, /members of a [a-z-]+ chain are trusted/);
+    t.match(
+      (await synod('audit', 'forks', chain, '--network', genesis)).stderr,
+      /members of a [a-z-]+ chain are trusted/,
+    );
     // The status remembers for a while that a user has failed.
     await eventually('the network is healthy', async () =>
       /healthy: 3 of 3 answer; 1 more may fail/.test((await synod('why', '--network', directory)).stdout),
@@ -75,11 +78,11 @@ t.test('CFT-R-1: a replica that lost its memory does not start under its key, an
     t.equal(ran.code, code === 'guard-missing' ? 1 : 2, what);
     t.match(ran.stderr, new RegExp(`\\[${code}\\]`), what);
   };
-  t.match(await synod('repair', config), { code: 0, stdout: /nothing to repair/ });
+  t.match(await synod('node', 'repair', config), { code: 0, stdout: /nothing to repair/ });
   for (const flag of ['--readmit', '--log']) {
-    const ran = await synod('repair', config, flag);
+    const ran = await synod('node', 'repair', config, flag);
     refused(ran, 'guard-memory-lost', flag);
-    t.match(ran.stderr, /Give it a new one \(`synod member rotate`\)/);
+    t.match(ran.stderr, /Give it a new one \(`synod change member rotate`\)/);
   }
   // A backup has no marks: it is there to be read, not to vote.
   const copy = join(folder, 'copy');
@@ -88,5 +91,5 @@ t.test('CFT-R-1: a replica that lost its memory does not start under its key, an
   // e2e/damage/log tests a lost log.
   renameSync(join(node, 'data', 'sign-state'), join(node, 'data', 'sign-state.lost'));
   refused(await synod('start', config), 'guard-missing', 'the sign-state is lost');
-  refused(await synod('repair', config), 'guard-memory-lost', 'and nothing makes up for it');
+  refused(await synod('node', 'repair', config), 'guard-memory-lost', 'and nothing makes up for it');
 });

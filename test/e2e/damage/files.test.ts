@@ -64,12 +64,15 @@ const path = (file = '') => net.path(patient, file);
 /** A kill may leave the draft of a file, and the second names of the log's files. */
 const listed = () => filesIn(path()).filter((file) => !/\.partial$|\/\.synod-opening\//.test(file));
 const snapshot = () => new Map(listed().map((file) => [file, readFileSync(path(file))]));
-const repair = (...options: string[]) => net.synod('repair', `net/${patient}`, ...options);
+const repair = (...options: string[]) => net.synod('node', 'repair', `net/${patient}`, ...options);
 const createToken = async () =>
-  /synod_\S+/.exec((await net.ok('token', 'create', 'shop', `net/${patient}`, '--role', 'submit')).stdout)![0];
+  /synod_\S+/.exec((await net.ok('node', 'token', 'create', 'shop', `net/${patient}`, '--role', 'submit')).stdout)![0];
 const change = async (timeoutMs: number) => {
   const operators = [0, 1, 2].map((id) => `net/operators/node-${id}.key`);
-  await net.submit(patient, await net.change('node-0', operators, ['param', 'set', `viewTimeoutMs=${timeoutMs}`]));
+  await net.submit(
+    patient,
+    await net.change('node-0', operators, ['change', 'param', 'set', `viewTimeoutMs=${timeoutMs}`]),
+  );
 };
 
 await net.found('pbft', true, [patient]);
@@ -162,7 +165,7 @@ landing?.test('a damaged token is refused, and a new one works', async (t) => {
   for (const way of losses) {
     harm('data/tokens/shop', way);
     t.match(await ask(), { status: 401, text: /token-/ }, way);
-    await net.synod('token', 'revoke', 'shop', `net/${patient}`);
+    await net.synod('node', 'token', 'revoke', 'shop', `net/${patient}`);
     token = await createToken();
     t.match(await ask(), { text: /body-empty/ });
   }

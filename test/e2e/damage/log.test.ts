@@ -73,14 +73,17 @@ landing?.test('[DMG-3] three disks have one damaged block each, and the fourth m
 
   await t.test('[DMG-8] the commands read every byte of a stopped node', async (t) => {
     await net.stop('node-2');
-    t.match(await net.synod('repair', 'net/node-2'), { code: 0, stdout: /log: valid[\s\S]*whole again/ });
+    t.match(await net.synod('node', 'repair', 'net/node-2'), { code: 0, stdout: /log: valid[\s\S]*whole again/ });
     harm(net, 'node-2', 'old-node-0', 'flip');
     t.match(await net.synod('backup', 'net/node-2', '--out', 'b', '--with-log'), {
       code: 1,
       stderr: /storage-damaged/,
     });
     t.same(readdirSync(net.path('node-2', 'data/damage')), ['log'], 'the backup has recorded the damage');
-    t.match(await net.synod('repair', 'net/node-2'), { code: 1, stdout: /log: damaged[\s\S]*next: synod start/ });
+    t.match(await net.synod('node', 'repair', 'net/node-2'), {
+      code: 1,
+      stdout: /log: damaged[\s\S]*next: synod start/,
+    });
     await net.up(['node-2']);
     await net.ok('backup', 'net/node-2', '--out', 'b', '--check');
   });
@@ -135,7 +138,7 @@ landing?.test(
     }
     await whySays(net, /undecided part of the log of node-2[\s\S]*new key/);
     const operators = ['node-0', 'node-1'].map((name) => `net/operators/${name}.key`);
-    await net.submit('node-0', await net.change('node-0', operators, ['param', 'set', 'viewTimeoutMs=1100']));
+    await net.submit('node-0', await net.change('node-0', operators, ['change', 'param', 'set', 'viewTimeoutMs=1100']));
     await net.whole();
     await net.stop('node-0');
     t.ok(await net.order('node-2', 'with its vote'));
@@ -179,10 +182,10 @@ landing?.test('[DMG-9] a node that has seen its rollback keeps saying so', async
   for (const [file, bytes] of snapshot) writeFileSync(data(file), bytes);
   t.match(await net.synod('start', 'net/node-3'), { code: 1, stdout: /guard-behind/ });
   t.match(await net.synod('start', 'net/node-3'), { code: 2, stderr: /\[guard-behind\]/ });
-  t.match(await net.synod('repair', 'net/node-3'), { code: 1, stdout: /rolled back[\s\S]*next: .* --readmit/ });
+  t.match(await net.synod('node', 'repair', 'net/node-3'), { code: 1, stdout: /rolled back[\s\S]*next: .* --readmit/ });
   await net.up(['node-2']);
-  await net.ok('repair', 'net/node-3', '--readmit');
-  t.match(await net.synod('repair', 'net/node-3', '--undo'), { stderr: /nothing-to-undo/ });
+  await net.ok('node', 'repair', 'net/node-3', '--readmit');
+  t.match(await net.synod('node', 'repair', 'net/node-3', '--undo'), { stderr: /nothing-to-undo/ });
   await net.up(['node-3']);
 });
 
@@ -198,7 +201,7 @@ landing?.test('[DMG-9] the journal exposes a much older sign-state, also in a da
   while (signedFor(data('')) < floor + journalEntriesMin + 20) await net.order('node-3', 'more');
   await net.kill();
   writeFileSync(data('sign-state'), older);
-  t.match(await net.synod('repair', 'net/node-3'), { code: 1, stdout: /storage-floor-passed[\s\S]*--readmit/ });
+  t.match(await net.synod('node', 'repair', 'net/node-3'), { code: 1, stdout: /storage-floor-passed[\s\S]*--readmit/ });
   for (const file of ['damage/rollback', 'log/CURRENT']) rmSync(data(file));
   t.match(await net.synod('start', 'net/node-3'), { stderr: /\[storage-floor-passed\]/ });
   t.match(await net.synod('start', 'net/node-3'), { stderr: /\[guard-behind\]/ });

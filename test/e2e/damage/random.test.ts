@@ -61,5 +61,6 @@ t.test('[DMG-3] [DMG-8] no user sees more than a retry, and no operator acts', a
   await net.up();
   await net.scrubbed();
   await Promise.all(net.names.map(net.stop));
-  for (const name of net.names) t.match(await net.synod('repair', `net/${name}`), { code: 0 }, `${name} is whole`);
+  for (const name of net.names)
+    t.match(await net.synod('node', 'repair', `net/${name}`), { code: 0 }, `${name} is whole`);
 });

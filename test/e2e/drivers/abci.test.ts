@@ -130,9 +130,9 @@ async function colons(t: Test, net: LedgerNet): Promise<void> {
   const stopped = await liar.submitBundle(txs);
   await eventually('why advises the skip', async () => {
     const { stdout } = await net.synod('why', '--network', 'net/node-1');
-    return stdout.includes(`synod app skip ${poison}`);
+    return stdout.includes(`synod change app skip ${poison}`);
   });
-  await net.decide('app', 'skip', poison.toUpperCase());
+  await net.decide('change', 'app', 'skip', poison.toUpperCase());
   await net.agree();
   const results = await resultsOf(net, stopped);
   t.same(results, ['applied', { refused: 'repeated' }, 'applied', { refused: 'skipped' }, 'applied'], 'APP-48');
@@ -141,7 +141,7 @@ async function colons(t: Test, net: LedgerNet): Promise<void> {
   await t.rejects(broadcast(net.rpc('node-1'), 'c:d'), /signed to skip/);
 
   writeFileSync(net.path('next.json'), JSON.stringify({ refusePattern: ':', idleSeconds: 1 }));
-  await net.decide('app', 'switch', '1', '--settings', 'next.json');
+  await net.decide('change', 'app', 'switch', '1', '--settings', 'next.json');
   const filtered = await liar.submitBundle([Buffer.from('e:f')]);
   t.same(await resultsOf(net, filtered), [{ refused: 'filtered' }], 'DRV-32: a switch ends the whole kind');
 }

@@ -203,7 +203,7 @@ async function theSwitch(t: Test, net: EvmNet): Promise<void> {
   }
   t.notOk(existsSync(net.path('wrong.json')), 'nothing wrong is written');
   writeFileSync(net.path('settings.json'), JSON.stringify(next));
-  await net.decide('app', 'switch', '2', '--settings', 'settings.json');
+  await net.decide('change', 'app', 'switch', '2', '--settings', 'settings.json');
   t.match((await net.synod('doctor', 'net/node-1')).stdout, /^worst-block +\w+ +the worst block takes [\d.]+ s/m);
 }
 

@@ -34,9 +34,9 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
     const known = [...genesisFlag, '--epochs', 'net.epochs', '--height', '2'];
     const file = `change-${Math.random()}.json`;
     await ok(...args, ...known, '--out', file);
-    for (const key of by) await ok('control', 'sign', file, '--key', key, ...known);
-    if (joining !== undefined) await ok('member', 'promote', file, ...joining);
-    const submitted = await ok('control', 'submit', file, ...genesisFlag, '--replica', api(name));
+    for (const key of by) await ok('change', 'sign', file, '--key', key, ...known);
+    if (joining !== undefined) await ok('change', 'member', 'promote', file, ...joining);
+    const submitted = await ok('change', 'submit', file, ...genesisFlag, '--replica', api(name));
     t.match(submitted.stdout, /^epoch \d+ began at height \d+: /);
   };
   const operators = [0, 1, 2, 3].map((i) => `net/operators/node-${i}.key`);
@@ -65,7 +65,7 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
     (await Promise.all(four.map(status))).every((each) => each?.peers.every(({ connected }) => connected)),
   );
   const before = await disconnects();
-  await change('node-0', operators.slice(0, 3), ['param', 'set', 'window=4', 'blockBundlesMax=512']);
+  await change('node-0', operators.slice(0, 3), ['change', 'param', 'set', 'window=4', 'blockBundlesMax=512']);
   await inEpoch(1, four);
   await order('under other limits');
   t.ok((await client.submit(Buffer.from('over a connection of the epoch before'))).height > 1);
@@ -84,7 +84,7 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
   await change(
     'node-0',
     operators.slice(0, 3),
-    ['member', 'rotate', 'node-2', '--key', 'net/node-2/new.key'],
+    ['change', 'member', 'rotate', 'node-2', '--key', 'net/node-2/new.key'],
     ['--key', 'net/node-2/new.key', '--at', '3'],
   );
   await inEpoch(2, three);
@@ -101,7 +101,7 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
   killed.child.stdout?.on('data', (chunk: string) => {
     if (/the epoch has ended/.test(chunk)) killed.child.kill('SIGKILL');
   });
-  await change('node-1', operators.slice(0, 3), ['param', 'set', 'window=6']);
+  await change('node-1', operators.slice(0, 3), ['change', 'param', 'set', 'window=6']);
   t.equal((await eventually('node-0 ends its epoch, and is killed', () => killed.ended)).code, null, 'killed');
   start('node-0');
   await inEpoch(3, three);
@@ -119,7 +119,7 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
     peers: Object.fromEntries(three.map((name) => [name, 'ws://127.0.0.1:1'])),
   };
   writeFileSync(join(dir, 'net/node-3/config.json'), JSON.stringify(moved));
-  const move = ['member', 'address', 'node-3', `ws://127.0.0.1:${newPort}`];
+  const move = ['change', 'member', 'address', 'node-3', `ws://127.0.0.1:${newPort}`];
   await change('node-0', operators.slice(0, 3), move);
   await inEpoch(4, three);
   start('node-3');
@@ -132,13 +132,13 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
 
   // A replica loses its log. Its marks are of a later epoch than the empty log, and it rejoins in that epoch.
   await stop('node-1');
-  const repaired = await ok('repair', 'net/node-1/config.json', '--log');
+  const repaired = await ok('node', 'repair', 'net/node-1/config.json', '--log');
   t.match(repaired.stdout, /log: none yet\nnothing to repair; next: synod start \S+\n$/);
   start('node-1');
   await inEpoch(4, four);
   await order('over a lost log');
   await stop('node-1');
-  const looked = await ok('repair', 'net/node-1/config.json');
+  const looked = await ok('node', 'repair', 'net/node-1/config.json');
   t.match(looked.stdout, /^sign-state: valid, .*\nlog: valid, blocks \d+ to \d+, in epoch 4\n/);
   start('node-1');
   await inEpoch(4, four);
@@ -164,6 +164,7 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
   t.equal(early.code, 2, 'it cannot start as a member');
   start('node-4', '--observe');
   const add = [
+    'change',
     'member',
     'add',
     'node-4',
@@ -180,7 +181,7 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
   await order('five of them');
 
   // The first primary is removed. Its process exits and reports why.
-  await change('node-1', [...operators.slice(1), 'fifth.key'], ['member', 'remove', 'node-0']);
+  await change('node-1', [...operators.slice(1), 'fifth.key'], ['change', 'member', 'remove', 'node-0']);
   await inEpoch(6, five.slice(1));
   const gone = await eventually('the removed member exits', () => nodes.get('node-0')!.ended);
   t.equal(gone.code, 2, 'nobody starts it again');
@@ -188,7 +189,7 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
   await order('without the first');
   // The HTTP APIs report the epoch, so no file is needed.
   const plan = await eventually('all four members answer for a plan', async () => {
-    const run = await synod('param', 'set', 'window=7', '--network', 'net', '--plan', '--json');
+    const run = await synod('change', 'param', 'set', 'window=7', '--network', 'net', '--plan', '--json');
     return run.stdout !== '' && JSON.parse(run.stdout).live?.answer.length === 4 && run;
   });
   t.match(JSON.parse(plan.stdout), {
@@ -202,7 +203,7 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
   // From a later epoch on, with its epoch proofs: over the network, and from a log.
   const { height } = JSON.parse((await ok('verify', `${receipts}.receipt`, ...genesisFlag, '--json')).stdout);
   await eventually('node-4 has the last block', async () => ((await status('node-4'))?.height ?? 0) >= height);
-  await ok('export', '--network', 'net', '--from', `${height - 1}`, '--out', 'late.chain');
+  await ok('audit', 'export', '--network', 'net', '--from', `${height - 1}`, '--out', 'late.chain');
   const late = await ok('verify', 'late.chain', ...genesisFlag, '--json');
   t.match(JSON.parse(late.stdout), { valid: true, epoch: 6 });
   const followed = await ok('follow', '--network', 'net', '--from', `${height}`, '--to', `${height}`, '--json');
@@ -211,9 +212,19 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
   // Verify everything from the genesis document.
   for (let i = 1; i <= receipts; i++) await ok('verify', `${i}.receipt`, ...genesisFlag);
   t.equal((await nodes.get('node-4')!.end('SIGTERM')).code, 0);
-  await ok('export', '--offline', '--network', 'net/node-4/config.json', '--from', `${height}`, '--out', 'log.chain');
+  await ok(
+    'audit',
+    'export',
+    '--offline',
+    '--network',
+    'net/node-4/config.json',
+    '--from',
+    `${height}`,
+    '--out',
+    'log.chain',
+  );
   t.match(JSON.parse((await ok('verify', 'log.chain', ...genesisFlag, '--json')).stdout), { valid: true, epoch: 6 });
-  await ok('export', '--offline', '--network', 'net/node-4/config.json', '--out', 'net.chain');
+  await ok('audit', 'export', '--offline', '--network', 'net/node-4/config.json', '--out', 'net.chain');
   const verified = await ok('verify', 'net.chain', ...genesisFlag, '--json');
   t.match(JSON.parse(verified.stdout), { valid: true, from: 1, epoch: 6 });
 });

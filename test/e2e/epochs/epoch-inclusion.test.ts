@@ -31,7 +31,7 @@ t.test('[WIRE-39] data served from an ended epoch convinces verifiers that know 
   // More blocks than may wait for a proof.
   while (client.head().height < 100) await client.submit(Buffer.from(`block ${client.head().height}`));
   const operators = names.slice(0, 3).map((name) => `net/operators/${name}.key`);
-  await net.submit('node-0', await net.change('node-0', operators, ['param', 'set', 'window=4']));
+  await net.submit('node-0', await net.change('node-0', operators, ['change', 'param', 'set', 'window=4']));
   await inEpoch(1, names);
   await client.submit(Buffer.from('in the next epoch'));
   const end = client.epochs.endOf(asEpoch(0))!;
@@ -58,9 +58,9 @@ t.test('[WIRE-39] data served from an ended epoch convinces verifiers that know 
     }
   }
 
-  await ok('export', '--network', 'net', '--to', '80', '--out', 'part.chain');
+  await ok('audit', 'export', '--network', 'net', '--to', '80', '--out', 'part.chain');
   await ok('verify', 'part.chain', ...GENESIS, '--epochs', 'net.epochs');
   await net.stop('node-2');
-  await ok('export', '--offline', '--network', 'net/node-2/config.json', '--to', '80', '--out', 'log.chain');
+  await ok('audit', 'export', '--offline', '--network', 'net/node-2/config.json', '--to', '80', '--out', 'log.chain');
   await ok('verify', 'log.chain', ...GENESIS, '--epochs', 'net.epochs');
 });

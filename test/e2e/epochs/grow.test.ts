@@ -67,7 +67,7 @@ t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, 
     const by = members.at(-1)!;
     await net.isClose(name, by);
     const key = ['--key', `net/${name}/replica.key`];
-    const add = ['member', 'add', name, ...key, '--operator', `${name}.key`, '--address', url];
+    const add = ['change', 'member', 'add', name, ...key, '--operator', `${name}.key`, '--address', url];
     const { height } = await eventually(`${name} answers`, () => status(name));
     await change(by, add, [...key, '--at', String(height)]);
     members = [...members, name];
@@ -78,7 +78,7 @@ t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, 
     await more(50);
   };
   const shrink = async (name: string) => {
-    await change(members.findLast((each) => each !== name)!, ['member', 'remove', name]);
+    await change(members.findLast((each) => each !== name)!, ['change', 'member', 'remove', name]);
     members = members.filter((each) => each !== name);
     const gone = await eventually(`the removed ${name} exits`, () => nodes.get(name)!.ended);
     t.equal(gone.code, 2, `nobody starts ${name} again`);
@@ -97,7 +97,7 @@ t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, 
   await grow('node-5', [down]);
   start(down);
   await inEpoch(epoch, members);
-  const limited = await change('node-5', ['param', 'set', 'blockBundlesMax=2', 'blockBytesMax=393216']);
+  const limited = await change('node-5', ['change', 'param', 'set', 'blockBundlesMax=2', 'blockBytesMax=393216']);
   await inEpoch(epoch, members);
   await grow('node-6');
   t.equal(members.length, 7, 'seven');
@@ -146,7 +146,7 @@ t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, 
   await Promise.all(members.map(stop));
   const ofMember = async (name: string) => {
     t.equal((await nodes.get(name)!.ended).code, 0, `${name} ends well`);
-    await ok('export', '--offline', '--network', `net/${name}/config.json`, '--out', `${name}.chain`);
+    await ok('audit', 'export', '--offline', '--network', `net/${name}/config.json`, '--out', `${name}.chain`);
     const { stdout } = await ok('verify', `${name}.chain`, ...GENESIS, '--json');
     t.match(
       JSON.parse(stdout),

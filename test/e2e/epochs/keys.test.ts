@@ -50,8 +50,13 @@ t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new on
   step(t, 'an operator replaces the key of their own replica');
   // The replica's own operator signs alone, which is refused in the first blocks of an epoch.
   const own = ['--key', 'net/node-2/new.key'];
-  const alone = await change('node-2', [operatorOf(2)], ['member', 'rotate', 'node-2', ...own], [...own, '--at', '1']);
-  const soon = await synod('control', 'submit', alone, ...GENESIS, '--replica', api('node-2'));
+  const alone = await change(
+    'node-2',
+    [operatorOf(2)],
+    ['change', 'member', 'rotate', 'node-2', ...own],
+    [...own, '--at', '1'],
+  );
+  const soon = await synod('change', 'submit', alone, ...GENESIS, '--replica', api('node-2'));
   t.equal(soon.code, 1, 'too soon');
   t.match(soon.stderr, /control-refused/);
   while ((await answerOf('node-2')).height < 8) await order();
@@ -64,22 +69,22 @@ t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new on
   await inEpoch(1, four);
   await votes('node-2');
   await newKey('net/node-2/third.key');
-  const third = ['member', 'rotate', 'node-2', '--key', 'net/node-2/third.key'];
+  const third = ['change', 'member', 'rotate', 'node-2', '--key', 'net/node-2/third.key'];
   const others = await change('node-2', [operatorOf(1)], third);
-  const shown = await synod('control', 'show', others, ...(await known('node-2')).slice(0, -1), '100');
+  const shown = await synod('change', 'show', others, ...(await known('node-2')).slice(0, -1), '100');
   t.match(shown.stdout, /control-unauthorised/, 'one of another member does not do');
   t.equal(shown.code, 3);
 
   step(t, 'an operator key is replaced');
   // An operator key is replaced. From then on only the new key counts.
   await ok('keys', 'generate', 'operator.key', '--unencrypted');
-  const operator = ['member', 'operator', 'node-1', '--key', 'operator.key'];
+  const operator = ['change', 'member', 'operator', 'node-1', '--key', 'operator.key'];
   t.match(
     (await submit('node-0', await change('node-0', [0, 2, 3].map(operatorOf), operator))).stdout,
     /^epoch 2 began/,
   );
   const signers = [operatorOf(0), 'operator.key', operatorOf(3)];
-  const larger = ['param', 'set', 'viewTimeoutMs=1600'];
+  const larger = ['change', 'param', 'set', 'viewTimeoutMs=1600'];
   await t.rejects(change('node-0', signers.with(1, operatorOf(1)), larger), /operator-unknown/);
   t.match((await submit('node-0', await change('node-0', signers, larger))).stdout, /^epoch 3 began/);
   await inEpoch(3, four);
@@ -100,7 +105,7 @@ t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new on
   await isClose('node-3', 'node-0');
   const found = ['--key', 'net/node-3/found.key'];
   const at = ['--at', String((await answerOf('node-3')).height)];
-  const rotate = ['member', 'rotate', 'node-3', ...found];
+  const rotate = ['change', 'member', 'rotate', 'node-3', ...found];
   const three = [operatorOf(0), 'operator.key', operatorOf(2)];
   t.match((await submit('node-1', await change('node-1', three, rotate, [...found, ...at]))).stdout, /^epoch 4 began/);
   await inEpoch(4, four);

@@ -14,7 +14,7 @@ t.test('EPO-34: files that were signed before an own change are decided after it
   const net = new EpochNet(t, testdir(t));
   const { ok, synod } = net;
   const sign = async (file: string, by: readonly string[]) => {
-    for (const name of by) await ok('control', 'sign', file, '--key', `net/operators/${name}.key`, ...NETWORK);
+    for (const name of by) await ok('change', 'sign', file, '--key', `net/operators/${name}.key`, ...NETWORK);
   };
   await ok(
     'init',
@@ -28,7 +28,7 @@ t.test('EPO-34: files that were signed before an own change are decided after it
     ['first.json', 'window=2'],
     ['second.json', 'heartbeatMs=200'],
   ] as const) {
-    await ok('param', 'set', value, ...NETWORK, '--out', file);
+    await ok('change', 'param', 'set', value, ...NETWORK, '--out', file);
     await sign(file, names.slice(0, 3));
   }
   for (let i = 0; i < 4; i++) await ok('submit', ...NETWORK, `block ${i}`);
@@ -36,9 +36,9 @@ t.test('EPO-34: files that were signed before an own change are decided after it
     (await Promise.all(names.map(net.status))).every((each) => each?.height === 4),
   );
   const address = `ws://127.0.0.1:${net.config('node-3').listen.port}/moved`;
-  await ok('member', 'address', 'node-3', address, ...NETWORK, '--out', 'own.json');
+  await ok('change', 'member', 'address', 'node-3', address, ...NETWORK, '--out', 'own.json');
   await sign('own.json', ['node-3']);
-  const submit = (file: string) => synod('control', 'submit', file, ...NETWORK, '--timeout', '120s');
+  const submit = (file: string) => synod('change', 'submit', file, ...NETWORK, '--timeout', '120s');
   t.match(await submit('own.json'), { code: 0, stdout: /^epoch 1 began/ });
   t.match(await submit('first.json'), { code: 0, stdout: /^epoch 2 began/ });
   await net.inEpoch(2, names);

@@ -55,17 +55,17 @@ t.test('CFT-PR-1, EPO-12: from pbft to raft, to multi-paxos and back to pbft, un
   const change = async (protocol: Protocol, epoch: number, by: string) => {
     const submitted = await submit(
       by,
-      await load.lightDuring(net.change(by, operators, ['param', 'protocol', protocol])),
+      await load.lightDuring(net.change(by, operators, ['change', 'param', 'protocol', protocol])),
     );
     t.match(submitted.stdout, new RegExp(`^epoch ${epoch} began at height \\d+: `), protocol);
   };
 
   await more(50);
-  const plan = await synod('param', 'protocol', 'raft', ...GENESIS, '--height', '2', '--plan');
+  const plan = await synod('change', 'param', 'protocol', 'raft', ...GENESIS, '--height', '2', '--plan');
   t.match(plan.stdout, /now {4}pbft, 4 members, quorum 3, tolerates 1 faulty/);
   t.match(plan.stdout, /then {3}raft, 4 members, quorum 3, tolerates 1 silent/);
   t.match(plan.stdout, /beware: from then on no member may lie/);
-  const unknown = await synod('param', 'protocol', 'zab', ...GENESIS, '--plan');
+  const unknown = await synod('change', 'param', 'protocol', 'zab', ...GENESIS, '--plan');
   t.equal(unknown.code, 2);
   t.match(unknown.stderr, /zab/);
 
@@ -115,7 +115,7 @@ t.test('CFT-PR-1, EPO-12: from pbft to raft, to multi-paxos and back to pbft, un
     const ofApi = await ok('verify', 'http.receipt', ...GENESIS, '--json');
     t.match(JSON.parse(ofApi.stdout), { valid: true, epoch, trust }, 'WIRE-26: and one of the HTTP API');
   }
-  await ok('export', '--network', 'net', '--out', 'net.chain');
+  await ok('audit', 'export', '--network', 'net', '--out', 'net.chain');
   const verified = await ok('verify', 'net.chain', ...GENESIS, '--json');
   t.match(JSON.parse(verified.stdout), { valid: true, from: 1, epoch: 3, trust: 'crash-fault' });
 });

@@ -44,7 +44,7 @@ t.test(
     await Promise.all(Array.from({ length: FEW_BLOCKS + 76 }, () => client.submitBundle([Uint8Array.of(1)])));
     await client.close();
     const operators = four.slice(0, 3).map((name) => `net/operators/${name}.key`);
-    await net.submit('node-0', await net.change('node-0', operators, ['param', 'set', 'window=3']));
+    await net.submit('node-0', await net.change('node-0', operators, ['change', 'param', 'set', 'window=3']));
     await inEpoch(1, four);
     await eventually('node-0 has pruned its log', async () => ((await net.status('node-0'))?.lowest ?? 0) > 1);
     await stop('node-0');
@@ -99,11 +99,11 @@ t.test(
     step(t, 'the operators sign and accept the recovery');
     const accept = (name: string) => synod('recover', 'accept', 'recovery.json', '--network', config(name));
     for (const name of lost)
-      await ok('member', 'promote', 'recovery.json', '--key', `net/${name}/new.key`, '--at', '0');
+      await ok('change', 'member', 'promote', 'recovery.json', '--key', `net/${name}/new.key`, '--at', '0');
     for (const name of ['node-0', 'node-1'])
-      await ok('control', 'sign', 'recovery.json', '--key', `net/operators/${name}.key`, ...GENESIS);
+      await ok('change', 'sign', 'recovery.json', '--key', `net/operators/${name}.key`, ...GENESIS);
     t.match(await accept('node-0'), { code: 3, stderr: /\[epoch-control\]/ }, 'two operators of four are no quorum');
-    await ok('control', 'sign', 'recovery.json', '--key', 'net/operators/node-2.key', ...GENESIS);
+    await ok('change', 'sign', 'recovery.json', '--key', 'net/operators/node-2.key', ...GENESIS);
     const hash = /accepted: recovery ([0-9a-f]{64})/.exec((await accept('node-0')).stdout)?.[1] ?? '';
     await Promise.all(['node-1', ...lost].map(accept));
     const wrong = await synod('recover', 'accept', 'recovery.json', '--network', 'burnt-node-2/config.json');
@@ -134,7 +134,7 @@ t.test(
     await stop('burnt');
 
     step(t, 'a verifier must be told of the recovery');
-    await ok('export', '--network', 'net', '--out', 'net.chain');
+    await ok('audit', 'export', '--network', 'net', '--out', 'net.chain');
     const stranger = ['--network', 'net/node-9.json'];
     writeFileSync(join(net.dir, 'net/node-9.json'), readFileSync(join(net.dir, 'net/genesis.json')));
     renameSync(join(net.dir, 'net/recoveries'), join(net.dir, 'recoveries'));
@@ -156,8 +156,9 @@ t.test(
     const fresh = others.flatMap((name) => ['--key', `${name}=net/${name}/new.key`]);
     const forced = await synod('recover', 'draft', 'second.memory', ...fresh, ...GENESIS, '--force', '--out', 'second');
     t.match(forced, { stdout: /any blocks above \d+ are lost/ });
-    for (const name of others) await ok('member', 'promote', 'second', '--key', `net/${name}/new.key`, '--at', '0');
-    for (const key of operators) await ok('control', 'sign', 'second', '--key', key, ...GENESIS);
+    for (const name of others)
+      await ok('change', 'member', 'promote', 'second', '--key', `net/${name}/new.key`, '--at', '0');
+    for (const key of operators) await ok('change', 'sign', 'second', '--key', key, ...GENESIS);
     await Promise.all(four.map((name) => ok('recover', 'accept', 'second', '--network', config(name))));
     for (const name of four) start(name);
     await inEpoch(3, four);

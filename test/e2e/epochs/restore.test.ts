@@ -44,7 +44,7 @@ t.test('[REC-7] [REC-10] passphrases are read once, and restored members start a
     const file = await change(
       'node-0',
       operators,
-      ['member', 'rotate', 'node-2', ...own],
+      ['change', 'member', 'rotate', 'node-2', ...own],
       [...own, ...at, ...encrypted],
     );
     t.match((await submit('node-0', file)).stdout, new RegExp(`^epoch ${++epoch} began`));

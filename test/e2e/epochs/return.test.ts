@@ -64,7 +64,7 @@ t.test('[EPO-18] [EPO-19] [EPO-20] [EPO-21] replicas and clients return after a 
   await stop('node-3');
   for (const [index, name] of four.slice(0, 3).entries()) {
     const key = `net/${name}/new.key`;
-    const rotate = ['member', 'rotate', name, '--key', key];
+    const rotate = ['change', 'member', 'rotate', name, '--key', key];
     await submit(name, await change(name, operators, rotate, ['--key', key, '--at', '1']));
     await inEpoch(index + 1, four.slice(0, 3));
     t.ok((await lasting.submit(Buffer.from(`after ${name}`))).height > first.height);
@@ -136,11 +136,11 @@ t.test('[EPO-18] [EPO-19] [EPO-20] [EPO-21] replicas and clients return after a 
   step(t, 'an observer becomes a member');
   // A node is promoted only when it has nearly caught up. An old height is refused, and the error gives the distance.
   await ok('keys', 'generate', 'fifth.key', '--unencrypted');
-  const add = ['member', 'add', 'node-4', '--key', 'net/node-4/replica.key', '--operator', 'fifth.key'];
+  const add = ['change', 'member', 'add', 'node-4', '--key', 'net/node-4/replica.key', '--operator', 'fifth.key'];
   const address = ['--address', fifthUrl];
   const key = ['--key', 'net/node-4/replica.key'];
   const far = await change('node-1', operators, [...add, ...address], [...key, '--at', String(height - 300)]);
-  const shown = await synod('control', 'show', far, ...GENESIS, '--epochs', 'net.epochs', '--height', String(height));
+  const shown = await synod('change', 'show', far, ...GENESIS, '--epochs', 'net.epochs', '--height', String(height));
   t.equal(shown.code, 3);
   t.match(shown.stdout + shown.stderr, /[0-9]+ blocks behind; limit: 64 \[control-join-far\]/);
   const near = await change('node-1', operators, [...add, ...address], [...key, '--at', String(height)]);

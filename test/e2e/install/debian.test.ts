@@ -144,7 +144,7 @@ t.test('in a plain Debian root', { skip: whyNoRoot(), timeout: 0 }, async (t) =>
   await replica.printed('"msg":"started"');
   await t.resolves(probe(), 'the probe passes');
   await t.rejects(
-    shell('synod probe config.json --ready'),
+    shell('synod node probe config.json --ready'),
     { code: 1, stderr: /probe-failed/ },
     'one of three is not ready',
   );
@@ -213,7 +213,7 @@ t.test('in a plain Debian root', { skip: whyNoRoot(), timeout: 0 }, async (t) =>
       );
       await eventually(
         'the two replicas are a quorum',
-        async () => (await contained('synod', 'probe', 'config.json', '--ready').ended).code === 0,
+        async () => (await contained('synod', 'node', 'probe', 'config.json', '--ready').ended).code === 0,
       );
       await fetch(`${api}/v1/transactions`, {
         method: 'POST',

@@ -134,8 +134,8 @@ t.test('[FND-4] [FND-5] four parties found a network, move a member, and recover
   await page.end('SIGTERM');
   await shows(newHost, 'status --network genesis.json', allAnswer);
 
-  await ok(west, 'member address west $NEW_ADDRESS --network west --out move.json');
-  const sign = 'control sign move.json --key operator.key --network $NAME';
+  await ok(west, 'change member address west $NEW_ADDRESS --network west --out move.json');
+  const sign = 'change sign move.json --key operator.key --network $NAME';
   for (const [signer, receiver] of [
     [west, east],
     [east, south],
@@ -147,9 +147,9 @@ t.test('[FND-4] [FND-5] four parties found a network, move a member, and recover
   await stop(west);
   send(west, 'west', newHost);
   rmSync(west.cwd, { recursive: true });
-  await ok(north, 'control submit move.json --network $NAME');
+  await ok(north, 'change submit move.json --network $NAME');
   await refuses(newHost, run, 'guard-copied');
-  await ok(newHost, 'repair west --moved');
+  await ok(newHost, 'node repair west --moved');
   await start(newHost, run);
   await shows(north, status, new RegExp(`west +\\d.*${newHost.address}`));
   await stop(east);
@@ -175,7 +175,7 @@ t.test('[FND-4] [FND-5] four parties found a network, move a member, and recover
     'no start has made a sign-state',
   );
 
-  await ok(east, 'repair east --readmit');
+  await ok(east, 'node repair east --readmit');
   await (await start(east, run)).printed(/"readmitted"/);
   await stop(north);
   t.ok(await ok(east, `${submit} --timeout 3m`), 'without north, a block needs the vote of the recovered member');

@@ -63,7 +63,7 @@ t.test('VER-3 VER-4 VER-6 VER-7 VER-8: a network of different builds', async (t)
     await eventually(`node-0 counts ${code}`, async () => (await get('node-0', '/metrics')).includes(`code="${code}"`));
   t.match(await get('node-0', '/metrics'), `synod_build_info{version="${ownBuild().version}"`);
 
-  const rules = ['param', 'rules', '50', '--out', 'rules.json'];
+  const rules = ['change', 'param', 'rules', '50', '--out', 'rules.json'];
   await eventually('the new rules are refused because of node-0 alone', async () => {
     const { code, stderr } = await net.synod(...rules, ...network);
     if (code === 0) throw new Error('the change was written');
@@ -72,8 +72,8 @@ t.test('VER-3 VER-4 VER-6 VER-7 VER-8: a network of different builds', async (t)
   for (const name of net.names) writeFileSync(join(net.dir, name), await get(name, '/v1/status'));
   await net.ok(...rules, ...GENESIS, '--status', ...net.names, '--leave-behind', 'node-0');
   for (const name of net.names.slice(1))
-    await net.ok('control', 'sign', 'rules.json', ...GENESIS, '--key', `net/operators/${name}.key`);
-  await net.command(next, 'control', 'submit', 'rules.json', ...GENESIS, '--replica', net.api('node-1'));
+    await net.ok('change', 'sign', 'rules.json', ...GENESIS, '--key', `net/operators/${name}.key`);
+  await net.command(next, 'change', 'submit', 'rules.json', ...GENESIS, '--replica', net.api('node-1'));
   const stopped = { code: 2, stderr: /epoch 1 has rules 50, .* \[rules-unknown\]/ };
   const endOf = (node: Program) => eventually('the old build stops', () => node.ended);
   t.match(await endOf(old), stopped);

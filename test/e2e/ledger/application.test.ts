@@ -271,7 +271,7 @@ t.test('a network with an application', async (t) => {
   t.match(await get('node-3', 'query/count'), { error: { code: 'app-unavailable' } }, 'diverged after a restart');
 
   const operators = names.slice(0, 3).map((name) => `net/operators/${name}.key`);
-  await net.submit('node-0', await net.change('node-0', operators, ['param', 'set', 'window=4']));
+  await net.submit('node-0', await net.change('node-0', operators, ['change', 'param', 'set', 'window=4']));
   await net.inEpoch(1, names.slice(0, 3));
   const later = await certifiedQuery({ genesis, urls, path: 'count', height: 9 });
   t.match(verifyState(later, genesis), { epoch: 1, height: 9 }, 'a new epoch certifies before its first block');

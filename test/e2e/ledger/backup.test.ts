@@ -140,17 +140,18 @@ t.test('a ledger comes back from its backups', async (t) => {
       rmSync(path('net', name), { recursive: true });
       const { stdout } = await ok('restore', `backup/${name}`, '--to', `net/${name}`, '--new-key', '--history', newest);
       t.match(stdout, `every block after ${last} is lost`);
-      t.match(stdout, 'also: run `synod token import`');
-      await ok('token', 'import', `net/${name}`, '--none');
+      t.match(stdout, 'also: run `synod node token import`');
+      await ok('node', 'token', 'import', `net/${name}`, '--none');
       await ok('recover', 'freeze', `net/${name}`, '--out', `${name}.memory`);
     }),
   );
   const keys = names.flatMap((name) => ['--key', `${name}=net/${name}/new.key`]);
   const memories = names.map((name) => `${name}.memory`);
   await synod('recover', 'draft', ...memories, ...keys, ...GENESIS, '--out', 'recovery.json', '--force');
-  for (const name of names) await ok('member', 'promote', 'recovery.json', '--key', `net/${name}/new.key`, '--at', '0');
+  for (const name of names)
+    await ok('change', 'member', 'promote', 'recovery.json', '--key', `net/${name}/new.key`, '--at', '0');
   for (const name of names.slice(1))
-    await ok('control', 'sign', 'recovery.json', '--key', `net/operators/${name}.key`, ...GENESIS);
+    await ok('change', 'sign', 'recovery.json', '--key', `net/operators/${name}.key`, ...GENESIS);
   await Promise.all(
     names.map((name) => ok('recover', 'accept', 'recovery.json', '--network', `net/${name}/config.json`)),
   );

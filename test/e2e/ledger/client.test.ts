@@ -32,7 +32,7 @@ t.test('a user of a ledger', async (t) => {
   const app = modulePath('apps/examples/tickets/ledger.ts');
   await net.ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000', '--app', app);
   const tokenOf = async (name: string, role: string) =>
-    /synod_\S+/.exec((await net.synod('token', 'create', name, 'net/node-1', '--role', role)).stdout)![0];
+    /synod_\S+/.exec((await net.synod('node', 'token', 'create', name, 'net/node-1', '--role', role)).stdout)![0];
   const token = await tokenOf('shop', 'submit,read');
   const writer = await tokenOf('writer', 'submit');
   const config = net.config('node-1');

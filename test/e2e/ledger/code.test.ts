@@ -110,7 +110,7 @@ t.test('the network knows which code it runs', async (t) => {
     });
     const control = signed(readControlFile(path('switch.json')).payload);
     await writeControlFile(path('switch.json'), control, true);
-    const { stdout } = await net.ok('control', 'submit', 'switch.json', ...where);
+    const { stdout } = await net.ok('change', 'submit', 'switch.json', ...where);
     return { stderr, body: control.body, height: Number(/at height (\d+)/.exec(stdout)?.[1]) };
   };
 
@@ -134,7 +134,7 @@ t.test('the network knows which code it runs', async (t) => {
     /till, versions 1, 2, code \w+: node-0, node-1\n/.test((await net.synod('status', ...where)).stdout),
   );
   await eventually('a switch is refused, with the versions of each member', async () => {
-    const { stderr } = await net.synod('app', 'switch', '2', ...where, '--plan');
+    const { stderr } = await net.synod('change', 'app', 'switch', '2', ...where, '--plan');
     return /node-1 has versions 1, 2 .*node-2 has versions 1 .*\[app-code-unconfirmed\]/.test(stderr);
   });
   const second = await switchBy('2', '--settings', 'five.json', '--leave-behind', 'node-2', 'node-3');
@@ -157,7 +157,7 @@ t.test('the network knows which code it runs', async (t) => {
   await inTrouble(undefined, ...names);
   const poisoned = (await client.submit(Buffer.from('poison'))).height;
   await inTrouble('failed', ...names);
-  await net.ok('export', ...where, '--out', 'net.chain');
+  await net.ok('audit', 'export', ...where, '--out', 'net.chain');
   const check = (text: string) => {
     writeFileSync(path('v3.mjs'), text);
     const history = ['--replay', 'net.chain', '--certified', CERTIFIED_FILE, '--repair'];
@@ -179,7 +179,7 @@ t.test('the network knows which code it runs', async (t) => {
   const changes = [{ change: 'set-app', app: app!, from: asHeight(1) }] as const;
   const low = signed(encodeControlBody({ chainId, epoch, epochHash, validUntil: asHeight(99), changes }));
   await writeControlFile(path('low.json'), low, false);
-  t.match((await net.synod('control', 'submit', 'low.json', ...where)).stderr, /\[app-repair-refused\]/, 'APP-32');
+  t.match((await net.synod('change', 'submit', 'low.json', ...where)).stderr, /\[app-repair-refused\]/, 'APP-32');
   const forced = (await client.submit(encodeControl(low))).height;
   await inTrouble('repair', ...names);
   t.match(
@@ -192,7 +192,7 @@ t.test('the network knows which code it runs', async (t) => {
   step(t, 'a transaction ends every copy without a word, and the operators skip it');
   const bomb = Buffer.from('bomb');
   const bombHash = transactionHashHex(bomb);
-  const refusal = await net.synod('app', 'skip', bombHash, ...where, '--out', 'never.json');
+  const refusal = await net.synod('change', 'app', 'skip', bombHash, ...where, '--out', 'never.json');
   t.match(refusal.stderr, /\[app-repair-refused\]/, 'APP-47: not while the applications work');
   const bombed = (await client.submitBundle([Buffer.from('pay'), bomb, Buffer.from('pay')])).height;
   await eventually('all members name the transaction', async () => {
@@ -201,7 +201,7 @@ t.test('the network knows which code it runs', async (t) => {
   });
   const advice = [
     `keeps failing in block ${bombed}, at transaction ${bombHash}`,
-    `synod app skip ${bombHash} --out skip.json`,
+    `synod change app skip ${bombHash} --out skip.json`,
   ];
   await eventually('`why` names the transaction and the remedy', async () => {
     const told = await why();

@@ -52,7 +52,7 @@ t.test('a crowd', async (t) => {
     reading: 'closed',
   });
   const [token] = /synod_\S+/.exec(
-    (await net.ok('token', 'create', 'shop', 'net/front', '--role', 'submit,read,metrics')).stdout,
+    (await net.ok('node', 'token', 'create', 'shop', 'net/front', '--role', 'submit,read,metrics')).stdout,
   )!;
   const url = net.api('front');
   const genesis = readFileSync(join(net.dir, 'net/genesis.json'));

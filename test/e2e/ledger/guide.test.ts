@@ -142,7 +142,7 @@ t.test('the ledger of the guide', async (t) => {
   for (const [name, forged] of Object.entries({ ended: { next: null }, emptied: { entries: [] } }))
     writeFileSync(join(cwd, `${name}.json`), JSON.stringify({ ...JSON.parse(served), ...forged }));
 
-  await net.ok('export', '--out', 'net.chain', '--network', 'net', '--to', String(height));
+  await net.ok('audit', 'export', '--out', 'net.chain', '--network', 'net', '--to', String(height));
   await net.kill();
   t.match((await node('verify.js')).stdout, /^alice has 5 at height \d+/);
   const verify = (file: string) => net.synod('verify', file, '--network', 'net/genesis.json');

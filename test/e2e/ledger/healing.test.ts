@@ -154,9 +154,10 @@ t.test("an application's files heal", async (t) => {
   });
   const keys = names.flatMap((name) => [`${name}.memory`, '--key', `${name}=net/${name}/new.key`]);
   await synod('recover', 'draft', ...keys, ...GENESIS, '--out', 'recovery.json', '--force');
-  for (const name of names) await ok('member', 'promote', 'recovery.json', '--key', `net/${name}/new.key`, '--at', '0');
+  for (const name of names)
+    await ok('change', 'member', 'promote', 'recovery.json', '--key', `net/${name}/new.key`, '--at', '0');
   for (const name of names.slice(1))
-    await ok('control', 'sign', 'recovery.json', '--key', `net/operators/${name}.key`, ...GENESIS);
+    await ok('change', 'sign', 'recovery.json', '--key', `net/operators/${name}.key`, ...GENESIS);
   await each((name) => ok('recover', 'accept', 'recovery.json', '--network', `net/${name}`));
   all.forEach(start);
   await net.inEpoch(1, names);

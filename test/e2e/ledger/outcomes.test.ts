@@ -42,7 +42,7 @@ t.test('outcomes', async (t) => {
     const closed = { reading: 'closed', http: { ...config.http, names: ['localhost'] } };
     if (name === 'node-1') writeFileSync(at(`net/${name}/config.json`), JSON.stringify({ ...config, ...closed }));
   }
-  const created = await net.synod('token', 'create', 'shop', 'net/node-1', '--role', 'submit,read');
+  const created = await net.synod('node', 'token', 'create', 'shop', 'net/node-1', '--role', 'submit,read');
   const token = /synod_\S+/.exec(created.stdout)![0];
   writeFileSync(at('net/tokens'), `${net.api('node-1')} ${token}\n`);
   for (const name of names) net.start(name, '--app', app);
@@ -178,7 +178,7 @@ t.test('outcomes', async (t) => {
 
   await t.test('[WIRE-40] after an epoch and restarts, the new members prove the old outcomes', async (t) => {
     const operators = names.slice(0, 3).map((name) => `net/operators/${name}.key`);
-    await net.submit('node-0', await net.change('node-0', operators, ['param', 'set', 'window=4']));
+    await net.submit('node-0', await net.change('node-0', operators, ['change', 'param', 'set', 'window=4']));
     for (const name of names) await net.stop(name);
     for (const name of names) net.start(name, '--app', app);
     const outcome = await ledger.outcome(hashOf(refused));

@@ -81,11 +81,11 @@ t.test('what a member has signed stays true', async (t) => {
   }
 
   step(t, 'a repair does, and revokes the proof');
-  const { stderr } = await net.ok('app', 'switch', '1', '--repair', ...where, '--out', 'repair.json');
+  const { stderr } = await net.ok('change', 'app', 'switch', '1', '--repair', ...where, '--out', 'repair.json');
   t.match(stderr, /from height \d+ to \d+ may already be certified.* until it knows epoch 1/);
   for (const name of names.slice(1))
-    await net.ok('control', 'sign', 'repair.json', '--key', path(`operators/${name}.key`), ...where);
-  await net.ok('control', 'submit', 'repair.json', ...where);
+    await net.ok('change', 'sign', 'repair.json', '--key', path(`operators/${name}.key`), ...where);
+  await net.ok('change', 'submit', 'repair.json', ...where);
   await net.inEpoch(1, names);
   const repaired = await pay();
   for (const name of names) await eventually(`${name} signs the repaired state`, () => signs(name, repaired));
@@ -117,8 +117,11 @@ t.test('what a member has signed stays true', async (t) => {
 
   step(t, 'SIGN-5: after the remedy, the member waits for a quorum of the others');
   await net.stop('node-3');
-  t.match(await net.synod('repair', 'net/node-3'), { code: 1, stdout: /next: synod repair \S+ --signed-states/ });
-  await net.ok('repair', 'net/node-3', '--signed-states');
+  t.match(await net.synod('node', 'repair', 'net/node-3'), {
+    code: 1,
+    stdout: /next: synod node repair \S+ --signed-states/,
+  });
+  await net.ok('node', 'repair', 'net/node-3', '--signed-states');
   start('node-3');
   await eventually('the doubt is reported', isDamaged);
   t.ok(await isSilent());
@@ -128,7 +131,7 @@ t.test('what a member has signed stays true', async (t) => {
 
   step(t, 'SIGN-5: a readmitted member does not trust its record either');
   await Promise.all(['node-2', 'node-3'].map(net.stop));
-  await net.ok('repair', 'net/node-3', '--readmit', '--force');
+  await net.ok('node', 'repair', 'net/node-3', '--readmit', '--force');
   start('node-3');
   t.ok(await isSilent());
   start('node-2');

@@ -104,7 +104,7 @@ t.test('[APP-8] a new member fetches a large state about once', async (t) => {
   await net.isClose('node-4', 'node-1');
   const { height } = await eventually('node-4 answers', () => net.status('node-4'));
   const key = ['--key', 'net/node-4/replica.key'];
-  const add = ['member', 'add', 'node-4', ...key, '--operator', 'fifth.key', '--address', url];
+  const add = ['change', 'member', 'add', 'node-4', ...key, '--operator', 'fifth.key', '--address', url];
   const operators = names.slice(1).map((name) => `net/operators/${name}.key`);
   await net.submit('node-1', await net.change('node-1', operators, add, [...key, '--at', String(height)]));
   await net.inEpoch(1, ['node-4']);

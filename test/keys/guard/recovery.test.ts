@@ -172,7 +172,7 @@ t.test('REC-12: a running quarantine can be undone, with exactly the memory that
   const owner = { publicKey: optionsFor(path).secret.publicKey, chainId };
   const position = { path, owner };
   let asides = 0;
-  /** As `synod repair --readmit` does it. */
+  /** As `synod node repair --readmit` does it. */
   const readmit = async () => {
     const aside = `${path}.aside-${++asides}`;
     const digest = (await inspectSignState(path, owner))?.digest ?? null;

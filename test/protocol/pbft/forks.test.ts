@@ -139,7 +139,7 @@ function forkedLife(seed: number): Outcome {
   };
 }
 
-/** As `synod audit` does it with the chain files and evidence files of all honest replicas. */
+/** As `synod audit forks` does it with the chain files and evidence files of all honest replicas. */
 function audited({ genesis }: Cluster, kept: Kept, liars: readonly number[]) {
   const audit = new Audit({ genesis, crypto: standInCrypto });
   const honest = [...kept.decided].filter(([id]) => !liars.includes(id));

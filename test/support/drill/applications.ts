@@ -37,10 +37,10 @@ export async function transactionSkipped(net: Consortium): Promise<void> {
   const sent = net.users[0]!.sendOnce({ amount: 1, instalments: 1e9 });
   await net.witness.seesOutage();
   const author = net.anyone();
-  await net.hearsWhy(author, /synod app skip/);
+  await net.hearsWhy(author, /synod change app skip/);
   const { text } = await author.shell.attempt(pages.recover('synod why'));
-  const [, HASH = ''] = /synod app skip (\w{64})/.exec(text) ?? assert.fail(text);
-  await net.change(author, pages.appUpgrade('synod app skip HASH --out skip.json', { HASH }));
+  const [, HASH = ''] = /synod change app skip (\w{64})/.exec(text) ?? assert.fail(text);
+  await net.change(author, pages.appUpgrade('synod change app skip HASH --out skip.json', { HASH }));
   const { transaction, refused } = Object(await sent);
   assert.deepEqual({ transaction, refused }, { transaction: HASH, refused: 'skipped' });
 }
@@ -49,5 +49,8 @@ async function setCurrency(net: Consortium, currency: string): Promise<void> {
   const author = net.anyone();
   const values = { 2: net.software.ledger };
   await author.shell.write('settings.json', JSON.stringify({ currency }));
-  await net.change(author, pages.appUpgrade('synod app switch 2 --settings settings.json --out switch.json', values));
+  await net.change(
+    author,
+    pages.appUpgrade('synod change app switch 2 --settings settings.json --out switch.json', values),
+  );
 }

@@ -26,9 +26,9 @@ export async function everywhere(parties: readonly Party[], work: (party: Party)
 }
 
 async function shareTokens(from: Shell, fromFolder: string, to: Shell, toFolder = '.'): Promise<void> {
-  await from.run(pages.tokens('synod token export > tokens.json', { '>': `${fromFolder} >` }));
+  await from.run(pages.tokens('synod node token export > tokens.json', { '>': `${fromFolder} >` }));
   from.send('tokens.json', to);
-  await to.run(pages.tokens('synod token import < tokens.json', { '<': `${toFolder} <` }));
+  await to.run(pages.tokens('synod node token import < tokens.json', { '<': `${toFolder} <` }));
 }
 
 export class Consortium {
@@ -108,7 +108,7 @@ export class Consortium {
 
   /** Carries a change from the author's host through the laptops of a quorum of operators, and back. */
   async sign(author: Party, file: string): Promise<void> {
-    const sign = pages.change('synod control sign larger.json --key operator.key', { 'larger.json': file });
+    const sign = pages.change('synod change sign larger.json --key operator.key', { 'larger.json': file });
     const offline = pages.change('--network genesis.json --epochs FILE', { FILE: 'epochs' });
     let holder = author.shell;
     for (const { laptop } of this.signers()) {
@@ -121,7 +121,7 @@ export class Consortium {
   }
 
   async submit(author: Party, file: string): Promise<void> {
-    await author.shell.run(pages.change('synod control submit signed.json', { 'signed.json': file }));
+    await author.shell.run(pages.change('synod change submit signed.json', { 'signed.json': file }));
     await author.shell.quietly(`rm ${file}`);
     // The loss of all hosts would undo a change that no backup has, and later days rely on this one.
     if (this.#isOpen) author.backedUpTo = null;
@@ -210,7 +210,7 @@ export class Consortium {
   }
 
   async #createToken({ shell }: Party, name: string, roles: string): Promise<{ token: string; clientKey: string }> {
-    const create = pages.serve('synod token create shop --role submit,read', { shop: name, 'submit,read': roles });
+    const create = pages.serve('synod node token create shop --role submit,read', { shop: name, 'submit,read': roles });
     const { stdout } = await shell.run(`${create} --json`);
     return JSON.parse(stdout);
   }

@@ -50,7 +50,7 @@ async function loseSignState(net: Consortium, victim: Party): Promise<void> {
   await eventually('the start is refused', isRefused, { pauseMs: 1_000 });
   await victim.stop();
   await net.isServed();
-  await victim.shell.runWithVotes(pages.recover('synod repair --readmit'));
+  await victim.shell.runWithVotes(pages.recover('synod node repair --readmit'));
   await victim.start();
   await net.shortenQuarantine(victim);
 }

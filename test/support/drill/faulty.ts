@@ -41,21 +41,23 @@ export async function memberFaulty(net: Consortium): Promise<void> {
   await tell('votes-twice');
   await net.hearsWhy(honest, /proven-faulty/);
   await net.isServed();
-  await honest.shell.attempt(pages.evidence('synod evidence --offline --out north.evidence'));
+  await honest.shell.attempt(pages.evidence('synod audit evidence --offline --out north.evidence'));
   const { text } = await honest.shell.run(pages.evidence('synod verify north.evidence --network .'));
   assert(text.includes(liar.name), text);
   await honest.shell.quietly('rm north.evidence');
 
   const values = { east: liar.name };
-  await net.change(honest, pages.access('synod member suspend east --out suspend.json', values));
+  await net.change(honest, pages.access('synod change member suspend east --out suspend.json', values));
   await net.isServed();
   await root.run(`mv /honest.js ${MAIN}`);
   await replaceKey(net, liar);
   net.faulty = null;
-  await net.change(honest, pages.access('synod member resume east --out resume.json', values));
+  await net.change(honest, pages.access('synod change member resume east --out resume.json', values));
 }
 
-/** The thief's program never ends, and keeps the stolen key. Its operator follows the page, and asks nobody at first. */
+/**
+ * The thief's program never ends, and keeps the stolen key. Its operator follows the page, and asks nobody at first.
+ */
 export async function hostTakenOver(net: Consortium): Promise<void> {
   const victim = net.anyone();
   const honest = net.anyone(victim);
@@ -74,7 +76,7 @@ export async function hostTakenOver(net: Consortium): Promise<void> {
   await taken.root.run(`systemd-run --working-directory /var/lib/synod sh -c 'while :; do ${again}; sleep 30; done'`);
   await net.isServed();
   const { key } = JSON.parse(taken.synod.read('config.json'));
-  const { text } = await taken.synod.attempt(`synod export --key ${key} --out loot.chain`);
+  const { text } = await taken.synod.attempt(`synod audit export --key ${key} --out loot.chain`);
   assert(text.includes(pages.tokens('read-refused')), text);
 
   victim.passphrase += ', after a theft';

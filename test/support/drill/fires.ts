@@ -48,7 +48,7 @@ export async function hostAndBackupBurnt(net: Consortium): Promise<void> {
 export async function returnWithNewKey(net: Consortium, party: Party, hasMoved: boolean): Promise<void> {
   const author = net.anyone(party);
   const values = { west: party.name, 'replica.key': await observe(net, party, author) };
-  await author.shell.run(pages.recover('synod member rotate west --key replica.key --out rotate.json', values));
+  await author.shell.run(pages.recover('synod change member rotate west --key replica.key --out rotate.json', values));
   await promote(net, party, author, 'rotate.json');
   if (hasMoved) await announce(net, party);
 }
@@ -87,13 +87,13 @@ async function recover(net: Consortium, burnt: readonly Party[]): Promise<void> 
   let holder = issuer;
   for (const { shell } of burnt) {
     holder.send('recovery.json', shell);
-    await shell.run(pages.recover('synod member promote recovery.json --key new.key --at 0'));
+    await shell.run(pages.recover('synod change member promote recovery.json --key new.key --at 0'));
     holder = shell;
   }
   for (const { laptop } of net.signers()) {
     await net.tellRecoveries(laptop);
     holder.send('recovery.json', laptop);
-    await laptop.run(pages.recover('synod control sign recovery.json --key operator.key'));
+    await laptop.run(pages.recover('synod change sign recovery.json --key operator.key'));
     holder = laptop;
   }
   // The operators publish the hash.

@@ -106,7 +106,9 @@ async function saveAndLook({ members }: Consortium, page: FoundingCommands): Pro
 export async function age(net: Consortium): Promise<void> {
   const { shop } = net;
   const set = (parameter: string) =>
-    pages.change('synod param set blockBytesMax=786432 --out larger.json', { 'blockBytesMax=786432': parameter });
+    pages.change('synod change param set blockBytesMax=786432 --out larger.json', {
+      'blockBytesMax=786432': parameter,
+    });
   const [first, second] = net.random.shuffled(net.members) as [Party, Party];
   await shop.growChain(RETAINED_BLOCKS * 1.25);
   await first.backUp(shop.height);

@@ -18,7 +18,7 @@ export async function memberAdded(net: Consortium): Promise<void> {
   // [RLY-1] The newcomer is still an observer.
   await net.users[0]!.isServedAt(newcomer.api.url);
   const add = pages.change(
-    'synod member add east --key replica.key --operator OPERATOR-PUBLIC-KEY --address ws://10.0.0.5:7000 --out add.json',
+    'synod change member add east --key replica.key --operator OPERATOR-PUBLIC-KEY --address ws://10.0.0.5:7000 --out add.json',
     {
       east: newcomer.name,
       'replica.key': key,
@@ -60,7 +60,7 @@ export async function promote(net: Consortium, party: Party, author: Party, file
   await net.sign(author, file);
   author.shell.send(file, party.shell);
   const values = { 'add.json': file, 'replica.key': key, HEIGHT: (await party.isReady()).height };
-  await party.shell.run(pages.change('synod member promote add.json --key replica.key --at HEIGHT', values));
+  await party.shell.run(pages.change('synod change member promote add.json --key replica.key --at HEIGHT', values));
   party.shell.send(file, author.shell);
   await net.submit(author, file);
   party.backedUpTo = null;
@@ -68,7 +68,7 @@ export async function promote(net: Consortium, party: Party, author: Party, file
 
 export async function memberRemoved(net: Consortium): Promise<void> {
   const leaver = net.anyone();
-  const remove = pages.change('synod member remove east --out remove.json', { east: leaver.name });
+  const remove = pages.change('synod change member remove east --out remove.json', { east: leaver.name });
   await net.change(net.anyone(leaver), remove);
   const journal = `systemctl is-failed synod && journalctl -u synod -n 20 | grep ${pages.change('not-a-member')}`;
   await eventually('the process has ended', async () => (await leaver.host.root.quietly(journal)).ok, {
@@ -87,7 +87,7 @@ export async function memberMoved(net: Consortium): Promise<void> {
   const files = (await old.synod.run('ls -A -I lost+found')).stdout.trim().split('\n');
   for (const file of files) old.synod.send(file, mover.shell);
   await old.burn();
-  await mover.shell.run(pages.recover('synod repair --moved'));
+  await mover.shell.run(pages.recover('synod node repair --moved'));
   await announce(net, mover);
   await mover.start();
   await net.enlist();
@@ -97,7 +97,7 @@ export function announce(net: Consortium, party: Party): Promise<void> {
   const values = { west: party.name, 'ws://10.0.0.5:7000': party.address };
   return net.change(
     net.anyone(party),
-    pages.recover('synod member address west ws://10.0.0.5:7000 --out move.json', values),
+    pages.recover('synod change member address west ws://10.0.0.5:7000 --out move.json', values),
   );
 }
 
@@ -115,7 +115,7 @@ export async function replaceKey(net: Consortium, victim: Party): Promise<void> 
   await victim.editConfig({ nextKey: newKey });
   await victim.restart();
   const values = { east: victim.name, 'new.key': newKey };
-  await shell.run(pages.change('synod member rotate east --key new.key --out rotate.json', values));
+  await shell.run(pages.change('synod change member rotate east --key new.key --out rotate.json', values));
   await promote(net, victim, victim, 'rotate.json', newKey);
   await victim.editConfig({ key: newKey, nextKey: undefined });
   // Older backups hold the old key too.
@@ -125,6 +125,6 @@ export async function replaceKey(net: Consortium, victim: Party): Promise<void> 
 
   await shell.write('stolen.key', stolen);
   await shell.quietly('chmod 600 stolen.key');
-  const { text } = await shell.attempt('synod export --key stolen.key --out loot.chain');
+  const { text } = await shell.attempt('synod audit export --key stolen.key --out loot.chain');
   assert(text.includes(pages.tokens('read-refused')), text);
 }

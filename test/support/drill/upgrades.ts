@@ -59,7 +59,9 @@ export async function applicationUpgraded(net: Consortium): Promise<void> {
 
   const author = early[0]!;
   await author.shell.write('settings.json', JSON.stringify({ since: version }));
-  const write = pages.appUpgrade('synod app switch 2 --settings settings.json --out switch.json', { 2: version });
+  const write = pages.appUpgrade('synod change app switch 2 --settings settings.json --out switch.json', {
+    2: version,
+  });
   await net.change(author, `${write} ${pages.appUpgrade('--leave-behind')} ${late.map(({ name }) => name).join(' ')}`);
   // The members that lack the version go on voting. Their applications catch up when they get the code.
   await net.shop.isServed();

@@ -122,11 +122,11 @@ export class EpochNet {
     const file = `change-${++this.#changes}`;
     await this.ok(...args, ...known, '--out', `${file}.draft`);
     const copies = operators.map(async (key, i) => {
-      await this.ok('control', 'sign', `${file}.draft`, '--key', key, ...known, '--out', `${file}.${i}`);
+      await this.ok('change', 'sign', `${file}.draft`, '--key', key, ...known, '--out', `${file}.${i}`);
       return `${file}.${i}`;
     });
-    await this.ok('control', 'combine', ...(await Promise.all(copies)), '--out', file);
-    if (joining !== undefined) await this.ok('member', 'promote', file, ...joining);
+    await this.ok('change', 'combine', ...(await Promise.all(copies)), '--out', file);
+    if (joining !== undefined) await this.ok('change', 'member', 'promote', file, ...joining);
     return file;
   };
 
@@ -139,7 +139,7 @@ export class EpochNet {
 
   /** Submits the change to this replica. Resolves when the next epoch has begun there. */
   submit = (by: string, file: string): Promise<Run> =>
-    this.ok('control', 'submit', file, ...GENESIS, '--replica', this.api(by), '--timeout', '180s');
+    this.ok('change', 'submit', file, ...GENESIS, '--replica', this.api(by), '--timeout', '180s');
 
   /** Starts an observer with its own key. Returns its address. */
   observer = async (name: string, more: object): Promise<string> => {

@@ -193,7 +193,7 @@ export class LedgerNet extends EpochNet {
     const plan = () => this.synod(...args, '--network', 'net/node-1', '--out', 'change.json');
     await eventually('the change is written', async () => (await plan()).code === 0);
     const known = (await this.known('node-1')).slice(0, -2); // without a height
-    for (const name of HONEST) await this.ok('control', 'sign', 'change.json', '--key', `${name}.key`, ...known);
+    for (const name of HONEST) await this.ok('change', 'sign', 'change.json', '--key', `${name}.key`, ...known);
     await this.submit('node-1', 'change.json');
   }
 
