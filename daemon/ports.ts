@@ -38,22 +38,22 @@ import type {
   UplinkLoad,
 } from '../protocol/explanation.ts';
 import type { LogStore } from '../storage/log-store.ts';
-import type { Lane } from './loop/kinds.ts';
+import type { Channel } from './loop/kinds.ts';
 import type { SeriesName } from './series.ts';
 
-export type { Lane };
+export type { Channel };
 
 /**
  * Authenticated connections to the peers. Frames are whole, encoded and signed.
- * Delivery is at most once, in order per lane.
+ * Delivery is at most once, in order per channel.
  */
 export interface PeerTransport {
   /**
    * If the peer is disconnected or its queue is full, a frame is dropped and counted.
    * The core retransmits important messages.
    */
-  send(to: ReplicaId, frame: Bytes, lane: Lane): void;
-  broadcast(frame: Bytes, lane: Lane): void;
+  send(to: ReplicaId, frame: Bytes, channel: Channel): void;
+  broadcast(frame: Bytes, channel: Channel): void;
   /**
    * Disconnects a peer for a while, because it broke the protocol.
    * `isSigned` is false if only the connection identifies the sender.

@@ -300,9 +300,9 @@ export const seriesTable = {
     help: 'Counts the failures of the flight recorder. They do not affect the replica.',
     labels: ['code'],
   },
-  synod_recorder_snapshot_seconds: {
+  synod_recorder_keyframe_seconds: {
     type: 'histogram',
-    help: 'Measures the time of one snapshot of the core, with which a segment of the flight recorder begins.',
+    help: 'Measures the time of one keyframe of the core, with which a segment of the flight recorder begins.',
     buckets: fastSeconds,
   },
 
@@ -346,40 +346,40 @@ export const seriesTable = {
   },
   synod_transport_frames_in_total: {
     type: 'counter',
-    help: 'Counts the frames received, by lane: `vote` and `bulk` for peers, and `client`.',
-    labels: ['lane'],
+    help: 'Counts the frames received, by channel: `vote` and `bulk` for peers, and `client`.',
+    labels: ['channel'],
   },
   synod_transport_bytes_in_total: {
     type: 'counter',
-    help: 'Counts the bytes of the frames received, by lane.',
-    labels: ['lane'],
+    help: 'Counts the bytes of the frames received, by channel.',
+    labels: ['channel'],
   },
   synod_transport_frames_out_total: {
     type: 'counter',
-    help: 'Counts the frames sent, by lane: `vote` and `bulk` for peers, and `client`.',
-    labels: ['lane'],
+    help: 'Counts the frames sent, by channel: `vote` and `bulk` for peers, and `client`.',
+    labels: ['channel'],
   },
   synod_transport_bytes_out_total: {
     type: 'counter',
-    help: 'Counts the bytes of the frames sent, by lane and kind of message.',
-    labels: ['lane', 'kind'],
+    help: 'Counts the bytes of the frames sent, by channel and kind of message.',
+    labels: ['channel', 'kind'],
   },
   synod_transport_frames_dropped_total: {
     type: 'counter',
     help:
       'Counts frames for peers that were dropped because the peer was disconnected or its queue was full. The ' +
       'core retransmits important messages.',
-    labels: ['lane'],
+    labels: ['channel'],
   },
   synod_transport_throttled_total: {
     type: 'counter',
     help: 'Counts how often a connection exceeded its rate, and was not read for the rest of a second.',
-    labels: ['lane'],
+    labels: ['channel'],
   },
   synod_transport_dials_total: {
     type: 'counter',
     help: 'Counts the attempts to connect to a peer. It keeps growing while a peer is unreachable.',
-    labels: ['lane'],
+    labels: ['channel'],
   },
   synod_transport_disconnects_total: {
     type: 'counter',
@@ -412,12 +412,12 @@ export const seriesTable = {
     help:
       'The number of frames that wait to be sent to the peer. If it stays high, the peer or the path to it is ' +
       'too slow.',
-    labels: ['peer', 'lane'],
+    labels: ['peer', 'channel'],
   },
   synod_transport_queue_bytes: {
     type: 'gauge',
     help: 'The bytes that wait to be sent to the peer.',
-    labels: ['peer', 'lane'],
+    labels: ['peer', 'channel'],
   },
   synod_transport_other_total: {
     type: 'counter',

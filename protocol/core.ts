@@ -38,7 +38,7 @@
 //   base/, chain/, wire/   basic types and quorums; blocks and bundles; the encoding of messages
 //   epoch/, verify/        reconfiguration; the checks of signatures, certificates and proofs
 //   engine/                the parts that all protocols share: pool, chain state, checkpoints, catch-up
-//   recording/             snapshots of a core, and the format of the flight recorder
+//   recording/             keyframes of a core, and the format of the flight recorder
 //   shell.ts               the base class of all cores, which joins the parts of engine/
 //   pbft/                  the Byzantine protocol; begin with pbft/pbft.ts
 //   crash/                 the base of the crash-fault protocols; begin with crash/core.ts
@@ -123,13 +123,13 @@ export interface Core {
   /** Returns the grants after the last decided block. */
   grants(): Grants;
   /**
-   * Returns the core's whole state as bytes (recording/snapshot.ts), and changes nothing.
+   * Returns the core's whole state as bytes (recording/keyframe.ts), and changes nothing.
    * The same state gives the same bytes, and a restored core behaves exactly like this one.
-   * A snapshot includes the pool (up to 64 MiB) and the sessions (up to 72 MiB), and takes a few milliseconds per
-   * megabyte. If the snapshot would exceed `bytesMax`, returns null as early as possible.
+   * A keyframe includes the pool (up to 64 MiB) and the sessions (up to 72 MiB), and takes a few milliseconds per
+   * megabyte. If the keyframe would exceed `bytesMax`, returns null as early as possible.
    */
-  snapshot(): Bytes;
-  snapshot(bytesMax: number): Bytes | null;
+  keyframe(): Bytes;
+  keyframe(bytesMax: number): Bytes | null;
 }
 
 export type Input =

@@ -1,8 +1,8 @@
 // Creates the core for the protocol that an epoch's document names. No other file knows all the cores.
 //
 // The daemon and the simulator call `makeCore` at each start, and at the start of each epoch. A replay of the flight
-// recorder calls `restoreCore`. A core from a snapshot must never vote, because the key may have signed more since the
-// snapshot was taken.
+// recorder calls `restoreCore`. A core from a keyframe must never vote, because the key may have signed more since the
+// keyframe was taken.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { InvariantViolation } from './base/assert.ts';
@@ -16,7 +16,7 @@ import { FastPaxos } from './paxos/fast.ts';
 import { MultiPaxos } from './paxos/multi.ts';
 import { Pbft } from './pbft/pbft.ts';
 import { Raft } from './raft/raft.ts';
-import type { SnapshotRefusal } from './recording/snapshot.ts';
+import type { KeyframeRefusal } from './recording/keyframe.ts';
 
 /** Throws if the recovered data contradicts itself. */
 export function makeCore(options: CoreOptions, recovery: CoreRecovery, now: Millis): Core {
@@ -28,10 +28,10 @@ export function makeCore(options: CoreOptions, recovery: CoreRecovery, now: Mill
   }
 }
 
-/** Restores a core from its snapshot. For inspection only, never for a replica that votes. */
-export function restoreCore(options: CoreOptions, snapshot: Bytes): Core | SnapshotRefusal {
-  if (protocolOf(options) !== 'pbft') return makeCrashCore(options, NOTHING, asMillis(0)).restored(snapshot);
-  return Pbft.restore(options, snapshot);
+/** Restores a core from its keyframe. For inspection only, never for a replica that votes. */
+export function restoreCore(options: CoreOptions, keyframe: Bytes): Core | KeyframeRefusal {
+  if (protocolOf(options) !== 'pbft') return makeCrashCore(options, NOTHING, asMillis(0)).restored(keyframe);
+  return Pbft.restore(options, keyframe);
 }
 
 const protocolOf = ({ genesis, document }: CoreOptions) => (document ?? genesis.initial).protocol;

@@ -71,7 +71,7 @@ export interface ClockView {
   readonly misdated: { readonly height: Height; readonly offMs: number } | null;
 }
 
-/** [PACE-2] A backup's account of the primary. */
+/** [PACE-2] A backup's delay counter of the primary. */
 export interface PaceView {
   /**
    * The time for which the primary was late, less half of the other time,

@@ -6,7 +6,7 @@
 //   2. Take all inputs in order. The shell handles bundles (lists of transactions), checkpoints and catch-up. The
 //      protocol gets the other inputs through `onInput`, `onMessage` and `onPledge`.
 //   3. Run the protocol's rules once (`runRules`). So the votes of one step cause only one search for a quorum.
-//   4. Turn the outbox into the Ready, and compute the time of the next step.
+//   4. Turn the output into the Ready, and compute the time of the next step.
 //
 // After the last block of an epoch is decided, the shell takes no further input. A message of another epoch is no
 // offence, because its sender may only be ahead or behind.
@@ -32,7 +32,7 @@ import type { Core, Evidence, Input, Ready, Stall } from './core.ts';
 import { onRequest, payDebts, serveRequests, spend } from './engine/budget.ts';
 import type { ChainState } from './engine/chain-state.ts';
 import type { Grants } from './engine/grants.ts';
-import { CoreOutbox } from './engine/outbox.ts';
+import { CoreOutput } from './engine/output.ts';
 import { resumeProposing } from './engine/pacing.ts';
 import { onAck, resetPath, tendPaths } from './engine/paths.ts';
 import { uplinkLoad } from './engine/send-queue.ts';
@@ -40,8 +40,8 @@ import { stalledMs, withStall } from './engine/stalls.ts';
 import type { SharedPeer, SharedState } from './engine/state.ts';
 import { quorumClock } from './engine/wall-clock.ts';
 import type { PoolExplanation, UplinkLoad } from './explanation.ts';
-import type { SnapshotRefusal } from './recording/snapshot.ts';
-import { loadSnapshot, type SnapshotPart, snapshotOf } from './recording/state-snapshot.ts';
+import type { KeyframeRefusal } from './recording/keyframe.ts';
+import { type KeyframePart, keyframeOf, loadKeyframe } from './recording/state-keyframe.ts';
 import { countsIn } from './verify/verify-message.ts';
 import type { ReplicaMessage, ReplicaPledge, Verified } from './wire/replica-messages.ts';
 
@@ -68,13 +68,13 @@ export abstract class Shell {
   protected abstract onPledge(signed: Verified<ReplicaPledge>): void;
   /** Applies the protocol's rules, after all inputs. */
   protected abstract runRules(): void;
-  /** Returns when the next step is due. `s.out` is already the outbox of that step. */
+  /** Returns when the next step is due. `s.out` is already the output of that step. */
   protected abstract endStep(): Millis;
   protected abstract wantsMessage(message: ReplicaMessage, sender: ReplicaId, others?: ReadonlySet<ReplicaId>): boolean;
   protected abstract peer(replica: ReplicaId): SharedPeer;
 
-  /** The protocol's state outside `s`, for snapshots. */
-  protected get ownState(): SnapshotPart | undefined {
+  /** The protocol's state outside `s`, for keyframes. */
+  protected get ownState(): KeyframePart | undefined {
     return undefined;
   }
 
@@ -145,7 +145,7 @@ export abstract class Shell {
     this.runRules();
     if (!this.isOver) serveRequests(s);
     const { out } = s;
-    s.out = new CoreOutbox();
+    s.out = new CoreOutput();
     this.#wakeAt = asMillis(Math.min(this.endStep(), s.pacing.proposeAt, out.awaitedAt));
     return out.ready(this.#wakeAt);
   }
@@ -298,18 +298,18 @@ export abstract class Shell {
     }
   }
 
-  snapshot(): Bytes;
-  snapshot(bytesMax: number): Bytes | null;
-  snapshot(bytesMax = Number.POSITIVE_INFINITY): Bytes | null {
-    return snapshotOf(this.s, { own: this.ownState, wakeAt: this.#wakeAt }, bytesMax);
+  keyframe(): Bytes;
+  keyframe(bytesMax: number): Bytes | null;
+  keyframe(bytesMax = Number.POSITIVE_INFINITY): Bytes | null {
+    return keyframeOf(this.s, { own: this.ownState, wakeAt: this.#wakeAt }, bytesMax);
   }
 
   /**
-   * Loads a snapshot into this core, or returns why the bytes are invalid.
+   * Loads a keyframe into this core, or returns why the bytes are invalid.
    * For inspection only, never for voting.
    */
-  restored(snapshot: Bytes): this | SnapshotRefusal {
-    const wakeAt = loadSnapshot(this.s, snapshot, this.ownState);
+  restored(keyframe: Bytes): this | KeyframeRefusal {
+    const wakeAt = loadKeyframe(this.s, keyframe, this.ownState);
     if (typeof wakeAt !== 'number') return wakeAt;
     this.#wakeAt = wakeAt;
     return this;

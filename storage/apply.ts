@@ -1,5 +1,5 @@
-// Turns the records of a core (protocol/chain/log-records.ts) into one batch of keys and values. log-store.ts calls it
-// for each write, and then makes the batch durable.
+// Turns the records of a core (protocol/chain/log-records.ts) into one write batch of keys and values. log-store.ts
+// calls it for each write, and then makes the write batch durable.
 //
 // A block passes through these states:
 //   pending   `block` has stored its header and body. A height may have several pending blocks.
@@ -12,8 +12,8 @@
 //
 // Every decided block enters the log through this file, and only with its proof (protocol/chain/provable.ts).
 //
-// The writer's state (state.ts) changes here, before the batch is durable. It needs no rollback, because a failed write
-// ends the log for good (LOG-12), and readers have their own view.
+// The writer's state (state.ts) changes here, before the write batch is durable. It needs no rollback, because a failed
+// write ends the log for good (LOG-12), and readers have their own view.
 //
 // Example: height 8 has the pending blocks A, from view 0, and B, from view 1, with the same body. `decided(8, B)`
 // stores the decision and indexes B's bundles. It deletes A's header and the acceptance, and keeps the shared body.
@@ -53,7 +53,7 @@ export interface ApplyContext {
   readonly pins: RetentionPins;
 }
 
-/** The changes that readers see once the batch is durable. */
+/** The changes that readers see once the write batch is durable. */
 export interface Applied {
   readonly batch: Batch;
   /** Newly decided blocks, in order. The body is null if it is only on disk. */
@@ -65,7 +65,7 @@ export interface Applied {
 type Of<T extends LogRecord['type']> = Extract<LogRecord, { type: T }>;
 
 /**
- * Turns records into a batch, in their order. Throws InvariantViolation on a contradiction:
+ * Turns records into a write batch, in their order. Throws InvariantViolation on a contradiction:
  * the caller is broken, not the disk.
  */
 export async function applyRecords(context: ApplyContext, records: readonly LogRecord[]): Promise<Applied> {
@@ -79,7 +79,7 @@ class Run {
   readonly #state: LogState;
   readonly #batch = new Batch();
   readonly #decided = new Map<number, Applied['decided'][number]>();
-  /** Only the last of several in one batch is written. */
+  /** Only the last of several in one write batch is written. */
   #hardState: Bytes | null = null;
   readonly #accepted = new Map<number, Of<'accepted'>>();
 
@@ -115,7 +115,7 @@ class Run {
     }
   }
 
-  /** [LOG-22] Throws unless the blocks that this batch has decided so far are whole segments. */
+  /** [LOG-22] Throws unless the blocks that this write batch has decided so far are whole segments. */
   #assertProvable(): void {
     const [first] = unprovable([...this.#decided.values()]);
     assert(first === undefined, () => `a decided block is written with its proof: ${first?.height}`);
@@ -200,7 +200,7 @@ class Run {
    */
   async #checkpoint({ height, content, certificate }: Of<'checkpoint'>): Promise<void> {
     const state = this.#state;
-    // A block decided in this batch has no checkpoint yet. Skip the read, which would delay this write.
+    // A block decided in this write batch has no checkpoint yet. Skip the read, which would delay this write.
     const known = this.#decided.has(height) ? undefined : await this.#context.kv.get(keys.checkpoint(height));
     const before = known === undefined ? undefined : decodeCheckpoint(keys.checkpoint(height), known);
     // A checkpoint that was stable stays so.

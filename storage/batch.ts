@@ -1,8 +1,8 @@
 // Collects one atomic write of the log: the operations for the key-value store, and the items for its journal entry.
 //
-// Each method adds to both lists at once, so the journal describes what the batch really wrote, and the next start can
-// check it (journal.ts). Two things stay out of the journal to keep it small, because other records imply them: the
-// index entries of a block's bundles, and the deletions of `delUnlisted`.
+// Each method adds to both lists at once, so the journal describes what the write batch really wrote, and the next
+// start can check it (journal.ts). Two things stay out of the journal to keep it small, because other records imply
+// them: the index entries of a block's bundles, and the deletions of `delUnlisted`.
 
 import { type Bytes, concat } from '../crypto/bytes.ts';
 import { type JournalItem, TOMBSTONE } from './journal.ts';

@@ -1,20 +1,21 @@
-// A layer around the engine that stores large batches of block bodies in plain files. The log above sees an ordinary
-// key-value store, and cannot tell where a body lies.
+// A layer around the engine that stores large write batches of block bodies in plain files. The log above sees an
+// ordinary key-value store, and cannot tell where a body lies.
 //
 // The problem. An engine writes each value to its write-ahead log, to a table, and again to every merged table. For a
 // node that catches up, this took almost half of the time (docs/explain/adr/0002-storage.md). A file takes each body
-// once, but costs a second sync. So only a batch with at least 2 MiB of bodies uses a file.
+// once, but costs a second sync. So only a write batch with at least 2 MiB of bodies uses a file.
 //
 // On disk:
 //   bodies-NNNNNNNNNN  bodies, one after another. A file gets no more after 64 MiB, or after a restart.
 //   a location record  in the engine, under the body's key plus one byte: file number, offset and length
 //   a file record      in the engine, for each file: the lowest and the highest height of its bodies
 //
-// A batch with a file has two steps: append the bodies and sync the file, then write the engine's batch with the
-// locations. So a durable location never points to bytes that are not durable.
+// A write batch with a file has two steps: append the bodies and sync the file, then write the engine's write batch
+// with the locations. So a durable location never points to bytes that are not durable.
 //
-// After a crash between the two steps, the batch has not happened. If the file was new, it has no file record, and is
-// deleted as an orphan before the next file is created. Otherwise the file ends with bytes that nothing refers to.
+// After a crash between the two steps, the write batch has not happened. If the file was new, it has no file record,
+// and is deleted as an orphan before the next file is created. Otherwise the file ends with bytes that nothing refers
+// to.
 //
 // Deleting a body deletes only its location. A file is deleted later, as a whole, when no body of its heights is left.
 
@@ -28,7 +29,7 @@ import { directoryBytes, readError, syncDirectory, UnderWay, writeError } from '
 import type { KeyValueStore, KvEntry, KvOp, KvRange } from './kv.ts';
 import { addChecksum, BODY_KEY_BYTES, column, damaged, keys, parseKey, verifyChecksum } from './layout.ts';
 
-/** Bytes of bodies in one batch that are worth a sync of their own. */
+/** Bytes of bodies in one write batch that are worth a sync of their own. */
 export const bulkBytesMin = 2 << 20;
 /** A file of this size gets no more bodies. */
 const fileBytesMax = 64 << 20;
@@ -82,11 +83,11 @@ class BulkStore implements KeyValueStore {
   readonly #engine: KeyValueStore;
   readonly #directory: string;
   readonly #bytesMin: number;
-  /** Files that have a record in the engine, or get one with the current batch. */
+  /** Files that have a record in the engine, or get one with the current write batch. */
   readonly #known: Map<number, Heights>;
-  /** Unreferenced files of batches that a crash interrupted. They are deleted before the next file is created. */
+  /** Unreferenced files of write batches that a crash interrupted. They are deleted before the next file is created. */
   readonly #orphans: Set<number>;
-  /** Deleted files. The next batch deletes their records. */
+  /** Deleted files. The next write batch deletes their records. */
   #gone: number[] = [];
   /** The file for the next bodies; null if a new one is needed. Files from before this start are never appended to. */
   #file: BodyFile | null = null;

@@ -2,8 +2,8 @@
 // log if RocksDB does not load, which is always so from Node 22 on. The binary of classic-level is bound to Node-API,
 // and not to one version of Node. docs/explain/adr/0002-storage.md compares the two engines.
 //
-// Every batch is written with `sync: true`, on which the log's durability depends. Every option that matters is set
-// explicitly, so that a new default of the package changes nothing.
+// Every write batch is written with `sync: true`, on which the log's durability depends. Every option that matters is
+// set explicitly, so that a new default of the package changes nothing.
 
 import type { ClassicLevel } from 'classic-level';
 import type { Bytes } from '../crypto/bytes.ts';

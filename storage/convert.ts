@@ -114,7 +114,7 @@ async function verify(directory: string, to: EngineLocation, digest: string, opt
   }
 }
 
-/** Gives all records to `take` in batches, and returns their SHA-256. */
+/** Gives all records to `take` in write batches, and returns their SHA-256. */
 async function scan(
   engine: KeyValueStore,
   take: (batch: KvEntry[], count: { records: number; bytes: number }) => Promise<void>,

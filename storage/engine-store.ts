@@ -29,7 +29,7 @@ export class EngineStore implements KeyValueStore {
   readonly #db: Binding;
   readonly #directory: string;
   #writing = false;
-  /** The key of the last batch's journal entry. Undefined if this process has written none. */
+  /** The key of the last write batch's journal entry. Undefined if this process has written none. */
   #lastKey: Bytes | undefined;
   readonly #underWay = new UnderWay();
 

@@ -1,12 +1,12 @@
-// The journal detects a lost, changed or foreign batch when the log opens. The engine cannot be trusted to do so: it
-// may skip a damaged part of its write-ahead log without an error (docs/explain/adr/0002-storage.md).
+// The journal detects a lost, changed or foreign write batch when the log opens. The engine cannot be trusted to do so:
+// it may skip a damaged part of its write-ahead log without an error (docs/explain/adr/0002-storage.md).
 //
-// Unlike a write-ahead log, the journal holds no data, and nothing is replayed from it. Each batch has one entry,
-// written atomically with the batch, under the batch's sequence number:
+// Unlike a write-ahead log, the journal holds no data, and nothing is replayed from it. Each write batch has one entry,
+// written atomically with the write batch, under the write batch's sequence number:
 //   previous  the hash of the entry before it, so that the entries form a hash chain
 //   first     the lowest sequence number that is still kept, since old entries are deleted (retention.ts)
 //   head      the highest decided height
-//   items     the keys that the batch wrote, with the length and CRC-32 of each value, and the keys that it deleted
+//   items     the keys that the write batch wrote, with the length and CRC-32 of each value, and the keys that it deleted
 //             The undecided records are listed in every entry, so the last entry alone shows them all (DMG-6).
 //
 // A start makes three checks:
@@ -16,8 +16,9 @@
 //
 // Check 1 cannot see a lost tail, because a shorter chain is valid too. That is the purpose of check 2.
 //
-// Example: the floor is batch 900. An operator restores a copy that ends at batch 500, and the log does not open. If
-// something has extended that copy to batch 950, the log still does not open, because its entry 900 has another hash.
+// Example: the floor is write batch 900. An operator restores a copy that ends at write batch 500, and the log does not
+// open. If something has extended that copy to write batch 950, the log still does not open, because its entry 900 has
+// another hash.
 
 import { type Bytes, concat, equalBytes } from '../crypto/bytes.ts';
 import type { Sha256 } from '../crypto/provider.ts';
@@ -31,7 +32,7 @@ import type { LogOptions } from './port.ts';
 /** The `crc` of a deleted key. No checksum is negative. */
 export const TOMBSTONE = -1;
 
-/** A key that the batch wrote, with the length and checksum of its value, or a key that it deleted. */
+/** A key that the write batch wrote, with the length and checksum of its value, or a key that it deleted. */
 export interface JournalItem {
   readonly key: Bytes;
   readonly length: number;
@@ -42,7 +43,7 @@ export interface JournalItem {
 export interface JournalEntry {
   /** Hash of the entry before; 32 zero bytes in the first one. */
   readonly previous: Bytes;
-  /** The lowest sequence that remains after this batch. Reveals a journal that has lost its oldest entries. */
+  /** The lowest sequence that remains after this write batch. Reveals a journal that has lost its oldest entries. */
   readonly first: number;
   readonly head: number;
   readonly items: readonly JournalItem[];
@@ -92,8 +93,8 @@ export function decodeEntry(key: Bytes, payload: Bytes): JournalEntry {
 }
 
 /**
- * [LOG-3] Returns the hash of a LogPosition. The payload holds the previous hash, so the result depends on every batch
- * since the first.
+ * [LOG-3] Returns the hash of a LogPosition. The payload holds the previous hash, so the result depends on every write
+ * batch since the first.
  */
 export function entryHash(sha256: Sha256, chainId: Bytes, sequence: number, payload: Bytes): Bytes {
   return sha256(concat(journalTag, chainId, keys.journal(sequence), payload));

@@ -1,5 +1,5 @@
-// The interface below the log: an ordered key-value store whose only write is a synced, atomic batch. The log needs
-// nothing else from a database, and does not know which one it has.
+// The interface below the log: an ordered key-value store whose only write is a synced, atomic write batch. The log
+// needs nothing else from a database, and does not know which one it has.
 //
 // On disk, open.ts chooses rocks.ts or classic.ts, and wraps the engine with bulk.ts. The simulator uses memory.ts. A
 // store need not detect damage, because the log checks every value itself (layout.ts, journal.ts).
@@ -39,8 +39,8 @@ export interface KeyValueStore {
   /** Returns the values from one snapshot, in the order of `keys`. */
   getMany(keys: readonly Bytes[]): Promise<readonly (Bytes | undefined)[]>;
   /**
-   * One atomic batch, applied in order; resolves when it is durable. One at a time: a second call before the first has
-   * settled is a bug and throws. Rejects with `storage-write-failed`; what is durable then is unknown.
+   * One atomic write batch, applied in order; resolves when it is durable. One at a time: a second call before the
+   * first has settled is a bug and throws. Rejects with `storage-write-failed`; what is durable then is unknown.
    */
   write(ops: readonly KvOp[]): Promise<void>;
   /** Reads from a snapshot taken at the first step. */

@@ -15,7 +15,7 @@
 //   header     height, block hash  the header, and the length and checksum of the body
 //   bundles    height              the digests of a decided block's bundles
 //   bundle     digest              the height of the block with that bundle
-//   journal    sequence number     the entry of one batch (journal.ts)
+//   journal    sequence number     the entry of one write batch (journal.ts)
 //
 // Every value ends with a CRC-32 over its key and its bytes, so a valid value under the wrong key is damage too
 // (LOG-2). Only a body is stored unchanged, which saves a copy; its CRC-32 is in the header record.

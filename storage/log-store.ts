@@ -10,21 +10,21 @@
 //   the engine's files  ordered keys and values: blocks, decisions, checkpoints, state chunks, the journal (layout.ts)
 //   bodies-NNNNNNNNNN   block bodies that arrived in bulk; the engine stores their locations (bulk.ts)
 //
-// Every write is one atomic, synced batch with a sequence number. A batch begins with a journal entry, which lists the
-// batch's keys with their checksums, and holds the hash of the previous entry (journal.ts). So a `LogPosition`, a
-// sequence number with its hash, identifies the whole history of writes.
+// Every write is one atomic, synced write batch with a sequence number. A write batch begins with a journal entry,
+// which lists the write batch's keys with their checksums, and holds the hash of the previous entry (journal.ts). So a
+// `LogPosition`, a sequence number with its hash, identifies the whole history of writes.
 //
 // The floor is such a position, stored outside the log, in the vote guard's file (keys/guard/guard.ts). It says: "this
 // replica's signatures depend on the log up to here".
 //
 // A WRITE has four steps:
 //   1. apply.ts turns the records into keys and values, and advances the writer's state in memory (state.ts).
-//   2. A bounded number of deletions of old data joins the batch (retention.ts).
-//   3. The journal entry goes in front, and the engine writes and syncs the batch.
+//   2. A bounded number of deletions of old data joins the write batch (retention.ts).
+//   3. The journal entry goes in front, and the engine writes and syncs the write batch.
 //   4. Only now do readers see the new head, and `write` resolves. The caller may then sign.
 //
 // INVARIANTS
-//   - Batches never overlap. The first failure is final, because nobody knows what is durable after it (LOG-12).
+//   - Write batches never overlap. The first failure is final, because nobody knows what is durable after it (LOG-12).
 //   - Readers see only durable blocks. They stop seeing old blocks before the deletion of those blocks begins.
 //   - A decided block never changes, and names the decided block below it as its parent (LOG-7).
 //   - Every decided block can be proved (LOG-22). If damage takes a block's proof, that block is damaged too.
@@ -32,23 +32,23 @@
 //   - The journal is never trimmed past the floor, so a start can always compare the two (LOG-3, LOG-4).
 //
 // AFTER A CRASH, recover.ts checks the journal, compares it with the floor, and checks every value that it lists:
-//   the process died before the sync      The batch is there completely or not at all. No vote was signed for it.
+//   the process died before the sync      The write batch is there completely or not at all. No vote was signed for it.
 //   it died after writing a body file     Bytes that no key refers to stay behind, and are never read.
 //   the disk lost a tail above the floor  The log opens, shorter. The guard's own file prevents a contradicting vote.
-//   it lost the floor's batch or more     `storage-lost-writes`. So does an old backup, even if written to since.
-//   it lost a batch in the middle         `storage-damaged`: the journal has a hole.
+//   it lost the floor's write batch or more     `storage-lost-writes`. So does an old backup, even if written to since.
+//   it lost a write batch in the middle         `storage-damaged`: the journal has a hole.
 //   it changed a value                    `storage-damaged`: at the start if the journal lists the key, or on a read.
 // The log never repairs itself by guessing. A damaged block becomes a gap, which peers fill (DMG-3). After any other
 // damage the node builds a new log from the sound records (damage/rebuild.ts).
 //
-// EXAMPLE. Batch 41 stores block 7. Batch 42 stores block 8, while the guard records the vote for block 8 with floor
-// 41: the two writes run in parallel. The power fails, and the guard's write survives. If batch 42 is lost, the log
-// ends at the floor and opens, and the vote was never sent. If the disk has also lost batch 41, on which the sent vote
-// for block 7 depends, the log ends below the floor and does not open.
+// EXAMPLE. Write batch 41 stores block 7. Write batch 42 stores block 8, while the guard records the vote for block 8
+// with floor 41: the two writes run in parallel. The power fails, and the guard's write survives. If write batch 42 is
+// lost, the log ends at the floor and opens, and the vote was never sent. If the disk has also lost write batch 41, on
+// which the sent vote for block 7 depends, the log ends below the floor and does not open.
 //
 // THE OTHER FILES, from the top down:
 //   port.ts                        the interface that this file implements
-//   batch.ts                       collects one batch and its journal items
+//   batch.ts                       collects one write batch and its journal items
 //   reader.ts, log-tree.ts         verified reads of blocks, and proofs that a block is in the log
 //   recent.ts, retention-pins.ts   blocks in memory, and retention pins for checkpoints that peers are fetching
 //   damage/                        the scrubber's checks, and the rescue of records from damaged files
@@ -138,7 +138,7 @@ class Log implements LogStore {
   readonly #recent: RecentBlocks;
   readonly #pins: RetentionPins;
   /**
-   * The state that readers see. It follows the writer's state when a batch is durable;
+   * The state that readers see. It follows the writer's state when a write batch is durable;
    * `lowest` and the floors move earlier.
    */
   readonly #view: {
@@ -161,9 +161,12 @@ class Log implements LogStore {
   #retainFrom: number | undefined;
   #retainMax = Number.POSITIVE_INFINITY;
   #isWriting = false;
-  /** Resolves when the last batch has ended. The batches of `write`, `fill` and `prune` run one after another. */
+  /**
+   * Resolves when the last write batch has ended. The write batches of `write`, `fill` and `prune` run one after
+   * another.
+   */
   #lastBatch: Promise<unknown> = Promise.resolve();
-  /** The number of batches that run or wait. */
+  /** The number of write batches that run or wait. */
   #queued = 0;
   #failure: unknown;
   #failed = false;
@@ -348,7 +351,7 @@ class Log implements LogStore {
       await this.#reclaim(['body', 'decided', 'header', 'bundles']);
   }
 
-  /** Runs the batch after the earlier ones, and at once if there are none. */
+  /** Runs the write batch after the earlier ones, and at once if there are none. */
   #enqueue<Result>(batch: () => Promise<Result>): Promise<Result> {
     const run = async (): Promise<Result> => {
       try {
@@ -413,7 +416,7 @@ class Log implements LogStore {
     this.#assertUsable();
     assert(!this.#isWriting, 'no write in flight');
     return await this.#enqueue(async () => {
-      // This process has written or checked every batch, so it need not read the journal.
+      // This process has written or checked every write batch, so it need not read the journal.
       const journal = { position: this.#position, first: this.#state.journalFirst, latest: new Map() };
       return (await load(this.#kv, this.#options, { journal, recent: this.#recent })).recovered;
     });
@@ -501,7 +504,7 @@ class Log implements LogStore {
     return this.#position;
   }
 
-  /** Writes the batch with its journal entry, and shows it to readers once it is durable. */
+  /** Writes the write batch with its journal entry, and shows it to readers once it is durable. */
   async #commit(batch: Batch, applied: Applied): Promise<void> {
     this.#addChunkDeletes(batch);
     const { entry, position } = this.#makeEntry(batch);
@@ -510,7 +513,8 @@ class Log implements LogStore {
     this.#view.lowest = this.#state.bounds.lowest;
     this.#view.chunkFloor = this.#state.bounds.chunkFloor;
     this.#view.previousStable = this.#state.previousStable;
-    // The entry comes first: should an engine ever keep only the front of a batch, the entry names what is missing.
+    // The entry comes first: should an engine ever keep only the front of a write batch, the entry names what is
+    // missing.
     await this.#kv.write([entry, ...batch.ops]);
     this.#remember(applied);
     this.#view.gaps = this.#wanted;
@@ -542,7 +546,10 @@ class Log implements LogStore {
     }
   }
 
-  /** [LOG-3] Returns the batch's journal entry and its position. Also adds the deletion of old entries to the batch. */
+  /**
+   * [LOG-3] Returns the write batch's journal entry and its position. Also adds the deletion of old entries to the
+   * write batch.
+   */
   #makeEntry(batch: Batch): { readonly entry: KvOp; readonly position: LogPosition } {
     const state = this.#state;
     const sequence = state.position.sequence + 1;

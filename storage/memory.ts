@@ -1,5 +1,5 @@
 // A key-value store in memory, so that the simulator can run the real log without a disk. It keeps the rules of kv.ts:
-// a batch is atomic, only one is in flight, and a range reads from a snapshot.
+// a write batch is atomic, only one is in flight, and a range reads from a snapshot.
 //
 // It never fails. To try crashes and damage, tests wrap it in a store that fails on command, or use `copy` and `set`.
 

@@ -20,7 +20,7 @@ export type Backend = 'rocksdb' | 'classic-level';
 export interface StoreOptions {
   /** The engine for a new directory. If an existing directory has another engine, opening fails. */
   readonly backend?: Backend;
-  /** Bodies go to separate files if one batch has this many bytes of them (bulk.ts). Default: 2 MiB. */
+  /** Bodies go to separate files if one write batch has this many bytes of them (bulk.ts). Default: 2 MiB. */
   readonly bulkBytesMin?: number;
 }
 

@@ -58,7 +58,7 @@ export interface LogOptions {
 }
 
 export interface LogStore {
-  /** The last durable batch. */
+  /** The last durable write batch. */
   readonly position: LogPosition;
   /** The highest decided height that is durable; 0 before the first. */
   readonly head: Height;
@@ -67,10 +67,10 @@ export interface LogStore {
   /** [LOG-10] The blocks that the retention asks for and the log lacks. The first gap may lie below `lowest`. */
   readonly gaps: readonly Gap[];
   /**
-   * One synced batch; resolves to its position when it is durable. One at a time. The first failure is final: every
-   * later call of any method rejects with the same error, since nobody knows what is durable, and the process must end.
-   * Rejects with StorageError, or with InvariantViolation if the records contradict the log, or decide a block without
-   * its proof (LOG-22).
+   * One synced write batch; resolves to its position when it is durable. One at a time. The first failure is final:
+   * every later call of any method rejects with the same error, since nobody knows what is durable, and the process
+   * must end. Rejects with StorageError, or with InvariantViolation if the records contradict the log, or decide a
+   * block without its proof (LOG-22).
    */
   write(records: readonly LogRecord[]): Promise<LogPosition>;
   /**
@@ -96,7 +96,10 @@ export interface LogStore {
    * a certified block, because the log's own next certificate may be too far away (LOG-22).
    */
   fill(blocks: readonly FilledBlock[]): Promise<FillResult>;
-  /** [LOG-8] Deletes all that the retention allows, in batches of its own. Without this call, only `write` deletes. */
+  /**
+   * [LOG-8] Deletes all that the retention allows, in write batches of its own. Without this call, only `write`
+   * deletes.
+   */
   prune(): Promise<void>;
   /** Gives the space of deleted blocks back to the file system now, however little it is. May take seconds. */
   reclaim(): Promise<void>;

@@ -6,7 +6,7 @@
 //   2. Check the journal against the vote guard's floor, and the values against the journal (journal.ts).
 //   3. Load the newest checkpoint, the decided blocks above it, and the accepted blocks. A core restarts from those.
 //
-// Nothing is replayed or repaired: each batch was atomic, so the log is either consistent or refused with a
+// Nothing is replayed or repaired: each write batch was atomic, so the log is either consistent or refused with a
 // StorageError. The only write is the claim of an empty directory. The work does not grow with the length of the chain,
 // because older blocks are checked when they are read.
 
@@ -258,7 +258,7 @@ async function readChunks(kv: KeyValueStore, state: LogState, height: number): P
   return out;
 }
 
-/** Returns the batch that wrote the checkpoint at this height, or 0 if the journal no longer has it. */
+/** Returns the write batch that wrote the checkpoint at this height, or 0 if the journal no longer has it. */
 function writtenAt(journal: Journal, height: number): number {
   if (height === 0) return 0;
   return journal.latest.get(String.fromCharCode(...keys.checkpoint(height)))?.sequence ?? 0;

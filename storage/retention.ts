@@ -4,9 +4,9 @@
 // The newest stable checkpoint's block and all above it always stay, because a restart needs them (LOG-8). So does the
 // journal from the vote guard's floor on.
 //
-// This file only plans, in the background. log-store.ts adds a plan to its next batch, together with the new lowest
-// height, so a crash cannot separate the two. A plan covers at most 64 heights, so that no vote waits for a large
-// deletion. A later compaction of the emptied range frees the disk space.
+// This file only plans, in the background. log-store.ts adds a plan to its next write batch, together with the new
+// lowest height, so a crash cannot separate the two. A plan covers at most 64 heights, so that no vote waits for a
+// large deletion. A later compaction of the emptied range frees the disk space.
 //
 // A plan names each key, because the RocksDB binding cannot delete a range.
 
@@ -18,7 +18,7 @@ import { bodyHashIn, decodeHeaderRecord, keys, parseKey, verifyChecksum } from '
 import { headersFrom } from './log-tree.ts';
 import type { LogState } from './state.ts';
 
-/** Work per batch, so that no batch waits for a big deletion. */
+/** Work per write batch, so that no write batch waits for a big deletion. */
 export const purgeHeightsMax = 64;
 export const purgeDeletesMax = 8192;
 export const chunkDeletesMax = 256;

@@ -1,8 +1,8 @@
 // Opens RocksDB, through the package rocksdb, as the log's key-value store. The binding aborts the process under Node
 // 22 and later, so open.ts checks the version first. docs/explain/adr/0002-storage.md explains the choice.
 //
-// Every batch is written with `sync: true`, on which the log's durability depends. The binding opens a damaged database
-// without an error, and has no option against that. The log's journal detects such damage (journal.ts).
+// Every write batch is written with `sync: true`, on which the log's durability depends. The binding opens a damaged
+// database without an error, and has no option against that. The log's journal detects such damage (journal.ts).
 
 import type { RocksDatabase } from 'rocksdb';
 import type { Bytes } from '../crypto/bytes.ts';
@@ -45,7 +45,7 @@ const bindingOf = (db: RocksDatabase): Binding => ({
   name: 'rocksdb',
   getMany: (keys) => called<(Buffer | undefined)[]>((done) => db.getMany(keys.map(asBuffer), { asBuffer: true }, done)),
   write(ops) {
-    // A chained batch: measured at 500 small puts, a third of the main-thread time of batch(array).
+    // A chained write batch: measured at 500 small puts, a third of the main-thread time of batch(array).
     const batch = db.batch();
     for (const op of ops) {
       if (op.type === 'put') batch.put(asBuffer(op.key), asBuffer(op.value));
@@ -64,12 +64,12 @@ const bindingOf = (db: RocksDatabase): Binding => ({
   },
   reclaim: (gte, lt) => called((done) => db.compactRange(asBuffer(gte), asBuffer(lt), done)),
   listTables: () => db.getProperty('rocksdb.sstables'),
-  // RocksDB flushes only if the range has a key in memory, and every batch has a journal entry.
+  // RocksDB flushes only if the range has a key in memory, and every write batch has a journal entry.
   flush: () => called((done) => db.compactRange(asBuffer(keys.start('journal')), asBuffer(keys.end('journal')), done)),
   close: () => called((done) => db.close(done)),
 });
 
-/** Returns a view of the same memory. The binding copies it into its batch before the call returns. */
+/** Returns a view of the same memory. The binding copies it into its write batch before the call returns. */
 function asBuffer(bytes: Bytes): Buffer {
   return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }

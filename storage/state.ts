@@ -25,7 +25,7 @@ export interface LogState {
   /** Heights of the newest stable checkpoint and of the one before; 0: none. */
   stable: number;
   previousStable: number;
-  /** Batches that wrote those two; 0: none, or no longer in the journal. */
+  /** Write batches that wrote those two; 0: none, or no longer in the journal. */
   stableSequence: number;
   previousStableSequence: number;
   /** Heights above the head with an accepted entry on disk. */

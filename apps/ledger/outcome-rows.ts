@@ -3,7 +3,7 @@
 // The state holds only the frontier of the log of outcomes. This file keeps the outcomes themselves, in rows of up to
 // 32 of one block, each with the frontier before it. A proof is computed from a few rows, so no tree is stored.
 //
-// A node lacks outcomes in two cases: a snapshot has skipped them, or a row is damaged. Both have one repair. A row
+// A node lacks outcomes in two cases: a snapshot has skipped them, or a row is damaged. Both have one heal. A row
 // from any source is true if its frontier and its outcomes give the frontier of the next row. The last frontier is in
 // the certified state. So the node fills downwards, and needs neither signatures nor a source at its own height.
 //
@@ -92,7 +92,7 @@ export class OutcomeRows {
 
   /**
    * Returns a batch for `fill`: the number of its oldest outcome, and then the rows below `end`, the newest first.
-   * Returns undefined if the first of these rows is damaged, and may still be repaired.
+   * Returns undefined if the first of these rows is damaged, and may still be healed.
    */
   batch(end: number): string | undefined {
     const texts: string[] = [];
@@ -131,7 +131,7 @@ export class OutcomeRows {
       const end = first + outcomes.length;
       this.#table.drop(first, end);
       this.#table.put(first, row.text);
-      // If the table itself is out of order, new rows cannot repair it.
+      // If the table itself is out of order, new rows cannot heal it.
       for (const number of [first, end - 1]) demandSound(this.#row(number)?.first === first, 'the table of outcomes');
       this.#closeHoles(first, end);
       this.#isExhausted = false;

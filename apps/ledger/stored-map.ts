@@ -13,7 +13,7 @@
 // A journal row has whole values, so applying it over an item that was written early is harmless.
 //
 // Each leaf names the next key (merkle-map.ts), and `items` is the index that finds a key's neighbours. A write only
-// notes that its key is new or removed. `#link` repairs the chain later, before a scan and before the block's hash.
+// notes that its key is new or removed. `#link` heals the chain later, before a scan and before the block's hash.
 // So a write that was undone costs nothing, and a change of a value needs no neighbour.
 //
 // An entry that is read from `items` is compared with its leaf in the tree, and so is each pair of neighbours.
@@ -339,7 +339,7 @@ export class StoredMap {
   }
 
   /**
-   * [MAP-8] Writes the new and the removed keys to `items`, and repairs the chain around each of them.
+   * [MAP-8] Writes the new and the removed keys to `items`, and heals the chain around each of them.
    *
    * The chain names each key exactly once. So the names that the leaves gain and lose must be those of the new
    * and the removed keys, and `balance`, the XOR of all of them, must be zero. A lost or a stray row upsets it.

@@ -79,9 +79,9 @@ const define = () =>
         'the data directory of a node or a backup, which has the height and the hash of that state',
     )
     .option(
-      '--repair',
+      '--patch',
       "with --certified: use the module's newest version for the replayed blocks after the certified height, to " +
-        'rehearse `synod change app switch --repair`',
+        'rehearse `synod change app switch --patch`',
     )
     .option(
       '--backup <data>',
@@ -116,7 +116,7 @@ async function check(file: string, local: string[], options: OptionsOf<typeof de
   // Generated blocks need no network.
   const genesis = (replay ?? backup ?? options.network) === undefined ? null : findGenesis(options).genesis;
   if (replay === undefined && options.certified !== undefined) throw usageError('--certified needs --replay');
-  if (options.repair && options.certified === undefined) throw usageError('--repair needs --certified');
+  if (options.patch && options.certified === undefined) throw usageError('--patch needs --certified');
   const certified = options.certified === undefined ? null : readState(options.certified);
   const given = options.settings === undefined ? {} : { settings: readSettings(options.settings) };
   const facts = genesis ? factsOf(genesis) : { chainId: new Uint8Array(32).fill(1), name: 'check', ...given };
@@ -135,7 +135,7 @@ async function check(file: string, local: string[], options: OptionsOf<typeof de
   const recorded =
     replay === undefined || genesis === null
       ? []
-      : recordedBlocks(replay, genesis, certified, options.repair ? next : {});
+      : recordedBlocks(replay, genesis, certified, options.patch ? next : {});
   const directory = mkdtempSync(join(tmpdir(), 'synod-check-'));
   try {
     const twins = new Twins({
@@ -184,7 +184,7 @@ const readState = (file: string): Certified =>
     ),
   ).certified;
 
-/** A repair also applies to earlier blocks, so a first pass reads all epochs. */
+/** A patch also applies to earlier blocks, so a first pass reads all epochs. */
 async function* recordedBlocks(
   file: string,
   genesis: Genesis,

@@ -1,11 +1,11 @@
-// `synod change app skip`: drafts the repair that leaves one transaction out, because it stops the application.
+// `synod change app skip`: drafts the patch that leaves one transaction out, because it stops the application.
 // Operators then sign and submit the file with `synod change`. The first block follows from the members' reports, as
-// for any repair (reconfigure/app-plan.ts).
+// for any patch (reconfigure/app-plan.ts).
 
 import type { CommandUnknownOpts } from 'commander';
 import { asHeight } from '../../protocol/base/types.ts';
 import { HASH_PATTERN } from '../../protocol/chain/app.ts';
-import { repairHeight } from '../reconfigure/app-plan.ts';
+import { patchHeight } from '../reconfigure/app-plan.ts';
 import { epochAtHand } from '../reconfigure/control.ts';
 import { changing, write } from '../reconfigure/member.ts';
 import { usageError } from '../shared/errors.ts';
@@ -13,9 +13,9 @@ import { usageError } from '../shared/errors.ts';
 /** [APP-47] */
 export function addSkipCommand(parent: CommandUnknownOpts): void {
   changing(parent, 'skip')
-    .summary('draft a repair that skips a transaction which stops the application')
+    .summary('draft a patch that skips a transaction which stops the application')
     .description(
-      'Draft a repair that keeps one transaction from the application, in the block at which the applications have ' +
+      'Draft a patch that keeps one transaction from the application, in the block at which the applications have ' +
         'stopped and in all later blocks. Use this if `synod why` names a transaction. The transaction stays in the ' +
         'log, with the result `skipped`. Operators then sign and submit the file with `synod change`.',
     )
@@ -26,7 +26,7 @@ export function addSkipCommand(parent: CommandUnknownOpts): void {
         throw usageError('the hash must have 64 hex digits', 'Copy the hash from `synod why`.');
       const { epoch, reported } = await epochAtHand(options);
       // If there is no such height, `write` says why.
-      const from = asHeight(repairHeight(epoch, reported ?? []) ?? 1);
+      const from = asHeight(patchHeight(epoch, reported ?? []) ?? 1);
       return write(options, [{ change: 'skip-transaction', transaction, from, isUndo: false }]);
     });
 }

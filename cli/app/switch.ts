@@ -10,7 +10,7 @@ import { asHeight } from '../../protocol/base/types.ts';
 import { isSameApp, UNNAMED } from '../../protocol/chain/app.ts';
 import type { Change } from '../../protocol/verify/verify.ts';
 import { readSettings } from '../genesis/app-option.ts';
-import { repairHeight } from '../reconfigure/app-plan.ts';
+import { patchHeight } from '../reconfigure/app-plan.ts';
 import { type EpochAtHand, epochAtHand } from '../reconfigure/control.ts';
 import { changing, nameOf, write } from '../reconfigure/member.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
@@ -36,7 +36,7 @@ const define = (parent: CommandUnknownOpts) =>
       'a JSON file with new settings for the application (default: keep the current settings)',
     )
     .option(
-      '--repair',
+      '--patch',
       'use this if a bug has stopped the applications at some block: the new version then applies from that block ' +
         'on, and not only to future blocks; it also ends a split of the states; proofs from that block on are ' +
         'revoked, and the plan says whether any may exist',
@@ -48,7 +48,7 @@ const define = (parent: CommandUnknownOpts) =>
     )
     .option(
       '--undo',
-      'cancel the last --repair or `change app skip`, if the nodes will not execute it because it would change ' +
+      'cancel the last --patch or `change app skip`, if the nodes will not execute it because it would change ' +
         'a certified state; for an ordinary rollback, switch to the old version instead',
     );
 
@@ -93,11 +93,11 @@ function switching(version: number, { epoch, reported }: EpochAtHand, options: O
   }
   const settings = options.settings === undefined ? (epoch.app ?? UNNAMED).settings : readSettings(options.settings);
   // If there is no such height, `write` says why.
-  const from = options.repair === true ? asHeight(repairHeight(epoch, reported ?? []) ?? 1) : null;
+  const from = options.patch === true ? asHeight(patchHeight(epoch, reported ?? []) ?? 1) : null;
   return { change: 'set-app', app: { name: first.name, version, code: first.hash, settings }, from };
 }
 
-/** Returns the repair that cancels the last skip or switch, whichever is later. */
+/** Returns the patch that cancels the last skip or switch, whichever is later. */
 function undoing({ epoch: { app }, documents }: EpochAtHand): Change[] {
   const before = app && documents.findLast((each) => !isSameApp(each.app, app));
   const skips = documents.slice((before?.epoch ?? 0) + 1).findLast((each) => each.skips)?.skips;

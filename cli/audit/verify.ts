@@ -49,7 +49,7 @@ const define = () =>
     .option('--extract <file>', "verify only the proof inside a node's answer, and save that proof to this new file")
     .option(
       '--renew',
-      'use this if a proof is refused as outdated, because keys were replaced or blocks were repaired after it; the ' +
+      'use this if a proof is refused as outdated, because keys were replaced or blocks were patched after it; the ' +
         'command then goes online, fetches a proof of the same fact that counts now, and replaces the file with it',
     )
     .option(

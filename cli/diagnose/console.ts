@@ -11,9 +11,9 @@ import { Events } from '../../daemon/http/events.ts';
 import { json, publicRoute, type Reply } from '../../daemon/http/exchange.ts';
 import { type Problem, problem } from '../../daemon/http/problem.ts';
 import { epochsReply, genesisReply } from '../../daemon/http/routes.ts';
-import type { NetworkSnapshot } from '../../daemon/inspect/reports/feed.ts';
+import type { NetworkOverview } from '../../daemon/inspect/reports/feed.ts';
 import { incidentListSchema, tellIncidents } from '../../daemon/inspect/reports/incidents.ts';
-import { changeOf } from '../../daemon/inspect/reports/network-snapshot.ts';
+import { changeOf } from '../../daemon/inspect/reports/network-overview.ts';
 import { POLL_MS } from '../../daemon/telemetry/poller.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
@@ -58,11 +58,11 @@ async function serve(options: ReaderOptions & { readonly port: number; readonly 
   const key = await readerKey(options, network);
   const watch = watchOf(network, key);
   let latest = watch.look(null);
-  const snapshot = (): NetworkSnapshot => {
+  const overview = (): NetworkOverview => {
     const planned = change && changeOf('file', change(), epochs.last);
     return planned ? { ...latest, changes: [...latest.changes, planned] } : latest;
   };
-  const events = new Events({ ring: watch.overview.ring, snapshot }, (error) => note(String(error)));
+  const events = new Events({ ring: watch.overview.ring, overview }, (error) => note(String(error)));
   const url = await servePage(options.port, [
     publicRoute('/v1/events', (exchange) => events.answer(exchange)),
     publicRoute('/v1/explain/{subject}', ({ path }) => explain(path.get('subject') ?? '', network, key)),

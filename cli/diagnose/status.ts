@@ -44,7 +44,7 @@ export const statusCommand = () => define().action(status);
 async function status(options: OptionsOf<typeof define>): Promise<void> {
   const checked = await checkHealth(options);
   if (typeof checked === 'string') throw unanswered(checked);
-  const { members, level, headline, service, chain } = checked.snapshot;
+  const { members, level, headline, service, chain } = checked.overview;
   const others = checked.endpoints.filter(({ name }) => !members.some((member) => member.name === name && member.own));
   const told = await Promise.all(others.map(({ http }) => (http === null ? null : fetchStatus(http, options.timeout))));
   const observers = told.flatMap((each, index) =>
@@ -90,9 +90,9 @@ function codeLines(members: readonly MemberStatus[]): string[] {
   return [...groups].map(([words, names]) => `${words}: ${names.join(', ')}`);
 }
 
-function statusLines({ snapshot, answers }: HealthCheck): string[] {
+function statusLines({ overview, answers }: HealthCheck): string[] {
   const { red, yellow, green, dim } = paletteFor(process.stdout);
-  const { members, chain } = snapshot;
+  const { members, chain } = overview;
   const rowOf = ({ name, own, view, height, hears, votes, version }: MemberStatus) => {
     const { build, url = '-' } = answers.get(name) ?? {};
     const runs = build ? printable(describeBuild(build)) : (version ?? '-');
@@ -113,7 +113,7 @@ function statusLines({ snapshot, answers }: HealthCheck): string[] {
     dim(head),
     ...members.map((member, index) => colourOf(member)(rows[index]!)),
     ...codeLines(members).map(dim),
-    ...healthStatusLines(snapshot),
+    ...healthStatusLines(overview),
     ...(chain.access === 'open' ? [dim('the chain is open: anybody who reaches a replica may write')] : []),
     ...members.flatMap(({ name, own }) =>
       own?.gaps.length ? `${name}: ${describeGaps(own.gaps)}; the node asks the others for them` : [],

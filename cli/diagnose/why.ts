@@ -18,7 +18,7 @@
 // The other files: status.ts prints the same reports as a table, console.ts shows them in a browser, and explain.ts
 // follows one block or transaction.
 
-import type { NetworkSnapshot } from '../../daemon/inspect/reports/feed.ts';
+import type { NetworkOverview } from '../../daemon/inspect/reports/feed.ts';
 import { type IncidentList, incidentListSchema, tellIncidents } from '../../daemon/inspect/reports/incidents.ts';
 import type { SelfReport } from '../../daemon/inspect/reports/self-report.ts';
 import { diagnosisForm } from '../../daemon/inspect/why/form.ts';
@@ -88,7 +88,7 @@ async function why(subject: string | undefined, options: OptionsOf<typeof define
   if (subject !== undefined && options.since !== undefined) throw usageError('--since takes no subject');
   if (subject !== undefined) return explain(subject, options);
   const checked = await checkHealth(options);
-  if (typeof checked === 'string' || checked.snapshot.level !== 'well') process.exitCode = EXIT.failure;
+  if (typeof checked === 'string' || checked.overview.level !== 'well') process.exitCode = EXIT.failure;
   if (typeof checked === 'string') {
     const words = `nothing is known of the network: ${checked}`;
     return writeLine(options.json ? JSON.stringify({ healthy: false, state: 'unreachable', words }) : words);
@@ -96,10 +96,10 @@ async function why(subject: string | undefined, options: OptionsOf<typeof define
   const past = options.since === undefined ? null : await pastOf(checked, options.since, options.timeout);
   if (options.json === true) return writeLine(JSON.stringify({ ...whyForm(checked), ...past }));
   for (const line of [
-    ...healthStatusLines(checked.snapshot),
+    ...healthStatusLines(checked.overview),
     ...hostLines(checked),
     ...memberLines(checked),
-    ...checked.snapshot.warnings.flatMap(({ code, words }) => (code === 'healed' ? `  earlier: ${words}` : [])),
+    ...checked.overview.warnings.flatMap(({ code, words }) => (code === 'healed' ? `  earlier: ${words}` : [])),
     ...(past ? pastLines(past) : []),
   ])
     await writeLine(line);
@@ -135,7 +135,7 @@ function pastLines({ incidentsFrom, incidents }: Awaited<ReturnType<typeof pastO
 }
 
 /** Returns the headline, the other causes and the remedy. */
-export function healthStatusLines({ level, headline, causes, action, source }: NetworkSnapshot): string[] {
+export function healthStatusLines({ level, headline, causes, action, source }: NetworkOverview): string[] {
   const { red, yellow, green, dim } = paletteFor(process.stdout);
   const paint = { well: green, warning: yellow, stopped: red }[level];
   const first = causes.find(({ words }) => headline.includes(words));
@@ -150,15 +150,15 @@ export function healthStatusLines({ level, headline, causes, action, source }: N
 }
 
 /** Returns the command for the first action that concerns the node of this host's unit. */
-function hostLines({ snapshot, localNode = '', reader }: HealthCheck): string[] {
-  const own = snapshot.causes.flatMap(
+function hostLines({ overview, localNode = '', reader }: HealthCheck): string[] {
+  const own = overview.causes.flatMap(
     ({ action }) => (action?.who.includes(localNode) && unitAdvice[action.code]) || [],
   );
   return own.length > 0 && isInstalled(reader?.network.config?.file ?? '') ? [`  on this host: ${own[0]}`] : [];
 }
 
 /** Returns the members without a report, and what the user's own node waits for. */
-function memberLines({ snapshot: { level, members }, answers, localNode }: HealthCheck): string[] {
+function memberLines({ overview: { level, members }, answers, localNode }: HealthCheck): string[] {
   if (level === 'well') return [];
   const silent = members.flatMap(({ name, problem }) =>
     problem === null ? [] : `  ${name} gives no report: ${problem}`,
@@ -181,8 +181,8 @@ function memberLines({ snapshot: { level, members }, answers, localNode }: Healt
 }
 
 /** Returns the output of `--json`. Scripts depend on this form, which docs/reference/causes.md describes. */
-function whyForm({ snapshot, answers }: HealthCheck) {
-  const { level, service, state, phase, headline, causes, members, mayFail, source } = snapshot;
+function whyForm({ overview, answers }: HealthCheck) {
+  const { level, service, state, phase, headline, causes, members, mayFail, source } = overview;
   const names = members.map(({ name }) => name);
   const ownForm = (report: SelfReport) => diagnosisForm(report, names, (id) => names[id]);
   return {

@@ -62,11 +62,11 @@ async function doctor(node: string | undefined, { timeout, key, json }: Options)
   const config = findNode(node);
   const { genesis } = orComplain(loadGenesis(native, config.genesis));
   const epochs = loadEpochs(genesis, ownEpochsFile(config));
-  const { isRunning, peers, snapshot } = await askMembers(config, key, timeout);
+  const { isRunning, peers, overview } = await askMembers(config, key, timeout);
   const { parameters, members } = epochs.last;
   const address = members.find(({ name }) => name === config.member)?.address;
   const checks = [
-    await attempt('service', () => checkService(snapshot, isRunning)),
+    await attempt('service', () => checkService(overview, isRunning)),
     await attempt('clock', () => checkClock(peers, parameters.timeDriftMsMax)),
     await attempt('disk-sync', () => checkSync(measureSync(config.dataDir), parameters.viewTimeoutMs)),
     await attempt('disk-space', () => checkSpace(config)),

@@ -1,7 +1,7 @@
 // `synod node replay`: repeats what a replica did, step by step, from the files of its flight recorder.
 //
 // A protocol core is a deterministic state machine (protocol/core.ts). A recording is a series of segments, and each
-// segment holds a snapshot of the core, then the inputs of each step with a digest of the step's result.
+// segment holds a keyframe of the core, then the inputs of each step with a digest of the step's result.
 // daemon/inspect/replay/replay.ts runs the real core on these inputs, and compares the digests. This file walks through
 // the segments, prints the steps and sums up. It needs no network and no key, and writes no file.
 //
@@ -13,7 +13,7 @@
 //
 // A recording may come from anybody, so all output is limited to printable ASCII.
 //
-// Example: `--from 17.200 --to 17.204` skips the segments below 17. It runs segment 17 from its snapshot, because each
+// Example: `--from 17.200 --to 17.204` skips the segments below 17. It runs segment 17 from its keyframe, because each
 // step needs the state that the earlier steps left, and prints only those five steps.
 
 import { existsSync } from 'node:fs';
@@ -169,7 +169,7 @@ class Run {
   async #replay(recording: Recording): Promise<boolean> {
     const { from, to } = this.#options;
     const { head, document, file, stop } = recording;
-    const running = SegmentReplay.begin(recording, recording.snapshot);
+    const running = SegmentReplay.begin(recording, recording.keyframe);
     if ('refused' in running) throw complaintOf(running);
     const nameOf: NameOf = (replica) => printable(document.members[replica]?.name ?? `replica ${replica}`);
     this.#segments += 1;

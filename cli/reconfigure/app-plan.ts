@@ -1,24 +1,24 @@
 // Checks an upgrade of the application (`synod change app switch`), or a skip (`synod change app skip`), against what
 // the members report about their applications. The functions are pure.
 //
-// An ordinary switch applies to future blocks. A repair also applies to blocks that are already decided, because a bug
-// has stopped the applications there. A repair revokes all proofs from its first block on. So it begins
+// An ordinary switch applies to future blocks. A patch also applies to blocks that are already decided, because a bug
+// has stopped the applications there. A patch revokes all proofs from its first block on. So it begins
 // above the settled heights of a quorum whose applications stand still (APP-32). A member's settled height is the
 // highest that it has executed, signed or seen certified.
 //
-// In a split that would not help, because the members have signed the states that must go. The repair then begins
+// In a split that would not help, because the members have signed the states that must go. The patch then begins
 // above the states that they have seen certified, and the plan names the proofs that users may lose.
 //
-// Members make no promise before the repair is ordered. A promise to sign nothing more would make the height exact, but
-// a repair that is never ordered would then stop all proofs. If half of the members follow a repair and the others
+// Members make no promise before the patch is ordered. A promise to sign nothing more would make the height exact, but
+// a patch that is never ordered would then stop all proofs. If half of the members follow a patch and the others
 // refuse it, no state is certified. That is why the applications of a quorum must stand still, or be split.
 //
-// Example: four stopped applications report the settled heights 90, 99, 99 and 100. The quorum is three, so a repair
+// Example: four stopped applications report the settled heights 90, 99, 99 and 100. The quorum is three, so a patch
 // may begin at block 100.
 
 import type { MemberStatus } from '../../daemon/inspect/reports/feed.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
-import { repairFrom } from '../../protocol/epoch/control.ts';
+import { patchFrom } from '../../protocol/epoch/control.ts';
 import type { Change, EpochDocument } from '../../protocol/verify/verify.ts';
 
 export interface ReportedApp {
@@ -29,10 +29,10 @@ export interface ReportedApp {
 type ReportedApps = readonly ReportedApp[];
 
 /**
- * [APP-32] Returns the lowest block from which a quorum would follow a repair.
+ * [APP-32] Returns the lowest block from which a quorum would follow a patch.
  * Null unless the applications of a quorum stand still, or so many differ that no quorum remains.
  */
-export function repairHeight(epoch: EpochDocument, reported: ReportedApps): number | null {
+export function patchHeight(epoch: EpochDocument, reported: ReportedApps): number | null {
   const { n, quorum } = quorumsOf(epoch);
   const apps = reported.flatMap(({ app }) => app ?? []);
   const isSplit = apps.filter(({ differs }) => differs).length > n - quorum;
@@ -53,27 +53,27 @@ function revocationWarning(epoch: EpochDocument, from: number, reported: Reporte
   if (highest !== undefined && highest < from) return false;
   return (
     `the states from height ${from} ${highest === undefined ? 'on' : `to ${highest}`} may already be certified, and ` +
-    `later ones may follow; the repair revokes their proofs, but a verifier accepts them until it knows epoch ${epoch.epoch + 1}`
+    `later ones may follow; the patch revokes their proofs, but a verifier accepts them until it knows epoch ${epoch.epoch + 1}`
   );
 }
 
-/** [APP-32] Returns why the members would not follow a repair among these changes. Otherwise null. */
-export function repairProblem(epoch: EpochDocument, changes: readonly Change[], reported: ReportedApps): string | null {
-  const from = Math.min(...changes.flatMap((change) => repairFrom(change) ?? []));
+/** [APP-32] Returns why the members would not follow a patch among these changes. Otherwise null. */
+export function patchProblem(epoch: EpochDocument, changes: readonly Change[], reported: ReportedApps): string | null {
+  const from = Math.min(...changes.flatMap((change) => patchFrom(change) ?? []));
   if (from === Number.POSITIVE_INFINITY) return null;
   const { n, quorum } = quorumsOf(epoch);
-  const isUndo = reported.filter(({ app }) => app?.pauseReason === 'repair').length > n - quorum;
-  const lowest = repairHeight(epoch, reported);
+  const isUndo = reported.filter(({ app }) => app?.pauseReason === 'patch').length > n - quorum;
+  const lowest = patchHeight(epoch, reported);
   if (isUndo || (lowest !== null && from >= lowest)) return null;
   return lowest === null
-    ? `a repair needs ${quorum} members that report an application which is down, waits or differs`
-    : `the repair begins at block ${from}, but the state at height ${lowest - 1} may be certified`;
+    ? `a patch needs ${quorum} members that report an application which is down, waits or differs`
+    : `the patch begins at block ${from}, but the state at height ${lowest - 1} may be certified`;
 }
 
 export function appWarnings(epoch: EpochDocument, change: Change, reported: ReportedApps | null): string[] {
-  const from = repairFrom(change);
+  const from = patchFrom(change);
   const ahead = (reported ?? []).filter(
-    ({ app }) => from !== null && app && app.pauseReason !== 'repair' && app.settled >= from,
+    ({ app }) => from !== null && app && app.pauseReason !== 'patch' && app.settled >= from,
   );
   return [
     from !== null && revocationWarning(epoch, from, reported ?? []),
@@ -103,7 +103,7 @@ function codeWarnings(epoch: EpochDocument, change: Change, reported: ReportedAp
     late.length > 0 && `this code is not reported by ${late.join(', ')}: an application without it waits`,
     n - late.length < quorum && `no state is certified until ${quorum} members have this code`,
     change.from === null &&
-      repairHeight(epoch, reported) !== null &&
-      'the applications of a quorum stand still; if an earlier block stops them, only a switch with --repair helps',
+      patchHeight(epoch, reported) !== null &&
+      'the applications of a quorum stand still; if an earlier block stops them, only a switch with --patch helps',
   ];
 }

@@ -7,7 +7,7 @@
 
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { changeOf } from '../../daemon/inspect/reports/network-snapshot.ts';
+import { changeOf } from '../../daemon/inspect/reports/network-overview.ts';
 import { assert } from '../../protocol/base/assert.ts';
 import { decodeHeader } from '../../protocol/chain/block.ts';
 import { recoveryIn } from '../../protocol/epoch/control.ts';

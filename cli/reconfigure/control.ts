@@ -36,7 +36,7 @@ import { assert } from '../../protocol/base/assert.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
-import { repairFrom } from '../../protocol/epoch/control.ts';
+import { patchFrom } from '../../protocol/epoch/control.ts';
 import { epochMismatch } from '../../protocol/epoch/successor.ts';
 import {
   type Change,
@@ -82,7 +82,7 @@ import {
   longestOf,
   postTransaction,
 } from '../shared/replica-http.ts';
-import { repairProblem } from './app-plan.ts';
+import { patchProblem } from './app-plan.ts';
 import { describePlan, type Later, nextHeight, planOf, type ReportedHeight } from './epoch-plan.ts';
 
 export interface EpochAtHand {
@@ -257,7 +257,7 @@ async function sign(file: string, options: OptionsOf<typeof defineSign>): Promis
 }
 
 /**
- * Throws if the members' reports show that they would not follow a repair in this change, or if a driver
+ * Throws if the members' reports show that they would not follow a patch in this change, or if a driver
  * cannot follow its settings. An operator who is offline has no reports, so `submit` checks again.
  */
 export async function checkSwitch({ genesis, epoch, reported }: EpochAtHand, control: Control): Promise<void> {
@@ -268,10 +268,10 @@ export async function checkSwitch({ genesis, epoch, reported }: EpochAtHand, con
     const apps = { first: genesis.initial.app, current: epoch.app, next: change.app };
     await checkDriverSwitch(apps, offers, quorumsOf(epoch).quorum);
   }
-  const sentence = reported && repairProblem(epoch, control.body.changes, reported);
+  const sentence = reported && patchProblem(epoch, control.body.changes, reported);
   const remedy =
-    'If the applications work, skip nothing, and switch without --repair. Otherwise see `synod why`, and write the repair again.';
-  if (sentence !== null) throw new Complaint({ code: 'app-repair-refused', sentence, remedy });
+    'If the applications work, skip nothing, and switch without --patch. Otherwise see `synod why`, and write the patch again.';
+  if (sentence !== null) throw new Complaint({ code: 'app-patch-refused', sentence, remedy });
 }
 
 export function refused(
@@ -312,7 +312,7 @@ async function submit(file: string, options: OptionsOf<typeof defineSubmit>): Pr
   announceDefault(options);
   const { genesis, endpoints: known } = readNetwork(options);
   const endpoints = known.flatMap(({ http }) => http ?? []);
-  if (control.body.changes.some((change) => change.change === 'set-app' || repairFrom(change) !== null))
+  if (control.body.changes.some((change) => change.change === 'set-app' || patchFrom(change) !== null))
     await checkSwitch(await epochAtHand(options), control);
   if (endpoints.length === 0) return submitAsStranger(control, options);
   const deadline = performance.now() + options.timeout;
@@ -397,7 +397,7 @@ const APART_MS = 1_000;
  * Omits those without any address, because they may not be down.
  */
 async function askHeights(network: Network): Promise<readonly ReportedHeight[]> {
-  const { members, head } = (await checkNetworkHealth(network, await nodeReaderKey(network), askMs, true)).snapshot;
+  const { members, head } = (await checkNetworkHealth(network, await nodeReaderKey(network), askMs, true)).overview;
   // A liar's height would make the change expire at once, or never begin.
   const heightMax = isByzantine(network.epochs.last.protocol) ? head.height : Number.POSITIVE_INFINITY;
   const signed = (members.some(({ own }) => own !== null) ? members : [])

@@ -10,7 +10,7 @@
 // The dummy signatures never leave this file.
 //
 // A plan separates two kinds of findings:
-//   - A refusal comes from the protocol's rules, or from the check of a repair in app-plan.ts.
+//   - A refusal comes from the protocol's rules, or from the check of a patch in app-plan.ts.
 //   - A warning is advice about a valid change, such as "afterwards fewer members may fail". Warnings may rest on the
 //     members' reports, and never block a change.
 //
@@ -38,7 +38,7 @@ import {
 } from '../../protocol/verify/verify.ts';
 import type { GrantLists } from '../shared/replica-http.ts';
 import { settingWarnings } from '../shared/setting-warnings.ts';
-import { appWarnings, type ReportedApp, repairProblem } from './app-plan.ts';
+import { appWarnings, patchProblem, type ReportedApp } from './app-plan.ts';
 import { keptByLeavers } from './leavers.ts';
 
 /** A replica's reported height. */
@@ -129,8 +129,8 @@ export function planOf(
     .filter((each) => each !== null)
     .map(({ refused, field, problem }) => ({ code: refused, field, problem }))
     .filter(({ code }, i, all) => all.findIndex((other) => other.code === code) === i);
-  const problem = successor && reported && repairProblem(epoch, control.body.changes, reported);
-  const stale = problem === null ? [] : [{ code: 'app-repair-refused', field: 'changes', problem }];
+  const problem = successor && reported && patchProblem(epoch, control.body.changes, reported);
+  const stale = problem === null ? [] : [{ code: 'app-patch-refused', field: 'changes', problem }];
   const after = successor && sizesOf(successor);
   const live = successor === null || reported === null ? null : liveOf(successor.members, reported);
   return {

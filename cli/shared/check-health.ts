@@ -11,7 +11,7 @@ import { openWebSocket } from '../../client/net/socket.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { ownReaderKey } from '../../daemon/access/own-reader.ts';
-import { type NetworkSnapshot, networkSnapshotSchema } from '../../daemon/inspect/reports/feed.ts';
+import { type NetworkOverview, networkOverviewSchema } from '../../daemon/inspect/reports/feed.ts';
 import type { Poller } from '../../daemon/telemetry/poller.ts';
 import { NetworkWatch } from '../../daemon/telemetry/watch.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
@@ -22,7 +22,7 @@ import { type Endpoint, findEndpoints, findNetwork, isByAddress, type Network } 
 import { describeProblem, fetchAnswer } from './replica-http.ts';
 
 export interface HealthCheck extends Pick<Network, 'localNode' | 'endpoints'> {
-  readonly snapshot: NetworkSnapshot;
+  readonly overview: NetworkOverview;
   /** The members' answers, by name. Empty if only HTTP addresses were given. */
   readonly answers: ReadonlyMap<string, Pick<Poller, 'report' | 'problem' | 'aheadMs' | 'build' | 'url'>>;
   /** For further questions to the members. Absent if only HTTP addresses were given. */
@@ -57,8 +57,8 @@ export async function checkHealth(
     return checkNetworkHealth(network, await readerKey(options, network), options.timeout);
   }
   const { endpoints } = findEndpoints(options);
-  const snapshot = await askNodes(endpoints, null, options.timeout);
-  return typeof snapshot === 'string' ? snapshot : { snapshot, answers: new Map(), endpoints, localNode: undefined };
+  const overview = await askNodes(endpoints, null, options.timeout);
+  return typeof overview === 'string' ? overview : { overview, answers: new Map(), endpoints, localNode: undefined };
 }
 
 /**
@@ -72,69 +72,69 @@ export async function checkNetworkHealth(
   isBrief = false,
 ): Promise<HealthCheck> {
   const watch = watchOf(network, key, timeoutMs);
-  const snapshot = withLastError(await watch.checkHealth({ isBrief }), network);
+  const overview = withLastError(await watch.checkHealth({ isBrief }), network);
   // A closed poller forgets its report.
   const answers = [...watch.pollers].map(
     ([name, { report, problem, aheadMs, build, url }]) => [name, { report, problem, aheadMs, build, url }] as const,
   );
   const { localNode, endpoints } = network;
-  const checked = { snapshot, answers: new Map(answers), localNode, endpoints, reader: { network, key } };
+  const checked = { overview, answers: new Map(answers), localNode, endpoints, reader: { network, key } };
   watch.close();
   // Members with new keys give no report that this host believes.
-  if (snapshot.level !== 'well') {
+  if (overview.level !== 'well') {
     const urls = answers.flatMap(([, { report, url }]) => (report === null && url) || []);
     if (
       await isRecovered(urls, { epochs: network.epochs, crypto: native, openSocket: openWebSocket, timeoutMs: ASK_MS })
     )
       throw new ClientError('recovery-unknown');
   }
-  const isClosed = snapshot.causes[0]?.code === 'read-refused';
-  if (!isClosed && snapshot.phase !== 'unreachable') return checked;
+  const isClosed = overview.causes[0]?.code === 'read-refused';
+  if (!isClosed && overview.phase !== 'unreachable') return checked;
   const told = await askNodes(network.endpoints, toHex(network.genesis.chainId), timeoutMs);
-  if (typeof told !== 'string') return { ...checked, snapshot: withLastError(told, network) };
+  if (typeof told !== 'string') return { ...checked, overview: withLastError(told, network) };
   return isClosed && told !== ''
-    ? { ...checked, snapshot: { ...snapshot, action: `${snapshot.action}; ${told}` } }
+    ? { ...checked, overview: { ...overview, action: `${overview.action}; ${told}` } }
     : checked;
 }
 
 /** If this folder's node or its application is absent and has left an error, that error replaces the advice. */
-function withLastError(snapshot: NetworkSnapshot, { config }: Network): NetworkSnapshot {
-  if (!config) return snapshot;
-  const isAbsent = snapshot.members.some(({ name, own }) => name === config.member && own === null);
-  const lacksApp = snapshot.causes.some(
+function withLastError(overview: NetworkOverview, { config }: Network): NetworkOverview {
+  if (!config) return overview;
+  const isAbsent = overview.members.some(({ name, own }) => name === config.member && own === null);
+  const lacksApp = overview.causes.some(
     ({ action }) => action?.code === 'start-app' && action.who.includes(config.member),
   );
   const error = isAbsent ? lastError(config.file) : lacksApp && config.appSocket && lastError(config.appSocket);
-  if (!error) return snapshot;
+  if (!error) return overview;
   const words = `remove what ended ${isAbsent ? '' : 'the application of '}${config.member} ${error}`;
-  const causes = snapshot.causes.map(({ action, ...cause }) => ({
+  const causes = overview.causes.map(({ action, ...cause }) => ({
     ...cause,
     action: action?.who.includes(config.member)
       ? { code: 'look' as const, who: [config.member], count: 1, words }
       : action,
   }));
-  return { ...snapshot, causes, action: words };
+  return { ...overview, causes, action: words };
 }
 
-/** Returns the snapshot on which most nodes agree, or else the reasons why there is none. */
+/** Returns the overview on which most nodes agree, or else the reasons why there is none. */
 async function askNodes(
   endpoints: readonly Endpoint[],
   chainId: string | null,
   timeoutMs: number,
-): Promise<NetworkSnapshot | string> {
+): Promise<NetworkOverview | string> {
   const known = endpoints.filter(({ http }) => http !== null);
   const asked = known.map(async ({ name, http }) => {
     const answer = await fetchAnswer(`${http}/v1/health-status`, timeoutMs + NODE_MS);
-    const snapshot = 'json' in answer ? networkSnapshotSchema.safeParse(answer.json).data : undefined;
+    const overview = 'json' in answer ? networkOverviewSchema.safeParse(answer.json).data : undefined;
     let problem = 'problem' in answer ? answer.problem : 'not-synod';
-    if (snapshot && chainId !== null && snapshot.chain.chainId !== chainId) problem = 'other-chain';
-    else if (snapshot && name !== null && snapshot.source.name !== name) problem = 'other-replica';
-    else if (snapshot) return snapshot;
+    if (overview && chainId !== null && overview.chain.chainId !== chainId) problem = 'other-chain';
+    else if (overview && name !== null && overview.source.name !== name) problem = 'other-replica';
+    else if (overview) return overview;
     return `${printable(http!)} gives no health status: ${describeProblem(problem)} [${problem}]`;
   });
   const answers = await Promise.all(asked);
-  const snapshots = answers.filter((each) => typeof each !== 'string');
-  const gist = ({ service, causes: [first] }: NetworkSnapshot) => `${service.code} ${first?.code} ${first?.who}`;
-  const votes = (snapshot: NetworkSnapshot) => snapshots.filter((other) => gist(other) === gist(snapshot)).length;
-  return snapshots.toSorted((a, b) => votes(b) - votes(a))[0] ?? answers.join('; ');
+  const overviews = answers.filter((each) => typeof each !== 'string');
+  const gist = ({ service, causes: [first] }: NetworkOverview) => `${service.code} ${first?.code} ${first?.who}`;
+  const votes = (overview: NetworkOverview) => overviews.filter((other) => gist(other) === gist(overview)).length;
+  return overviews.toSorted((a, b) => votes(b) - votes(a))[0] ?? answers.join('; ');
 }

@@ -153,9 +153,9 @@ export const complaints = {
     failure,
     'some members do not report the code or the version that `change app switch` would activate',
   ],
-  'app-repair-refused': [
+  'app-patch-refused': [
     failure,
-    '`change app switch --repair` or `change app skip` would change a state that a quorum may have signed',
+    '`change app switch --patch` or `change app skip` would change a state that a quorum may have signed',
   ],
   'app-check-refused': [failure, 'the application has refused every sample, so the check shows too little'],
   'outcome-refused': [failure, 'the ledger has refused a submitted transaction, and that is proved'],

@@ -5,7 +5,7 @@
 // carries the log on. A proof leads from the outcomes to the frontier, and from that entry to the application hash.
 //
 // That entry's key is a list, and a ledger's keys are strings, so no user can write it. Statements, snapshots, backups
-// and repairs thus need no second hash. A second root in each statement would have to be kept equal to the state
+// and patches thus need no second hash. A second root in each statement would have to be kept equal to the state
 // through every crash and restore.
 
 import { type Bytes, concat, fromHex, toHex } from '../../crypto/bytes.ts';

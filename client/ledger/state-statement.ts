@@ -4,7 +4,7 @@
 // it cannot be reused for another chain, epoch or history. `confirming` counts each member once.
 //
 // A number does not identify an epoch. A thief of retired keys can forge another epoch with the same number and keys,
-// which hides a repair or a recovery. So a statement names the hash of the epoch's document. It also names the block
+// which hides a patch or a recovery. So a statement names the hash of the epoch's document. It also names the block
 // that the epoch starts from, for verifiers that read only handovers and cannot compute that document.
 
 import * as z from 'zod';

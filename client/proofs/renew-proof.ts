@@ -4,7 +4,7 @@
 //   receipt           Any node with the block adds the inclusion proof, which never becomes outdated (WIRE-42).
 //   submission        Each of its parts is renewed.
 //
-// A renewed file must prove the same fact as the old one. An outcome changes only by a repair or a recovery. But a
+// A renewed file must prove the same fact as the old one. An outcome changes only by a patch or a recovery. But a
 // value or a list changes with the state, and nodes keep no old states. If the fact has changed, nothing is renewed, so
 // that nobody replaces a saved proof with the proof of something else without noticing.
 

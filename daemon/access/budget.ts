@@ -2,25 +2,25 @@
 //
 // One thread votes and serves clients. Keys cost nothing, and a request of 150 bytes can cost 35 ms. So limits
 // on bytes or counts cannot protect the votes from a stranger (an unauthenticated client). Instead, each piece of work
-// is charged to an account, in microseconds (prices.ts). Passing time pays the debts, and an account that owes more
-// than 50 ms waits.
+// is charged to a time account, in microseconds (prices.ts). Passing time pays the debts, and a time account that owes
+// more than 50 ms waits.
 //
 //   - While blocks are being decided, each second pays 600 ms of debts. At other times clients may use the whole event
 //     loop.
 //   - Work that orders nothing, such as a query or a refused bundle, is charged six times: the surcharge.
-//   - The payment is divided evenly among the addresses that owe something, and then among the accounts of each
+//   - The payment is divided evenly among the addresses that owe something, and then among the time accounts of each
 //     address. No debtor gets more than it owes, and the other debtors share the rest (max-min fairness).
 //   - A known key counts as an address of its own, weighted by the share in its grant (allowlist entry). On a closed
 //     chain (permissioned network), all strangers together count as one address.
-//   - Each kind of reading has an account of its own (`READS`), so no payment waits behind reads. Inside an account,
-//     connections take turns by cost (turns.ts).
+//   - Each kind of reading has a time account of its own (`READS`), so no payment waits behind reads. Inside a time
+//     account, connections take turns by cost (turns.ts).
 //
 // Debts are used instead of one queue, so that an expensive request delays only its sender. Time is divided by address
 // first, because an address is the only thing that costs a stranger something. docs/reference/node.md, "Under load",
 // lists what a flood can still do.
 //
-// Invariants: a debt outlives its connection, so reconnecting does not help. An account saves nothing while it is idle.
-// Charges only delay work, and never decide whether a bundle or a block is valid.
+// Invariants: a debt outlives its connection, so reconnecting does not help. A time account saves nothing while it is
+// idle. Charges only delay work, and never decide whether a bundle or a block is valid.
 //
 // Example: on a busy node, address A floods queries of 1 ms each, and address B submits bundles that cost 50 ms a
 // second. B gets its 50 ms and never waits. A gets the other 550 ms, which at six times the price buy about 92 queries
@@ -35,7 +35,7 @@
 //  4  gateway/round-robin.ts (SDK)     the order of frames    one frame for each connection           waits
 //  5  access/budget.ts                 processor time         see above; handshakes pay too           waits
 //  6  gateway/pool-shares.ts           memory, open requests  an address gets a part of what is free  `busy`
-//  7  app/fair-queue.ts                the application's time by the weights of the accounts          waits, or `busy`
+//  7  app/fair-queue.ts                the application's time by the weights of the time accounts          waits, or `busy`
 //  8  http/request-queue.ts (HTTP)     room in a bundle       equal bytes for each address            waits, or `busy`
 //  9  gateway/uplink-queue.ts          the uplink, when full  equal bytes for each sender             waits
 // 10  protocol/engine/pool.ts          the pool (mempool)     a quota for each key, and a total       refused
@@ -49,15 +49,17 @@ import { calibrate, type Prices } from './prices.ts';
 import { ABANDONED, type Owner, Turns } from './turns.ts';
 
 export const BUDGET_LIMITS = {
-  /** The share of the event loop for all accounts together, while blocks are being decided. */
+  /** The share of the event loop for all time accounts together, while blocks are being decided. */
   share: 0.6,
   /** The price factor for work that orders nothing. Such work gets at most a tenth of a busy event loop. */
   surcharge: 6,
-  /** An account waits while it owes more than this. */
+  /** A time account waits while it owes more than this. */
   creditMicros: 50_000,
-  /** A key gets its own account when its connection reaches this age. Until then all keys of an address share one. */
+  /**
+   * A key gets its own time account when its connection reaches this age. Until then all keys of an address share one.
+   */
   keyAgeMs: 10_000,
-  /** Beyond these numbers, further addresses or keys share one account. */
+  /** Beyond these numbers, further addresses or keys share one time account. */
   addressesMax: 256,
   keysPerAddressMax: 16,
   payEveryMs: 5,
@@ -69,7 +71,7 @@ const NO_MAX = Number.POSITIVE_INFINITY;
 const UNBOUNDED = { creditMicros: BUDGET_LIMITS.creditMicros, stepsMax: NO_MAX, jobsMax: NO_MAX };
 const SHORT = { ...UNBOUNDED, stepsMax: QUEUE_MAX, jobsMax: QUEUE_MAX };
 
-/** [BUD-7] The accounts beside that of submissions. The number of connections bounds a queue without a maximum. */
+/** [BUD-7] The time accounts beside that of submissions. The number of connections bounds a queue without a maximum. */
 const READS = {
   /** The questions that a payment needs. */
   fate: SHORT,
@@ -90,11 +92,11 @@ interface Debt {
   micros: number;
   /** The share of a granted key, or 1. */
   weight: number;
-  /** True if the account is that of a known key. */
+  /** True if the time account is that of a known key. */
   isKnown: boolean;
-  /** True if the debt is cut to the credit, so that the account never waits. */
+  /** True if the debt is cut to the credit, so that the time account never waits. */
   isCapped: boolean;
-  /** The steps that wait until the account may go on, and the jobs that wait for the running one. */
+  /** The steps that wait until the time account may go on, and the jobs that wait for the running one. */
   readonly waiting: Turns;
   readonly jobs: Turns;
   hasJob: boolean;
@@ -150,21 +152,21 @@ export class Budget {
   }
 
   /**
-   * Returns the account for what an address does without a known key. `handshakes` is for the steps before a
-   * caller can name its key. That account never waits, because a known key may be behind the address. Its debt only
-   * slows the address's other accounts.
+   * Returns the time account for what an address does without a known key. `handshakes` is for the steps before a
+   * caller can name its key. That time account never waits, because a known key may be behind the address. Its debt
+   * only slows the address's other time accounts.
    */
-  ofAddress(address: string, purpose: 'handshakes' | 'strangers' | 'http' | 'metrics'): Account {
+  ofAddress(address: string, purpose: 'handshakes' | 'strangers' | 'http' | 'metrics'): TimeAccount {
     return this.#account((reading) =>
       Object.assign(this.#debt(address, purpose, reading), { isCapped: purpose === 'handshakes' }),
     );
   }
 
   /**
-   * [BUD-3] Returns the account of a connection that has just proved this key. `hasToken`:
+   * [BUD-3] Returns the time account of a connection that has just proved this key. `hasToken`:
    * the operator has given the key a token.
    */
-  ofClient(address: string, key: Bytes, hasToken = false): Account {
+  ofClient(address: string, key: Bytes, hasToken = false): TimeAccount {
     const name = toHex(key);
     const ownFrom = this.#now() + BUDGET_LIMITS.keyAgeMs;
     return this.#account((reading) => {
@@ -175,8 +177,8 @@ export class Budget {
     });
   }
 
-  #account(debt: (reading?: ReadKind) => Debt): Account {
-    return new Account(this.prices, debt, () => this.#wakeSoon());
+  #account(debt: (reading?: ReadKind) => Debt): TimeAccount {
+    return new TimeAccount(this.prices, debt, () => this.#wakeSoon());
   }
 
   #debt(address: string, user: string, reading?: ReadKind, room: number = BUDGET_LIMITS.addressesMax): Debt {
@@ -187,7 +189,7 @@ export class Budget {
     return entryOf(debts, name, BUDGET_LIMITS.keysPerAddressMax, () => noDebt(`${address} ${name}`, limits, this.#now));
   }
 
-  /** [BUD-2] Pays with the time that has passed, and forgets accounts that owe nothing. */
+  /** [BUD-2] Pays with the time that has passed, and forgets time accounts that owe nothing. */
   #pay(): void {
     const { payEveryMs, share, surcharge } = BUDGET_LIMITS;
     const ms = this.#now() - this.#paidAt;
@@ -221,7 +223,7 @@ export class Budget {
   }
 }
 
-export class Account {
+export class TimeAccount {
   readonly prices: Prices;
   /** Without an owner, steps wait for as long as it takes. */
   readonly owner: Owner | undefined;
@@ -235,17 +237,17 @@ export class Account {
     this.#wakeSoon = wakeSoon;
   }
 
-  /** Returns this account, or its sibling for a kind of reading, for the work of one owner. */
-  for(owner: Owner, reading?: ReadKind): Account {
-    return new Account(this.prices, (other = reading) => this.#debt(other), this.#wakeSoon, owner);
+  /** Returns this time account, or its sibling for a kind of reading, for the work of one owner. */
+  for(owner: Owner, reading?: ReadKind): TimeAccount {
+    return new TimeAccount(this.prices, (other = reading) => this.#debt(other), this.#wakeSoon, owner);
   }
 
-  /** [APP-37] The name and the weight of this account, for other resources that are divided by shares. */
+  /** [APP-37] The name and the weight of this time account, for other resources that are divided by shares. */
   get share(): { readonly name: string; readonly weight: number } {
     return this.#debt();
   }
 
-  /** Steps that wait until this account may go on. */
+  /** Steps that wait until this time account may go on. */
   get waiting(): number {
     return this.#debt().waiting.size;
   }
@@ -263,7 +265,7 @@ export class Account {
     this.charge(BUDGET_LIMITS.surcharge * micros);
   }
 
-  /** Returns true if the account owes too much. Then `goOn` is called once, when enough is paid. */
+  /** Returns true if the time account owes too much. Then `goOn` is called once, when enough is paid. */
   defers(goOn: () => void): boolean {
     const debt = this.#debt();
     if (isSolvent(debt)) return false;
@@ -273,7 +275,7 @@ export class Account {
   }
 
   /**
-   * Runs a step in its turn. The step must charge the account at once, before the next one is let through.
+   * Runs a step in its turn. The step must charge the time account at once, before the next one is let through.
    * @throws ABANDONED if the owner leaves first, or if the queue is full
    */
   inTurn<Result>(step: () => Result): Promise<Awaited<Result>> {
@@ -283,7 +285,7 @@ export class Account {
 
   /**
    * Runs a job whose price is not known in advance.
-   * An account runs one such job at a time, so it overdraws by at most one job.
+   * A time account runs one such job at a time, so it overdraws by at most one job.
    * @throws ABANDONED as `inTurn` does
    */
   async run<Result>(job: () => Promise<Result>): Promise<Result> {
@@ -350,7 +352,10 @@ function entryOf<Entry>(map: Map<string, Entry>, name: string, entriesMax: numbe
   return entry;
 }
 
-/** An account, or a group that shares its payments: the accounts of an address, or the addresses of all strangers. */
+/**
+ * A time account, or a group that shares its payments: the time accounts of an address, or the addresses of all
+ * strangers.
+ */
 type Debtor = Pick<Debt, 'micros' | 'weight' | 'isKnown'> & { readonly parts?: Debtor[] };
 
 function groupOf(parts: Debtor[]): Debtor {

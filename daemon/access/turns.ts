@@ -1,14 +1,16 @@
-// [BUD-7] The owners of work, and the order of the work inside one account (budget.ts).
+// [BUD-7] The owners of work, and the order of the work inside one time account (budget.ts).
 //
-// All users behind a balancer or a token share an account. In order of arrival, one greedy user would delay all others,
-// and after a stall the node would answer thousands who have long left. So each waiting step has an *owner*: a request
-// or a connection. A step leaves the queue with its owner, and the connection that has cost least goes first.
+// All users behind a balancer or a token share a time account. In order of arrival, one greedy user would delay all
+// others, and after a stall the node would answer thousands who have long left. So each waiting step has an *owner*: a
+// request or a connection. A step leaves the queue with its owner, and the connection that has cost least goes first.
 //
 // Example: A keeps reading pages that cost 30 ms, and B values that cost 3 ms. B gets ten turns for each one of A.
 
 import { deferred } from '../deferred.ts';
 
-/** Ends work whose owner has left, or for which a queue has no room. This is no bug, so it needs no stack of its own. */
+/**
+ * Ends work whose owner has left, or for which a queue has no room. This is no bug, so it needs no stack of its own.
+ */
 export const ABANDONED = new Error('the work has no owner, or no place in its queue');
 
 export class Owner {
@@ -89,8 +91,8 @@ export class Turns {
 }
 
 /**
- * The submissions of one account, whose cost is known before their turn. Connections get equal shares, and each keeps
- * its order (self-clocked fair queueing: Golestani, INFOCOM 1994).
+ * The submissions of one time account, whose cost is known before their turn. Connections get equal shares, and each
+ * keeps its order (self-clocked fair queueing: Golestani, INFOCOM 1994).
  */
 export class SubmissionTurns<Item> {
   /** By `due`: the cost that each connection will have had when the item is done. */

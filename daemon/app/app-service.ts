@@ -12,13 +12,13 @@
 //   peers.ts             gets statements from other nodes
 //   block-proofs.ts      proves the outcomes of a block for all its users at once
 //   snapshots.ts         offers snapshots; state-sync.ts fetches one, and saved-state.ts keeps one in a backup
-//   healing/             finds and repairs damage, and fills in older outcomes
+//   healing/             finds and heals damage, and fills in older outcomes
 //   host.ts              owns the state's folder; supervisor.ts does the same under another user
 //   app-process.ts       is the node's end of the application's process, and child.ts is the other end
 //
 // Invariants:
 //   - The replica never waits for the application. If the application fails, the node still votes and serves receipts,
-//     and answers submissions with `busy`. Control transactions always pass, so that operators can repair the network.
+//     and answers submissions with `busy`. Control transactions always pass, so that operators can fix the network.
 //   - The application runs in another process, and every answer of that process is checked (returns.ts).
 //   - A statement leaves this node only after certified.ts has made the signed state durable.
 //   - A node whose state contradicts a certified one signs nothing and answers no query.
@@ -48,7 +48,7 @@ import { BoundedCache } from '../../crypto/cache.ts';
 import type { Block } from '../../protocol/chain/block.ts';
 import { APP_PART_BYTES, type QueryApp, type QueryProof } from '../../protocol/wire/client-messages.ts';
 import { reasonOf } from '../../storage/errors.ts';
-import type { Account } from '../access/budget.ts';
+import type { TimeAccount } from '../access/budget.ts';
 import { OWN_READER } from '../access/own-reader.ts';
 import type { AppGate, AppVerdict } from '../gateway/app-gate.ts';
 import type { Delivered } from '../gateway/block-source.ts';
@@ -264,10 +264,10 @@ export class AppService implements AppGate {
 
   get progress(): AppProgress {
     const { pinsLog, failing } = this.executor;
-    // A restart may have lost blocks that were not durable. Those are executed again, and need no repair.
+    // A restart may have lost blocks that were not durable. Those are executed again, and need no patch.
     const height = Math.max(this.executor.height, (failing?.height ?? 0) - 1);
     const { code, statePause } = this.#pauses;
-    // [APP-32] A state that is worth keeping counts too, so that a repair does not undo it.
+    // [APP-32] A state that is worth keeping counts too, so that a patch does not undo it.
     const kept = (this.#agreement.difference ?? statePause) ? 0 : height;
     const settled = Math.max(kept, ...this.#highWaterMarks.all.map((highWaterMark) => highWaterMark.height));
     const isNamed = this.#parts.epochs.last.app !== undefined;
@@ -336,7 +336,7 @@ export class AppService implements AppGate {
   get trouble(): AppTrouble | null {
     const { difference } = this.#agreement;
     const { pauseReason } = this.#pauses;
-    if (difference?.isWrong && pauseReason !== 'repair') return { stage: 'diverged', height: difference.height };
+    if (difference?.isWrong && pauseReason !== 'patch') return { stage: 'diverged', height: difference.height };
     const { height, mismatch } = this.executor;
     if (pauseReason !== undefined && mismatch === undefined) return { stage: 'behind', height, pauseReason };
     const stage = this.#troubleStage;
@@ -383,7 +383,7 @@ export class AppService implements AppGate {
    * Operators must be able to change the network while no application runs,
    * so control transactions always pass.
    */
-  admit(transactions: readonly Bytes[], account: Account): AppVerdict | Promise<AppVerdict> {
+  admit(transactions: readonly Bytes[], account: TimeAccount): AppVerdict | Promise<AppVerdict> {
     if (!transactions.some(isForApp)) return 'valid';
     const app = this.#available;
     const isDown = app === null || this.executor.trouble !== null || this.trouble?.pauseReason !== undefined;
@@ -397,7 +397,7 @@ export class AppService implements AppGate {
   }
 
   /** Returns null if the application cannot answer for the height now. */
-  async read({ path, data, height }: Question, account?: Account) {
+  async read({ path, data, height }: Question, account?: TimeAccount) {
     const found = await this.#query(path, data, account);
     if (found === null || 'refused' in found) return this.executor.height < height ? null : found;
     const state = this.executor.states.get(found.height);
@@ -414,9 +414,13 @@ export class AppService implements AppGate {
   /**
    * Like `read`, with the statements of a quorum. With a challenge, the answer is fresh.
    * Calls `lackedQuorum` before it returns null, if the other members are the cause.
-   * Without an account, the question is this node's own, and waits in no queue.
+   * Without a time account, the question is this node's own, and waits in no queue.
    */
-  async prove(question: Question, account?: Account, lackedQuorum = () => {}): Promise<FreshAnswer | Refusal | null> {
+  async prove(
+    question: Question,
+    account?: TimeAccount,
+    lackedQuorum = () => {},
+  ): Promise<FreshAnswer | Refusal | null> {
     this.expectProof();
     const fresh = question.challenge
       ? await this.#challenges.prove(question.challenge, account, question.path !== OWN_PATHS.outcomes)
@@ -458,7 +462,7 @@ export class AppService implements AppGate {
    * Returns the results of a block that has so many transactions for the application.
    * Null if they are not kept, and undefined if the application cannot answer now.
    */
-  async results(height: number, count: number, account: Account): Promise<Result[] | null | undefined> {
+  async results(height: number, count: number, account: TimeAccount): Promise<Result[] | null | undefined> {
     const codes = this.executor.results.get(height) ?? (await this.#ownText(OWN_PATHS.results, `${height}`, account));
     if (codes === undefined) return undefined;
     return areCodes(codes, count) ? resultsOf(codes) : null;
@@ -471,7 +475,7 @@ export class AppService implements AppGate {
   }
 
   /** Returns the height and the position of a transaction, as the application claims them. */
-  async positionOf(hash: Bytes, account: Account): Promise<number[] | undefined> {
+  async positionOf(hash: Bytes, account: TimeAccount): Promise<number[] | undefined> {
     const text = await this.#ownText(OWN_PATHS.position, hash, account);
     return /^\[(\d{1,15}),(\d{1,9})]$/
       .exec(text ?? '')
@@ -479,14 +483,14 @@ export class AppService implements AppGate {
       .map(Number);
   }
 
-  async #ownText(path: string, data: Bytes | string, account: Account): Promise<string | undefined> {
+  async #ownText(path: string, data: Bytes | string, account: TimeAccount): Promise<string | undefined> {
     const found = this.executor.trouble === null ? await this.#query(path, Buffer.from(data), account) : null;
     if (found === null) return undefined;
     return 'value' in found ? Buffer.from(found.value ?? []).toString() : '';
   }
 
   /** A question is shared only once the application has it, so no client waits in the queue of another. */
-  #query(path: string, data: Bytes, account?: Account): Promise<Queried> {
+  #query(path: string, data: Bytes, account?: TimeAccount): Promise<Queried> {
     const name = `${hex(data)} ${path}`;
     const known = () => {
       const isBarred = this.#agreement.difference?.isWrong || this.#pauses.statePause || this.isRebuilding;
@@ -533,7 +537,7 @@ export class AppService implements AppGate {
    * Returns the statement for a checkpoint or a recent height of the current epoch.
    * Null for other heights, and on an observer.
    */
-  async statement(height: number, account?: Account): Promise<StateStatement | null> {
+  async statement(height: number, account?: TimeAccount): Promise<StateStatement | null> {
     const state = this.executor.states.get(height);
     const statement =
       this.statements.kept(height) ??
@@ -547,7 +551,7 @@ export class AppService implements AppGate {
 
   async answer(
     question: QueryApp | QueryProof,
-    account: Account,
+    account: TimeAccount,
     reader: Bytes,
     counted?: OpenRequest,
   ): Promise<Bytes | null> {
@@ -583,7 +587,7 @@ export class AppService implements AppGate {
   }
 
   /** Returns a new snapshot for a backup, with the members' statements about it. Null if there is none now. */
-  async #offerOwn(offers: Offers, account: Account): Promise<OwnOffer | null> {
+  async #offerOwn(offers: Offers, account: TimeAccount): Promise<OwnOffer | null> {
     const { executor } = this;
     const { replica } = this.#parts;
     if (!offers.app.has.snapshots) return 'no-snapshots';
@@ -674,9 +678,9 @@ export class Statements {
 
   /**
    * Returns null below the current epoch, on an observer, and for a state that must not be signed.
-   * The account pays for a new signature.
+   * The time account pays for a new signature.
    */
-  sign(state: StateAtHeight, account?: Account): StateStatement | null {
+  sign(state: StateAtHeight, account?: TimeAccount): StateStatement | null {
     const { replica, publicKey, signStatement, maySign } = this.#parts;
     const { epoch, start, members } = replica.document;
     if (state.height < start.height || members[replica.self] === undefined || !maySign(state)) return null;

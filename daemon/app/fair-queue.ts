@@ -4,17 +4,17 @@
 // The application answers one call at a time, and executes blocks in the order of the chain. Once a transaction is
 // ordered, nothing can overtake it. So the queue must form here, before the calls and before ordering.
 //
-// Each account (access/budget.ts) has one queue for queries and one for submissions. A queue's `served` is the time
-// that it has had, divided by the account's weight. The queue with the least `served` starts its next call. The cost is
-// known only afterwards: a call is billed its measured time, and an admitted transaction also the mean time that recent
-// transactions took to execute.
+// Each time account (access/budget.ts) has one queue for queries and one for submissions. A queue's `served` is the
+// time that it has had, divided by the time account's weight. The queue with the least `served` starts its next call.
+// The cost is known only afterwards: a call is billed its measured time, and an admitted transaction also the mean time
+// that recent transactions took to execute.
 //
 // Invariants:
-//   - An idle account saves no time: its `served` is raised to that of the queue that started last.
+//   - An idle time account saves no time: its `served` is raised to that of the queue that started last.
 //   - At most eight calls are in the application's process, so a newcomer waits behind few others.
 //   - Submissions wait while the application has more than 100 ms of blocks to execute. One passes each second anyway,
 //     because the clients of other members may keep the application busy. Queries do not wait for that backlog.
-//   - The memory of waiting submissions is bounded, for each account and in total. Beyond the bound the answer is
+//   - The memory of waiting submissions is bounded, for each time account and in total. Beyond the bound the answer is
 //     `busy`.
 //
 // Example: a transaction takes 1 ms to execute, and A keeps submitting 100 at a time. Each submission adds 100 ms to
@@ -23,7 +23,7 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { BlockHeader } from '../../protocol/chain/block.ts';
-import type { Account } from '../access/budget.ts';
+import type { TimeAccount } from '../access/budget.ts';
 import { SubmissionTurns } from '../access/turns.ts';
 
 export const FAIR_QUEUE_LIMITS = {
@@ -37,12 +37,12 @@ export const FAIR_QUEUE_LIMITS = {
   /** One submission passes this often anyway, because other members may keep the application busy. */
   waitMsMax: 1_000,
   /**
-   * The bytes of waiting submissions: of one account, and of all.
-   * An account's first submission has room up to twice the total.
+   * The bytes of waiting submissions: of one time account, and of all.
+   * A time account's first submission has room up to twice the total.
    */
   accountBytesMax: 4 << 20,
   bytesMax: 16 << 20,
-  /** Beyond this, accounts share one queue. */
+  /** Beyond this, time accounts share one queue. */
   queuesMax: 1_024,
 } as const;
 
@@ -56,14 +56,14 @@ const LOOK_MS = 5;
 /** The memory of a waiting call, without its transactions. */
 const JOB_BYTES = 1_024;
 
-type Payer = Pick<Account, 'share' | 'charge' | 'surcharge'> & Partial<Pick<Account, 'owner'>>;
+type Payer = Pick<TimeAccount, 'share' | 'charge' | 'surcharge'> & Partial<Pick<TimeAccount, 'owner'>>;
 type Totals = Pick<BlockHeader, 'transactionTotal' | 'transactionCount'>;
 /** Calls the application, and reports the time that this took. */
 type Call<Result> = (bill: (micros: number) => void) => Promise<Result>;
 
 interface Queue {
   readonly isQuery: boolean;
-  /** The application's time that this account has had, divided by its share. */
+  /** The application's time that this time account has had, divided by its share. */
   served: number;
   bytes: number;
   readonly starts: SubmissionTurns<() => void>;
@@ -71,9 +71,9 @@ interface Queue {
 
 export class FairQueue {
   readonly #now: () => number;
-  /** An account has one queue for queries and one for submissions, so that reads do not wait for writes. */
+  /** A time account has one queue for queries and one for submissions, so that reads do not wait for writes. */
   readonly #queues = new Map<string, Queue>();
-  /** `served` of the queue that started a call last. An account saves no time while it is idle. */
+  /** `served` of the queue that started a call last. A time account saves no time while it is idle. */
   #round = 0;
   #bytes = 0;
   readonly #running = { calls: 0, transactions: 0 };

@@ -4,10 +4,10 @@
 //   code          The operators have not signed the loaded code.
 //
 // This file also keeps the epoch note, inside the state's folder: the latest epoch that was known when the blocks were
-// executed. With this note the node can tell whether a later repair has changed a block that the state contains.
+// executed. With this note the node can tell whether a later patch has changed a block that the state contains.
 //
 // A block may be executed (`mayExecute`) if all of these are true:
-//   1. The node knows the epoch that follows from the block, because the block may carry a repair of itself.
+//   1. The node knows the epoch that follows from the block, because the block may carry a patch of itself.
 //   2. Both the state and the code allow the block.
 //   3. The epoch note on disk names the latest known epoch. `mayExecute` first writes the note if necessary.
 
@@ -99,7 +99,7 @@ export class AppPauses {
   async mayExecute({ header: { height, epoch }, bundles }: Block): Promise<boolean> {
     const { host, epochs, highWaterMarks } = this.#parts;
     const known = epochs.last.epoch;
-    // [APP-29] A block's own control transaction may be a repair that applies to it.
+    // [APP-29] A block's own control transaction may be a patch that applies to it.
     const nextEpoch = controlIn(bundles) === null ? epoch : epoch + 1;
     if (known < nextEpoch) return false;
     if (this.#codePause(height) !== undefined) return false;

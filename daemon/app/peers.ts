@@ -95,7 +95,7 @@ export class Peers {
     const line = this.nodes.line(url);
     if (line === undefined || line.questions.length >= openMax) return null;
     const found = decodeAs(statementSchema, await line.askApp('statement', height));
-    // A liar could pass on a statement that another member signed before its repair.
+    // A liar could pass on a statement that another member signed before its patch.
     const { expected } = line.request;
     return found?.height === height && (expected === undefined || found.key === toHex(expected)) ? found : null;
   }

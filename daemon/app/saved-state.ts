@@ -134,7 +134,7 @@ export async function restoreSaved(
       reached = (await app.fill(0, await readPart(folder, state.chunks + index)))?.end ?? 0;
   });
   await noteChainBinding(host, options.chain.chainId, state, slot);
-  // [APP-32] A backup's state may be uncertified, so a later repair may overtake it.
+  // [APP-32] A backup's state may be uncertified, so a later patch may overtake it.
   await writeEpochNote(host, state.epoch, slot);
   return reached <= oldest;
 }

@@ -293,7 +293,7 @@ export class StateSync {
     source.download = known();
   }
 
-  /** False if the log no longer continues from the download, or a recovery or a repair has changed its blocks. */
+  /** False if the log no longer continues from the download, or a recovery or a patch has changed its blocks. */
   #isUsable({ state, origin }: Download): boolean {
     const { replica, epochs } = this.#parts;
     const restored = { height: state.height, noted: state.epoch, states: new Map(), floor: 0 };

@@ -7,7 +7,7 @@
 import type { StateStatement } from '../../client/ledger/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { QueryApp, QueryProof } from '../../protocol/wire/client-messages.ts';
-import type { Account } from '../access/budget.ts';
+import type { TimeAccount } from '../access/budget.ts';
 import type { Refusal } from '../app/contract/application.ts';
 import type { OpenRequest } from '../telemetry/service-meter.ts';
 import type { Delivered } from './block-source.ts';
@@ -17,10 +17,10 @@ export type AppVerdict = 'valid' | 'busy' | Refusal;
 /** No method rejects, except `answer` with `ABANDONED`. */
 export interface AppGate {
   /** The promises of one connection resolve in the order of the calls, so the bundles of a session stay in order. */
-  admit(transactions: readonly Bytes[], account: Account): AppVerdict | Promise<AppVerdict>;
+  admit(transactions: readonly Bytes[], account: TimeAccount): AppVerdict | Promise<AppVerdict>;
   answer(
     question: QueryApp | QueryProof,
-    account: Account,
+    account: TimeAccount,
     reader: Bytes,
     counted?: OpenRequest,
   ): Promise<Bytes | null>;
@@ -31,5 +31,5 @@ export interface AppGate {
   /** Each of these is called whenever the application has executed a block. */
   readonly watchers: Set<() => void>;
   /** Resolves when the statement may leave this node (APP-33). Null if the node signs none for this height. */
-  statement(height: number, account: Account): Promise<StateStatement | null>;
+  statement(height: number, account: TimeAccount): Promise<StateStatement | null>;
 }

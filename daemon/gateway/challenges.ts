@@ -12,7 +12,7 @@
 //   - Only a round that fails can cause a block. A member may wait for a height that a view change has dropped, and
 //     learn nothing of that view. On a quiet chain only a new block ends its wait.
 //   - A subscriber's heartbeat is in no hurry. It joins the next round, and starts one only after 25 ms.
-//   - A member's work is one signature for each root, and the asker's account pays for it (client-connection.ts).
+//   - A member's work is one signature for each root, and the asker's time account pays for it (client-connection.ts).
 //
 // Example: a thousand readers arrive during one round trip. The first one starts a round, and the others share the
 // next one. Each member signs twice.
@@ -29,7 +29,7 @@ import { leafHash } from '../../crypto/merkle.ts';
 import { native } from '../../crypto/native.ts';
 import { MerkleTree } from '../../crypto/tree.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
-import type { Account } from '../access/budget.ts';
+import type { TimeAccount } from '../access/budget.ts';
 import { deferred } from '../deferred.ts';
 import type { ReplicaPort } from '../ports.ts';
 import type { ChainTime } from './chain-time.ts';
@@ -78,10 +78,10 @@ export class Challenges {
    * Returns the proof for one reader, when the application has reached all heights in it.
    * Null if too few members confirm within five seconds, if the application lags, or if too many readers wait.
    */
-  prove(challenge: Bytes, account?: Account, isUrgent = true): Promise<Freshness | null> {
+  prove(challenge: Bytes, account?: TimeAccount, isUrgent = true): Promise<Freshness | null> {
     if (this.#waiting.length >= READERS_MAX) return Promise.resolve(null);
     const { promise, resolve } = deferred<Freshness | null>();
-    // The first reader pays for the round. The node's own read has no account.
+    // The first reader pays for the round. The node's own read has no time account.
     if (this.#waiting.length === 0) account?.charge(this.#parts.peers.urls.length * 2 * account.prices.frame);
     this.#waiting.push({ leaf: leafHash(native.sha256, challenge), resolve });
     this.#isUrgent ||= isUrgent;

@@ -2,8 +2,8 @@
 // becomes of its bundles (signed lists of transactions).
 //
 // The transport only queues a frame here. round-robin.ts calls `step`, which handles one frame. The connection stops
-// reading its socket if too many frames wait, if its account owes too much time, or if the client does not read its
-// answers. Further frames then wait in the client's memory, not in ours.
+// reading its socket if too many frames wait, if its time account owes too much time, or if the client does not read
+// its answers. Further frames then wait in the client's memory, not in ours.
 //
 // A bundle is in one of three states:
 //   - The application is checking it. The bundle already counts against the client's share of the pool (mempool).
@@ -50,7 +50,7 @@ import {
 } from '../../protocol/wire/codec.ts';
 import { StorageError } from '../../storage/errors.ts';
 import { needsReader, type Reader } from '../access/access.ts';
-import { type Account, type Budget, ownTurn } from '../access/budget.ts';
+import { type Budget, ownTurn, type TimeAccount } from '../access/budget.ts';
 import { ABANDONED, Owner } from '../access/turns.ts';
 import type { RequestKind } from '../inspect/why/service.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
@@ -73,10 +73,10 @@ import type { FollowSource } from './follow-source.ts';
 import { ServedStream } from './follow-stream.ts';
 import type { FrameSigner } from './frame-signer.ts';
 import type { GatewayLimits } from './limits.ts';
-import { AnswerQueue } from './outbox.ts';
 import { type PoolShares, roomOf } from './pool-shares.ts';
 import type { ReceiptTracker, ReceiptWaiter, TrackerCode } from './receipt-tracker.ts';
 import type { RoundRobin, Worker } from './round-robin.ts';
+import { AnswerQueue } from './send-queue.ts';
 import { StatementStream } from './statement-stream.ts';
 import type { BundleSender, UplinkQueue } from './uplink-queue.ts';
 import { writeProblem } from './write-access.ts';
@@ -108,8 +108,8 @@ export interface GatewayParts {
   /** Returns a signed answer with the epoch proofs from this epoch on. */
   epochsFrame(from: Epoch): Bytes;
   readonly report: () => Bytes;
-  /** Returns a signed answer, and charges the account for the search. */
-  detail(question: QueryDetail, account: Account): Promise<Bytes>;
+  /** Returns a signed answer, and charges the time account for the search. */
+  detail(question: QueryDetail, account: TimeAccount): Promise<Bytes>;
   /** The signed head of this replica. */
   headFrame(): Bytes;
   gone(connection: ClientConnection): void;
@@ -137,7 +137,7 @@ const PROOF_MS_MAX = 20_000;
 const NO_FAILURE = /^(sequence-|expired|client-quota)/;
 
 export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWaiter, BundleSender {
-  readonly account: Account;
+  readonly account: TimeAccount;
   merit = 0;
   readonly #owner = new Owner(this);
   /** The owner of the proof that is being made. */
@@ -148,7 +148,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   readonly #checked = new Map<string, SignedBundle>();
   readonly #socket: ClientSocket;
   readonly #gateway: GatewayParts;
-  readonly #outbox: AnswerQueue;
+  readonly #sendQueue: AnswerQueue;
   readonly #statements: StatementStream | undefined;
   #frames: Bytes[] = [];
   #framesBytes = 0;
@@ -175,7 +175,11 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     this.#gateway = gateway;
     this.account = gateway.budget.ofClient(socket.host, socket.readsAs).for(this.#owner);
     this.#shareOwner = gateway.budget.hasOwnShare(socket.clientKey) ? keyOf(socket.clientKey) : socket.host;
-    this.#outbox = new AnswerQueue({ signer: gateway.signer, send: (frame) => this.send(frame), failed: this.#failed });
+    this.#sendQueue = new AnswerQueue({
+      signer: gateway.signer,
+      send: (frame) => this.send(frame),
+      failed: this.#failed,
+    });
     this.#statements =
       gateway.app && new StatementStream(gateway.app, this.account, (frame) => this.#push(frame), this.#failed);
   }
@@ -220,7 +224,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     this.#framesBytes = 0;
     this.#stopStream();
     this.#statements?.stop();
-    this.#outbox.clear();
+    this.#sendQueue.clear();
     let room = 0;
     for (const bundle of this.#waiting.values()) {
       this.#gateway.tracker.forget(bundle.digest, this);
@@ -494,8 +498,8 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
       this.#queriesOpen -= 1;
       if (!this.#open) return;
       if (found !== null && !equalBytes(found.bundle.client, this.#socket.clientKey) && !this.#mayRead())
-        return this.#outbox.unsearched({ kind: 'query-bundle', question, digest }, height);
-      this.#outbox.answer({ question, digest, lowest, height }, found?.receipt ?? null);
+        return this.#sendQueue.unsearched({ kind: 'query-bundle', question, digest }, height);
+      this.#sendQueue.answer({ question, digest, lowest, height }, found?.receipt ?? null);
       if (found !== null) this.#gateway.meter.count('synod_receipts_sent_total', { source: 'query' });
     };
     this.#queries = this.#queries.then(run).catch(this.#failed);
@@ -634,7 +638,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
       this.#count(key, SERVED);
     }
     this.#gateway.meter.count('synod_receipts_sent_total', { source }, bundles.length);
-    this.#outbox.receipts(bundles.map(({ receipt }) => receipt));
+    this.#sendQueue.receipts(bundles.map(({ receipt }) => receipt));
   }
 
   admission(digest: Hash, code: TrackerCode, final: boolean): void {
@@ -652,13 +656,13 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   }
 
   hurry(): void {
-    this.#outbox.flush();
+    this.#sendQueue.flush();
   }
 
   drain(): void {
     for (const { bundle } of this.#queued.values()) this.#giveBack(bundle);
     this.#stream?.drain();
-    this.#outbox.flush();
+    this.#sendQueue.flush();
   }
 
   close(code: string): void {
@@ -673,7 +677,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     // Use the core's height. A state from peers may be above the delivered head,
     // and may be the reason for this verdict.
     const { height } = code === 'expired' || code === 'sequence-passed' ? replica.explain() : replica.head();
-    this.#outbox.admission({ digest, code, height });
+    this.#sendQueue.admission({ digest, code, height });
   }
 
   #refused(code: string): void {
@@ -684,7 +688,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     if (!this.#open) return;
     this.#refused(code);
     // Earlier answers are still valid, so send them.
-    if (code !== 'reader-stalled') this.#outbox.flush();
+    if (code !== 'reader-stalled') this.#sendQueue.flush();
     this.#socket.close(code);
     this.closed();
   }

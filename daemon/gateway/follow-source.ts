@@ -9,7 +9,7 @@ import { asHeight, type Height } from '../../protocol/base/types.ts';
 import { nextHeld } from '../../protocol/chain/gaps.ts';
 import type { Decided } from '../../protocol/core.ts';
 import type { StreamedBlock } from '../../protocol/wire/client-messages.ts';
-import { type Account, ownTurn } from '../access/budget.ts';
+import { ownTurn, type TimeAccount } from '../access/budget.ts';
 import { SpentBytes } from '../transport/minor-gc.ts';
 import type { FrameSigner } from './frame-signer.ts';
 import type { LogReader } from './log-reader.ts';
@@ -76,7 +76,7 @@ export class FollowSource {
    * frame ends at a certified block.
    * If the stream's last block has no certificate, the headers up to a certified block follow, only as proof.
    */
-  async frame(wanted: FrameWanted, account: Account): Promise<FollowFrame | undefined> {
+  async frame(wanted: FrameWanted, account: TimeAccount): Promise<FollowFrame | undefined> {
     const { from, to, headersOnly, endsAtTo } = wanted;
     const { followBytesMax: bytesMax, followBlocksMax: blocksMax, reader, signer } = this.#options;
     const range = { from, to, bytesMax, blocksMax };

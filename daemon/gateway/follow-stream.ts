@@ -7,7 +7,7 @@
 
 import { asHeight, type Height } from '../../protocol/base/types.ts';
 import type { Follow, FollowEnd } from '../../protocol/wire/client-messages.ts';
-import type { Account } from '../access/budget.ts';
+import type { TimeAccount } from '../access/budget.ts';
 import type { FollowSource } from './follow-source.ts';
 
 /** The most credit that a stream may hold. Grants beyond it are ignored. */
@@ -19,7 +19,7 @@ const retryMs = 20;
 export interface FollowStreamParts {
   readonly request: Follow;
   readonly source: FollowSource;
-  readonly account: Account;
+  readonly account: TimeAccount;
   /** True if the connection has room for one more frame. */
   writable(): boolean;
   send(frame: Uint8Array, blocks: number): void;

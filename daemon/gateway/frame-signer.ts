@@ -2,7 +2,7 @@
 // instead of a signature.
 //
 // A signature takes about 50 us, the most expensive part of an answer. So callers put the output of one turn of the
-// event loop into one message (outbox.ts). The node's key signs these frames as statements, which the vote guard
+// event loop into one message (send-queue.ts). The node's key signs these frames as statements, which the vote guard
 // (double-sign protection) need not record.
 
 import type { Bytes } from '../../crypto/bytes.ts';

@@ -3,7 +3,7 @@
 // of transactions), get receipts, follow the chain and ask queries.
 //
 // Any key can connect, and the same thread must keep voting. So the gateway keeps three rules:
-//   - Work for a client is charged to its account (access/budget.ts), and every queue has a limit (limits.ts).
+//   - Work for a client is charged to its time account (access/budget.ts), and every queue has a limit (limits.ts).
 //   - A slow client delays only itself. The gateway stops reading from it, and finally disconnects it.
 //   - The gateway orders nothing and stores nothing. A client verifies every receipt and block, and may retry at any
 //     replica.
@@ -14,8 +14,8 @@
 //      application (app-gate.ts).
 //   3. The connection registers with receipt-tracker.ts, and gives the bundle to the replica's pool (mempool). While
 //      the uplink is full, the bundle first waits in uplink-queue.ts.
-//   4. When the block is decided, the tracker makes the receipt (block-source.ts). outbox.ts collects the answers, and
-//      frame-signer.ts makes frames of them.
+//   4. When the block is decided, the tracker makes the receipt (block-source.ts). send-queue.ts collects the answers,
+//      and frame-signer.ts makes frames of them.
 //
 // A follower's stream (follow-stream.ts) gets its frames from follow-source.ts, which reads recent-blocks.ts or
 // log-reader.ts. statement-stream.ts pushes the application's signed states. The HTTP API shares the budget, the
@@ -38,7 +38,7 @@ import type {
 } from '../../protocol/wire/client-messages.ts';
 import { EPOCH_PROOFS_BYTES_MAX, EPOCH_PROOFS_MAX, type WireContext } from '../../protocol/wire/codec.ts';
 import type { Reader } from '../access/access.ts';
-import { type Account, Budget } from '../access/budget.ts';
+import { Budget, type TimeAccount } from '../access/budget.ts';
 import { FetchServer } from '../loop/server.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import type { ServiceMeter } from '../telemetry/service-meter.ts';
@@ -71,7 +71,7 @@ export interface GatewayOptions {
   /** Returns the node's report about itself. Default: empty. */
   readonly report?: () => Bytes;
   /** Returns the answer to `query-detail`, as a value for JSON. Default: null. */
-  readonly detail?: (topic: string, account: Account) => Promise<unknown>;
+  readonly detail?: (topic: string, account: TimeAccount) => Promise<unknown>;
   /** All known epochs. Default: only the first. */
   readonly epochs?: Pick<EpochChain, 'proofs' | 'endOf'>;
   /** Keys of the clients that the operator has named, in hex. */

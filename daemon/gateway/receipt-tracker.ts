@@ -22,7 +22,7 @@ import { decodeHeader } from '../../protocol/chain/block.ts';
 import { type AdmissionCode, hasExpired } from '../../protocol/chain/bundle.ts';
 import { contiguousFrom } from '../../protocol/chain/gaps.ts';
 import type { Decided } from '../../protocol/core.ts';
-import type { Account } from '../access/budget.ts';
+import type { TimeAccount } from '../access/budget.ts';
 import { ABANDONED } from '../access/turns.ts';
 import type { AdmissionResult, Meter, ReplicaPort } from '../ports.ts';
 import { type CertifiedChain, type Delivered, ReceiptMaker } from './block-source.ts';
@@ -32,7 +32,7 @@ import type { LogReader } from './log-reader.ts';
 /** A waiter: a connection, or the HTTP API. The tracker never calls it from inside `wait`. */
 export interface ReceiptWaiter {
   /** Pays if a receipt must be made from the log. */
-  readonly account?: Account;
+  readonly account?: TimeAccount;
   /** Called with the receipts of decided bundles. Nothing more follows for these digests. */
   delivered(bundles: readonly Delivered[], source: 'live' | 'stored'): void;
   /** Called with the replica's answer to a bundle. If `final` is true, nothing more follows for this digest. */
@@ -142,13 +142,13 @@ export class ReceiptTracker {
   }
 
   /** Returns a decided block with its proof. Undefined if it is missing. */
-  async chain(height: Height, account?: Account): Promise<CertifiedChain | undefined> {
+  async chain(height: Height, account?: TimeAccount): Promise<CertifiedChain | undefined> {
     const fresh = this.#fresh.find((maker) => maker.chain.block.header.height === height);
     return fresh?.chain ?? (await runFor(account, () => this.#read(height, account)));
   }
 
   /** Reads a block from the log, which hashes all its transactions again. */
-  async #read(height: Height, account: Account | undefined): Promise<CertifiedChain | undefined> {
+  async #read(height: Height, account: TimeAccount | undefined): Promise<CertifiedChain | undefined> {
     const chain = await this.#reader.certifiedChain(height);
     if (chain === undefined || account === undefined) return chain;
     const { transactionCount, payloadBytes } = chain.block.header;
@@ -158,12 +158,12 @@ export class ReceiptTracker {
   }
 
   /** Returns the receipt of a decided bundle. Null if the bundle is not in the log, or not yet certified. */
-  async find(digest: Hash, account?: Account): Promise<Delivered | null> {
+  async find(digest: Hash, account?: TimeAccount): Promise<Delivered | null> {
     return (await this.look(digest, account)).found;
   }
 
   /** Like `find`, but also returns the searched range. Rejects if the log cannot be read. */
-  async look(digest: Hash, account?: Account): Promise<Looked> {
+  async look(digest: Hash, account?: TimeAccount): Promise<Looked> {
     let height = this.#reader.head();
     // A gap that is filled during the search was not searched.
     const first = contiguousFrom(this.#reader.extent);
@@ -188,7 +188,7 @@ export class ReceiptTracker {
    * Returns the receipt of a bundle, or what this node's blocks show without one. It needs no memory of the
    * bundle, so every node gives a true answer, also after a restart. Rejects if the log cannot be read.
    */
-  async fate(digest: Hash, life: Lifetime, account?: Account): Promise<Delivered | 'never' | 'pruned' | 'open'> {
+  async fate(digest: Hash, life: Lifetime, account?: TimeAccount): Promise<Delivered | 'never' | 'pruned' | 'open'> {
     const { found, lowest, height } = await this.look(digest, account);
     if (found !== null) return found;
     if (lowest > life.above + 1) return 'pruned';
@@ -219,7 +219,7 @@ export class ReceiptTracker {
   }
 
   /** Returns the maker for a stored block. Undefined if the block is pruned or not yet certified. */
-  async #makerAt(height: Height, account: Account | undefined): Promise<ReceiptMaker | undefined> {
+  async #makerAt(height: Height, account: TimeAccount | undefined): Promise<ReceiptMaker | undefined> {
     const { inclusions } = this.#reader;
     const kept = this.#stored.get(height);
     // Do not reuse a maker from before the end of its epoch.
@@ -335,7 +335,7 @@ export class ReceiptTracker {
   }
 }
 
-const runFor = <Result>(account: Account | undefined, job: () => Promise<Result>): Promise<Result> =>
+const runFor = <Result>(account: TimeAccount | undefined, job: () => Promise<Result>): Promise<Result> =>
   account === undefined ? job() : account.run(job);
 
 /** Returns each block of these whole segments with its proof (BLK-7). */

@@ -2,13 +2,14 @@
 // at one height. daemon/app/peers.ts is the other end, and explains the design.
 //
 // A subscription is a range of heights, not a time. So it needs no timer, and costs nothing while the chain is quiet.
-// Each statement is charged to the subscriber's account, and the stream pauses while that account owes too much.
+// Each statement is charged to the subscriber's time account, and the stream pauses while that time account owes too
+// much.
 
 import { bytesOf, type StateStatement, statementPayload } from '../../client/ledger/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { type FollowApp, STATEMENTS_DUE_MAX } from '../../protocol/wire/client-messages.ts';
 import { encodeFrame } from '../../protocol/wire/codec.ts';
-import type { Account } from '../access/budget.ts';
+import type { TimeAccount } from '../access/budget.ts';
 import type { AppGate } from './app-gate.ts';
 import type { OnFailure } from './failures.ts';
 
@@ -16,14 +17,14 @@ type Source = Pick<AppGate, 'height' | 'watchers' | 'statement'>;
 
 export class StatementStream {
   readonly #app: Source;
-  readonly #account: Account;
+  readonly #account: TimeAccount;
   readonly #send: (frame: Bytes) => void;
   readonly #failed: OnFailure;
   /** The statements from `#next` on and below `#end` are due. */
   #next = 0;
   #end = 0;
 
-  constructor(app: Source, account: Account, send: (frame: Bytes) => void, failed: OnFailure) {
+  constructor(app: Source, account: TimeAccount, send: (frame: Bytes) => void, failed: OnFailure) {
     this.#failed = failed;
     this.#app = app;
     this.#account = account;

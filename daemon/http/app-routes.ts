@@ -18,7 +18,7 @@ import { isForApp } from '../../client/system.ts';
 import { type Bytes, fromHex } from '../../crypto/bytes.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
-import type { Account } from '../access/budget.ts';
+import type { TimeAccount } from '../access/budget.ts';
 import type { AppService } from '../app/app-service.ts';
 import { hex } from '../app/executor.ts';
 import { deferred } from '../deferred.ts';
@@ -158,7 +158,7 @@ export async function outcomesForm(
   app: Pick<AppService, 'prove'>,
   wanted: Bytes | number,
   height: number,
-  account: Account,
+  account: TimeAccount,
   proofs: readonly Bytes[],
 ) {
   const [path, data] =

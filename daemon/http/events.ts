@@ -1,16 +1,16 @@
-// GET /v1/events: server-sent events for the console. Twice a second, each reader gets the network snapshot and the
+// GET /v1/events: server-sent events for the console. Twice a second, each reader gets the network overview and the
 // entries of the feed that it has not seen yet.
 //
 // Nothing is queued for a slow reader. An update is skipped while the previous one is unsent, or while the reader's
-// account owes too much. The next update makes up for it, as far as the feed's ring still has the entries. A reader
-// that misses 20 updates in a row is disconnected. No timer runs while there is no reader.
+// time account owes too much. The next update makes up for it, as far as the feed's ring still has the entries. A
+// reader that misses 20 updates in a row is disconnected. No timer runs while there is no reader.
 //
 // Server-sent events suffice, because the page has nothing to send. Each update carries the whole present state, so a
 // lost connection needs no repair. Updates also come when nothing happens, so silence means that the source has failed.
 
 import type { ServerResponse } from 'node:http';
 import { contain } from '../gateway/failures.ts';
-import type { NetworkSnapshot } from '../inspect/reports/feed.ts';
+import type { NetworkOverview } from '../inspect/reports/feed.ts';
 import type { Ring } from '../inspect/reports/ring.ts';
 import { UPDATE_MS } from '../inspect/reports/ring.ts';
 import type { Exchange, Reply } from './exchange.ts';
@@ -21,7 +21,7 @@ export const EVENT_LIMITS = { readersMax: 32, readersPerAddressMax: 8, stalledUp
 
 export interface Feed {
   readonly ring: Ring;
-  snapshot(): NetworkSnapshot;
+  overview(): NetworkOverview;
 }
 
 interface Reader {
@@ -39,8 +39,8 @@ export class Events {
   readonly #onError: (error: unknown) => void;
   readonly #readers = new Set<Reader>();
   #timer: NodeJS.Timeout | undefined;
-  /** The snapshot in JSON, which all readers share until the next tick. */
-  #snapshot: string | null = null;
+  /** The overview in JSON, which all readers share until the next tick. */
+  #overview: string | null = null;
 
   constructor(feed: Feed, onError: (error: unknown) => void) {
     this.#feed = feed;
@@ -70,7 +70,7 @@ export class Events {
   }
 
   tick(): void {
-    this.#snapshot = null;
+    this.#overview = null;
     if (this.#readers.size === 0) this.close();
     for (const reader of this.#readers) {
       if (reader.missed++ >= EVENT_LIMITS.stalledUpdatesMax) this.#end(reader);
@@ -107,9 +107,9 @@ export class Events {
     if (response === null || !this.#readers.has(reader) || (position !== null && response.writableLength > 0)) return;
     // [AUTH-3]
     if (reader.exchange.isRevoked?.()) return this.#end(reader);
-    this.#snapshot ??= JSON.stringify(this.#feed.snapshot());
+    this.#overview ??= JSON.stringify(this.#feed.overview());
     const entries = JSON.stringify(this.#feed.ring.since(position ?? 0));
-    const text = `data: {"first":${position === null},"snapshot":${this.#snapshot},"entries":${entries}}\n\n`;
+    const text = `data: {"first":${position === null},"overview":${this.#overview},"entries":${entries}}\n\n`;
     reader.position = this.#feed.ring.end;
     reader.missed = 0;
     account.surcharge(account.prices.lookup + ANSWER_PASSES * text.length * account.prices.byte);

@@ -6,7 +6,7 @@
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Bytes } from '../../crypto/bytes.ts';
-import type { Account } from '../access/budget.ts';
+import type { TimeAccount } from '../access/budget.ts';
 import type { AccessRole } from '../access/roles.ts';
 import type { Bearer } from '../access/tokens.ts';
 import type { Owner } from '../access/turns.ts';
@@ -50,8 +50,8 @@ export interface Exchange {
   readonly query: ReadonlyMap<string, string>;
   /** The client's address; for IPv6, its /64. */
   readonly address: string;
-  /** The account of the client's address. */
-  readonly account: Account;
+  /** The time account of the client's address. */
+  readonly account: TimeAccount;
   /** The holder of the request's token, if one was checked. */
   readonly bearer?: Bearer | null;
   /** True if the same request would now be refused. An endless answer must keep asking. */

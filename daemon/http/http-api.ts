@@ -35,7 +35,7 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import type { ClientSigner } from '../../keys/client-key.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { Access } from '../access/access.ts';
-import type { Account, ReadKind } from '../access/budget.ts';
+import type { ReadKind, TimeAccount } from '../access/budget.ts';
 import { type HttpListener, listenersOf, type RoleSettings } from '../access/roles.ts';
 import type { Bearer } from '../access/tokens.ts';
 import { ABANDONED, Owner } from '../access/turns.ts';
@@ -418,7 +418,7 @@ export class HttpApi {
       const unserved = rest.owner.isGone ? left : 'busy';
       counted?.end(error === ABANDONED ? unserved : 'internal');
       if (error !== ABANDONED) throw error;
-      // Only a client that ignores `Retry-After` uses up this account.
+      // Only a client that ignores `Retry-After` uses up this time account.
       await this.#payRefusal(rest.request, rest.account.for(rest.owner, 'refusal'), 'charge');
       return BUSY;
     }
@@ -460,7 +460,7 @@ export class HttpApi {
     const reading = readingOf(route, rest.path);
     const exchange = { ...rest, query, address: payer.address, account: payer.account.for(rest.owner, reading) };
     if (route.role === 'probe') return await route.answer(exchange);
-    // A scrape is expensive. Its own account keeps it from waiting for the other debts of its address.
+    // A scrape is expensive. Its own time account keeps it from waiting for the other debts of its address.
     if (route.role === 'metrics')
       return await this.#read(route, {
         ...exchange,
@@ -475,7 +475,7 @@ export class HttpApi {
     }
   }
 
-  /** [BUD-3] Returns the account of a token's key, which counts as an address of its own. */
+  /** [BUD-3] Returns the time account of a token's key, which counts as an address of its own. */
   #payerOf(clientKey: string): Pick<Exchange, 'address' | 'account'> {
     const account = this.#options.gateway.budget.ofClient(clientKey, Buffer.from(clientKey, 'hex'), true);
     return { address: clientKey, account };
@@ -484,7 +484,7 @@ export class HttpApi {
   /**
    * [BUD-6] Holds a refusal back until its address can pay for it. Meanwhile a new connection may displace this one.
    */
-  async #payRefusal(request: IncomingMessage, account: Account, price: 'charge' | 'surcharge'): Promise<void> {
+  async #payRefusal(request: IncomingMessage, account: TimeAccount, price: 'charge' | 'surcharge'): Promise<void> {
     const { socket } = request.resume();
     // With more waiting steps than connections, the client sends without waiting for answers.
     if (account.waiting > this.#socketsMax) socket.destroy();
@@ -552,7 +552,7 @@ function kindOf({ path }: Route, parameters: Exchange['path']): RequestKind | un
   return kind === 'value' ? kindOfQuery(querystring.unescape(parameters.get('path') ?? '')) : kind;
 }
 
-/** [BUD-7] Returns the kind of reading whose account pays for a request. Undefined for a submission. */
+/** [BUD-7] Returns the kind of reading whose time account pays for a request. Undefined for a submission. */
 function readingOf({ method, path, isFeed }: Route, parameters: Exchange['path']): ReadKind | undefined {
   if (method === 'POST') return undefined;
   const asked = parameters.get('path') ?? path;

@@ -90,7 +90,7 @@ export const problems = {
   application: [503, "this replica's application is down, behind, or differs from the others"],
   'app-slow': [503, "this replica's application lags behind those of the others"],
   unproved: [503, "too few members sign this replica's state"],
-  damaged: [503, "this node's log is damaged, and is being repaired; ask again, or ask another node"],
+  damaged: [503, "this node's log is damaged, and is being healed; ask again, or ask another node"],
   'loop-slow': [503, 'the event loop is late; restart the process'],
   internal: [500, 'this replica could not answer'],
 } as const satisfies Record<string, readonly [number, string]>;

@@ -31,7 +31,7 @@ export class RequestQueue<Request extends Queued> {
   /** The sum of `bundleBytes`. */
   bytes = 0;
   /** By address. None is empty. */
-  readonly #lanes = new Map<string, { readonly requests: SubmissionTurns<Request>; bytes: number }>();
+  readonly #queues = new Map<string, { readonly requests: SubmissionTurns<Request>; bytes: number }>();
   readonly #addresses = new DeficitRoundRobin<string>();
   readonly #shares: PoolShares;
   readonly #now: () => number;
@@ -47,10 +47,10 @@ export class RequestQueue<Request extends Queued> {
   add(request: Request): void {
     const { address, bundleBytes } = request;
     if (this.bytes === 0) this.#taken = { bytes: 0, since: this.#now(), until: 0 };
-    const lane = this.#lanes.get(address) ?? { requests: new SubmissionTurns<Request>(), bytes: 0 };
-    this.#lanes.set(address, lane);
-    lane.requests.add(request, bundleBytes, request.connection);
-    lane.bytes += bundleBytes;
+    const queue = this.#queues.get(address) ?? { requests: new SubmissionTurns<Request>(), bytes: 0 };
+    this.#queues.set(address, queue);
+    queue.requests.add(request, bundleBytes, request.connection);
+    queue.bytes += bundleBytes;
     this.#addresses.charge(address, 0);
     this.#shares.reserve(address, memoryOf(request));
     this.bytes += bundleBytes;
@@ -59,11 +59,11 @@ export class RequestQueue<Request extends Queued> {
   /** Returns false if the request is not queued. */
   delete(request: Request): boolean {
     const { address, bundleBytes } = request;
-    const lane = this.#lanes.get(address);
-    if (lane?.requests.delete(request) !== true) return false;
-    lane.bytes -= bundleBytes;
-    if (lane.requests.first === undefined) {
-      this.#lanes.delete(address);
+    const queue = this.#queues.get(address);
+    if (queue?.requests.delete(request) !== true) return false;
+    queue.bytes -= bundleBytes;
+    if (queue.requests.first === undefined) {
+      this.#queues.delete(address);
       this.#addresses.leave(address);
     }
     this.#shares.reserve(address, -memoryOf(request));
@@ -93,7 +93,7 @@ export class RequestQueue<Request extends Queued> {
 
   #next(): Request | undefined {
     for (let address = this.#addresses.next(); address !== undefined; address = this.#addresses.next()) {
-      const first = this.#lanes.get(address)?.requests.first;
+      const first = this.#queues.get(address)?.requests.first;
       if (first !== undefined) return first;
       this.#addresses.leave(address);
     }
@@ -105,7 +105,7 @@ export class RequestQueue<Request extends Queued> {
     const { bytes, since, until } = this.#taken;
     if (until - since < MEASURED_MS) return 0;
     // Each other address sends at most as much as this one meanwhile.
-    const ahead = Math.min(this.bytes, this.#lanes.size * (this.#lanes.get(address)?.bytes ?? 0));
+    const ahead = Math.min(this.bytes, this.#queues.size * (this.#queues.get(address)?.bytes ?? 0));
     return (ahead * (until - since)) / bytes;
   }
 }

@@ -2,8 +2,8 @@
 // The table drives both the router and the OpenAPI document, and the compiler checks each handler's JSON against the
 // row's schemas.
 //
-// To add a route, add a row and run `npm run docs`. http-api.ts checks the role, charges the account, and refuses query
-// parameters that the row does not list. The row's `problems` are only documentation: keep them equal to what the
+// To add a route, add a row and run `npm run docs`. http-api.ts checks the role, charges the time account, and refuses
+// query parameters that the row does not list. The row's `problems` are only documentation: keep them equal to what the
 // handler returns.
 
 import { z } from 'zod';
@@ -288,7 +288,7 @@ const replica = [
   route('getHealthStatus', 'read', '/v1/health-status', {
     summary:
       'Are the users of the network served? This node asks all members for signed reports, which can take seconds.',
-    answer: schemas.snapshot,
+    answer: schemas.overview,
     handle: async ({ reporter }) => json(200, await reporter.healthStatus()),
   }),
   route('getIncidents', 'read', '/v1/incidents', {

@@ -22,7 +22,7 @@ import { type ProblemCode, problems } from './problem.ts';
 
 export {
   findingSchema as finding,
-  networkSnapshotSchema as snapshot,
+  networkOverviewSchema as overview,
   updateSchema as update,
 } from '../inspect/reports/feed.ts';
 export { toldIncidentsSchema as incidents } from '../inspect/reports/incidents.ts';

@@ -16,7 +16,7 @@ import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { Parameters } from '../../protocol/chain/genesis.ts';
 import { isFiller } from '../../protocol/engine/filler.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
-import type { Account } from '../access/budget.ts';
+import type { TimeAccount } from '../access/budget.ts';
 import { ABANDONED, Owner } from '../access/turns.ts';
 import type { AppService } from '../app/app-service.ts';
 import { transactionHashHex } from '../app/contract/skips.ts';
@@ -146,7 +146,7 @@ export class Transactions {
     if (query.get('wait') === 'outcome') this.#options.app?.expectProof();
     let verdict = this.#options.app?.admit(submission.transactions, account) ?? 'valid';
     if (verdict instanceof Promise) {
-      // Charge before the wait, or the account would let its next request through for free.
+      // Charge before the wait, or the time account would let its next request through for free.
       account.charge(micros);
       micros = prices.frame;
       verdict = await verdict;
@@ -225,7 +225,7 @@ export class Transactions {
 
 interface Following {
   readonly counted: OpenRequest | undefined;
-  readonly account: Account;
+  readonly account: TimeAccount;
   readonly submitter: Submitter;
   readonly job: Job;
   readonly wait: 'accepted' | 'committed' | 'outcome';

@@ -14,7 +14,7 @@ import { lacks } from '../../protocol/chain/gaps.ts';
 import { SEARCHED_COST_MAX } from '../../protocol/engine/explain.ts';
 import { costOf } from '../../protocol/engine/pool-limits.ts';
 import type { Candidate } from '../../protocol/explanation.ts';
-import type { Account } from '../access/budget.ts';
+import type { TimeAccount } from '../access/budget.ts';
 import type { AppService } from '../app/app-service.ts';
 import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
 import type { RecentRefusals } from '../gateway/refused.ts';
@@ -73,7 +73,7 @@ export class Why {
   }
 
   /** Returns how far a height or a digest has come, or a problem. */
-  async progress(subject: string, account: Account) {
+  async progress(subject: string, account: TimeAccount) {
     const digest = subject.length === 64 ? fromHex(subject) : undefined;
     const height = /^\d{1,16}$/.test(subject) ? Number(subject) : 0;
     const isHeight = Number.isSafeInteger(height) && height > 0;
@@ -86,12 +86,12 @@ export class Why {
 
   // ---- a height ---------------------------------------------------------------------------------------------------
 
-  async #height(height: Height, account: Account) {
+  async #height(height: Height, account: TimeAccount) {
     const facts = await this.#heightFacts(height, account);
     return { replica: this.#named(this.#parts.replica.self), ...this.#heightForm(facts) };
   }
 
-  async #heightFacts(height: Height, account: Account): Promise<HeightFacts> {
+  async #heightFacts(height: Height, account: TimeAccount): Promise<HeightFacts> {
     const { replica, tracker } = this.#parts;
     const { log, document } = replica;
     // Read the log first, so that the core's answer is at least as recent.
@@ -151,7 +151,7 @@ export class Why {
 
   // ---- a bundle, or a transaction -----------------------------------------------------------------------------------
 
-  async #bundle(asked: Hash, account: Account) {
+  async #bundle(asked: Hash, account: TimeAccount) {
     const facts = await this.#bundleFacts(asked, account);
     const { stage, transaction, height, index, result, pool, refused, digest } = facts;
     const block = facts.block ?? (height === null ? null : await this.#heightFacts(height, account));
@@ -172,7 +172,7 @@ export class Why {
     };
   }
 
-  async #bundleFacts(asked: Hash, account: Account): Promise<BundleFacts & { readonly digest: Hash | null }> {
+  async #bundleFacts(asked: Hash, account: TimeAccount): Promise<BundleFacts & { readonly digest: Hash | null }> {
     const { replica, tracker, refusals } = this.#parts;
     const explanation = replica.explain();
     const none = {
@@ -211,7 +211,7 @@ export class Why {
   }
 
   /** Asks the application for the transaction's position, and checks that in the log. */
-  async #executedTransaction(asked: Hash, account: Account) {
+  async #executedTransaction(asked: Hash, account: TimeAccount) {
     const { app, tracker, replica } = this.#parts;
     const [height, index = 0] = (await app?.positionOf(asked, account)) ?? [];
     const block = height === undefined ? undefined : (await tracker.chain(asHeight(height), account))?.block;
@@ -225,7 +225,7 @@ export class Why {
   }
 
   /** Searches the newest blocks, for a few milliseconds at most. */
-  async #decidedTransaction(asked: Hash, account: Account) {
+  async #decidedTransaction(asked: Hash, account: TimeAccount) {
     const { replica, tracker } = this.#parts;
     const { sha256 } = replica.crypto;
     const head = replica.head().height;

@@ -35,11 +35,11 @@ export function describeChange(change: Change): string {
         : `issuers ${change.issuers.map(toHex).join(', ')}: only their clients may write, and all other grants end`;
     case 'set-app': {
       const { name, version, code, settings } = change.app;
-      const when = change.from === null ? 'from the next block' : `as a repair, from block ${change.from}`;
+      const when = change.from === null ? 'from the next block' : `as a patch, from block ${change.from}`;
       return `application ${name}, version ${version}, ${when}; code ${code}, settings ${settings}`;
     }
     case 'skip-transaction':
-      return `${change.isUndo ? 'undo the skip of' : 'skip'} transaction ${change.transaction}, as a repair, from block ${change.from}`;
+      return `${change.isUndo ? 'undo the skip of' : 'skip'} transaction ${change.transaction}, as a patch, from block ${change.from}`;
     case 'set-parameter':
       return `parameter ${change.parameter} = ${change.value}`;
     case 'set-policy':

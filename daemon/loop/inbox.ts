@@ -33,7 +33,7 @@ import type {
   Verified,
   Vote,
 } from '../../protocol/wire/replica-messages.ts';
-import { canBeCarried, isAnswer, isRequestKind, isVote, type Lane, laneOf } from './kinds.ts';
+import { type Channel, canBeCarried, channelOf, isAnswer, isRequestKind, isVote } from './kinds.ts';
 import { LOOP_LIMITS } from './limits.ts';
 import type { PeerShares } from './shares.ts';
 
@@ -92,10 +92,10 @@ interface Queued<Frame> extends Arrived<Frame> {
   readonly signed: SignedMessage<ReplicaMessage> | null;
 }
 
-/** The waiting frames of one peer. A frame's kind decides its lane, whichever connection brought it. */
+/** The waiting frames of one peer. A frame's kind decides its channel, whichever connection brought it. */
 interface Queue<Frame> {
   readonly from: ReplicaId;
-  readonly lane: Lane;
+  readonly channel: Channel;
   readonly frames: Queued<Frame>[];
   bytes: number;
   /** When the queue last had its turn, as a count of frames taken. */
@@ -140,10 +140,10 @@ export class PeerInbox<Frame> {
   }
 
   /**
-   * [SHARE-2] True if the peer's connection of this lane should not be read now.
+   * [SHARE-2] True if the peer's connection of this channel should not be read now.
    * Either connection can fill either queue.
    */
-  isBlocked(from: ReplicaId, lane: Lane): boolean {
+  isBlocked(from: ReplicaId, channel: Channel): boolean {
     const { shares } = this.#parts;
     const { framesPerPeerMax, frameBytesPerPeerMax } = LOOP_LIMITS;
     const votes = this.#queue(from, 'vote');
@@ -151,7 +151,7 @@ export class PeerInbox<Frame> {
     const bytes = votes.bytes + bulk.bytes;
     if (bytes >= frameBytesPerPeerMax || shares?.isThrottled(from, 'vote')) return true;
     const isHalfFull = bytes >= frameBytesPerPeerMax / 2 || bulk.frames.length >= framesPerPeerMax / 2;
-    return lane === 'bulk' && (isHalfFull || shares?.isThrottled(from, 'bulk') === true);
+    return channel === 'bulk' && (isHalfFull || shares?.isThrottled(from, 'bulk') === true);
   }
 
   /**
@@ -162,7 +162,7 @@ export class PeerInbox<Frame> {
     const { opener, now, dropped, shares } = this.#parts;
     const { from, frame, key } = arrived;
     const kind = opener.kindOf(frame);
-    const queue = this.#queue(from, isRequestKind(kind) ? 'bulk' : laneOf(kind));
+    const queue = this.#queue(from, isRequestKind(kind) ? 'bulk' : channelOf(kind));
     const cost = shares?.meter(opener.sizeOf(frame));
     const isFull = queue.frames.length >= LOOP_LIMITS.framesPerPeerMax;
     if (isFull) dropped();
@@ -174,18 +174,18 @@ export class PeerInbox<Frame> {
     queue.frames.push({ from, frame, key, at: now(), number: this.#pushed++, signed });
     queue.bytes += opener.sizeOf(frame);
     this.#filled.add(queue);
-    if (shares?.isThrottled(from, queue.lane)) return false;
+    if (shares?.isThrottled(from, queue.channel)) return false;
     return signed === null || this.presses(signed.message, signed.sender);
   }
 
-  #queue(from: ReplicaId, lane: Lane): Queue<Frame> {
-    const queue = this.#queues[lane].get(from) ?? { from, lane, frames: [], bytes: 0, servedAt: 0 };
-    this.#queues[lane].set(from, queue);
+  #queue(from: ReplicaId, channel: Channel): Queue<Frame> {
+    const queue = this.#queues[channel].get(from) ?? { from, channel, frames: [], bytes: 0, servedAt: 0 };
+    this.#queues[channel].set(from, queue);
     return queue;
   }
 
-  #owes({ from, lane }: Queue<Frame>): boolean {
-    return this.#parts.shares?.isInDebt(from, lane) === true;
+  #owes({ from, channel }: Queue<Frame>): boolean {
+    return this.#parts.shares?.isInDebt(from, channel) === true;
   }
 
   /**
@@ -241,7 +241,7 @@ export class PeerInbox<Frame> {
       const cost = shares?.meter(opener.sizeOf(frame));
       const checked = signed === null ? this.#open(arrived) : this.#check(arrived, signed);
       const isFirst = checked !== null && this.#note(checked);
-      shares?.charge(from, queue.lane, this.#dueFor(from, isFirst ? checked : null, cost?.() ?? 0));
+      shares?.charge(from, queue.channel, this.#dueFor(from, isFirst ? checked : null, cost?.() ?? 0));
       if (checked !== null)
         inputs.push({ type: 'message', signed: checked, ...(checked.sender !== from && { via: from }) });
       this.#rank(queue, ranks);
@@ -256,9 +256,9 @@ export class PeerInbox<Frame> {
    * last.
    */
   #rank(queue: Queue<Frame>, ranks: Map<Queue<Frame>, number>): void {
-    const { from, lane, frames, servedAt } = queue;
+    const { from, channel, frames, servedAt } = queue;
     const [next] = frames;
-    if (next === undefined || this.#parts.shares?.isThrottled(from, lane)) return void ranks.delete(queue);
+    if (next === undefined || this.#parts.shares?.isThrottled(from, channel)) return void ranks.delete(queue);
     // No count of frames exceeds `#pushed`, so the priority always decides first.
     const order = this.#isBehind ? servedAt : next.number;
     ranks.set(queue, this.#priorityOf(queue) * (this.#pushed + 1) + order);
@@ -266,7 +266,7 @@ export class PeerInbox<Frame> {
 
   #priorityOf(queue: Queue<Frame>): number {
     if (this.#owes(queue)) return PRIORITY.inDebt;
-    return this.#isBehind && queue.lane === 'bulk' ? PRIORITY.afterVotes : PRIORITY.usual;
+    return this.#isBehind && queue.channel === 'bulk' ? PRIORITY.afterVotes : PRIORITY.usual;
   }
 
   /**

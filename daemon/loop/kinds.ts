@@ -1,8 +1,8 @@
 // Classifies the messages between replicas by their kind, for the inbox and the transport.
 //
-// The main distinction is the lane. Two peers have one connection for votes and one for bulk data, so that a vote never
-// waits behind a block. Messages keep their order only within a lane. So a small message that must follow a large one
-// is bulk too.
+// The main distinction is the channel. Two peers have one connection for votes and one for bulk data, so that a vote
+// never waits behind a block. Messages keep their order only within a channel. So a small message that must follow a
+// large one is bulk too.
 
 import type { Height } from '../../protocol/base/types.ts';
 import type {
@@ -20,9 +20,9 @@ export type { FetchRequest };
 export type FetchAnswer = BlockData | Blocks | CheckpointProof | StateChunk;
 
 /** Votes and other small frames overtake blocks and state, never the other way round. */
-export type Lane = 'vote' | 'bulk';
+export type Channel = 'vote' | 'bulk';
 
-const LANES: Partial<Record<ReplicaMessage['kind'], Lane>> = {
+const CHANNELS: Partial<Record<ReplicaMessage['kind'], Channel>> = {
   'pre-prepare': 'bulk',
   accept: 'bulk',
   'fast-accept': 'bulk',
@@ -35,7 +35,7 @@ const LANES: Partial<Record<ReplicaMessage['kind'], Lane>> = {
   'checkpoint-proof': 'bulk',
 };
 // Other keys give undefined.
-export const laneOf = (kind: string | undefined): Lane => LANES[kind as ReplicaMessage['kind']] ?? 'vote';
+export const channelOf = (kind: string | undefined): Channel => CHANNELS[kind as ReplicaMessage['kind']] ?? 'vote';
 
 const CARRIED = new Set(['new-view', 'view-change', 'prepare', 'commit', 'checkpoint', 'batch', 'outline']);
 

@@ -6,8 +6,8 @@
 /** Every queue of the loop has its bound. */
 export const LOOP_LIMITS = {
   /**
-   * Frames of one peer that wait for the loop, in each lane, and their bytes in both.
-   * At half of either, its bulk lane is not read.
+   * Frames of one peer that wait for the loop, in each channel, and their bytes in both.
+   * At half of either, its bulk channel is not read.
    */
   framesPerPeerMax: 1024,
   frameBytesPerPeerMax: 16 << 20,

@@ -1,7 +1,7 @@
 // Gives each peer a fair share of this replica's event loop, disk and uplink (SHARE-1 to SHARE-4). A faulty member
 // could otherwise slow the chain with valid messages that nobody needs. Crash-fault mode has no shares.
 //
-// Each peer has two accounts of time, one for votes and one for bulk data. Work that ordering needs is free, and the
+// Each peer has two time accounts, one for votes and one for bulk data. Work that ordering needs is free, and the
 // protocol limits how much of it a peer can cause. All other work is timed, and charged to the peer that caused it.
 // Passing time pays the debts, at the rate of the peer's share.
 //
@@ -20,25 +20,25 @@
 // peer only waits, and is never punished, because an honest member that catches up looks like one that only asks. In
 // the same way, a member that sends for many clients looks like one that makes its bundles up. So valid bundles
 // compete only with other bundles. SECURITY.md, "Limits of the shares", says what remains possible. The simulator has
-// the queues but no accounts, because work takes no time there.
+// the queues but no time accounts, because work takes no time there.
 //
 // Example: with f = 1, a backup floods this busy replica with useless requests. The backup spends its credit of 250 ms,
-// and is throttled. From then on its bulk account earns 150 ms in a second, and a part of the price of the bundles that
-// others want ordered. Its votes use the other account, so they still count.
+// and is throttled. From then on its bulk time account earns 150 ms in a second, and a part of the price of the bundles
+// that others want ordered. Its votes use the other time account, so they still count.
 
 import { toHex } from '../../crypto/bytes.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import type { Core } from '../../protocol/core.ts';
-import type { Lane } from './kinds.ts';
+import type { Channel } from './kinds.ts';
 
 export const SHARE_LIMITS = {
   /** The part of the time that f peers get together, and the least part of one peer. */
   share: { vote: 0.05, bulk: 0.15 },
   shareMin: 0.01,
   primaryFactor: 2,
-  /** An account that owes more waits. */
+  /** A time account that owes more waits. */
   creditMs: 250,
   /** The most for one piece of work, because a garbage collection may fall into the measurement. */
   chargeMsMax: { vote: 100, bulk: 500 },
@@ -69,10 +69,10 @@ export const SHARE_PRICES = {
   lateVote: 0.25,
 } as const;
 
-interface Account {
+interface TimeAccount {
   debtMs: number;
   paidAt: number;
-  /** The lane's income at `paidAt`. */
+  /** The channel's income at `paidAt`. */
   incomeMs: number;
 }
 
@@ -88,8 +88,8 @@ export interface SharesParts {
 export class PeerShares {
   readonly #parts: SharesParts;
   readonly #faulty: number;
-  readonly #accounts = { vote: new Map<ReplicaId, Account>(), bulk: new Map<ReplicaId, Account>() };
-  /** The income of each account since the start, besides time. */
+  readonly #accounts = { vote: new Map<ReplicaId, TimeAccount>(), bulk: new Map<ReplicaId, TimeAccount>() };
+  /** The income of each time account since the start, besides time. */
   readonly #incomeMs = { vote: 0, bulk: 0 };
   /** When each peer, and this replica's own clients, last brought a bundle. */
   readonly #sources = new Map<ReplicaId, number>();
@@ -115,24 +115,24 @@ export class PeerShares {
     return () => measured * elapsed() + frame + byteIn * bytes;
   }
 
-  /** Adds `ms` to the debt of the peer's account for this lane. A negative charge is a refund. */
-  charge(peer: ReplicaId, lane: Lane, ms: number): void {
+  /** Adds `ms` to the debt of the peer's time account for this channel. A negative charge is a refund. */
+  charge(peer: ReplicaId, channel: Channel, ms: number): void {
     const { chargeMsMax, creditMs } = SHARE_LIMITS;
-    const account = this.#account(peer, lane);
-    account.debtMs += Math.min(ms, chargeMsMax[lane]);
+    const account = this.#account(peer, channel);
+    account.debtMs += Math.min(ms, chargeMsMax[channel]);
     // Time that nobody else wanted is not owed later.
     if (!this.#isContended(account.paidAt)) account.debtMs = Math.min(account.debtMs, creditMs);
   }
 
   /** True if the peer has spent half of its credit. A flood stays near the whole credit, now above it and now below. */
-  isInDebt(peer: ReplicaId, lane: Lane): boolean {
-    return this.#account(peer, lane).debtMs > SHARE_LIMITS.creditMs / 2;
+  isInDebt(peer: ReplicaId, channel: Channel): boolean {
+    return this.#account(peer, channel).debtMs > SHARE_LIMITS.creditMs / 2;
   }
 
-  /** [SHARE-2] True if the peer's frames of this lane must wait. */
-  isThrottled(peer: ReplicaId, lane: Lane): boolean {
+  /** [SHARE-2] True if the peer's frames of this channel must wait. */
+  isThrottled(peer: ReplicaId, channel: Channel): boolean {
     const at = this.#parts.now();
-    if (!this.#isContended(at) || this.#account(peer, lane).debtMs <= SHARE_LIMITS.creditMs) return false;
+    if (!this.#isContended(at) || this.#account(peer, channel).debtMs <= SHARE_LIMITS.creditMs) return false;
     const before = this.#throttled.get(peer);
     const goesOn = before !== undefined && at - before.at < SHARE_LIMITS.reportMs;
     this.#throttled.set(peer, { since: goesOn ? before.since : at, at });
@@ -195,18 +195,18 @@ export class PeerShares {
     return now - this.#contendedAt < SHARE_LIMITS.contentionMs;
   }
 
-  /** [SHARE-1] Returns the account, after paying with the time and the income since the last call. */
-  #account(peer: ReplicaId, lane: Lane): Account {
+  /** [SHARE-1] Returns the time account, after paying with the time and the income since the last call. */
+  #account(peer: ReplicaId, channel: Channel): TimeAccount {
     const { share, shareMin, primaryFactor } = SHARE_LIMITS;
     const { primary } = this.#parts.core;
     // A new primary's proposals must not wait for what it sent during the view change.
     if (primary !== undefined && primary !== this.#primary) this.#accounts.bulk.delete(primary);
     this.#primary = primary;
     const now = this.#parts.now();
-    const incomeMs = this.#incomeMs[lane];
-    const account = this.#accounts[lane].get(peer) ?? { debtMs: 0, paidAt: now, incomeMs };
-    this.#accounts[lane].set(peer, account);
-    const rate = Math.max(shareMin, share[lane] / this.#faulty) * (peer === primary ? primaryFactor : 1);
+    const incomeMs = this.#incomeMs[channel];
+    const account = this.#accounts[channel].get(peer) ?? { debtMs: 0, paidAt: now, incomeMs };
+    this.#accounts[channel].set(peer, account);
+    const rate = Math.max(shareMin, share[channel] / this.#faulty) * (peer === primary ? primaryFactor : 1);
     account.debtMs = Math.max(0, account.debtMs - rate * (now - account.paidAt) - (incomeMs - account.incomeMs));
     account.paidAt = now;
     account.incomeMs = incomeMs;

@@ -23,7 +23,7 @@ import type {
   UplinkLoad,
 } from '../../protocol/explanation.ts';
 import type { LogStore } from '../../storage/log-store.ts';
-import type { Lane, PeerEvents, PeerTransport, ReplicaEvents, ReplicaPort } from '../ports.ts';
+import type { Channel, PeerEvents, PeerTransport, ReplicaEvents, ReplicaPort } from '../ports.ts';
 import { nextBlockTime, QuorumClock } from '../quorum-clock.ts';
 import type { EvidenceBook } from '../replica/evidence-book.ts';
 import type { Replica } from '../replica/replica.ts';
@@ -109,8 +109,8 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
   disconnected(peer: ReplicaId): void {
     this.#now.disconnected(peer);
   }
-  overloaded(peer: ReplicaId, lane: Lane): boolean {
-    return this.#now.overloaded(peer, lane);
+  overloaded(peer: ReplicaId, channel: Channel): boolean {
+    return this.#now.overloaded(peer, channel);
   }
 
   // ---- for the APIs -------------------------------------------------------------------------------------------------

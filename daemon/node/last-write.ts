@@ -1,11 +1,12 @@
-// [DMG-7] The file `last-write`, which holds the position of the log's last durable batch in crash-fault mode.
+// [DMG-7] The file `last-write`, which holds the position of the log's last durable write batch in crash-fault mode.
 //
 // A log that has lost its tail looks like a log whose last write was interrupted (Alagappan et al., FAST 2018, section
 // 3.3.3). Only a position outside the log tells the two apart. In crash-fault mode the vote guard's floor lags by up to
-// 64 batches, whose acceptances the replica has already announced.
+// 64 write batches, whose acceptances the replica has already announced.
 //
-// The file is written after each batch, and is never synced, so no vote waits for it. The file is therefore never ahead
-// of the log. After a power cut it may be behind, and if it is damaged it is ignored. The floor then still applies.
+// The file is written after each write batch, and is never synced, so no vote waits for it. The file is therefore never
+// ahead of the log. After a power cut it may be behind, and if it is damaged it is ignored. The floor then still
+// applies.
 
 import { constants, type FileHandle, open, rm } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -21,7 +21,7 @@
 //
 // Example: under Raft, a sector of a follower's write-ahead log is destroyed, and with it block 67 of 70. The new log
 // ends at 66. The node observes until its log has block 70, takes its term, vote and entries from the old files, and
-// votes again. If the sector had held the last batch, the node would observe until the next epoch.
+// votes again. If the sector had held the last write batch, the node would observe until the next epoch.
 
 import { existsSync } from 'node:fs';
 import { rm, writeFile } from 'node:fs/promises';

@@ -233,7 +233,7 @@ export class MemberNode {
         this.#stopping.signal.aborted ||
         replica.submit(fillerBundle(replica, guards.current, replica.head().height, 'time')),
       gateway: { publicKey: () => guards.current.publicKey, signStatement: transport.credentials.signStatement },
-      transport: { ...transport, events: replica, overloaded: (peer, lane) => replica.overloaded(peer, lane) },
+      transport: { ...transport, events: replica, overloaded: (peer, channel) => replica.overloaded(peer, channel) },
       http: { evidence },
     });
     this.#peers = between.peers?.(this.#services.transport) ?? this.#services.transport;

@@ -16,7 +16,7 @@ import { defaultOptions } from '../transport/options.ts';
 
 /** Node's own files, the guard, the recorder, evidence, and the files of block bodies. */
 const FILES_RESERVED = 64;
-/** Two lanes, two dials, and the handshakes that come in. */
+/** Two channels, two dials, and the handshakes that come in. */
 const FILES_PER_MEMBER = 4 + HANDSHAKES_PER_MEMBER_MAX;
 const SLOTS_MIN = 2;
 

@@ -24,7 +24,7 @@ import type {
 } from '../../protocol/wire/replica-messages.ts';
 import { asVerified, outlineOf } from '../../protocol/wire/replica-messages.ts';
 import type { LogStore } from '../../storage/log-store.ts';
-import { laneOf } from '../loop/kinds.ts';
+import { channelOf } from '../loop/kinds.ts';
 import { LAZY_WRITE_MS_MAX } from '../loop/pending.ts';
 import { type EncodedPledge, Persister, type StoredIn, sizeOf, type Voice } from '../loop/persister.ts';
 import type { Logger, Meter, PeerTransport } from '../ports.ts';
@@ -214,8 +214,8 @@ export class Speaker implements Voice {
 
   #sendFrame(to: Audience, frame: Parameters<typeof encodeFrame>[0] & { readonly kind: ReplicaMessage['kind'] }): void {
     const bytes = encodeFrame(frame);
-    const lane = laneOf(frame.kind);
-    if (to === 'all') this.#transport?.broadcast(bytes, lane);
-    else for (const one of typeof to === 'number' ? [to] : to) this.#transport?.send(one, bytes, lane);
+    const channel = channelOf(frame.kind);
+    if (to === 'all') this.#transport?.broadcast(bytes, channel);
+    else for (const one of typeof to === 'number' ? [to] : to) this.#transport?.send(one, bytes, channel);
   }
 }

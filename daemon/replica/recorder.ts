@@ -5,22 +5,22 @@
 // Trouble comes without warning, so the recorder is on by default. It takes about a fortieth of a loaded replica's
 // processor time.
 //
-// The files form a ring of segments. Each segment begins with a snapshot of the core, so it can be replayed alone, and
+// The files form a ring of segments. Each segment begins with a keyframe of the core, so it can be replayed alone, and
 // the oldest segment can be deleted.
 //
 // The recorder is in one of three states:
-//   - Recording: a segment is open. When it is full, the next one begins with a new snapshot.
-//   - Paused: steps are only counted. The disk is slow, short of space or failing, a snapshot or a step is too large,
-//     or snapshots would take too much time. The next segment says why, and how many steps are missing.
+//   - Recording: a segment is open. When it is full, the next one begins with a new keyframe.
+//   - Paused: steps are only counted. The disk is slow, short of space or failing, a keyframe or a step is too large,
+//     or keyframes would take too much time. The next segment says why, and how many steps are missing.
 //   - Closed: the node has stopped, or the core has thrown. The step that threw is the last record.
 //
 // Invariants:
 //   - The loop never waits for the disk. The recorder buffers in memory, writes in the background, and never syncs.
 //   - A failure is counted and logged, and never reaches the replica.
 //   - The steps of a segment are consecutive. If a step cannot be recorded, the segment ends.
-//   - The files, the buffer and the share of time for snapshots are bounded.
+//   - The files, the buffer and the share of time for keyframes are bounded.
 //
-// Example: a snapshot takes 20 ms, so the next one may follow a second later. If the segment is full after 0.7 s, the
+// Example: a keyframe takes 20 ms, so the next one may follow a second later. If the segment is full after 0.7 s, the
 // steps of 0.3 s are left out, and the replica keeps its speed.
 
 import type { Bytes } from '../../crypto/bytes.ts';
@@ -47,7 +47,7 @@ import {
 import type { Logger, Meter } from '../ports.ts';
 import type { SegmentFile, SegmentFolder } from './segment-files.ts';
 
-type RecordedCore = Pick<Core, 'snapshot'>;
+type RecordedCore = Pick<Core, 'keyframe'>;
 
 /** The loop calls these around each step of the core. They never throw or wait. */
 export interface StepRecorder {
@@ -92,7 +92,7 @@ export const RECORDER_LIMITS = {
   /** A write starts when this many bytes wait, or after flushMs. */
   flushBytes: 1 << 20,
   flushMs: 100,
-  /** Snapshots take at most 1/pace of the time. At full load a small ring gets gaps, and does not slow the replica. */
+  /** Keyframes take at most 1/pace of the time. At full load a small ring gets gaps, and does not slow the replica. */
   pace: 50,
   /** The pause between a failure and the next segment. */
   pauseMs: 5_000,
@@ -128,8 +128,8 @@ export class Recorder implements StepRecorder {
   #missed = 0;
   #gap: RecordingGap = 'start';
   #resumeAt = Number.NEGATIVE_INFINITY;
-  #snapshotAt = Number.NEGATIVE_INFINITY;
-  #snapshotMs = 0;
+  #keyframeAt = Number.NEGATIVE_INFINITY;
+  #keyframeMs = 0;
   /** True if a warning was logged since the last successful write. */
   #complained = false;
   #closed = false;
@@ -194,10 +194,10 @@ export class Recorder implements StepRecorder {
     try {
       if (this.#segment !== null) this.#end('stopped', null);
       this.#options = { ...this.#options, ...position };
-      this.#snapshotAt = Number.NEGATIVE_INFINITY;
+      this.#keyframeAt = Number.NEGATIVE_INFINITY;
       this.#resumeAt = Number.NEGATIVE_INFINITY;
       if (this.#gap === 'none') this.#gap = 'start';
-      // Take the snapshot now, because peers wait for the first step.
+      // Take the keyframe now, because peers wait for the first step.
       this.#hasPositionFor(core, 0);
     } catch (error) {
       this.#failed(error);
@@ -208,7 +208,7 @@ export class Recorder implements StepRecorder {
   async close(core: RecordedCore): Promise<void> {
     if (this.#segment !== null && !this.#closed) {
       try {
-        this.#end('stopped', this.#snapshot(core));
+        this.#end('stopped', this.#keyframe(core));
       } catch (error) {
         this.#failed(error);
       }
@@ -252,15 +252,15 @@ export class Recorder implements StepRecorder {
     // Earlier writes are still pending.
     if (segment === null && this.#waiting > RECORDER_LIMITS.waitingBytesMax / 2)
       return this.#pause('disk-slow', RECORDER_LIMITS.pauseMs);
-    const readyAt = this.#snapshotAt + RECORDER_LIMITS.pace * this.#snapshotMs;
+    const readyAt = this.#keyframeAt + RECORDER_LIMITS.pace * this.#keyframeMs;
     const wait = readyAt - this.#monotonic();
     if (wait > 0) {
       if (segment !== null) this.#end('paced', null);
       return this.#pause('paced', wait);
     }
-    const snapshot = this.#snapshot(core);
-    if (segment !== null) this.#end('full', snapshot);
-    return snapshot === null ? this.#tooLarge('state-too-large') : this.#begin(snapshot, bytes);
+    const keyframe = this.#keyframe(core);
+    if (segment !== null) this.#end('full', keyframe);
+    return keyframe === null ? this.#tooLarge('state-too-large') : this.#begin(keyframe, bytes);
   }
 
   #tooLarge(why: 'state-too-large' | 'step-too-large'): false {
@@ -268,21 +268,21 @@ export class Recorder implements StepRecorder {
     return this.#pause(why, RECORDER_LIMITS.pauseMs);
   }
 
-  /** Returns null if the snapshot would fill more than half a segment, or take too long. */
-  #snapshot(core: RecordedCore): Bytes | null {
+  /** Returns null if the keyframe would fill more than half a segment, or take too long. */
+  #keyframe(core: RecordedCore): Bytes | null {
     const began = this.#monotonic();
-    const snapshot = core.snapshot(Math.min(STATE_BYTES_MAX, this.#segmentBytesMax / 2));
-    this.#snapshotAt = this.#monotonic();
-    this.#snapshotMs = this.#snapshotAt - began;
-    this.#options.meter.observe('synod_recorder_snapshot_ms', this.#snapshotMs);
-    return snapshot;
+    const keyframe = core.keyframe(Math.min(STATE_BYTES_MAX, this.#segmentBytesMax / 2));
+    this.#keyframeAt = this.#monotonic();
+    this.#keyframeMs = this.#keyframeAt - began;
+    this.#options.meter.observe('synod_recorder_keyframe_ms', this.#keyframeMs);
+    return keyframe;
   }
 
-  #begin(snapshot: Bytes, bytes: number): boolean {
+  #begin(keyframe: Bytes, bytes: number): boolean {
     const { chainId, self, member, software, startedAt, genesisDocument: genesis, epoch: own } = this.#options;
     const epoch = own.epoch === 0 ? null : encodeEpoch(own);
     const head = { chainId, replica: self, member, software, startedAt, genesis, epoch };
-    const state = encodeState(snapshot);
+    const state = encodeState(keyframe);
     const gap = { gap: this.#gap, missed: this.#missed };
     // The number is not known until the folder is listed, so reserve room for the largest.
     const start = encodeHead({ ...head, ...gap, number: Number.MAX_SAFE_INTEGER }).length + lengthOf(state);
@@ -296,9 +296,9 @@ export class Recorder implements StepRecorder {
     return true;
   }
 
-  #end(why: Ending, snapshot: Bytes | null): void {
+  #end(why: Ending, keyframe: Bytes | null): void {
     const { steps } = this.#segment!; // a segment is open
-    const state = snapshot === null ? null : this.#options.sha256(snapshot);
+    const state = keyframe === null ? null : this.#options.sha256(keyframe);
     this.#append(encodeEnd({ why, steps, state }));
     this.#queueParts();
     this.#segment = null;

@@ -40,7 +40,7 @@ import type { VerifyContext } from '../../protocol/verify/verify.ts';
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
 import { StorageError } from '../../storage/errors.ts';
 import type { LogStore } from '../../storage/log-store.ts';
-import { type FetchAnswer, type FetchRequest, type Lane, proposedIn } from '../loop/kinds.ts';
+import { type Channel, type FetchAnswer, type FetchRequest, proposedIn } from '../loop/kinds.ts';
 import { LOOP_LIMITS } from '../loop/limits.ts';
 import { type Left, Loop } from '../loop/loop.ts';
 import { run, timed } from '../loop/reading.ts';
@@ -210,9 +210,9 @@ export class Replica implements PeerEvents {
   }
 
   /** While true, the transport leaves the peer's data in the kernel's buffers, and so pushes back on the sender. */
-  overloaded(peer: ReplicaId, lane: Lane): boolean {
-    const isDiskBehind = lane === 'bulk' && this.#speaker.waiting.bytes >= LOOP_LIMITS.unwrittenBytesMax;
-    return isDiskBehind || this.#inbox.isBlocked(peer, lane);
+  overloaded(peer: ReplicaId, channel: Channel): boolean {
+    const isDiskBehind = channel === 'bulk' && this.#speaker.waiting.bytes >= LOOP_LIMITS.unwrittenBytesMax;
+    return isDiskBehind || this.#inbox.isBlocked(peer, channel);
   }
 
   #input(input: Input): void {

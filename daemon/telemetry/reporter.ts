@@ -8,12 +8,12 @@
 // The reporter has three products:
 //   - `report` and `encoded`: the core's explanation, with the state of the disk, the application and the connections.
 //     service-meter.ts adds what users get.
-//   - The network snapshot: the health status from all reports (watch.ts, poller.ts). The reporter makes one each
+//   - The network overview: the health status from all reports (watch.ts, poller.ts). The reporter makes one each
 //     second, for the metrics and the list of incidents (incident-file.ts).
 //   - `ring`: recent blocks, view changes and epochs, for the console.
 //
 // A healthy network that nobody watches pays for no polling. The other members are asked every 250 ms while somebody
-// reads the snapshot, and every 2 s while something is wrong or Prometheus scrapes the node. An error in the periodic
+// reads the overview, and every 2 s while something is wrong or Prometheus scrapes the node. An error in the periodic
 // check is logged, and never stops the replica.
 //
 // Example: node-1 dies. The own report of node-0 shows a missing peer, so node-0 begins to ask the other members. Their
@@ -29,9 +29,9 @@ import type { Block } from '../../protocol/chain/block.ts';
 import type { CoreEvent } from '../../protocol/core.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { encodeCertificate } from '../../protocol/wire/codec.ts';
-import type { NetworkSnapshot } from '../inspect/reports/feed.ts';
+import type { NetworkOverview } from '../inspect/reports/feed.ts';
 import type { IncidentList, Incidents } from '../inspect/reports/incidents.ts';
-import { blockEntry } from '../inspect/reports/network-snapshot.ts';
+import { blockEntry } from '../inspect/reports/network-overview.ts';
 import { Ring } from '../inspect/reports/ring.ts';
 import { COMMITS_MAX, encodeReport, GAPS_MAX, REPORT_MS, type SelfReport } from '../inspect/reports/self-report.ts';
 import type { AppProgress, AppTrouble, Report } from '../inspect/why/diagnosis.ts';
@@ -104,7 +104,7 @@ export class Reporter {
   #timer: NodeJS.Timeout | undefined;
   #readAt = Number.NEGATIVE_INFINITY;
   #pollsUntil = Number.NEGATIVE_INFINITY;
-  #checking: Promise<NetworkSnapshot> | null = null;
+  #checking: Promise<NetworkOverview> | null = null;
   #encoded: { readonly at: number; readonly bytes: Bytes } | null = null;
 
   constructor(parts: ReporterParts) {
@@ -152,15 +152,15 @@ export class Reporter {
     this.#watch.close();
   }
 
-  /** Returns the current snapshot, and polls the members often from now on, because a reader will ask again. */
-  snapshot(): NetworkSnapshot {
+  /** Returns the current overview, and polls the members often from now on, because a reader will ask again. */
+  overview(): NetworkOverview {
     this.#readAt = performance.now();
     return this.#look();
   }
 
-  /** Returns the snapshot once all members have answered or failed. All callers share one health check. */
-  healthStatus(): Promise<NetworkSnapshot> {
-    this.#checking ??= this.#watch.checkHealth({ look: () => this.snapshot() }).finally(() => (this.#checking = null));
+  /** Returns the overview once all members have answered or failed. All callers share one health check. */
+  healthStatus(): Promise<NetworkOverview> {
+    this.#checking ??= this.#watch.checkHealth({ look: () => this.overview() }).finally(() => (this.#checking = null));
     return this.#checking;
   }
 
@@ -194,15 +194,15 @@ export class Reporter {
   }
 
   /** Asks the other members only for a reader, or while something is wrong. */
-  #look(): NetworkSnapshot {
+  #look(): NetworkOverview {
     const now = performance.now();
     this.#noteEpoch();
-    const snapshot = this.#watch.look(this.#pollMs(now));
+    const overview = this.#watch.look(this.#pollMs(now));
     // Only the others know whether a missing user has gone to them.
     if (this.#isMember && this.#measured?.requests.some(({ habits = [] }) => lapseOf(habits))) this.#troubled();
     // An observer hears no members, so without their reports it knows nothing.
-    if (this.#isMember && (snapshot.level !== 'well' || this.#watch.overview.isSettling)) this.#troubled();
-    return snapshot;
+    if (this.#isMember && (overview.level !== 'well' || this.#watch.overview.isSettling)) this.#troubled();
+    return overview;
   }
 
   /** Returns how often to ask the other members, or null if there is no reason to ask them. */
@@ -216,16 +216,16 @@ export class Reporter {
     try {
       if (outflow) this.#uplink.note(performance.now(), outflow(), replica);
       meter.gauge('synod_uplink_slow', Number(this.#uplink.slow !== undefined));
-      const snapshot = this.#look();
-      const { service } = snapshot;
-      incidents.note(this.#isMember ? snapshot : null, Date.now(), performance.now());
+      const overview = this.#look();
+      const { service } = overview;
+      incidents.note(this.#isMember ? overview : null, Date.now(), performance.now());
       meter.gauge('synod_observer_cut_off', Number(replica.reach?.().isCutOff ?? false));
       if (!this.#isMember) return;
       for (const code of serviceCodes) meter.gauge('synod_service', Number(code === service.code), { code });
       meter.gauge('synod_submission_wait_ms', service.waitingMs);
       meter.gauge('synod_users', service.users);
       meter.gauge('synod_users_unserved', service.unserved);
-      meter.gauge('synod_failures_tolerated', snapshot.mayFail);
+      meter.gauge('synod_failures_tolerated', overview.mayFail);
     } catch (error) {
       // A bug in the diagnosis must not stop a replica.
       logger.error({ error: String(error) }, 'the health check of the network failed');

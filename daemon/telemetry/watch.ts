@@ -1,4 +1,4 @@
-// Asks all members for signed reports (poller.ts), and makes the network snapshot from their answers. The commands,
+// Asks all members for signed reports (poller.ts), and makes the network overview from their answers. The commands,
 // such as `synod why`, and each node use this one class, so they all judge by the same rules. Those rules have no I/O,
 // and are in daemon/inspect/reports/.
 //
@@ -10,7 +10,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { equalBytes } from '../../crypto/bytes.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import type { Member } from '../../protocol/base/types.ts';
-import type { NetworkSnapshot } from '../inspect/reports/feed.ts';
+import type { NetworkOverview } from '../inspect/reports/feed.ts';
 import { DISPUTE_MS } from '../inspect/reports/health-checker.ts';
 import { type MemberAnswer, Overview, type OverviewParts } from '../inspect/reports/overview.ts';
 import type { SelfReport } from '../inspect/reports/self-report.ts';
@@ -46,10 +46,10 @@ export class NetworkWatch {
   }
 
   /**
-   * Returns the snapshot of the latest answers. From now on, asks each member every `pauseMs`;
+   * Returns the overview of the latest answers. From now on, asks each member every `pauseMs`;
    * null ends all connections.
    */
-  look(pauseMs: number | null = POLL_MS): NetworkSnapshot {
+  look(pauseMs: number | null = POLL_MS): NetworkOverview {
     const { epochs, own, localNode } = this.#parts;
     const { members } = epochs.last;
     this.#pauseMs = (pauseMs ?? POLL_MS) * Math.max(1, members.length / MEMBERS_AT_FULL_RATE);
@@ -64,15 +64,15 @@ export class NetworkWatch {
    * [CON-7] Waits until each member has answered or failed. If something is wrong and unless `isBrief`, watches a
    * moment longer, to expose false reports.
    */
-  async checkHealth({ isBrief = false, look = () => this.look() }): Promise<NetworkSnapshot> {
+  async checkHealth({ isBrief = false, look = () => this.look() }): Promise<NetworkOverview> {
     const { timeoutMs } = this.#parts;
     const isGathered = () => [...this.pollers.values()].every(({ isSettled }) => isSettled);
     look();
     for (const end = performance.now() + 2 * timeoutMs; !isGathered() && performance.now() < end; ) await sleep(20);
     for (const end = performance.now() + DISPUTE_MS + 3 * POLL_MS; ; await sleep(POLL_MS / 2)) {
-      const snapshot = look();
-      const isClear = snapshot.phase === 'unreachable' || (snapshot.level === 'well' && !this.overview.isSettling);
-      if (isBrief || isClear || performance.now() > end) return snapshot;
+      const overview = look();
+      const isClear = overview.phase === 'unreachable' || (overview.level === 'well' && !this.overview.isSettling);
+      if (isBrief || isClear || performance.now() > end) return overview;
     }
   }
 

@@ -25,7 +25,7 @@ type AdmissionLimits = Pick<
   'unauthenticatedMax' | 'unauthenticatedPerAddressMax' | 'handshakeMsMax' | 'sweepMs'
 >;
 
-/** The reserved slots of one member: for two lanes, and a second try of each. */
+/** The reserved slots of one member: for two channels, and a second try of each. */
 export const HANDSHAKES_PER_MEMBER_MAX = 4;
 
 interface Entry {

@@ -2,8 +2,8 @@
 // pure state machine in protocol/wire/handshake.ts; this file decodes, signs, sends, and closes on failure.
 //
 // Everything runs in the connection's callbacks, without a promise. So no frame can arrive between the end of the
-// handshake and the next handler. `admit` lets the server postpone the signature checks until the caller's account can
-// pay for them. There is no timer here: the caller enforces the deadline.
+// handshake and the next handler. `admit` lets the server postpone the signature checks until the caller's time account
+// can pay for them. There is no timer here: the caller enforces the deadline.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
@@ -19,7 +19,7 @@ import {
 import { ConnectionKeys } from '../../protocol/wire/rekey.ts';
 import { ownBuild } from '../version.ts';
 import { type Connection, closeCode } from './connection.ts';
-import { markOf } from './processes.ts';
+import { stampOf } from './processes.ts';
 
 /** This replica's identity, and the members that it accepts. */
 export interface Credentials {
@@ -117,7 +117,7 @@ export function authenticate({
     if (reached?.peer) credentials.met?.(reached.peer);
     if ('refused' in step) return refuse(step.refused);
     const hello = frame.kind === 'hello' ? decodeHandshakePayload(frame.kind, frame.payload) : null;
-    if (hello !== null && 'nonce' in hello) connection.mark = markOf(hello.nonce);
+    if (hello !== null && 'nonce' in hello) connection.stamp = stampOf(hello.nonce);
     if (step.peer === null) return;
     connection.authenticated();
     connection.onFrame = () => {};

@@ -1,7 +1,7 @@
 // A client's connection after the handshake: the interface between the transport and the gateway. The gateway gets a
 // `ClientSocket`, and returns the `ClientSocketEvents` that the transport calls.
 //
-// Unlike a lane to a peer, a client's connection has no queue that drops frames. The gateway watches `bufferedBytes`
+// Unlike a channel to a peer, a client's connection has no queue that drops frames. The gateway watches `bufferedBytes`
 // and slows down, and a client that lets too many bytes pile up is disconnected.
 
 import type { Bytes } from '../../crypto/bytes.ts';

@@ -76,7 +76,7 @@ export class Connection {
   readonly host: string;
   readonly ip: string;
   /** Identifies the process at the other end, after the handshake (processes.ts). */
-  mark = '';
+  stamp = '';
   /** When the last answered ping was sent, or else when the connection was opened. */
   provenAt: number;
   /** How much longer the last answered ping took than the fastest one, in ms. */
@@ -158,7 +158,7 @@ export class Connection {
     return this.#socket.writableLength;
   }
 
-  /** True if the socket's buffer is below the lane's limit. */
+  /** True if the socket's buffer is below the channel's limit. */
   get writable(): boolean {
     return this.#open && this.#socket.writableLength < this.#limits.socketBytesMax;
   }

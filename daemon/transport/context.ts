@@ -1,7 +1,7 @@
 // The things that all parts of one transport share: options, clock, randomness, metrics and log. Tests replace the
 // clock and the randomness here.
 //
-// The context also makes every `Connection`, so that each gets the limits and counters of its channel. And it reports
+// The context also makes every `Connection`, so that each gets the limits and counters of its traffic. And it reports
 // refused handshakes, whose codes may be text from the other side: no such text reaches a log line or a label
 // unchecked.
 
@@ -12,7 +12,7 @@ import type { Meter } from '../ports.ts';
 import { Connection, Flusher } from './connection.ts';
 import { LimitedLog, type Log } from './log.ts';
 import type { TransportOptions } from './options.ts';
-import { type Channel, TrafficCounters } from './tally.ts';
+import { type Traffic, TrafficCounters } from './tally.ts';
 
 export interface ContextParts {
   readonly options: TransportOptions;
@@ -45,19 +45,19 @@ export class Context {
   connection({
     ws,
     socket,
-    channel,
+    traffic,
   }: {
     readonly ws: WebSocket;
     readonly socket: Socket;
-    readonly channel: Channel;
+    readonly traffic: Traffic;
   }): Connection {
     const { options, now, random } = this;
     return new Connection({
       ws,
       socket,
       options,
-      limits: options[channel],
-      flow: this.tally.frames[channel],
+      limits: options[traffic],
+      flow: this.tally.frames[traffic],
       flusher: this.#flusher,
       now,
       random,

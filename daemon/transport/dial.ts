@@ -37,7 +37,7 @@ export interface Dialling {
 }
 
 export interface DialOptions {
-  /** ws:// or wss://, with the lane's path. Both are dialled with TLS. */
+  /** ws:// or wss://, with the channel's path. Both are dialled with TLS. */
   readonly url: string;
   readonly keyHint: string;
   readonly tls: DialTls;

@@ -37,7 +37,7 @@ export class PeerFailure {
     this.#losesLarge = losesLarge;
   }
 
-  /** Records the error or close code of a dial. Null: a lane has connected. */
+  /** Records the error or close code of a dial. Null: a channel has connected. */
   dialled(problem: string | null): void {
     this.#dialled = problem;
   }
@@ -50,7 +50,7 @@ export class PeerFailure {
 
   /**
    * Logs the reason when it changes. `known`: a problem that needs no dial. `isStuck`:
-   * a lane of a connected peer is silent.
+   * a channel of a connected peer is silent.
    */
   sweep(now: number, known: string | null, isStuck: boolean): void {
     if ((isStuck || this.#losses > 0) && now >= this.#testAt) void this.#test();

@@ -6,9 +6,9 @@
 // files.
 
 import { FRAME_BYTES_MAX } from '../../protocol/chain/genesis.ts';
-import type { Lane } from '../ports.ts';
+import type { Channel } from '../ports.ts';
 
-/** The limits of one connection. There is a set for each lane, and one for clients. */
+/** The limits of one connection. There is a set for each channel, and one for clients. */
 export interface ConnectionLimits {
   /** A connection is closed if the other end neither reads nor answers pings for this long. */
   readonly silenceMsMax: number;
@@ -16,14 +16,14 @@ export interface ConnectionLimits {
   readonly ingressFramesPerSecondMax: number;
   readonly ingressBytesPerSecondMax: number;
   /**
-   * Above this many buffered bytes, frames are queued (lanes) or the connection is closed (clients).
+   * Above this many buffered bytes, frames are queued (channels) or the connection is closed (clients).
    * One turn may exceed it.
    */
   readonly socketBytesMax: number;
 }
 
-/** Each lane queues frames while its socket is full. Above these limits, the oldest frame is dropped. */
-export interface LaneLimits extends ConnectionLimits {
+/** Each channel queues frames while its socket is full. Above these limits, the oldest frame is dropped. */
+export interface ChannelLimits extends ConnectionLimits {
   readonly queueFramesMax: number;
   readonly queueBytesMax: number;
 }
@@ -76,10 +76,10 @@ export interface TransportOptions {
   /** How long an old connection has to answer when its peer asks for a second one. */
   readonly probeMsMax: number;
 
-  readonly vote: LaneLimits;
-  readonly bulk: LaneLimits;
+  readonly vote: ChannelLimits;
+  readonly bulk: ChannelLimits;
   readonly client: ConnectionLimits;
-  /** How often to check whether the replica takes a peer's frames again. That lane is not read meanwhile. */
+  /** How often to check whether the replica takes a peer's frames again. That channel is not read meanwhile. */
   readonly overloadPollMs: number;
 
   /** The side with the higher replica id leaves the first dial to the other one for this long. */
@@ -89,7 +89,7 @@ export interface TransportOptions {
   readonly backoffMsMax: number;
   /** A connection that lived this long resets the back-off: the next dial follows at once. */
   readonly stableMs: number;
-  /** The least time between a peer's connections on one lane. Earlier ones are refused. */
+  /** The least time between a peer's connections on one channel. Earlier ones are refused. */
   readonly connectionMsMin: number;
   /** `punish`: the first refusal lasts this long, each further one twice as long as the one before. */
   readonly punishMsMin: number;
@@ -162,4 +162,4 @@ export const defaultOptions: TransportOptions = {
   refusalLogsPerSecondMax: 10,
 };
 
-export const lanes: readonly Lane[] = ['vote', 'bulk'];
+export const channels: readonly Channel[] = ['vote', 'bulk'];

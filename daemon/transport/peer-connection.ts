@@ -1,8 +1,8 @@
-// One lane to one peer: at most one live connection, dialled by either side, and the frames that wait for it.
+// One channel to one peer: at most one live connection, dialled by either side, and the frames that wait for it.
 //
-// Both sides dial when they have no connection. So the lane works despite one side's restart, wrong address or one-way
-// firewall. A lane is in one of three states: waiting for its next dial, dialling (`#attempt`), or connected (`#live`).
-// The pause between dials grows while they fail.
+// Both sides dial when they have no connection. So the channel works despite one side's restart, wrong address or
+// one-way firewall. A channel is in one of three states: waiting for its next dial, dialling (`#attempt`), or connected
+// (`#live`). The pause between dials grows while they fail.
 //
 // Two connections can therefore appear at once, and both sides must keep the same one:
 //   - If each side dialled one, the connection that the lower replica id dialled stays.
@@ -25,7 +25,7 @@ import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';
 import { decodeFrame, kindInFrame } from '../../protocol/wire/frame.ts';
 import type { ConnectionKeys } from '../../protocol/wire/rekey.ts';
-import type { Lane } from '../ports.ts';
+import type { Channel } from '../ports.ts';
 import { authenticate, type Credentials, rekeyFrame } from './authenticate.ts';
 import { type Connection, closeCode } from './connection.ts';
 import type { Context } from './context.ts';
@@ -50,8 +50,8 @@ export interface PeerConnectionParts {
   readonly ends: ConnectionEnds;
   /** The peer's name, for the log. */
   readonly name: string;
-  readonly lane: Lane;
-  /** With the lane's path. Absent: only the peer dials. */
+  readonly channel: Channel;
+  /** With the channel's path. Absent: only the peer dials. */
   readonly url: string | undefined;
   readonly tls: DialTls;
   readonly credentials: () => Credentials;
@@ -63,12 +63,12 @@ export interface PeerConnectionParts {
   readonly queuesWhileDown: () => boolean;
   /** `key` is set if the peer uses its key of a later epoch. */
   readonly frame: (bytes: Bytes, key?: Bytes) => void;
-  readonly overloaded: (lane: Lane) => boolean;
+  readonly overloaded: (channel: Channel) => boolean;
   /** Called for each connection that proves the peer's current key, and for the live one at each sweep. */
   readonly saw: (connection: Connection) => void;
   readonly up: () => void;
   readonly down: (code: string) => void;
-  /** Called with the error or close code of each dial that leaves the lane without a connection. */
+  /** Called with the error or close code of each dial that leaves the channel without a connection. */
   readonly failed: (problem: string) => void;
 }
 
@@ -124,7 +124,7 @@ export class PeerConnection {
     this.#key = parts.key;
     this.#context = parts.context;
     const { options, random } = parts.context;
-    const { queueFramesMax, queueBytesMax } = options[parts.lane];
+    const { queueFramesMax, queueBytesMax } = options[parts.channel];
     this.#queue = new FrameQueue({ framesMax: queueFramesMax, bytesMax: queueBytesMax });
     this.#backoff = new Backoff(options, random);
   }
@@ -166,7 +166,7 @@ export class PeerConnection {
 
   /**
    * [EPO-22] [EPO-23] Enters an epoch with new numbers and perhaps new keys, without calling the owner. `isAnew` is
-   * true if either key has changed. A lane without a connection then dials at once.
+   * true if either key has changed. A channel without a connection then dials at once.
    */
   enter(ends: ConnectionEnds, key: Bytes, isAnew: boolean): void {
     const isSameKey = equalBytes(this.#key, key);
@@ -195,7 +195,7 @@ export class PeerConnection {
 
   send(frame: Bytes): void {
     const connection = this.#live?.connection;
-    const flow = this.#context.tally.frames[this.#parts.lane];
+    const flow = this.#context.tally.frames[this.#parts.channel];
     if (connection !== undefined && this.isUp && this.#queue.size === 0 && connection.writable) connection.send(frame);
     else if (connection !== undefined || this.#parts.queuesWhileDown()) flow.dropped += this.#queue.push(frame);
     else flow.dropped += 1;
@@ -239,7 +239,7 @@ export class PeerConnection {
    * The kernel's buffers fill, and the rest waits at the sender.
    */
   #pushBack(): void {
-    const isOverloaded = !this.#closed && this.#parts.overloaded(this.#parts.lane);
+    const isOverloaded = !this.#closed && this.#parts.overloaded(this.#parts.channel);
     if (isOverloaded && !this.#paused) this.#context.tally.count('synod_transport_overloads_total');
     this.#paused = isOverloaded;
     if (!isOverloaded) return this.#live?.connection.resume('owner');
@@ -269,7 +269,7 @@ export class PeerConnection {
 
   /** Forgets the frames that wait. */
   drop(): void {
-    this.#context.tally.frames[this.#parts.lane].dropped += this.#queue.clear();
+    this.#context.tally.frames[this.#parts.channel].dropped += this.#queue.clear();
   }
 
   /** [EPO-24] Ignores all further frames, because the peer is no longer a member. The connection is closed later. */
@@ -304,9 +304,9 @@ export class PeerConnection {
   #dial(url: string): void {
     if (this.#closed || this.#live !== undefined || this.#attempt !== undefined) return;
     const context = this.#context;
-    const { lane, tls, name: peer } = this.#parts;
+    const { channel, tls, name: peer } = this.#parts;
     const credentials = this.#parts.credentials();
-    context.tally.count('synod_transport_dials_total', { lane });
+    context.tally.count('synod_transport_dials_total', { channel });
     const attempt: Attempt = { deadline: undefined, give: () => dialling.abort(), connection: undefined };
     this.#attempt = attempt;
     /** Ends the attempt. `refusal` is undefined on success. */
@@ -324,7 +324,7 @@ export class PeerConnection {
       over(code);
     };
     const failed = (why: string): void => {
-      context.log.debug({ peer, lane, why }, 'dial failed');
+      context.log.debug({ peer, channel, why }, 'dial failed');
       over(why);
     };
     // The library's own timeout begins again with every byte.
@@ -333,7 +333,7 @@ export class PeerConnection {
       failed('dial-timeout');
     }, context.options.handshakeMsMax);
     const opened = ({ ws, socket }: Dialled): void => {
-      const connection = context.connection({ ws, socket, channel: lane });
+      const connection = context.connection({ ws, socket, traffic: channel });
       attempt.connection = connection;
       attempt.give = () => connection.terminate('abandoned');
       const done = (_: unknown, session: ConnectionKeys): void => {
@@ -517,7 +517,7 @@ export class Backoff {
 }
 
 /**
- * Frames of one lane that wait for room in the socket, limited in number and bytes. A full queue drops the oldest
+ * Frames of one channel that wait for room in the socket, limited in number and bytes. A full queue drops the oldest
  * frame. The peer needs the newest frames most, and the core retransmits important ones.
  */
 export class FrameQueue {

@@ -2,29 +2,29 @@
 // arrive. This file is the `PeerTransport` (ports.ts) that the replica's loop sends through. It knows members and
 // frames, and nothing of consensus.
 //
-// Each peer has two lanes, `vote` and `bulk`, on separate TCP connections. So a block never delays a vote, in our
-// queues or in the kernel's. A peer counts as connected while its vote lane is up.
+// Each peer has two channels, `vote` and `bulk`, on separate TCP connections. So a block never delays a vote, in our
+// queues or in the kernel's. A peer counts as connected while its vote channel is up.
 //
 // The contract with the replica:
 //   - A frame is delivered only from a connection that has proved the member's key.
-//   - Delivery is at most once, and in order within a lane. `send` never blocks: without a connection or room, frames
-//     are dropped. The core retransmits what matters, and hears of every new vote lane for that purpose.
-//   - If the replica cannot take a peer's frames, the lane is not read, and the frames wait at the sender.
+//   - Delivery is at most once, and in order within a channel. `send` never blocks: without a connection or room,
+//     frames are dropped. The core retransmits what matters, and hears of every new vote channel for that purpose.
+//   - If the replica cannot take a peer's frames, the channel is not read, and the frames wait at the sender.
 //   - A peer that breaks the protocol is refused for a time that doubles with each offence (`Penalty`).
 //
 // The transport outlives an epoch change (reconfiguration). `enter` renumbers the peers and keeps their connections.
 // Handshakes with new members wait for `meet`, so that they do not delay the first block of the epoch.
 //
-// Example: node-2 loses power. Its vote lane answers no ping for six seconds and is closed, and the core hears
-// `disconnected`. The bulk lane is probed at once, and closed too. Both lanes dial with growing pauses until node-2 is
-// back.
+// Example: node-2 loses power. Its vote channel answers no ping for six seconds and is closed, and the core hears
+// `disconnected`. The bulk channel is probed at once, and closed too. Both channels dial with growing pauses until
+// node-2 is back.
 //
 // The files of this folder:
 //   server.ts           accepts connections; admission.ts and client-slots.ts decide who stays (crowd.ts)
 //   dial.ts             opens a connection; failure.ts finds out why that fails
 //   authenticate.ts     runs the handshake on either side; processes.ts notices two processes with one key
 //   connection.ts       one WebSocket with its limits and pings (frame-meter.ts, options.ts)
-//   peer-connection.ts  one lane to one peer, across reconnections
+//   peer-connection.ts  one channel to one peer, across reconnections
 //   client.ts           a client's connection, as the gateway gets it
 //   context.ts          what all these parts share, with log.ts and tally.ts
 //   acceptors.ts and minor-gc.ts work around Node, for the HTTP API and for streams of blocks
@@ -37,7 +37,7 @@ import type { Member, ReplicaId } from '../../protocol/base/types.ts';
 import { Budget } from '../access/budget.ts';
 import type { Report } from '../inspect/why/diagnosis.ts';
 import type { Duplicate } from '../inspect/why/duplicates.ts';
-import type { Lane, Meter, PeerEvents, PeerTransport } from '../ports.ts';
+import type { Channel, Meter, PeerEvents, PeerTransport } from '../ports.ts';
 import type { Credentials } from './authenticate.ts';
 import type { ClientSocket, ClientSocketEvents } from './client.ts';
 import { type Connection, closeCode } from './connection.ts';
@@ -45,7 +45,7 @@ import { Context } from './context.ts';
 import type { DialTls } from './dial.ts';
 import { PeerFailure } from './failure.ts';
 import type { Log } from './log.ts';
-import { defaultOptions, lanes, type TransportOptions } from './options.ts';
+import { channels, defaultOptions, type TransportOptions } from './options.ts';
 import { type ConnectionEnds, PeerConnection } from './peer-connection.ts';
 import { markedNonces, Processes } from './processes.ts';
 import { type Arrival, type Listen, SocketServer } from './server.ts';
@@ -105,10 +105,10 @@ export interface TransportConfig extends TransportEpoch {
   /** A client has proved its key. Absent: clients are refused. */
   readonly onClient?: (socket: ClientSocket) => ClientSocketEvents;
   /**
-   * [SHARE-2] While this returns true, the peer's lane is not read.
-   * For the vote lane, its new connections are refused too.
+   * [SHARE-2] While this returns true, the peer's channel is not read.
+   * For the vote channel, its new connections are refused too.
    */
-  readonly overloaded: (peer: ReplicaId, lane: Lane) => boolean;
+  readonly overloaded: (peer: ReplicaId, channel: Channel) => boolean;
   readonly meter: Meter;
   readonly log: Log;
   readonly options?: Partial<TransportOptions>;
@@ -124,7 +124,7 @@ interface Peer {
   key: Bytes;
   readonly name: string;
   readonly url: string | undefined;
-  readonly connections: Readonly<Record<Lane, PeerConnection>>;
+  readonly connections: Readonly<Record<Channel, PeerConnection>>;
   readonly failure: PeerFailure;
   /** Belongs to the key: a new key starts without a penalty. */
   penalty: Penalty;
@@ -172,14 +172,14 @@ export class Transport implements PeerTransport {
     return this.#server?.port ?? 0;
   }
 
-  send(to: ReplicaId, frame: Bytes, lane: Lane): void {
+  send(to: ReplicaId, frame: Bytes, channel: Channel): void {
     const peer = this.#peers.get(to);
-    if (peer !== undefined) peer.connections[lane].send(frame);
+    if (peer !== undefined) peer.connections[channel].send(frame);
   }
 
   /** Sends the same bytes to every peer. The frame is not copied, because its WebSocket mask is zero (dial.ts). */
-  broadcast(frame: Bytes, lane: Lane): void {
-    for (const peer of this.#peers.values()) peer.connections[lane].send(frame);
+  broadcast(frame: Bytes, channel: Channel): void {
+    for (const peer of this.#peers.values()) peer.connections[channel].send(frame);
   }
 
   punish(id: ReplicaId, code: string, isSigned = true): void {
@@ -187,14 +187,14 @@ export class Transport implements PeerTransport {
     if (peer === undefined) return;
     // [NET-2] Behind a proxy, somebody else may have put the bytes into the connection.
     if (!isSigned && (this.#config.listen.behindProxy === true || (peer.url !== undefined && isProxied(peer.url)))) {
-      for (const lane of lanes) peer.connections[lane].cut(closeCode.protocol, code);
+      for (const channel of channels) peer.connections[channel].cut(closeCode.protocol, code);
       return;
     }
     const forMs = peer.penalty.strike(this.#context.now());
     this.#context.tally.count('synod_transport_punished_total', { peer: peer.name });
     this.#context.log.warn({ peer: peer.name, code: printable(code), forMs }, 'peer punished');
     // Send the code, so that the peer's operator finds it in their log.
-    for (const lane of lanes) peer.connections[lane].cut(closeCode.punished, code);
+    for (const channel of channels) peer.connections[channel].cut(closeCode.punished, code);
   }
 
   duplicates(): Duplicate[] {
@@ -233,7 +233,7 @@ export class Transport implements PeerTransport {
     this.#peers.clear();
     const kept = this.#setPeers(epoch, before, isSameKey);
     this.#leavers = before.filter((peer) => !kept.has(peer));
-    for (const { connections } of this.#leavers) for (const lane of lanes) connections[lane].leave();
+    for (const { connections } of this.#leavers) for (const channel of channels) connections[channel].leave();
     this.#comers = [...this.#peers.values()].filter((peer) => !kept.has(peer) || late.includes(peer));
     clearTimeout(this.#meeting);
     // A member's address has changed. Connect now, because a quorum may need that member.
@@ -250,13 +250,13 @@ export class Transport implements PeerTransport {
     this.#cutLeavers();
     const comers = this.#comers;
     this.#comers = [];
-    for (const { connections } of comers) for (const lane of lanes) connections[lane].start();
+    for (const { connections } of comers) for (const channel of channels) connections[channel].start();
     this.#server?.resumeHandshakes();
   }
 
   #cutLeavers(): void {
     for (const { connections } of this.#leavers)
-      for (const lane of lanes) connections[lane].close(closeCode.handshake, 'not-a-peer');
+      for (const channel of channels) connections[channel].close(closeCode.handshake, 'not-a-peer');
     this.#leavers = [];
   }
 
@@ -266,7 +266,7 @@ export class Transport implements PeerTransport {
     clearInterval(this.#sweeper);
     clearTimeout(this.#meeting);
     this.#cutLeavers();
-    for (const peer of this.#peers.values()) for (const lane of lanes) peer.connections[lane].close();
+    for (const peer of this.#peers.values()) for (const channel of channels) peer.connections[channel].close();
     await this.#server?.close();
     this.#context.tally.flush();
   }
@@ -282,7 +282,7 @@ export class Transport implements PeerTransport {
       ...(onClient === undefined ? {} : { onClient }),
     });
     this.#sweeper = setInterval(() => this.#sweep(), this.#context.options.sweepMs);
-    for (const peer of this.#peers.values()) for (const lane of lanes) peer.connections[lane].start();
+    for (const peer of this.#peers.values()) for (const channel of channels) peer.connections[channel].start();
   }
 
   /** Fills the table of peers for an epoch. Returns the peers of `before` that keep their connections. */
@@ -305,7 +305,7 @@ export class Transport implements PeerTransport {
       if (!equalBytes(known.key, publicKey)) Object.assign(known, this.#cleanRecord());
       known.id = id;
       known.key = publicKey;
-      for (const lane of lanes) known.connections[lane].enter(ends, publicKey, isAnew);
+      for (const channel of channels) known.connections[channel].enter(ends, publicKey, isAnew);
       kept.add(known);
     }
     return kept;
@@ -323,12 +323,12 @@ export class Transport implements PeerTransport {
       credentials: () => this.#credentials,
       refusedFor: () => peer.penalty.remaining(this.#context.now()),
       frame: (bytes: Bytes, key?: Bytes) => events.frame(peer.id, bytes, key),
-      overloaded: (lane: Lane) => overloaded(peer.id, lane),
+      overloaded: (channel: Channel) => overloaded(peer.id, channel),
     };
     const vote = new PeerConnection({
       ...common,
-      lane: 'vote',
-      url: url === undefined ? undefined : laneUrl(url, 'vote'),
+      channel: 'vote',
+      url: url === undefined ? undefined : channelUrl(url, 'vote'),
       queuesWhileDown: () => false,
       failed: (problem) => failure.dialled(problem),
       up: () => {
@@ -341,7 +341,7 @@ export class Transport implements PeerTransport {
         if (code === 'peer: going-away') this.#context.tally.count('synod_transport_shutdowns_total');
         this.#context.log.info({ peer: name, code: printable(code) }, 'peer disconnected');
         bulk.drop();
-        // [LIVE-2] The same cause has often broken the other lane too, unnoticed by either side.
+        // [LIVE-2] The same cause has often broken the other channel too, unnoticed by either side.
         bulk.probe();
         // Another peer may have this number by now.
         if (this.#peers.get(peer.id) === peer) events.disconnected(peer.id);
@@ -349,9 +349,9 @@ export class Transport implements PeerTransport {
     });
     const bulk = new PeerConnection({
       ...common,
-      lane: 'bulk',
-      url: url === undefined ? undefined : laneUrl(url, 'bulk'),
-      // The peer is connected, so this lane should follow soon.
+      channel: 'bulk',
+      url: url === undefined ? undefined : channelUrl(url, 'bulk'),
+      // The peer is connected, so this channel should follow soon.
       queuesWhileDown: () => vote.isUp,
       failed: (problem) => vote.isUp && failure.dialled(problem),
       up: () => vote.isUp && failure.dialled(null),
@@ -389,28 +389,28 @@ export class Transport implements PeerTransport {
     this.#context.tally.gauge('synod_peer_duplicate', Number(addresses.length > 0), { peer: peer.name });
   }
 
-  #arrived({ lane, connection, session }: Arrival): void {
+  #arrived({ channel, connection, session }: Arrival): void {
     const peer = this.#peerWith(session.peer.key);
     if (peer === undefined) {
       connection.close(closeCode.handshake, 'not-a-peer');
       return;
     }
-    peer.connections[lane].arrived(connection, session);
+    peer.connections[channel].arrived(connection, session);
   }
 
   #sweep(): void {
     const { tally, now } = this.#context;
     const time = now();
     this.#server?.sweep(time);
-    for (const peer of this.#peers.values()) for (const lane of lanes) peer.connections[lane].sweep(time);
+    for (const peer of this.#peers.values()) for (const channel of channels) peer.connections[channel].sweep(time);
     for (const peer of this.#peers.values()) this.#findDuplicates(peer, time);
     for (const peer of this.#peers.values()) this.#findFailure(peer, time);
     tally.gauge('synod_transport_peers_connected', this.connectedPeers().length);
     for (const { name, connections } of this.#peers.values()) {
-      for (const lane of lanes) {
-        const labels = { peer: name, lane };
-        tally.gauge('synod_transport_queue_frames', connections[lane].queuedFrames, labels);
-        tally.gauge('synod_transport_queue_bytes', connections[lane].queuedBytes, labels);
+      for (const channel of channels) {
+        const labels = { peer: name, channel };
+        tally.gauge('synod_transport_queue_frames', connections[channel].queuedFrames, labels);
+        tally.gauge('synod_transport_queue_bytes', connections[channel].queuedBytes, labels);
       }
     }
     tally.flush();
@@ -420,10 +420,10 @@ export class Transport implements PeerTransport {
 const systemRandom = (): number => randomBytes(6).readUIntBE(0, 6) / 2 ** 48;
 
 /** @throws TypeError if `base` is not a WebSocket URL */
-function laneUrl(base: string, lane: Lane): string {
+function channelUrl(base: string, channel: Channel): string {
   const url = new URL(base);
   if (url.protocol !== 'ws:' && url.protocol !== 'wss:')
     throw new TypeError(`a peer's address begins with ws:// or wss://`);
-  url.pathname = `${url.pathname.replace(/\/$/, '')}/peer/${lane}`;
+  url.pathname = `${url.pathname.replace(/\/$/, '')}/peer/${channel}`;
   return url.href;
 }

@@ -1,31 +1,31 @@
 // Notices that two processes use one member's key, for example after a host was cloned. Such twins can sign conflicting
 // votes. This file only reports them, and refuses no connection.
 //
-// Each process begins its handshake nonces with its own random mark, which the key signs. Two marks alone prove
-// nothing, because a restart also brings a new mark. Two processes count as concurrent only if each has answered a
+// Each process begins its handshake nonces with its own random stamp, which the key signs. Two stamps alone prove
+// nothing, because a restart also brings a new stamp. Two processes count as concurrent only if each has answered a
 // challenge that was made after the other one was first seen.
 
 import { randomBytes } from 'node:crypto';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 
 const TAG = Buffer.from('proc');
-const MARK_BYTES = 12;
+const STAMP_BYTES = 12;
 const PROCESSES_MAX = 8;
 /** A refused process dials again several times within this time. */
 export const FORGET_MS = 20_000;
 
 /** Returns the source of one process's nonces. */
 export function markedNonces(): () => Bytes {
-  const mark = Buffer.concat([TAG, randomBytes(MARK_BYTES - TAG.length)]);
-  return () => Buffer.concat([mark, randomBytes(32 - MARK_BYTES)]);
+  const stamp = Buffer.concat([TAG, randomBytes(STAMP_BYTES - TAG.length)]);
+  return () => Buffer.concat([stamp, randomBytes(32 - STAMP_BYTES)]);
 }
 
-/** Returns the mark in a nonce, or '' if it has none. So all processes without a mark count as one. */
-export const markOf = (nonce: Bytes): string =>
-  equalBytes(nonce.subarray(0, TAG.length), TAG) ? toHex(nonce.subarray(0, MARK_BYTES)) : '';
+/** Returns the stamp in a nonce, or '' if it has none. So all processes without a stamp count as one. */
+export const stampOf = (nonce: Bytes): string =>
+  equalBytes(nonce.subarray(0, TAG.length), TAG) ? toHex(nonce.subarray(0, STAMP_BYTES)) : '';
 
 export interface Sighting {
-  readonly mark: string;
+  readonly stamp: string;
   readonly ip: string;
   /** The process answered a challenge that was made at this time or later. */
   readonly provenAt: number;
@@ -35,10 +35,10 @@ export interface Sighting {
 export class Processes {
   readonly #seen = new Map<string, { readonly ip: string; readonly firstAt: number; readonly provenAt: number }>();
 
-  saw({ mark, ip, provenAt }: Sighting, now: number): void {
-    const known = this.#seen.get(mark) ?? { firstAt: now, provenAt };
-    this.#seen.delete(mark);
-    this.#seen.set(mark, { ip, firstAt: known.firstAt, provenAt: Math.max(provenAt, known.provenAt) });
+  saw({ stamp, ip, provenAt }: Sighting, now: number): void {
+    const known = this.#seen.get(stamp) ?? { firstAt: now, provenAt };
+    this.#seen.delete(stamp);
+    this.#seen.set(stamp, { ip, firstAt: known.firstAt, provenAt: Math.max(provenAt, known.provenAt) });
     if (this.#seen.size > PROCESSES_MAX) this.#seen.delete(this.#seen.keys().next().value!);
   }
 

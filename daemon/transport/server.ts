@@ -2,17 +2,17 @@
 // peers.ts, and clients to the gateway.
 //
 // Anybody can reach this port, and a handshake costs the node more than it costs the caller. Members must get through
-// even during a flood. So each expensive step is charged to an account (access/budget.ts), and an incoming connection
-// goes through these steps:
+// even during a flood. So each expensive step is charged to a time account (access/budget.ts), and an incoming
+// connection goes through these steps:
 //   1. TCP. The socket gets a slot for its handshake, and a deadline (admission.ts).
 //   2. The first bytes. They may carry a key hint, signed by a member or another known key. A member's hint moves the
 //      socket to a reserved slot, and makes all further steps free.
-//   3. TLS, if the first byte asks for it. The step waits until the hinted key's account, or else the address's, can
-//      pay.
-//   4. The WebSocket upgrade. The URL path chooses a lane or the client API. This step is charged, but never waits,
+//   3. TLS, if the first byte asks for it. The step waits until the hinted key's time account, or else the address's,
+//      can pay.
+//   4. The WebSocket upgrade. The URL path chooses a channel or the client API. This step is charged, but never waits,
 //      because a known key may be behind the same address as a flood.
-//   5. The handshake (authenticate.ts). The key that the caller claims chooses the account to wait for. A known key
-//      pays only after its proof, so nobody else can spend its share.
+//   5. The handshake (authenticate.ts). The key that the caller claims chooses the time account to wait for. A known
+//      key pays only after its proof, so nobody else can spend its share.
 //   6. The proved role must fit the path. A client also needs a connection slot (client-slots.ts).
 //
 // A key hint only gives priority; the handshake alone authenticates. The nonces of recent hints are remembered, so a
@@ -38,9 +38,9 @@ import { makeTlsIdentity } from '../../keys/tls-identity.ts';
 import { frameSigningBytes } from '../../protocol/wire/frame.ts';
 import type { RemoteEnd } from '../../protocol/wire/handshake.ts';
 import type { ConnectionKeys } from '../../protocol/wire/rekey.ts';
-import type { Account, Budget } from '../access/budget.ts';
+import type { Budget, TimeAccount } from '../access/budget.ts';
 import { bindingOf } from '../config.ts';
-import type { Lane } from '../ports.ts';
+import type { Channel } from '../ports.ts';
 import { addressGroup, HandshakeAdmission } from './admission.ts';
 import { authenticate, type Credentials, rekeyFrame } from './authenticate.ts';
 import { type ClientSocket, type ClientSocketEvents, clientSocket } from './client.ts';
@@ -61,7 +61,7 @@ export interface Listen {
 
 /** A replica's connection after the handshake. */
 export interface Arrival {
-  readonly lane: Lane;
+  readonly channel: Channel;
   readonly connection: Connection;
   /** Has the member's key from the start of the handshake. That key may no longer belong to the member. */
   readonly session: ConnectionKeys;
@@ -78,7 +78,7 @@ export interface ServerParts {
 }
 
 /** The URL paths. Each role may use only its own. */
-const paths: ReadonlyMap<string, Lane | 'client'> = new Map([
+const paths: ReadonlyMap<string, Channel | 'client'> = new Map([
   ['/peer/vote', 'vote'],
   ['/peer/bulk', 'bulk'],
   ['/client', 'client'],
@@ -90,7 +90,7 @@ const TLS_HANDSHAKE = 0x16;
 
 interface Call {
   readonly socket: Socket;
-  readonly path: Lane | 'client';
+  readonly path: Channel | 'client';
   readonly isBound: boolean;
 }
 
@@ -228,15 +228,15 @@ export class SocketServer {
     });
   }
 
-  #accountOf(socket: Socket, purpose: 'handshakes' | 'strangers'): Account {
+  #accountOf(socket: Socket, purpose: 'handshakes' | 'strangers'): TimeAccount {
     return this.#parts.budget.ofAddress(addressGroup(socket.remoteAddress) ?? '', purpose);
   }
 
   /**
-   * [BUD-2] Takes a step of a handshake when the account can pay for it.
+   * [BUD-2] Takes a step of a handshake when the time account can pay for it.
    * A member that has sent its key hint pays nothing.
    */
-  #paid(socket: Socket, account: Account, micros: number, step: () => void): void {
+  #paid(socket: Socket, account: TimeAccount, micros: number, step: () => void): void {
     if (this.#admission.hasReservedSlot(socket)) return step();
     const pay = () => {
       if (socket.destroyed) return;
@@ -269,7 +269,7 @@ export class SocketServer {
   #opened(ws: WebSocket, call: Call): void {
     const { socket, path } = call;
     const { context } = this.#parts;
-    const connection = context.connection({ ws, socket, channel: path });
+    const connection = context.connection({ ws, socket, traffic: path });
     this.#connections.add(connection);
     ws.once('close', () => this.#connections.delete(connection));
     const { unauthenticatedMax } = context.options;
@@ -306,10 +306,10 @@ export class SocketServer {
     });
   }
 
-  #authenticated(connection: Connection, peer: RemoteEnd, session: ConnectionKeys, path: Lane | 'client'): void {
+  #authenticated(connection: Connection, peer: RemoteEnd, session: ConnectionKeys, path: Channel | 'client'): void {
     const { role } = peer;
     if (role === 'replica' && path !== 'client') {
-      this.#parts.onPeer({ lane: path, connection, session });
+      this.#parts.onPeer({ channel: path, connection, session });
       return;
     }
     if (role === 'client' && path === 'client') {
@@ -369,7 +369,7 @@ function upgradeRequired(_request: IncomingMessage, response: ServerResponse): v
 
 /** Key, nonce and signature: 128 bytes in base64url. */
 const KEY_HINT_LETTERS = 171;
-/** An honest member dials two lanes, with pauses. Beyond this it waits like a stranger. */
+/** An honest member dials two channels, with pauses. Beyond this it waits like a stranger. */
 const KEY_HINTS_PER_SECOND_MAX = 16;
 const NONCES_MAX = 4096;
 
@@ -394,7 +394,7 @@ export class KeyHints {
     { crypto, chainId, key, members }: Pick<Credentials, 'crypto' | 'chainId' | 'key' | 'members'>,
     now: number,
   ): { key: Bytes; member: string | undefined } | null {
-    const at = first.indexOf(KEY_HINT_MARK) + KEY_HINT_MARK.length;
+    const at = first.indexOf(KEY_HINT_MARK) + KEY_HINT_STAMP.length;
     if (at < KEY_HINT_MARK.length) return null;
     const keyHint = Buffer.from(first.toString('latin1', at, at + KEY_HINT_LETTERS), 'base64url');
     const sender = keyHint.subarray(0, 32);

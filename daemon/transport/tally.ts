@@ -4,11 +4,11 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { kindInFrame } from '../../protocol/wire/frame.ts';
-import type { Lane, Meter } from '../ports.ts';
+import type { Channel, Meter } from '../ports.ts';
 import type { SeriesName } from '../series.ts';
 
-/** The subject of a metric: a peer lane, or the clients. */
-export type Channel = Lane | 'client';
+/** The subject of a metric: a peer channel, or the clients. */
+export type Traffic = Channel | 'client';
 
 /** Series above this limit are counted as `other`. Codes come from a closed set, so the limit is only a precaution. */
 const seriesMax = 512;
@@ -43,8 +43,8 @@ export class TrafficCounters {
       if (entry.by > 0) this.#meter.count(entry.name, entry.labels, entry.by);
       entry.by = 0;
     }
-    for (const [channel, flow] of Object.entries(this.frames)) {
-      const labels = { lane: channel };
+    for (const [traffic, flow] of Object.entries(this.frames)) {
+      const labels = { channel: traffic };
       for (const [name, by] of flow.take()) if (by > 0) this.#meter.count(`synod_transport_${name}_total`, labels, by);
       for (const [kind, by] of flow.bytesOut)
         this.#meter.count('synod_transport_bytes_out_total', { ...labels, kind }, by);
@@ -53,7 +53,7 @@ export class TrafficCounters {
   }
 }
 
-/** Hot counters of one channel. */
+/** Hot counters of one kind of traffic. */
 export class Flow {
   framesIn = 0;
   bytesIn = 0;

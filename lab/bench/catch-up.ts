@@ -1,9 +1,9 @@
 // The bench's part `catch-up`: measures the time and resources that an empty node needs to catch up with a long chain.
 // It fills a chain, stops the load, and starts an observer.
 //
-// The result is compared with two floors of the same run: the disk's write rate (floors.ts), and the rate at which
-// `synod verify` checks the same blocks in a file. The observer's time begins at its "observing" log line, and its
-// height is polled only twice a second, so a short chain gives a rough result.
+// The result is compared with two baselines of the same run: the disk's write rate (baselines.ts), and the rate at
+// which `synod verify` checks the same blocks in a file. The observer's time begins at its "observing" log line, and
+// its height is polled only twice a second, so a short chain gives a rough result.
 
 import { spawn } from 'node:child_process';
 import { readFileSync, rmSync } from 'node:fs';

@@ -1,8 +1,8 @@
-// A floor for the latency of PBFT: one commit without a protocol. It has only the same 5 hops, 2 synced writes and
-// signatures, between n processes and a client, over the same WebSocket library. floors.ts starts the processes.
+// A baseline for the latency of PBFT: one commit without a protocol. It has only the same 5 hops, 2 synced writes and
+// signatures, between n processes and a client, over the same WebSocket library. baselines.ts starts the processes.
 //
 // A round goes: bundle, proposal, prepares, commits, receipt. Each process signs, verifies and writes where a replica
-// would, but the frames hold nothing, and no fault is handled. Unlike the sum of the parts (paths.ts), this floor
+// would, but the frames hold nothing, and no fault is handled. Unlike the sum of the parts (paths.ts), this baseline
 // includes the contention of n processes for the machine's cores.
 
 import { fdatasyncSync, openSync, writeSync } from 'node:fs';

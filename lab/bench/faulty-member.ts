@@ -11,7 +11,7 @@ import { join } from 'node:path';
 import { findNetwork } from '../../cli/shared/network.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { type Lane, laneOf } from '../../daemon/loop/kinds.ts';
+import { type Channel, channelOf } from '../../daemon/loop/kinds.ts';
 import { Transport } from '../../daemon/transport/peers.ts';
 import { clientSigner } from '../../keys/client-key.ts';
 import { SecretKey, signBytes } from '../../keys/keypair.ts';
@@ -161,12 +161,12 @@ export async function attackAsMember(task: MemberTask): Promise<void> {
   const { secret } = await loadKey({ path: join(task.directory, task.name, 'replica.key') });
   const sender = secret.publicKey;
   const list: (ReplicaMessage | Bytes)[] = attacks[task.attack](new Member(task, genesis));
-  const frames = list.map((message): [Bytes, Lane] => {
+  const frames = list.map((message): [Bytes, Channel] => {
     if (message instanceof Uint8Array) return [message, 'vote'];
     const { kind } = message;
     const payload = encodePayload(message);
     const signature = signBytes(secret, signingBytes(chainId, message, payload));
-    return [encodeFrame({ kind, payload, sender, signature }), laneOf(kind)];
+    return [encodeFrame({ kind, payload, sender, signature }), channelOf(kind)];
   });
   const nothing = () => {};
   const signStatement = (kind: string, payload: Bytes) =>
@@ -190,8 +190,8 @@ export async function attackAsMember(task: MemberTask): Promise<void> {
   let next = 0;
   const flood = () => {
     for (let count = 0, bytes = 0; count < TICK_FRAMES_MAX && bytes < TICK_BYTES_MAX; count++) {
-      const [frame, lane] = frames[next++ % frames.length]!;
-      transport.broadcast(frame, lane);
+      const [frame, channel] = frames[next++ % frames.length]!;
+      transport.broadcast(frame, channel);
       bytes += frame.length;
     }
   };

@@ -2,9 +2,9 @@
 // parses the options, runs the chosen parts one after the other, and prints their tables. docs/explain/benchmarks.md
 // explains the results.
 //
-// A bare number, such as 5 ms, says more about the machine than about synod. So the bench also measures floors in the
-// same run: the best that this disk, processor and loopback interface can do. Speed is then judged as a ratio to a
-// floor or to another measurement of the run, which a slow machine affects too.
+// A bare number, such as 5 ms, says more about the machine than about synod. So the bench also measures baselines in
+// the same run: the best that this disk, processor and loopback interface can do. Speed is then judged as a ratio to a
+// baseline or to another measurement of the run, which a slow machine affects too.
 //
 // Three rules keep the results honest:
 //   - The replicas are `synod start` processes, and are watched only from outside. A run that replaces signatures or
@@ -12,13 +12,13 @@
 //   - The main loads run in processes of their own, and each part starts a fresh cluster.
 //   - Failed submissions and view changes are shown beside the rates.
 //
-// Example: `npm run bench -- --only throughput --n 4 --check` measures the floors, and then four replicas under full
-// load, half load and one bundle at a time. It exits with 1 if the latency is more than three times its floor, or if
+// Example: `npm run bench -- --only throughput --n 4 --check` measures the baselines, and then four replicas under full
+// load, half load and one bundle at a time. It exits with 1 if the latency is more than three times its baseline, or if
 // another target is missed.
 //
 // How the folder fits together:
 //   harness/                                  clusters, hosts, loads and worker processes (begin with cluster.ts)
-//   floors.ts, floor-tasks.ts, exchange.ts    the floors; paths.ts counts what a commit needs
+//   baselines.ts, baseline-tasks.ts, exchange.ts    the baselines; paths.ts counts what a commit needs
 //   scenarios.ts                              throughput and latency
 //   failover.ts, epochs.ts, catch-up.ts       a crashed primary, an epoch change, and a new node
 //   siege.ts, attacks.ts, faulty-member.ts    the rate under attack
@@ -35,6 +35,7 @@ import { Command, Option } from 'commander';
 import { END_SIGNALS } from '../../cli/shared/cluster.ts';
 import { wholeNumber } from '../../cli/shared/options.ts';
 import { membersMin, type Protocol, protocols } from '../../protocol/base/modes.ts';
+import { measureBaselines } from './baselines.ts';
 import { measureCapacity } from './capacity.ts';
 import { type CatchUpResult, measureCatchUp } from './catch-up.ts';
 import { type DelaysResult, measureDelays } from './delays.ts';
@@ -45,7 +46,6 @@ import { measureExecution } from './execution.ts';
 import { type FailoverResult, measureFailover } from './failover.ts';
 import { MEMBER_ATTACKS, type MemberAttack } from './faulty-member.ts';
 import { drawResults } from './figures.ts';
-import { measureFloors } from './floors.ts';
 import { makeDirectory, removeDirectory } from './harness/cluster.ts';
 import { isIsolated, isolate } from './harness/hosts.ts';
 import { hotSpots } from './harness/hot-spots.ts';
@@ -64,7 +64,7 @@ const parts = [
   'failover',
   'epochs',
   'catch-up',
-  'floors',
+  'baselines',
   'family',
   'delays',
   'siege',
@@ -126,7 +126,7 @@ const wholeNumbers =
   (text: string, before: readonly number[] = []) => [...before, wholeNumber(low, high)(text)];
 
 const program = new Command('bench')
-  .description('measure a whole cluster on this machine, beside the floors that the machine sets')
+  .description('measure a whole cluster on this machine, beside the baselines that the machine sets')
   .option('--quick', 'a few short runs in place of all of them')
   .addOption(new Option('--only <part...>', 'one or more parts').choices(parts))
   .option('--seconds <n>', 'length of each measured phase (default: 10; quick: 3; distance: 15)', wholeNumber(1, 3600))
@@ -224,7 +224,7 @@ async function bench(options: Options): Promise<void> {
     process.stdout.write(
       `${await measureFaultyMember(options.attack ?? MEMBER_ATTACKS, { seconds, viewTimeoutMs }, say)}\n\n`,
     );
-  // Those tables need no floors.
+  // Those tables need no baselines.
   if (
     only?.every((part) =>
       ['capacity', 'readers', 'payments', 'execution', 'member', 'evm', 'distance', ...SWEEPS].includes(part),
@@ -232,9 +232,9 @@ async function bench(options: Options): Promise<void> {
     options.json === undefined
   )
     return;
-  say('floors');
-  const floors = await inDirectory((directory) =>
-    measureFloors({
+  say('baselines');
+  const baselines = await inDirectory((directory) =>
+    measureBaselines({
       directory,
       processes: options.n ?? 4,
       replicas: chosen(options.n, options.quick ? [4] : [4, 7]).filter((n) => n >= membersMin('pbft')),
@@ -272,7 +272,7 @@ async function bench(options: Options): Promise<void> {
   const result: RunResult = {
     startedAt,
     machine: describeMachine(loadBefore),
-    floors,
+    baselines,
     scenarios,
     failover,
     epochs,

@@ -1,5 +1,5 @@
 // The critical path of one commit in each protocol on an idle cluster, from signing a bundle to verifying its receipt.
-// floors.ts multiplies these counts by the measured times, which gives the floor of a commit's latency.
+// baselines.ts multiplies these counts by the measured times, which gives the baseline of a commit's latency.
 //
 // Only steps that must happen one after the other count. For example, all replicas write at the same time, and that
 // counts as one write. The counts are written by hand. docs/explain/protocols.md counts the same, and

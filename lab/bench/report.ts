@@ -8,13 +8,13 @@
 import { spawnSync } from 'node:child_process';
 import { cpus, loadavg, release, totalmem } from 'node:os';
 import { projectPath } from '../../daemon/own-files.ts';
+import { type Baselines, latencyBaseline } from './baselines.ts';
 import type { CatchUpResult } from './catch-up.ts';
 import type { DelaysResult } from './delays.ts';
 import type { EpochsResult } from './epochs.ts';
 import type { FailoverResult } from './failover.ts';
-import { type Floors, latencyFloor } from './floors.ts';
 import { type PhaseReport, type ScenarioResult, saturatedName, unloadedName } from './scenarios.ts';
-import { diskFloor, inFloors, isProduct, pausesOf, phaseOf, type Target } from './targets.ts';
+import { diskBaseline, inBaselines, isProduct, pausesOf, phaseOf, type Target } from './targets.ts';
 
 export interface Machine {
   readonly platform: string;
@@ -31,7 +31,7 @@ export interface Machine {
 export interface RunResult {
   readonly startedAt: string;
   readonly machine: Machine;
-  readonly floors: Floors;
+  readonly baselines: Baselines;
   readonly scenarios: readonly ScenarioResult[];
   readonly failover: readonly FailoverResult[];
   /** Null: not asked for. */
@@ -68,35 +68,35 @@ export const machineLine = (machine: Machine): string =>
   `load average ${machine.loadBefore.toFixed(1)} before, ${machine.loadAfter.toFixed(1)} after`;
 
 export function asJson(result: RunResult, targets: readonly Target[]): string {
-  const latencyFloors = [4, 7].map((n) => ({
+  const latencyBaselines = [4, 7].map((n) => ({
     n,
-    alone: latencyFloor(result.floors, { n, protocol: 'pbft' }, 'alone'),
-    together: latencyFloor(result.floors, { n, protocol: 'pbft' }, 'together'),
+    alone: latencyBaseline(result.baselines, { n, protocol: 'pbft' }, 'alone'),
+    together: latencyBaseline(result.baselines, { n, protocol: 'pbft' }, 'together'),
   }));
-  return `${JSON.stringify({ ...result, latencyFloors, targets }, null, 2)}\n`;
+  return `${JSON.stringify({ ...result, latencyBaselines, targets }, null, 2)}\n`;
 }
 
 const busyNote = 'Others were using this machine: compare processor time per transaction, not rates or latencies.';
 
 export function asTables(result: RunResult, targets: readonly Target[]): string {
   const { machine } = result;
-  const parts = [machineLine(machine), floorsTable(result.floors)];
+  const parts = [machineLine(machine), baselinesTable(result.baselines)];
   if (machine.loadBefore > machine.cores) parts.splice(1, 0, busyNote);
   if (result.scenarios.length > 0) parts.push(throughputTable(result), latencyTable(result), usageTable(result));
   if (result.failover.length > 0) parts.push(failoverTable(result.failover));
   if (result.epochs !== null) parts.push(epochsTable(result.epochs));
   if (result.delays.length > 0) parts.push(delaysTable(result.delays));
-  if (result.catchUp !== null) parts.push(catchUpTable(result.catchUp, result.floors));
+  if (result.catchUp !== null) parts.push(catchUpTable(result.catchUp, result.baselines));
   if (targets.length > 0) parts.push(targetsTable(targets));
   return `\n${parts.join('\n\n')}\n`;
 }
 
-function floorsTable({ syncs, compute, computeTogether, roundTrip, processes, exchanges }: Floors): string {
+function baselinesTable({ syncs, compute, computeTogether, roundTrip, processes, exchanges }: Baselines): string {
   const rows = syncs.map(({ bytes, preallocated, alone, together }) => [
     `write + fdatasync, ${bytes >= 1 << 20 ? `${bytes >> 20} MiB` : `${bytes >> 10} KiB`}, ${preallocated ? 'in place' : 'appended'}`,
     `p50 ${ms(alone.p50)}, p99 ${ms(alone.p99)}; ${processes} at once p50 ${ms(together.p50)}`,
   ]);
-  return table('floor', [
+  return table('baseline', [
     ['', 'measured'],
     ...rows,
     [
@@ -112,13 +112,13 @@ function floorsTable({ syncs, compute, computeTogether, roundTrip, processes, ex
   ]);
 }
 
-function throughputTable({ scenarios, floors }: RunResult): string {
+function throughputTable({ scenarios, baselines }: RunResult): string {
   const rows = scenarios.flatMap((scenario) => {
     const phase = phaseOf(scenario, saturatedName);
     if (phase === undefined) return [];
     const blocks = phase.blocks / phase.seconds;
     // The disk's limit if every block cost two sequential synced writes.
-    const syncsPerSecond = 1000 / (floors.syncs[1]?.together.p50 ?? Number.NaN);
+    const syncsPerSecond = 1000 / (baselines.syncs[1]?.together.p50 ?? Number.NaN);
     return [
       [
         scenario.name,
@@ -139,7 +139,7 @@ function throughputTable({ scenarios, floors }: RunResult): string {
   ]);
 }
 
-function latencyTable({ scenarios, floors }: RunResult): string {
+function latencyTable({ scenarios, baselines }: RunResult): string {
   const rows = scenarios.flatMap((scenario) =>
     scenario.phases
       .filter(({ name }) => name !== saturatedName)
@@ -150,13 +150,13 @@ function latencyTable({ scenarios, floors }: RunResult): string {
         ms(phase.latencyMs.p90),
         ms(phase.latencyMs.p99),
         phase.name === unloadedName && scenario.bundle === 1 && isProduct(scenario)
-          ? inFloors(phase, floors, scenario).toFixed(1)
+          ? inBaselines(phase, baselines, scenario).toFixed(1)
           : '',
         failuresOf(phase),
       ]),
   );
   if (rows.length === 0) return table('commit latency', [['none measured']]);
-  return table('commit latency at the client', [['', 'tx/s', 'p50', 'p90', 'p99', 'floors', 'failures'], ...rows]);
+  return table('commit latency at the client', [['', 'tx/s', 'p50', 'p90', 'p99', 'baselines', 'failures'], ...rows]);
 }
 
 function usageTable({ scenarios, machine }: RunResult): string {
@@ -201,14 +201,14 @@ function failoverTable(results: readonly FailoverResult[]): string {
   ]);
 }
 
-function catchUpTable(result: CatchUpResult, floors: Floors): string {
+function catchUpTable(result: CatchUpResult, baselines: Baselines): string {
   const { bytes, blocks, seconds, cpuSeconds, peakResidentBytes, verifySeconds, verifyCpuSeconds } = result;
   const perSecond = (time: number) => `${(bytes / 1e6 / time).toFixed(1)}`;
   return table(`catch-up of a fresh observer: ${whole(bytes / 1e6)} MB in ${whole(blocks)} blocks`, [
     ['', 'MB/s', 'MB per CPU s', 'peak RSS MiB'],
     ['observer', perSecond(seconds), perSecond(cpuSeconds), (peakResidentBytes / 2 ** 20).toFixed(0)],
-    ["verifier's floor: synod verify", perSecond(verifySeconds), perSecond(verifyCpuSeconds), ''],
-    ["disk's floor: 1 MiB appended, fdatasync", (diskFloor(floors) / 1e6).toFixed(1), '', ''],
+    ["verifier's baseline: synod verify", perSecond(verifySeconds), perSecond(verifyCpuSeconds), ''],
+    ["disk's baseline: 1 MiB appended, fdatasync", (diskBaseline(baselines) / 1e6).toFixed(1), '', ''],
   ]);
 }
 

@@ -1,12 +1,12 @@
 // The bench's targets, which `--check` turns into an exit code. A target is listed only if this run has measured what
 // it needs, so a short run can pass with few targets.
 //
-// The targets of speed are ratios within one run, such as the latency over its floor, because a slow or busy machine
+// The targets of speed are ratios within one run, such as the latency over its baseline, because a slow or busy machine
 // affects both sides. Only the limits on memory are absolute. Runs with stand-ins serve only as the ceiling, and are
 // never judged themselves.
 
+import { type Baselines, latencyBaseline } from './baselines.ts';
 import { type ChangeKind, changeKinds, type EpochsResult } from './epochs.ts';
-import { type Floors, latencyFloor } from './floors.ts';
 import { median } from './harness/histogram.ts';
 import type { RunResult } from './report.ts';
 import { type PhaseReport, type ScenarioResult, saturatedName, unloadedName } from './scenarios.ts';
@@ -19,8 +19,8 @@ export interface Target {
 }
 
 const ceilingShareMin = 1 / 4;
-const latencyFloorsMax = 3;
-const trustedFloorsMax = 2.5;
+const latencyBaselinesMax = 3;
+const trustedBaselinesMax = 2.5;
 /** The rate of a crash-fault protocol with a leader, relative to PBFT. */
 const trustedRateMin = 1.5;
 const viewTimeoutsMax = 2;
@@ -34,7 +34,7 @@ const residentMiBMax = 400;
 const growthMax = 1.25;
 
 /** Returns the targets that this run has measured. */
-export function targetsOf({ scenarios, failover, epochs, catchUp, floors }: RunResult): Target[] {
+export function targetsOf({ scenarios, failover, epochs, catchUp, baselines }: RunResult): Target[] {
   const targets: Target[] = [];
   const atMost = (name: string, value: number, limit: number, unit: string) =>
     targets.push({ name, value, wanted: `at most ${limit}${unit}`, met: value <= limit });
@@ -53,9 +53,9 @@ export function targetsOf({ scenarios, failover, epochs, catchUp, floors }: RunR
     const unloaded = phaseOf(scenario, unloadedName);
     if (unloaded !== undefined && scenario.bundle === 1)
       atMost(
-        `unloaded p50 over its floor, ${scenario.name}`,
-        inFloors(unloaded, floors, scenario),
-        scenario.protocol === 'pbft' ? latencyFloorsMax : trustedFloorsMax,
+        `unloaded p50 over its baseline, ${scenario.name}`,
+        inBaselines(unloaded, baselines, scenario),
+        scenario.protocol === 'pbft' ? latencyBaselinesMax : trustedBaselinesMax,
         '',
       );
     const replicas = phaseOf(scenario, saturatedName)?.processes.filter(({ name }) => name !== 'clients') ?? [];
@@ -90,10 +90,10 @@ export function targetsOf({ scenarios, failover, epochs, catchUp, floors }: RunR
         ` ms: ${pauseLatenciesMax} unloaded latencies and a checkpoint exchange`,
       );
   if (catchUp !== null) {
-    const floor = Math.min(diskFloor(floors), catchUp.bytes / catchUp.verifySeconds);
-    const share = catchUp.bytes / catchUp.seconds / floor;
+    const baseline = Math.min(diskBaseline(baselines), catchUp.bytes / catchUp.verifySeconds);
+    const share = catchUp.bytes / catchUp.seconds / baseline;
     targets.push({
-      name: "catch-up over the lower of the disk's and the verifier's floor",
+      name: "catch-up over the lower of the disk's and the verifier's baseline",
       value: share,
       wanted: `at least ${catchUpShareMin}`,
       met: share >= catchUpShareMin,
@@ -109,7 +109,7 @@ export function targetsOf({ scenarios, failover, epochs, catchUp, floors }: RunR
 }
 
 /** Returns the bytes per second of large sequential synced writes. */
-export function diskFloor({ syncs }: Floors): number {
+export function diskBaseline({ syncs }: Baselines): number {
   const large = syncs.reduce((a, b) => (b.bytes > a.bytes ? b : a));
   return (1_000 * large.bytes) / large.alone.p50;
 }
@@ -140,12 +140,12 @@ export const pausesOf = ({ rounds }: EpochsResult): Pauses[] =>
     ];
   });
 
-export function inFloors(
+export function inBaselines(
   { latencyMs }: PhaseReport,
-  floors: Floors,
+  baselines: Baselines,
   scenario: Pick<ScenarioResult, 'n' | 'protocol'>,
 ): number {
-  return latencyMs.p50 / latencyFloor(floors, scenario, 'together').totalMs;
+  return latencyMs.p50 / latencyBaseline(baselines, scenario, 'together').totalMs;
 }
 
 export const isProduct = ({ standIns }: ScenarioResult) => !standIns.sign && !standIns.sync;

@@ -159,15 +159,15 @@ function bookmarker(tracks: readonly Track[], { bookmarkBytes, spacingBytes }: t
   return (track: Track, { done, offset, core }: ReplayCursor): void => {
     if (done === 0) dueAt = offset + spacing;
     if (offset < dueAt) return;
-    const snapshot = core.snapshot(largest)?.slice();
+    const keyframe = core.keyframe(largest)?.slice();
     // A large state is saved less often, so that bookmarks never cost more than the replay.
-    dueAt = offset + Math.max(spacing, snapshot?.length ?? largest);
-    if (snapshot === undefined) return;
-    track.bookmarks.push({ done, offset, snapshot });
-    held += snapshot.length;
+    dueAt = offset + Math.max(spacing, keyframe?.length ?? largest);
+    if (keyframe === undefined) return;
+    track.bookmarks.push({ done, offset, keyframe });
+    held += keyframe.length;
     for (; held > bookmarkBytes; spacing *= 2) {
       for (const each of tracks) each.bookmarks = each.bookmarks.filter((_, index) => index % 2 === 1);
-      held = tracks.flatMap(({ bookmarks }) => bookmarks).reduce((sum, each) => sum + each.snapshot.length, 0);
+      held = tracks.flatMap(({ bookmarks }) => bookmarks).reduce((sum, each) => sum + each.keyframe.length, 0);
     }
   };
 }

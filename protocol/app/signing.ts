@@ -3,7 +3,7 @@
 //
 // The problem: no verifier may accept two proofs that contradict each other. Two quorums share an honest member, so it
 // is enough that each honest member signs only one history of states. Deterministic code alone does not ensure that.
-// An operator may load other code, a state may be rebuilt, and a repair gives decided blocks another version.
+// An operator may load other code, a state may be rebuilt, and a patch gives decided blocks another version.
 //
 // A member keeps a record of high-water marks, outside the state's folder:
 //   certified   the highest state for which the member has seen the statements of a quorum
@@ -21,8 +21,8 @@
 //
 // The reasons for this design:
 //   - A member must not forget a signed state because f+1 others contradict it: a liar may have signed both sides. So a
-//     split without a quorum needs the operators' repair, even if one side is plainly right.
-//   - The record holds every signed state above the certified one. A repair may begin between two of them, and the
+//     split without a quorum needs the operators' patch, even if one side is plainly right.
+//   - The record holds every signed state above the certified one. A patch may begin between two of them, and the
 //     lower one must then still bind. The simulator finds contradicting proofs if a member keeps only its highest
 //     state.
 //   - A fresh read bounds the heights that a key in doubt can have signed. The member's own log does not, because the
@@ -35,7 +35,7 @@
 //
 // Example: two members sign hash A at height 17, and two sign B. The first two get other code, rebuild their states,
 // and reach B. They pause with `contradicts`, because a liar may have made A certified. The operators then order a
-// repair from block 17. Its epoch revokes the statements about A, so the marks end, and all four sign again.
+// patch from block 17. Its epoch revokes the statements about A, so the marks end, and all four sign again.
 
 import { assert, unreachable } from '../base/assert.ts';
 import { appAt, isSameApp, skippedAt, UNNAMED } from '../chain/app.ts';
@@ -114,7 +114,7 @@ export function signingStep<Proved extends HighWaterMark>(
     }
     case 'certified': {
       const { height, epoch } = input.state;
-      // A state says nothing about those that were signed after a repair, or after a change of its signers' keys.
+      // A state says nothing about those that were signed after a patch, or after a change of its signers' keys.
       if (marksOf(kept).some((mark) => mark.epoch > epoch)) return null;
       if (height >= firstRevoked(documents, epoch) || height < certifiedHeight) return null;
       if (height === kept.certified?.height && epoch === kept.certified.epoch) return record;
@@ -145,7 +145,7 @@ function maySign(
   app: ExecutedState,
   documents: Documents,
 ): boolean {
-  // The marks that a repair has ended would still bind a statement of an earlier epoch.
+  // The marks that a patch has ended would still bind a statement of an earlier epoch.
   if (state.epoch !== documents.length - 1 || marks.some(({ epoch }) => epoch > state.epoch)) return false;
   if ((app.noted ?? 0) > state.epoch) return false;
   if (state.height < app.floor || state.height > app.height) return false;
@@ -158,7 +158,7 @@ function maySign(
   return statePause(marks, app, documents) === undefined && marks.every(descends);
 }
 
-/** Returns the signed marks with one for this state. The lowest stay apart, since a repair begins among those. */
+/** Returns the signed marks with one for this state. The lowest stay apart, since a patch begins among those. */
 function withMark(signed: readonly SignedMark[], { epoch, height, hash }: HighWaterMark): SignedMark[] {
   const same = signed.find((mark) => mark.height === height);
   assert(same === undefined || same.hash === hash, 'a member signs one hash for a height');
@@ -192,13 +192,13 @@ export const marksOf = ({ certified, signed }: SigningRecord): readonly HighWate
 
 /**
  * [APP-32] [APP-33] Returns why the state may be neither continued, signed nor queried. Undefined if it is fine.
- *   repair        A repair changes a block at or below a mark that still binds. The node does not follow that repair.
- *   overtaken     The state contains a block that a repair has changed since. The state must be rebuilt.
+ *   patch         A patch changes a block at or below a mark that still binds. The node does not follow that patch.
+ *   overtaken     The state contains a block that a patch has changed since. The state must be rebuilt.
  *   contradicts   The state is at the height of a mark, and has another hash. Or it is a snapshot that has skipped a
  *                 disputed mark, and so may come from the other side of a split.
  */
 export function statePause(marks: readonly HighWaterMark[], app: ExecutedState, documents: Documents) {
-  if (marks.some((mark) => mark.height >= firstChanged(documents, mark.epoch))) return 'repair';
+  if (marks.some((mark) => mark.height >= firstChanged(documents, mark.epoch))) return 'patch';
   if (app.height >= firstOvertaken(app, documents)) return 'overtaken';
   if (app.noted === null && marks.some((mark) => mark.isDisputed && mark.height < app.height)) return 'contradicts';
   const own = hashAt(app, app.height);

@@ -2,22 +2,22 @@
 // height, or their states would diverge. So the epoch document names the application, with the first block it applies
 // to.
 //
-// That block is normally the first one of the epoch. A repair names an earlier block, and so also replaces the version
+// That block is normally the first one of the epoch. A patch names an earlier block, and so also replaces the version
 // for blocks that are already decided. So `appAt` searches backwards from the latest document, not from the block's own
 // epoch.
 //
-// A skip is a repair of another kind: it keeps one transaction from the application, from a block on.
+// A skip is a patch of another kind: it keeps one transaction from the application, from a block on.
 // A document has only the skips that began its epoch, so no number of skips can fill it. `skippedAt` adds them up.
 //
 // The reasons for this design:
 //   - A switch is a control transaction, so it needs no running application. It holds no statements of members, as a
 //     switch of rules does: a member that lacks the version still votes, so the order is never at risk.
-//   - The first block of a repair or a skip stands in the epochs. So it is the same for all nodes, and survives
+//   - The first block of a patch or a skip stands in the epochs. So it is the same for all nodes, and survives
 //     backups, pruning and recoveries. The tool chooses that block (cli/reconfigure/app-plan.ts), but safety rests on
 //     the members (protocol/app/signing.ts), because reports grow old and operators may lie.
 //   - Code with a higher version runs before the switch. Otherwise the second upgraded member of four would end all
 //     proofs. `synod app check` tests its old blocks beforehand, and the comparison of hashes does so afterwards.
-//   - Skips exist because a repair with new code takes hours, and the operators of a stock program cannot write one.
+//   - Skips exist because a patch with new code takes hours, and the operators of a stock program cannot write one.
 //   - A skip names bytes, and lasts. If it named a position, anybody could order the same bytes again. A hash also
 //     reaches a transaction that the application has deferred. The price is that each node hashes every transaction
 //     once more.
@@ -38,7 +38,7 @@ export interface AppVersion {
 }
 
 export interface NamedApp extends AppVersion {
-  /** The first block to which this applies. It is in an earlier epoch after a repair, and after any other change. */
+  /** The first block to which this applies. It is in an earlier epoch after a patch, and after any other change. */
   readonly from: number;
 }
 

@@ -401,7 +401,7 @@ export abstract class CrashCore extends Shell implements Core {
   }
 
   protected override get ownState() {
-    // The cast is safe: loadSnapshot passes an object with the fields of dump().
+    // The cast is safe: loadKeyframe passes an object with the fields of dump().
     return { dump: () => this.dump(), load: (fields: unknown) => this.load(fields as never) };
   }
 }

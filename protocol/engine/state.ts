@@ -2,7 +2,7 @@
 // crash/state.ts extend it.
 //
 // The state is in memory only. A change survives a crash only if a rule also puts a record or a pledge into `out`. A
-// snapshot includes the fields by their names (recording/state-snapshot.ts).
+// keyframe includes the fields by their names (recording/state-keyframe.ts).
 
 import type { Sha256 } from '../../crypto/provider.ts';
 import type { Certificate } from '../base/certificate.ts';
@@ -26,7 +26,7 @@ import { UplinkBudget } from './budget.ts';
 import type { CatchUp } from './catch-up.ts';
 import type { ChainState, Extension } from './chain-state.ts';
 import { Checkpoints } from './checkpoints.ts';
-import { CoreOutbox } from './outbox.ts';
+import { CoreOutput } from './output.ts';
 import { Pacing } from './pacing.ts';
 import { Paths } from './paths.ts';
 import { Pool } from './pool.ts';
@@ -59,7 +59,7 @@ export interface SharedState {
   /** How far the wall clock is ahead of `now` (engine/wall-clock.ts). */
   wallAheadMs: number;
   stalls: StallsView;
-  out: CoreOutbox;
+  out: CoreOutput;
   readonly chainState: ChainState;
   readonly checkpoints: Checkpoints;
   readonly catchUp: CatchUp;
@@ -110,7 +110,7 @@ export function newSharedState(options: CoreOptions, inherited: ChainState | nul
     sweptAt: now,
     wallAheadMs: 0,
     stalls: noStalls,
-    out: new CoreOutbox(),
+    out: new CoreOutput(),
     chainState,
     checkpoints: new Checkpoints(votes, parameters.checkpointInterval, start.height),
     catchUp,

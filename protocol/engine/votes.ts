@@ -139,7 +139,7 @@ export class VoteBox {
   }
 
   /**
-   * Returns the fields as plain values (recording/snapshot.ts), and `load` restores them.
+   * Returns the fields as plain values (recording/keyframe.ts), and `load` restores them.
    * All state classes follow this pattern.
    */
   dump() {

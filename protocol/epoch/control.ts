@@ -56,9 +56,9 @@ export type Change =
   | { readonly change: 'suspend-member' | 'resume-member'; readonly name: string }
   /** [GRANT-1] An empty list opens the chain. */
   | { readonly change: 'set-issuers'; readonly issuers: readonly Bytes[] }
-  /** [APP-28] With `from`, the change is a *repair*, which also applies to blocks that are already decided. */
+  /** [APP-28] With `from`, the change is a *patch*, which also applies to blocks that are already decided. */
   | { readonly change: 'set-app'; readonly app: AppVersion; readonly from: Height | null }
-  /** [APP-47] A repair that keeps one transaction from the application. */
+  /** [APP-47] A patch that keeps one transaction from the application. */
   | ({ readonly change: 'skip-transaction' } & Skip)
   | { readonly change: 'set-parameter'; readonly parameter: keyof Parameters; readonly value: number }
   | { readonly change: 'set-policy'; readonly policy: Policy }
@@ -73,8 +73,8 @@ export type Change =
 
 export type Recovery = Extract<Change, { readonly change: 'recover' }>;
 
-/** [APP-32] Returns the first block of a repair, or null for any other change. */
-export const repairFrom = (change: Change): number | null => ('from' in change ? change.from : null);
+/** [APP-32] Returns the first block of a patch, or null for any other change. */
+export const patchFrom = (change: Change): number | null => ('from' in change ? change.from : null);
 
 /** The part that operators sign. Valid until the next agreed epoch (EPO-34), and up to a given height. */
 export interface ControlBody {

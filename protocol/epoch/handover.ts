@@ -9,11 +9,11 @@
 //
 // A handover also says how far earlier statements about the application's state remain true. That is `revokedFrom`:
 //   ordinary end  the next epoch's first block, about which no earlier epoch may speak
-//   repair        the first block that the application executes anew (APP-28), or from which it skips (APP-47)
+//   patch        the first block that the application executes anew (APP-28), or from which it skips (APP-47)
 //   recovery      the ended epoch's first block. The base may be a prepared block, from another branch than a decided
 //                 one.
 //
-// Example: block 500 ends epoch 2 with a repair from block 480. The handover names epoch 3, the same four keys, a
+// Example: block 500 ends epoch 2 with a patch from block 480. The handover names epoch 3, the same four keys, a
 // quorum of 3, and 480. A saved outcome with statements for block 479 stays valid, and one for block 480 does not.
 
 import type { Bytes } from '../../crypto/bytes.ts';

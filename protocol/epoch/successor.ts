@@ -38,7 +38,7 @@ import { appField, appValues } from '../chain/app.ts';
 import { type BlockHeader, blockHash, decodeHeader, NO_HANDOVER } from '../chain/block.ts';
 import { type Genesis, type GenesisProblem, issuersField, parameterProblem } from '../chain/genesis.ts';
 import { MEMBERS_MAX } from '../wire/fields.ts';
-import { type Change, type Control, type ControlBody, type Recovery, recoveryIn, repairFrom } from './control.ts';
+import { type Change, type Control, type ControlBody, patchFrom, type Recovery, recoveryIn } from './control.ts';
 import {
   agreedOf,
   type EpochDocument,
@@ -328,9 +328,9 @@ function draftOf(epoch: EpochDocument, body: Pick<ControlBody, 'epoch' | 'change
   const isRecovery = recoveryIn(body) !== null;
   for (const [index, change] of body.changes.entries()) {
     if (isRecovery && index === 0) continue;
-    // [PRF-4] An epoch without blocks could otherwise sign a repaired state that no later handover revokes.
-    if (isRecovery && repairFrom(change) !== null)
-      return refuse('control-recovery', `changes.${index}`, 'a repair must be ordered after the recovery');
+    // [PRF-4] An epoch without blocks could otherwise sign a patched state that no later handover revokes.
+    if (isRecovery && patchFrom(change) !== null)
+      return refuse('control-recovery', `changes.${index}`, 'a patch must be ordered after the recovery');
     if (change.change === 'set-rules' && body.changes.length > 1)
       return refuse('control-rules', `changes.${index}`, 'a change of the rules must be the only change');
     const at = `changes.${index}`;

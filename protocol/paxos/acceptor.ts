@@ -139,7 +139,7 @@ export class Acceptor {
     if (ballot < this.promised) return false;
     this.#raise(host, ballot);
     const working = this.#working;
-    const decided = asHeight(Math.max(host.chainState.height, working?.floor ?? 0));
+    const decided = asHeight(Math.max(host.chainState.height, working?.cutoff ?? 0));
     const accepted = [...this.#accepted]
       .filter(([slot]) => slot > decided)
       .sort(([a], [b]) => a - b)
@@ -224,11 +224,11 @@ export class Acceptor {
   /**
    * [CHP-3] Records a working set, and confirms it once it is durable. Returns false if a higher ballot was promised.
    */
-  configure(host: AcceptorHost, { ballot, floor, members }: WorkingSet, leader: ReplicaId): boolean {
+  configure(host: AcceptorHost, { ballot, cutoff, members }: WorkingSet, leader: ReplicaId): boolean {
     if (ballot < this.promised) return false;
     this.#raise(host, ballot);
     if (this.#working?.ballot !== ballot) {
-      this.#working = { ballot, floor, members };
+      this.#working = { ballot, cutoff, members };
       this.#write(host);
     }
     const to = leader === host.self ? { broadcast: false } : { to: leader };

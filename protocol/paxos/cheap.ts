@@ -9,8 +9,9 @@
 //   1. Phase 1. The leader needs promises from a majority, and from one member of the latest working set that they
 //      report.
 //   2. The leader completes the open slots with any majority, auxiliaries included.
-//   3. The leader announces a new working set. The set's *floor* is the leader's decided height. Each member records
-//      the set when it has decided up to the floor. Then the others record it, and the auxiliaries forget their values.
+//   3. The leader announces a new working set. The set's *cutoff* is the leader's decided height. Each member records
+//      the set when it has decided up to the cutoff. Then the others record it, and the auxiliaries forget their
+//      values.
 //   4. When all its members and a majority have recorded the set, it is *in force*, and new values are proposed.
 //
 // If a member fails, or a main returns, the leader starts a new ballot.
@@ -24,7 +25,7 @@
 // has no room for such a command.
 //
 // Example: node-0 and node-1 are mains, and node-2 is the auxiliary. node-1 crashes while slot 7 is open. node-0 starts
-// a new ballot, and completes slot 7 with node-2. Both record a working set of node-0 alone, with the floor 7. node-2
+// a new ballot, and completes slot 7 with node-2. Both record a working set of node-0 alone, with the cutoff 7. node-2
 // forgets slot 7, and node-0 goes on alone.
 
 import { mainsOf } from '../base/modes.ts';
@@ -100,12 +101,12 @@ export class CheapPaxos extends MultiPaxos {
 
   /**
    * [CHP-6] An auxiliary's head does not advance,
-   * so it takes a bounded number of slots above its head and the working set's floor.
+   * so it takes a bounded number of slots above its head and the working set's cutoff.
    */
   protected override takes(slot: Height): boolean {
     if (!this.#isAuxiliary) return super.takes(slot);
     const { working } = this.acceptor;
-    return slot > Math.max(working?.floor ?? 0, this.s.chainState.height) && this.acceptor.open < PROMISED_SLOTS_MAX;
+    return slot > Math.max(working?.cutoff ?? 0, this.s.chainState.height) && this.acceptor.open < PROMISED_SLOTS_MAX;
   }
 
   /** An auxiliary decides nothing, so it has no read points. */
@@ -144,11 +145,11 @@ export class CheapPaxos extends MultiPaxos {
     return this.#inForce && (this.#asked?.members.every((member) => backers.has(member)) ?? false);
   }
 
-  /** [CHP-4] Requires a majority, or the ballot's whole working set if the slot is above its floor. */
+  /** [CHP-4] Requires a majority, or the ballot's whole working set if the slot is above its cutoff. */
   protected override chooses(voters: readonly ReplicaId[], slot: Height, cast: Cast): boolean {
     if (super.chooses(voters, slot, cast)) return true;
     const { working } = this.acceptor;
-    if (working === null || working.ballot !== cast.ballot || slot <= working.floor) return false;
+    if (working === null || working.ballot !== cast.ballot || slot <= working.cutoff) return false;
     return working.members.every((member) => voters.includes(member));
   }
 
@@ -176,7 +177,7 @@ export class CheapPaxos extends MultiPaxos {
     if (!this.isFree || this.proposer.proposals.size > 0) return;
     const members = this.#mains.filter((main) => main === s.self || this.#isWell(main));
     const { ballot } = this.proposer;
-    this.#lastAsked = { ballot, floor: s.chainState.height, members, noted: new Set(), inForce: false };
+    this.#lastAsked = { ballot, cutoff: s.chainState.height, members, noted: new Set(), inForce: false };
     this.#askedAt = s.now;
     this.acceptor.configure(s, this.#lastAsked, s.self);
     this.#sayAsked();
@@ -185,12 +186,12 @@ export class CheapPaxos extends MultiPaxos {
   #sayAsked(): void {
     const { s } = this;
     if (this.#asked === null || this.#inForce) return;
-    const { ballot, floor, members, noted } = this.#asked;
+    const { ballot, cutoff, members, noted } = this.#asked;
     const membersNoted = members.every((member) => noted.has(member));
     // An auxiliary forgets its values when it records the set, so ask it only after all members have confirmed.
     const missing = s.members.map(({ id }) => id).filter((id) => id !== s.self && !noted.has(id));
     const to = missing.filter((id) => membersNoted || members.includes(id));
-    for (const id of to) s.out.say(id, { kind: 'configure', epoch: s.epoch, ballot, floor, members });
+    for (const id of to) s.out.say(id, { kind: 'configure', epoch: s.epoch, ballot, cutoff, members });
   }
 
   /** [CHP-3] Counts a confirmation of the working set. The set is in force with all its members and a majority. */
@@ -208,18 +209,18 @@ export class CheapPaxos extends MultiPaxos {
     this.s.mayPropose = true;
   }
 
-  /** [CHP-3] Records the leader's working set. An auxiliary then forgets its values up to the floor. */
+  /** [CHP-3] Records the leader's working set. An auxiliary then forgets its values up to the cutoff. */
   #onConfigure(message: Configure, sender: ReplicaId): void {
     const { s, acceptor } = this;
     this.sawBallot(message.ballot);
-    // A member records the set only when it has decided up to the floor. Until then the leader retransmits.
-    if (message.members.includes(s.self) && s.chainState.height < message.floor) return;
+    // A member records the set only when it has decided up to the cutoff. Until then the leader retransmits.
+    if (message.members.includes(s.self) && s.chainState.height < message.cutoff) return;
     if (!acceptor.configure(s, message, sender)) return this.reject(sender);
     this.heardLeader(message.ballot);
     this.learner.recount(this.isChosen);
     if (!this.#isAuxiliary) return;
-    acceptor.forsake(s, message.floor);
-    for (const [key, { block }] of s.known) if (block.header.height <= message.floor) s.known.delete(key);
+    acceptor.forsake(s, message.cutoff);
+    for (const [key, { block }] of s.known) if (block.header.height <= message.cutoff) s.known.delete(key);
   }
 
   #isWell(main: ReplicaId): boolean {

@@ -23,14 +23,14 @@ export interface PaxosHardState {
 const VERSION = 0x21;
 /** The version, the epoch and the promised ballot. */
 const PLAIN_BYTES = 1 + 8 + 8;
-/** A working set's ballot and floor. One byte for each member follows. */
+/** A working set's ballot and cutoff. One byte for each member follows. */
 const WORKING_BYTES = 8 + 8;
 
 export function encodeHardState({ epoch, promised, working }: PaxosHardState): Bytes {
   const size = PLAIN_BYTES + (working === null ? 0 : WORKING_BYTES + working.members.length);
   const writer = new LayoutWriter(size).u8(VERSION).u64(epoch).u64(promised);
   if (working === null) return writer.done();
-  writer.u64(working.ballot).u64(working.floor);
+  writer.u64(working.ballot).u64(working.cutoff);
   for (const member of working.members) writer.u8(member);
   return writer.done();
 }
@@ -44,7 +44,7 @@ export function decodeHardState(bytes: Bytes): PaxosHardState | undefined {
   const promised = asView(reader.u64());
   if (bytes.length === PLAIN_BYTES) return { epoch, promised, working: null };
   const ballot = asView(reader.u64());
-  const floor = asHeight(reader.u64());
+  const cutoff = asHeight(reader.u64());
   const members = Array.from({ length: bytes.length - PLAIN_BYTES - WORKING_BYTES }, () => asReplicaId(reader.u8()));
-  return { epoch, promised, working: { ballot, floor, members } };
+  return { epoch, promised, working: { ballot, cutoff, members } };
 }

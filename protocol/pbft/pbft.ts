@@ -69,7 +69,7 @@ import { newSharedState } from '../engine/state.ts';
 import { Turnout } from '../engine/turnout.ts';
 import { Tally } from '../engine/votes.ts';
 import type { BundleExplanation, Explanation, HeightExplanation } from '../explanation.ts';
-import type { SnapshotRefusal } from '../recording/snapshot.ts';
+import type { KeyframeRefusal } from '../recording/keyframe.ts';
 import { type ProtocolInput, Shell } from '../shell.ts';
 import type { ReplicaMessage, ReplicaPledge, Verified } from '../wire/replica-messages.ts';
 import { isOtherNewView, isOtherViewChange, onShownVotes, proofIn, show } from './accuse.ts';
@@ -388,9 +388,9 @@ export class Pbft extends Shell implements Core {
    * Restores a core from untrusted bytes, or returns why they are invalid.
    * For inspection only, never for a replica that votes.
    */
-  static restore(options: CoreOptions, snapshot: Bytes): Pbft | SnapshotRefusal {
+  static restore(options: CoreOptions, keyframe: Bytes): Pbft | KeyframeRefusal {
     const nothing: CoreRecovery = { log: null, guard: { view: asView(0), led: null, lock: null } };
-    return new Pbft(options, nothing, asMillis(0)).restored(snapshot);
+    return new Pbft(options, nothing, asMillis(0)).restored(keyframe);
   }
 }
 

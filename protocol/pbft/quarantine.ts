@@ -14,7 +14,7 @@
 //      the lock. Then the replica votes again.
 //
 // Invariants:
-//   - In quarantine the outbox drops every pledge, and the replica counts among the f faulty ones.
+//   - In quarantine the output drops every pledge, and the replica counts among the f faulty ones.
 //   - Every height comes from a certificate, so a liar cannot raise the bound. A liar can show too little, but an
 //     honest answer makes up for that.
 //   - Each new vote has a higher view and a greater height than every forgotten vote, so the two cannot conflict.
@@ -128,7 +128,7 @@ export interface Readmission {
   readonly height: Height;
 }
 
-/** [REC-1] Starts the quarantine. From now on the outbox drops every pledge. */
+/** [REC-1] Starts the quarantine. From now on the output drops every pledge. */
 export function beginQuarantine(s: PbftState, { nonce, abstained }: QuarantineStart): void {
   s.quarantine = {
     nonce,

@@ -14,12 +14,13 @@
 // A replica's own reasons are mainly these: the primary is silent, decides nothing, does not open its view, or is late
 // too often. A primary is *late* while something has waited for longer than the *allowance*. That is either an
 // undecided block, or a batch of bundles that is due in some member's lane (lanes.ts).
-// One account adds up the late time, and subtracts half of the other time. A full account is a suspicion. So no
-// batch waits longer than the allowance and the account together, and a primary is on time for two thirds of its reign.
+// One delay counter adds up the late time, and subtracts half of the other time. A full delay counter is a suspicion.
+// So no batch waits longer than the allowance and the delay counter together, and a primary is on time for two thirds
+// of its reign.
 //
 // The allowance follows from the round trips to the other backups, and from this replica's own processor. The primary
-// can at most make it follow a farther backup. The account belongs to the primary and not to the epoch, so a new epoch
-// does not clear it. A replica counts neither its own stalls, nor time in which it sees no quorum.
+// can at most make it follow a farther backup. The delay counter belongs to the primary and not to the epoch, so a new
+// epoch does not clear it. A replica counts neither its own stalls, nor time in which it sees no quorum.
 //
 // A timeout alone cannot stop a primary that meets it and orders almost nothing: T must tolerate the slowest honest
 // moment, and the attacker stays just below T. Round trips grow with distance, as an honest primary's delay does. The
@@ -41,7 +42,7 @@ import { isPrimary, isWaiting, type PbftState, primaryOf, seesQuorum } from './s
  * the way of a bundle, a block before it, and a fetch.
  */
 const ALLOWED = { timeoutsMin: 0.6, timeoutsMax: 4, roundTrips: 3.5 } as const;
-/** The allowance and a full account are this many T together. */
+/** The allowance and a full delay counter are this many T together. */
 const PATIENCE_TIMEOUTS = 15;
 /** [PBFT-VC-1] If a member lacks a batch of an undecided block, the relays get this many T. */
 const RELAY_TIMEOUTS = 2;
@@ -56,7 +57,7 @@ const MEMORY_TIMEOUTS = 120;
 const READMISSION = { waitTimeouts: 8, gapTimeouts: 64 } as const;
 
 export class Suspicion {
-  /** [PACE-2] The account of the current primary, in ms, and the time of its last update. */
+  /** [PACE-2] The delay counter of the current primary, in ms, and the time of its last update. */
   lateMs = 0;
   keptTo: Millis;
   /** [PACE-1] The allowance in ms, and since when something waits. Both are as of the last step. */
@@ -85,7 +86,7 @@ export class Suspicion {
 }
 
 /**
- * [PACE-2] Returns the full account, in ms.
+ * [PACE-2] Returns the full delay counter, in ms.
  * It grows with the timeout, so that a network whose rounds take longer than 15 T still decides.
  */
 export const lateMsMax = (s: PbftState): number => PATIENCE_TIMEOUTS * timeoutOf(s) - s.suspicion.allowedMs;
@@ -129,7 +130,7 @@ function allowanceOf(s: PbftState): number {
 }
 
 /**
- * [PACE-2] Accounts for the time since the last step.
+ * [PACE-2] Delay counters for the time since the last step.
  * Runs before the inputs, while the state is still that of the elapsed time.
  */
 export function keepAccount(s: PbftState): void {

@@ -3,10 +3,10 @@
 // The problem. An operator wants to know why a replica did something, after the fact and on another machine. A core is
 // deterministic, so its state at one moment and its inputs since then are enough to repeat every step, without keys. A
 // recording therefore has two kinds of data:
-//   a snapshot  the core's whole state, at the start of a segment (state-snapshot.ts, snapshot.ts, snapshot-writer.ts)
+//   a keyframe  the core's whole state, at the start of a segment (state-keyframe.ts, keyframe.ts, keyframe-writer.ts)
 //   steps       the time and the inputs of each call, and a 32-bit digest of the Ready that the core returned
 //
-// A replay cannot start from the log instead of a snapshot, because a restart forgets votes, the pool and timers.
+// A replay cannot start from the log instead of a keyframe, because a restart forgets votes, the pool and timers.
 //
 // Outputs are not stored. A replay computes them again and compares the digests, so it finds the first step that
 // differs.
@@ -34,7 +34,7 @@ import {
 } from '../wire/codec.ts';
 import { GrowingWriter } from '../wire/cursor.ts';
 import { asVerified, type ReplicaMessage, type ReplicaPledge, type SignedMessage } from '../wire/replica-messages.ts';
-import { decodeSnapshot, encodeSnapshot } from './snapshot.ts';
+import { decodeKeyframe, encodeKeyframe } from './keyframe.ts';
 
 /** One call of a core. */
 export interface RecordedStep {
@@ -49,7 +49,7 @@ export interface RecordingRefusal {
 
 /**
  * Frequent inputs are stored as their wire bytes.
- * Small, rare ones (`other`) use the snapshot encoding, which also covers new input types.
+ * Small, rare ones (`other`) use the keyframe encoding, which also covers new input types.
  */
 const TAG = { other: 0, message: 1, own: 2, bundle: 3 } as const;
 
@@ -112,7 +112,7 @@ function writeInput(input: Input, writer: GrowingWriter, large: Bytes[]): void {
       writer.bin(input.bundle.signature);
       return;
     default:
-      writer.array(2).uint(TAG.other).bin(encodeSnapshot(input));
+      writer.array(2).uint(TAG.other).bin(encodeKeyframe(input));
   }
 }
 
@@ -187,7 +187,7 @@ function inputIn([tag, ...fields]: readonly WireValue[], behind: Behind, context
 
 /** Decodes an `other` input, with few checks. An unknown type makes the core throw, and the replay reports that. */
 function otherIn(bytes: Bytes, context: WireContext): Input | undefined {
-  const decoded = decodeSnapshot(bytes, context);
+  const decoded = decodeKeyframe(bytes, context);
   if ('refused' in decoded || typeof decoded.value !== 'object' || decoded.value === null) return undefined;
   const { value } = decoded;
   if (!('type' in value) || typeof value.type !== 'string' || Object.hasOwn(TAG, value.type)) return undefined;

@@ -12,7 +12,7 @@
 // A key that leaves and returns does not count, since nobody answered for it in between. So an outdated proof stays
 // outdated, whatever a verifier learns later.
 //
-// Honest signatures can become false too: a recovery may drop blocks, and a repair executes blocks anew. So a statement
+// Honest signatures can become false too: a recovery may drop blocks, and a patch executes blocks anew. So a statement
 // counts only below the `revokedFrom` of every later handover. A certificate needs an inclusion proof after a recovery.
 //
 // Example: a, b and c of four members sign an outcome in epoch 0. Epoch 1 upgrades the ledger, and epoch 2 replaces the

@@ -30,7 +30,7 @@ export function describeMessage(message: ReplicaMessage): string {
   if (message.kind === 'accepted' || message.kind === 'fast-accepted')
     parts.push(...message.positions.map(({ slot, hash }) => `slot ${slot} ${short(hash)}`));
   if (message.kind === 'promise') parts.push(`decided ${message.decided}, ${message.accepted.length} accepted above`);
-  if (message.kind === 'configure') parts.push(`members ${message.members.join(', ')} above ${message.floor}`);
+  if (message.kind === 'configure') parts.push(`members ${message.members.join(', ')} above ${message.cutoff}`);
   if (message.kind === 'open-round') parts.push(`from slot ${message.from}`);
   if (message.kind === 'request-vote') parts.push(`log ends at ${message.last} of term ${message.lastTerm}`);
   if (message.kind === 'vote') parts.push(`for ${message.candidate}`);

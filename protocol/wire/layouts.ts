@@ -75,16 +75,16 @@ export const admissionCodes = [
   'queued',
 ] as const satisfies readonly BundleAdmission['code'][];
 
-/** A list of tuples whose slots rise, starting above `floor`. */
+/** A list of tuples whose slots rise, starting above `cutoff`. */
 function slots<M extends { readonly slot: Height }, Before>(
   layout: Layout<M>,
   bounds: ListBounds,
-  floor: (before: Before) => number,
+  cutoff: (before: Before) => number,
 ): Field<readonly M[], Before> {
   const tuple = new Tuple(layout);
   return {
     read(f, name, before) {
-      let last = floor(before);
+      let last = cutoff(before);
       return f.tuples(name, bounds, tuple.length, (item) => {
         const value = tuple.readInline(item);
         if (value.slot <= last) item.problem.note('field-out-of-range', `${name}.slot`);
@@ -136,7 +136,7 @@ const vote = { epoch: epoch(), view: view(), height: height(1), hash };
 const chunkAt = { height: height(1), chunk: uint(0xffff_ffff) };
 const chunk = { bytes: bytes(0, limit.STATE_CHUNK_BYTES_MAX), proof: hashes(limit.PROOF_HASHES_MAX) };
 const checkpointProof = { checkpoint: checkpointCertificate, headerBytes: header };
-const working = { ballot: view(1), floor: height(), members };
+const working = { ballot: view(1), cutoff: height(), members };
 const accepted = {
   ...ballot,
   positions: slots<AcceptedMessage['positions'][number], unknown>(

@@ -376,10 +376,10 @@ export interface AcceptedMessage {
   readonly positions: readonly { readonly slot: Height; readonly hash: Hash }[];
 }
 
-/** Cheap Paxos: the mains that decide together in this ballot, above `floor`. Each holds all blocks up to `floor`. */
+/** Cheap Paxos: the mains that decide together in this ballot, above `cutoff`. Each holds all blocks up to `cutoff`. */
 export interface WorkingSet {
   readonly ballot: View;
-  readonly floor: Height;
+  readonly cutoff: Height;
   /** At least one id, in strictly ascending order. */
   readonly members: readonly ReplicaId[];
 }

@@ -44,7 +44,7 @@ function* areSound(units: Iterable<Unit>, see = (_: Unit) => {}): Generator<void
 }
 
 /**
- * Checks the write-ahead logs and the manifest. `lastKey` is the journal entry of the last durable batch.
+ * Checks the write-ahead logs and the manifest. `lastKey` is the journal entry of the last durable write batch.
  * `isComplete` is false if no write-ahead log has that entry, which is normal after the engine has written a table.
  */
 export async function* checkWriteAhead(folder: string, lastKey: Bytes | undefined) {

@@ -6,7 +6,7 @@
 // abort the process on a changed key. But those files may hold the only sound copy of a block.
 //
 // Both kinds of file consist of *units* with a CRC-32C each:
-//   a write-ahead log   A unit is one batch. It is stored in fragments, none of which crosses a boundary of 32 KiB.
+//   a write-ahead log   A unit is one write batch. It is stored in fragments, none of which crosses a boundary of 32 KiB.
 //   a table             A unit holds about 4 KiB of sorted records. An index at the end of the file lists the units.
 //
 // A unit is parsed only if its checksum fits, after a correction of at most one bit. Users choose the bytes of bodies,
@@ -98,7 +98,7 @@ const PAGE_BYTES = 32 << 10;
 /** A fragment begins with its checksum, its length in two bytes, and its type. The checksum covers the type too. */
 const TYPE_AT = 6;
 const fragment = { whole: 1, first: 2, last: 4 };
-/** A batch begins with the sequence of its first record, and the number of records. */
+/** A write batch begins with the sequence of its first record, and the number of records. */
 const BATCH_HEADER_BYTES = 12;
 const LOG_NUMBER_TAG = 2;
 

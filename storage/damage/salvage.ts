@@ -75,7 +75,7 @@ export async function openSalvage(folder: string, chain: Chain): Promise<Salvage
     const records = isTable(name)
       ? [...tableUnits(file)].flatMap((unit) => [...tableRecords(unit)])
       : [...logUnits(file)].flatMap((unit) => [...batchRecords(unit)]);
-    // A corrected unit and a joined batch are copies, and have no location in the file.
+    // A corrected unit and a joined write batch are copies, and have no location in the file.
     const locate = ({ buffer, byteOffset, length }: Bytes) =>
       length > INLINE_BYTES_MAX && buffer === file.buffer ? `${name} ${byteOffset - file.byteOffset} ${length}` : null;
     await index.write(records.flatMap((record) => indexed(record, locate(record.value))));
@@ -196,7 +196,8 @@ export class Salvage {
 
   /**
    * [DMG-6] Returns the last journal entry, if it descends from the highest of these positions without a break, and if
-   * the journal contradicts none of them. Otherwise returns null: later batches may be lost, or this is another log.
+   * the journal contradicts none of them. Otherwise returns null: later write batches may be lost, or this is another
+   * log.
    */
   async lastEntry(floors: readonly LogPosition[]): Promise<JournalEntry | null> {
     const { sha256, chainId } = this.#chain;

@@ -167,6 +167,6 @@ t.test('[PRF-2] no replica accepts a block, and no verifier an end, that names o
   const base = recovering(world.epoch, block.headerBytes, certificate);
   t.has(judged([...base, rekey('d', 'd2')]), { field: 'changes.0.handoverHash' }, 'the hash lacks the new key');
   const app = { name: 'notes', version: 2, code: '00'.repeat(32), settings: '{}' };
-  const repair = { change: 'set-app', app, from: asHeight(1) } as const;
-  t.has(judged([...base, repair]), { refused: 'control-recovery', field: 'changes.1' }, '[PRF-4] no repair');
+  const patch = { change: 'set-app', app, from: asHeight(1) } as const;
+  t.has(judged([...base, patch]), { refused: 'control-recovery', field: 'changes.1' }, '[PRF-4] no patch');
 });

@@ -1,5 +1,5 @@
 // One node's comparison of application hashes, against scripted members:
-// splits, repairs, restarts, and members that lag or never answer.
+// splits, patches, restarts, and members that lag or never answer.
 
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';

@@ -167,13 +167,13 @@ async function node(dataDir: string) {
         app: pauses.execution,
       }),
     );
-  const repair = (from: number) =>
+  const patch = (from: number) =>
     documents.push({
       epoch: documents.length,
       start: { height: 9 },
       app: { name: 'app', version: 2, code: 'code', settings: '{}', from },
     });
-  return { highWaterMarks, pauses, opened, mayExecute, run, signable, repair };
+  return { highWaterMarks, pauses, opened, mayExecute, run, signable, patch };
 }
 
 t.test('APP-33: a replay signs nothing until it has reached the signed state, and stops at another one', async (t) => {
@@ -193,25 +193,25 @@ t.test('APP-33: a state passes a contradicted mark only when no crash can bring 
   t.equal(await run(7, 'other'), 7);
 });
 
-t.test('APP-32: a repair ends a state that has run beyond it, and is refused below a certified one', async (t) => {
+t.test('APP-32: a patch ends a state that has run beyond it, and is refused below a certified one', async (t) => {
   const results = [];
   for (const from of [5, 7, 8]) {
-    const { run, repair, opened, pauses, signable, highWaterMarks } = await node(testdir(t));
+    const { run, patch, opened, pauses, signable, highWaterMarks } = await node(testdir(t));
     certify(highWaterMarks, 5);
     await run(7);
-    repair(from);
+    patch(from);
     await opened();
     results.push([await run(9), pauses.pauseReason, signable().length]);
   }
   t.same(results, [
-    [7, 'repair', 0],
+    [7, 'patch', 0],
     [7, 'overtaken', 0],
     [9, undefined, 3],
   ]);
-  const { run, repair, pauses, highWaterMarks } = await node(testdir(t));
+  const { run, patch, pauses, highWaterMarks } = await node(testdir(t));
   await run(7);
   certify(highWaterMarks, 5);
-  repair(5);
+  patch(5);
   certify(highWaterMarks, 9, 1);
   t.equal(pauses.pauseReason, 'overtaken', 'the others have followed');
 });

@@ -43,7 +43,7 @@ t.test('DRV-1: a genesis file must have its hash, and a wrong switch brings no e
 
   const settingsOf = settingsReader(JSON.stringify(settings), readSettings);
   t.equal(settingsOf(JSON.stringify({ ...settings, idleSeconds: 9 })).idleSeconds, 9);
-  t.throws(() => settingsOf('{"idleSeconds":9}'), /--repair.*settings.chainId/);
+  t.throws(() => settingsOf('{"idleSeconds":9}'), /--patch.*settings.chainId/);
 });
 
 t.test('wrong settings are named by their field', async (t) => {

@@ -2,7 +2,7 @@
 // Suite: long, 30 s.
 
 import t from 'tap';
-import type { NetworkSnapshot, Update } from '../../daemon/inspect/reports/feed.ts';
+import type { NetworkOverview, Update } from '../../daemon/inspect/reports/feed.ts';
 import type { ToldIncidents } from '../../daemon/inspect/reports/incidents.ts';
 import { eventually } from '../support/eventually.ts';
 import { EpochNet } from '../support/hosts/epoch-net.ts';
@@ -29,15 +29,15 @@ t.test('[CON-3] the headline names each outage, and no honest member is accused'
   await program.printed('/#');
   const url = /http:[^#]+(?=\/#)/.exec(program.stdout)![0];
   const read = async (base = url): Promise<Update> => (await described(`${base}/v1/events`)).body;
-  const shows = async (words: RegExp, also = (_: NetworkSnapshot) => true) => {
-    let snapshot!: NetworkSnapshot;
+  const shows = async (words: RegExp, also = (_: NetworkOverview) => true) => {
+    let overview!: NetworkOverview;
     const matches = async () => {
-      ({ snapshot } = await read());
-      return words.test(snapshot.headline) && also(snapshot);
+      ({ overview } = await read());
+      return words.test(overview.headline) && also(overview);
     };
-    await eventually(String(words), matches).finally(() => t.comment(snapshot?.headline));
-    t.same(snapshot.accusations, []);
-    return snapshot;
+    await eventually(String(words), matches).finally(() => t.comment(overview?.headline));
+    t.same(overview.accusations, []);
+    return overview;
   };
   const signal = (name: string, which: NodeJS.Signals) => net.nodes.get(name)?.child.kill(which);
 
@@ -69,7 +69,7 @@ t.test('[CON-3] the headline names each outage, and no honest member is accused'
   const { primary } = await shows(/^healthy/, ({ epoch, changes }) => epoch === 1 && changes.length === 0);
 
   signal(primary!, 'SIGKILL');
-  await shows(new RegExp(`^degraded.*${primary}`), (snapshot) => snapshot.primary !== primary);
+  await shows(new RegExp(`^degraded.*${primary}`), (overview) => overview.primary !== primary);
 
   // The members agree on the incident. An HTTP API alone gives a claim.
   const isConfirmed = ({ who, accordingTo }: ToldIncidents['incidents'][number]) =>

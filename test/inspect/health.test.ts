@@ -4,7 +4,7 @@
 // Suite: long, background, 10 s.
 
 import t from 'tap';
-import type { NetworkSnapshot } from '../../daemon/inspect/reports/feed.ts';
+import type { NetworkOverview } from '../../daemon/inspect/reports/feed.ts';
 import type { SelfReport } from '../../daemon/inspect/reports/self-report.ts';
 import { SETTLE_MS, Steady } from '../../daemon/inspect/reports/steady.ts';
 import { diagnose } from '../../daemon/inspect/why/diagnosis.ts';
@@ -41,7 +41,7 @@ const LOST_MS = overdueMs(T) + 750;
 const HEADINGS_MAX = 5;
 const LIES_PER_RUN = Number(process.env.LIES ?? 2);
 
-/** The causes that must head the snapshot for a health checker that reaches all members. */
+/** The causes that must head the overview for a health checker that reaches all members. */
 const CAUSES: Partial<Record<Trouble, readonly string[]>> = {
   crash: ['member-away', 'no-quorum', 'working-set'],
   hang: ['member-away', 'no-quorum', 'working-set'],
@@ -52,22 +52,22 @@ interface Watch {
   readonly run: WatchedRun;
   readonly localNode: number | null;
   readonly liars: readonly number[];
-  readonly snapshots: readonly NetworkSnapshot[];
+  readonly overviews: readonly NetworkOverview[];
 }
 
 const idOf = (name: string) => Number(name.slice('node-'.length));
-const saysServed = ({ service: { code } }: NetworkSnapshot) => code === 'idle' || code === 'served';
-const headingOf = ({ service: { code }, causes: [first] }: NetworkSnapshot) =>
+const saysServed = ({ service: { code } }: NetworkOverview) => code === 'idle' || code === 'served';
+const headingOf = ({ service: { code }, causes: [first] }: NetworkOverview) =>
   `${code === 'idle' ? 'served' : code} ${first?.code} ${first?.who}`;
 
 /** Yields the looks at which the first sentence contradicts the clients. */
 function* wrongService(watch: Watch): Generator<[number, string]> {
-  const { run, localNode, liars, snapshots } = watch;
+  const { run, localNode, liars, overviews } = watch;
   const { submissions, looks } = run;
   const { oneHonest, quorum, f } = quorumsOf(run.cluster.genesis.initial);
   for (const [i, look] of looks.entries()) {
     const { at, reports } = look;
-    const snapshot = snapshots[i]!;
+    const overview = overviews[i]!;
     const idsIn = (each: Look) => honestIn(each, watch).map(({ explanation }) => Number(explanation.self));
     const honest = idsIn(look);
     // A member that has only just come within reach has not changed the heading yet.
@@ -80,34 +80,34 @@ function* wrongService(watch: Watch): Generator<[number, string]> {
       const isRefused = at < HEALED_AT && Math.max(...refusals) - Math.min(...refusals) > LOST_MS;
       return isRefused || own.some((each) => each.at < at - LOST_MS && each.endedAt > at && each.servedAt > at);
     });
-    if (isDry && unserved.length > 0 && (saysServed(snapshot) || snapshot.level === 'well'))
+    if (isDry && unserved.length > 0 && (saysServed(overview) || overview.level === 'well'))
       yield [i, 'nobody is served, and the heading denies it'];
-    if (isDry && (unserved.length >= oneHonest || unserved.includes(localNode!)) && snapshot.level !== 'stopped')
+    if (isDry && (unserved.length >= oneHonest || unserved.includes(localNode!)) && overview.level !== 'stopped')
       yield [i, 'nobody is served, and the heading is not red'];
     const running = reports.filter((report) => report !== null && report !== 'hangs').length;
-    if (running < quorum && at > TROUBLE_AT + 2 * T + SETTLE_MS + 500 && saysServed(snapshot))
+    if (running < quorum && at > TROUBLE_AT + 2 * T + SETTLE_MS + 500 && saysServed(overview))
       yield [i, 'no quorum runs, and the heading says that users are served'];
     const isQuick = (from: number, to: number) =>
       submissions.some((each) => each.at >= from && each.at <= to && each.servedAt - each.at < T / 2);
     const works = run.trouble === 'none' || (isQuick(at - 1_000, at - T) && isQuick(at - T, at) && isQuick(at, at + T));
     // WHY-15: if the local node reaches only f honest members, liars can pretend to share their fate.
     const isFooled = liars.length > 0 && honest.filter((id) => !run.victims.includes(id)).length <= f;
-    if (works && !isFooled && (snapshot.service.code === 'stopped' || snapshot.service.code === 'uncertified'))
+    if (works && !isFooled && (overview.service.code === 'stopped' || overview.service.code === 'uncertified'))
       yield [i, 'users are served, and the heading says stopped'];
   }
 }
 
-function* wrongCourse({ run, localNode, snapshots }: Watch): Generator<[number, string]> {
+function* wrongCourse({ run, localNode, overviews }: Watch): Generator<[number, string]> {
   const { looks } = run;
   for (const [i, { at }] of looks.entries()) {
-    const { level, phase } = snapshots[i]!;
+    const { level, phase } = overviews[i]!;
     const isCalm = (at > 1_500 && (at < TROUBLE_AT || run.trouble === 'none')) || at === END_AT;
     if (isCalm && level !== 'well') yield [i, 'all is well, and the heading is not'];
     // The status stays `served` for 20 s after the last success.
-    if (at === END_AT && !(phase === 'idle' && saysServed(snapshots[i]!))) yield [i, 'a quiet chain is not idle'];
+    if (at === END_AT && !(phase === 'idle' && saysServed(overviews[i]!))) yield [i, 'a quiet chain is not idle'];
   }
   const settled = looks.findLastIndex(({ at }) => at < HEALED_AT);
-  const [first] = snapshots[settled]!.causes;
+  const [first] = overviews[settled]!.causes;
   const codes = CAUSES[run.trouble];
   if (
     codes &&
@@ -115,18 +115,18 @@ function* wrongCourse({ run, localNode, snapshots }: Watch): Generator<[number, 
     !(codes.includes(first?.code ?? '') && `${first?.who.map(idOf)}` === `${run.victims}`)
   )
     yield [settled, 'the cause is not named'];
-  const blamesDisk = snapshots.findIndex(({ causes }) => causes.some(({ code }) => code === 'disk-slow'));
+  const blamesDisk = overviews.findIndex(({ causes }) => causes.some(({ code }) => code === 'disk-slow'));
   if (blamesDisk >= 0 && !/disks|hang/.test(run.trouble)) yield [blamesDisk, 'a healthy disk is blamed'];
-  const during = snapshots.filter((_, i) => looks[i]!.at >= TROUBLE_AT && looks[i]!.at < HEALED_AT).map(headingOf);
+  const during = overviews.filter((_, i) => looks[i]!.at >= TROUBLE_AT && looks[i]!.at < HEALED_AT).map(headingOf);
   const changes = during.filter((heading, i) => i > 0 && heading !== during[i - 1]);
   if (changes.length > HEADINGS_MAX) yield [0, `the heading changes too often: ${changes.join(' | ')} (${localNode})`];
 }
 
 /**
- * Returns the members that a snapshot blames as a fact, or against which it advises an action.
+ * Returns the members that an overview blames as a fact, or against which it advises an action.
  * A claim may lead to its source.
  */
-const blamedIn = ({ causes, members }: NetworkSnapshot): number[] =>
+const blamedIn = ({ causes, members }: NetworkOverview): number[] =>
   [
     ...causes.flatMap(({ isClaim, who }) => (isClaim ? [] : who)),
     ...causes.flatMap(({ isClaim, by, who, action }) => {
@@ -143,15 +143,15 @@ const honestIn = (look: Look, { localNode, liars }: Watch): SelfReport[] =>
     report !== null && report !== 'hangs' && reaches(look, localNode, id) && !liars.includes(id) ? report : [],
   );
 
-/** Compares the snapshots with those that the same local node gets from true reports. */
-function* wrongBlame(watch: Watch, truth: readonly NetworkSnapshot[]): Generator<[number, string]> {
-  const { run, liars, snapshots } = watch;
+/** Compares the overviews with those that the same local node gets from true reports. */
+function* wrongBlame(watch: Watch, truth: readonly NetworkOverview[]): Generator<[number, string]> {
+  const { run, liars, overviews } = watch;
   const { f } = quorumsOf(run.cluster.genesis.initial);
   for (const [i, look] of run.looks.entries()) {
-    const snapshot = snapshots[i]!;
+    const overview = overviews[i]!;
     const near = truth.filter((_, j) => Math.abs(run.looks[j]!.at - look.at) <= 2 * SETTLE_MS);
     const honest = honestIn(look, watch);
-    // A cause may also be true and yet hidden behind another in the true snapshot. Then an honest member reports it.
+    // A cause may also be true and yet hidden behind another in the true overview. Then an honest member reports it.
     const isReported = (id: number) =>
       run.looks.some(
         (each) =>
@@ -166,12 +166,12 @@ function* wrongBlame(watch: Watch, truth: readonly NetworkSnapshot[]): Generator
           ),
       );
     const excused = [...liars, ...run.victims, ...near.flatMap(blamedIn)];
-    const wronged = blamedIn(snapshot).filter((id) => !excused.includes(id) && !isReported(id));
+    const wronged = blamedIn(overview).filter((id) => !excused.includes(id) && !isReported(id));
     if (wronged.length > 0) yield [i, 'an honest member is blamed'];
-    if (/undefined|NaN|Infinity/.test(JSON.stringify([snapshot.headline, snapshot.causes.map(({ words }) => words)])))
+    if (/undefined|NaN|Infinity/.test(JSON.stringify([overview.headline, overview.causes.map(({ words }) => words)])))
       yield [i, 'a sentence is broken'];
     if (honest.length <= f) continue;
-    const { service, waiting, state } = snapshot;
+    const { service, waiting, state } = overview;
     const past = run.looks.filter(({ at }) => at <= look.at && at >= look.at - 2 * SETTLE_MS);
     const reports = past.flatMap((each) => each.reports.filter((_, id) => !liars.includes(id)));
     const most = (figure: (report: (typeof honest)[number]) => number | null | undefined) =>
@@ -186,7 +186,7 @@ function* wrongBlame(watch: Watch, truth: readonly NetworkSnapshot[]): Generator
     if (state !== null) yield [i, "the state is a liar's"];
     if (liars.some((id) => run.victims.includes(id))) continue;
     // The real cause: one that has settled, and names a victim.
-    const namesVictim = ({ isClaim, who }: NetworkSnapshot['causes'][number]) =>
+    const namesVictim = ({ isClaim, who }: NetworkOverview['causes'][number]) =>
       !isClaim && who.some((name) => run.victims.includes(idOf(name)));
     if (
       look.at >= HEALED_AT ||
@@ -194,20 +194,20 @@ function* wrongBlame(watch: Watch, truth: readonly NetworkSnapshot[]): Generator
       !near.every(({ causes }) => causes.slice(0, 1).some(namesVictim))
     )
       continue;
-    const isVictims = ({ by }: NetworkSnapshot['causes'][number]) =>
+    const isVictims = ({ by }: NetworkOverview['causes'][number]) =>
       by.some((name) => run.victims.includes(idOf(name)));
-    if (!snapshot.causes.some((each) => namesVictim(each) || isVictims(each))) yield [i, 'the real cause is gone'];
-    else if (truth[i]!.level === 'stopped' && !namesVictim(snapshot.causes[0]!))
+    if (!overview.causes.some((each) => namesVictim(each) || isVictims(each))) yield [i, 'the real cause is gone'];
+    else if (truth[i]!.level === 'stopped' && !namesVictim(overview.causes[0]!))
       yield [i, 'the real cause has left the heading of an outage'];
   }
 }
 
 /** Returns the first finding of each kind. */
-function told({ run, localNode, snapshots }: Watch, about: string, wrongs: Iterable<[number, string]>): string[] {
-  const line = (i: number) => `${run.looks[i]!.at} ms: ${snapshots[i]!.headline}`;
+function told({ run, localNode, overviews }: Watch, about: string, wrongs: Iterable<[number, string]>): string[] {
+  const line = (i: number) => `${run.looks[i]!.at} ms: ${overviews[i]!.headline}`;
   const first = new Map([...wrongs].reverse().map(([i, wrong]) => [wrong, i]));
-  const causes = (i: number) => snapshots[i]!.causes.map(({ words, action }) => `${words} => ${action?.words}`);
-  if (VERBOSE && first.size > 0) console.error(snapshots.map((_, i) => line(i)).join('\n'));
+  const causes = (i: number) => overviews[i]!.causes.map(({ words, action }) => `${words} => ${action?.words}`);
+  if (VERBOSE && first.size > 0) console.error(overviews.map((_, i) => line(i)).join('\n'));
   return [...first].map(
     ([wrong, i]) => `${wrong}; ${run.title}, local node ${localNode}${about}; ${line(i)} [${causes(i).join(' | ')}]`,
   );
@@ -218,19 +218,19 @@ function check(t: { same(a: unknown, b: unknown, title: string): void }, run: Wa
   t.same(wrongs, [], run.title);
 }
 
-function checkTruth(run: WatchedRun, localNode: number | null): { snapshots: NetworkSnapshot[]; wrongs: string[] } {
-  const watch = { run, localNode, liars: [], snapshots: run.snapshots(localNode) };
+function checkTruth(run: WatchedRun, localNode: number | null): { overviews: NetworkOverview[]; wrongs: string[] } {
+  const watch = { run, localNode, liars: [], overviews: run.overviews(localNode) };
   return { ...watch, wrongs: told(watch, '', [...wrongService(watch), ...wrongCourse(watch)]) };
 }
 
 function checkLie(
-  setting: Omit<Watch, 'snapshots'>,
+  setting: Omit<Watch, 'overviews'>,
   lie: Lie,
   seed: number,
-  truth: readonly NetworkSnapshot[],
+  truth: readonly NetworkOverview[],
 ): string[] {
   const { run, localNode, liars } = setting;
-  const watch = { ...setting, snapshots: run.snapshots(localNode, forgery(run, lie, liars, seed)) };
+  const watch = { ...setting, overviews: run.overviews(localNode, forgery(run, lie, liars, seed)) };
   return told(watch, `, "${lie}" by [${liars}]`, [...wrongService(watch), ...wrongBlame(watch, truth)]);
 }
 
@@ -264,7 +264,7 @@ t.test('[WHY-15] in PBFT it does so too, and f false reports blame nobody and hi
       random,
       ids.filter((id) => !liars.includes(id)),
     );
-    const { snapshots: truth, wrongs } = checkTruth(run, localNode);
+    const { overviews: truth, wrongs } = checkTruth(run, localNode);
     for (let i = 0; i < LIES_PER_RUN; i++) {
       const lie = lieKinds[(seed * LIES_PER_RUN + i) % lieKinds.length]!;
       wrongs.push(...checkLie({ run, localNode, liars }, lie, seedOf(seed, i), truth));
@@ -279,7 +279,7 @@ t.test(
     const run = new WatchedRun('pbft', 4, 'none', 2);
     const last = (change: (id: number, report: SelfReport) => Partial<SelfReport>) =>
       run
-        .snapshots(null, ({ report }, id) => ({ report: { ...report!, ...change(id, report!) }, problem: '' }))
+        .overviews(null, ({ report }, id) => ({ report: { ...report!, ...change(id, report!) }, problem: '' }))
         .at(-1)!;
     const stuckAt = (ids: number[]) => (id: number) => ({
       state: { executed: 9, certified: 5, waitingMs: ids.includes(id) ? 60_000 : 0 },
@@ -321,13 +321,13 @@ t.test('[WHY-15] lies that once worked', async (t) => {
   for (const [trouble, seed, liar, lie, headline] of cases) {
     const run = new WatchedRun('pbft', 4, trouble, seed);
     const settled = run.looks.findLastIndex(({ at }) => at < HEALED_AT);
-    t.match(run.snapshots(null, forgery(run, lie, [liar], seed))[settled]!.headline, headline, run.title);
+    t.match(run.overviews(null, forgery(run, lie, [liar], seed))[settled]!.headline, headline, run.title);
   }
 });
 
 t.test('a replica that asks alone for a view is named, and the network is not', async (t) => {
   const run = new WatchedRun('pbft', 4, 'none', 2);
-  const last = run.snapshots(null, forgery(run, 'view change', [3], 1)).at(-1)!;
+  const last = run.overviews(null, forgery(run, 'view change', [3], 1)).at(-1)!;
   t.match(last, { level: 'warning', phase: 'idle', headline: /^degraded: users are served, but only node-3 asks/ });
 });
 

@@ -44,11 +44,11 @@ function nodeOf(stored: IncidentList = { at: START, incidents: [] }, wall = stor
   const incidents = new Incidents('a', stored, (event, { code }) => logged.push(`${event} ${code}`));
   const clock = { wall, mono: 0 };
   incidents.note(well, clock.wall, clock.mono);
-  const see = (snapshot: Look, seconds: number) => {
+  const see = (overview: Look, seconds: number) => {
     for (let i = 0; i < seconds; i++) {
       clock.wall += 1000;
       clock.mono += 1000;
-      incidents.note(snapshot, clock.wall, clock.mono);
+      incidents.note(overview, clock.wall, clock.mono);
     }
   };
   const told = () => tellIncidents(new Map([['a', incidents.list]]), 1, clock.wall).incidents;
@@ -83,12 +83,12 @@ t.test('a flapping trouble is one incident, with its worst figures and its settl
 
 t.test('a long warning hides no outage, and many warnings push none out', async (t) => {
   const { see, told, incidents, clock } = nodeOf();
-  for (const [snapshot, seconds] of [
+  for (const [overview, seconds] of [
     [look('served', 'member-away'), 600],
     [look('stopped', 'no-quorum'), 30],
     [look('served', 'member-away'), 600],
   ] as const)
-    see(snapshot, seconds);
+    see(overview, seconds);
   t.same(
     told().map(({ code, began, ended }) => `${code} ${(ended - began) / 1000}`),
     ['member-away 1230', 'no-quorum 30'],
@@ -164,11 +164,11 @@ t.test('the file outlasts a restart, and its failures stop nothing', async (t) =
   const path = join(folder, 'incidents.json');
   const warnings: string[] = [];
   const logger = { debug() {}, info() {}, error() {}, warn: (_: object, words: string) => void warnings.push(words) };
-  const run = async (snapshot: Look) => {
+  const run = async (overview: Look) => {
     warnings.length = 0;
     const { incidents, close } = await openIncidents(folder, 'a', logger);
     const { at } = incidents.list;
-    for (let ms = 0; ms <= 4000; ms += 1000) incidents.note(snapshot, at + ms, ms);
+    for (let ms = 0; ms <= 4000; ms += 1000) incidents.note(overview, at + ms, ms);
     await close();
     return incidents.list;
   };

@@ -1,5 +1,5 @@
 // Tests how the reasons of failed connections reach a diagnosis.
-// daemon/transport/lanes.test.ts finds them on real sockets.
+// daemon/transport/channels.test.ts finds them on real sockets.
 
 import { readFileSync } from 'node:fs';
 import t from 'tap';
@@ -91,7 +91,7 @@ t.test('each cause about connections gives the reason, and the action follows it
   );
   const far = { 2: 'no-answer', 3: 'no-answer' };
   const near = { 0: 'no-answer', 1: 'no-answer' };
-  t.match(network(far, far, near, near).words, /hear each other.* time out \| repair the network between/);
+  t.match(network(far, far, near, near).words, /hear each other.* time out \| fix the network between/);
   t.match(
     network({}, west('name-unknown'), {}, { 1: 'no-address' }).words,
     /^south and west do not hear each other; the host name of west is not found \(according to south\).* \| correct the host name of west/,

@@ -10,7 +10,7 @@ import { native } from '../../crypto/native.ts';
 import { RecentRefusals } from '../../daemon/gateway/refused.ts';
 import { openapiText } from '../../daemon/http/routes.ts';
 import { Why, type WhyParts } from '../../daemon/http/why.ts';
-import type { NetworkSnapshot } from '../../daemon/inspect/reports/feed.ts';
+import type { NetworkOverview } from '../../daemon/inspect/reports/feed.ts';
 import { Overview } from '../../daemon/inspect/reports/overview.ts';
 import { Ring } from '../../daemon/inspect/reports/ring.ts';
 import { describeBundle, describeHeight, refusals } from '../../daemon/inspect/subject.ts';
@@ -489,7 +489,7 @@ t.test('each action in words', async (t) => {
       2,
       "bring back any 2 of south, east and west; `synod why` in a node's folder quotes its last fatal error; if one runs, it hangs or its network is broken",
     ],
-    ['connect', ids(0), 1, 'repair the network between north and the others'],
+    ['connect', ids(0), 1, 'fix the network between north and the others'],
     ['look', ids(2, 3), 1, 'look at the log of east or west'],
     ['disk', ids(1), 1, 'look at the disk of south: a vote is sent only when it is durable'],
     ['clock', ids(1), 1, 'set the clock of south (NTP)'],
@@ -963,7 +963,7 @@ async function api(answer: () => string | null): Promise<string> {
 }
 
 /** Returns the health status of a node that hears a calm network, changed by `change`. */
-function healthText(change: Partial<NetworkSnapshot> = {}): string {
+function healthText(change: Partial<NetworkOverview> = {}): string {
   const answers = fx.members.map(
     ({ id, name }) =>
       [name, { problem: '', report: selfReport({ ...calm(id), hash: epochs.last.start.hash }) }] as const,

@@ -290,7 +290,7 @@ t.test('[SHARE-2] bytes that make no frame are bounded too', async (t) => {
   const socket = new Socket();
   const context = new Context({ options: defaultOptions, meter, log, now: () => 0, random: () => 0 });
   // All that is used.
-  const connection = context.connection({ ws: ws as unknown as WebSocket, socket, channel: 'bulk' });
+  const connection = context.connection({ ws: ws as unknown as WebSocket, socket, traffic: 'bulk' });
   connection.authenticated();
   const frame = Buffer.from([0x82, 100, ...new Uint8Array(100)]);
   for (let i = 0; i < 10_000; i++) {

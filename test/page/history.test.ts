@@ -1,16 +1,16 @@
 // The console's memory of a live network.
 
 import t from 'tap';
-import type { FeedEntry, NetworkSnapshot } from '../../daemon/inspect/reports/feed.ts';
+import type { FeedEntry, NetworkOverview } from '../../daemon/inspect/reports/feed.ts';
 import { advance, type History, MARKS_MAX, TRANSITIONS_MAX, timelineOf } from '../../daemon/page/console/history.ts';
 
-const snapshot = {
+const overview = {
   at: 9000,
   view: 3,
   primary: 'b',
   members: [{ name: 'a' }, { name: 'b' }],
   waiting: { oldestMs: 700 },
-} as unknown as NetworkSnapshot;
+} as unknown as NetworkOverview;
 const block = (at: number, proposer = 'a'): FeedEntry => ({
   type: 'block',
   at,
@@ -22,7 +22,7 @@ const block = (at: number, proposer = 'a'): FeedEntry => ({
 const commit = (at: number, ms = 5): FeedEntry => ({ type: 'commit', at, height: 1, ms });
 const change = (at: number): FeedEntry => ({ type: 'view-change', at, view: 4, reason: 'timeout' });
 const after = (history: History | null, entries: FeedEntry[], first = false) =>
-  advance(history, { first, snapshot, entries });
+  advance(history, { first, overview, entries });
 
 t.test('a million events leave a history of fixed size, with the newest events', async (t) => {
   let history = after(null, []);

@@ -93,7 +93,7 @@ t.test('stepping visits every step once, in order of time, in both directions', 
 t.test('every jump reaches the state of a straight replay, with bounded bookmarks', async (t) => {
   const track = tracks.length - 1;
   const recording = readRecording(paths[track]!) as Recording;
-  const replay = SegmentReplay.begin(recording, recording.snapshot) as SegmentReplay;
+  const replay = SegmentReplay.begin(recording, recording.keyframe) as SegmentReplay;
   const states: string[] = [];
   while (replay.next(recording) !== null) states.push(JSON.stringify(replay.explanation));
   const player = new Player(tracks);
@@ -101,13 +101,13 @@ t.test('every jump reaches the state of a straight replay, with bounded bookmark
   t.equal(await player.moment({ track, step: done }, (share) => share < 0.1), null);
   for (const step of [states.length, states.length - 1, 1, done + 1, done, 2, states.length >> 1])
     t.equal(JSON.stringify((await player.moment({ track, step }, go))!.frame.explanation), states[step - 1]);
-  const held = tracks.flatMap(({ bookmarks }) => bookmarks).reduce((sum, { snapshot }) => sum + snapshot.length, 0);
+  const held = tracks.flatMap(({ bookmarks }) => bookmarks).reduce((sum, { keyframe }) => sum + keyframe.length, 0);
   t.ok(held <= limits.bookmarkBytes);
 });
 
 t.test('a bad file gets a code, and its good steps are kept', async (t) => {
-  const { head, snapshot, steps } = readRecording(paths[0]!) as Recording;
-  const start = concat(encodeHead(head), ...encodeState(snapshot));
+  const { head, keyframe, steps } = readRecording(paths[0]!) as Recording;
+  const start = concat(encodeHead(head), ...encodeState(keyframe));
   const good = concat(start, ...steps.slice(0, 5).flatMap(({ digest, inputs }) => encodeStepRecord(digest!, [inputs])));
   const ofVersion = (version: number) => {
     const bytes = Buffer.from(encodeHead(head));

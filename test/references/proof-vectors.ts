@@ -450,14 +450,14 @@ async function vectors(): Promise<ProofVectors> {
   invalid('three statements, when the quorum has become four', value, 'proof-outdated');
   valid('four statements, when the quorum has become four', await plain.value({ by: NAMES }), first);
 
-  const repaired = knowing('repair from block 3', new History().change(setApp(2, 3)));
-  valid('a state below a repair', await plain.value({ height: 2 }), first);
-  invalid('a repaired state', value, 'proof-outdated');
-  valid('a receipt of a repaired block', plain.receipt(3, 0), { height: 3 });
-  const underRepair = await repaired.value({ height: 4, epoch: 1 });
-  valid('a state after a repair', underRepair, first);
-  knowing('repair undone', repaired.change(setApp(1, 1)));
-  invalid('a state of a repair that was undone', underRepair, 'proof-outdated');
+  const patched = knowing('patch from block 3', new History().change(setApp(2, 3)));
+  valid('a state below a patch', await plain.value({ height: 2 }), first);
+  invalid('a patched state', value, 'proof-outdated');
+  valid('a receipt of a patched block', plain.receipt(3, 0), { height: 3 });
+  const underPatch = await patched.value({ height: 4, epoch: 1 });
+  valid('a state after a patch', underPatch, first);
+  knowing('patch undone', patched.change(setApp(1, 1)));
+  invalid('a state of a patch that was undone', underPatch, 'proof-outdated');
 
   knowing('recovery at block 2', recovered);
   const base = {

@@ -160,7 +160,7 @@ const STARVE = { how: 'withhold', victims: 'one', firstVictim: 1 } as const;
 /** For each weakening, an attack that needs it. The search would take too long for a test. */
 const FOUND: Record<keyof typeof WEAKENINGS, Attack> = {
   'PACE-1: the allowance is 8 T': attackOf({}, { how: 'hear-late', ms: 3_000 }, { how: 'pad', ms: 700 }),
-  'PACE-2: the account never fills': attackOf({}, { how: 'hear-late', ms: 3_000 }, { how: 'pad', ms: 700 }),
+  'PACE-2: the delay counter never fills': attackOf({}, { how: 'hear-late', ms: 3_000 }, { how: 'pad', ms: 700 }),
   'LANE-4: nobody wants a missing batch': attackOf({}, ...FLOOD, STARVE),
   'LANE-5: a pass waits for no relay': attackOf({}, ...FLOOD, STARVE),
   'LANE-7: a backup forgets what was ordered on credit': attackOf({}, ...FLOOD, STARVE, { how: 'ignore-credit' }),

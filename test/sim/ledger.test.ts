@@ -33,7 +33,7 @@ function firstFailure(seeds: number, bug: Partial<typeof signing> = {}, only?: C
   return null;
 }
 
-t.test('SIGN-1: no verifier accepts contradicting proofs, and a repair always helps', async (t) => {
+t.test('SIGN-1: no verifier accepts contradicting proofs, and a patch always helps', async (t) => {
   t.equal(firstFailure(SEEDS), null);
 });
 
@@ -85,6 +85,6 @@ for (const [name, bug] of Object.entries(planted))
     t.ok(failure, `${failure}`);
   });
 
-t.test('planted: a repair ends no mark', async (t) => {
+t.test('planted: a patch ends no mark', async (t) => {
   t.ok(firstFailure(PLANTED_SEEDS_MAX, { stillBinding: (record) => record }, 'certified-again'));
 });

@@ -7,10 +7,10 @@
 import { native } from '../../crypto/native.ts';
 import { checkAgainstGenesis, loadConfig, loadGenesis, passphraseSource } from '../../daemon/config.ts';
 import { exitNow } from '../../daemon/exit.ts';
-import { laneOf } from '../../daemon/loop/kinds.ts';
+import { channelOf } from '../../daemon/loop/kinds.ts';
 import { MemberNode } from '../../daemon/node/member.ts';
 import { loadKeys } from '../../daemon/node/node-keys.ts';
-import type { Lane, PeerTransport } from '../../daemon/ports.ts';
+import type { Channel, PeerTransport } from '../../daemon/ports.ts';
 import { createLogs } from '../../daemon/telemetry/logging.ts';
 import { signBytes } from '../../keys/keypair.ts';
 import { loadKey } from '../../keys/keystore.ts';
@@ -50,24 +50,24 @@ class Mouth implements PeerTransport {
     this.#others = genesis.initial.members.map(({ id }) => id).filter((id) => id !== self);
   }
 
-  send(to: ReplicaId, frame: Uint8Array, lane: Lane): void {
+  send(to: ReplicaId, frame: Uint8Array, channel: Channel): void {
     const message = ownMessage(frame, genesis);
     // Frames signed by other replicas pass unchanged.
-    if (message === null) return this.#inner.send(to, frame, lane);
+    if (message === null) return this.#inner.send(to, frame, channel);
     const said = liar.says(to, message);
-    if (said === message) this.#inner.send(to, frame, lane);
+    if (said === message) this.#inner.send(to, frame, channel);
     else if (said !== null) this.say(to, said);
   }
 
-  broadcast(frame: Uint8Array, lane: Lane): void {
-    for (const to of this.#others) this.send(to, frame, lane);
+  broadcast(frame: Uint8Array, channel: Channel): void {
+    for (const to of this.#others) this.send(to, frame, channel);
   }
 
   say(to: ReplicaId, message: ReplicaMessage): void {
     const payload = encodePayload(message);
     const signature = signBytes(secret, signingBytes(genesis.chainId, message, payload));
     const frame = encodeFrame({ kind: message.kind, payload, sender: secret.publicKey, signature });
-    this.#inner.send(to, frame, laneOf(message.kind));
+    this.#inner.send(to, frame, channelOf(message.kind));
   }
 
   punish(peer: ReplicaId, code: string): void {

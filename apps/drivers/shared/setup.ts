@@ -21,7 +21,7 @@ export function parse<Value>(schema: z.ZodType<Value>, value: unknown, what: str
 
 /**
  * [DRV-1] Returns a reader of `block.settings`. The reader throws for wrong settings, which stops the application until
- * a repair. Any other settings in their place could undo an earlier switch, or differ between two releases.
+ * a patch. Any other settings in their place could undo an earlier switch, or differ between two releases.
  */
 export function settingsReader<Settings>(first: string, read: (text: string) => Settings): (text: string) => Settings {
   let last = { text: first, settings: read(first) };
@@ -30,7 +30,7 @@ export function settingsReader<Settings>(first: string, read: (text: string) => 
       if (text !== last.text) last = { text, settings: read(text) };
     } catch (error) {
       throw new Error(
-        `the last switch has wrong settings; replace them with \`synod change app switch --repair\`: ${error}`,
+        `the last switch has wrong settings; replace them with \`synod change app switch --patch\`: ${error}`,
       );
     }
     return last.settings;

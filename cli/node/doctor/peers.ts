@@ -6,7 +6,7 @@
 
 import { toHex } from '../../../crypto/bytes.ts';
 import type { NodeConfig } from '../../../daemon/config.ts';
-import type { NetworkSnapshot } from '../../../daemon/inspect/reports/feed.ts';
+import type { NetworkOverview } from '../../../daemon/inspect/reports/feed.ts';
 import { median } from '../../../daemon/inspect/why/service.ts';
 import { age, counted } from '../../../daemon/inspect/why/words.ts';
 import { describeBuild, ownBuild, version } from '../../../daemon/version.ts';
@@ -31,7 +31,7 @@ export interface PeerAnswer {
 
 export async function askMembers(config: NodeConfig, key: string | undefined, timeoutMs: number) {
   const network = readNetwork({ network: config.file });
-  const { snapshot, answers } = await checkNetworkHealth(
+  const { overview, answers } = await checkNetworkHealth(
     network,
     await readerKey(key ? { key } : {}, network),
     timeoutMs,
@@ -43,16 +43,16 @@ export async function askMembers(config: NodeConfig, key: string | undefined, ti
   });
   const peers = all.filter(({ name }) => name !== config.member);
   if (all.some(({ name, problem }) => name === config.member && problem === null))
-    return { isRunning: true, peers, snapshot };
+    return { isRunning: true, peers, overview };
   // An observer has no member's key to sign a report with.
   const http = httpOf(config);
   const status = http === null ? null : await fetchStatus(http, timeoutMs);
   const isRunning = status?.node.name === config.member && status.chain.chainId === toHex(network.genesis.chainId);
-  return { isRunning, peers, snapshot };
+  return { isRunning, peers, overview };
 }
 
 /** Reports the network's health. Before a start an outage is only a warning, because this node may end it. */
-export function checkService({ level, headline, action }: NetworkSnapshot, isRunning: boolean): DoctorFinding {
+export function checkService({ level, headline, action }: NetworkOverview, isRunning: boolean): DoctorFinding {
   if (level === 'well') return ok(headline);
   return (level === 'stopped' && isRunning ? fail : warn)(headline, action ?? 'run `synod why`');
 }

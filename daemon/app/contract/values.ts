@@ -29,7 +29,7 @@ export type Limit = keyof typeof LEDGER_LIMITS;
 
 export const refusalFor = (limit: Limit): string => `limit-${limit.replace(/[A-Z]/g, '-$&').toLowerCase()}`;
 
-/** The answer to a query for data that is being repaired. The node tells the user to try again. */
+/** The answer to a query for data that is being healed. The node tells the user to try again. */
 export const NOT_NOW = { refused: 'synod/not-now' } as const;
 
 /** A node asks this query once a second. Any answer will do, also a refusal or an exception. */

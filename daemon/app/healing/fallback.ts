@@ -60,7 +60,7 @@ export class Fallback {
     const { host, epochs, logger } = this.#parts;
     const saved = await this.usable();
     if (saved === null || !isCertified(saved, epochs)) return false;
-    // An operator who has set a state aside after a repair must not get the same state again.
+    // An operator who has set a state aside after a patch must not get the same state again.
     const namedBy = (documents: typeof epochs.documents) =>
       JSON.stringify([appAt(documents, saved.height), skippedAt(documents, saved.height)]);
     if (namedBy(epochs.documents.slice(0, saved.epoch + 1)) !== namedBy(epochs.documents)) return false;

@@ -12,7 +12,7 @@
 //   - A part counts as healed only after a whole pass has found nothing, in an application that has caught up.
 //   - The state that was set aside is deleted only when the new one is healed and lacks no outcome.
 //
-// A damaged state is replaced as a whole. The damage may be in SQLite's own structure, which no write repairs, and a
+// A damaged state is replaced as a whole. The damage may be in SQLite's own structure, which no write heals, and a
 // peer is usually at another height. Results and the index count as state, because only an execution produces them
 // again.
 // Outcomes are no part of a snapshot. So snapshots stay small, and a new member signs before it has old outcomes.

@@ -1,7 +1,7 @@
 // Replays a segment of a flight recording while it holds only a small window of the file in memory. The incident viewer
 // uses it in a browser, where the recordings of all members may not fit into memory.
 //
-// A cursor only moves forward. To go back, start a new cursor from an earlier `Bookmark`, which is a snapshot of the
+// A cursor only moves forward. To go back, start a new cursor from an earlier `Bookmark`, which is a keyframe of the
 // core and an offset in the file. Each step is still compared with the recording (replay.ts). Any problem throws
 // `Unplayable`, but a file that merely ends early has no more steps.
 
@@ -39,7 +39,7 @@ export class Unplayable extends Error {
 export interface Bookmark {
   readonly done: number;
   readonly offset: number;
-  readonly snapshot: Bytes;
+  readonly keyframe: Bytes;
 }
 
 /** The usual size of a read. The window grows for a larger record. */
@@ -67,7 +67,7 @@ export async function openSegment(file: FlightFile): Promise<{ origin: Origin; s
     const copies = { chainId: asHash(chainId.slice()), genesis: genesis.slice(), epoch: epoch?.slice() ?? null };
     const origin = originOf(file.name, { ...start.head, ...copies });
     if ('refused' in origin) throw new Unplayable(origin.refused, origin.problem);
-    return { origin, start: { done: 0, offset: start.next, snapshot: start.snapshot } };
+    return { origin, start: { done: 0, offset: start.next, keyframe: start.keyframe } };
   }
 }
 
@@ -83,8 +83,8 @@ export class ReplayCursor {
   isClosed = false;
 
   /** @throws Unplayable */
-  constructor(file: FlightFile, origin: Origin, { done, offset, snapshot }: Bookmark) {
-    const replay = SegmentReplay.begin(origin, snapshot, done);
+  constructor(file: FlightFile, origin: Origin, { done, offset, keyframe }: Bookmark) {
+    const replay = SegmentReplay.begin(origin, keyframe, done);
     if ('refused' in replay) throw new Unplayable(replay.refused, replay.problem);
     this.#file = file;
     this.#software = origin.head.software;

@@ -3,7 +3,7 @@
 //
 // A segment is a 16-byte tag, and then these records:
 //   head   identifies the replica, and holds the genesis document and the document of the epoch
-//   state  a snapshot of the core, so that each segment can be replayed alone
+//   state  a keyframe of the core, so that each segment can be replayed alone
 //   step   one for each step: the digest of its output, and its inputs (`threw` has the error instead of a digest)
 //   end    closes a complete segment: the number of steps, and usually the hash of the last state
 //
@@ -85,7 +85,7 @@ export interface SegmentHead {
 export interface SegmentEnd {
   readonly why: Ending;
   readonly steps: number;
-  /** SHA-256 of the snapshot after the last step, with which the next segment begins. Null if none was taken. */
+  /** SHA-256 of the keyframe after the last step, with which the next segment begins. Null if none was taken. */
   readonly state: Bytes | null;
 }
 
@@ -108,7 +108,7 @@ export function encodeHead(head: SegmentHead): Bytes {
 
 // A record is returned as parts to write in order, so that large data is not copied.
 
-export const encodeState = (snapshot: Bytes): readonly Bytes[] => record(TYPE.state, [], [snapshot]);
+export const encodeState = (keyframe: Bytes): readonly Bytes[] => record(TYPE.state, [], [keyframe]);
 
 export function encodeStepRecord(digest: number, [small, ...large]: readonly Bytes[]): readonly Bytes[] {
   return record(TYPE.step, [new LayoutWriter(4).u32(digest).done(), small!], large); // never empty
@@ -160,7 +160,7 @@ export type Stop =
 
 export interface SegmentStart {
   readonly head: SegmentHead;
-  readonly snapshot: Bytes;
+  readonly keyframe: Bytes;
 }
 
 export interface Segment extends SegmentStart {
@@ -185,7 +185,7 @@ export function readSegment(bytes: Bytes): Segment | SegmentRefusal {
   const steps: StepRecord[] = [];
   for (let at = start.next; ; ) {
     const entry = entryAt(bytes, at, steps.length);
-    if ('stop' in entry) return { head: start.head, snapshot: start.snapshot, steps, ...entry };
+    if ('stop' in entry) return { head: start.head, keyframe: start.keyframe, steps, ...entry };
     steps.push(entry.step);
     at = entry.next;
   }
@@ -218,7 +218,7 @@ export function readStart(bytes: Bytes): (SegmentStart & { readonly next: number
   const second = head === null ? null : next();
   if (head === null || second === null || second[0] !== TYPE.state) return withoutState(stop);
   if (second.length > 1 + STATE_BYTES_MAX) return { refused: 'recording-malformed', problem: 'its state is too large' };
-  return { head, snapshot: second.subarray(1), next: at };
+  return { head, keyframe: second.subarray(1), next: at };
 }
 
 export type SegmentEntry = { readonly step: StepRecord; readonly next: number } | Pick<Segment, 'stop' | 'end'>;

@@ -73,16 +73,16 @@ export class SegmentReplay {
   }
 
   /**
-   * Restores a core from `snapshot`, which is the state after `done` steps of the segment.
+   * Restores a core from `keyframe`, which is the state after `done` steps of the segment.
    * Returns the problem if that fails.
    */
-  static begin(origin: Origin, snapshot: Uint8Array, done = 0): SegmentReplay | RecordingProblem {
+  static begin(origin: Origin, keyframe: Uint8Array, done = 0): SegmentReplay | RecordingProblem {
     const { genesis, document, head, file } = origin;
     const { sha256 } = native;
     const options = { genesis, document, self: head.replica, sha256 };
-    const core = restoreCore(options, snapshot);
+    const core = restoreCore(options, keyframe);
     if (!('refused' in core)) return new SegmentReplay(origin, core, done);
-    if (core.refused === 'snapshot-malformed')
+    if (core.refused === 'keyframe-malformed')
       return { refused: 'recording-damaged', file, problem: `its state cannot be read: ${core.problem}` };
     const versions = `synod ${head.software} wrote it`;
     return {
@@ -133,7 +133,7 @@ export class SegmentReplay {
     return { name: null, what: 'state', problem: `the state after step ${this.#done} is not what it was` };
   }
 
-  get core(): Pick<Core, 'explain' | 'explainHeight' | 'snapshot'> {
+  get core(): Pick<Core, 'explain' | 'explainHeight' | 'keyframe'> {
     return this.#core;
   }
 
@@ -143,7 +143,7 @@ export class SegmentReplay {
 
   /** Returns the SHA-256 of the core's current state. */
   digest(): Uint8Array {
-    return native.sha256(this.#core.snapshot());
+    return native.sha256(this.#core.keyframe());
   }
 
   digestText(): string {

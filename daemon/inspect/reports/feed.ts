@@ -2,7 +2,7 @@
 // data is one `Update` in JSON. The schemas give the types and the OpenAPI document, so their descriptions are public
 // text.
 //
-// An update has a whole network snapshot, which replaces the previous one, and the entries since the last update. So a
+// An update has a whole network overview, which replaces the previous one, and the entries since the last update. So a
 // reader that reconnects needs no earlier state. Members are identified by name, because ids change with the epoch.
 
 import { z } from 'zod';
@@ -99,7 +99,7 @@ const change = z.object({
   need: int.describe('The number of signatures that are required.'),
 });
 
-export const networkSnapshotSchema = z.object({
+export const networkOverviewSchema = z.object({
   at,
   source: z
     .object({ kind: z.enum(['replica', 'console']), name: text })
@@ -123,7 +123,7 @@ export const networkSnapshotSchema = z.object({
   primary: text.nullable().describe('Null between views.'),
   head: z.object({ height: int, hash: text }),
   waiting: z.object({ bundles: int, oldestMs: int.nullable() }).describe('The bundles in the pool.'),
-  accusations: findings.describe('Codes: proven-faulty, accused, false-snapshot, disputed-snapshot, fork.'),
+  accusations: findings.describe('Codes: proven-faulty, accused, false-overview, disputed-overview, fork.'),
   warnings: findings.describe('Future trouble. Codes: disk, clock, versions, keys.'),
   changes: z.array(change),
 });
@@ -139,14 +139,14 @@ const entry = z.discriminatedUnion('type', [
 export const updateSchema = z
   .object({
     first: z.boolean().describe('True for the first update of a connection: forget all earlier entries.'),
-    snapshot: networkSnapshotSchema.describe('The present state, which replaces the previous snapshot.'),
+    overview: networkOverviewSchema.describe('The present state, which replaces the previous overview.'),
     entries: z.array(entry).describe('Since the last update, oldest first. Under load, blocks are sampled.'),
   })
   .describe('The JSON data of each event of an endless stream.');
 
 export type Update = JsonOf<typeof updateSchema>;
-export type NetworkSnapshot = Update['snapshot'];
+export type NetworkOverview = Update['overview'];
 export type FeedEntry = Update['entries'][number];
-export type Finding = NetworkSnapshot['warnings'][number];
-export type MemberStatus = NetworkSnapshot['members'][number];
-export type ChangeUnderWay = NetworkSnapshot['changes'][number];
+export type Finding = NetworkOverview['warnings'][number];
+export type MemberStatus = NetworkOverview['members'][number];
+export type ChangeUnderWay = NetworkOverview['changes'][number];

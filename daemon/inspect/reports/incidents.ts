@@ -1,7 +1,7 @@
 // A node's incidents of the last seven days, and the comparison of all members' lists. It answers "what happened last
 // night?" when the network is well again. No I/O: daemon/telemetry/ stores the list.
 //
-// Each node looks at its network snapshot about once a second. A trouble goes through these states:
+// Each node looks at its network overview about once a second. A trouble goes through these states:
 //   seen    It has lasted less than 3 s in all, and is not listed. Every start has such a trouble.
 //   open    It is listed. If it returns within 60 s, it continues the same incident.
 //   closed  It has been absent for 60 s.
@@ -26,7 +26,7 @@ import { z } from 'zod';
 import { printable, printableUpTo } from '../../../protocol/base/printable.ts';
 import { type ServiceCode, serviceCodes } from '../why/health.ts';
 import { age, counted } from '../why/words.ts';
-import type { NetworkSnapshot } from './feed.ts';
+import type { NetworkOverview } from './feed.ts';
 
 export const INCIDENTS_MAX = 100;
 export const INCIDENT_AGE_MS_MAX = 7 * 86_400_000;
@@ -96,7 +96,7 @@ interface Open {
   troubleMs: number;
 }
 
-/** Builds one node's list of incidents from its network snapshots. The top of this file gives the rules. */
+/** Builds one node's list of incidents from its network overviews. The top of this file gives the rules. */
 export class Incidents {
   readonly #name: string;
   readonly #log: (event: 'began' | 'ended', incident: KeptIncident) => void;
@@ -124,10 +124,10 @@ export class Incidents {
 
   /**
    * Call this about once a second, with the wall clock and the monotonic one.
-   * Without a snapshot, only absences are noted.
+   * Without an overview, only absences are noted.
    */
   note(
-    snapshot: Pick<NetworkSnapshot, 'level' | 'headline' | 'causes' | 'service' | 'state'> | null,
+    overview: Pick<NetworkOverview, 'level' | 'headline' | 'causes' | 'service' | 'state'> | null,
     at: number,
     mono: number,
   ): void {
@@ -142,8 +142,8 @@ export class Incidents {
     if (ms > GAP_MS) {
       const cause = { code: 'not-running', who: [this.#name], words: `${this.#name} did not run` };
       this.#extend({ ...span, level: 'warning', ...cause, service: null, waitedMs: 0, unserved: 0 }, ms);
-    } else if (snapshot !== null && snapshot.level !== 'well') {
-      const { level, headline, causes, service, state } = snapshot;
+    } else if (overview !== null && overview.level !== 'well') {
+      const { level, headline, causes, service, state } = overview;
       const cause = causes.find(({ words }) => headline.includes(words));
       const { code, who, words } = cause ?? { code: 'cause-unknown', who: [], words: 'the cause is unknown' };
       const named = { code, who: who.slice(0, WHO_MAX), words: words.slice(0, WORDS_MAX) };

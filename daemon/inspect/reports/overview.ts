@@ -1,9 +1,9 @@
-// Builds a network snapshot from the signed reports of the members. This is the main file of reports/.
+// Builds a network overview from the signed reports of the members. This is the main file of reports/.
 // daemon/telemetry/watch.ts calls it with the latest answers, for a node's own page, `synod console` and the commands
 // that ask a network.
 //
 // An operator needs one answer to "is the network well?". But a faulty member signs its report too, and may lie in it,
-// or blame an honest member. A signature shows only who said something. So a snapshot rests on proofs, or on enough
+// or blame an honest member. A signature shows only who said something. So an overview rests on proofs, or on enough
 // members that one of them is honest.
 //
 // `update` takes these steps:
@@ -12,19 +12,19 @@
 //   2. ../why/health.ts computes the health status and its causes from the remaining reports. This file adds the
 //      findings of step 1 to the causes.
 //   3. steady.ts delays a change that has only just begun, so that the headline does not flicker.
-//   4. network-snapshot.ts adds the plain facts: members, heights, warnings and waiting changes.
+//   4. network-overview.ts adds the plain facts: members, heights, warnings and waiting changes.
 //
-// Invariants: the head of a snapshot is a proven block, and never a member's claim. A member counts as faulty only by a
-// proof, or if more than f members contradict it. The health checker's findings last for one epoch, but a
-// convicted key stays on record. This class does no I/O.
+// Invariants: the head of an overview is a proven block, and never a member's claim. A member counts as faulty only by
+// a proof, or if more than f members contradict it. The health checker's findings last for one epoch, but a convicted
+// key stays on record. This class does no I/O.
 //
 // Example: of four members, node-3 reports height 900 without a certificate, and the other three are at height 12. The
-// head stays at 12. If the claim lasts for 1.25 s, the report of node-3 is set aside, and the snapshot says that the
+// head stays at 12. If the claim lasts for 1.25 s, the report of node-3 is set aside, and the overview says that the
 // others contradict it.
 //
 // The other files of this folder:
 //   self-report.ts  the report of one member
-//   feed.ts         the schemas of a snapshot and of the event feed
+//   feed.ts         the schemas of an overview and of the event feed
 //   ring.ts         the newest entries of that feed
 //   incidents.ts     the incidents of the last days
 
@@ -44,9 +44,9 @@ import { marginFor } from '../why/margin.ts';
 import { reasonOf } from '../why/reasons.ts';
 import { median } from '../why/service.ts';
 import { Convictions } from './convictions.ts';
-import type { Finding, NetworkSnapshot } from './feed.ts';
+import type { Finding, NetworkOverview } from './feed.ts';
 import { HealthChecker } from './health-checker.ts';
-import { blockEntry, factsOf } from './network-snapshot.ts';
+import { blockEntry, factsOf } from './network-overview.ts';
 import { Ring } from './ring.ts';
 import type { SelfReport } from './self-report.ts';
 import { Steady } from './steady.ts';
@@ -80,7 +80,7 @@ export class Overview {
   readonly #convictions: Convictions;
   #healthChecker: HealthChecker;
   readonly #steady = new Steady();
-  #last: NetworkSnapshot | null = null;
+  #last: NetworkOverview | null = null;
 
   constructor(parts: OverviewParts) {
     this.ring = parts.ring ?? new Ring();
@@ -89,13 +89,13 @@ export class Overview {
     this.#healthChecker = new HealthChecker(parts.epochs.last, this.#convictions, parts.crypto ?? native);
   }
 
-  /** True if the last snapshot held back a change that has only just begun. */
+  /** True if the last overview held back a change that has only just begun. */
   get isSettling(): boolean {
     return this.#steady.isSettling;
   }
 
-  /** Returns the snapshot for the latest answers. Adds the changes to the ring. `now` is monotonic. */
-  update(answers: Answers, now: number): NetworkSnapshot {
+  /** Returns the overview for the latest answers. Adds the changes to the ring. `now` is monotonic. */
+  update(answers: Answers, now: number): NetworkOverview {
     const { genesis, epochs, localNode, ring, crypto = native } = this.#parts;
     const document = epochs.last;
     if (document.epoch !== this.#healthChecker.document.epoch) {
@@ -135,7 +135,7 @@ export class Overview {
       head: this.#healthChecker.head,
       margin,
     };
-    const snapshot: NetworkSnapshot = {
+    const overview: NetworkOverview = {
       ...factsOf({ ...known, lead: lead?.explanation ?? null, faulty: [...liars, ...proven] }),
       ...healthStatusOf(judgement),
       source: ring ? { kind: 'replica', name: localNode ?? '' } : { kind: 'console', name: 'synod console' },
@@ -147,8 +147,8 @@ export class Overview {
         ...causes.flatMap(({ code, who, words }) => (code === 'proven-faulty' ? { code, who, words } : [])),
       ],
     };
-    if (!ring && reports.length > 0) this.#record(snapshot, reports);
-    return snapshot;
+    if (!ring && reports.length > 0) this.#record(overview, reports);
+    return overview;
   }
 
   #judge(
@@ -205,11 +205,11 @@ export class Overview {
     return { ...found, margin, causes, ...(causes[0]?.code === 'fork' && fork) };
   }
 
-  #record(snapshot: NetworkSnapshot, reports: readonly SelfReport[]): void {
-    const { at, view, primary, causes } = snapshot;
+  #record(overview: NetworkOverview, reports: readonly SelfReport[]): void {
+    const { at, view, primary, causes } = overview;
     const { head, document } = this.#healthChecker;
     const last = this.#last;
-    this.#last = snapshot;
+    this.#last = overview;
     if (view !== last?.view || primary !== last.primary)
       this.ring.add(
         primary === null

@@ -1,4 +1,4 @@
-// Keeps the headline of a network snapshot still, so that a person can read it. overview.ts passes each new health
+// Keeps the headline of a network overview still, so that a person can read it. overview.ts passes each new health
 // status through here. No I/O.
 //
 // There are two rules. A different status or first cause is shown only after a difference has lasted for a second. A

@@ -520,7 +520,7 @@ function clockOffOf({ self, clock }: Explanation): ReplicaCause | null {
     : { code: 'clock-off', who: [self], since: null, offMs };
 }
 
-/** Reports a slow primary when its account is a quarter full. A shorter delay may be temporary. */
+/** Reports a slow primary when its delay counter is a quarter full. A shorter delay may be temporary. */
 function primarySlowOf({ pace, primary, view }: Explanation): ReplicaCause | null {
   if (pace === null || pace.lateMs <= pace.lateMsMax / 4) return null;
   const { lateMs, lateMsMax, owedSince } = pace;

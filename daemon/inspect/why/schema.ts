@@ -141,7 +141,7 @@ export const reportSchema = z.object({
       /** The application's position, or the first height at which it is known to differ. */
       height: count,
       /** With `behind`: why the application is not given its next block. pauses.ts has the words. */
-      pauseReason: z.enum(['version', 'code', 'overtaken', 'repair', 'contradicts']).optional(),
+      pauseReason: z.enum(['version', 'code', 'overtaken', 'patch', 'contradicts']).optional(),
       /** With `failed`: the state is of another history, or the log lacks its last block so far. */
       mismatch: z.enum(['foreign', 'ahead']).optional(),
       fetched: z
@@ -180,7 +180,7 @@ export const reportSchema = z.object({
       isNamed: z.boolean().optional(),
       /** [APP-32] The highest height that the node has executed, signed or seen certified. */
       settled: count.optional(),
-      /** The height of the stored certified state. The node follows no repair that changes that state. */
+      /** The height of the stored certified state. The node follows no patch that changes that state. */
       proved: count.optional(),
       /** [APP-7] The first height at which this node's hash can get no quorum. */
       differsAt: count.optional(),

@@ -136,7 +136,7 @@ const connectionRemedies: Record<ReasonCode, string> = {
   'certificate-invalid': 'check the name and the issuer of the TLS certificate of {any}',
   'small-frames': 'check the MTU on the paths to {any}, and let ICMP pass',
   refused: 'check the address, the port and the firewall of {any}',
-  'no-answer': 'repair the network between {any} and the others',
+  'no-answer': 'fix the network between {any} and the others',
   'no-address': 'add the address of {any} to `peers`',
 };
 
@@ -327,7 +327,7 @@ const remedies = {
   rebuild:
     'give {all} the same deterministic application as the others (`synod app check`); then stop {all}, run `synod app set-aside`, and start again',
   compare:
-    'compare the versions of the application, and run `synod app check`; then stop each member whose state is wrong, and run `synod app set-aside` there; when those run again, have `synod change app switch VERSION --repair` signed',
+    'compare the versions of the application, and run `synod app check`; then stop each member whose state is wrong, and run `synod app set-aside` there; when those run again, have `synod change app switch VERSION --patch` signed',
   'set-aside':
     'stop {all}, run `synod app set-aside` there, and start again; a state that is only ahead needs nothing if its node catches up',
   export:

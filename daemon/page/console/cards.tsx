@@ -1,11 +1,11 @@
 // The small cards of the console: the figures that a user feels, lists of findings, waiting epoch changes
 // (reconfigurations), and the form for a token. `Card` is the frame that the other cards use too.
 //
-// The cards only format the network snapshot, and judge nothing. A card without findings or changes draws nothing, so
+// The cards only format the network overview, and judge nothing. A card without findings or changes draws nothing, so
 // the console of a healthy network is short.
 
 import type { ComponentChildren } from 'preact';
-import type { Finding, NetworkSnapshot } from '../../inspect/reports/feed.ts';
+import type { Finding, NetworkOverview } from '../../inspect/reports/feed.ts';
 import { duration, explorerAddress, list, sentence } from '../format.ts';
 import type { Tone } from '../model.ts';
 import type { History } from './history.ts';
@@ -19,7 +19,7 @@ export function Card({ title, tone = 'good', children }: { title: string; tone?:
   );
 }
 
-const SERVICE: Record<NetworkSnapshot['service']['code'], string> = {
+const SERVICE: Record<NetworkOverview['service']['code'], string> = {
   idle: 'Idle',
   served: 'Served',
   lapsed: 'Users are missing',
@@ -33,8 +33,8 @@ const SERVICE: Record<NetworkSnapshot['service']['code'], string> = {
 /** A shorter wait is normal. */
 const WAIT_MS = 1000;
 
-export function Figures({ snapshot, blocks }: History) {
-  const { at, head, level, service, state } = snapshot;
+export function Figures({ overview, blocks }: History) {
+  const { at, head, level, service, state } = overview;
   const { code, waitingMs, commitMs, usualMs, users, unserved } = service;
   const last = blocks.at(-1);
   const felt = [
@@ -110,7 +110,7 @@ export function Findings({
   );
 }
 
-export function Epoch({ epoch, changes }: NetworkSnapshot) {
+export function Epoch({ epoch, changes }: NetworkOverview) {
   if (changes.length === 0) return null;
   return (
     <Card title={`Epoch ${epoch}`}>

@@ -4,7 +4,7 @@
 // Each row is the report of its own member, and nobody confirms it. So the two directions of a pair may differ, and a
 // member without a report shows question marks.
 
-import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';
+import type { NetworkOverview } from '../../inspect/reports/feed.ts';
 import { duration } from '../format.ts';
 import { Card } from './cards.tsx';
 
@@ -12,7 +12,7 @@ import { Card } from './cards.tsx';
 const FAR_MS = 10;
 const cell = (ms: number | null | undefined) => (ms == null ? '?' : duration(ms));
 
-export function Distances({ members, primary }: NetworkSnapshot) {
+export function Distances({ members, primary }: NetworkOverview) {
   if (!members.some(({ distance }) => (distance?.receiptMs ?? 0) >= FAR_MS)) return null;
   const better = members.find(({ name }) => name === primary)?.distance?.betterPrimary;
   return (

@@ -4,14 +4,14 @@
 // Each member draws half of a line towards every member that it hears, by its own report. So a whole line means that
 // both ends agree, and half a line shows a one-way fault or a missing report.
 
-import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';
+import type { NetworkOverview } from '../../inspect/reports/feed.ts';
 import { hue, list } from '../format.ts';
 import { Card } from './cards.tsx';
 
 /** Above this, the drawing is a tangle, and only the sentences remain. */
 const DRAWN_MAX = 13;
 
-export function WhoHearsWhom({ members, causes }: NetworkSnapshot) {
+export function WhoHearsWhom({ members, causes }: NetworkOverview) {
   if (!causes.some(({ code }) => ['split', 'cut-off', 'link-down'].includes(code))) return null;
   const heard = members.map(
     ({ name, hears }) => hears && members.filter((to) => to.name === name || hears.includes(to.name)),

@@ -6,7 +6,7 @@
 // and the slowest commit are kept, so a busy network still shows ten minutes. The first update of a connection replaces
 // the history, because the server sends its recent entries again.
 
-import type { FeedEntry, NetworkSnapshot, Update } from '../../inspect/reports/feed.ts';
+import type { FeedEntry, NetworkOverview, Update } from '../../inspect/reports/feed.ts';
 import type { Timeline, ViewSpan } from '../model.ts';
 
 export const HISTORY_MS = 600_000;
@@ -20,7 +20,7 @@ const LONG_WAIT_MS = 500;
 type Of<Type> = Extract<FeedEntry, { type: Type }>;
 
 export interface History {
-  readonly snapshot: NetworkSnapshot;
+  readonly overview: NetworkOverview;
   /** The time from which events are known. */
   readonly since: number;
   readonly blocks: readonly Of<'block'>[];
@@ -29,7 +29,7 @@ export interface History {
 }
 
 /** Returns the history after this update. `before` stays unchanged. */
-export function advance(before: History | null, { first, snapshot, entries }: Update): History {
+export function advance(before: History | null, { first, overview, entries }: Update): History {
   const kept = first ? null : before;
   const blocks = [...(kept?.blocks ?? [])];
   const commits = [...(kept?.commits ?? [])];
@@ -39,17 +39,17 @@ export function advance(before: History | null, { first, snapshot, entries }: Up
     else if (entry.type === 'commit') mark(commits, entry, ({ ms }) => ms);
     else transitions.push(entry);
   }
-  const since = kept?.since ?? entries[0]?.at ?? snapshot.at;
+  const since = kept?.since ?? entries[0]?.at ?? overview.at;
   // The view may be older than all entries of the server's ring.
-  if (snapshot.primary !== null && transitions.every(({ type }) => type === 'epoch'))
+  if (overview.primary !== null && transitions.every(({ type }) => type === 'epoch'))
     transitions.push({
       type: 'view',
       at: transitions.at(-1)?.at ?? since,
-      view: snapshot.view,
-      primary: snapshot.primary,
+      view: overview.view,
+      primary: overview.primary,
     });
   return {
-    snapshot,
+    overview,
     since,
     blocks: blocks.slice(-MARKS_MAX),
     commits: commits.slice(-MARKS_MAX),
@@ -70,13 +70,13 @@ function mark<Mark extends FeedEntry>(marks: Mark[], entry: Mark, rank: (mark: M
 }
 
 /** Returns the history for the time axis. Former members follow the present ones in `names`. */
-export function timelineOf({ snapshot, blocks, commits, transitions }: History): {
+export function timelineOf({ overview, blocks, commits, transitions }: History): {
   timeline: Timeline;
   names: string[];
 } {
-  const names = snapshot.members.map(({ name }) => name);
+  const names = overview.members.map(({ name }) => name);
   const idOf = (name: string) => (names.includes(name) ? names.indexOf(name) : names.push(name) - 1);
-  const { oldestMs } = snapshot.waiting;
+  const { oldestMs } = overview.waiting;
   const timeline = {
     views: transitions.flatMap((transition): ViewSpan[] =>
       transition.type === 'epoch'
@@ -92,7 +92,7 @@ export function timelineOf({ snapshot, blocks, commits, transitions }: History):
     blocks: blocks.map((block) => ({ ...block, proposer: idOf(block.proposer) })),
     transactions: [
       ...commits.map(({ at, ms }) => ({ at: at - ms, tookMs: ms })),
-      ...(oldestMs === null || oldestMs < LONG_WAIT_MS ? [] : [{ at: snapshot.at - oldestMs, tookMs: null }]),
+      ...(oldestMs === null || oldestMs < LONG_WAIT_MS ? [] : [{ at: overview.at - oldestMs, tookMs: null }]),
     ],
     notes: transitions.flatMap((transition) =>
       transition.type === 'view'

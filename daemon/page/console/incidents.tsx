@@ -5,7 +5,7 @@
 // to", and is never red.
 
 import { useEffect, useState } from 'preact/hooks';
-import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';
+import type { NetworkOverview } from '../../inspect/reports/feed.ts';
 import type { ToldIncidents } from '../../inspect/reports/incidents.ts';
 import { duration, list, sentence } from '../format.ts';
 import { Card } from './cards.tsx';
@@ -14,7 +14,7 @@ import { askJson } from './source.ts';
 const POLL_MS = 15_000;
 const SHOWN = 4;
 
-export function PastTroubles({ level, source }: NetworkSnapshot) {
+export function PastTroubles({ level, source }: NetworkOverview) {
   const [incidents, setIncidents] = useState<ToldIncidents['incidents']>([]);
   useEffect(() => {
     const poll = () => askJson<ToldIncidents>('v1/incidents').then((told) => told && setIncidents(told.incidents));

@@ -2,16 +2,16 @@
 // on whether users are served, then the quorum, accusations, figures, members, causes and the past.
 //
 // The console computes no diagnosis. Its server, a node or `synod console`, verifies the members' signed reports and
-// sends a network snapshot about twice a second (daemon/inspect/reports/feed.ts). So the console is as trustworthy as
+// sends a network overview about twice a second (daemon/inspect/reports/feed.ts). So the console is as trustworthy as
 // that server, and its first line names the server. Only the check of a receipt runs in the browser.
 //
 // The page is in one of four states:
 //   connecting  No update has arrived yet.
 //   refused     The server wants a token, and the page asks for one.
-//   live        The page shows the latest snapshot.
-//   lost        The server has failed or fallen silent. The last snapshot stays, and the headline gives its time.
+//   live        The page shows the latest overview.
+//   lost        The server has failed or fallen silent. The last overview stays, and the headline gives its time.
 //
-// An old snapshot must never look like a healthy network, and a lost server must not look like a stopped network.
+// An old overview must never look like a healthy network, and a lost server must not look like a stopped network.
 // Example: the node that serves the page crashes. The headline turns red, names that node, and adds "The network may
 // still be ordering". The page reconnects by itself.
 //
@@ -20,7 +20,7 @@
 
 import './console.css';
 import { useEffect, useState } from 'preact/hooks';
-import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';
+import type { NetworkOverview } from '../../inspect/reports/feed.ts';
 import { duration, explorerAddress } from '../format.ts';
 import { type HealthStatus, TONES } from '../model.ts';
 import { Headline } from '../views/headline.tsx';
@@ -40,21 +40,21 @@ const TITLES = { good: '', warn: 'Warning: ', bad: 'Alarm: ' } as const;
 
 export function Console() {
   const { history, lost, heardAt, refusal, signIn } = useFeed();
-  const snapshot = history?.snapshot;
-  const healthStatus = refusal ? closedHealthStatus(refusal) : healthStatusOf(snapshot, lost, heardAt);
-  const title = `${history || lost ? TITLES[healthStatus.tone] : ''}${snapshot?.chain.name ?? 'synod'} console`;
+  const overview = history?.overview;
+  const healthStatus = refusal ? closedHealthStatus(refusal) : healthStatusOf(overview, lost, heardAt);
+  const title = `${history || lost ? TITLES[healthStatus.tone] : ''}${overview?.chain.name ?? 'synod'} console`;
   useEffect(() => {
     document.title = title;
   }, [title]);
   return (
     <div class={lost ? 'console lost' : 'console'}>
-      {snapshot && <Origin {...snapshot} />}
+      {overview && <Origin {...overview} />}
       <Headline {...healthStatus} />
       {refusal && <TokenForm give={signIn} />}
       {history && <Network history={history} lost={lost} />}
       {(history || lost) && (
         <div class="cards tools">
-          {snapshot && <Way snapshot={snapshot} />}
+          {overview && <Way overview={overview} />}
           <Receipt />
         </div>
       )}
@@ -68,8 +68,8 @@ const closedHealthStatus = (code: string): HealthStatus => ({
   action: 'ask its operator for a token with the role "read", from "synod node token create"',
 });
 
-function healthStatusOf(snapshot: NetworkSnapshot | undefined, lost: boolean, heardAt: number): HealthStatus {
-  if (snapshot === undefined)
+function healthStatusOf(overview: NetworkOverview | undefined, lost: boolean, heardAt: number): HealthStatus {
+  if (overview === undefined)
     return lost
       ? {
           tone: 'warn',
@@ -77,16 +77,16 @@ function healthStatusOf(snapshot: NetworkSnapshot | undefined, lost: boolean, he
           action: 'open the HTTP address of a running replica, or run "synod console"',
         }
       : { tone: 'warn', words: 'connecting', action: null };
-  if (!lost) return { tone: TONES[snapshot.level], words: snapshot.headline, action: snapshot.action };
-  const isReplica = snapshot.source.kind === 'replica';
+  if (!lost) return { tone: TONES[overview.level], words: overview.headline, action: overview.action };
+  const isReplica = overview.source.kind === 'replica';
   return {
     tone: 'bad',
-    words: `no answer from ${isReplica ? snapshot.source.name : '"synod console"'}, the source of this page; the snapshot below is from ${new Date(heardAt).toLocaleString()}. The network may still be ordering`,
+    words: `no answer from ${isReplica ? overview.source.name : '"synod console"'}, the source of this page; the overview below is from ${new Date(heardAt).toLocaleString()}. The network may still be ordering`,
     action: `${isReplica ? 'open the console of another replica' : 'check that the command still runs'}. This page reconnects by itself`,
   };
 }
 
-function Origin({ chain, source, epoch }: NetworkSnapshot) {
+function Origin({ chain, source, epoch }: NetworkOverview) {
   return (
     <p class="origin soft">
       <b>{chain.name}</b>
@@ -105,10 +105,10 @@ function Origin({ chain, source, epoch }: NetworkSnapshot) {
 }
 
 function Network({ history, lost }: { history: History; lost: boolean }) {
-  const { snapshot } = history;
-  const { members, quorum, mayFail, accusations, warnings } = snapshot;
+  const { overview } = history;
+  const { members, quorum, mayFail, accusations, warnings } = overview;
   // Without a quorum nobody's vote counts. The seats then show who answers, and so how many must return.
-  const noQuorum = snapshot.causes.some(({ code }) => code === 'no-quorum');
+  const noQuorum = overview.causes.some(({ code }) => code === 'no-quorum');
   const seats = members.map(({ name, state }, id) => ({
     id,
     name,
@@ -116,13 +116,13 @@ function Network({ history, lost }: { history: History; lost: boolean }) {
   }));
   const voting = seats.filter(({ counts }) => counts).length;
   const margin = voting < quorum ? `${quorum - voting} too few` : `${mayFail || 'no'} more may fail`;
-  const causes = snapshot.causes.filter(
-    ({ words }) => !snapshot.headline.includes(words) && !accusations.some((each) => each.words === words),
+  const causes = overview.causes.filter(
+    ({ words }) => !overview.headline.includes(words) && !accusations.some((each) => each.words === words),
   );
   const caption = `${voting} of ${seats.length} ${noQuorum ? 'answer' : 'vote'}, a decision takes ${quorum}: ${margin}`;
   return (
     <div class="network">
-      <Seats seats={seats} quorum={quorum} words={snapshot.level === 'well' ? `a decision takes ${quorum}` : caption} />
+      <Seats seats={seats} quorum={quorum} words={overview.level === 'well' ? `a decision takes ${quorum}` : caption} />
       {/* A screen reader announces an accusation only if the region existed before. */}
       <section aria-label="Accusations" aria-live="assertive">
         <Findings title="Accused members" tone="bad" findings={accusations}>
@@ -130,13 +130,13 @@ function Network({ history, lost }: { history: History; lost: boolean }) {
         </Findings>
       </section>
       <Figures {...history} />
-      <WhoHearsWhom {...snapshot} />
-      <Members {...snapshot} noQuorum={noQuorum} />
-      <Distances {...snapshot} />
+      <WhoHearsWhom {...overview} />
+      <Members {...overview} noQuorum={noQuorum} />
+      <Distances {...overview} />
       <Findings title="Other causes" tone="warn" findings={causes} />
       <Findings title="Trouble ahead" tone="warn" findings={warnings} />
-      <Epoch {...snapshot} />
-      <PastTroubles {...snapshot} />
+      <Epoch {...overview} />
+      <PastTroubles {...overview} />
       <Past history={history} lost={lost} />
     </div>
   );
@@ -146,7 +146,7 @@ function Past({ history, lost }: { history: History; lost: boolean }) {
   const [span, setSpan] = useState(60_000);
   const [paused, setPaused] = useState<History | null>(null);
   const shown = paused ?? history;
-  const to = shown.snapshot.at;
+  const to = shown.overview.at;
   const clock = paused || lost ? { label: (at: number) => new Date(at).toLocaleTimeString('en-GB') } : {};
   return (
     <Card title="Timeline">

@@ -5,7 +5,7 @@
 // odd one stands out. If the network has no quorum, nobody's vote counts, and a member that answers is not marked as
 // failing.
 
-import type { MemberStatus, NetworkSnapshot } from '../../inspect/reports/feed.ts';
+import type { MemberStatus, NetworkOverview } from '../../inspect/reports/feed.ts';
 import { duration, hue } from '../format.ts';
 import { Who } from '../views/seats.tsx';
 
@@ -19,26 +19,26 @@ const STATES = {
 const LATE_MS = 1000;
 
 /** A row appears only if it sets the member apart. The card "Trouble ahead" warns of disks and clocks. */
-const ROWS: Record<string, (member: MemberStatus, snapshot: NetworkSnapshot) => string | number | false | null> = {
+const ROWS: Record<string, (member: MemberStatus, overview: NetworkOverview) => string | number | false | null> = {
   Votes: ({ votes }) => votes !== null && votes.heard < votes.of / 2 && `${votes.heard} of ${votes.of}`,
   Height: ({ height, behindMs, state }, { head }) =>
     height !== head.height && (state !== 'voting' || (behindMs ?? 0) >= LATE_MS) && height,
   Head: ({ height, hash }, { members }) =>
     members.some((other) => other.height === height && (other.hash ?? hash) !== hash) && (hash?.slice(0, 8) ?? null),
   Behind: ({ behindMs: ms }) => ms !== null && ms >= LATE_MS && duration(ms),
-  View: ({ view }, snapshot) => view !== snapshot.view && view,
+  View: ({ view }, overview) => view !== overview.view && view,
   Heard: ({ heardMsAgo: ms, state }) => ms !== null && state === 'away' && `${duration(ms)} ago`,
   Version: ({ version }, { warnings }) => warnings.some(({ code }) => code === 'versions') && version,
   'Key of': ({ keyEpoch }) => keyEpoch > 0 && `epoch ${keyEpoch}`,
 };
 
-export function Members({ noQuorum, ...snapshot }: NetworkSnapshot & { noQuorum: boolean }) {
-  const { members, primary } = snapshot;
+export function Members({ noQuorum, ...overview }: NetworkOverview & { noQuorum: boolean }) {
+  const { members, primary } = overview;
   return (
     <div class="members">
       {members.map((member, id) => {
         const { name, state, votes } = member;
-        const rows = Object.entries(ROWS).map(([row, cell]) => [row, cell(member, snapshot) ?? false] as const);
+        const rows = Object.entries(ROWS).map(([row, cell]) => [row, cell(member, overview) ?? false] as const);
         const waits = noQuorum && state === 'not-voting';
         const isWell = state === 'voting' || waits;
         const share = votes?.of ? votes.heard / votes.of : Number(isWell);

@@ -5,7 +5,7 @@
 // sign the same stage. "Decided" means only ordered, so the card then links to the explorer, which proves the outcome.
 
 import { useEffect, useState } from 'preact/hooks';
-import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';
+import type { NetworkOverview } from '../../inspect/reports/feed.ts';
 import type { BundleStage } from '../../inspect/subject.ts';
 import { capital, explorerAddress, list, sentence } from '../format.ts';
 import { Card } from './cards.tsx';
@@ -43,7 +43,7 @@ interface Answer {
   readonly claims?: Answer[];
 }
 
-export function Way({ snapshot }: { snapshot: NetworkSnapshot }) {
+export function Way({ overview }: { overview: NetworkOverview }) {
   const [typed, setTyped] = useState('');
   const digest = typed.trim().toLowerCase();
   return (
@@ -59,7 +59,7 @@ export function Way({ snapshot }: { snapshot: NetworkSnapshot }) {
         />
       </label>
       {/^[0-9a-f]{64}$/.test(digest) ? (
-        <Followed key={digest} digest={digest} snapshot={snapshot} />
+        <Followed key={digest} digest={digest} overview={overview} />
       ) : (
         digest !== '' && <p role="status">A digest has 64 hexadecimal digits.</p>
       )}
@@ -67,7 +67,7 @@ export function Way({ snapshot }: { snapshot: NetworkSnapshot }) {
   );
 }
 
-function Followed({ digest, snapshot }: { digest: string; snapshot: NetworkSnapshot }) {
+function Followed({ digest, overview }: { digest: string; overview: NetworkOverview }) {
   const [answer, setAnswer] = useState<Answer | null>(null);
   const [failed, setFailed] = useState(false);
   useEffect(() => {
@@ -88,7 +88,7 @@ function Followed({ digest, snapshot }: { digest: string; snapshot: NetworkSnaps
   }, [digest]);
   return (
     <>
-      {answer && <Stations answer={answer} snapshot={snapshot} />}
+      {answer && <Stations answer={answer} overview={overview} />}
       {[answer ?? [], answer?.claims ?? []].flat().map(({ replica, words, confirmedBy = [] }) => (
         <p key={replica.name}>
           <span class="soft">
@@ -113,7 +113,7 @@ function Followed({ digest, snapshot }: { digest: string; snapshot: NetworkSnaps
   );
 }
 
-function Stations({ answer, snapshot }: { answer: Answer; snapshot: NetworkSnapshot }) {
+function Stations({ answer, overview }: { answer: Answer; overview: NetworkOverview }) {
   const rank = (stage: string) => (STAGES as readonly unknown[]).indexOf(stage);
   const { decided, candidates = [] } = answer.block ?? {};
   // The answer does not say which of several rival blocks holds the transaction.
@@ -130,7 +130,7 @@ function Stations({ answer, snapshot }: { answer: Answer; snapshot: NetworkSnaps
   };
   return (
     <ol class={isClaim ? 'way claimed' : 'way'}>
-      {STAGES.filter((stage) => stage !== 'prepared' || snapshot.chain.protocol === 'pbft').map((stage) => (
+      {STAGES.filter((stage) => stage !== 'prepared' || overview.chain.protocol === 'pbft').map((stage) => (
         <li
           key={stage}
           class={rank(stage) <= rank(answer.stage) ? 'reached' : ''}

@@ -1,4 +1,4 @@
-// The parent's side of a worker process (worker.ts). Loads, attackers and floors run in workers, so that they do not
+// The parent's side of a worker process (worker.ts). Loads, attackers and baselines run in workers, so that they do not
 // share an event loop with the code that measures them.
 //
 // The parent sends one task. The worker may send marks, such as the beginning of a measured phase, and then one result
@@ -9,13 +9,13 @@ import { type ChildProcess, fork } from 'node:child_process';
 import { modulePath } from '../../../daemon/own-files.ts';
 import { NO_DEBUGGER } from '../../../daemon/signals.ts';
 import type { AttackTask } from '../attacks.ts';
+import type { BaselineTask } from '../baseline-tasks.ts';
 import type { MemberTask } from '../faulty-member.ts';
-import type { FloorTask } from '../floor-tasks.ts';
 import type { UsersTask } from './http-users.ts';
 import type { LoadTask } from './load.ts';
 import type { SubscribersTask } from './subscribers.ts';
 
-export type Task = LoadTask | UsersTask | FloorTask | AttackTask | MemberTask | SubscribersTask;
+export type Task = LoadTask | UsersTask | BaselineTask | AttackTask | MemberTask | SubscribersTask;
 
 export type Report =
   | { readonly type: 'mark'; readonly name: string; readonly value?: number }

@@ -1,5 +1,5 @@
-// A process of the bench that does one task and ends: a load, an attack, or the measurement of a floor. task.ts starts
-// it and sends the task. It also ends with its parent, and after 30 minutes at the latest.
+// A process of the bench that does one task and ends: a load, an attack, or the measurement of a baseline. task.ts
+// starts it and sends the task. It also ends with its parent, and after 30 minutes at the latest.
 //
 // A task's module is imported only when the task has arrived. So a load can install the stand-ins for signatures before
 // the SDK is loaded.
@@ -53,7 +53,7 @@ async function run(kind: string, task: Task): Promise<unknown> {
     tell({ type: 'mark', name: 'begun' });
     return stopped;
   }
-  const { measure } = await import('../floor-tasks.ts');
+  const { measure } = await import('../baseline-tasks.ts');
   if (task.kind === kind) return measure(task, tell);
   throw new Error(`no such task: ${kind}`);
 }

@@ -168,7 +168,7 @@ function serverOn(disk: DiskContent, epoch: Epoch): ReturnType<typeof decodeRaft
 const workingOn = (disk: DiskContent, epoch: Epoch): number => acceptorOn(disk, epoch)?.working?.ballot ?? 0;
 
 /** Returns the slot up to which an auxiliary may have forgotten values, or 0. */
-const forsakenOn = (disk: DiskContent, epoch: Epoch): number => acceptorOn(disk, epoch)?.working?.floor ?? 0;
+const forsakenOn = (disk: DiskContent, epoch: Epoch): number => acceptorOn(disk, epoch)?.working?.cutoff ?? 0;
 
 /** Returns the highest stored promise, or 0. */
 const promisedOn = (disk: DiskContent, epoch: Epoch): number => acceptorOn(disk, epoch)?.promised ?? 0;

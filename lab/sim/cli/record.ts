@@ -2,7 +2,7 @@
 // a failing seed step by step.
 //
 // A subclass of the simulator's replica wraps the core's `step`, and writes the same format as a real node. Each
-// replica gets a folder. A replay begins at a snapshot and knows only steps. So a new segment begins whenever the core
+// replica gets a folder. A replay begins at a keyframe and knows only steps. So a new segment begins whenever the core
 // changes in another way: at a restart, and at a new epoch.
 
 import { closeSync, mkdirSync, openSync, writevSync } from 'node:fs';
@@ -56,7 +56,7 @@ export function recordTo(directory: string, setup: SimulationOptions): Recorded 
   const running = new Map<SimReplica, { readonly core: Core; fd: number; bytes: number; steps: number }>();
   const numbers = new Map<SimReplica, number>();
 
-  const begin = (replica: SimReplica, core: Core, snapshot: Bytes) => {
+  const begin = (replica: SimReplica, core: Core, keyframe: Bytes) => {
     const member = `node-${replica.id}`;
     const number = (numbers.get(replica) ?? 0) + 1;
     numbers.set(replica, number);
@@ -71,7 +71,7 @@ export function recordTo(directory: string, setup: SimulationOptions): Recorded 
       startedAt: replica.clock.now(),
       epoch: replica.epoch.epoch === 0 ? null : encodeEpoch(replica.epoch),
     };
-    write(replica, [encodeHead(head), ...encodeState(snapshot)], 0);
+    write(replica, [encodeHead(head), ...encodeState(keyframe)], 0);
   };
   const write = (replica: SimReplica, parts: readonly Bytes[], steps: number) => {
     const segment = running.get(replica)!; // the replica is running
@@ -80,11 +80,11 @@ export function recordTo(directory: string, setup: SimulationOptions): Recorded 
   };
   const end = (replica: SimReplica, why: Ending) => {
     const { core, fd, steps } = running.get(replica)!; // likewise
-    const snapshot = core.snapshot();
-    write(replica, encodeEnd({ why, steps, state: native.sha256(snapshot) }), 0);
+    const keyframe = core.keyframe();
+    write(replica, encodeEnd({ why, steps, state: native.sha256(keyframe) }), 0);
     closeSync(fd);
     running.delete(replica);
-    return snapshot;
+    return keyframe;
   };
 
   class Replica extends SimReplica {
@@ -93,13 +93,13 @@ export function recordTo(directory: string, setup: SimulationOptions): Recorded 
       if (running.has(this)) end(this, 'stopped');
       const core = super.makeCore(recovery);
       const run = core.step.bind(core);
-      begin(this, core, core.snapshot());
+      begin(this, core, core.keyframe());
       const takeOver = core.takeOver.bind(core);
       // A replay has only steps, so a segment must begin after this change of the state.
       core.takeOver = (before) => {
         end(this, 'stopped');
         takeOver(before);
-        begin(this, core, core.snapshot());
+        begin(this, core, core.keyframe());
       };
       core.step = (inputs, now) => {
         if (running.get(this)!.bytes > SEGMENT_BYTES) begin(this, core, end(this, 'full'));

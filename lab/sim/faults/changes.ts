@@ -169,7 +169,7 @@ export class Changes {
       }
       case 'parameter': {
         const change = (pick % 2 === 0 ? this.#protocol(pick / 2) : this.#app(random)) ?? this.#setting(pick);
-        // [APP-47] Each repair comes with a skip.
+        // [APP-47] Each patch comes with a skip.
         const from = change.change === 'set-app' ? change.from : null;
         const skip = { change: 'skip-transaction', transaction: 'dead'.repeat(16), isUndo: false } as const;
         return operators.bundle(from === null ? [change] : [change, { ...skip, from }], [], this.#signers(random));
@@ -262,7 +262,7 @@ export class Changes {
   }
 
   /**
-   * [APP-28] Returns the next version of the application, as a repair or from the next block.
+   * [APP-28] Returns the next version of the application, as a patch or from the next block.
    * Null in half of the calls.
    */
   #app(random: Random): Change | null {

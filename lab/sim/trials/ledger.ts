@@ -1,18 +1,18 @@
 // [SIGN-1] A small ledger on each member, under the real decisions of protocol/app/signing.ts. The other checks show
 // that all members get the same blocks, so this trial takes the order as given, and has its own random stream.
-// Without a cluster, a seed with several repairs takes milliseconds.
+// Without a cluster, a seed with several patches takes milliseconds.
 //
 // Each block is one payment. The ledger applies a payment up to a limit, which depends on the block's version and on a
 // bug that some builds have. A state's hash is the list of all outcomes, such as "aar" for applied, applied, refused.
 // A skipped payment has "s". Its amount stands for its bytes, so a skip also covers the later payments of that amount.
 // So two states contradict each other exactly if neither hash begins with the other.
 //
-// The trial draws crashes, lost states, lost and outdated records, other builds, switches, new keys, and repairs and
+// The trial draws crashes, lost states, lost and outdated records, other builds, switches, new keys, and patches and
 // skips from any block. Members learn of blocks and epochs late. The liars sign every state, and show that to whom
 // they like.
 //
 //   one-certified-history   A verifier that knows the epochs of two proofs accepts both only if they agree.
-//   certified-again         When the faults end, a repair and a rebuild lead to a new certified state.
+//   certified-again         When the faults end, a patch and a rebuild lead to a new certified state.
 
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';
 import * as signing from '../../../protocol/app/signing.ts';
@@ -119,7 +119,7 @@ export class LedgerTrial {
   readonly #changes: LedgerFaults = {
     'replaces its key': (host) => this.#replaceKey(host),
     'orders a switch': () => this.#name(this.#payments.length + 2),
-    'orders a repair': () => this.#name(Math.max(1, this.#payments.length - this.#random.exponential(3))),
+    'orders a patch': () => this.#name(Math.max(1, this.#payments.length - this.#random.exponential(3))),
     'undoes a switch': () => this.#endEpoch({ app: this.#documents.at(-2)?.app ?? FIRST_APP }),
     'orders a skip': () => {
       const from = Math.max(1, this.#payments.length - this.#random.exponential(3));
@@ -221,7 +221,7 @@ export class LedgerTrial {
     this.#step(host, { type: 'fresh', height: host.fresh, app: this.#viewOf(host).app });
   }
 
-  /** The operators go back to the application and skips of the latest proof, and repair all blocks above it. */
+  /** The operators go back to the application and skips of the latest proof, and patch all blocks above it. */
   #heal(): void {
     const latest = this.#proofs.sort((a, b) => a.epoch - b.epoch || a.height - b.height).at(-1);
     this.#checked = latest?.hash ?? '';
@@ -239,7 +239,7 @@ export class LedgerTrial {
       this.#sign(host, this.#payments.length);
     }
     this.#checkProofs();
-    if (this.#proofs.at(-1) === latest) fail('certified-again', `no state follows "${this.#checked}" after a repair`);
+    if (this.#proofs.at(-1) === latest) fail('certified-again', `no state follows "${this.#checked}" after a patch`);
   }
 
   #checkProofs(): void {

@@ -688,8 +688,8 @@ const latestOf = (nodes: readonly SimReplica[]): EpochDocument =>
 
 /** A hash of a run: runs with the same hash are identical, message by message. May also write readable lines. */
 class Trace {
-  /** Four lanes of 32 bits: enough against accidental collisions, but not against an adversary. */
-  readonly #lanes = Uint32Array.of(0x9e3779b9, 0x243f6a88, 0xb7e15162, 0x8aed2a6b);
+  /** Four cells of 32 bits: enough against accidental collisions, but not against an adversary. */
+  readonly #cells = Uint32Array.of(0x9e3779b9, 0x243f6a88, 0xb7e15162, 0x8aed2a6b);
   #mixed = 0;
   /** If set, receives each line. */
   sink: ((line: string) => void) | null = null;
@@ -707,16 +707,16 @@ class Trace {
   }
 
   #mix(word: number): void {
-    const lanes = this.#lanes;
+    const cells = this.#cells;
     const i = this.#mixed & 3;
     this.#mixed += 1;
-    let h = Math.imul(lanes[i]! ^ word, 0x85ebca6b);
-    h = Math.imul(h ^ (h >>> 15), 0xc2b2ae35) ^ lanes[(i + 1) & 3]!;
-    lanes[i] = h ^ (h >>> 13);
+    let h = Math.imul(cells[i]! ^ word, 0x85ebca6b);
+    h = Math.imul(h ^ (h >>> 15), 0xc2b2ae35) ^ cells[(i + 1) & 3]!;
+    cells[i] = h ^ (h >>> 13);
   }
 
   /** 32 characters of hex. */
   digest(): string {
-    return [...this.#lanes].map((lane) => lane.toString(16).padStart(8, '0')).join('');
+    return [...this.#cells].map((cell) => cell.toString(16).padStart(8, '0')).join('');
   }
 }

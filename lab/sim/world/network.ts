@@ -7,7 +7,7 @@
 // link changes no draw on another.
 
 import type { Bytes } from '../../../crypto/bytes.ts';
-import { type Lane, laneOf } from '../../../daemon/loop/kinds.ts';
+import { type Channel, channelOf } from '../../../daemon/loop/kinds.ts';
 import type { ReplicaId } from '../../../protocol/base/types.ts';
 import type { ReplicaMessage, SignedMessage } from '../../../protocol/wire/replica-messages.ts';
 import { Random, STREAM, seedOf } from '../random.ts';
@@ -72,8 +72,8 @@ interface SimConnection {
   count: number;
   /** The arrival time of the last message. If the link keeps its order, the next one arrives no earlier. */
   lastAt: number;
-  /** The same for each lane. Behind a limited uplink, a lane keeps its order. */
-  readonly lanes: Record<Lane, { lastAt: number }>;
+  /** The same for each channel. Behind a limited uplink, a channel keeps its order. */
+  readonly channels: Record<Channel, { lastAt: number }>;
 }
 
 export interface Receiver {
@@ -118,7 +118,7 @@ export class SimNetwork {
         held: [],
         count: 0,
         lastAt: 0,
-        lanes: { vote: { lastAt: 0 }, bulk: { lastAt: 0 } },
+        channels: { vote: { lastAt: 0 }, bulk: { lastAt: 0 } },
       })),
     );
   }
@@ -148,8 +148,8 @@ export class SimNetwork {
   /** Drops the messages that wait in the sockets between two hosts. */
   close(a: number, b: number): void {
     for (const connection of [this.#connections[a]![b]!, this.#connections[b]![a]!])
-      for (const lane of Object.values(connection.lanes))
-        connection.count -= this.uplinks[connection.from]!.close(lane);
+      for (const channel of Object.values(connection.channels))
+        connection.count -= this.uplinks[connection.from]!.close(channel);
   }
 
   /** True if a fault cuts either direction, so that a connection cannot last. */
@@ -198,23 +198,23 @@ export class SimNetwork {
       connection.count -= 1;
       return;
     }
-    const lane = connection.lanes[laneOf(signed.message.kind)];
-    const leaves = (ms: number) => this.#travel(connection, signed, ms, lane);
-    uplink.send(lane, { kind: signed.message.kind, bytes: wireBytes(signed.payload.length), leaves });
+    const channel = connection.channels[channelOf(signed.message.kind)];
+    const leaves = (ms: number) => this.#travel(connection, signed, ms, channel);
+    uplink.send(channel, { kind: signed.message.kind, bytes: wireBytes(signed.payload.length), leaves });
   }
 
-  /** Delivers a message that leaves its host in `ms`. `lane` is null if the uplink has no limit. */
+  /** Delivers a message that leaves its host in `ms`. `channel` is null if the uplink has no limit. */
   #travel(
     connection: SimConnection,
     signed: SignedMessage<ReplicaMessage>,
     ms: number,
-    lane: { lastAt: number } | null,
+    channel: { lastAt: number } | null,
   ): void {
     const { random, weather } = connection;
     const [low, high] = this.faults.delayMs;
     let at = this.#timeline.now + ms + this.distanceMs(connection.from, connection.to) + random.between(low, high);
     if (weather.delayMs > 0) at += random.exponential(weather.delayMs);
-    const line = this.faults.inOrder === true ? connection : lane;
+    const line = this.faults.inOrder === true ? connection : channel;
     if (line !== null && !weather.reorder) {
       at = Math.max(at, line.lastAt);
       line.lastAt = at;

@@ -381,7 +381,7 @@ export class SimReplica {
 
   /** [EPO-12] Checks that the inherited state equals the state recovered from the log. */
   #assertAlike(core: Core, recovery: CoreRecovery): void {
-    if (!equalBytes(core.snapshot(), this.#coreFrom(recovery).snapshot()))
+    if (!equalBytes(core.keyframe(), this.#coreFrom(recovery).keyframe()))
       fail(
         'no-invariant-breaks',
         `node-${this.id} begins epoch ${this.epoch.epoch} with a state that differs from its log`,

@@ -13,7 +13,7 @@ import { keyHintFor } from '../../../client/net/key-hint.ts';
 import { type OpenSocket, openWebSocket } from '../../../client/net/socket.ts';
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
-import { type Account, BUDGET_LIMITS, Budget, type BudgetOptions, ownTurn } from '../../../daemon/access/budget.ts';
+import { BUDGET_LIMITS, Budget, type BudgetOptions, ownTurn, type TimeAccount } from '../../../daemon/access/budget.ts';
 import { calibrate } from '../../../daemon/access/prices.ts';
 import { deferred } from '../../../daemon/deferred.ts';
 import { PoolShares } from '../../../daemon/gateway/pool-shares.ts';
@@ -57,7 +57,7 @@ function budgetWorld(named?: Uint8Array, more: Partial<BudgetOptions> = {}) {
    * Each account takes all it can for five seconds, after one second of warm-up.
    * Returns each one's percentage of that time.
    */
-  const percents = (takers: readonly (() => Account)[], how: 'charge' | 'surcharge' = 'charge') => {
+  const percents = (takers: readonly (() => TimeAccount)[], how: 'charge' | 'surcharge' = 'charge') => {
     const got = takers.map(() => 0);
     for (let ms = 0; ms < 6_000; ms += 5, clock.now += 5)
       for (const [i, take] of takers.entries())

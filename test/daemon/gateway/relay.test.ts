@@ -5,7 +5,7 @@ import { mock } from 'node:test';
 import t, { type Test } from 'tap';
 import type { Client } from '../../../client/client.ts';
 import type { ReplicaConnection } from '../../../client/net/replica-connection.ts';
-import { Account } from '../../../daemon/access/budget.ts';
+import { TimeAccount } from '../../../daemon/access/budget.ts';
 import { Relay } from '../../../daemon/gateway/relay.ts';
 import { asHeight, asMillis } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
@@ -142,7 +142,7 @@ t.test("[RLY-6] a known key pays no surcharge for its users' new sessions", asyn
     if (isKnown) replica.lists = withChange(grantsAtStart({ ...document, issuers: [issuer] }), grant, 0);
     const connection = await client(observer);
     await connection.settled();
-    const surcharge = mock.method(Account.prototype, 'surcharge');
+    const surcharge = mock.method(TimeAccount.prototype, 'surcharge');
     for (const label of ['one user', 'another']) {
       connection.submit(bundleOf(1, label));
       await connection.next('admissions');

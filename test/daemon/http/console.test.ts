@@ -8,9 +8,9 @@ import { native } from '../../../crypto/native.ts';
 import { EVENT_LIMITS, Events } from '../../../daemon/http/events.ts';
 import type { Reply } from '../../../daemon/http/exchange.ts';
 import { pageRoutes } from '../../../daemon/http/page.ts';
-import type { NetworkSnapshot } from '../../../daemon/inspect/reports/feed.ts';
+import type { NetworkOverview } from '../../../daemon/inspect/reports/feed.ts';
 import { DISPUTE_MS } from '../../../daemon/inspect/reports/health-checker.ts';
-import { changeOf } from '../../../daemon/inspect/reports/network-snapshot.ts';
+import { changeOf } from '../../../daemon/inspect/reports/network-overview.ts';
 import { Overview } from '../../../daemon/inspect/reports/overview.ts';
 import { RING_ENTRIES_MAX, Ring } from '../../../daemon/inspect/reports/ring.ts';
 import { decodeReport, encodeReport } from '../../../daemon/inspect/reports/self-report.ts';
@@ -39,8 +39,8 @@ const proof = (block = high!) => fx.certificate(block);
 
 const rest = { draining: false, writingMs: 0, version: '1', disk: null, oldestMs: null, header: null };
 
-/** Returns the snapshot after the last member has made this claim for `ms`. */
-function snapshotOf(claim: object, certificate: Certificate = proof(), ms = DISPUTE_MS + SETTLE_MS): NetworkSnapshot {
+/** Returns the overview after the last member has made this claim for `ms`. */
+function overviewOf(claim: object, certificate: Certificate = proof(), ms = DISPUTE_MS + SETTLE_MS): NetworkOverview {
   const answers = fx.members.map(({ id, name }) => {
     const explanation = { ...fx.calm(id), ...at(), ...(id === 3 ? claim : {}) };
     const report = {
@@ -57,27 +57,27 @@ function snapshotOf(claim: object, certificate: Certificate = proof(), ms = DISP
   overview.update(new Map(answers), Math.min(ms, DISPUTE_MS));
   return overview.update(new Map(answers), ms);
 }
-const blame = ({ accusations }: NetworkSnapshot) => accusations.map(({ code, who }) => `${code} ${who}`);
+const blame = ({ accusations }: NetworkOverview) => accusations.map(({ code, who }) => `${code} ${who}`);
 
 t.test('[CON-4] proofs name a liar at once, and a fork names nobody', async (t) => {
-  t.match(snapshotOf({}), { level: 'well', mayFail: 1, head: { height: 2 } });
-  const lies = [{ hash: fx.hashOf(1) }, { quorum: 1 }, { self: 0 }].map((claim) => snapshotOf(claim, proof(), 0));
-  for (const snapshot of [...lies, snapshotOf({}, { ...proof(), hash: fx.hashOf(1) }, 0)]) {
-    t.same(blame(snapshot), [`false-snapshot ${names[3]}`]);
-    t.match(snapshot, { headline: `${names[3]} lies`, mayFail: 0 });
+  t.match(overviewOf({}), { level: 'well', mayFail: 1, head: { height: 2 } });
+  const lies = [{ hash: fx.hashOf(1) }, { quorum: 1 }, { self: 0 }].map((claim) => overviewOf(claim, proof(), 0));
+  for (const overview of [...lies, overviewOf({}, { ...proof(), hash: fx.hashOf(1) }, 0)]) {
+    t.same(blame(overview), [`false-overview ${names[3]}`]);
+    t.match(overview, { headline: `${names[3]} lies`, mayFail: 0 });
   }
   const rival = fx.chain(2, 5)[1];
-  t.same(blame(snapshotOf(at(rival), proof(rival))), ['fork ']);
+  t.same(blame(overviewOf(at(rival), proof(rival))), ['fork ']);
 });
 
 t.test('[CON-5] the others contradict a lasting claim, but not a member that is behind or ahead', async (t) => {
   for (const claim of [{ height: 900 }, { view: 4 }, { primary: 3 }, { epoch: 1 }]) {
-    t.same(blame(snapshotOf(claim, proof(), DISPUTE_MS - 1)), []);
-    t.same(blame(snapshotOf(claim)), [`disputed-snapshot ${names[3]}`]);
-    t.match(snapshotOf(claim, proof(), 0), { view: 0, primary: names[0], head: { height: 2 } });
+    t.same(blame(overviewOf(claim, proof(), DISPUTE_MS - 1)), []);
+    t.same(blame(overviewOf(claim)), [`disputed-overview ${names[3]}`]);
+    t.match(overviewOf(claim, proof(), 0), { view: 0, primary: names[0], head: { height: 2 } });
   }
-  for (const block of [low, fx.chain(3)[2]]) t.same(blame(snapshotOf(at(block), proof(block))), []);
-  const slander = snapshotOf({ proven: [1], disks: { low: [0, 1, 2], lowMax: 0 } });
+  for (const block of [low, fx.chain(3)[2]]) t.same(blame(overviewOf(at(block), proof(block))), []);
+  const slander = overviewOf({ proven: [1], disks: { low: [0, 1, 2], lowMax: 0 } });
   t.same([blame(slander), slander.mayFail, slander.level], [[`accused ${names[3]}`], 1, 'warning']);
 });
 
@@ -233,8 +233,8 @@ t.test('only valid signatures of this epoch count', async (t) => {
 t.test('[CON-2] the ring and the readers are bounded, readers pay, and stalled ones are ended', async (t) => {
   const ring = new Ring();
   for (let at = 0; at < 2 * RING_ENTRIES_MAX; at++) ring.add({ type: 'epoch', at, epoch: 1 });
-  let snapshots = 0;
-  const events = new Events({ ring, snapshot: () => snapshots++ as never }, (error) => t.error(error));
+  let overviews = 0;
+  const events = new Events({ ring, overview: () => overviews++ as never }, (error) => t.error(error));
   const open = (address: string, { writableLength = 0, owes = false } = {}) => {
     const reader = { sizes: [] as number[], paid: 0, ended: 0 };
     const account = { prices: { lookup: 1, byte: 0 }, defers: () => owes, surcharge: () => reader.paid++ };
@@ -250,11 +250,11 @@ t.test('[CON-2] the ring and the readers are bounded, readers pay, and stalled o
     return reply.status === 200 ? reader : null;
   };
   events.tick();
-  t.equal(snapshots, 0);
+  t.equal(overviews, 0);
   const [quick, ...slow] = [open('a'), open('a', { writableLength: 1 }), open('a', { owes: true })];
   ring.add({ type: 'epoch', at: 0, epoch: 2 });
   for (let i = 0; i <= EVENT_LIMITS.stalledUpdatesMax; i++) events.tick();
-  t.match(quick, { sizes: [RING_ENTRIES_MAX, 1, 0], paid: snapshots, ended: 0 });
+  t.match(quick, { sizes: [RING_ENTRIES_MAX, 1, 0], paid: overviews, ended: 0 });
   for (const reader of slow) t.same(reader, { sizes: [RING_ENTRIES_MAX], paid: 1, ended: 1 });
   const admitted = (address?: string) => Array.from({ length: 99 }, (_, i) => open(address ?? `${i}`)).filter(Boolean);
   t.equal(admitted('a').length, EVENT_LIMITS.readersPerAddressMax - 1);

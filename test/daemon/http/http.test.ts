@@ -7,7 +7,7 @@ import { request, ServerResponse } from 'node:http';
 import { connect, Server, Socket } from 'node:net';
 import t from 'tap';
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';
-import { Account } from '../../../daemon/access/budget.ts';
+import { TimeAccount } from '../../../daemon/access/budget.ts';
 import { receiptsFit } from '../../../daemon/http/forms.ts';
 import { problems } from '../../../daemon/http/problem.ts';
 import { openapiText } from '../../../daemon/http/routes.ts';
@@ -742,7 +742,7 @@ function postFrom(host: string, port: number, body: string | Uint8Array, query =
 t.test('BUD-6 HTTP: submissions are charged, and only an address in debt waits', twoAddresses, async (t) => {
   let now = 0;
   const { http, gateway, replica } = await world(t, { now: () => now });
-  const charges = t.capture(Account.prototype, 'charge', Account.prototype.charge);
+  const charges = t.capture(TimeAccount.prototype, 'charge', TimeAccount.prototype.charge);
   const priceOf = async (body: string, query?: string) => {
     await postFrom(flooder, http.port, body, query);
     now += 1e6;
@@ -773,7 +773,7 @@ t.test('HTTP: a flooding address leaves room for another', twoAddresses, async (
     let now = 0;
     const { http, replica } = await world(t, { http: limits, now: () => (now += 1e3) });
     const send = (from: string) => postFrom(from, http.port, new Uint8Array(bytes), 'receipts=none');
-    const charges = t.capture(Account.prototype, 'charge', Account.prototype.charge);
+    const charges = t.capture(TimeAccount.prototype, 'charge', TimeAccount.prototype.charge);
     const flood = Array.from({ length: count }, () => send(flooder));
     t.equal(await Promise.race(flood), 503, room);
     t.equal(await send(flooder), 503);

@@ -6,7 +6,7 @@ import { type Bytes, toHex } from '../../../crypto/bytes.ts';
 import { Frontier, leafHash, merkleRoot } from '../../../crypto/merkle.ts';
 import { native } from '../../../crypto/native.ts';
 import { isFrontierKept } from '../../../crypto/sparse-tree.ts';
-import { Account } from '../../../daemon/access/budget.ts';
+import { TimeAccount } from '../../../daemon/access/budget.ts';
 import { parseTilePath } from '../../../daemon/http/tiled-log.ts';
 import { asHash } from '../../../protocol/base/types.ts';
 import { decodeHeader, logLeafData } from '../../../protocol/chain/block.ts';
@@ -68,7 +68,7 @@ t.test('[WIRE-50] paths', async (t) => {
 
 t.test('[WIRE-50] a tile costs its address more, the wider and higher it is', async (t) => {
   const { url } = await world(t);
-  const charges = t.capture(Account.prototype, 'surcharge', () => {});
+  const charges = t.capture(TimeAccount.prototype, 'surcharge', () => {});
   let before = 0;
   for (const path of ['0/000.p/1', '0/000', '1/000']) {
     await (await fetch(`${url}/v1/log/tile/${path}`)).arrayBuffer();

@@ -36,9 +36,9 @@ import { LayoutWriter } from '../../../protocol/base/layout.ts';
 import { encodeMsgpack } from '../../../protocol/base/msgpack.ts';
 import { asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import { genesisEpoch } from '../../../protocol/epoch/document.ts';
+import { decodeKeyframe, encodeKeyframe } from '../../../protocol/recording/keyframe.ts';
+import { KEYFRAME_VERSION } from '../../../protocol/recording/keyframe-writer.ts';
 import { decodeStep, encodeStep } from '../../../protocol/recording/recording.ts';
-import { decodeSnapshot, encodeSnapshot } from '../../../protocol/recording/snapshot.ts';
-import { SNAPSHOT_VERSION } from '../../../protocol/recording/snapshot-writer.ts';
 import { Submitter } from '../../support/chaos/load.ts';
 import { ChaosStage } from '../../support/chaos/stage.ts';
 import { type Out, Solo, type Step, said, text } from '../../support/core/solo.ts';
@@ -192,13 +192,13 @@ t.test('a ring never takes more than its bytes, and each segment replays by itse
   }
   t.equal(statSync(directory).mode & 0o777, 0o700);
   const read = files.map((name) => segment(join(directory, name)));
-  for (const [index, { head, end, stop, snapshot }] of read.entries()) {
+  for (const [index, { head, end, stop, keyframe }] of read.entries()) {
     t.match(head, { gap: 'none', missed: 0, member: 'node-0', replica: 0 });
     t.equal(stop.kind, 'end');
     const next = read[index + 1];
     if (next !== undefined && end?.state != null)
-      t.ok(equalBytes(end.state, native.sha256(next.snapshot)), 'one ends where the next one begins');
-    t.ok(snapshot.length > 0);
+      t.ok(equalBytes(end.state, native.sha256(next.keyframe)), 'one ends where the next one begins');
+    t.ok(keyframe.length > 0);
   }
   t.equal(read.at(-1)?.end?.why, 'stopped');
   const run = await replay(directory, '--quiet');
@@ -319,24 +319,24 @@ t.test('a disk that hangs: memory is bounded, and the rest of the segment is lef
 t.test('a state that is slow to write, or too large, leaves a gap', async (t) => {
   const directory = join(testdir(t), 'recorder');
   const flight = new Flight({ folder: folderAt(directory) });
-  const { snapshot } = flight.solo.core;
-  // A snapshot that takes a second.
+  const { keyframe } = flight.solo.core;
+  // A keyframe that takes a second.
   const slow = (): Uint8Array => {
     flight.now += 1_000;
-    return snapshot.call(flight.solo.core, Number.POSITIVE_INFINITY) as Uint8Array; // of any size
+    return keyframe.call(flight.solo.core, Number.POSITIVE_INFINITY) as Uint8Array; // of any size
   };
-  flight.solo.core.snapshot = slow;
+  flight.solo.core.keyframe = slow;
   for (let i = 0; i < 40; i++) flight.step(flight.large);
   t.ok(flight.counts.get('synod_recorder_missed_total paced')! > 0, 'one part of fifty of the time');
   flight.now += RECORDER_LIMITS.pace * 1_000;
   flight.step();
   await flight.settle();
-  const none = (() => null) as unknown as typeof flight.solo.core.snapshot; // as when the state exceeds the bound
-  flight.solo.core.snapshot = none;
+  const none = (() => null) as unknown as typeof flight.solo.core.keyframe; // as when the state exceeds the bound
+  flight.solo.core.keyframe = none;
   flight.now += RECORDER_LIMITS.pace * 1_000;
   for (let i = 0; i < 40; i++) flight.step(flight.large);
   t.ok(flight.counts.get('synod_recorder_missed_total state-too-large')! > 0);
-  flight.solo.core.snapshot = () => {
+  flight.solo.core.keyframe = () => {
     throw new Error('a bug');
   };
   flight.now += RECORDER_LIMITS.pauseMs;
@@ -431,14 +431,14 @@ t.test('FLR-3: no flipped bit goes unnoticed, and none does harm', async (t) => 
 /** Returns the recording with changed content and valid checksums. */
 function written(
   file: string,
-  { head, snapshot, steps, end }: Pick<Segment, 'head' | 'snapshot' | 'steps' | 'end'>,
+  { head, keyframe, steps, end }: Pick<Segment, 'head' | 'keyframe' | 'steps' | 'end'>,
 ): void {
   const records = steps.flatMap(({ digest, threw, inputs }) =>
     digest === null ? encodeThrew(threw, [inputs]) : encodeStepRecord(digest, [inputs]),
   );
   writeFileSync(
     file,
-    concat(encodeHead(head), ...encodeState(snapshot), ...records, ...(end === null ? [] : encodeEnd(end))),
+    concat(encodeHead(head), ...encodeState(keyframe), ...records, ...(end === null ? [] : encodeEnd(end))),
   );
 }
 
@@ -501,8 +501,8 @@ t.test('FLR-3: files that are not recordings, or are of another version, chain o
     ['no genesis document', () => withHead({ genesis: text('{}') }), 'recording-malformed'],
     ['other text', () => writeFileSync(file, 'hello'), 'recording-malformed'],
     ['nothing', () => writeFileSync(file, ''), 'recording-malformed'],
-    ['a state of other software', () => written(file, { ...whole, snapshot: otherState() }), 'recording-version'],
-    ['a state that is none', () => written(file, { ...whole, snapshot: text('?') }), 'recording-damaged'],
+    ['a state of other software', () => written(file, { ...whole, keyframe: otherState() }), 'recording-version'],
+    ['a state that is none', () => written(file, { ...whole, keyframe: text('?') }), 'recording-damaged'],
     ['another version', () => writeFileSync(file, versioned(original, 1)), 'recording-version'],
     [
       'inputs that are none',
@@ -526,11 +526,11 @@ async function changed(t: Test, name: string, change: Change): Promise<string> {
   const { file } = await record(t, name);
   const whole = segment(file);
   const { genesis } = settingOf(4);
-  const decoded = decodeSnapshot(whole.snapshot, { sha256: native.sha256, parameters: genesis.initial.parameters });
+  const decoded = decodeKeyframe(whole.keyframe, { sha256: native.sha256, parameters: genesis.initial.parameters });
   if ('refused' in decoded) throw new Error(decoded.problem);
   const state = decoded.value as Record<string, unknown>; // an object of the fields of a State
   const steps = change(state) ?? whole.steps;
-  written(file, { ...whole, snapshot: encodeSnapshot(state), steps });
+  written(file, { ...whole, keyframe: encodeKeyframe(state), steps });
   return file;
 }
 
@@ -609,7 +609,7 @@ t.test('FLR-3: a small file never causes a large allocation', async (t) => {
   const { genesis } = settingOf(4);
   const context = { sha256: native.sha256, parameters: genesis.initial.parameters };
   const empty = (count: number) => Array.from({ length: count }, () => []);
-  t.match(decodeSnapshot(encodeMsgpack([SNAPSHOT_VERSION, empty(1 << 20), [], [], []]), context), {
+  t.match(decodeKeyframe(encodeMsgpack([KEYFRAME_VERSION, empty(1 << 20), [], [], []]), context), {
     problem: 'msgpack-values',
   });
   const values = encodeMsgpack([7, ...empty(1 << 20)]);
@@ -625,15 +625,15 @@ t.test('FLR-3: a small file never causes a large allocation', async (t) => {
   ]);
   const block = [new Uint8Array(9), Array.from({ length: 2_000 }, () => 0)];
   const bundles = [[bundle.payload, bundle.signature]];
-  t.match(decodeSnapshot(encodeMsgpack([SNAPSHOT_VERSION, 0, [block], bundles, []]), context), {
+  t.match(decodeKeyframe(encodeMsgpack([KEYFRAME_VERSION, 0, [block], bundles, []]), context), {
     problem: 'more in its blocks than a core holds',
   });
-  written(file, { ...whole, snapshot: new Uint8Array((32 << 20) + 1) });
+  written(file, { ...whole, keyframe: new Uint8Array((32 << 20) + 1) });
   t.match(await replay(file), { code: 2, stderr: /its state is too large \[recording-malformed\]/ });
   written(file, { ...whole, head: { ...whole.head, genesis: new Uint8Array((1 << 20) + 1) } });
   t.match(await replay(file), { code: 2, stderr: /its genesis document is too large \[recording-malformed\]/ });
   // Steps packed as densely as a file allows.
-  const start = concat(encodeHead(whole.head), ...encodeState(whole.snapshot));
+  const start = concat(encodeHead(whole.head), ...encodeState(whole.keyframe));
   const one = concat(...encodeStepRecord(0, encodeStep({ now: asMillis(7), inputs: [] })));
   const bytes = new Uint8Array(start.length + (STEPS_MAX + 1) * one.length);
   bytes.set(start);
@@ -643,7 +643,7 @@ t.test('FLR-3: a small file never causes a large allocation', async (t) => {
   t.match([read.steps.length, read.stop], [STEPS_MAX, { kind: 'damaged', problem: /more steps than a segment holds/ }]);
 });
 
-const otherState = () => encodeSnapshot({ view: 1 });
+const otherState = () => encodeKeyframe({ view: 1 });
 
 /** The same bytes with another version in their head: the first field of its list. */
 function versioned(whole: Uint8Array, version: number): Uint8Array {
@@ -769,7 +769,7 @@ t.test('recorderMiB: 0, or at least 16; 256 by default', async (t) => {
 
 t.test('FLR-6: replicas under load, one killed, one without a recorder', async (t) => {
   const parameters = { viewTimeoutMs: 1_000, heartbeatMs: 200, checkpointInterval: 16 };
-  // A snapshot holds the batches of the last 2 T, and must fit into an eighth of the ring.
+  // A keyframe holds the batches of the last 2 T, and must fit into an eighth of the ring.
   const stage = await ChaosStage.create(t, { parameters, config: { recorderMiB: 256 } });
   const { directory } = stage;
   const [first = '', second = '', third = ''] = stage.names;

@@ -16,7 +16,7 @@ import { Clock } from '../../../daemon/replica/clock.ts';
 import { frameInbox } from '../../../daemon/replica/frames.ts';
 import { Speaker } from '../../../daemon/replica/persist-then-send.ts';
 import { Replica } from '../../../daemon/replica/replica.ts';
-import { lanes } from '../../../daemon/transport/options.ts';
+import { channels } from '../../../daemon/transport/options.ts';
 import { GuardRefusal } from '../../../keys/errors.ts';
 import type { Guard } from '../../../keys/guard/guard.ts';
 import type { GuardState, PledgeBatch, ProposalPosition } from '../../../keys/guard/rules.ts';
@@ -37,7 +37,7 @@ import {
 import type { Block } from '../../../protocol/chain/block.ts';
 import type { LogRecord } from '../../../protocol/chain/log-records.ts';
 import type { Core, Evidence, Input, Ready } from '../../../protocol/core.ts';
-import { CoreOutbox } from '../../../protocol/engine/outbox.ts';
+import { CoreOutput } from '../../../protocol/engine/output.ts';
 import type { Explanation } from '../../../protocol/explanation.ts';
 import {
   firstSpan,
@@ -274,7 +274,7 @@ class TestCore implements Core {
     throw new Error('not asked for');
   }
 
-  snapshot(): never {
+  keyframe(): never {
     throw new Error('not asked for');
   }
 
@@ -289,7 +289,7 @@ class TestCore implements Core {
 }
 
 function outOf(ready: Partial<Ready>): Ready {
-  return { ...new CoreOutbox().ready(asMillis(0)), ...ready };
+  return { ...new CoreOutput().ready(asMillis(0)), ...ready };
 }
 
 const pledged = (...pledges: ReplicaPledge[]): Pick<Ready, 'pledges'> => ({
@@ -491,9 +491,9 @@ t.test('no peer exceeds its share of the queue, and drops are counted (A14)', as
   const request = stage.frame(1, { kind: 'fetch-checkpoint' });
   for (let i = 0; i < framesPerPeerMax / 2; i++) replica.frame(asReplicaId(1), request);
   const paused = [1, 2].flatMap((id) =>
-    lanes.filter((lane) => replica.overloaded(asReplicaId(id), lane)).map((lane) => `${id} ${lane}`),
+    channels.filter((channel) => replica.overloaded(asReplicaId(id), channel)).map((channel) => `${id} ${channel}`),
   );
-  t.strictSame(paused, ['1 bulk'], 'a bulk lane is read no further when half of its own queue is taken');
+  t.strictSame(paused, ['1 bulk'], 'a bulk channel is read no further when half of its own queue is taken');
 });
 
 t.test('a turn takes no further frame when its time is up, and the next one takes the rest (A32)', async (t) => {

@@ -5,15 +5,15 @@ import { randomBytes } from 'node:crypto';
 import t from 'tap';
 import { checkSync } from '../../../cli/node/doctor/host.ts';
 import { checkClock, checkVersions } from '../../../cli/node/doctor/peers.ts';
-import { FORGET_MS, markOf, Processes } from '../../../daemon/transport/processes.ts';
+import { FORGET_MS, Processes, stampOf } from '../../../daemon/transport/processes.ts';
 import { ownBuild } from '../../../daemon/version.ts';
 import { eventually } from '../../support/eventually.ts';
 import { Node, one, zero } from '../../support/sockets/transport-world.ts';
 
 t.test('only processes whose lives overlap are duplicates', async (t) => {
   const processes = new Processes();
-  const saw = (mark: string, provenAt: number, now: number) => {
-    processes.saw({ mark, ip: `${mark}@${now}`, provenAt }, now);
+  const saw = (stamp: string, provenAt: number, now: number) => {
+    processes.saw({ stamp, ip: `${stamp}@${now}`, provenAt }, now);
     return processes.concurrent(now);
   };
   saw('a', 0, 1);
@@ -22,7 +22,7 @@ t.test('only processes whose lives overlap are duplicates', async (t) => {
   t.strictSame(saw('a', 9, 12), [], 'a late answer of the dead process');
   t.strictSame(saw('a', 13, 14), ['a@14', 'b@11']);
   t.strictSame(saw('a', FORGET_MS + 10, FORGET_MS + 11), [], 'the second one has gone');
-  t.equal(markOf(randomBytes(32)), markOf(randomBytes(32)), 'a build without marks');
+  t.equal(stampOf(randomBytes(32)), stampOf(randomBytes(32)), 'a build without stamps');
 });
 
 for (const [self, peer] of [

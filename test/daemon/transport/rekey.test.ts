@@ -228,7 +228,7 @@ function epochOf(
 
 type Test = { teardown(end: () => unknown): void };
 
-/** 0 has dialled 1 on both lanes. `ports` holds the addresses that 0 knows, so that later epochs can keep them. */
+/** 0 has dialled 1 on both channels. `ports` holds the addresses that 0 knows, so that later epochs can keep them. */
 async function pairOf(t: Test, rekeyMsMax = 10_000) {
   const options = { rekeyMsMax };
   const b = await Node.open(one, [], { options });
@@ -238,14 +238,14 @@ async function pairOf(t: Test, rekeyMsMax = 10_000) {
   const toA = marks(b, a);
   const toB = marks(a, b);
   await eventually(
-    'member 1 is connected, and the bulk lane is dialled',
+    'member 1 is connected, and the bulk channel is dialled',
     () => a.seen('connected 1') > 0 && a.count('synod_transport_dials_total bulk') > 0,
   );
   await eventually('member 0 is connected', () => b.seen('connected 0') > 0);
-  // On the bulk lane frames wait for the connection.
-  for (const lane of ['vote', 'bulk'] as const) {
-    await toB(lane);
-    await toA(lane);
+  // On the bulk channel frames wait for the connection.
+  for (const channel of ['vote', 'bulk'] as const) {
+    await toB(channel);
+    await toA(channel);
   }
   return { a, b, ports, toA, toB };
 }
@@ -254,11 +254,13 @@ let marked = 0;
 /** Sends a frame and returns it as received, with its sender and key. */
 const marks =
   (from: Node, to: Node) =>
-  async (lane: 'vote' | 'bulk' = 'vote'): Promise<{ readonly from: ReplicaId; readonly key?: Bytes | undefined }> => {
+  async (
+    channel: 'vote' | 'bulk' = 'vote',
+  ): Promise<{ readonly from: ReplicaId; readonly key?: Bytes | undefined }> => {
     marked += 1;
     const mark = marked;
     const found = () => to.frames.find(({ bytes }) => numberOf(bytes) === mark);
-    from.transport.broadcast(frame(mark), lane);
+    from.transport.broadcast(frame(mark), channel);
     await eventually(`frame ${mark} has arrived`, () => found() !== undefined);
     const { from: sender, key } = found()!;
     return { from: sender, key };
@@ -284,9 +286,9 @@ t.test('[EPO-23] a replica with a new key switches first, and its connections st
   t.strictSame(b.transport.connectedPeers(), [zero]);
   b.transport.enter(epochOf(one, change));
   t.strictSame(b.transport.connectedPeers(), [zero]);
-  for (const lane of ['vote', 'bulk'] as const) {
-    t.match(await toB(lane), { from: zero, key: undefined });
-    t.match(await toA(lane), { from: one, key: undefined });
+  for (const channel of ['vote', 'bulk'] as const) {
+    t.match(await toB(channel), { from: zero, key: undefined });
+    t.match(await toA(channel), { from: one, key: undefined });
   }
   t.strictSame(figures(a, b), before, 'nobody has dialled, been cut off, refused or punished');
   t.equal(b.seen('connected 0'), 1);
@@ -303,7 +305,7 @@ t.test(
     t.strictSame(b.transport.connectedPeers(), []);
     const heard = b.frames.length;
     // The replica honestly sends in its own epoch, under the replaced key.
-    for (const lane of ['vote', 'bulk'] as const) a.transport.broadcast(frame(1 << 20), lane);
+    for (const channel of ['vote', 'bulk'] as const) a.transport.broadcast(frame(1 << 20), channel);
     const waits = frame(1 << 21);
     const comes = frame(1 << 22);
     b.transport.broadcast(waits, 'vote');
@@ -314,9 +316,9 @@ t.test(
       await eventually('the held frame has arrived', () =>
         a.frames.some(({ bytes }) => numberOf(bytes) === numberOf(held)),
       );
-    for (const lane of ['vote', 'bulk'] as const) {
-      t.match(await toB(lane), { from: zero, key: undefined });
-      t.match(await toA(lane), { from: one, key: undefined });
+    for (const channel of ['vote', 'bulk'] as const) {
+      t.match(await toB(channel), { from: zero, key: undefined });
+      t.match(await toA(channel), { from: one, key: undefined });
     }
     t.notOk(
       b.frames.slice(heard).some(({ bytes }) => numberOf(bytes) === 1 << 20),
@@ -379,21 +381,21 @@ t.test(
       { epoch: 2, keys: new Map([[zero, afterNext]]), ports },
     ];
     for (const step of steps) a.transport.enter(epochOf(zero, step));
-    for (const lane of ['vote', 'bulk'] as const)
-      t.strictSame(await toB(lane), { from: zero, key: afterNext.publicKey }, 'it is two epochs ahead');
+    for (const channel of ['vote', 'bulk'] as const)
+      t.strictSame(await toB(channel), { from: zero, key: afterNext.publicKey }, 'it is two epochs ahead');
     b.transport.enter(epochOf(one, steps[0]!));
     t.strictSame(b.transport.connectedPeers(), []);
     const waits = { vote: 1 << 23, bulk: 1 << 24 };
     const heard = a.frames.length;
-    for (const lane of ['vote', 'bulk'] as const) b.transport.broadcast(frame(waits[lane]), lane);
+    for (const channel of ['vote', 'bulk'] as const) b.transport.broadcast(frame(waits[channel]), channel);
     b.transport.enter(epochOf(one, steps[1]!));
     t.strictSame(b.transport.connectedPeers(), [zero]);
     await eventually('the held frames have arrived', () =>
       Object.values(waits).every((mark) => a.frames.some(({ bytes }) => numberOf(bytes) === mark)),
     );
-    for (const lane of ['vote', 'bulk'] as const) {
-      t.match(await toA(lane), { from: one, key: undefined });
-      t.match(await toB(lane), { from: zero, key: undefined });
+    for (const channel of ['vote', 'bulk'] as const) {
+      t.match(await toA(channel), { from: one, key: undefined });
+      t.match(await toB(channel), { from: zero, key: undefined });
     }
     t.equal(a.frames.length, heard + 4, 'each once');
     t.strictSame(figures(a, b), before);
@@ -416,15 +418,15 @@ for (const [whose, id] of [
     const a = await Node.open(zero, [...ports], { options: { backoffMsMin: longMs, backoffMsMax: longMs } });
     t.teardown(() => Promise.all([a.close(), b.close()]));
     const refusals = () => a.logs.filter((line) => line.includes('handshake refused')).length;
-    await eventually('both lanes are refused', () => refusals() === 2);
+    await eventually('both channels are refused', () => refusals() === 2);
     a.enter(epochOf(zero, change));
     await eventually('member 1 is connected', () => a.seen('connected 1') > 0);
-    // On the bulk lane frames wait for the connection.
+    // On the bulk channel frames wait for the connection.
     const toA = marks(b, a);
     const toB = marks(a, b);
-    for (const lane of ['vote', 'bulk'] as const) {
-      t.match(await toB(lane), { from: zero, key: undefined });
-      t.match(await toA(lane), { from: one, key: undefined });
+    for (const channel of ['vote', 'bulk'] as const) {
+      t.match(await toB(channel), { from: zero, key: undefined });
+      t.match(await toA(channel), { from: one, key: undefined });
     }
   });
 
@@ -445,9 +447,9 @@ t.test('[EPO-23] a penalty ends when its key is replaced, and the peer is dialle
   b.enter(epochOf(one, change));
   a.enter(epochOf(zero, change));
   await eventually('member 1 is connected again', () => a.seen('connected 1') >= 2);
-  for (const lane of ['vote', 'bulk'] as const) {
-    t.match(await toB(lane), { from: zero, key: undefined });
-    t.match(await toA(lane), { from: one, key: undefined });
+  for (const channel of ['vote', 'bulk'] as const) {
+    t.match(await toB(channel), { from: zero, key: undefined });
+    t.match(await toA(channel), { from: one, key: undefined });
   }
   t.equal(a.count('synod_transport_punished_total r1'), 1);
 });
@@ -499,7 +501,7 @@ t.test(
     b.transport.enter(epochOf(one, { epoch: 1, keys: new Map([[zero, next]]) }));
     t.strictSame(b.transport.connectedPeers(), []);
     thief.send(frame(2));
-    for (const lane of ['vote', 'bulk'] as const) b.transport.broadcast(frame(3), lane);
+    for (const channel of ['vote', 'bulk'] as const) b.transport.broadcast(frame(3), channel);
     b.transport.send(zero, frame(3), 'vote');
     const { code, reason } = await thief.ended;
     t.match({ code, reason }, { code: 4001, reason: 'rekey-missing' });
@@ -666,15 +668,16 @@ t.test('[EPO-24] [EPO-25] a member with a new address is connected at once', asy
   a.enter(epochOf(zero, { epoch: 1, ids, ports }));
   await eventually('both peers are connected', () => a.transport.connectedPeers().length === 2);
   const toB = marks(a, b);
-  // On the bulk lane frames wait for the connection.
-  for (const lane of ['vote', 'bulk'] as const) await toB(lane);
+  // On the bulk channel frames wait for the connection.
+  for (const channel of ['vote', 'bulk'] as const) await toB(channel);
   const heard = b.frames.length;
 
   a.transport.enter(epochOf(zero, { epoch: 2, ids, ports: new Map([...ports, [one, moved.port]]) }));
   t.strictSame(a.transport.connectedPeers(), [two]);
-  for (const lane of ['vote', 'bulk'] as const) a.transport.broadcast(frame(1 << 25), lane);
+  for (const channel of ['vote', 'bulk'] as const) a.transport.broadcast(frame(1 << 25), channel);
   await eventually('the member that has moved is connected', () => a.transport.connectedPeers().length === 2);
-  for (const lane of ['vote', 'bulk'] as const) t.match(await marks(a, moved)(lane), { from: zero, key: undefined });
+  for (const channel of ['vote', 'bulk'] as const)
+    t.match(await marks(a, moved)(channel), { from: zero, key: undefined });
   await eventually('member 0 is cut off', () => b.seen('disconnected 0') > 0);
   t.ok(
     b.logs.some((line) => line.includes('peer disconnected') && line.includes('not-a-peer')),

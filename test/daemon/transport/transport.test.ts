@@ -76,7 +76,7 @@ function tests(): void {
   // This limit covers the whole file, which takes ten seconds alone and longer on a busy machine.
   t.setTimeout(0);
 
-  t.test('two replicas prove their keys to each other and exchange frames on both lanes, in order', async (t) => {
+  t.test('two replicas prove their keys to each other and exchange frames on both channels, in order', async (t) => {
     const [a, b] = await pair();
     t.same(a.transport.connectedPeers(), [one]);
     t.same(b.transport.connectedPeers(), [zero]);
@@ -115,7 +115,7 @@ function tests(): void {
     t.equal(a.count('synod_transport_bytes_out_total vote commit'), commit.length, 'absent peers do not count');
   });
 
-  t.test('both dial at once: one connection per lane is left, and both agree which', async (t) => {
+  t.test('both dial at once: one connection per channel is left, and both agree which', async (t) => {
     // Ports first, so that everyone knows everyone's address.
     const found = await Promise.all([zero, one, two, three].map((id) => Node.open(id)));
     const ports = found.map((node) => node.port);
@@ -130,13 +130,13 @@ function tests(): void {
     );
     const settled = (node: Node): boolean => node.transport.connectedPeers().length === 3;
     await Promise.all(nodes.map((node) => eventually('a node has three peers', () => settled(node))));
-    // A redundant connection may still be closing. Expect 2 lanes to 3 peers, each counted at the accepting side.
+    // A redundant connection may still be closing. Expect 2 channels to 3 peers, each counted at the accepting side.
     const incoming = (): number =>
       nodes.reduce((sum, node) => sum + (node.gauges.get('synod_transport_connections') ?? 0), 0);
     await eventually('there are 12 connections in all', () => incoming() === 12 && nodes.every(settled));
     const sent = frame(42);
     const before = new Uint8Array(sent);
-    for (const lane of ['vote', 'bulk'] as const) nodes[0]!.transport.broadcast(sent, lane);
+    for (const channel of ['vote', 'bulk'] as const) nodes[0]!.transport.broadcast(sent, channel);
     for (const node of nodes.slice(1)) await eventually('the broadcast has arrived', () => node.frames.length === 2);
     t.ok(nodes.slice(1).every((node) => node.frames.every(({ bytes }) => equalBytes(bytes, before))));
     t.ok(equalBytes(sent, before), 'masking left the shared buffer as it was');
@@ -342,7 +342,7 @@ function tests(): void {
     },
   );
 
-  t.test('a stalled bulk lane delays no vote, holds no more than its bounds, and goes on afterwards', async (t) => {
+  t.test('a stalled bulk channel delays no vote, holds no more than its bounds, and goes on afterwards', async (t) => {
     const bulk = { ...defaultOptions.bulk, queueFramesMax: 64, queueBytesMax: 8 << 20, socketBytesMax: 1 << 20 };
     const [a, b] = await pair({ bulk });
     b.overloaded = true;
@@ -351,7 +351,7 @@ function tests(): void {
     await eventually('bulk frames are dropped', () => a.count('synod_transport_frames_dropped_total bulk') > 100);
     const started = performance.now();
     for (let i = 0; i < 100; i++) await alive(a, b);
-    t.comment(`100 round trips beside a stalled bulk lane: ${(performance.now() - started).toFixed(0)} ms`);
+    t.comment(`100 round trips beside a stalled bulk channel: ${(performance.now() - started).toFixed(0)} ms`);
     const held = a.gauges.get('synod_transport_queue_bytes r1 bulk') ?? 0;
     t.ok(held <= (8 << 20) + (2 << 20), `${held} bytes held`);
     const before = b.frames.filter(({ bytes }) => bytes.length === block.length).length;

@@ -283,7 +283,7 @@ t.test('one geth through its life', options, async (t) => {
 
   await t.test('[DRV-1] wrong settings stop the driver', { timeout: 0 }, async (t) => {
     lone.block = { version: 2, settings: JSON.stringify({ ...settings, gasLimit: '1' }) };
-    await t.rejects(lone.seal(), /wrong settings.*--repair.*gasLimit/);
+    await t.rejects(lone.seal(), /wrong settings.*--patch.*gasLimit/);
   });
 });
 

@@ -1,4 +1,4 @@
-// The code of an application changes under four real replicas: by mistake, by a switch, and by a repair.
+// The code of an application changes under four real replicas: by mistake, by a switch, and by a patch.
 // The operators also skip a transaction.
 // Suite: long, 55 s.
 
@@ -148,7 +148,7 @@ t.test('the network knows which code it runs', async (t) => {
   sum += PRICE.version2;
   t.equal(await proved(paid), sum, 'APP-29');
 
-  step(t, 'a transaction crashes every copy, and version 3 repairs that');
+  step(t, 'a transaction crashes every copy, and version 3 patches that');
   await eventually(
     'APP-33: node-0 has stored the certified state',
     async () => readCertified(path('net/node-0/data'))?.height === paid,
@@ -160,28 +160,28 @@ t.test('the network knows which code it runs', async (t) => {
   await net.ok('audit', 'export', ...where, '--out', 'net.chain');
   const check = (text: string) => {
     writeFileSync(path('v3.mjs'), text);
-    const history = ['--replay', 'net.chain', '--certified', CERTIFIED_FILE, '--repair'];
+    const history = ['--replay', 'net.chain', '--certified', CERTIFIED_FILE, '--patch'];
     return net.synod('app', 'check', 'v3.mjs', ...history, '--blocks', '1', ...where);
   };
   t.match(await check(source([1, 2, 3], '3')), { code: 1, stderr: /\[app-check-history\]/ });
   t.match(await check(source([1, 2, 3])), { code: 0, stdout: /reached the certified state at height 4/ });
   await install(source([1, 2, 3]), ...names);
   await inTrouble('failed', ...names);
-  const repair = await switchBy('3', '--repair');
-  t.match(repair.body.changes, [{ from: poisoned }], 'APP-32');
-  sum += PRICE.version3; // the repaired code has executed the poisoned transaction
-  t.equal(await proved(repair.height), sum);
+  const patch = await switchBy('3', '--patch');
+  t.match(patch.body.changes, [{ from: poisoned }], 'APP-32');
+  sum += PRICE.version3; // the patched code has executed the poisoned transaction
+  t.equal(await proved(patch.height), sum);
   sum += PRICE.version3;
   t.equal(await proved(await pay()), sum);
 
-  step(t, 'a repair of certified history is refused, or undone');
+  step(t, 'a patch of certified history is refused, or undone');
   const { chainId, epoch, hash: epochHash, app } = client.epochs.last;
   const changes = [{ change: 'set-app', app: app!, from: asHeight(1) }] as const;
   const low = signed(encodeControlBody({ chainId, epoch, epochHash, validUntil: asHeight(99), changes }));
   await writeControlFile(path('low.json'), low, false);
-  t.match((await net.synod('change', 'submit', 'low.json', ...where)).stderr, /\[app-repair-refused\]/, 'APP-32');
+  t.match((await net.synod('change', 'submit', 'low.json', ...where)).stderr, /\[app-patch-refused\]/, 'APP-32');
   const forced = (await client.submit(encodeControl(low))).height;
-  await inTrouble('repair', ...names);
+  await inTrouble('patch', ...names);
   t.match(
     await get('node-0', `statements/${forced - 1}`),
     { error: { code: 'app-not-kept' } },
@@ -193,7 +193,7 @@ t.test('the network knows which code it runs', async (t) => {
   const bomb = Buffer.from('bomb');
   const bombHash = transactionHashHex(bomb);
   const refusal = await net.synod('change', 'app', 'skip', bombHash, ...where, '--out', 'never.json');
-  t.match(refusal.stderr, /\[app-repair-refused\]/, 'APP-47: not while the applications work');
+  t.match(refusal.stderr, /\[app-patch-refused\]/, 'APP-47: not while the applications work');
   const bombed = (await client.submitBundle([Buffer.from('pay'), bomb, Buffer.from('pay')])).height;
   await eventually('all members name the transaction', async () => {
     const all = await Promise.all(names.map((name) => get(name, 'why')));
@@ -225,7 +225,7 @@ t.test('the network knows which code it runs', async (t) => {
   } as const;
   const body = { chainId, epoch: latest, epochHash: latestHash, validUntil: asHeight(99), changes: [theft] };
   await client.submit(encodeControl(signed(encodeControlBody(body))));
-  await inTrouble('repair', ...names);
+  await inTrouble('patch', ...names);
   t.equal(await proved((await switchBy('--undo')).height), sum);
 
   step(t, 'a backup and a replay check the history of versions');

@@ -80,16 +80,16 @@ t.test('what a member has signed stays true', async (t) => {
     t.notOk(await signs(name, paid));
   }
 
-  step(t, 'a repair does, and revokes the proof');
-  const { stderr } = await net.ok('change', 'app', 'switch', '1', '--repair', ...where, '--out', 'repair.json');
+  step(t, 'a patch does, and revokes the proof');
+  const { stderr } = await net.ok('change', 'app', 'switch', '1', '--patch', ...where, '--out', 'patch.json');
   t.match(stderr, /from height \d+ to \d+ may already be certified.* until it knows epoch 1/);
   for (const name of names.slice(1))
-    await net.ok('change', 'sign', 'repair.json', '--key', path(`operators/${name}.key`), ...where);
-  await net.ok('change', 'submit', 'repair.json', ...where);
+    await net.ok('change', 'sign', 'patch.json', '--key', path(`operators/${name}.key`), ...where);
+  await net.ok('change', 'submit', 'patch.json', ...where);
   await net.inEpoch(1, names);
-  const repaired = await pay();
-  for (const name of names) await eventually(`${name} signs the repaired state`, () => signs(name, repaired));
-  const refused = await certifiedQuery({ genesis, urls: names.map(net.api), path: 'applied', height: repaired });
+  const patched = await pay();
+  for (const name of names) await eventually(`${name} signs the patched state`, () => signs(name, patched));
+  const refused = await certifiedQuery({ genesis, urls: names.map(net.api), path: 'applied', height: patched });
   t.equal(verifyState(refused, genesis).hash[0], 0);
   t.throws(() => verifyState(applied, genesis, { epochs: client.epochs.proofs }), { code: 'proof-outdated' });
 

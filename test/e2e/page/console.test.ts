@@ -1,4 +1,4 @@
-// The console in Chromium, served by a replica of a real network. SYNOD_SCREENSHOTS names a folder for snapshots.
+// The console in Chromium, served by a replica of a real network. SYNOD_SCREENSHOTS names a folder for overviews.
 // Suite: long, 40 s.
 
 import { readFileSync } from 'node:fs';
@@ -7,7 +7,7 @@ import { gzipSync } from 'node:zlib';
 import axe from 'axe-core';
 import type { Response as Download } from 'playwright-core';
 import t from 'tap';
-import type { NetworkSnapshot, Update } from '../../../daemon/inspect/reports/feed.ts';
+import type { NetworkOverview, Update } from '../../../daemon/inspect/reports/feed.ts';
 import { launchBrowser } from '../../support/browser.ts';
 import { PATIENCE_MS } from '../../support/eventually.ts';
 import { EpochNet } from '../../support/hosts/epoch-net.ts';
@@ -141,9 +141,9 @@ t.test('the console of a network', async (t) => {
   step(t, 'the page shows rare facts, and runs no markup');
   // The page reconnects to a source with facts that this network lacks, and with markup in its words.
   const words = '<img src=x onerror=violated(1)>';
-  const snapshot: NetworkSnapshot = {
-    ...update.snapshot,
-    members: update.snapshot.members.map((seat, id) => ({
+  const overview: NetworkOverview = {
+    ...update.overview,
+    members: update.overview.members.map((seat, id) => ({
       ...seat,
       height: 7,
       hash: id === 0 ? 'aa' : 'bb',
@@ -155,7 +155,7 @@ t.test('the console of a network', async (t) => {
     warnings: [{ code: 'disk', who: ['node-1'], words: 'the disk of node-1 is nearly full' }],
     changes: [{ from: 'file', epoch: 1, words: ['node-3 leaves'], signed: ['ann'], unsigned: ['bo'], need: 2 }],
   };
-  const body = `data: ${JSON.stringify({ ...update, snapshot })}\n\n`;
+  const body = `data: ${JSON.stringify({ ...update, overview })}\n\n`;
   await page.route('**/v1/events', (route) => route.fulfill({ contentType: 'text/event-stream', body }));
   await shows('Accusations', words);
   await shows('Trouble ahead', 'nearly full');

@@ -80,7 +80,7 @@ t.test('SIGN-2: only an unrevoked and newer certified state replaces marks', asy
 });
 
 t.test(
-  'SIGN-2: a repair ends the signed marks from its first block on, and a recovery those above its base',
+  'SIGN-2: a patch ends the signed marks from its first block on, and a recovery those above its base',
   async (t) => {
     const after = (...ends: [number, object?][]) => heights(stillBinding(recordOf(3, 5, 7), chain(...ends)));
     t.same(
@@ -111,14 +111,14 @@ t.test('SIGN-2: the highest states share a mark, which ends only as a whole', as
   t.same([highest(101, named(71)), highest(101, named(72))], [70, 100]);
 });
 
-t.test('APP-32: a repair pauses a state that it changes', async (t) => {
+t.test('APP-32: a patch pauses a state that it changes', async (t) => {
   const pause = (app: object, noted: number | null = 0) =>
     statePause([at(3), at(5)], appAt(7, { noted }), chain([9, app]));
   t.same(
     [5, 6, 7, 8].map((from) => pause(named(from))),
-    ['repair', 'overtaken', 'overtaken', undefined],
+    ['patch', 'overtaken', 'overtaken', undefined],
   );
-  t.same([pause(named(5, 1)), pause(named(5, 1, '[]'))], [undefined, 'repair']);
+  t.same([pause(named(5, 1)), pause(named(5, 1, '[]'))], [undefined, 'patch']);
   t.same([pause(named(7), 1), pause(named(7), null)], [undefined, 'overtaken']);
   t.equal(statePause([], appAt(9, { noted: null }), chain([9, named(7)], [10, named(7)])), undefined);
   t.equal(statePause([], appAt(8, { noted: 1 }), chain([8, named(7)], [9, named(10, 3)])), undefined);
@@ -168,14 +168,14 @@ t.test('SIGN-5: a key in doubt signs nothing until its own state is certified ab
   t.equal(fresh(0, appAt(5), chain(), doubt(EMPTY_RECORD)), null);
 });
 
-t.test('APP-47: a member treats a skip as any repair', async (t) => {
+t.test('APP-47: a member treats a skip as any patch', async (t) => {
   const skipping = (...undone: boolean[]) =>
     chain(...undone.map((): [number] => [9])).map((document, epoch) =>
       epoch === 0 ? document : { ...document, skips: [{ transaction: 'a', from: 6, isUndo: undone[epoch - 1]! }] },
     );
   t.equal(statePause([at(5)], appAt(5), skipping(false)), undefined);
   t.equal(statePause([at(5)], appAt(6), skipping(false)), 'overtaken');
-  t.equal(statePause([at(6)], appAt(6), skipping(false)), 'repair');
+  t.equal(statePause([at(6)], appAt(6), skipping(false)), 'patch');
   t.equal(statePause([at(6)], appAt(6), skipping(false, true)), undefined, 'the skip is undone');
   t.same(heights(stillBinding(recordOf(3, 5, 6), skipping(false))), [3, 5]);
 });

@@ -208,6 +208,6 @@ t.test('GEN-1: a replica ignores its own messages, and tolerates a status from o
   );
 });
 
-t.test('bytes that are no snapshot give no core', async (t) => {
-  t.ok('refused' in restoreCore(follower().options, text('no snapshot')));
+t.test('bytes that are no keyframe give no core', async (t) => {
+  t.ok('refused' in restoreCore(follower().options, text('no keyframe')));
 });

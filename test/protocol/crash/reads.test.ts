@@ -359,15 +359,15 @@ t.test('CFT-RP-4: a read is refused once, after 4 T, or at once if too many wait
   t.same(reader.at(5 * T), [`read ${READS_PENDING_MAX}: reads-full`]);
 });
 
-t.test('reads that wait are in a snapshot', async (t) => {
+t.test('reads that wait are in a keyframe', async (t) => {
   const { cluster } = begin({ protocol: 'raft' });
   const { core, clock, epoch } = cluster.nodes[(cluster.primary + 1) % 3]!;
   core!.step([{ type: 'read', id: 7 }], clock.now());
-  const snapshot = core!.snapshot();
+  const keyframe = core!.keyframe();
   const options = { genesis: cluster.genesis, epoch: epoch.epoch, document: epoch, self: core!.explain().self };
-  const restored = restoreCore({ ...options, sha256: native.sha256 }, snapshot);
+  const restored = restoreCore({ ...options, sha256: native.sha256 }, keyframe);
   if ('refused' in restored) return t.fail(restored.problem);
-  t.same(restored.snapshot(), snapshot);
+  t.same(restored.keyframe(), keyframe);
   const late = asMillis(clock.now() + 5 * T);
   t.same(restored.step([], late), core!.step([], late), 'and goes on as the other does');
 });

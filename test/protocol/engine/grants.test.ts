@@ -35,7 +35,7 @@ import { Pool } from '../../../protocol/engine/pool.ts';
 import { controlFlaw } from '../../../protocol/epoch/control.ts';
 import { decodeEpoch, encodeEpoch } from '../../../protocol/epoch/document.ts';
 import { judgeControl, nextEpoch } from '../../../protocol/epoch/successor.ts';
-import { decodeSnapshot, encodeSnapshot } from '../../../protocol/recording/snapshot.ts';
+import { decodeKeyframe, encodeKeyframe } from '../../../protocol/recording/keyframe.ts';
 import { verifyBundle } from '../../../protocol/verify/verify.ts';
 import { controlFor, EpochWorld, opened, replicaKey, sha256, start } from '../../support/core/epoch-world.ts';
 import { codes, other, proposal, Solo, small, T, text } from '../../support/core/solo.ts';
@@ -158,7 +158,7 @@ t.test('GRANT-4: a grant is gone at its end, and a revocation leaves no row', as
   );
 });
 
-t.test('GRANT-1 GRANT-8: epochs, observers and snapshots', async (t) => {
+t.test('GRANT-1 GRANT-8: epochs, observers and keyframes', async (t) => {
   const { w, change, problem, setIssuers } = closed();
   w.decide(change({ serial: 7 }));
   setIssuers(alice.publicKey, north.publicKey);
@@ -169,8 +169,8 @@ t.test('GRANT-1 GRANT-8: epochs, observers and snapshots', async (t) => {
   observer.install(w.checkpoint());
   t.same(observer.grants(), w.chainState.grants());
   const copy = new ChainState({ sha256, genesis: w.genesis, document: w.epoch });
-  const snapshot = decodeSnapshot(encodeSnapshot(w.chainState.dump()), { sha256, parameters: w.epoch.parameters });
-  copy.load((snapshot as { value: ReturnType<ChainState['dump']> }).value);
+  const keyframe = decodeKeyframe(encodeKeyframe(w.chainState.dump()), { sha256, parameters: w.epoch.parameters });
+  copy.load((keyframe as { value: ReturnType<ChainState['dump']> }).value);
   t.same(copy.grants(), w.chainState.grants());
   setIssuers(south.publicKey);
   t.equal(problem(), 'not-granted', 'the issuer has left');

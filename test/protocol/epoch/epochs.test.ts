@@ -250,7 +250,7 @@ t.test('[EPO-12] a core inherits the same state that it would read from the log'
   const read = new Pbft(options, { log: disk.recover(), connected, guard }, asMillis(now));
   const inherited = { chainState, lowest: asHeight(disk.lowest) };
   const core = new Pbft(options, { log: null, inherited, connected, guard }, asMillis(now));
-  t.same(core.snapshot(), read.snapshot());
+  t.same(core.keyframe(), read.keyframe());
   const first = core.step([], asMillis(now));
   t.strictSame([first.send, first.pledges], [[], []], 'nothing that the first block would wait for');
   now += epoch.parameters.heartbeatMs;

@@ -1,5 +1,5 @@
 // What an epoch takes over from the previous one:
-// its first primary, the account of that primary, and the bundles with their clocks.
+// its first primary, the delay counter of that primary, and the bundles with their clocks.
 
 import t from 'tap';
 import { native } from '../../../crypto/native.ts';
@@ -69,21 +69,24 @@ function goOn({ core: before, genesis, now }: Solo) {
   return { core, status: send.map(({ message }) => message).findLast((message) => message.kind === 'status') };
 }
 
-t.test('[PBFT-VC-8] [EPO-15] a primary keeps its account, and after an own change the clocks run on', async (t) => {
-  const after = (change: Change) => {
-    const solo = backup();
-    solo.all(...submitted(sized(solo)));
-    solo.wait(6 * T);
-    const before = solo.core.explain().pace!;
-    t.ok(before.lateMs > T);
-    solo.decide(ending(solo, change));
-    const { pace, pool } = goOn(solo).core.explain();
-    return [pace!.lateMs === before.lateMs, pace!.owedSince === before.owedSince, pool.bundles];
-  };
-  t.strictSame(after(move), [true, true, 1]);
-  t.strictSame(after(agreed), [true, false, 0], 'the caller moves the bundles');
-  t.strictSame(after(remove('a')), [false, false, 0], 'another primary owes nothing');
-});
+t.test(
+  '[PBFT-VC-8] [EPO-15] a primary keeps its delay counter, and after an own change the clocks run on',
+  async (t) => {
+    const after = (change: Change) => {
+      const solo = backup();
+      solo.all(...submitted(sized(solo)));
+      solo.wait(6 * T);
+      const before = solo.core.explain().pace!;
+      t.ok(before.lateMs > T);
+      solo.decide(ending(solo, change));
+      const { pace, pool } = goOn(solo).core.explain();
+      return [pace!.lateMs === before.lateMs, pace!.owedSince === before.owedSince, pool.bundles];
+    };
+    t.strictSame(after(move), [true, true, 1]);
+    t.strictSame(after(agreed), [true, false, 0], 'the caller moves the bundles');
+    t.strictSame(after(remove('a')), [false, false, 0], 'another primary owes nothing');
+  },
+);
 
 t.test('[PBFT-VC-8] an epoch does not give the lead back to a primary whose view has ended', async (t) => {
   const begins = (view: number) => {

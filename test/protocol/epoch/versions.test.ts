@@ -137,8 +137,8 @@ t.test('APP-28 APP-29: the latest epoch that reaches down to a block names its v
   t.equal(versions(switchTo(1)), '-11111');
   t.equal(versions({ change: 'change-address', name: 'a', address: 'ws://a:1' }), '-11111');
   t.equal(versions(switchTo(2, 99)), '-11222', 'no change begins later than its epoch');
-  t.equal(versions(switchTo(3, 3)), '-13333', 'a repair');
-  t.equal(versions(switchTo(2, 4)), '-11222', 'the repair is undone');
+  t.equal(versions(switchTo(3, 3)), '-13333', 'a patch');
+  t.equal(versions(switchTo(2, 4)), '-11222', 'the patch is undone');
 });
 
 const skip = (digit: string, from: number, isUndo = false): Change => ({
@@ -173,7 +173,7 @@ t.test('APP-47 PRF-4: a skip lasts from its first block until it is undone, and 
   const { block, certificate } = world.blocks.at(-1)!;
   const changes = [...recovering(last, block.headerBytes, certificate), skip('c', 1)];
   t.has(judgeRecovery(sha256, last, opened(controlFor(last, { changes, by }))), {
-    problem: 'a repair must be ordered after the recovery',
+    problem: 'a patch must be ordered after the recovery',
   });
 });
 

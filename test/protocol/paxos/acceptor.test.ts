@@ -100,13 +100,13 @@ t.test('PXS-A-3: a value, a promise and a working set are each written once', as
   acceptor.accept(host, four, value(1));
   t.equal(written(), 'hard-state,accepted');
   for (const expected of ['hard-state', '']) {
-    acceptor.configure(host, { ballot: four, floor: one, members: [peer] }, peer);
+    acceptor.configure(host, { ballot: four, cutoff: one, members: [peer] }, peer);
     t.equal(written(), expected);
   }
 });
 
 t.test('PXS-A-3: a hard state of another version, or with a working set without members, is not read', async (t) => {
-  const state = { epoch, promised: four, working: { ballot: four, floor: one, members: [peer] } };
+  const state = { epoch, promised: four, working: { ballot: four, cutoff: one, members: [peer] } };
   const bytes = encodeHardState(state);
   t.same(decodeHardState(bytes), state);
   t.equal(decodeHardState(bytes.subarray(0, -1)), undefined);
@@ -298,11 +298,11 @@ t.test(
   async (t) => {
     const four = asView(4);
     const five = asView(5);
-    const floor = asHeight(0);
+    const cutoff = asHeight(0);
     const endings: readonly ((with_: ReturnType<typeof acceptorOf>) => unknown)[] = [
       ({ acceptor, host }) => acceptor.accept(host, five, valueIn(2)),
       ({ acceptor, host }) => acceptor.prepare(host, five, asReplicaId(1)),
-      ({ acceptor, host }) => acceptor.configure(host, { ballot: five, floor, members: [] }, asReplicaId(1)),
+      ({ acceptor, host }) => acceptor.configure(host, { ballot: five, cutoff, members: [] }, asReplicaId(1)),
     ];
     for (const [number, end] of endings.entries()) {
       const made = acceptorOf();
@@ -336,7 +336,7 @@ t.test('PBFT-HB-2: an acceptor retransmits for open slots only', async (t) => {
   t.equal(out.resend.length, 1);
 });
 
-t.test('CHP-6: an acceptor neither keeps nor reports an acceptance up to the floor', async (t) => {
+t.test('CHP-6: an acceptor neither keeps nor reports an acceptance up to the cutoff', async (t) => {
   const { acceptor, host, out, slotsSaid, value } = bareAcceptor();
   for (const slot of [2, 3]) acceptor.accept(host, four, value(slot));
   out.records.length = 0;

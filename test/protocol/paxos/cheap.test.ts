@@ -172,7 +172,7 @@ t.test(
       );
       t.ok(orders(cluster, client, others));
       t.same(workingOf(cluster, leader)?.members, others, 'the failed one is dropped');
-      t.ok((workingOf(cluster, n - 1)?.floor ?? 0) > 0);
+      t.ok((workingOf(cluster, n - 1)?.cutoff ?? 0) > 0);
       const { disk } = cluster.nodes[n - 1]!;
       t.same([disk.blockCount, disk.accepted.size, disk.head], [0, 0, 0], 'an auxiliary keeps nothing');
       const quiet = listen(cluster);
@@ -347,7 +347,7 @@ t.test(
       'the action is enough',
     );
     t.notOk(isBlamed(), 'and nobody is blamed meanwhile');
-    t.ok(tally.moved.has('own.lacks'), 'a snapshot has it');
+    t.ok(tally.moved.has('own.lacks'), 'a keyframe has it');
   },
 );
 
@@ -387,7 +387,7 @@ t.test('CHP-2, CHP-3: a leader completes open slots with any majority before it 
   r.wait(2 * T);
   t.equal(
     r.hear([3, 4], 'accepted 10 a1'),
-    `decide a1; ${configure('10 floor=1 members=0,1,2', 1, 2)}; configured 10 to self`,
+    `decide a1; ${configure('10 cutoff=1 members=0,1,2', 1, 2)}; configured 10 to self`,
   );
   t.equal(r.until(/prepare 15/), T + HEARTBEAT, 'the members have T from now on');
 });
@@ -396,7 +396,7 @@ t.test('CHP-2: a leader fetches a value that only an auxiliary holds', async (t)
   t.equal(candidate().hear([3, 4], 'promise 5 a1@1'), 'fetch a1 to 3');
 });
 
-t.test('CHP-4: above the floor of its ballot all of a working set must accept', async (t) => {
+t.test('CHP-4: above the cutoff of its ballot all of a working set must accept', async (t) => {
   const { cluster, client, mains } = begin({ n: 5 });
   t.ok(orders(cluster, client, mains));
   const leader = cluster.primary;
@@ -414,17 +414,17 @@ t.test('CHP-4: above the floor of its ballot all of a working set must accept', 
   );
 });
 
-t.test('CHP-4: a working set chooses only as a whole, in its ballot, and above its floor', async (t) => {
+t.test('CHP-4: a working set chooses only as a whole, in its ballot, and above its cutoff', async (t) => {
   const r = cheap(2);
   r.hear([0, 1], 'accepted 5 a1 b2');
-  t.equal(r.hear(0, 'configure 5 floor=1 members=0,1', 'accepted 5 c3'), 'configured 5 to 0');
+  t.equal(r.hear(0, 'configure 5 cutoff=1 members=0,1', 'accepted 5 c3'), 'configured 5 to 0');
   r.hear([0, 1], 'accepted 6 d4');
   const open = r.wanted(3, 'accepted 5 a1', 'accepted 5 b2', 'accepted 5 c3', 'accepted 6 d4');
   t.equal(open, 'accepted 5 a1; accepted 5 c3; accepted 6 d4');
 });
 
 t.test('CHP-3: a working set is as durable as a promise, and an acceptor reports the set it has noted', async (t) => {
-  const working: WorkingSet = { ballot: asView(7), floor: asHeight(40), members: [asReplicaId(0), asReplicaId(2)] };
+  const working: WorkingSet = { ballot: asView(7), cutoff: asHeight(40), members: [asReplicaId(0), asReplicaId(2)] };
   t.same(decodeHardState(encodeHardState({ epoch: asEpoch(3), promised: asView(9), working })), {
     epoch: 3,
     promised: 9,
@@ -459,15 +459,15 @@ t.test('CHP-3: a working set is as durable as a promise, and an acceptor reports
     if (!ordered()) return t.fail(`bundle ${i} was not ordered`);
   }
   t.equal(struck, 12);
-  t.ok(promises.some((promise) => promise.working !== null && promise.decided >= promise.working.floor));
+  t.ok(promises.some((promise) => promise.working !== null && promise.decided >= promise.working.cutoff));
 });
 
 t.test('CHP-3: the members note a working set first, and it is in force when a majority has', async (t) => {
   const r = asking(2);
   t.equal(r.submit('a'), '');
   t.equal(r.waits, 'noted 1: 1/3 without 1');
-  t.equal(r.wait(RETRANSMIT), configure('5 floor=0 members=0,1', 1));
-  t.equal(r.hear(1, 'configured 5'), configure('5 floor=0 members=0,1', 2, 3, 4));
+  t.equal(r.wait(RETRANSMIT), configure('5 cutoff=0 members=0,1', 1));
+  t.equal(r.hear(1, 'configured 5'), configure('5 cutoff=0 members=0,1', 2, 3, 4));
   t.equal(r.waits, 'noted 1: 2/3 without 2,3,4');
   t.equal(r.hear(3, 'configured 10'), '');
   t.equal(r.hear(3, 'configured 5'), 'accept 5 a1 to 1,2; accepted 5 a1 to 1,2');
@@ -481,21 +481,21 @@ t.test('CHP-3: a majority does not put a working set in force without all of its
   t.equal(r.wanted(1, 'configured 5', 'configured 10'), 'configured 5');
 });
 
-t.test('CHP-3: a member notes a working set when it has decided up to the floor', async (t) => {
+t.test('CHP-3: a member notes a working set when it has decided up to the cutoff', async (t) => {
   const r = cheap(1);
-  const set = 'configure 5 floor=1 members=0,1';
+  const set = 'configure 5 cutoff=1 members=0,1';
   t.equal(r.wanted(0, set), set);
   t.equal(r.wanted(2, set), '');
   r.hear(0, 'accept 5 a1');
   t.equal(r.hear(0, set), '');
   r.hear([0, 3], 'accepted 5 a1');
   t.equal(r.hear(0, set), 'configured 5 to 0');
-  t.equal(r.hear(2, 'configure 2 floor=0 members=2'), 'reject 5 to 2');
+  t.equal(r.hear(2, 'configure 2 cutoff=0 members=2'), 'reject 5 to 2');
 });
 
 t.test('CHP-3: noting a working set is a promise, and both last over a restart', async (t) => {
   const r = cheap(3);
-  r.hear(0, 'configure 5 floor=0 members=0');
+  r.hear(0, 'configure 5 cutoff=0 members=0');
   r.restart();
   t.equal(r.hear(2, 'accept 2 a1'), 'reject 5 to 2');
   t.equal(r.hear(1, 'prepare 6'), 'promise 6 set=5/0/0 to 1');
@@ -515,23 +515,23 @@ t.test('CHP-6: an auxiliary that missed an epoch change catches up, and votes in
   t.equal(failure, null, failure?.message ?? '');
 });
 
-t.test('CHP-6: an auxiliary forgets up to the floor, and a main outside the working set does not', async (t) => {
+t.test('CHP-6: an auxiliary forgets up to the cutoff, and a main outside the working set does not', async (t) => {
   for (const [self, kept] of [
     [3, [2]],
     [2, [1, 2]],
   ] as const) {
     const r = cheap(self);
     r.hear(0, 'accept 5 a1', 'accept 5 b2');
-    r.hear(0, 'configure 5 floor=1 members=0');
+    r.hear(0, 'configure 5 cutoff=1 members=0');
     t.same([...r.disk.accepted.keys()], kept);
     t.equal(r.core.explain().inFlight, kept.length);
     t.equal(r.hear(0, 'prepare 10'), 'promise 10 decided=1 b2@5 set=5/1/0 to 0');
   }
 });
 
-t.test('CHP-6: an auxiliary accepts above the floor only, and no more than a promise can report', async (t) => {
+t.test('CHP-6: an auxiliary accepts above the cutoff only, and no more than a promise can report', async (t) => {
   const r = cheap(3);
-  r.hear(0, 'configure 5 floor=1 members=0');
+  r.hear(0, 'configure 5 cutoff=1 members=0');
   t.equal(r.hear(0, 'accept 10 a1'), '');
   r.hear(0, ...Array.from({ length: PROMISED_SLOTS_MAX + 1 }, (_, i) => `accept 10 _${i + 2}`));
   t.equal(r.disk.accepted.size, PROMISED_SLOTS_MAX);

@@ -1,4 +1,4 @@
-// The PBFT core as a whole: determinism, snapshots, its status, the borders of its epoch, and clusters of each size.
+// The PBFT core as a whole: determinism, keyframes, its status, the borders of its epoch, and clusters of each size.
 
 import t from 'tap';
 import { native } from '../../../crypto/native.ts';
@@ -122,12 +122,12 @@ t.test('BLK-9: statuses tell the clocks of the others', async (t) => {
   t.equal(solo.core.explain().clock?.offMs, 70);
 });
 
-t.test('a restored core has the same snapshot, and other bytes give no core', async (t) => {
+t.test('a restored core has the same keyframe, and other bytes give no core', async (t) => {
   const { core, genesis } = replica();
   const options = { genesis, self: asReplicaId(3), sha256: native.sha256 };
-  const restored = Pbft.restore(options, core.snapshot());
-  t.ok(restored instanceof Pbft && Buffer.from(restored.snapshot()).equals(core.snapshot()));
-  t.notOk(Pbft.restore(options, text('no snapshot')) instanceof Pbft);
+  const restored = Pbft.restore(options, core.keyframe());
+  t.ok(restored instanceof Pbft && Buffer.from(restored.keyframe()).equals(core.keyframe()));
+  t.notOk(Pbft.restore(options, text('no keyframe')) instanceof Pbft);
 });
 
 t.test('PBFT-Q-1, PBFT-C-2: clusters of each size go on without f, and stop without one more', async (t) => {

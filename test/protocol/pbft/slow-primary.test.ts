@@ -105,25 +105,28 @@ t.test(
   },
 );
 
-t.test('A4, PACE-2: a primary that adapts its delay to the accounts keeps the median wait within T', async (t) => {
-  const { cluster } = begin({ load: { clients: 0, ahead: 0 } });
-  new Dawdler(cluster, 0, { how: 'adaptive' });
-  const clients = [1, 2, 3].map((at) => new SimClient(cluster.genesis, `client-${at}`));
-  const open = new Map<string, number>();
-  const waits: number[] = [];
-  for (let i = 0; i < 1_200; i++) {
-    const bundle = clients[i % 3]!.bundle([Buffer.from('x')], { validUntil: 4_000 });
-    cluster.submit(1 + (i % 3), bundle);
-    open.set(toHex(bundle.digest), cluster.now);
-    cluster.run(T / 10);
-    for (const [digest, at] of open)
-      if (cluster.positionOf(digest) !== undefined && open.delete(digest)) waits.push(cluster.now - at);
-  }
-  waits.sort((a, b) => a - b);
-  t.ok(waits.length > 1_100 && waits.at(-1)! <= BOUND_MS, `${waits.length} decided, within ${waits.at(-1)} ms`);
-  const median = waits[waits.length >> 1]!;
-  t.ok(median <= T, `a median of ${median} ms`);
-});
+t.test(
+  'A4, PACE-2: a primary that adapts its delay to the delay counters keeps the median wait within T',
+  async (t) => {
+    const { cluster } = begin({ load: { clients: 0, ahead: 0 } });
+    new Dawdler(cluster, 0, { how: 'adaptive' });
+    const clients = [1, 2, 3].map((at) => new SimClient(cluster.genesis, `client-${at}`));
+    const open = new Map<string, number>();
+    const waits: number[] = [];
+    for (let i = 0; i < 1_200; i++) {
+      const bundle = clients[i % 3]!.bundle([Buffer.from('x')], { validUntil: 4_000 });
+      cluster.submit(1 + (i % 3), bundle);
+      open.set(toHex(bundle.digest), cluster.now);
+      cluster.run(T / 10);
+      for (const [digest, at] of open)
+        if (cluster.positionOf(digest) !== undefined && open.delete(digest)) waits.push(cluster.now - at);
+    }
+    waits.sort((a, b) => a - b);
+    t.ok(waits.length > 1_100 && waits.at(-1)! <= BOUND_MS, `${waits.length} decided, within ${waits.at(-1)} ms`);
+    const median = waits[waits.length >> 1]!;
+    t.ok(median <= T, `a median of ${median} ms`);
+  },
+);
 
 t.test('A4, PBFT-VC-7: one replica alone cannot have a primary replaced by calling it slow', async (t) => {
   const { cluster } = begin({ load: FEW });
@@ -196,7 +199,7 @@ function isStable(cluster: Cluster, tally: { readonly done: number }): boolean {
 
 /**
  * Makes one backup hang for a while under load.
- * Returns the replicas that suspected the primary, and the account that the backup keeps.
+ * Returns the replicas that suspected the primary, and the delay counter that the backup keeps.
  */
 function hangs(seed: number) {
   const { cluster } = begin({ seed });

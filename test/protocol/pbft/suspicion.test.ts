@@ -42,7 +42,7 @@ function round(solo: Solo, ms: number): void {
   solo.decide(block);
 }
 
-// ---- the allowance and the account
+// ---- the allowance and the delay counter
 
 /** Returns a backup with an undecided block, whose peers 0, 1 and 2 have answered its first probe after these times. */
 function measured(trips: readonly number[]): Solo {
@@ -154,7 +154,7 @@ t.test('PACE-1: a fetched block or state is progress, and a proposal below it wa
 });
 
 t.test(
-  'PACE-2: the account adds the late time, subtracts half of the other time, and is empty in a new view',
+  'PACE-2: the delay counter adds the late time, subtracts half of the other time, and is empty in a new view',
   async (t) => {
     const solo = near();
     round(solo, ALLOWED + 1_000);
@@ -168,7 +168,7 @@ t.test(
   },
 );
 
-t.test('STALL-1, PACE-2: an own stall is taken off the account', async (t) => {
+t.test('STALL-1, PACE-2: an own stall is taken off the delay counter', async (t) => {
   const solo = near();
   round(solo, ALLOWED + 1_000);
   solo.all(stalled('disk', 400));
@@ -406,7 +406,7 @@ t.test(
     t.strictSame(
       [isSuspected(lateness(1_800)), isSuspected(lateness(1_801))],
       [false, true],
-      'a quarter of the account',
+      'a quarter of the delay counter',
     );
     t.notOk(isSuspected(silence(T), 2), 'another primary');
     t.notOk(

@@ -5,7 +5,7 @@ import t from 'tap';
 import type { Cluster } from '../../../lab/sim/world/cluster.ts';
 import { asHeight, asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import type { Input } from '../../../protocol/core.ts';
-import { CoreOutbox } from '../../../protocol/engine/outbox.ts';
+import { CoreOutput } from '../../../protocol/engine/output.ts';
 import type { Status } from '../../../protocol/wire/replica-messages.ts';
 import { batch } from '../../support/core/batches.ts';
 import { afterViews, begin, between, everywhere, orders, started, views } from '../../support/core/cluster-world.ts';
@@ -158,7 +158,7 @@ t.test('PBFT-VC-1, A32: a replica that pauses starts no view change by itself', 
   let held: Input[] = [];
   between(cluster, 2, (step, inputs, now) => {
     held.push(...inputs);
-    if (now < until) return new CoreOutbox().ready(asMillis(until));
+    if (now < until) return new CoreOutput().ready(asMillis(until));
     const all = held;
     held = [];
     return step(all, now);

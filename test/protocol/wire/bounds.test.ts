@@ -110,9 +110,9 @@ function largestOf(n: number, protocol: Protocol): Message[] {
         ballot: view,
         decided: asHeight(0),
         accepted: positions(HORIZON_MAX),
-        working: { ballot: view, floor: height, members },
+        working: { ballot: view, cutoff: height, members },
       },
-      { kind: 'configure', epoch, ballot: view, floor: height, members },
+      { kind: 'configure', epoch, ballot: view, cutoff: height, members },
     ];
   const asked = viewChangeOf(certified('commit'), certified('prepare'));
   const viewChanges = signedBy(quorum).map(({ replica }) => ({ ...asked, sender: replica }));

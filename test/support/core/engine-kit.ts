@@ -6,7 +6,7 @@ import { byzantineQuorums } from '../../../protocol/base/quorum.ts';
 import { asHeight, asReplicaId, asWallTime } from '../../../protocol/base/types.ts';
 import { ChainState } from '../../../protocol/engine/chain-state.ts';
 import { Checkpoints, checkpointContentOf } from '../../../protocol/engine/checkpoints.ts';
-import { CoreOutbox } from '../../../protocol/engine/outbox.ts';
+import { CoreOutput } from '../../../protocol/engine/output.ts';
 import type { CheckpointContent, CheckpointVote } from '../../../protocol/wire/replica-messages.ts';
 import { sha256 } from './epoch-world.ts';
 import { epoch, other, said, signatureOf, small, text } from './solo.ts';
@@ -23,7 +23,7 @@ export class Host {
   readonly parameters = genesis.initial.parameters;
   readonly epoch = epoch;
   readonly chainState = new ChainState({ sha256, genesis });
-  readonly out = new CoreOutbox();
+  readonly out = new CoreOutput();
   readonly checkpoints: Checkpoints;
   readonly #client = new SimClient(genesis, 'alice');
   lowest = asHeight(1);

@@ -3,7 +3,7 @@
 //
 //   accept 4 a1                  in ballot 4, the value with transaction "a" in slot 1; "_1" is a no-op, and "end1"
 //   ends the epoch promise 7 decided=1 b2@4     b2 was accepted under number 4; "set=4/1/0,2" adds a working set:
-//   ballot, floor, members reject 7 to 1                a message without "to" goes to all
+//   ballot, cutoff, members reject 7 to 1                a message without "to" goes to all
 //   again accepted 4 a1          a pledge is retransmitted
 
 import { toHex } from '../../../crypto/bytes.ts';
@@ -20,7 +20,7 @@ import type { Audience, Core, CoreEvent, Input, Ready } from '../../../protocol/
 import { makeCore } from '../../../protocol/cores.ts';
 import { makeValue } from '../../../protocol/crash/value.ts';
 import { ChainState } from '../../../protocol/engine/chain-state.ts';
-import { CoreOutbox } from '../../../protocol/engine/outbox.ts';
+import { CoreOutput } from '../../../protocol/engine/output.ts';
 import { Acceptor } from '../../../protocol/paxos/acceptor.ts';
 import {
   asVerified,
@@ -56,8 +56,8 @@ function genesisFor(protocol: Protocol, { n = 3, parameters }: Options): Genesis
 
 const idsOf = (list: string) => list.split(',').map((id) => asReplicaId(Number(id)));
 function workingSetOf(words: string): WorkingSet {
-  const [ballot, floor, members = ''] = words.split('/');
-  return { ballot: asView(Number(ballot)), floor: asHeight(Number(floor)), members: idsOf(members) };
+  const [ballot, cutoff, members = ''] = words.split('/');
+  return { ballot: asView(Number(ballot)), cutoff: asHeight(Number(cutoff)), members: idsOf(members) };
 }
 
 /**
@@ -276,7 +276,7 @@ export class PaxosSolo {
       case 'fast-accepted':
         return { kind, epoch, ballot, positions: rest.map(position) };
       case 'configure':
-        return { kind, epoch, ballot, floor: height('floor'), members: idsOf(field('members') ?? '') };
+        return { kind, epoch, ballot, cutoff: height('cutoff'), members: idsOf(field('members') ?? '') };
       case 'open-round':
         return { kind, epoch, ballot, from: height('from') };
       case 'read-query':
@@ -297,7 +297,7 @@ export class PaxosSolo {
       case 'promise': {
         const { kind, ballot, decided, accepted, working } = message;
         const reports = accepted.map((position) => `${this.#nameOf(position.hash)}@${position.ballot}`);
-        const set = working === null ? [] : [`set=${working.ballot}/${working.floor}/${working.members}`];
+        const set = working === null ? [] : [`set=${working.ballot}/${working.cutoff}/${working.members}`];
         return [kind, ballot, ...(decided > 0 ? [`decided=${decided}`] : []), ...reports, ...set];
       }
       case 'accept':
@@ -307,7 +307,7 @@ export class PaxosSolo {
       case 'fast-accepted':
         return [message.kind, message.ballot, ...message.positions.map(({ hash }) => this.#nameOf(hash))];
       case 'configure':
-        return [message.kind, message.ballot, `floor=${message.floor}`, `members=${message.members}`];
+        return [message.kind, message.ballot, `cutoff=${message.cutoff}`, `members=${message.members}`];
       case 'open-round':
         return [message.kind, message.ballot, `from=${message.from}`];
       case 'read-reply':
@@ -345,7 +345,7 @@ export const four = asView(4);
 export const peer = asReplicaId(1);
 
 export function bareAcceptor() {
-  const out = new CoreOutbox();
+  const out = new CoreOutput();
   const values = new PaxosSolo('multi-paxos');
   const host = { epoch, self: asReplicaId(0), chainState: { height: asHeight(0) }, out };
   const slotsSaid = () =>

@@ -1,5 +1,5 @@
-// Runs a twin beside each simulated core. The twin is restored from a snapshot at random moments, and gets the inputs
-// that the flight recorder would store. If snapshots omit some state, the twin eventually diverges.
+// Runs a twin beside each simulated core. The twin is restored from a keyframe at random moments, and gets the inputs
+// that the flight recorder would store. If keyframes omit some state, the twin eventually diverges.
 
 import { concat, equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
@@ -9,29 +9,29 @@ import { SimReplica } from '../../../lab/sim/world/replica.ts';
 import type { Core, Input } from '../../../protocol/core.ts';
 import { restoreCore } from '../../../protocol/cores.ts';
 import type { CoreRecovery } from '../../../protocol/engine/start.ts';
+import { decodeKeyframe, encodeKeyframe } from '../../../protocol/recording/keyframe.ts';
 import { decodeStep, digestOf, encodeStep } from '../../../protocol/recording/recording.ts';
-import { decodeSnapshot, encodeSnapshot } from '../../../protocol/recording/snapshot.ts';
 import type { WireContext } from '../../../protocol/wire/codec.ts';
 
 /** The coverage of a run with twins. */
 export interface TwinTally {
-  snapshots: number;
+  keyframes: number;
   steps: number;
   largest: number;
   /** Counts by input type and message kind. */
   readonly inputs: Map<string, number>;
-  /** The paths of the state fields that differed between snapshots. */
+  /** The paths of the state fields that differed between keyframes. */
   readonly moved: Set<string>;
   /** The first value seen of each field. */
   readonly first: Map<string, string>;
 }
 
 const differs = (what: string): never => {
-  throw new CheckFailure('no-invariant-breaks', `a core restored from its snapshot goes another way: ${what}`, null);
+  throw new CheckFailure('no-invariant-breaks', `a core restored from its keyframe goes another way: ${what}`, null);
 };
 
 export const newTally = (): TwinTally => ({
-  snapshots: 0,
+  keyframes: 0,
   steps: 0,
   largest: 0,
   inputs: new Map(),
@@ -51,20 +51,20 @@ export function twinned(tally: TwinTally, { seed, every }: { readonly seed: numb
       const options = { genesis, document, self: this.member!, sha256: native.sha256 };
       const context = { sha256: native.sha256, parameters: document.parameters };
       const restored = (): Core => {
-        const snapshot = core.snapshot();
-        const made = restoreCore(options, snapshot);
+        const keyframe = core.keyframe();
+        const made = restoreCore(options, keyframe);
         if ('refused' in made) return differs(`${made.refused}: ${made.problem}`);
-        if (!equalBytes(made.snapshot(), snapshot)) differs('its snapshot is another one');
-        tally.snapshots += 1;
-        tally.largest = Math.max(tally.largest, snapshot.length);
-        look(tally, snapshot, context);
+        if (!equalBytes(made.keyframe(), keyframe)) differs('its keyframe is another one');
+        tally.keyframes += 1;
+        tally.largest = Math.max(tally.largest, keyframe.length);
+        look(tally, keyframe, context);
         return made;
       };
       let twin = restored();
       const takeOver = core.takeOver.bind(core);
       core.takeOver = (before) => {
         takeOver(before);
-        twin = restored(); // the recorder takes its first snapshot after this call, too
+        twin = restored(); // the recorder takes its first keyframe after this call, too
       };
       const step = core.step.bind(core);
       core.step = (inputs, now) => {
@@ -77,9 +77,9 @@ export function twinned(tally: TwinTally, { seed, every }: { readonly seed: numb
         tally.steps += 1;
         for (const input of inputs) count(tally, input);
         if (digestOf(ready) !== digestOf(again)) differs(`after ${inputs.map(({ type }) => type)}`);
-        if (random.chance(1 / every) && !equalBytes(twin.snapshot(), core.snapshot()))
+        if (random.chance(1 / every) && !equalBytes(twin.keyframe(), core.keyframe()))
           differs('the two know different things');
-        // No step follows the end of an epoch, but the recorder still takes a snapshot.
+        // No step follows the end of an epoch, but the recorder still takes a keyframe.
         if (ready.ended !== null) restored();
         return ready;
       };
@@ -93,17 +93,17 @@ const PARTS: ReadonlySet<string> = new Set(
 );
 
 /** Records which fields have changed, including nested ones. A field that never changes is untested. */
-function look({ moved, first }: TwinTally, snapshot: Uint8Array, context: WireContext): void {
-  const decoded = decodeSnapshot(snapshot, context);
+function look({ moved, first }: TwinTally, keyframe: Uint8Array, context: WireContext): void {
+  const decoded = decodeKeyframe(keyframe, context);
   if ('refused' in decoded) return differs(decoded.problem);
-  // The casts: an object, as snapshotOf made it.
+  // The casts: an object, as keyframeOf made it.
   for (const [name, value] of Object.entries(decoded.value as object)) {
     const isPart = PARTS.has(name);
     for (const [path, field] of isPart
       ? Object.entries(value as object).map(([inner, each]) => [`${name}.${inner}`, each] as const)
       : [[name, value] as const]) {
       if (moved.has(path)) continue;
-      const text = toHex(native.sha256(encodeSnapshot(field)));
+      const text = toHex(native.sha256(encodeKeyframe(field)));
       if (!first.has(path)) first.set(path, text);
       else if (first.get(path) !== text) moved.add(path);
     }

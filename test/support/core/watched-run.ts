@@ -4,7 +4,7 @@
 import type { Bytes } from '../../../crypto/bytes.ts';
 import { toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
-import type { NetworkSnapshot } from '../../../daemon/inspect/reports/feed.ts';
+import type { NetworkOverview } from '../../../daemon/inspect/reports/feed.ts';
 import { type MemberAnswer, Overview } from '../../../daemon/inspect/reports/overview.ts';
 import { decodeReport, encodeReport, type SelfReport } from '../../../daemon/inspect/reports/self-report.ts';
 import { type OpenRequest, SERVED, ServiceMeter, WITHDRAWN } from '../../../daemon/telemetry/service-meter.ts';
@@ -136,11 +136,11 @@ export class WatchedRun {
     return [...this.#submissions.values()];
   }
 
-  /** Returns a snapshot for each look. A seat gets no answer over a cut path. `forge` may replace each answer. */
-  snapshots(
+  /** Returns an overview for each look. A seat gets no answer over a cut path. `forge` may replace each answer. */
+  overviews(
     localNode: number | null,
     forge = (answer: MemberAnswer, _id: number, _look: Look) => answer,
-  ): NetworkSnapshot[] {
+  ): NetworkOverview[] {
     const { genesis } = this.cluster;
     const { members } = genesis.initial;
     const epochs = new EpochChain({ genesis, crypto: native });

@@ -38,11 +38,11 @@ function instead(bytes: Uint8Array): Uint8Array[] {
 }
 
 const lying = (honest: PeerTransport): PeerTransport => ({
-  send(to, frame, lane) {
-    for (const each of instead(frame)) honest.send(to, each, lane);
+  send(to, frame, channel) {
+    for (const each of instead(frame)) honest.send(to, each, channel);
   },
-  broadcast(frame, lane) {
-    for (const each of instead(frame)) honest.broadcast(each, lane);
+  broadcast(frame, channel) {
+    for (const each of instead(frame)) honest.broadcast(each, channel);
   },
   punish: (...args) => honest.punish(...args),
   connectedPeers: () => honest.connectedPeers(),

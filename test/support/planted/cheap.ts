@@ -46,7 +46,7 @@ export const PLANTED_CHEAP: readonly PlantedBug[] = [
       chooses(this: { readonly acceptor: Acceptor }, voters: readonly ReplicaId[], slot: Height, cast: Cast) {
         const { working } = this.acceptor;
         if (multi.chooses.call(this, voters, slot, cast)) return true;
-        if (working === null || working.ballot !== cast.ballot || slot <= working.floor) return false;
+        if (working === null || working.ballot !== cast.ballot || slot <= working.cutoff) return false;
         return working.members.filter((member) => !voters.includes(member)).length <= 1;
       },
     }),

@@ -18,7 +18,7 @@ export const WEAKENINGS = {
   'PACE-1: the allowance is 8 T': spoiledBy((s) => {
     s.suspicion.allowedMs = 8 * s.parameters.viewTimeoutMs;
   }),
-  'PACE-2: the account never fills': spoiledBy((s) => {
+  'PACE-2: the delay counter never fills': spoiledBy((s) => {
     s.suspicion.lateMs = 0;
   }),
   'LANE-4: nobody wants a missing batch': spoiledBy((s) => s.lanes.wants.clear()),

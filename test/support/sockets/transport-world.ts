@@ -117,7 +117,7 @@ export class Node {
         disconnected: (peer) => void node.events.push(`disconnected ${peer}`),
       },
       onClient: (socket) => node.#client(socket),
-      overloaded: (_, lane) => lane === 'bulk' && node.overloaded,
+      overloaded: (_, channel) => channel === 'bulk' && node.overloaded,
       meter: {
         count: (name, labels = {}, by = 1) => {
           const id = [name, ...Object.values(labels)].join(' ');

@@ -117,7 +117,7 @@ export const samples: readonly Message[] = [
     kind: 'configure',
     epoch: fx.epoch,
     ballot: asView(8),
-    floor: asHeight(2 ** 35),
+    cutoff: asHeight(2 ** 35),
     members: [asReplicaId(2)],
   },
   { kind: 'configured', epoch: fx.epoch, ballot: asView(8) },
@@ -140,7 +140,7 @@ export const samples: readonly Message[] = [
     ballot: asView(9),
     decided: asHeight(0),
     accepted: [1, 3, 300].map((slot) => ({ slot: asHeight(slot), ballot: asView(slot), hash: fx.hashOf(slot) })),
-    working: { ballot: asView(8), floor: asHeight(0), members: [0, 1, 127].map(asReplicaId) },
+    working: { ballot: asView(8), cutoff: asHeight(0), members: [0, 1, 127].map(asReplicaId) },
   },
   { kind: 'accept', epoch: first.header.epoch, ballot: asView(2 ** 33), value: first },
   {

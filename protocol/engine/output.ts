@@ -1,8 +1,8 @@
 // Collects the outputs of one step, in order, and builds the step's Ready (protocol/core.ts). The rules write to
-// `s.out`, and shell.ts replaces the outbox after each step.
+// `s.out`, and shell.ts replaces the output after each step.
 //
 // `say` is for messages that may leave at once. `pledge` is for messages that bind this replica, which leave only after
-// a durable write. The types keep the two apart. In quarantine (non-voting recovery) the outbox drops every pledge, so
+// a durable write. The types keep the two apart. In quarantine (non-voting recovery) the output drops every pledge, so
 // no rule can vote by mistake.
 
 import type { Certificate } from '../base/certificate.ts';
@@ -24,7 +24,7 @@ import type {
 } from '../core.ts';
 import type { ReplicaMessage, ReplicaPledge, Verified } from '../wire/replica-messages.ts';
 
-export class CoreOutbox {
+export class CoreOutput {
   readonly records: LogRecord[] = [];
   readonly pledges: Pledged[] = [];
   readonly send: Outgoing<Exclude<ReplicaMessage, ReplicaPledge>>[] = [];

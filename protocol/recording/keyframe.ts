@@ -1,4 +1,4 @@
-// Converts a core's state to bytes and back. Each flight recorder segment begins with a snapshot.
+// Converts a core's state to bytes and back. Each flight recorder segment begins with a keyframe.
 //
 // The encoder walks plain values: null, booleans, numbers, strings, bytes, arrays, maps, sets and objects without a
 // class. So new fields are included automatically. A function or class instance is a bug and throws. Classes with
@@ -6,7 +6,7 @@
 // Keys are sorted, the order of maps and sets is part of the state, and object identity is not.
 //
 // So no code may depend on two fields sharing a mutable object. A hand-written encoder would be exact only until
-// somebody adds a field. The simulator checks that a twin, restored from a snapshot, produces the same Readys.
+// somebody adds a field. The simulator checks that a twin, restored from a keyframe, produces the same Readys.
 //
 // Blocks, bundles and signed messages are written as their wire bytes, each bundle once. This only saves space: an
 // object with different fields is walked like any other.
@@ -29,15 +29,15 @@ import {
   type WireContext,
 } from '../wire/codec.ts';
 import { asVerified, type ReplicaMessage, type SignedMessage } from '../wire/replica-messages.ts';
-import { SNAPSHOT_VERSION, SORT } from './snapshot-writer.ts';
+import { KEYFRAME_VERSION, SORT } from './keyframe-writer.ts';
 
-export { encodeSnapshot } from './snapshot-writer.ts';
+export { encodeKeyframe } from './keyframe-writer.ts';
 
 /** The deepest nesting of arrays. A core's state needs about half of it. */
 const DEPTH_MAX = 64;
 /**
  * Limits the memory that decoding a file can take. A value averages at least six bytes (the smallest bundles in a full
- * pool). Short snapshots may average less.
+ * pool). Short keyframes may average less.
  */
 const VALUE_BYTES_MIN = 4;
 const VALUES_FREE = 65_536;
@@ -48,31 +48,31 @@ const VALUES_FREE = 65_536;
 const BODY_BYTES_MAX = 256 << 20;
 const TRANSACTIONS_MAX = 1 << 22;
 
-export interface SnapshotRefusal {
-  readonly refused: 'snapshot-malformed' | 'snapshot-other-software';
+export interface KeyframeRefusal {
+  readonly refused: 'keyframe-malformed' | 'keyframe-other-software';
   readonly problem: string;
 }
 
 /** Decodes untrusted bytes, and never throws. Checks only the format; the caller must check the content. */
-export function decodeSnapshot(bytes: Bytes, context: WireContext): { readonly value: unknown } | SnapshotRefusal {
+export function decodeKeyframe(bytes: Bytes, context: WireContext): { readonly value: unknown } | KeyframeRefusal {
   const valuesMax = bytes.length / VALUE_BYTES_MIN + VALUES_FREE;
   const limits = { bytesMax: bytes.length, depthMax: DEPTH_MAX, valuesMax };
   const decoded = decodeMsgpack(bytes, limits);
   if ('refused' in decoded) return malformed(decoded.refused);
   try {
-    return { value: new SnapshotReader(decoded.value, context).read() };
+    return { value: new KeyframeReader(decoded.value, context).read() };
   } catch (error) {
     if (error instanceof Malformed) return malformed(error.message);
     throw error;
   }
 }
 
-const malformed = (problem: string): SnapshotRefusal => ({ refused: 'snapshot-malformed', problem });
+const malformed = (problem: string): KeyframeRefusal => ({ refused: 'keyframe-malformed', problem });
 
 /** Never escapes from this file. */
 class Malformed extends Error {}
 
-class SnapshotReader {
+class KeyframeReader {
   readonly #context: WireContext;
   readonly #root: WireValue;
   readonly #shapes: readonly (readonly string[])[];
@@ -84,8 +84,8 @@ class SnapshotReader {
   constructor(value: WireValue, context: WireContext) {
     this.#context = context;
     const [version, root, blocks, bundles, shapes, ...rest] = list(value);
-    if (version !== SNAPSHOT_VERSION || root === undefined || rest.length > 0)
-      throw new Malformed(`not a snapshot of version ${SNAPSHOT_VERSION}`);
+    if (version !== KEYFRAME_VERSION || root === undefined || rest.length > 0)
+      throw new Malformed(`not a keyframe of version ${KEYFRAME_VERSION}`);
     this.#shapes = list(shapes).map(keysIn);
     this.#bundles = list(bundles).map((item) => this.#bundleIn(item));
     this.#blocks = list(blocks).map((item) => this.#blockIn(item));

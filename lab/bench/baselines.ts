@@ -1,19 +1,19 @@
-// The floors: this machine's best performance, measured in the same run as the replicas, and the minimum latency of a
-// commit that follows from them. The targets (targets.ts) are ratios to these floors.
+// The baselines: this machine's best performance, measured in the same run as the replicas, and the minimum latency of
+// a commit that follows from them. The targets (targets.ts) are ratios to these baselines.
 //
 // All replicas of the bench share one disk and a few cores, and they write and verify at the same moments. So writes
 // and signatures are measured twice: in one process alone, and in n processes at once, of which the slowest counts.
-// floor-tasks.ts has the measurements, and paths.ts counts how many of each a commit needs.
+// baseline-tasks.ts has the measurements, and paths.ts counts how many of each a commit needs.
 
 import { join } from 'node:path';
 import { freePortRange } from '../../cli/shared/ports.ts';
 import type { Protocol } from '../../protocol/base/modes.ts';
-import type { ComputeFloors } from './floor-tasks.ts';
+import type { ComputeBaselines } from './baseline-tasks.ts';
 import type { Quantiles } from './harness/histogram.ts';
 import { runWorker, startWorker } from './harness/task.ts';
 import { pathOf } from './paths.ts';
 
-export interface SyncFloor {
+export interface SyncBaseline {
   readonly bytes: number;
   readonly preallocated: boolean;
   /** Milliseconds for one process alone, and for the slowest of n concurrent processes. */
@@ -21,13 +21,13 @@ export interface SyncFloor {
   readonly together: Quantiles;
 }
 
-export interface Floors {
+export interface Baselines {
   readonly processes: number;
-  readonly syncs: readonly SyncFloor[];
+  readonly syncs: readonly SyncBaseline[];
   /** Of one process alone. */
-  readonly compute: ComputeFloors;
+  readonly compute: ComputeBaselines;
   /** Of the slowest of n processes at once: replicas check the same proposal and the same votes at the same moment. */
-  readonly computeTogether: ComputeFloors;
+  readonly computeTogether: ComputeBaselines;
   /** A frame of 200 bytes to another process and back, in milliseconds. */
   readonly roundTrip: Quantiles;
   /** One commit without a protocol (exchange.ts), for each n; milliseconds at the client. */
@@ -42,22 +42,22 @@ const syncKinds = [
   { bytes: 1 << 20, preallocated: false },
 ];
 
-export async function measureFloors(options: {
+export async function measureBaselines(options: {
   readonly directory: string;
   readonly processes: number;
   /** The cluster sizes for the bare exchange. */
   readonly replicas: readonly number[];
   /** The duration of each measurement. */
   readonly ms: number;
-}): Promise<Floors> {
+}): Promise<Baselines> {
   const { directory, processes, replicas, ms } = options;
-  const syncs: SyncFloor[] = [];
+  const syncs: SyncBaseline[] = [];
   for (const kind of syncKinds) {
     const writers = (count: number) =>
       Promise.all(
         Array.from({ length: count }, (_, i) =>
           runWorker<Quantiles>({
-            task: { kind: 'sync', path: join(directory, `floor-${i}`), ms, ...kind },
+            task: { kind: 'sync', path: join(directory, `baseline-${i}`), ms, ...kind },
             msMax: workerMsMax,
           }),
         ),
@@ -70,7 +70,7 @@ export async function measureFloors(options: {
   const computers = (count: number) =>
     Promise.all(
       Array.from({ length: count }, () =>
-        runWorker<ComputeFloors>({ task: { kind: 'compute', ms }, msMax: workerMsMax }),
+        runWorker<ComputeBaselines>({ task: { kind: 'compute', ms }, msMax: workerMsMax }),
       ),
     );
   const [compute] = await computers(1);
@@ -131,7 +131,7 @@ async function measureRoundTrip(ms: number): Promise<Quantiles> {
   }
 }
 
-export interface LatencyFloor {
+export interface LatencyBaseline {
   readonly totalMs: number;
   readonly hopsMs: number;
   readonly syncsMs: number;
@@ -143,16 +143,16 @@ export interface LatencyFloor {
  * path (paths.ts). With 'together',
  * the replicas' concurrent writes and signatures use the times measured with n concurrent processes.
  */
-export function latencyFloor(
-  floors: Floors,
+export function latencyBaseline(
+  baselines: Baselines,
   { n, protocol }: { readonly n: number; readonly protocol: Protocol },
   replicas: 'alone' | 'together',
-): LatencyFloor {
-  const { compute } = floors;
-  const shared = replicas === 'alone' ? compute : floors.computeTogether;
+): LatencyBaseline {
+  const { compute } = baselines;
+  const shared = replicas === 'alone' ? compute : baselines.computeTogether;
   const { hops, syncs, signs, verifies } = pathOf(protocol, n);
-  const hopsMs = (hops * floors.roundTrip.p50) / 2;
-  const appended = floors.syncs.find((sync) => !sync.preallocated) ?? floors.syncs[0]!; // three are measured
+  const hopsMs = (hops * baselines.roundTrip.p50) / 2;
+  const appended = baselines.syncs.find((sync) => !sync.preallocated) ?? baselines.syncs[0]!; // three are measured
   const syncsMs = syncs * appended[replicas].p50;
   const signaturesMs =
     1000 *

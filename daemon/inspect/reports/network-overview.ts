@@ -1,4 +1,4 @@
-// Builds the parts of a network snapshot that do not depend on the health status: the members, the head, the pool,
+// Builds the parts of a network overview that do not depend on the health status: the members, the head, the pool,
 // warnings of future trouble, and waiting epoch changes. overview.ts calls it with the reports that the health checker
 // found credible.
 //
@@ -34,7 +34,7 @@ import type { Ring } from './ring.ts';
 import type { SelfReport } from './self-report.ts';
 
 const DISK_WARNING_DAYS = 14;
-/** A waiting change appears in every snapshot, but its signatures are verified once. */
+/** A waiting change appears in every overview, but its signatures are verified once. */
 const seen = new SeenSignatures(512);
 
 interface Known {

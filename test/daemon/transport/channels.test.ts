@@ -49,9 +49,9 @@ async function firewall(to: number, bytesMax = { out: Infinity, back: Infinity }
 }
 
 t.test(
-  'LIVE-2, A36: when a firewall has forgotten all connections, both lanes are back after the shorter silence',
+  'LIVE-2, A36: when a firewall has forgotten all connections, both channels are back after the shorter silence',
   async (t) => {
-    // On its own, the bulk lane would not notice the dead connection before this test times out.
+    // On its own, the bulk channel would not notice the dead connection before this test times out.
     const options = {
       pingIntervalMs: 100,
       vote: { ...defaultOptions.vote, silenceMsMax: 1000 },
@@ -74,9 +74,9 @@ t.test(
     };
     await bulkPasses();
     wall.forget();
-    await eventually('the vote lane is back', () => a.seen('connected 1') >= 2);
+    await eventually('the vote channel is back', () => a.seen('connected 1') >= 2);
     await bulkPasses();
-    t.pass('both lanes are back');
+    t.pass('both channels are back');
     await Promise.all([a.close(), b.close()]);
     wall.close();
   },
@@ -147,5 +147,5 @@ for (const way of ['out', 'back'] as const)
     const logged = lines(a).length;
     const tests = wall.connections();
     await eventually('the path is tested three more times', () => wall.connections() >= tests + 3);
-    t.notMatch(lines(a).slice(logged).join(), 'small-frames', 'a silent lane alone is no such reason');
+    t.notMatch(lines(a).slice(logged).join(), 'small-frames', 'a silent channel alone is no such reason');
   });

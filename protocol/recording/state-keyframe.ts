@@ -1,10 +1,10 @@
-// Takes a snapshot of a replica's whole state, and loads one, for the flight recorder. snapshot.ts encodes the values.
+// Takes a keyframe of a replica's whole state, and loads one, for the flight recorder. keyframe.ts encodes the values.
 //
 // Every field is included, except the constant ones that are listed here. So a field that somebody adds to the
 // state is recorded without any change to this file. A class with private fields takes part through `dump` and `load`,
 // and a protocol's own state is one more such part.
 //
-// Loading first compares the names of the fields with those of this software. So a snapshot from a version with other
+// Loading first compares the names of the fields with those of this software. So a keyframe from a version with other
 // fields is refused, instead of being replayed with a part of its state missing.
 
 import type { Bytes } from '../../crypto/bytes.ts';
@@ -15,10 +15,10 @@ import type { ChainState } from '../engine/chain-state.ts';
 import { SESSION_BYTES } from '../engine/client-sessions.ts';
 import type { Pool } from '../engine/pool.ts';
 import type { WireContext } from '../wire/codec.ts';
-import { decodeSnapshot, encodeSnapshot, type SnapshotRefusal } from './snapshot.ts';
+import { decodeKeyframe, encodeKeyframe, type KeyframeRefusal } from './keyframe.ts';
 
-/** The fields that every state needs for a snapshot. */
-export interface SnapshotHost extends WireContext {
+/** The fields that every state needs for a keyframe. */
+export interface KeyframeHost extends WireContext {
   readonly pool: Pool;
   readonly chainState: ChainState;
   /** Blocks and values by their hashes. */
@@ -26,14 +26,14 @@ export interface SnapshotHost extends WireContext {
 }
 
 /** A class with private fields implements `dump` and `load`. Otherwise its fields are copied directly. */
-export interface SnapshotPart {
+export interface KeyframePart {
   dump?(): unknown;
   load?(fields: unknown): void;
 }
 
 /** The protocol's own state, and the core's next wake-up time. */
 export interface Beside {
-  readonly own?: SnapshotPart | undefined;
+  readonly own?: KeyframePart | undefined;
   readonly wakeAt: Millis;
 }
 
@@ -41,18 +41,18 @@ export interface Beside {
 const CONSTANT = ['members', 'parameters', 'epoch', 'self', 'quorums', 'sha256'];
 
 /**
- * Returns null if the snapshot would exceed `bytesMax`.
+ * Returns null if the keyframe would exceed `bytesMax`.
  * Skips the encoding if the pool and the sessions already exceed it.
  */
-export function snapshotOf(s: SnapshotHost, { own, wakeAt }: Beside, bytesMax: number): Bytes | null {
+export function keyframeOf(s: KeyframeHost, { own, wakeAt }: Beside, bytesMax: number): Bytes | null {
   if (s.pool.bytes + s.chainState.sessionCount * SESSION_BYTES > bytesMax) return null;
-  const bytes = encodeSnapshot({ ...stateFields(s), ...(own === undefined ? {} : { own: fieldsOf(own) }), wakeAt });
+  const bytes = encodeKeyframe({ ...stateFields(s), ...(own === undefined ? {} : { own: fieldsOf(own) }), wakeAt });
   return bytes.length <= bytesMax ? bytes : null;
 }
 
-const fieldsOf = (part: SnapshotPart): unknown => (part.dump === undefined ? { ...part } : part.dump());
+const fieldsOf = (part: KeyframePart): unknown => (part.dump === undefined ? { ...part } : part.dump());
 
-function stateFields(s: SnapshotHost): Record<string, unknown> {
+function stateFields(s: KeyframeHost): Record<string, unknown> {
   const fields: Record<string, unknown> = { ...s };
   for (const name of CONSTANT) delete fields[name];
   return dumpFields(fields);
@@ -79,7 +79,7 @@ function loadFields(holder: object, fields: object): void {
  * Returns a Part for an instance of our classes, or a plain object that holds one, such as PBFT's view.
  * Undefined for a plain value.
  */
-function partIn(value: unknown): SnapshotPart | undefined {
+function partIn(value: unknown): KeyframePart | undefined {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return undefined;
   if (value instanceof Map || value instanceof Set || value instanceof Uint8Array) return undefined;
   if (Object.getPrototypeOf(value) !== Object.prototype) return value;
@@ -100,8 +100,8 @@ function partIn(value: unknown): SnapshotPart | undefined {
  * Replaces all state in `s`, and returns the core's next wake-up time.
  * The new state is only as trustworthy as the bytes.
  */
-export function loadSnapshot(s: SnapshotHost, bytes: Bytes, own?: SnapshotPart): Millis | SnapshotRefusal {
-  const decoded = decodeSnapshot(bytes, s);
+export function loadKeyframe(s: KeyframeHost, bytes: Bytes, own?: KeyframePart): Millis | KeyframeRefusal {
+  const decoded = decodeKeyframe(bytes, s);
   if ('refused' in decoded) return decoded;
   const { value } = decoded;
   const ofOwn = own === undefined ? [] : [fieldsOf(own)];
@@ -110,7 +110,7 @@ export function loadSnapshot(s: SnapshotHost, bytes: Bytes, own?: SnapshotPart):
     // The fields of the protocol's own state must match too.
     ...ofOwn.flatMap((fields) => oddNames(isObject(value) ? value.own : null, namesIn(fields))),
   ];
-  if (odd.length > 0) return { refused: 'snapshot-other-software', problem: `fields ${odd.join(', ')}` };
+  if (odd.length > 0) return { refused: 'keyframe-other-software', problem: `fields ${odd.join(', ')}` };
   // The cast: the field names were just checked. Their types depend on the software that wrote them.
   const { wakeAt, own: ownFields, ...fields } = value as { readonly wakeAt: Millis } & Record<string, unknown>;
   try {
@@ -119,13 +119,13 @@ export function loadSnapshot(s: SnapshotHost, bytes: Bytes, own?: SnapshotPart):
     // The core follows parent hashes through `known`. Correct hashes guarantee that this walk ends.
     for (const [hash, { block }] of s.known) assert(hash === hexOf(block.hash), 'a block is known by its hash');
   } catch (error) {
-    // This software never writes such a snapshot, but a bad file must not crash the process.
-    return { refused: 'snapshot-malformed', problem: String(error) };
+    // This software never writes such a keyframe, but a bad file must not crash the process.
+    return { refused: 'keyframe-malformed', problem: String(error) };
   }
   return wakeAt;
 }
 
-function load(part: SnapshotPart, fields: unknown): void {
+function load(part: KeyframePart, fields: unknown): void {
   if (part.load === undefined) Object.assign(part, fields);
   else part.load(fields);
 }

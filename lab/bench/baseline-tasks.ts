@@ -1,8 +1,8 @@
-// The measurements behind the floors: a synced write, signing, verifying, hashing, and a round trip on the loopback
+// The measurements behind the baselines: a synced write, signing, verifying, hashing, and a round trip on the loopback
 // interface. Each is the bare operation in a loop, without a replica around it.
 //
-// floors.ts runs each task in a worker process of its own (harness/worker.ts), so that it can also run several at once.
-// The results are medians or quantiles, so a moment in which the process was preempted does not distort them.
+// baselines.ts runs each task in a worker process of its own (harness/worker.ts), so that it can also run several at
+// once. The results are medians or quantiles, so a moment in which the process was preempted does not distort them.
 
 import { closeSync, fdatasyncSync, fsyncSync, openSync, rmSync, writeSync } from 'node:fs';
 import type { AddressInfo } from 'node:net';
@@ -17,7 +17,7 @@ import { type ExchangeTask, exchange } from './exchange.ts';
 import { Histogram, type Quantiles } from './harness/histogram.ts';
 import type { Report } from './harness/task.ts';
 
-export type FloorTask =
+export type BaselineTask =
   | {
       readonly kind: 'sync';
       readonly path: string;
@@ -32,14 +32,14 @@ export type FloorTask =
   | ExchangeTask;
 
 /** Operations per second. */
-export interface ComputeFloors {
+export interface ComputeBaselines {
   readonly sign: number;
   readonly verify: number;
   readonly sha256Of256: number;
   readonly sha256Of64Ki: number;
 }
 
-export function measure(task: FloorTask, tell: (report: Report) => void): Promise<unknown> | unknown {
+export function measure(task: BaselineTask, tell: (report: Report) => void): Promise<unknown> | unknown {
   switch (task.kind) {
     case 'sync':
       return syncedWrites(task);
@@ -58,7 +58,7 @@ export function measure(task: FloorTask, tell: (report: Report) => void): Promis
 const preallocatedBytes = 8 << 20;
 
 /** Measures the milliseconds of one write with its sync. */
-function syncedWrites({ path, bytes, preallocated, ms }: Extract<FloorTask, { kind: 'sync' }>): Quantiles {
+function syncedWrites({ path, bytes, preallocated, ms }: Extract<BaselineTask, { kind: 'sync' }>): Quantiles {
   const fd = openSync(path, 'w', 0o600);
   const histogram = new Histogram();
   try {
@@ -84,7 +84,7 @@ function syncedWrites({ path, bytes, preallocated, ms }: Extract<FloorTask, { ki
   }
 }
 
-function compute(ms: number): ComputeFloors {
+function compute(ms: number): ComputeBaselines {
   const secret = SecretKey.generate();
   const chainId = asHash(native.sha256(secret.publicKey));
   const signer = clientSigner(secret, chainId);
@@ -129,7 +129,7 @@ function echoServer(tell: (report: Report) => void): Promise<never> {
   return new Promise(() => undefined);
 }
 
-async function roundTrips({ port, bytes, ms }: Extract<FloorTask, { kind: 'echo' }>): Promise<Quantiles> {
+async function roundTrips({ port, bytes, ms }: Extract<BaselineTask, { kind: 'echo' }>): Promise<Quantiles> {
   const socket = new WebSocket(`ws://127.0.0.1:${port}`, [], { perMessageDeflate: false });
   const histogram = new Histogram();
   const frame = new Uint8Array(bytes);

@@ -1,6 +1,6 @@
-// Encodes a core's state for the flight recorder. snapshot.ts says which values are allowed, and decodes them.
+// Encodes a core's state for the flight recorder. keyframe.ts says which values are allowed, and decodes them.
 //
-// A snapshot is the MessagePack array [version, root value, blocks, bundles, shapes]. Each composite value is an array
+// A keyframe is the MessagePack array [version, root value, blocks, bundles, shapes]. Each composite value is an array
 // that begins with its type (`SORT`). An object names its shape, which is its sorted list of keys, by an index. Blocks
 // and bundles are indexes too, so a bundle that is both in the pool and in a block is written once.
 //
@@ -17,8 +17,8 @@ import { kindNumbers } from '../wire/codec.ts';
 import { GrowingWriter } from '../wire/cursor.ts';
 import type { ReplicaMessage, SignedMessage } from '../wire/replica-messages.ts';
 
-/** The version of the format. The content depends on the software that wrote the snapshot. */
-export const SNAPSHOT_VERSION = 4;
+/** The version of the format. The content depends on the software that wrote the keyframe. */
+export const KEYFRAME_VERSION = 4;
 /** The type of a composite value, stored as the first element of its array. */
 export const SORT = {
   array: 0,
@@ -37,10 +37,10 @@ export const SORT = {
 
 /**
  * @throws InvariantViolation if a part of the value cannot be encoded.
- *   That is a bug, and the first snapshot reveals it.
+ *   That is a bug, and the first keyframe reveals it.
  */
-export function encodeSnapshot(value: unknown): Bytes {
-  return new SnapshotWriter().write(value);
+export function encodeKeyframe(value: unknown): Bytes {
+  return new KeyframeWriter().write(value);
 }
 
 /** How to encode objects with the same keys in the same order. Computed once for each order. */
@@ -57,7 +57,7 @@ interface Shape {
  * Writes MessagePack directly. With a full pool, building arrays for each bundle was most of the work. Measured on Node
  * 20.20: 16,000 bundles take 35 ms instead of 300. Referenced items come after their references.
  */
-class SnapshotWriter {
+class KeyframeWriter {
   readonly #out = new GrowingWriter();
   readonly #shapes: (readonly string[])[] = [];
   readonly #bundles: SignedBundle[] = [];
@@ -69,7 +69,7 @@ class SnapshotWriter {
   readonly #blockAt = new Map<string, number>();
 
   write(root: unknown): Bytes {
-    const out = this.#out.array(5).uint(SNAPSHOT_VERSION);
+    const out = this.#out.array(5).uint(KEYFRAME_VERSION);
     this.#value(root);
     // Encode blocks first, because they may add bundles to the list.
     const blocks = new GrowingWriter().array(this.#blocks.length);
@@ -109,7 +109,7 @@ class SnapshotWriter {
         else this.#composite(value);
         return;
       default:
-        throw new InvariantViolation(`a snapshot cannot hold a ${typeof value}`);
+        throw new InvariantViolation(`a keyframe cannot hold a ${typeof value}`);
     }
   }
 
@@ -166,7 +166,7 @@ class SnapshotWriter {
   #shape(value: object): Shape {
     const prototype: unknown = Object.getPrototypeOf(value);
     if (prototype !== Object.prototype && prototype !== null)
-      throw new InvariantViolation(`a snapshot cannot hold a ${value.constructor.name}`);
+      throw new InvariantViolation(`a keyframe cannot hold a ${value.constructor.name}`);
     const found = Object.keys(value);
     for (const shape of this.#known) if (isSame(shape.found, found)) return shape;
     const keys = [...found].sort();
@@ -179,7 +179,7 @@ class SnapshotWriter {
     return shape;
   }
 
-  /** Returns the bundle's index. Compares by content, because object identity must not affect a snapshot. */
+  /** Returns the bundle's index. Compares by content, because object identity must not affect a keyframe. */
   #bundle(bundle: SignedBundle): number {
     const { digest, signature } = bundle;
     const start = (digest[0]! << 22) | (digest[1]! << 14) | (digest[2]! << 6) | (digest[3]! >> 2);

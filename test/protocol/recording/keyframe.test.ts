@@ -1,4 +1,4 @@
-// Tests snapshots of a core and records of its steps: nothing is missing, a forgotten field is noticed, and untrusted
+// Tests keyframes of a core and records of its steps: nothing is missing, a forgotten field is noticed, and untrusted
 // bytes are read safely. Set SEEDS=200 for more runs.
 // Suite: release, background, 100 s.
 
@@ -24,9 +24,9 @@ import { SessionTable } from '../../../protocol/engine/client-sessions.ts';
 import { Pool } from '../../../protocol/engine/pool.ts';
 import { Tally, VoteBox } from '../../../protocol/engine/votes.ts';
 import { Pbft } from '../../../protocol/pbft/pbft.ts';
+import { decodeKeyframe, encodeKeyframe } from '../../../protocol/recording/keyframe.ts';
+import { KEYFRAME_VERSION } from '../../../protocol/recording/keyframe-writer.ts';
 import { decodeStep, digestOf, encodeStep } from '../../../protocol/recording/recording.ts';
-import { decodeSnapshot, encodeSnapshot } from '../../../protocol/recording/snapshot.ts';
-import { SNAPSHOT_VERSION } from '../../../protocol/recording/snapshot-writer.ts';
 import { batch, relayed, sized } from '../../support/core/batches.ts';
 import { epoch, heard, Solo, said, text } from '../../support/core/solo.ts';
 import { newTally, twinned } from '../../support/core/twin.ts';
@@ -54,7 +54,7 @@ t.test('a core restored at random steps of faulty runs continues bit for bit lik
     const { failure } = simulate({ seed, n: null, ms: 15_000, realSignatures: null, Replica, coreOnly: true });
     t.equal(failure, null, `seed ${seed}`);
   }
-  t.comment(`${tally.steps} steps, ${tally.snapshots} snapshots, the largest of ${tally.largest} bytes`);
+  t.comment(`${tally.steps} steps, ${tally.keyframes} keyframes, the largest of ${tally.largest} bytes`);
 });
 
 t.test('also during a state transfer, and while messages of a future view are buffered', async (t) => {
@@ -249,18 +249,18 @@ for (const protocol of protocols.filter((name) => name !== 'pbft'))
       });
       t.equal(failure, null, `seed ${seed}`);
     }
-    t.comment(`${own.steps} steps, ${own.snapshots} snapshots, the largest of ${own.largest} bytes`);
-    t.same(unseen(), [], 'every other field was more than one thing in snapshots');
+    t.comment(`${own.steps} steps, ${own.keyframes} keyframes, the largest of ${own.largest} bytes`);
+    t.same(unseen(), [], 'every other field was more than one thing in keyframes');
   });
 
 t.test('the coverage of the runs above', async (t) => {
   const still = [...tally.first.keys()].filter((path) => !tally.moved.has(path)).sort();
-  // These chains are open: grants.test.ts takes grants through a snapshot.
+  // These chains are open: grants.test.ts takes grants through a keyframe.
   // The other two are settled inside every step: see sendOwn and leaveContradicted. The next test has fresh bundles.
   t.same(
     still,
     ['chainState.grants', 'pool.fresh', 'view.contradicted'],
-    'every other field of the state was more than one thing in snapshots',
+    'every other field of the state was more than one thing in keyframes',
   );
   const messages = 'status batch ack outline blocks block-data checkpoint checkpoint-proof state-chunk';
   const heardKinds = `${messages} pre-prepare prepare commit view-change new-view shown-votes`.split(' ');
@@ -273,7 +273,7 @@ t.test('the coverage of the runs above', async (t) => {
 t.test('a core that has not taken a step yet, and fresh bundles of a pool', async (t) => {
   const { core, genesis } = new Solo({ self: 0 });
   const options = { genesis, self: asReplicaId(0), sha256: native.sha256 };
-  const twin = Pbft.restore(options, core.snapshot());
+  const twin = Pbft.restore(options, core.keyframe());
   if ('refused' in twin) return t.fail(twin.problem);
   const [a, b] = [core, twin].map((each) => each.step([], asMillis(1_700_000_000_005)));
   t.same(a, b);
@@ -298,7 +298,7 @@ t.test('a core that has not taken a step yet, and fresh bundles of a pool', asyn
 const NOT_DUMPED: Readonly<Record<string, readonly string[]>> = {
   Acceptor: ['numberOf'],
   CheapPaxos: ['mains', 'isAuxiliary'],
-  // The shared state is traversed field by field (recording/state-snapshot.ts).
+  // The shared state is traversed field by field (recording/state-keyframe.ts).
   CrashCore: ['s', 'rules'],
   Shell: ['wakeAt'], // written beside the state
   FastPaxos: ['quorum'],
@@ -310,7 +310,7 @@ const NOT_DUMPED: Readonly<Record<string, readonly string[]>> = {
   Pool: ['bytes', 'cost', 'sources', 'limits'],
   SessionTable: ['all', 'chunks', 'expiring'], // derived from its buckets
 };
-/** Classes that hold no state of a core between steps. `Pbft` is not listed, because snapshots consist of its state. */
+/** Classes that hold no state of a core between steps. `Pbft` is not listed, because keyframes consist of its state. */
 const NO_STATE = [
   ...[
     'Audit',
@@ -328,7 +328,7 @@ const NO_STATE = [
   // Followers and verifiers keep these outside any core.
   ...['EpochChain', 'Observer'],
   // Fillers are submitted from outside of the core.
-  ...['SeenSignatures', 'SnapshotReader', 'SnapshotWriter', 'QuietChain'],
+  ...['SeenSignatures', 'KeyframeReader', 'KeyframeWriter', 'QuietChain'],
 ];
 
 interface Class {
@@ -386,7 +386,7 @@ t.test('a value that cannot be written is a bug, and is never skipped', async (t
     }
   }
   for (const value of [() => 1, Symbol('a'), 1n, new Private(), new Date(0), [{ a: new Map([[1, () => 1]]) }]])
-    t.throws(() => encodeSnapshot(value), { name: 'InvariantViolation', message: /a snapshot cannot hold/ });
+    t.throws(() => encodeKeyframe(value), { name: 'InvariantViolation', message: /a keyframe cannot hold/ });
   const context = { sha256: native.sha256, parameters: new Solo().genesis.initial.parameters };
   const value = {
     numbers: [0, 1, 2 ** 53 - 1, -1, 0.5, Number.POSITIVE_INFINITY, Number.NaN, -0],
@@ -396,10 +396,10 @@ t.test('a value that cannot be written is a bug, and is never skipped', async (t
     ]),
     nothing: [null, undefined, '', new Uint8Array(0), {}, [], new Map(), new Set()],
   };
-  const decoded = decodeSnapshot(encodeSnapshot(value), context);
+  const decoded = decodeKeyframe(encodeKeyframe(value), context);
   t.strictSame(decoded, { value });
-  if ('value' in decoded) t.equal(toHex(encodeSnapshot(decoded.value)), toHex(encodeSnapshot(value)));
-  t.equal(toHex(encodeSnapshot({ a: 1, b: 2 })), toHex(encodeSnapshot({ b: 2, a: 1 })), 'keys are sorted');
+  if ('value' in decoded) t.equal(toHex(encodeKeyframe(decoded.value)), toHex(encodeKeyframe(value)));
+  t.equal(toHex(encodeKeyframe({ a: 1, b: 2 })), toHex(encodeKeyframe({ b: 2, a: 1 })), 'keys are sorted');
 });
 
 /** Each entry omits one field from both dump and load, to imitate a forgotten field. */
@@ -442,7 +442,7 @@ function troubledRun(): void {
   order(4);
 }
 
-t.test('a core restored from an incomplete snapshot diverges, and the twins notice', async (t) => {
+t.test('a core restored from an incomplete keyframe diverges, and the twins notice', async (t) => {
   for (const [name, prototype, field, empty] of forgotten) {
     // The cast is safe: every prototype has this method.
     const part = prototype as { dump(): object };
@@ -451,24 +451,24 @@ t.test('a core restored from an incomplete snapshot diverges, and the twins noti
       return { ...dump.call(this), [field]: empty() };
     };
     try {
-      t.throws(troubledRun, /restored from its snapshot/, name);
+      t.throws(troubledRun, /restored from its keyframe/, name);
     } finally {
       part.dump = dump;
     }
   }
-  t.doesNotThrow(troubledRun, 'with complete snapshots');
+  t.doesNotThrow(troubledRun, 'with complete keyframes');
 });
 
 // ---- untrusted bytes ------------------------------------------------------------------------------------------------
 
-t.test('FLR-3: malformed snapshots and steps are refused without throwing', async (t) => {
+t.test('FLR-3: malformed keyframes and steps are refused without throwing', async (t) => {
   const solo = new Solo().connect();
   const { genesis } = solo;
   solo.all({ type: 'bundle', bundle: solo.client.bundle([text('one')]) });
   const options = { genesis, self: asReplicaId(3), sha256: native.sha256 };
   const context = { sha256: native.sha256, parameters: genesis.initial.parameters };
-  const snapshot = solo.core.snapshot();
-  t.notOk('refused' in Pbft.restore(options, snapshot));
+  const keyframe = solo.core.keyframe();
+  t.notOk('refused' in Pbft.restore(options, keyframe));
   const inputs = [
     heard(0, solo.status()),
     relayed(0, 1, prepare()),
@@ -483,7 +483,7 @@ t.test('FLR-3: malformed snapshots and steps are refused without throwing', asyn
   const below = (n: number) => Math.floor(random() * n);
   for (let i = 0; i < 3_000; i++) {
     for (const [bytes, read] of [
-      [snapshot, (changed: Uint8Array) => Pbft.restore(options, changed)],
+      [keyframe, (changed: Uint8Array) => Pbft.restore(options, changed)],
       [step, (changed: Uint8Array) => decodeStep(changed, context)],
     ] as const) {
       const changed = Uint8Array.from(bytes.subarray(0, below(4) === 0 ? below(bytes.length) : bytes.length));
@@ -496,11 +496,11 @@ t.test('FLR-3: malformed snapshots and steps are refused without throwing', asyn
     }
   }
   const refusals: readonly (readonly [Uint8Array, string])[] = [
-    [new Uint8Array(0), 'snapshot-malformed'],
-    [encodeMsgpack([SNAPSHOT_VERSION - 1, 1, [], [], []]), 'snapshot-malformed'],
-    [encodeSnapshot({ view: 1 }), 'snapshot-other-software'],
-    [encodeMsgpack([SNAPSHOT_VERSION, [1, 0, 1], [], [], [['__proto__']]]), 'snapshot-malformed'],
-    [encodeMsgpack([SNAPSHOT_VERSION, 1, [], [[new Uint8Array(9), new Uint8Array(64)]], []]), 'snapshot-malformed'],
+    [new Uint8Array(0), 'keyframe-malformed'],
+    [encodeMsgpack([KEYFRAME_VERSION - 1, 1, [], [], []]), 'keyframe-malformed'],
+    [encodeKeyframe({ view: 1 }), 'keyframe-other-software'],
+    [encodeMsgpack([KEYFRAME_VERSION, [1, 0, 1], [], [], [['__proto__']]]), 'keyframe-malformed'],
+    [encodeMsgpack([KEYFRAME_VERSION, 1, [], [[new Uint8Array(9), new Uint8Array(64)]], []]), 'keyframe-malformed'],
   ];
   for (const [bytes, refused] of refusals) t.match(Pbft.restore(options, bytes), { refused });
 });
@@ -521,10 +521,10 @@ t.test('the digest of a Ready covers every field, in any order of fields', async
   }
   const [record, ...rest] = out.records;
   t.not(digestOf({ ...out, records: [...rest, record!] }), digest, 'order counts'); // checked above
-  const snapshot = solo.core.snapshot();
-  t.ok(equalBytes(solo.core.snapshot(), snapshot), 'and a snapshot changes nothing');
-  t.equal(solo.core.snapshot(snapshot.length - 1), null, 'nor does one that would be too large');
-  t.same(solo.core.snapshot(snapshot.length), snapshot);
+  const keyframe = solo.core.keyframe();
+  t.ok(equalBytes(solo.core.keyframe(), keyframe), 'and a keyframe changes nothing');
+  t.equal(solo.core.keyframe(keyframe.length - 1), null, 'nor does one that would be too large');
+  t.same(solo.core.keyframe(keyframe.length), keyframe);
 });
 
 const prepare = () =>
