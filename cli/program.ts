@@ -16,7 +16,7 @@
 //   log/          submit, ledger and follow: an ordinary client
 //   audit/        verify and audit: proofs that can be checked offline
 //   diagnose/     status, why and console: the health of a running network
-//   reconfigure/  change, grant and recover: epoch changes (reconfiguration) and the allowlist
+//   reconfigure/  change, grant and recover: epoch changes and the allowlist
 //   app/          test, run and upgrade an application
 //   shared/       code that several of these folders use
 //

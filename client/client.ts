@@ -7,7 +7,7 @@
 //
 // This class owns the connections to all members, and passes their messages to these parts:
 //   net/chain-view.ts    the highest certified block and the current primary
-//   net/epochs.ts        later epochs (reconfigurations), each proved by the epoch before it
+//   net/epochs.ts        later epochs, each proved by the epoch before it
 //   submit/pipeline.ts   signs bundles of transactions, and tracks each until its result is certain
 //   submit/find.ts       `prepare`, `send` and `find`, for callers that must survive their own crash
 //   follow/follow.ts     streams of verified blocks, each on a connection of its own

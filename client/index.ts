@@ -28,7 +28,7 @@
 
 export { type UserEnvelope, UserKey } from '../keys/user-key.ts';
 export { isGrant } from '../protocol/chain/grant.ts';
-export { isFiller } from '../protocol/engine/filler.ts';
+export { isNoOp } from '../protocol/engine/no-op.ts';
 export type { ProvenTransaction, TransactionReceipt } from '../protocol/verify/verify.ts';
 export { type Accepted, Client, type ClientHead } from './client.ts';
 export { type ConnectRequest, connect, type ReplicaAddress, type SourceAddress } from './connect.ts';

@@ -7,11 +7,11 @@ import { isGrant } from '../protocol/chain/grant.ts';
 import { isControl } from '../protocol/epoch/control.ts';
 
 /** [REC-13] */
-const FILLER = domainTag('synod-v1:filler');
+const NO_OP = domainTag('synod-v1:noop');
 
-/** False for synod's own transactions: control transactions, fillers (no-ops) and grants. */
+/** False for synod's own transactions: control transactions, no-ops and grants. */
 export const isForApp = (transaction: Bytes): boolean =>
-  !isControl(transaction) && !equalBytes(transaction, FILLER) && !isGrant(transaction);
+  !isControl(transaction) && !equalBytes(transaction, NO_OP) && !isGrant(transaction);
 
 /** Returns the indexes of synod's own transactions in a list, or undefined if it has none. */
 export function systemIndexes(transactions: readonly Bytes[]): number[] | undefined {

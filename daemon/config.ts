@@ -174,7 +174,7 @@ const configSchema = z.strictObject({
     .optional()
     .describe(
       "This is the path of the node's next key, during a key rotation. The node switches to it when an epoch " +
-        'change (reconfiguration) names it. If the file of `key` has been deleted, the node uses this key ' +
+        'change names it. If the file of `key` has been deleted, the node uses this key ' +
         'instead.',
     ),
   passphraseFile: path
@@ -184,7 +184,7 @@ const configSchema = z.strictObject({
         'absent, the node reads the environment variable `SYNOD_PASSPHRASE`.',
     ),
   dataDir: path.describe(
-    'This directory holds the log, the sign-state (double-sign protection), evidence and flight recordings. ' +
+    'This directory holds the log, the sign-state, evidence and flight recordings. ' +
       'Its disk must keep synced writes through a power loss. Every vote waits for such a write, so a faster ' +
       'disk gives lower latency.',
   ),

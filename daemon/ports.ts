@@ -15,8 +15,8 @@
 // All parts share one thread with the votes. So a callback of these interfaces must not block, and no queue behind them
 // grows without a limit: `send` drops a frame, and `submit` returns false.
 //
-// Example: the gateway gives a client's bundle (a signed list of transactions) to `submit`, and hears `admission` when
-// the pool (mempool) has it. The replica exchanges frames with its peers through `send` and `frame`. Then all
+// Example: the gateway gives a client's bundle to `submit`, and hears `admission` when
+// the mempool has it. The replica exchanges frames with its peers through `send` and `frame`. Then all
 // subscribers hear `decided`: the gateway makes the receipt, and the application executes the block.
 
 import type { Bytes } from '../crypto/bytes.ts';
@@ -34,7 +34,7 @@ import type {
   BundleExplanation,
   Explanation,
   HeightExplanation,
-  PoolExplanation,
+  MempoolExplanation,
   UplinkLoad,
 } from '../protocol/explanation.ts';
 import type { LogStore } from '../storage/log-store.ts';
@@ -111,7 +111,7 @@ export interface ReplicaPort {
   /** Returns the quorum's clock in ms since 1970, or null until this node has learnt it (quorum-clock.ts). */
   quorumTime(): number | null;
   /** Absent at an observer. */
-  explainPool?(): PoolExplanation;
+  explainMempool?(): MempoolExplanation;
   /** [LINK-5] At an observer, describes the bundles that no member has answered yet. */
   uplink?(): UplinkLoad;
   /** [RLY-2] Absent at a member. */

@@ -23,7 +23,7 @@ export const seriesTable = {
   synod_view: { type: 'gauge', help: 'The view that this replica is in. It rises with each view change.' },
   synod_epoch: {
     type: 'gauge',
-    help: 'The epoch that this replica is in. It rises with each epoch change (reconfiguration).',
+    help: 'The epoch that this replica is in. It rises with each epoch change.',
   },
   synod_is_primary: {
     type: 'gauge',
@@ -47,11 +47,11 @@ export const seriesTable = {
     type: 'gauge',
     help: 'The number of blocks that this replica has accepted and not yet decided.',
   },
-  synod_pool_bundles: {
+  synod_mempool_bundles: {
     type: 'gauge',
-    help: 'The number of bundles (lists of transactions) that wait in the pool (mempool) to be ordered.',
+    help: 'The number of bundles that wait in the mempool to be ordered.',
   },
-  synod_pool_bytes: { type: 'gauge', help: 'The payload bytes of the bundles that wait in the pool (mempool).' },
+  synod_mempool_bytes: { type: 'gauge', help: 'The payload bytes of the bundles that wait in the mempool.' },
   synod_peers_connected: {
     type: 'gauge',
     help: 'The number of other members to which this replica has an authenticated connection.',
@@ -153,7 +153,7 @@ export const seriesTable = {
   synod_blocks_decided_total: { type: 'counter', help: 'Counts the blocks that this replica has decided.' },
   synod_bundles_decided_total: {
     type: 'counter',
-    help: 'Counts the bundles (lists of transactions) in decided blocks.',
+    help: 'Counts the bundles in decided blocks.',
   },
   synod_transactions_decided_total: {
     type: 'counter',
@@ -201,20 +201,18 @@ export const seriesTable = {
   },
   synod_admissions_total: {
     type: 'counter',
-    help: "Counts the pool's answers to submitted bundles, by code. `pooled` means that the bundle was accepted.",
+    help: "Counts the mempool's answers to submitted bundles, by code. `pooled` means that the bundle was accepted.",
     labels: ['code'],
   },
   synod_evidence_total: {
     type: 'counter',
-    help:
-      'Counts how often this replica has found evidence (a proof of equivocation) against the peer, repetitions ' +
-      'included.',
+    help: 'Counts how often this replica has found evidence against the peer, repetitions ' + 'included.',
     labels: ['peer'],
   },
   synod_evidence_kept: {
     type: 'gauge',
     help:
-      "The number of pieces of evidence (proofs of equivocation) against the peer on disk. Above 0, the peer's " +
+      "The number of pieces of evidence against the peer on disk. Above 0, the peer's " +
       'key has signed conflicting statements.',
     labels: ['peer'],
   },
@@ -225,7 +223,7 @@ export const seriesTable = {
   },
   synod_guard_refusals_total: {
     type: 'counter',
-    help: 'Counts the messages that the vote guard (double-sign protection) refused to sign.',
+    help: 'Counts the messages that the vote guard refused to sign.',
     labels: ['code'],
   },
 
@@ -284,9 +282,7 @@ export const seriesTable = {
   },
   synod_guard_write_seconds: {
     type: 'histogram',
-    help:
-      'Measures the time of one synced write of the vote guard (double-sign protection). Votes wait for these ' +
-      'writes.',
+    help: 'Measures the time of one synced write of the vote guard. Votes wait for these ' + 'writes.',
     buckets: fastSeconds,
   },
   synod_recorder_bytes_total: { type: 'counter', help: 'Counts the bytes that the flight recorder has written.' },

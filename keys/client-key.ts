@@ -1,4 +1,4 @@
-// Signs for a client: its bundles (lists of transactions), and the statements of its handshake and requests.
+// Signs for a client: its bundles, and the statements of its handshake and requests.
 //
 // A client needs no vote guard, since its signature binds only itself. Of two bundles with the same session and
 // sequence, the chain takes one (SES-1). No quorum counts a client's signatures, and no replica's safety depends on a

@@ -11,8 +11,8 @@
 //
 // The signers:
 //   guard/guard.ts   a replica: votes, proposals and statements, with double-sign protection
-//   client-key.ts    a client: bundles (lists of transactions) and requests
-//   authority.ts     an operator: epoch changes (reconfigurations); an issuer: grants (allowlist entries)
+//   client-key.ts    a client: bundles and requests
+//   authority.ts     an operator: epoch changes; an issuer: grants
 //   join.ts          a new replica: the epoch change that brings it in
 //   reader-pass.ts   a node: the pass with which the commands in its folder read
 //   party.ts         a founder: its entry in the genesis document

@@ -29,7 +29,7 @@ const bindingKinds: ReadonlySet<string> = new Set([
   'vote',
   'appended',
   'pre-prepare',
-  'outline',
+  'compact-block',
   'submit',
 ]);
 

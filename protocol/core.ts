@@ -6,11 +6,11 @@
 // the same Readys, bit for bit. That is why the daemon, the simulator, the flight recorder and `synod why` all run the
 // same code.
 //
-// Clients sign their transactions in bundles. A bundle waits in the pool (mempool) until a block holds it. An
+// Clients sign their transactions in bundles. A bundle waits in the mempool until a block holds it. An
 // epoch is a stretch of the chain with fixed members and parameters, and each epoch has its own core.
 //
 // A pledge is a message that binds this replica, such as a vote. A replica that forgot a pledge in a crash could
-// contradict itself. So the vote guard (double-sign protection), which signs pledges, first records them on disk.
+// contradict itself. So the vote guard, which signs pledges, first records them on disk.
 //
 // The caller's duties for every Ready (daemon/loop/ does them for the daemon and the simulator):
 //   1. Send `send` and `resend` at any time. Nothing in `send` binds this replica, and `resend` is already durable.
@@ -37,7 +37,7 @@
 //
 //   base/, chain/, wire/   basic types and quorums; blocks and bundles; the encoding of messages
 //   epoch/, verify/        reconfiguration; the checks of signatures, certificates and proofs
-//   engine/                the parts that all protocols share: pool, chain state, checkpoints, catch-up
+//   engine/                the parts that all protocols share: mempool, chain state, checkpoints, catch-up
 //   recording/             keyframes of a core, and the format of the flight recorder
 //   shell.ts               the base class of all cores, which joins the parts of engine/
 //   pbft/                  the Byzantine protocol; begin with pbft/pbft.ts
@@ -53,7 +53,13 @@ import type { LogRecord } from './chain/log-records.ts';
 import type { ChainState } from './engine/chain-state.ts';
 import type { Grants } from './engine/grants.ts';
 import type { EpochDocument } from './epoch/document.ts';
-import type { BundleExplanation, Explanation, HeightExplanation, PoolExplanation, UplinkLoad } from './explanation.ts';
+import type {
+  BundleExplanation,
+  Explanation,
+  HeightExplanation,
+  MempoolExplanation,
+  UplinkLoad,
+} from './explanation.ts';
 import type { EpochProof } from './verify/epoch-proof.ts';
 import type { FetchRequest, ReplicaMessage, ReplicaPledge, Verified } from './wire/replica-messages.ts';
 
@@ -76,9 +82,9 @@ export interface Core {
    */
   takeOver(before: Core): void;
   /**
-   * [SES-11] If the session table is full, the decided height, for which the caller submits a filler. Otherwise null.
+   * [SES-11] If the session table is full, the decided height, for which the caller submits a no-op. Otherwise null.
    */
-  readonly fillerHeight: Height | null;
+  readonly noOpHeight: Height | null;
   /** The time of the last decided block, in ms. */
   readonly chainTime: number;
   /** [BLK-9] The quorum's clock minus `now`, in ms. Null if fewer than a quorum of clocks are known. */
@@ -102,7 +108,7 @@ export interface Core {
   needs?(message: ReplicaMessage, sender: ReplicaId): boolean;
   /** The primary of the last view that this replica has entered or asked for. */
   readonly primary?: ReplicaId;
-  /** Returns the bundle if it waits in the pool, so that the caller need not decode or verify it again. */
+  /** Returns the bundle if it waits in the mempool, so that the caller need not decode or verify it again. */
   pooled(digest: Hash): SignedBundle | undefined;
   /**
    * Returns the replica's status for `synod why`, /readyz, the dashboard and the metrics.
@@ -116,8 +122,8 @@ export interface Core {
    * `digest` is the bundle's digest, or the SHA-256 of one of its transactions.
    */
   explainBundle(digest: Hash): BundleExplanation;
-  /** Returns what waits in the pool, for the console. */
-  explainPool(): PoolExplanation;
+  /** Returns what waits in the mempool, for the console. */
+  explainMempool(): MempoolExplanation;
   /** [LINK-5] Returns the load of this replica's uplink. Takes constant time, so the APIs may ask for each request. */
   uplink(): UplinkLoad;
   /** Returns the grants after the last decided block. */
@@ -125,7 +131,7 @@ export interface Core {
   /**
    * Returns the core's whole state as bytes (recording/keyframe.ts), and changes nothing.
    * The same state gives the same bytes, and a restored core behaves exactly like this one.
-   * A keyframe includes the pool (up to 64 MiB) and the sessions (up to 72 MiB), and takes a few milliseconds per
+   * A keyframe includes the mempool (up to 64 MiB) and the sessions (up to 72 MiB), and takes a few milliseconds per
    * megabyte. If the keyframe would exceed `bytesMax`, returns null as early as possible.
    */
   keyframe(): Bytes;
@@ -251,7 +257,7 @@ export interface EpochEnd {
    * In crash-fault mode engine/crash-proof.ts adds its certificate.
    */
   readonly proof: Omit<EpochProof, 'certificate'> & Pick<Decided, 'certificate'>;
-  /** The bundles left in the pool, in order. Pass them to the next core. */
+  /** The bundles left in the mempool, in order. Pass them to the next core. */
   readonly waiting: readonly SignedBundle[];
   /** [REC-14] If set, the quarantine is over in the next epoch. Tell the guard once it has entered that epoch. */
   readonly endsQuarantine?: true;

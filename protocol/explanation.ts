@@ -21,7 +21,7 @@ export interface Explanation {
   readonly stable: Height;
   /** The highest height that a certificate proves, or that enough peers claim to include an honest one. */
   readonly highestSeen: Height;
-  readonly pool: { readonly bundles: number; readonly bytes: number };
+  readonly mempool: { readonly bundles: number; readonly bytes: number };
   /** Blocks accepted and not yet decided. */
   readonly inFlight: number;
   readonly waits: readonly Wait[];
@@ -223,7 +223,7 @@ export interface BundleExplanation {
   readonly transaction: number | null;
   /** The undecided block that holds it. */
   readonly height: Height | null;
-  readonly pool: Pooled | null;
+  readonly mempool: Pooled | null;
 }
 
 export interface Pooled {
@@ -241,7 +241,7 @@ export interface Pooled {
 
 export const POOLED_CONTROLS_MAX = 2;
 
-export interface PoolExplanation {
+export interface MempoolExplanation {
   /** The wait of the oldest bundle that could be ordered. Null if there is none. */
   readonly oldestMs: number | null;
   /** That bundle's digest. */

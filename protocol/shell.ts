@@ -3,7 +3,7 @@
 //
 // A step has four parts:
 //   1. Account for this replica's own stalls, so that no timer blames a peer for them (STALL-1).
-//   2. Take all inputs in order. The shell handles bundles (lists of transactions), checkpoints and catch-up. The
+//   2. Take all inputs in order. The shell handles bundles, checkpoints and catch-up. The
 //      protocol gets the other inputs through `onInput`, `onMessage` and `onPledge`.
 //   3. Run the protocol's rules once (`runRules`). So the votes of one step cause only one search for a quorum.
 //   4. Turn the output into the Ready, and compute the time of the next step.
@@ -13,11 +13,11 @@
 //
 // The parts in engine/ share the state of engine/state.ts. A bundle passes through them in this order:
 //
-//   pool.ts                 the pool (mempool) admits the bundle, or refuses it with a code
+//   mempool.ts                 the mempool admits the bundle, or refuses it with a code
 //   send-queue.ts, paths.ts the bundle leaves in a batch, through the send window
 //   pacing.ts               the proposer decides whether a small block leaves now
 //   chain-state.ts          the block is built and validated, with client-sessions.ts and grants.ts
-//   deliver.ts              the decided block goes to the log and the application, and the bundle leaves the pool
+//   deliver.ts              the decided block goes to the log and the application, and the bundle leaves the mempool
 //   checkpoints.ts          at intervals the replicas sign a digest of their state
 //   catch-up.ts             a replica that has missed blocks fetches them, or fetches a checkpoint
 //   budget.ts               its peers answer within their budgets
@@ -39,7 +39,7 @@ import { uplinkLoad } from './engine/send-queue.ts';
 import { stalledMs, withStall } from './engine/stalls.ts';
 import type { SharedPeer, SharedState } from './engine/state.ts';
 import { quorumClock } from './engine/wall-clock.ts';
-import type { PoolExplanation, UplinkLoad } from './explanation.ts';
+import type { MempoolExplanation, UplinkLoad } from './explanation.ts';
 import type { KeyframeRefusal } from './recording/keyframe.ts';
 import { type KeyframePart, keyframeOf, loadKeyframe } from './recording/state-keyframe.ts';
 import { countsIn } from './verify/verify-message.ts';
@@ -107,13 +107,13 @@ export abstract class Shell {
     return quorumClock(this.s);
   }
 
-  get fillerHeight(): Height | null {
+  get noOpHeight(): Height | null {
     const { chainState } = this.s;
-    return this.keepsLog && !this.isOver && chainState.needsFillers ? chainState.height : null;
+    return this.keepsLog && !this.isOver && chainState.needsNoOps ? chainState.height : null;
   }
 
   pooled(digest: Hash): SignedBundle | undefined {
-    return this.s.pool.get(digest);
+    return this.s.mempool.get(digest);
   }
 
   grants(): Grants {
@@ -124,8 +124,8 @@ export abstract class Shell {
     return uplinkLoad(this.s);
   }
 
-  explainPool(): PoolExplanation {
-    return this.s.pool.explain(this.s.chainState, this.s.now);
+  explainMempool(): MempoolExplanation {
+    return this.s.mempool.explain(this.s.chainState, this.s.now);
   }
 
   step(inputs: readonly Input[], now: Millis): Ready {
@@ -157,7 +157,7 @@ export abstract class Shell {
   }
 
   /**
-   * [EPO-15] Takes over the pool and the transfers of bundles from the previous core, if the epoch began with an own
+   * [EPO-15] Takes over the mempool and the transfers of bundles from the previous core, if the epoch began with an own
    * change (a change by one member's operator). Members and limits are then the same, so all bundles stay where they
    * are, with their clocks. Otherwise one operator could restart every transfer and every clock as often as it liked.
    * [BLK-9] Always takes over the peers' wall clocks, because the first proposal may precede their first statuses.
@@ -171,8 +171,8 @@ export abstract class Shell {
       peer.wallAheadMs = (same && earlier.peers.get(same.id)?.wallAheadMs) ?? null;
     }
     if (ownChanges === undefined) return;
-    const { pool, queue, paths, uplink, budget, pacing } = earlier;
-    Object.assign(this.s, { pool, queue, paths, uplink, budget, pacing });
+    const { mempool, queue, paths, uplink, budget, pacing } = earlier;
+    Object.assign(this.s, { mempool, queue, paths, uplink, budget, pacing });
     // Those answers are reported to the old core.
     budget.reading.clear();
   }
@@ -190,7 +190,7 @@ export abstract class Shell {
         if (input.signed.kind === 'checkpoint') return s.checkpoints.onVote(s, input.signed);
         return this.onPledge(input.signed);
       case 'bundle': {
-        const code = this.keepsLog ? s.pool.admit(input.bundle, s) : 'pool-full';
+        const code = this.keepsLog ? s.mempool.admit(input.bundle, s) : 'mempool-full';
         s.out.admissions.push({ digest: input.bundle.digest, code });
         if (code === 'pooled') s.queue.submitted += input.bundle.transactions.length;
         s.mayPropose = true;

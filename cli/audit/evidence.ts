@@ -1,4 +1,4 @@
-// `synod audit evidence`: collects the evidence (proofs of equivocation) that replicas have stored, from their HTTP
+// `synod audit evidence`: collects the evidence that replicas have stored, from their HTTP
 // APIs or from one node's files.
 //
 // No replica is trusted. Each record is verified here against the genesis document and the epoch proofs, and an invalid

@@ -1,11 +1,11 @@
 // `synod why SUBJECT`: shows how far a block, a bundle or a transaction has come, and what it waits for.
 //
-// Replicas know different things: only one may have refused a transaction, or hold it in its pool (mempool). So each
+// Replicas know different things: only one may have refused a transaction, or hold it in its mempool. So each
 // replica answers for itself. The most advanced answer is printed first, with the names of its sources unless all
 // agree. The answers are a diagnosis and no proof; only a receipt proves that a transaction is decided.
 //
 // The command asks all members for signed answers (details.ts), under a temporary key. If no member answers, as on a
-// closed chain, or if only HTTP addresses are given, the command asks /v1/explain instead.
+// permissioned chain, or if only HTTP addresses are given, the command asks /v1/explain instead.
 
 import { InvalidArgumentError } from 'commander';
 import { z } from 'zod';

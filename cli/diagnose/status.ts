@@ -1,4 +1,4 @@
-// `synod status`: prints a table with each member's view, height, pool (mempool) and version, and below it the health
+// `synod status`: prints a table with each member's view, height, mempool and version, and below it the health
 // status of `synod why`.
 //
 // The rows come from the members' signed reports (shared/check-health.ts). Observers sign no reports, so they appear
@@ -99,14 +99,14 @@ function statusLines({ overview, answers }: HealthCheck): string[] {
     if (own === null) return [name, '-', '-', 'no report', '-', '-', '-', '-', '-', url, runs];
     const share = votes?.of ? `${Math.round((100 * votes.heard) / votes.of)} %` : '-';
     const peers = `${hears?.length}/${members.length - 1}`;
-    return [name, view, own.primary, own.phase, height, own.stable, own.pool, peers, share, url, runs].map(String);
+    return [name, view, own.primary, own.phase, height, own.stable, own.mempool, peers, share, url, runs].map(String);
   };
   const colourOf = ({ own }: MemberStatus) => {
     if (own === null) return red;
     return own.ready ? green : yellow;
   };
   const [head = '', ...rows] = table([
-    ['replica', 'view', 'primary', 'phase', 'height', 'stable', 'pool', 'peers', 'votes', 'address', 'version'],
+    ['replica', 'view', 'primary', 'phase', 'height', 'stable', 'mempool', 'peers', 'votes', 'address', 'version'],
     ...members.map(rowOf),
   ]);
   return [

@@ -166,12 +166,12 @@ function memberLines({ overview: { level, members }, answers, localNode }: Healt
   const report = answers.get(localNode ?? '')?.report;
   if (!report) return silent;
   const { explanation } = report;
-  const { self, pool, inFlight, waits, peers } = explanation;
+  const { self, mempool, inFlight, waits, peers } = explanation;
   const formatter = formatterOf(
     explanation,
     members.map(({ name }) => name),
   );
-  const work = `${counted(pool.bundles, 'bundle')} in the pool, ${counted(inFlight, 'block')} in flight`;
+  const work = `${counted(mempool.bundles, 'bundle')} in the mempool, ${counted(inFlight, 'block')} in flight`;
   return [
     ...silent,
     `  ${formatter.nameOf(self)} stands ${describePosition(explanation, formatter)}, ${work}`,

@@ -98,7 +98,7 @@ export const parametersFor = async ({ app }: AppChoice) => (await setupOf(app &&
 export function demandIssuer({ app }: AppChoice, issuers: readonly string[] | undefined): void {
   if (app === undefined || driverOf(appModule(app)) === undefined || issuers !== undefined) return;
   throw usageError(
-    `--app ${app} needs a closed chain, or anybody could crowd out the users' transactions`,
+    `--app ${app} needs a permissioned chain, or anybody could crowd out the users' transactions`,
     'Make a key with `synod keys generate issuer.key`, and give it as --issuer.',
   );
 }

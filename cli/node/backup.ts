@@ -1,6 +1,6 @@
 // `synod backup`: copies what a replica needs to come back on another disk, and nothing that could make it vote twice.
 //
-// A plain copy of a replica's directory is dangerous. Its sign-state (double-sign protection) is outdated with the next
+// A plain copy of a replica's directory is dangerous. Its sign-state is outdated with the next
 // vote, and a replica that starts from it could contradict its own later votes. So a backup never has the real
 // sign-state. It has a new one in quarantine: the restored replica does not vote until its forgotten votes no longer
 // matter (REC-7).
@@ -133,7 +133,7 @@ const define = () =>
       `
 A backup has the layout of a node's directory: config, genesis file, the proofs of past reconfigurations, the keys,
 and the stored evidence. Encrypted keys stay encrypted, so no passphrase is needed.
-A backup never has the replica's real sign-state (its double-sign protection file), which would be outdated at once.
+A backup never has the replica's real sign-state, which would be outdated at once.
 It has a sign-state in quarantine instead, with which the replica does not vote at first.
 The backup contains the replica's key, so protect it like the key. \`synod restore\` restores it.
 

@@ -38,7 +38,7 @@ export function convertLogCommand() {
       'after',
       `
 Run this command as the user that runs the node. The disk needs room for a second copy of the log.
-The copy is verified before it replaces the log. The sign-state (the double-sign protection file) does not change.
+The copy is verified before it replaces the log. The sign-state does not change.
 If the command is interrupted, the log stays usable. Run the command again to finish and to free the space.
 
 Examples:

@@ -3,14 +3,14 @@
 // By default the command requests /healthz or /readyz of the node on this host, because an image has no curl.
 // With `--url` it is a user instead. No node sees a dead balancer, an expired certificate or a proxy that drops tokens,
 // so only such a user can page somebody. The probe believes no status code, which a proxy can invent or cache: it
-// verifies the receipt of a filler, in a block that is newer than its first read. No application sees a filler.
+// verifies the receipt of a no-op, in a block that is newer than its first read. No application sees a no-op.
 
 import { readFileSync } from 'node:fs';
 import { Command } from 'commander';
 import { fetchBounded } from '../../client/net/fetch-bounded.ts';
 import { verifyProof } from '../../client/proofs/verify-proof.ts';
 import { printableUpTo } from '../../protocol/base/printable.ts';
-import { fillerTransaction } from '../../protocol/engine/filler.ts';
+import { noOpTransaction } from '../../protocol/engine/no-op.ts';
 import { reasonOf } from '../../storage/errors.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import { httpOf, nodeArgument, readNetwork, readNode } from '../shared/network.ts';
@@ -82,7 +82,7 @@ async function probeRoad(network: string | undefined, { url = '', tokenFile, tim
   try {
     const { height, ready, reason } = await ask('status');
     if (ready !== true) throw new Error(`the node behind it is not ready: ${reason?.message}`);
-    const transaction = fillerTransaction();
+    const transaction = noOpTransaction();
     const { proof } = await ask('transactions?wait=committed&receipts=each', { method: 'POST', body: transaction });
     const known = { transaction, epochs: epochs.proofs, recoveries: genesis.recoveries ?? [] };
     const facts = await verifyProof(JSON.stringify(proof?.receipts?.[0] ?? {}), document, known);

@@ -1,7 +1,7 @@
 // `synod node repair`: checks the files of a stopped replica, and brings the replica back after a loss or a move. See
 // REC-1 to REC-6 in docs/reference/spec.md for the rules, and docs/explain/adr/0006-amnesia.md for the reasons.
 //
-// A replica has two stores. Its peers can replace the log. Nobody can replace the sign-state (double-sign protection),
+// A replica has two stores. Its peers can replace the log. Nobody can replace the sign-state,
 // which records what the key has signed. A running node repairs its log by itself (daemon/node/log-healer.ts). If the
 // sign-state is in doubt, the replica refuses to start, and the operator says what has happened:
 //

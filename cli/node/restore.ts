@@ -1,7 +1,7 @@
 // `synod restore`: turns a backup (backup.ts) into a node's directory that can be started.
 //
 // The danger of a restore is a key that votes twice. So the command accepts only a directory that `synod backup` wrote,
-// whose sign-states (double-sign protection) are in quarantine. The restored replica follows the chain, and votes only
+// whose sign-states are in quarantine. The restored replica follows the chain, and votes only
 // when its forgotten votes no longer matter. The steps:
 //   1. Validate the backup and the hashes of its files (backup-folder.ts).
 //   2. With `--history`, take the log and the state from another member's backup if they reach further. That log is
@@ -111,8 +111,7 @@ While this replica does not vote, a quorum of the other members must vote, so th
 one member, wait until its quarantine has ended, and only then restore the next one.
 If you have only a plain copy of a node's directory, put the copy in place without the file data/sign-state, and run
 \`synod node repair CONFIG --readmit\`.
-With every protocol except pbft, a restored backup is only for reading: a replica that has lost its sign-state (its
-double-sign protection file) never votes with that key again.
+With every protocol except pbft, a restored backup is only for reading: a replica that has lost its sign-state never votes with that key again.
 The backup itself is not changed.
 
 Examples:

@@ -1,4 +1,4 @@
-// `synod change list`: lists every epoch change (reconfiguration) of a network, with its time and the operators who
+// `synod change list`: lists every epoch change of a network, with its time and the operators who
 // signed it.
 //
 // The list is computed from epoch proofs that are verified here, starting from the genesis document. So a replica

@@ -1,4 +1,4 @@
-// `synod change`: shows, signs, combines and submits an epoch change (reconfiguration). This is the main file of its
+// `synod change`: shows, signs, combines and submits an epoch change. This is the main file of its
 // folder.
 //
 // An epoch is a range of blocks with fixed members, keys, parameters and protocol. A control transaction ends one epoch

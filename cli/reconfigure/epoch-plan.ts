@@ -1,4 +1,4 @@
-// Predicts the effects of an epoch change (reconfiguration) before operators sign it. `--plan`, `change show` and
+// Predicts the effects of an epoch change before operators sign it. `--plan`, `change show` and
 // `change sign` print the result. The functions are pure: they use only the epoch, the change and the heights that
 // replicas have reported.
 //

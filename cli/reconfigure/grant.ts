@@ -1,5 +1,5 @@
-// `synod grant`: edits the allowlist of a permissioned network (a "closed chain"). An issuer is a key that the epoch
-// names for this purpose, and a grant is its permission for one client key to write.
+// `synod grant`: edits the allowlist of a permissioned network (a "permissioned chain"). An issuer is a key that the
+// epoch names for this purpose, and a grant is its permission for one client key to write.
 //
 // A grant or a revocation is a transaction that the issuer signs. With `--out` it is only written to a file, so the
 // issuer's key can stay offline; anybody can submit the file. Each such transaction needs a higher serial number than
@@ -78,7 +78,7 @@ export function grantCommand() {
   const grant = new Command('grant')
     .summary('manage the allowlist of clients of a permissioned network')
     .description(
-      'Manage the allowlist of clients of a permissioned network (a closed chain). An entry of the list is a ' +
+      'Manage the allowlist of clients of a permissioned network. An entry of the list is a ' +
         'grant. An issuer signs each grant; issuers are the keys that `--issuer` named in the genesis file, or ' +
         '`synod change param issuers` later.',
     )

@@ -1,4 +1,4 @@
-// `synod change member` and `synod change param`: draft an epoch change (reconfiguration). control.ts explains the
+// `synod change member` and `synod change param`: draft an epoch change. control.ts explains the
 // steps that follow.
 //
 // Each subcommand only turns its arguments into a list of changes. `write` then finds the current epoch, and either
@@ -67,7 +67,7 @@ export function memberCommand() {
   const member = new Command('member')
     .summary('draft a change of the members, their keys or their addresses')
     .description(
-      'Draft a reconfiguration of the members (the validator set). These commands change nothing in the network: ' +
+      'Draft a reconfiguration of the members. These commands change nothing in the network: ' +
         'they write a file, which operators then sign and submit with `synod change`. Each member has a replica ' +
         'key, with which its node votes, and usually an operator key, with which a person approves changes.',
     )

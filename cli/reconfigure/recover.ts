@@ -1,5 +1,5 @@
-// `synod recover`: disaster recovery for a PBFT network in which too many members have lost their sign-state
-// (double-sign protection). docs/explain/adr/0013-recovery.md has the reasons.
+// `synod recover`: disaster recovery for a PBFT network in which too many members have lost their sign-state.
+// docs/explain/adr/0013-recovery.md has the reasons.
 //
 // A member that has forgotten its votes must not vote with the same key, until a quorum of the others readmits it. If
 // more than f members have forgotten, no such quorum exists, and the network cannot even order a change of its keys. So
@@ -79,7 +79,7 @@ export function recoverCommand() {
     .summary('restart a network that has permanently lost its quorum')
     .description(
       'Disaster recovery for a pbft network that has permanently lost its quorum, because too many members have ' +
-        'lost their sign-state (double-sign protection file). Run `recover freeze` on every surviving or restored ' +
+        'lost their sign-state. Run `recover freeze` on every surviving or restored ' +
         'node, including observers. To rule out a loss of blocks, more members than the network tolerates as faulty ' +
         '(2 of 4) must be frozen with an intact sign-state. Then run `recover draft` once. A quorum of the ' +
         'operators signs the draft with `synod change sign`. Each new replica key also signs the draft, with ' +

@@ -113,7 +113,7 @@ export const readerCommand = (name: string) =>
 export type ReaderOptions = OptionsOf<typeof readerCommand>;
 
 /**
- * Returns the given key, or else the client key of a closed network's directory.
+ * Returns the given key, or else the client key of a permissioned network's directory.
  * [AUTH-12] In a node's directory, returns a key with that node's passes, and never asks for a passphrase.
  * If there is none of these, returns a temporary key.
  */

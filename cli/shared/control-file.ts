@@ -1,4 +1,4 @@
-// Reads and writes the JSON file in which operators pass an epoch change (reconfiguration) to each other. Each operator
+// Reads and writes the JSON file in which operators pass an epoch change to each other. Each operator
 // reviews the file with `synod change show`, signs it, and passes it on. Copies that were signed separately can be
 // merged.
 //

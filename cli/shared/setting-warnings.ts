@@ -44,8 +44,8 @@ const ranges: Record<keyof Parameters, Range> = {
   leaseMs: {},
   retainBlocksMin: { max: [100_000, 'no operator can prune these blocks, even if its disk is full'] },
   clientPoolPercent: {
-    min: [5, 'a busy client is refused while the pool is almost empty'],
-    max: [75, 'one client can crowd all others out of the pool'],
+    min: [5, 'a busy client is refused while the mempool is almost empty'],
+    max: [75, 'one client can crowd all others out of the mempool'],
   },
   uplinkMbit: {
     min: [2, 'members that are behind catch up very slowly'],

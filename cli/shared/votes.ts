@@ -1,6 +1,6 @@
 // Checks that the network keeps a quorum if one more member stops voting.
 //
-// A member that has lost its sign-state (double-sign protection) goes into quarantine: it does not vote until its
+// A member that has lost its sign-state goes into quarantine: it does not vote until its
 // forgotten votes no longer matter. A quarantine ends only with the help of a quorum of intact members (REC-3). Among
 // four members the quorum is three, so two members in quarantine would wait for each other for ever.
 //

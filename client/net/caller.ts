@@ -3,7 +3,7 @@
 // A signed query is bound to its connection, so a node cannot replay the query elsewhere. The client's real key is used
 // only if the connection has a TLS binding or an expected node key. Otherwise a temporary key takes its place.
 //
-// The problem: readers keep dialling the hosts of former members, and such a host must not read a closed chain by
+// The problem: readers keep dialling the hosts of former members, and such a host must not read a permissioned chain by
 // passing a handshake on (AUTH-9 to AUTH-11).
 //   - Under Node, a client uses the members' TLS on every chain, because it cannot know that a chain is still open. The
 //     price is a costlier handshake, and that a proxy for plain WebSockets cannot serve these clients.

@@ -1,4 +1,4 @@
-// How a client learns later epochs (reconfigurations). Each epoch proof can be verified with the members of the epoch
+// How a client learns later epochs. Each epoch proof can be verified with the members of the epoch
 // before it (EPO-11). So the client may ask any node with any key, and trusts only the proofs.
 // A node can still hide an epoch, so callers ask several nodes. If a node proves a different epoch under a known
 // number, old keys have signed two histories, and that is reported as a fork.

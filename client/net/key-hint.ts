@@ -1,5 +1,5 @@
 // A key hint names the caller's key in the first bytes of a connection, before TLS and the handshake. So a known key
-// never waits behind strangers (unauthenticated clients), even from the same address.
+// never waits behind strangers, even from the same address.
 // The hint is the caller's key, a nonce, and a signature that covers the called node's key. It is therefore useless at
 // any other node. A hint only gives admission: the handshake still follows, and only the handshake authenticates.
 // Members send a hint, and so do Node's SDK when it dials a node again, and a node that wants statements.

@@ -1,4 +1,4 @@
-// The file of epoch proofs. An epoch proof shows that the members of one epoch decided the change (reconfiguration)
+// The file of epoch proofs. An epoch proof shows that the members of one epoch decided the change
 // that began the next. A replica stores and serves the file (`GET /v1/epochs`), and verifiers read it beside the
 // genesis document, to learn the present members.
 //

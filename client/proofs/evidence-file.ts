@@ -3,7 +3,7 @@
 // The file has a 16-byte tag, the chain id, and then records (docs/reference/wire.md, "Evidence files"). A record is a
 // type byte, a 4-byte big-endian length, and one of these:
 //   proof     an epoch proof. These come first, because they establish the keys that signed the other records.
-//   evidence  a piece of evidence (proof of equivocation), which convicts one member by its own signatures.
+//   evidence  a piece of evidence, which convicts one member by its own signatures.
 //   frame     a statement: one signed message. It proves nothing alone, but an audit may find its contradiction.
 //
 // The file may come from anybody, so the reader trusts none of it. `decodeEvidenceFile` checks only the format.

@@ -1,7 +1,7 @@
 // Describes a proven offence in words, for the audit commands, the HTTP API, the node's log and the explorer. Each text
 // has no subject, and follows the culprit's name: "node-2 signed commits of two blocks for height 7 in view 1".
 //
-// Nothing is verified here, so pass only the conflict of verified evidence (proof of equivocation).
+// Nothing is verified here, so pass only the conflict of verified evidence.
 
 import type { Conflict, Offence } from '../../protocol/verify/verify.ts';
 

@@ -22,7 +22,7 @@ export const validBlocksOf = (sequence: number, wanted: number, parameters: Para
  */
 export const isSoonForgotten = (blocksLeft: number, validBlocks: number): boolean => blocksLeft < validBlocks >> 1;
 
-const NO_ROOM = ['pool-full', 'disk-low', 'client-quota', 'sessions-full'] as const;
+const NO_ROOM = ['mempool-full', 'disk-low', 'client-quota', 'sessions-full'] as const;
 export type NoRoom = (typeof NO_ROOM)[number];
 
 /** Returns true if the replica refused a bundle for lack of room. The sender may try the same sequence again later. */

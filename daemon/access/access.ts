@@ -1,8 +1,8 @@
 // Decides who may use the routes of the HTTP API (`admit`), and who may read through the client API (`mayRead`). The
-// right to write is a different matter: grants (allowlist entries) on the chain decide it, see gateway/write-access.ts.
+// right to write is a different matter: grants on the chain decide it, see gateway/write-access.ts.
 //
 // The defaults follow the chain. While the chain has no issuers, everything is open. Once it has issuers, it is a
-// closed chain (permissioned network): every HTTP role except `probe` needs a token, and only known keys may read. The
+// permissioned chain: every HTTP role except `probe` needs a token, and only known keys may read. The
 // config file can override both defaults.
 //
 // Each node decides for itself, because agreement cannot stop a member from publishing its copy. The defaults follow

@@ -1,7 +1,7 @@
 // The time budget: each client's share of the event loop. This file also shows how a node divides its other resources.
 //
 // One thread votes and serves clients. Keys cost nothing, and a request of 150 bytes can cost 35 ms. So limits
-// on bytes or counts cannot protect the votes from a stranger (an unauthenticated client). Instead, each piece of work
+// on bytes or counts cannot protect the votes from a stranger. Instead, each piece of work
 // is charged to a time account, in microseconds (prices.ts). Passing time pays the debts, and a time account that owes
 // more than 50 ms waits.
 //
@@ -10,8 +10,8 @@
 //   - Work that orders nothing, such as a query or a refused bundle, is charged six times: the surcharge.
 //   - The payment is divided evenly among the addresses that owe something, and then among the time accounts of each
 //     address. No debtor gets more than it owes, and the other debtors share the rest (max-min fairness).
-//   - A known key counts as an address of its own, weighted by the share in its grant (allowlist entry). On a closed
-//     chain (permissioned network), all strangers together count as one address.
+//   - A known key counts as an address of its own, weighted by the share in its grant. On a permissioned
+//     chain, all strangers together count as one address.
 //   - Each kind of reading has a time account of its own (`READS`), so no payment waits behind reads. Inside a time
 //     account, connections take turns by cost (turns.ts).
 //
@@ -34,11 +34,11 @@
 //  3  transport/client-slots.ts (SDK)  slots for clients      known keys, then regulars, strangers    disconnected
 //  4  gateway/round-robin.ts (SDK)     the order of frames    one frame for each connection           waits
 //  5  access/budget.ts                 processor time         see above; handshakes pay too           waits
-//  6  gateway/pool-shares.ts           memory, open requests  an address gets a part of what is free  `busy`
+//  6  gateway/mempool-shares.ts           memory, open requests  an address gets a part of what is free  `busy`
 //  7  app/fair-queue.ts                the application's time by the weights of the time accounts          waits, or `busy`
 //  8  http/request-queue.ts (HTTP)     room in a bundle       equal bytes for each address            waits, or `busy`
 //  9  gateway/uplink-queue.ts          the uplink, when full  equal bytes for each sender             waits
-// 10  protocol/engine/pool.ts          the pool (mempool)     a quota for each key, and a total       refused
+// 10  protocol/engine/mempool.ts          the mempool     a quota for each key, and a total       refused
 //
 // HTTP counts its open requests and their bodies (6) before it asks for time (5). The traffic of members meets none of
 // 3 to 9: daemon/loop/shares.ts gives each peer its share. In this folder, access.ts, roles.ts and tokens.ts decide who

@@ -6,7 +6,7 @@
 //   - A pass for that key from each replica key (keys/reader-pass.ts). Other nodes accept it while this node is down.
 //   - A new token for this node's HTTP API. It dies with the process, so it is worthless to a program that takes the
 //     port while the node is down.
-// Nothing in the file can vote, or write to a closed chain.
+// Nothing in the file can vote, or write to a permissioned chain.
 //
 // The same file names the application, because the node may have got it from its command line and not from the config.
 

@@ -1,4 +1,4 @@
-// The prices of work for a client or a stranger (an unauthenticated client), in microseconds. budget.ts charges them.
+// The prices of work for a client or a stranger, in microseconds. budget.ts charges them.
 //
 // Three operations are timed when the process starts: a signature check, a small hash and a large hash. Every price is
 // a multiple of one of them, so the prices follow the speed of the host. The steps themselves are not timed, because a
@@ -15,7 +15,9 @@ export interface Prices {
   readonly frame: number;
   /** To admit a key that was never seen. */
   readonly key: number;
-  /** For one replica: to check, pool and order a bundle, perhaps in a block of its own, and to keep its new session. */
+  /**
+   * For one replica: to check, mempool and order a bundle, perhaps in a block of its own, and to keep its new session.
+   */
   readonly session: number;
   /** To look something up in the log. */
   readonly lookup: number;

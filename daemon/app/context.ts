@@ -5,7 +5,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import type { Bytes } from '../../crypto/bytes.ts';
-import { fillerTransaction } from '../../protocol/engine/filler.ts';
+import { noOpTransaction } from '../../protocol/engine/no-op.ts';
 import { CHUNK_BYTES_MAX, pack, type Submitted } from './calls.ts';
 
 /**
@@ -74,7 +74,7 @@ export class OwnTransactions {
       if (this.#waiting.push({ transaction, resolve, reject }) === 1) setImmediate(() => this.#sendBatch());
     });
 
-  tick = (): Promise<number> => this.submit(fillerTransaction());
+  tick = (): Promise<number> => this.submit(noOpTransaction());
 
   answered(answer: Submitted): void {
     for (const { transaction, resolve, reject } of this.#waiting.splice(0, answer.count)) {

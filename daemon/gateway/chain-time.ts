@@ -5,7 +5,7 @@
 //   a 202's URL   The same holds for the expiry of a bundle.
 //   synod/time    The user is about to sign, and counts the expiry from the time of the answer.
 // A fresh read that has found no quorum also asks for a block (challenges.ts).
-// A member then submits its own filler (no-op), which needs no grant on a closed chain. An observer has no vote key, so
+// A member then submits its own no-op, which needs no grant on a permissioned chain. An observer has no vote key, so
 // it asks the nodes that it follows for `synod/time`. A node acts on that question also if it has no application.
 //
 // Anybody who may read can ask, so there is a bound: no node acts unless its last block is five seconds old.
@@ -15,7 +15,7 @@
 // The clock only causes a block. The proof rests on the block's agreed time.
 //
 // Regular empty blocks would fill the log of a chain that nobody uses. Expiry by height alone would need thousands of
-// fillers. A node that only forgets a bundle cannot say "never", because other members may still hold it.
+// no-ops. A node that only forgets a bundle cannot say "never", because other members may still hold it.
 
 import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
 import type { Bytes } from '../../crypto/bytes.ts';

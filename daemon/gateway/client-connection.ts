@@ -1,12 +1,12 @@
 // One authenticated client of the gateway. The connection checks the client's frames one by one, and reports what
-// becomes of its bundles (signed lists of transactions).
+// becomes of its bundles.
 //
 // The transport only queues a frame here. round-robin.ts calls `step`, which handles one frame. The connection stops
 // reading its socket if too many frames wait, if its time account owes too much time, or if the client does not read
 // its answers. Further frames then wait in the client's memory, not in ours.
 //
 // A bundle is in one of three states:
-//   - The application is checking it. The bundle already counts against the client's share of the pool (mempool).
+//   - The application is checking it. The bundle already counts against the client's share of the mempool.
 //   - It waits for the uplink (uplink-queue.ts). The client has been told `queued`.
 //   - The replica has it. The connection waits for the receipt or a final refusal from receipt-tracker.ts.
 //
@@ -73,7 +73,7 @@ import type { FollowSource } from './follow-source.ts';
 import { ServedStream } from './follow-stream.ts';
 import type { FrameSigner } from './frame-signer.ts';
 import type { GatewayLimits } from './limits.ts';
-import { type PoolShares, roomOf } from './pool-shares.ts';
+import { type MempoolShares, roomOf } from './mempool-shares.ts';
 import type { ReceiptTracker, ReceiptWaiter, TrackerCode } from './receipt-tracker.ts';
 import type { RoundRobin, Worker } from './round-robin.ts';
 import { AnswerQueue } from './send-queue.ts';
@@ -95,7 +95,7 @@ export interface GatewayParts {
   readonly signer: FrameSigner;
   readonly source: FollowSource;
   readonly budget: Budget;
-  readonly shares: PoolShares;
+  readonly shares: MempoolShares;
   readonly roundRobin: RoundRobin;
   readonly uplink: UplinkQueue;
   readonly now: () => number;
@@ -117,7 +117,7 @@ export interface GatewayParts {
   streams(change: 1 | -1): void;
 }
 
-/** The bundles of a closed connection are still in the pool. They count against its address for this long. */
+/** The bundles of a closed connection are still in the mempool. They count against its address for this long. */
 const LEFT_BEHIND_MS = 5_000;
 /** The handshake has paid for this many sessions. */
 const SESSIONS_FREE = 1;
@@ -142,7 +142,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   readonly #owner = new Owner(this);
   /** The owner of the proof that is being made. */
   #proving: Owner | undefined;
-  /** The owner of the pool share that this client uses: its address, or its key if that is named or granted. */
+  /** The owner of the mempool share that this client uses: its address, or its key if that is named or granted. */
   readonly #shareOwner: string;
   /** The bundles of `#waiting`, by signature. */
   readonly #checked = new Map<string, SignedBundle>();

@@ -3,7 +3,7 @@
 //
 // A signature takes about 50 us, the most expensive part of an answer. So callers put the output of one turn of the
 // event loop into one message (send-queue.ts). The node's key signs these frames as statements, which the vote guard
-// (double-sign protection) need not record.
+// need not record.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { type GatewayMessage, provesItself } from '../../protocol/wire/client-messages.ts';

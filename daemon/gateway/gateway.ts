@@ -1,6 +1,6 @@
 // The gateway is the server of the client API, the WebSocket protocol that the SDK speaks. It takes authenticated
-// connections from the transport, and serves them from the replica and its log. Clients submit bundles (signed lists
-// of transactions), get receipts, follow the chain and ask queries.
+// connections from the transport, and serves them from the replica and its log. Clients submit bundles, get receipts,
+// follow the chain and ask queries.
 //
 // Any key can connect, and the same thread must keep voting. So the gateway keeps three rules:
 //   - Work for a client is charged to its time account (access/budget.ts), and every queue has a limit (limits.ts).
@@ -10,9 +10,9 @@
 //
 // This file builds the parts that all connections share. A bundle passes them in this order:
 //   1. client-connection.ts queues the frame, and round-robin.ts decides when the frame is handled.
-//   2. The connection checks the room (pool-shares.ts), the signature and the grant (write-access.ts). Then it asks the
-//      application (app-gate.ts).
-//   3. The connection registers with receipt-tracker.ts, and gives the bundle to the replica's pool (mempool). While
+//   2. The connection checks the room (mempool-shares.ts), the signature and the grant (write-access.ts). Then it asks
+//      the application (app-gate.ts).
+//   3. The connection registers with receipt-tracker.ts, and gives the bundle to the replica's mempool. While
 //      the uplink is full, the bundle first waits in uplink-queue.ts.
 //   4. When the block is decided, the tracker makes the receipt (block-source.ts). send-queue.ts collects the answers,
 //      and frame-signer.ts makes frames of them.
@@ -51,7 +51,7 @@ import { FollowSource } from './follow-source.ts';
 import { type FrameSigner, frameSigner, type SignStatement } from './frame-signer.ts';
 import { defaultGatewayLimits, type GatewayLimits } from './limits.ts';
 import { LogReader } from './log-reader.ts';
-import { PoolShares } from './pool-shares.ts';
+import { MempoolShares } from './mempool-shares.ts';
 import { ReceiptTracker } from './receipt-tracker.ts';
 import { RecentRefusals } from './refused.ts';
 import { RoundRobin } from './round-robin.ts';
@@ -174,7 +174,7 @@ export class Gateway {
       signer: this.#signer,
       source,
       budget: this.budget,
-      shares: new PoolShares(limits.poolRoom),
+      shares: new MempoolShares(limits.mempoolRoom),
       roundRobin: new RoundRobin({ turnMsMax: limits.turnMsMax, now }),
       uplink: this.uplink,
       now,

@@ -4,7 +4,7 @@
 // A running node replaces `connectionsMax` and `bufferedBytesMax` by values that follow from its config file and its
 // limit of open files (node/sockets.ts).
 
-import { POOL_LIMITS } from '../../protocol/engine/pool-limits.ts';
+import { MEMPOOL_LIMITS } from '../../protocol/engine/mempool-limits.ts';
 
 export interface GatewayLimits {
   /** Client connections served at once. */
@@ -20,8 +20,8 @@ export interface GatewayLimits {
    * above half of it a connection gets no more than its even share.
    */
   readonly waitingBundlesMax: number;
-  /** Bytes of pool memory for all clients of this replica. Other replicas forward their clients' bundles too. */
-  readonly poolRoom: number;
+  /** Bytes of mempool memory for all clients of this replica. Other replicas forward their clients' bundles too. */
+  readonly mempoolRoom: number;
   /** Time that client frames may take in one turn of the event loop, before the frames of peers are read again. */
   readonly turnMsMax: number;
   /** Above this many unsent bytes, no blocks or frames are read for a connection. */
@@ -48,7 +48,7 @@ export const defaultGatewayLimits: GatewayLimits = {
   queuedBytesMax: 2 << 20,
   connectionBundlesMax: 8192,
   waitingBundlesMax: 65_536,
-  poolRoom: POOL_LIMITS.poolCostMax / 4,
+  mempoolRoom: MEMPOOL_LIMITS.mempoolCostMax / 4,
   turnMsMax: 4,
   bufferedBytesHigh: 1 << 20,
   bufferedBytesMax: 6 << 20,

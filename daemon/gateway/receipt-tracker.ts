@@ -1,4 +1,4 @@
-// Tracks which clients wait for which bundles (signed lists of transactions), for the gateway and the HTTP API. The
+// Tracks which clients wait for which bundles, for the gateway and the HTTP API. The
 // tracker hears the replica's admissions and decided blocks, and builds only the receipts that somebody waits for.
 //
 // A client that misses its receipt sends the bundle again, perhaps to another replica. The core then refuses the

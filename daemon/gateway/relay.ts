@@ -1,8 +1,8 @@
-// Passes the bundles (signed lists of transactions) that an observer takes on to the members, unchanged. The client
+// Passes the bundles that an observer takes on to the members, unchanged. The client
 // API, the HTTP API and the application all submit through `ReplicaPort.submit`, so this one relay serves all three.
 //
 // The problem: a refusal tells a user that a retry is safe. But a faulty member can refuse a bundle, keep its bytes,
-// and have it ordered later. So the relay believes no member's refusal. It admits bundles into a pool (mempool) of its
+// and have it ordered later. So the relay believes no member's refusal. It admits bundles into a mempool of its
 // own, against the observer's verified chain state, and only that state ends a bundle for certain. Receipts come from
 // the blocks that the observer follows (receipt-tracker.ts).
 //
@@ -16,7 +16,7 @@
 // Invariants:
 //   - The bytes never change, so the members order all copies at most once, and in the sequence of their session.
 //   - A carrier gets a second copy on one connection only after it has refused the first, or in a new epoch.
-//   - The pool bounds the memory, and the relay gives a bundle up after a minute. It then answers `busy`, which
+//   - The mempool bounds the memory, and the relay gives a bundle up after a minute. It then answers `busy`, which
 //     promises nothing.
 //   - A source counts only if it reaches the members directly. So observers cannot keep each other ready in a circle.
 //
@@ -26,7 +26,7 @@
 // bundle passes at most two observers.
 //
 // Example with four members: the primary says `pooled` and drops the bundle, and the second carrier is frozen. After a
-// pause the other two members get the bundle and pool it. They spread it, and replace a primary that ignores it.
+// pause the other two members get the bundle and mempool it. They spread it, and replace a primary that ignores it.
 
 import type { Client } from '../../client/client.ts';
 import type { ReplicaConnection } from '../../client/net/replica-connection.ts';
@@ -36,13 +36,13 @@ import { mainsOf, quorumsOf } from '../../protocol/base/modes.ts';
 import type { Hash, Millis } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import type { ChainState } from '../../protocol/engine/chain-state.ts';
-import { Pool } from '../../protocol/engine/pool.ts';
+import { Mempool } from '../../protocol/engine/mempool.ts';
 import type { UplinkLoad } from '../../protocol/explanation.ts';
 import type { BundleAdmission } from '../../protocol/wire/client-messages.ts';
 import { encodeFrame } from '../../protocol/wire/codec.ts';
 import type { AdmissionResult, Meter, Reach } from '../ports.ts';
 
-/** A tick looks at every bundle of the pool. */
+/** A tick looks at every bundle of the mempool. */
 const TICK_MS = 100;
 /** The pause before a bundle goes to further carriers. It doubles each time. */
 const PAUSE_MS = { first: 100, max: 3_200 };
@@ -79,9 +79,9 @@ export interface RelayParts {
 const isHolding = ({ code }: Answer): boolean => code === 'pooled' || code === 'known';
 
 export class Relay {
-  readonly pool = new Pool();
+  readonly mempool = new Mempool();
   readonly #parts: RelayParts;
-  /** The bundles of the pool, by digest in hex, oldest first. */
+  /** The bundles of the mempool, by digest in hex, oldest first. */
   readonly #relayed = new Map<string, Relayed>();
   readonly #timer = setInterval(() => this.#tick(), TICK_MS).unref();
   #client: Client | null = null;
@@ -141,7 +141,7 @@ export class Relay {
   /** [RLY-1] Admits the bundle and sends it, or reports why the observer's own state refuses it. */
   submit(bundle: SignedBundle): void {
     const { digest, payload } = bundle;
-    const code = this.pool.admit(bundle, this.#host());
+    const code = this.mempool.admit(bundle, this.#host());
     const known = this.#relayed.get(toHex(digest));
     if (known !== undefined) return this.#report(known);
     if (code !== 'pooled') return this.#parts.admission(digest, code);
@@ -157,7 +157,7 @@ export class Relay {
   decided(bundles: readonly SignedBundle[]): void {
     if (this.#relayed.size === 0) return;
     for (const { digest } of bundles) this.#forget(digest);
-    for (const { digest, code } of this.pool.settle(bundles, this.#parts.now())) this.#end(digest, code);
+    for (const { digest, code } of this.mempool.settle(bundles, this.#parts.now())) this.#end(digest, code);
   }
 
   /** Reports the unanswered bytes as a backlog, so that the APIs queue further bundles fairly. */
@@ -221,12 +221,12 @@ export class Relay {
   #tick(): void {
     const host = this.#host();
     // [RLY-4] After a new grant, a member could still order its copy. So a lost grant is no certain end.
-    for (const { digest, code } of [...this.pool.sweep(host.chainState), ...this.pool.sweepEarly(host)])
+    for (const { digest, code } of [...this.mempool.sweep(host.chainState), ...this.mempool.sweepEarly(host)])
       this.#end(digest, isForbidden(code) ? 'busy' : code);
-    this.pool.takeFresh();
+    this.mempool.takeFresh();
     for (const relayed of this.#relayed.values())
       if (host.now >= relayed.dueAt) this.#retry(relayed, host.now, host.chainState.height);
-    this.pool.controlOnly = host.now < this.#diskLowUntil;
+    this.mempool.controlOnly = host.now < this.#diskLowUntil;
   }
 
   #retry(relayed: Relayed, now: number, ownHeight: number): void {
@@ -242,7 +242,7 @@ export class Relay {
   }
 
   #giveUp(bundle: SignedBundle, code: AdmissionResult): void {
-    this.pool.drop(bundle.digest);
+    this.mempool.drop(bundle.digest);
     this.#end(bundle.digest, code);
   }
 

@@ -1,13 +1,13 @@
-// Divides a full uplink among the senders of bundles (signed lists of transactions). A sender is a connection of the
+// Divides a full uplink among the senders of bundles. A sender is a connection of the
 // SDK, or a submitter of the HTTP API.
 //
-// The replica must send each bundle in its pool (mempool) to other members. If clients bring more than the uplink
-// carries, the pool becomes one long queue, in which a light user waits behind a flood. So the queue is kept in the
+// The replica must send each bundle in its mempool to other members. If clients bring more than the uplink
+// carries, the mempool becomes one long queue, in which a light user waits behind a flood. So the queue is kept in the
 // APIs instead, where it can be fair and costs the other members nothing.
 //
 // The queue has two states:
 //   - Free: the uplink is not full, and no sender waits. Callers give their bundles straight to the replica.
-//   - Queueing: senders `join`. Every 5 ms the queue tops the pool's unsent bundles up to 100 ms of the uplink, by
+//   - Queueing: senders `join`. Every 5 ms the queue tops the mempool's unsent bundles up to 100 ms of the uplink, by
 //     calling `sendBundle` of the sender that is next.
 //
 // The bundles themselves stay with their senders, which therefore keep the order of their sessions. The senders get
@@ -24,7 +24,7 @@
 import type { ReplicaPort } from '../ports.ts';
 
 /**
- * The backlog in the pool, in seconds of the uplink.
+ * The backlog in the mempool, in seconds of the uplink.
  * It must outlast a busy turn of the event loop, or the uplink idles.
  */
 const BACKLOG_SECONDS = 0.1;

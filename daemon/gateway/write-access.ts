@@ -1,8 +1,7 @@
-// Decides whether the client API and the HTTP API take a client's transactions. On a closed chain (permissioned
-// network), the client's key needs a grant (allowlist entry), unless the key is a member's or the bundle carries its
-// own authority.
+// Decides whether the client API and the HTTP API take a client's transactions. On a permissioned chain, the client's
+// key needs a grant, unless the key is a member's or the bundle carries its own authority.
 //
-// The chain state makes the final decision when the bundle is ordered. This early check spares the pool and the
+// The chain state makes the final decision when the bundle is ordered. This early check spares the mempool and the
 // application. One part is more than a shortcut: the core relies on this file to verify the issuer's signature in a
 // grant transaction.
 

@@ -7,7 +7,7 @@
 
 import type { IncomingMessage } from 'node:http';
 import type { Bytes } from '../../crypto/bytes.ts';
-import type { PoolShares } from '../gateway/pool-shares.ts';
+import type { MempoolShares } from '../gateway/mempool-shares.ts';
 import { type Exchange, isFault } from './exchange.ts';
 import { type Problem, plainProblem, problem } from './problem.ts';
 
@@ -17,7 +17,7 @@ import { type Problem, plainProblem, problem } from './problem.ts';
  */
 export async function withBody<Result>(
   { request, address }: Exchange,
-  { bytesMax, memory }: { readonly bytesMax: number; readonly memory: PoolShares },
+  { bytesMax, memory }: { readonly bytesMax: number; readonly memory: MempoolShares },
   use: (body: Bytes) => Promise<Result>,
 ): Promise<Result | Problem> {
   const tooLarge = problem('body-too-large', `a body has at most ${bytesMax} bytes`, { field: 'content-length' });

@@ -10,7 +10,7 @@
 //   - A page has at most `limit` transactions, and ends with the one that reaches 512 KiB.
 //   - An empty page with `current` means that this node is ready, and has nothing after the position.
 //
-// Example: 1,000 readers wait after block 7. Block 8 has only a filler (no-op), so they go on waiting. Block 9 has a
+// Example: 1,000 readers wait after block 7. Block 8 has only a no-op, so they go on waiting. Block 9 has a
 // payment. The first reader makes the page, and the others get the same bytes.
 
 import {

@@ -44,7 +44,7 @@ import { bindingOf } from '../config.ts';
 import type { ChainTime } from '../gateway/chain-time.ts';
 import { contain } from '../gateway/failures.ts';
 import type { Gateway } from '../gateway/gateway.ts';
-import { PoolShares } from '../gateway/pool-shares.ts';
+import { MempoolShares } from '../gateway/mempool-shares.ts';
 import { type RequestKind, requestKinds } from '../inspect/why/service.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import type { EvidenceSource } from '../replica/evidence-book.ts';
@@ -147,7 +147,7 @@ export class HttpApi {
   /** Connections without a request, longest idle first. */
   readonly #idle = new Set<Duplex>();
   /** Requests being answered, by address. */
-  readonly #requests: PoolShares;
+  readonly #requests: MempoolShares;
   /**
    * The memory of unsent answers.
    * Strangers may reach the first three, which must not take the room of the chain's users.
@@ -182,11 +182,11 @@ export class HttpApi {
     this.#options = options;
     this.#limits = limits;
     const { tracker, refusals, reader, uplink, now } = gateway;
-    const shares = new PoolShares(limits.queuedBytesMax, SHARE_FACTOR);
+    const shares = new MempoolShares(limits.queuedBytesMax, SHARE_FACTOR);
     this.#submitters = new Submitters({ replica, tracker, uplink, signer, shares, now, expirySeconds });
     replica.subscribe({ ended: () => this.#submitters.leaveEpoch() });
     const report = () => ({ ...options.feed.report(), draining: this.#draining });
-    this.#requests = new PoolShares(Math.min(limits.requestsMax, limits.connectionsMax), SHARE_FACTOR);
+    this.#requests = new MempoolShares(Math.min(limits.requestsMax, limits.connectionsMax), SHARE_FACTOR);
     this.#events = new Events(options.feed, (error) => options.onError?.(error, '/v1/events'));
     const isReady = () => notReady(report(), replica.document) === null;
     this.#deliveries = new Deliveries({ replica, reader, recent: gateway.recent, epochs, isReady });
@@ -202,7 +202,7 @@ export class HttpApi {
         app,
         submitters: this.#submitters,
         parameters: () => replica.document.parameters,
-        memory: new PoolShares(limits.bodiesBytesMax, SHARE_FACTOR),
+        memory: new MempoolShares(limits.bodiesBytesMax, SHARE_FACTOR),
         epochs,
       }),
       health: this.#health,

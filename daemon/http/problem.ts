@@ -47,7 +47,7 @@ export const problems = {
   'bundle-too-large': [413, 'the transactions together are larger than `bundleBytesMax`'],
   busy: [503, 'this node takes no more at the moment, or is an observer that is cut off or behind; see /readyz'],
   'client-quota': [429, 'too many transactions from this HTTP API wait to be ordered'],
-  'pool-full': [503, 'too many bundles wait to be ordered'],
+  'mempool-full': [503, 'too many bundles wait to be ordered'],
   'disk-low': [503, 'the disks of too many members are nearly full'],
   'sessions-full': [503, 'the chain has no room for another session'],
   'control-refused': [

@@ -5,7 +5,7 @@
 // request would wait. So the submitter can refuse a request at once, instead of letting it time out.
 
 import { SubmissionTurns } from '../access/turns.ts';
-import type { PoolShares } from '../gateway/pool-shares.ts';
+import type { MempoolShares } from '../gateway/mempool-shares.ts';
 import { DeficitRoundRobin } from '../gateway/uplink-queue.ts';
 import type { Submission } from './submission.ts';
 
@@ -33,13 +33,13 @@ export class RequestQueue<Request extends Queued> {
   /** By address. None is empty. */
   readonly #queues = new Map<string, { readonly requests: SubmissionTurns<Request>; bytes: number }>();
   readonly #addresses = new DeficitRoundRobin<string>();
-  readonly #shares: PoolShares;
+  readonly #shares: MempoolShares;
   readonly #now: () => number;
   /** The bytes that were taken from `since` until `until`. The queue was never empty in that time. */
   #taken = { bytes: 0, since: 0, until: 0 };
 
   /** `shares` counts the memory of each address. `now` is a monotonic clock in ms. */
-  constructor(shares: PoolShares, now: () => number) {
+  constructor(shares: MempoolShares, now: () => number) {
     this.#shares = shares;
     this.#now = now;
   }

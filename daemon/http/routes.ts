@@ -120,7 +120,7 @@ const transactions = [
       'not-ordered',
       'client-quota',
       'draining',
-      'pool-full',
+      'mempool-full',
       'disk-low',
       'sessions-full',
     ],

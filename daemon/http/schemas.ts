@@ -174,7 +174,7 @@ export const results = stateSchema.partial({ hash: true }).extend({
   results: z
     .array(result.nullable())
     .describe(
-      'Null for control transactions, grant transactions and fillers. If the node has no results of a block in which ' +
+      'Null for control transactions, grant transactions and no-ops. If the node has no results of a block in which ' +
         'a transaction is skipped, all other transactions have null too.',
     ),
 });
@@ -250,7 +250,7 @@ export const status = z.object({
   chain: z.object({
     name: text,
     chainId,
-    access: z.enum(['open', 'closed']).describe('On a closed chain, only granted clients may write.'),
+    access: z.enum(['open', 'closed']).describe('On a permissioned chain, only granted clients may write.'),
     protocol: text,
     members: z.array(member),
   }),
@@ -268,7 +268,7 @@ export const status = z.object({
     .array(z.object({ from: int.min(1), to: int.min(1) }))
     .describe('Decided blocks that the retention asks for and this node lacks. Both ends are included.'),
   highestSeen: count,
-  pool: explanation.pool,
+  mempool: explanation.mempool,
   inFlight: int,
   viewChanges: int,
   timeoutMs: int,
@@ -370,7 +370,7 @@ export const bundleExplanation = z.object({
   height: count.nullable(),
   index: int.nullable(),
   result: result.optional().describe("This node's claim of what the application has made of a decided transaction."),
-  pool: z
+  mempool: z
     .object({
       since: time,
       ahead: int,

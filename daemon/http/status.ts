@@ -43,7 +43,8 @@ export function statusForm(replica: ReplicaPort, node: NodeInfo, report: Report)
   const { explanation } = report;
   const reason = notReady(report, document);
   const named = (id: ReplicaId) => ({ replica: id, name: nameOf(document, id) });
-  const { epoch, view, phase, height, hash, stable, highestSeen, pool, inFlight, viewChanges, timeoutMs } = explanation;
+  const { epoch, view, phase, height, hash, stable, highestSeen, mempool, inFlight, viewChanges, timeoutMs } =
+    explanation;
   return {
     node: {
       ...(node.observer === undefined ? named(self) : { replica: self, name: node.observer, observer: true }),
@@ -72,7 +73,7 @@ export function statusForm(replica: ReplicaPort, node: NodeInfo, report: Report)
     lowest: log.lowest,
     gaps: log.gaps,
     highestSeen,
-    pool,
+    mempool,
     inFlight,
     viewChanges,
     timeoutMs,

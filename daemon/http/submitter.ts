@@ -29,7 +29,7 @@ import { isControlValid } from '../../protocol/verify/verify.ts';
 import { decodeBundle, encodeBundlePayload, isRefusal } from '../../protocol/wire/codec.ts';
 import { deferred } from '../deferred.ts';
 import type { Delivered } from '../gateway/block-source.ts';
-import type { PoolShares } from '../gateway/pool-shares.ts';
+import type { MempoolShares } from '../gateway/mempool-shares.ts';
 import type { Lifetime, ReceiptTracker, ReceiptWaiter, TrackerCode } from '../gateway/receipt-tracker.ts';
 import type { BundleSender, UplinkQueue } from '../gateway/uplink-queue.ts';
 import { writeProblem } from '../gateway/write-access.ts';
@@ -46,7 +46,7 @@ const flightsPacedMax = 64;
 const pacedSlack = 2;
 /** Small bundles on a long path need this many to keep the uplink busy. */
 const flightsMax = 256;
-/** Keeps large bundles within this replica's part of the pools. */
+/** Keeps large bundles within this replica's part of the mempools. */
 const flightBytesMax = 16 << 20;
 /** A bundle that takes longer is waiting in some queue, and more bundles would only lengthen that queue. */
 const flightMsMax = 3_000;
@@ -94,7 +94,7 @@ type OrRefused<T> = T | Refused;
 /** The pending transactions of one request. Both promises always resolve, unless the replica makes no more progress. */
 export interface Job {
   readonly transactions: readonly Bytes[];
-  /** Null if the bundle's fate became unknown before a pool had it. */
+  /** Null if the bundle's fate became unknown before a mempool had it. */
   readonly accepted: Promise<OrRefused<CarryingBundle> | null>;
   readonly committed: Promise<OrRefused<CommittedJob>>;
   /** Set when the job's bundle is signed. Null until then. */
@@ -140,7 +140,7 @@ export interface SubmitterParts {
   readonly uplink: UplinkQueue;
   readonly signer: ClientSigner;
   /** The memory of queued requests, by address. */
-  readonly shares: PoolShares;
+  readonly shares: MempoolShares;
   /** A monotonic clock, in milliseconds. */
   readonly now: () => number;
   readonly expirySeconds?: number | undefined;

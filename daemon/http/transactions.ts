@@ -14,14 +14,14 @@
 import { OUTCOMES_PER_REQUEST } from '../../client/ledger/outcome-log.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { Parameters } from '../../protocol/chain/genesis.ts';
-import { isFiller } from '../../protocol/engine/filler.ts';
+import { isNoOp } from '../../protocol/engine/no-op.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { TimeAccount } from '../access/budget.ts';
 import { ABANDONED, Owner } from '../access/turns.ts';
 import type { AppService } from '../app/app-service.ts';
 import { transactionHashHex } from '../app/contract/skips.ts';
 import type { Delivered } from '../gateway/block-source.ts';
-import type { PoolShares } from '../gateway/pool-shares.ts';
+import type { MempoolShares } from '../gateway/mempool-shares.ts';
 import { HUNG_UP, type OpenRequest, resultOfApp, SERVED, WITHDRAWN } from '../telemetry/service-meter.ts';
 import { outcomesForm } from './app-routes.ts';
 import { withBody } from './body.ts';
@@ -48,7 +48,7 @@ export interface TransactionsOptions {
   /** Returns the parameters of the current epoch. */
   readonly parameters: () => Parameters;
   /** For the bodies that are not parsed yet. */
-  readonly memory: PoolShares;
+  readonly memory: MempoolShares;
   readonly epochs: EpochChain;
 }
 
@@ -84,8 +84,8 @@ export class Transactions {
     if (isFault(job)) return job;
     let hasHungUp = false;
     void job.committed.then((found) => {
-      // The filler of `synod node probe` is no evidence that users are served.
-      if (job.transactions.every(isFiller)) counted?.end(WITHDRAWN);
+      // The no-op of `synod node probe` is no evidence that users are served.
+      if (job.transactions.every(isNoOp)) counted?.end(WITHDRAWN);
       if (hasHungUp) return counted?.end(HUNG_UP);
       counted?.end('refused' in found ? found.refused : SERVED);
       if (!counted || 'refused' in found || found.delivered === null) return;

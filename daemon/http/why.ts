@@ -12,7 +12,7 @@ import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHash, asHeight, asMillis, type Hash, type Height, type ReplicaId } from '../../protocol/base/types.ts';
 import { lacks } from '../../protocol/chain/gaps.ts';
 import { SEARCHED_COST_MAX } from '../../protocol/engine/explain.ts';
-import { costOf } from '../../protocol/engine/pool-limits.ts';
+import { costOf } from '../../protocol/engine/mempool-limits.ts';
 import type { Candidate } from '../../protocol/explanation.ts';
 import type { TimeAccount } from '../access/budget.ts';
 import type { AppService } from '../app/app-service.ts';
@@ -153,7 +153,7 @@ export class Why {
 
   async #bundle(asked: Hash, account: TimeAccount) {
     const facts = await this.#bundleFacts(asked, account);
-    const { stage, transaction, height, index, result, pool, refused, digest } = facts;
+    const { stage, transaction, height, index, result, mempool, refused, digest } = facts;
     const block = facts.block ?? (height === null ? null : await this.#heightFacts(height, account));
     return {
       replica: this.#named(this.#parts.replica.self),
@@ -165,7 +165,7 @@ export class Why {
       height,
       index,
       result,
-      pool,
+      mempool,
       refused,
       block: block === null ? null : this.#heightForm(block),
       causes: stage === 'pooled' ? this.#causes(facts.diagnosis) : [],
@@ -180,7 +180,7 @@ export class Why {
       transaction: null,
       height: null,
       index: null,
-      pool: null,
+      mempool: null,
       refused: null,
       block: null,
       diagnosis: this.#diagnosis(),
@@ -192,18 +192,18 @@ export class Why {
       const { header } = delivered.maker.chain.block;
       return { ...none, stage: 'decided', height: header.height, index: delivered.receipt.firstTransaction };
     }
-    // A copy of an executed transaction may wait in the pool.
+    // A copy of an executed transaction may wait in the mempool.
     const executed = await this.#executedTransaction(asked, account);
     if (executed !== null) return { ...none, ...executed };
-    // For the search in the pool, and for the one in the log.
+    // For the search in the mempool, and for the one in the log.
     account.surcharge(2 * SEARCHED_COST_MAX * account.prices.byte);
-    const { digest, transaction, height, pool } = replica.explainBundle(asked);
+    const { digest, transaction, height, mempool } = replica.explainBundle(asked);
     if (digest !== null && height !== null) {
       const block = await this.#heightFacts(height, account);
       const stage = stageIn(block);
-      return { ...none, digest, transaction, stage, height, pool, block, diagnosis: block.diagnosis };
+      return { ...none, digest, transaction, stage, height, mempool, block, diagnosis: block.diagnosis };
     }
-    if (digest !== null && pool !== null) return { ...none, digest, transaction, stage: 'pooled', pool };
+    if (digest !== null && mempool !== null) return { ...none, digest, transaction, stage: 'pooled', mempool };
     const refused = refusals.of(asked);
     if (refused !== null) return { ...none, stage: refused.code === 'expired' ? 'expired' : 'refused', refused };
     const decided = await this.#decidedTransaction(asked, account);

@@ -1,4 +1,4 @@
-// Describes one change of an epoch (reconfiguration) in a line, such as "remove member node-3". The commands, the
+// Describes one change of an epoch in a line, such as "remove member node-3". The commands, the
 // console and the explorer all show this text.
 //
 // Operators read the line before they sign the change. So keys and hashes are written in full, and the switch has no

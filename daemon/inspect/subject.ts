@@ -1,4 +1,4 @@
-// Describes the subject of `synod why` and /v1/explain, which is one height or one bundle (list of transactions).
+// Describes the subject of `synod why` and /v1/explain, which is one height or one bundle.
 // The sentence says how far the subject has come, and what it waits for. No I/O: daemon/http/why.ts collects the facts.
 //
 // The facts are those of one replica. If the subject is undecided and that replica's diagnosis has a cause, the
@@ -51,7 +51,7 @@ export interface BundleFacts {
   readonly index: number | null;
   /** The application's result for a decided transaction, if the application gives one. */
   readonly result?: 'applied' | { readonly refused: string } | undefined;
-  readonly pool: Pooled | null;
+  readonly mempool: Pooled | null;
   /** The last answer to its submission at this replica, and when. */
   readonly refused: { readonly code: AdmissionCode | 'bundle-invalid'; readonly at: Millis } | null;
   /** How far its block has come. */
@@ -125,7 +125,7 @@ function describeCandidate(
 }
 
 export function describeBundle(facts: BundleFacts, formatter: Formatter): string {
-  const { stage, transaction, height, index, pool, refused, block } = facts;
+  const { stage, transaction, height, index, mempool, refused, block } = facts;
   const it = transaction === null ? 'this bundle' : `this transaction, number ${transaction} of its bundle,`;
   switch (stage) {
     case 'unknown':
@@ -137,7 +137,7 @@ export function describeBundle(facts: BundleFacts, formatter: Formatter): string
     case 'decided':
       return `${it} is decided: block ${height}, index ${index}${describeResult(facts)}`;
     case 'pooled':
-      return pool === null ? `${it} waits` : `${it} ${describePooled(facts, pool, formatter)}`;
+      return mempool === null ? `${it} waits` : `${it} ${describePooled(facts, mempool, formatter)}`;
     default:
       return `${it} is in a block that is not decided yet: ${block === null ? `block ${height}` : describeHeight(block, formatter)}`;
   }
@@ -148,13 +148,13 @@ const describeResult = ({ result }: BundleFacts): string =>
     ? ''
     : `; the application has ${result === 'applied' ? 'applied it' : `refused it: ${printable(result.refused)}`}`;
 
-function describePooled(facts: BundleFacts, pool: Pooled, formatter: Formatter): string {
-  const waits = `waits in the pool for ${age(formatter.at - pool.since)}, behind ${counted(pool.ahead, 'bundle')}, valid until block ${pool.validUntil}`;
+function describePooled(facts: BundleFacts, mempool: Pooled, formatter: Formatter): string {
+  const waits = `waits in the mempool for ${age(formatter.at - mempool.since)}, behind ${counted(mempool.ahead, 'bundle')}, valid until block ${mempool.validUntil}`;
   const first =
-    pool.sequence > pool.nextSequence
-      ? `; its session needs number ${pool.nextSequence} first, this is ${pool.sequence}`
+    mempool.sequence > mempool.nextSequence
+      ? `; its session needs number ${mempool.nextSequence} first, this is ${mempool.sequence}`
       : '';
-  return `${waits}${first}; ${describeForwarding(facts, pool, formatter)}${because(facts, formatter)}`;
+  return `${waits}${first}; ${describeForwarding(facts, mempool, formatter)}${because(facts, formatter)}`;
 }
 
 /** Says whether the primary has been given the bundle. */
@@ -178,16 +178,16 @@ function because({ diagnosis }: { readonly diagnosis: Diagnosis }, formatter: Fo
 /** The answers to a submission, in words. Those that are not refusals are listed only for completeness. */
 export const refusals: Record<AdmissionCode | 'bundle-invalid', string> = {
   pooled: 'it was accepted',
-  known: 'it is already in the pool',
+  known: 'it is already in the mempool',
   'disk-low': 'the disks of too many members were nearly full; it may be sent again',
-  'pool-full': 'too many bundles waited; it may be sent again',
+  'mempool-full': 'too many bundles waited; it may be sent again',
   'client-quota': 'too many bundles of this client waited; it may be sent again',
   'sequence-passed': 'its session has passed this number: another bundle has its place',
   'sequence-gap': 'the bundle before it in its session is neither decided nor waiting here',
   'sequence-taken': 'another bundle of its session with this number waits',
   expired: 'its last height has passed',
   'valid-until-too-far': 'it would be valid for longer than the chain allows',
-  'not-granted': 'its client has no grant on this closed chain, or is a suspended member',
+  'not-granted': 'its client has no grant on this permissioned chain, or is a suspended member',
   'grant-refused': 'its grant transaction is outdated, or its issuer is unknown or has a full list',
   'sessions-full': 'the chain has no room for another session',
   'control-refused': 'it would change the epoch, and this change is not valid in this epoch',

@@ -26,7 +26,7 @@ import type { Epoch, Hash, ReplicaId } from '../../protocol/base/types.ts';
 import type { Core, Input } from '../../protocol/core.ts';
 import { countsIn, epochIn } from '../../protocol/verify/verify.ts';
 import type {
-  Outline,
+  CompactBlock,
   PrePrepare,
   ReplicaMessage,
   SignedMessage,
@@ -276,7 +276,9 @@ export class PeerInbox<Frame> {
   #note({ message, sender, signature }: SignedMessage<ReplicaMessage>): boolean {
     if (message.kind === 'batch') return this.#batches.size < this.#batches.add(toHex(signature)).size;
     if (isVote(message)) return this.#votes.add(message, sender);
-    return (message.kind !== 'pre-prepare' && message.kind !== 'outline') || this.#votes.proposed(message, sender);
+    return (
+      (message.kind !== 'pre-prepare' && message.kind !== 'compact-block') || this.#votes.proposed(message, sender)
+    );
   }
 
   /** [SHARE-1] Returns what the peer owes for a frame that cost `ms`. `signed` is null if the frame was of no use. */
@@ -385,8 +387,8 @@ class CastVotes {
    * Notes a proposal, and returns true if it is the first at its position. The core may count the proposal as its
    * sender's prepare (PBFT-PP-5), or refuse it. So no prepare of that sender is sure to count.
    */
-  proposed(proposal: PrePrepare | Outline, sender: ReplicaId): boolean {
-    const { height } = (proposal.kind === 'outline' ? proposal : proposal.block).header;
+  proposed(proposal: PrePrepare | CompactBlock, sender: ReplicaId): boolean {
+    const { height } = (proposal.kind === 'compact-block' ? proposal : proposal.block).header;
     return this.add({ kind: 'prepare', view: proposal.view, height, hash: null }, sender);
   }
 

@@ -37,7 +37,7 @@ const CHANNELS: Partial<Record<ReplicaMessage['kind'], Channel>> = {
 // Other keys give undefined.
 export const channelOf = (kind: string | undefined): Channel => CHANNELS[kind as ReplicaMessage['kind']] ?? 'vote';
 
-const CARRIED = new Set(['new-view', 'view-change', 'prepare', 'commit', 'checkpoint', 'batch', 'outline']);
+const CARRIED = new Set(['new-view', 'view-change', 'prepare', 'commit', 'checkpoint', 'batch', 'compact-block']);
 
 /** True for messages that any peer may relay, because their signatures prove them. */
 export const canBeCarried = (kind: ReplicaMessage['kind']): boolean => CARRIED.has(kind);
@@ -60,7 +60,7 @@ export function isVote(message: ReplicaMessage): message is Vote {
 /** Returns the height of a proposal. Null for other messages. */
 export function proposedIn(message: ReplicaMessage): Height | null {
   if (message.kind === 'pre-prepare') return message.block.header.height;
-  if (message.kind === 'outline') return message.header.height;
+  if (message.kind === 'compact-block') return message.header.height;
   if (message.kind === 'append-entries') return message.entry?.value.header.height ?? null;
   return message.kind === 'accept' || message.kind === 'fast-accept' ? message.value.header.height : null;
 }

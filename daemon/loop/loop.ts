@@ -168,7 +168,7 @@ export class Loop<Frame> {
     speak(this.#withoutOwnRequests(ready));
     for (const each of ready.serve)
       this.#parts.serve(each, (bytes) => this.input({ type: 'answered', peer: each.to, bytes }));
-    // The core may have ended before it took every bundle, so pass them all on. The next pool recognizes duplicates.
+    // The core may have ended before it took every bundle, so pass them all on. The next mempool recognizes duplicates.
     if (this.#hasEnded) this.#inputs.unshift(...inputs.filter(({ type }) => type === 'bundle'));
     return ready;
   }

@@ -2,7 +2,7 @@
 //
 // A replica that sent a vote and then forgot it in a crash could cast a conflicting vote. So a pledge, which is any
 // message that binds the replica, is signed only when two files are durable. The log holds the block, and the file of
-// the vote guard (double-sign protection) holds a mark for the pledge. Messages that bind nobody leave at once.
+// the vote guard holds a mark for the pledge. Messages that bind nobody leave at once.
 //
 //   idle ──take──▶ pending ──begin──▶ writing ──stored('log'), stored('guard')──▶ sign, send, return to the core
 //

@@ -2,7 +2,7 @@
 // without voting (engine/observer.ts). The daemon (daemon/node/life.ts) and the simulator (lab/sim/world/replica.ts)
 // only gather the facts, and carry out the role. They ask at the start, and whenever a role or an epoch ends.
 //
-// The rule for safety: a key never votes in an epoch that its vote guard (double-sign protection) has left. The guard
+// The rule for safety: a key never votes in an epoch that its vote guard has left. The guard
 // has dropped the marks of that epoch, so it could not prevent a second vote. For example, a node with a log in epoch 2
 // and a guard in epoch 3 observes until its log has reached epoch 3.
 

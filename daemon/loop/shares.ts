@@ -12,7 +12,7 @@
 // A peer is throttled only while there is contention, mainly for a second after each vote of this replica. So an idle
 // replica serves a peer's catch-up at full speed. A debt of one peer never throttles another.
 //
-// The bodies of bundles (lists of transactions) are paid in advance, because nobody knows yet whether they will be
+// The bodies of bundles are paid in advance, because nobody knows yet whether they will be
 // ordered. A body is refunded when it is decided, unless another sender competes. All members judge alike, because a
 // batch that a quorum holds is ordered in any case.
 //

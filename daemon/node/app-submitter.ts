@@ -2,7 +2,7 @@
 // Each call sends one bundle, and tells the application how many of its transactions the answer covers.
 //
 // The node signs with its replica key. A member's key may write because the epoch names it (GRANT-6), and an observer's
-// key needs a grant on a closed chain. The application is untrusted: it never sees the key, and it may submit no
+// key needs a grant on a permissioned chain. The application is untrusted: it never sees the key, and it may submit no
 // control or grant transaction. It chooses only transactions, whose bundle is signed in a layout that no vote has
 // (KEY-4).
 // The answer `unknown` means that the transactions may still be ordered.
@@ -16,7 +16,7 @@ import { isControl } from '../../protocol/verify/verify.ts';
 import type { Submitted } from '../app/calls.ts';
 import { deferred } from '../deferred.ts';
 import type { Gateway } from '../gateway/gateway.ts';
-import { PoolShares } from '../gateway/pool-shares.ts';
+import { MempoolShares } from '../gateway/mempool-shares.ts';
 import { bundleOverheadBytes, type Submission, transactionOverheadBytes } from '../http/submission.ts';
 import { Submitter } from '../http/submitter.ts';
 import type { ReplicaPort } from '../ports.ts';
@@ -100,7 +100,7 @@ export class AppSubmitter {
     const nodeKey = this.#parts.nodeKey();
     if (this.#current?.nodeKey !== nodeKey) {
       const signer = clientSigner(nodeKey, replica.genesis.chainId);
-      const shares = new PoolShares(QUEUED_BYTES_MAX);
+      const shares = new MempoolShares(QUEUED_BYTES_MAX);
       this.#current = { nodeKey, submitter: new Submitter({ replica, tracker, uplink, signer, shares, now }) };
     }
     return this.#current.submitter;

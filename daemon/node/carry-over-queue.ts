@@ -1,9 +1,9 @@
-// The carry-over queue: bundles that waited when an epoch ended, on their way into the pool (mempool) of the
+// The carry-over queue: bundles that waited when an epoch ended, on their way into the mempool of the
 // next epoch (EPO-15). Each bundle is checked against the new epoch. If it is no longer valid, its client is told.
 //
-// A change from crash-fault mode to PBFT must check all signatures (CFT-W-2). For a full pool that takes a second, so
-// the work is spread over turns of the event loop, and the new replica works in between. Until the queue is empty, new
-// bundles line up behind it, so that no bundle overtakes an earlier one of its session.
+// A change from crash-fault mode to PBFT must check all signatures (CFT-W-2). For a full mempool that takes a second,
+// so the work is spread over turns of the event loop, and the new replica works in between. Until the queue is empty,
+// new bundles line up behind it, so that no bundle overtakes an earlier one of its session.
 
 import type { Protocol } from '../../protocol/base/modes.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
@@ -68,7 +68,7 @@ export class CarryOverQueue {
       else if (destination.submit(bundle)) submitted += 1;
       // The replica makes room in its own turn. If it has made none, it is ending.
       else if (submitted > 0) break;
-      else this.#refuse(bundle.digest, 'pool-full');
+      else this.#refuse(bundle.digest, 'mempool-full');
       taken += 1;
       this.#bytes -= bundle.payload.length;
     }

@@ -1,5 +1,5 @@
 // A process runs one replica for each epoch (epoch-run.ts). This class presents them as one to the transport, the APIs
-// and the metrics (EPO-12, ADR 10). So connections and subscriptions survive an epoch change (reconfiguration).
+// and the metrics (EPO-12, ADR 10). So connections and subscriptions survive an epoch change.
 //
 // Nearly every method only delegates. The work is in `enter`, which switches synchronously, and passes on the input
 // that the old replica has not used. Bundles go through carry-over-queue.ts. Frames are readdressed by their sender's
@@ -19,7 +19,7 @@ import type {
   BundleExplanation,
   Explanation,
   HeightExplanation,
-  PoolExplanation,
+  MempoolExplanation,
   UplinkLoad,
 } from '../../protocol/explanation.ts';
 import type { LogStore } from '../../storage/log-store.ts';
@@ -159,8 +159,8 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
     return this.#clock.now();
   }
 
-  explainPool(): PoolExplanation {
-    return this.#now.view.core.explainPool();
+  explainMempool(): MempoolExplanation {
+    return this.#now.view.core.explainMempool();
   }
 
   uplink(): UplinkLoad {

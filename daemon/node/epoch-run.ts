@@ -2,8 +2,8 @@
 // member.ts begins a run when the member starts, and whenever an epoch ends. The core starts from the log, or from the
 // state of the previous core. All runs share the log, the connections and the APIs (EPO-12, EPO-22).
 //
-// The core also gets the marks of the vote guard (double-sign protection), so it knows what its key has already signed.
-// If the guard has lost its memory, a PBFT core starts in quarantine (non-voting recovery after amnesia). A core in
+// The core also gets the marks of the vote guard, so it knows what its key has already signed.
+// If the guard has lost its memory, a PBFT core starts in quarantine. A core in
 // crash-fault mode cannot recover in that way, and the run is refused.
 
 import { randomBytes } from 'node:crypto';

@@ -1,6 +1,6 @@
 // Finds out whether the network has left this member's epoch without it.
 //
-// A member normally learns of an epoch change (reconfiguration) by deciding the epoch's last block. That fails if the
+// A member normally learns of an epoch change by deciding the epoch's last block. That fails if the
 // member was cut off and its peers have moved or changed their keys. It also fails if former members keep the old epoch
 // alive for this member alone. So the scout asks every known address, one after the other, for later epoch proofs. Any
 // node may answer, because the proofs are verified.

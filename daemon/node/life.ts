@@ -16,7 +16,7 @@
 //   - Before it first starts as a member, the process asks all known addresses for later epochs (epoch-scout.ts).
 //     Otherwise former members could keep it in an epoch that has ended.
 //
-// Example: a member is down while the others go through two epoch changes (reconfigurations). At its start it learns
+// Example: a member is down while the others go through two epoch changes. At its start it learns
 // both epoch proofs, and finds that its log is in an ended epoch. It observes until its log is in the latest epoch, and
 // then starts as a member from that log.
 //

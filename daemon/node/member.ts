@@ -1,12 +1,12 @@
 // A node in the role of a member: it opens its files, listens, runs one epoch after the other, and stops. life.ts
 // starts it, and services.ts opens the parts that observers have too.
 //
-// The order of opening matters. The vote guard (double-sign protection) comes first, because it knows how far the log
+// The order of opening matters. The vote guard comes first, because it knows how far the log
 // must reach: a log that has lost synced writes is refused. The log then gives the epoch, and the epoch gives this
 // member's number and key. If those say that the node is no member now, everything is closed again before any port
 // opens.
 //
-// An epoch change (reconfiguration) needs no restart. When the core has decided the last block, `#enterEpoch` takes
+// An epoch change needs no restart. When the core has decided the last block, `#enterEpoch` takes
 // four steps:
 //   1. Choose the key and guard for the next epoch. If the node is no member there, the role ends.
 //   2. Prepare the next core from the state of the old one, while the last block is still being written.
@@ -46,7 +46,7 @@ import { type Course, type Goal, nextRole, type Role } from '../loop/role.ts';
 import type { Logger, PeerTransport, ReplicaPort } from '../ports.ts';
 import { Clock } from '../replica/clock.ts';
 import { EvidenceBook } from '../replica/evidence-book.ts';
-import { fillerBundle, submitFillers } from '../replica/filler.ts';
+import { noOpBundle, submitNoOps } from '../replica/no-op.ts';
 import type { Replica } from '../replica/replica.ts';
 import type { TransportEpoch } from '../transport/peers.ts';
 import { CurrentReplica } from './current-replica.ts';
@@ -231,7 +231,7 @@ export class MemberNode {
       // A request may outlive this role, and its guard.
       fill: () =>
         this.#stopping.signal.aborted ||
-        replica.submit(fillerBundle(replica, guards.current, replica.head().height, 'time')),
+        replica.submit(noOpBundle(replica, guards.current, replica.head().height, 'time')),
       gateway: { publicKey: () => guards.current.publicKey, signStatement: transport.credentials.signStatement },
       transport: { ...transport, events: replica, overloaded: (peer, channel) => replica.overloaded(peer, channel) },
       http: { evidence },
@@ -282,7 +282,7 @@ export class MemberNode {
       },
       logger,
     });
-    submitFillers(replica, guards.current, this.#stopping.signal);
+    submitNoOps(replica, guards.current, this.#stopping.signal);
   }
 
   /** [EPO-22] Enters the next epoch with the same log, connections and APIs. */

@@ -1,4 +1,4 @@
-// The keys of a node, and their vote guards (double-sign protection). A node has its key, and during a key rotation
+// The keys of a node, and their vote guards. A node has its key, and during a key rotation
 // also a next key. Each key that votes has its own sign-state file, which its guard keeps.
 //
 // The epoch's document chooses the key, not the config file: the node uses the key that the epoch lists under its

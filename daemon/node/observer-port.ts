@@ -2,7 +2,7 @@
 // gateway and the HTTP API serve both roles with the same code. observer.ts reports each block that it has verified.
 //
 // An observer has no core and no peers. It gives bundles to its relay (gateway/relay.ts), and `explain` fills in
-// neutral values: only the epoch, the heights, the pool and the progress of catching up have a meaning.
+// neutral values: only the epoch, the heights, the mempool and the progress of catching up have a meaning.
 
 import { native } from '../../crypto/native.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
@@ -166,7 +166,7 @@ export class ObserverPort implements ReplicaPort {
       hash,
       stable: asHeight(0),
       highestSeen: asHeight(Math.max(this.#seen, height)),
-      pool: { bundles: this.relay.pool.bundles, bytes: this.relay.pool.bytes },
+      mempool: { bundles: this.relay.mempool.bundles, bytes: this.relay.mempool.bytes },
       inFlight: 0,
       waits: [],
       viewChanges: 0,
@@ -211,7 +211,7 @@ export class ObserverPort implements ReplicaPort {
   }
 
   explainBundle(): BundleExplanation {
-    return { digest: null, transaction: null, height: null, pool: null };
+    return { digest: null, transaction: null, height: null, mempool: null };
   }
 
   writingMs(): number {

@@ -3,8 +3,8 @@
 // It passes the bundles that those APIs take on to the members (gateway/relay.ts).
 //
 // The observer trusts no node. It reads through the client SDK, which verifies every block against the members of its
-// epoch. It writes the log that a member would have (protocol/engine/observer.ts). So if an epoch change
-// (reconfiguration) makes the node a member, the member starts from that log.
+// epoch. It writes the log that a member would have (protocol/engine/observer.ts). So if an epoch change makes the node
+// a member, the member starts from that log.
 //
 // `observe` repeats these steps until it reaches its goal (daemon/loop/role.ts) or is stopped:
 //   1. Ask all known nodes for their epoch proofs. The keys of an ended epoch can sign any history of it, so the ends

@@ -115,7 +115,7 @@ export interface RoleParts {
   readonly keys: readonly OwnKey[];
   /** The files of the open vote guards. */
   readonly signStates: () => readonly string[];
-  /** Submits a filler (no-op) under the member's key. Absent at an observer. */
+  /** Submits a no-op under the member's key. Absent at an observer. */
   readonly fill?: () => void;
   readonly gateway: Pick<GatewayOptions, 'publicKey' | 'signStatement'>;
   readonly transport: TransportEpoch & Pick<TransportConfig, 'events' | 'overloaded'>;

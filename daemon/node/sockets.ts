@@ -1,4 +1,4 @@
-// Computes how many connection slots clients and strangers (unauthenticated clients) get. Each socket is an open file.
+// Computes how many connection slots clients and strangers get. Each socket is an open file.
 // The log, the vote guard and the members must always be able to open a file, or a flood of connections could stop the
 // replica.
 //

@@ -1,4 +1,4 @@
-// Stores evidence (proofs of equivocation) against other replicas. A piece of evidence is a pair of conflicting
+// Stores evidence against other replicas. A piece of evidence is a pair of conflicting
 // statements that one key has signed. The core finds such pairs, but forgets them at a restart. Operators need them
 // later, for `synod verify` and `synod audit forks`.
 //

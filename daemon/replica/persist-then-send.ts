@@ -1,5 +1,5 @@
 // The replica's output side: it writes, signs and sends. daemon/loop/persister.ts has the rules, without I/O. This file
-// drives that persister with the real log, vote guard (double-sign protection), timers and sockets.
+// drives that persister with the real log, vote guard, timers and sockets.
 //
 // A pledge, such as a vote, is signed and sent only when the log and the guard's file are both durable. Otherwise a
 // crash could make the replica forget the pledge, and contradict it later. Other messages leave at once.
@@ -22,7 +22,7 @@ import type {
   SignedMessage,
   Verified,
 } from '../../protocol/wire/replica-messages.ts';
-import { asVerified, outlineOf } from '../../protocol/wire/replica-messages.ts';
+import { asVerified, compactBlockOf } from '../../protocol/wire/replica-messages.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import { channelOf } from '../loop/kinds.ts';
 import { LAZY_WRITE_MS_MAX } from '../loop/pending.ts';
@@ -177,7 +177,7 @@ export class Speaker implements Voice {
    */
   sendStatement(to: Audience, message: Exclude<ReplicaMessage, ReplicaPledge>): number {
     const { guard, self } = this.#parts;
-    const sent = outlineOf(message) ?? message;
+    const sent = compactBlockOf(message) ?? message;
     const payload = encodePayload(sent);
     let signature: Bytes;
     if (message.kind === 'pre-prepare') {

@@ -5,9 +5,9 @@
 //   frames.ts             decodes and verifies the frames of peers
 //   persist-then-send.ts  writes the log and the vote guard, then signs and sends
 //   clock.ts              the time; loop-lag.ts measures stalls, and stopwatch.ts the work for a peer
-//   evidence-book.ts      stores evidence (proofs of equivocation)
+//   evidence-book.ts      stores evidence
 //   recorder.ts           the flight recorder, on the files of segment-files.ts
-//   filler.ts             submits fillers (no-ops)
+//   no-op.ts             submits no-ops
 //
 // Frames, bundles and finished writes only queue an input. All input from one pass of the event loop shares one turn:
 // one step of the core. A timer causes a turn if nothing arrives before the core's `wakeAt`. Requests of peers that are
@@ -91,10 +91,10 @@ interface ReplicaView extends Pick<ReplicaParts, 'genesis' | 'self' | 'crypto' |
     | 'explain'
     | 'explainHeight'
     | 'explainBundle'
-    | 'explainPool'
+    | 'explainMempool'
     | 'uplink'
     | 'grants'
-    | 'fillerHeight'
+    | 'noOpHeight'
     | 'chainTime'
     | 'quorumAheadMs'
   >;

@@ -154,8 +154,8 @@ export class Metrics implements Meter {
     for (const phase of phases) this.gauge('synod_phase', now.phase === phase ? 1 : 0, { phase });
     this.gauge('synod_quarantined', now.phase === 'quarantine' ? 1 : 0);
     this.gauge('synod_blocks_in_flight', now.inFlight);
-    this.gauge('synod_pool_bundles', now.pool.bundles);
-    this.gauge('synod_pool_bytes', now.pool.bytes);
+    this.gauge('synod_mempool_bundles', now.mempool.bundles);
+    this.gauge('synod_mempool_bytes', now.mempool.bytes);
     this.gauge('synod_peers_connected', now.peers.filter((peer) => peer.connected).length);
     for (const view of now.peers) {
       const { replica, height, votes } = view;

@@ -256,7 +256,7 @@ export class Reporter {
   #whole(): SelfReport {
     const { replica, version, disk } = this.#parts;
     const { certificate } = replica.head();
-    const { oldestMs = null, controls = [] } = replica.explainPool?.() ?? {};
+    const { oldestMs = null, controls = [] } = replica.explainMempool?.() ?? {};
     this.#measured = this.service.read(oldestMs ?? 0, Math.round(replica.writingMs()));
     return {
       ...this.report(),

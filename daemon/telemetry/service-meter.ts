@@ -261,7 +261,7 @@ export class ServiceMeter {
     return { end, next: (kind) => this.begin(name, kind, arrivedAt) };
   }
 
-  /** `waitingMs`: the age of the oldest bundle in the pool. `writingMs`: the age of the synced write in progress. */
+  /** `waitingMs`: the age of the oldest bundle in the mempool. `writingMs`: the age of the synced write in progress. */
   read(waitingMs: number, writingMs: number): ServiceFigures {
     const now = this.#now();
     this.#writes = [...recent(this.#writes, now), { at: now, ms: writingMs }];

@@ -1,6 +1,6 @@
 // Connection slots for sockets that have not finished their handshake. server.ts adds every accepted socket here.
 //
-// Until the handshake ends, a member looks like any stranger (an unauthenticated client). If a full table refused
+// Until the handshake ends, a member looks like any stranger. If a full table refused
 // newcomers, a few hundred idle sockets would lock the members out. So a newcomer always gets a slot, and another
 // socket loses its slot. The loser comes from the newcomer's own address if that is at its limit, and otherwise from
 // the most crowded address.

@@ -1,4 +1,4 @@
-// All limits and timeouts of the transport, with their defaults. Limits for strangers (unauthenticated clients) are
+// All limits and timeouts of the transport, with their defaults. Limits for strangers are
 // tight. Limits for peers are generous, because a member has proved its key. A peer that exceeds its rate is throttled,
 // not punished.
 //

@@ -15,7 +15,7 @@
 // own connection, so it refuses the new one and probes the old one. The probe fails within about a second, and the next
 // dial of either side succeeds.
 //
-// [EPO-23] A connection survives a change of either key. After its own epoch change (reconfiguration), this side first
+// [EPO-23] A connection survives a change of either key. After its own epoch change, this side first
 // announces its new key. If the peer must prove a new key, incoming frames are ignored and outgoing frames wait until
 // the peer has done so.
 

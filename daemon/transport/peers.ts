@@ -12,7 +12,7 @@
 //   - If the replica cannot take a peer's frames, the channel is not read, and the frames wait at the sender.
 //   - A peer that breaks the protocol is refused for a time that doubles with each offence (`Penalty`).
 //
-// The transport outlives an epoch change (reconfiguration). `enter` renumbers the peers and keeps their connections.
+// The transport outlives an epoch change. `enter` renumbers the peers and keeps their connections.
 // Handshakes with new members wait for `meet`, so that they do not delay the first block of the epoch.
 //
 // Example: node-2 loses power. Its vote channel answers no ping for six seconds and is closed, and the core hears

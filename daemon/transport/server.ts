@@ -394,7 +394,7 @@ export class KeyHints {
     { crypto, chainId, key, members }: Pick<Credentials, 'crypto' | 'chainId' | 'key' | 'members'>,
     now: number,
   ): { key: Bytes; member: string | undefined } | null {
-    const at = first.indexOf(KEY_HINT_MARK) + KEY_HINT_STAMP.length;
+    const at = first.indexOf(KEY_HINT_MARK) + KEY_HINT_MARK.length;
     if (at < KEY_HINT_MARK.length) return null;
     const keyHint = Buffer.from(first.toString('latin1', at, at + KEY_HINT_LETTERS), 'base64url');
     const sender = keyHint.subarray(0, 32);

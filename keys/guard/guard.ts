@@ -1,4 +1,4 @@
-// The vote guard (double-sign protection): the only way to get a replica's signature on a protocol message. Read this
+// The vote guard: the only way to get a replica's signature on a protocol message. Read this
 // file first in keys/guard/.
 //
 // The problem. A replica that signs two different votes at one position (epoch, view, height and phase) is Byzantine,
@@ -52,7 +52,7 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import { asEpoch, type Epoch, type Hash, type Height, type View } from '../../protocol/base/types.ts';
 import type { LogPosition } from '../../protocol/chain/log-records.ts';
-import type { FillerCause } from '../../protocol/engine/filler.ts';
+import type { NoOpCause } from '../../protocol/engine/no-op.ts';
 import { frameSigningBytes } from '../../protocol/wire/frame.ts';
 import type { CheckpointContent, ReplicaPledge } from '../../protocol/wire/replica-messages.ts';
 import { GuardError } from '../errors.ts';
@@ -119,8 +119,8 @@ export interface Guard {
    * @throws GuardRefusal guard-conflict
    */
   signDecided(position: Omit<ProposalPosition, 'view'>): Bytes;
-  /** Signs this key's filler bundle for a height (64 bytes). A filler binds nobody, so a quarantine allows it. */
-  signFiller(height: Height, cause?: FillerCause): Bytes;
+  /** Signs this key's no-op bundle for a height (64 bytes). A no-op binds nobody, so a quarantine allows it. */
+  signNoOp(height: Height, cause?: NoOpCause): Bytes;
   /** Signs a non-binding message (64 bytes). @throws GuardRefusal guard-binding-kind, guard-unknown-kind */
   signStatement(kind: string, payload: Bytes): Bytes;
   /**
@@ -246,8 +246,8 @@ class FileGuard implements Guard {
     return this.#signed(this.#alive.statementBytes(kind, payload));
   }
 
-  signFiller(height: Height, cause?: FillerCause): Bytes {
-    return this.#signed(this.#alive.fillerBytes(height, this.publicKey, cause));
+  signNoOp(height: Height, cause?: NoOpCause): Bytes {
+    return this.#signed(this.#alive.noOpBytes(height, this.publicKey, cause));
   }
 
   async abstain(givenUp: GivenUp): Promise<void> {

@@ -17,7 +17,7 @@
 // again, which checks it against the marks. The proposals of a led view are lost too, so a restart burns that view: the
 // key never votes in it again (GRD-7).
 //
-// A key in quarantine (non-voting recovery after amnesia) has lost its marks, and records no pledge until it is
+// A key in quarantine has lost its marks, and records no pledge until it is
 // readmitted.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
@@ -28,7 +28,7 @@ import { decidedSigningBytes, type VotePosition, voteSigningBytes } from '../../
 import { asHash, asView, type Epoch, type Height, type View } from '../../protocol/base/types.ts';
 import { bundleSigningBytes } from '../../protocol/chain/bundle.ts';
 import type { LogPosition } from '../../protocol/chain/log-records.ts';
-import { type FillerCause, fillerAt } from '../../protocol/engine/filler.ts';
+import { type NoOpCause, noOpAt } from '../../protocol/engine/no-op.ts';
 import { encodeBundlePayload } from '../../protocol/wire/encode-bundle.ts';
 import type { ReplicaPledge } from '../../protocol/wire/replica-messages.ts';
 import { GuardRefusal } from '../errors.ts';
@@ -356,8 +356,8 @@ export class VoteGuard {
   }
 
   /** [GRANT-11] Builds the bundle itself, so that no caller can get another bundle signed. */
-  fillerBytes(height: Height, publicKey: Bytes, cause?: FillerCause): Bytes {
-    const payload = encodeBundlePayload(fillerAt(height, publicKey, cause));
+  noOpBytes(height: Height, publicKey: Bytes, cause?: NoOpCause): Bytes {
+    const payload = encodeBundlePayload(noOpAt(height, publicKey, cause));
     return bundleSigningBytes(this.#layouts.chainId, asHash(native.sha256(payload)));
   }
 

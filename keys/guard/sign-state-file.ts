@@ -2,7 +2,7 @@
 // other functions create, inspect and repair the file for the commands of operators, and need no secret key.
 //
 // No repair lets a key contradict a vote that it may have signed (docs/explain/adr/0006-amnesia.md):
-//   the file is lost          A new file starts in quarantine (non-voting recovery after amnesia).
+//   the file is lost          A new file starts in quarantine.
 //   that was a mistake        The earlier content returns, but only if its digest is the one that the quarantine
 //                             replaced.
 //   the log is lost           The marks stay, and the key gives up the view whose votes depended on the log.

@@ -1,8 +1,8 @@
-// The attackers of the siege (siege.ts): strangers (unauthenticated clients) that try to exhaust what a replica shares
+// The attackers of the siege (siege.ts): strangers that try to exhaust what a replica shares
 // among its clients. They are one worker process, which connects to every replica from three loopback addresses until
 // it is stopped.
 //
-// Each entry of `attacks` aims at one resource, such as signature checks, sessions, the pool (mempool) or connection
+// Each entry of `attacks` aims at one resource, such as signature checks, sessions, the mempool or connection
 // slots. The process runs at a lower priority, because real attackers would not take processor time from the replicas'
 // own machine.
 
@@ -132,7 +132,7 @@ const attacks = {
     void attacker.flood(() => attacker.bundle(1, attacker.newKey()));
   },
   sessions: (attacker: Attacker) => attacker.flood(() => attacker.bundle(1)),
-  pool: (attacker: Attacker) => attacker.flood(() => attacker.bundle(1_000)),
+  mempool: (attacker: Attacker) => attacker.flood(() => attacker.bundle(1_000)),
   async slots(attacker: Attacker) {
     for (let i = 0; i < SQUATTERS; i++) await attacker.call();
   },

@@ -1,4 +1,4 @@
-// The bench's part `epochs`: measures the cost of each kind of epoch change (reconfiguration) for a client that submits
+// The bench's part `epochs`: measures the cost of each kind of epoch change for a client that submits
 // one bundle at a time.
 //
 // The pause is the longest gap between two acknowledgements. It is measured from the submission of the change until all

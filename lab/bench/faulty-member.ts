@@ -1,7 +1,7 @@
 // The faulty member of the siege (siege.ts): a process with a member's key that floods the other replicas with one kind
 // of message. It uses the real transport, so the replicas accept it as that member.
 //
-// It has no core and no vote guard (double-sign protection), and signs what no guard would. That makes it the only code
+// It has no core and no vote guard, and signs what no guard would. That makes it the only code
 // outside keys/ and the tests that uses a replica's key directly. All frames are built and signed before the flood
 // begins, so that the attacker needs little of the shared processors.
 

@@ -165,9 +165,9 @@ export class Survey {
 
   #look(at: number, explanation: Explanation): void {
     this.#lookedAt = at;
-    const { clock, pool, inFlight } = explanation;
+    const { clock, mempool, inFlight } = explanation;
     // The remaining bundles were refused, or were decided before they arrived.
-    if (pool.bundles === 0 && inFlight === 0) this.#waiting.clear();
+    if (mempool.bundles === 0 && inFlight === 0) this.#waiting.clear();
     if (this.#wallAheadMs !== null && typeof clock?.offMs === 'number')
       this.#shifts.add({ at, ms: this.#wallAheadMs - clock.offMs });
     const wait = waitBetweenViews(explanation);

@@ -150,7 +150,7 @@ export function Viewer({ tracks }: { tracks: readonly Track[] }) {
                 <th>Replica</th>
                 <th>View</th>
                 <th>Height</th>
-                <th>Pool</th>
+                <th>Mempool</th>
                 <th>Why</th>
               </tr>
             </thead>
@@ -168,7 +168,7 @@ export function Viewer({ tracks }: { tracks: readonly Track[] }) {
                       <>
                         <td>{`${own.explanation.view}`}</td>
                         <td>{`${own.explanation.height}`}</td>
-                        <td>{`${own.explanation.pool.bundles}`}</td>
+                        <td>{`${own.explanation.mempool.bundles}`}</td>
                         <td>{sentence(own.why)}</td>
                       </>
                     )}

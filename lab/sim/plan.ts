@@ -48,7 +48,7 @@ export interface PlanOptions {
   /** Whether the operators change the epoch. Default: in one run out of three. */
   readonly changes?: boolean | null;
   /**
-   * True leaves out closed chains and the faults of `drawAroundCore`.
+   * True leaves out permissioned chains and the faults of `drawAroundCore`.
    * For tests that pin a seed to one situation in a core.
    */
   readonly coreOnly?: boolean;

@@ -11,7 +11,7 @@
 //      must end their quarantines (non-voting recovery after amnesia), order every submitted bundle, and reach
 //      one head.
 //   3. Trials. The run tests single promises, one after the other: a slow primary cannot slow the users down, a new
-//      client is served, a stopped member returns, and a signed epoch change (reconfiguration) is decided.
+//      client is served, a stopped member returns, and a signed epoch change is decided.
 //      Every honest node must then serve all its blocks. Last, a small ledger tests which states the members sign.
 //
 // Invariant: the options alone determine the run. Nothing reads a real clock or an unseeded random number. Each user of
@@ -57,8 +57,8 @@ import { checkTurnout } from './trials/turnout.ts';
 import { watchWaits } from './trials/waits.ts';
 import { type Habits, PatientClient } from './users/clients.ts';
 import { Courier } from './users/courier.ts';
-import { fillWhileQuiet } from './users/fillers.ts';
 import { Issuers } from './users/issuers.ts';
+import { fillWhileQuiet } from './users/no-ops.ts';
 import { Cluster } from './world/cluster.ts';
 import type { SimReplica, Surroundings } from './world/replica.ts';
 import { keyPair, standInKey } from './world/signatures.ts';
@@ -256,7 +256,7 @@ class Simulation {
     this.#healedAt = cluster.now;
     watchWaits(cluster, this.#faulty);
     cluster.run(STILL_BUSY_MS + (this.#options.protocol === 'cheap-paxos' ? MAINS_WELL_MS : 0));
-    // A quarantine ends through client traffic, or else through fillers (REC-13).
+    // A quarantine ends through client traffic, or else through no-ops (REC-13).
     if (this.#plan.endsQuietly) silence();
     const isReadmitted = (id: number) => !cluster.nodes[id]!.guard.quarantined;
     if (!cluster.until(() => this.#healed.every(isReadmitted), READMISSION_MS_MAX))
@@ -311,7 +311,7 @@ class Simulation {
     const cluster = this.#cluster;
     const random = new Random(seedOf(this.#options.seed, STREAM.promises));
     cluster.remark('the promises are tried');
-    // A stranger opens sessions and leaves. It fills a small table, and must not get into a closed chain.
+    // A stranger opens sessions and leaves. It fills a small table, and must not get into a permissioned chain.
     const stranger = new Courier(cluster, this.#keyOf('stranger'));
     for (let i = this.#hasSmallTable ? SMALL_TABLE_POSITIONS : 1; i > 0; i--) {
       const bundle = stranger.wrap(Uint8Array.of(i));

@@ -74,7 +74,7 @@ export interface Member {
   readonly operatorKey?: Bytes;
   /** The WebSocket URL that other members dial. If absent, they take it from their own configuration. */
   readonly address?: string;
-  /** [GRANT-11] Set if the replica key may write only fillers. The member still votes and reads. */
+  /** [GRANT-11] Set if the replica key may write only no-ops. The member still votes and reads. */
   readonly isSuspended?: true;
 }
 

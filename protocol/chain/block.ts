@@ -1,4 +1,4 @@
-// The block: a header of 288 bytes in a fixed layout, and a body of bundles (lists of transactions). Its format is
+// The block: a header of 288 bytes in a fixed layout, and a body of bundles. Its format is
 // the same in every protocol. Read this file first in protocol/chain/, which defines the data of a chain.
 //
 // The hash of a block is the hash of its header alone, and votes sign that hash. The header commits to everything else:

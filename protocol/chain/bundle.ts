@@ -27,7 +27,7 @@ export interface Bundle {
 export interface SignedBundle extends Bundle {
   /** The MessagePack bytes as they came from the client (docs/reference/wire.md). */
   readonly payload: Bytes;
-  /** SHA-256 of the payload: the name of the bundle in indexes, pools and receipts. */
+  /** SHA-256 of the payload: the name of the bundle in indexes, mempools and receipts. */
   readonly digest: Hash;
   /** Ed25519 signature of the client over `bundleSigningBytes`, 64 bytes. */
   readonly signature: Bytes;
@@ -56,7 +56,7 @@ export function bundleSigningBytes(chainId: Hash, digest: Hash): Bytes {
 export type AdmissionCode =
   | 'pooled'
   | 'known'
-  | 'pool-full'
+  | 'mempool-full'
   | 'disk-low'
   | 'client-quota'
   | 'sequence-passed'

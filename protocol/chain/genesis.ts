@@ -46,7 +46,7 @@ export interface Parameters {
   readonly leaseMs: number;
   /** Decided blocks that every replica keeps at least, whatever its config says. */
   readonly retainBlocksMin: number;
-  /** How much of the pool one client may fill (REQ-4). */
+  /** How much of the mempool one client may fill (REQ-4). */
   readonly clientPoolPercent: number;
   /** U: the uplink that every honest member has at least, in Mbit/s. */
   readonly uplinkMbit: number;

@@ -1,4 +1,4 @@
-// The grant transaction. On a closed chain (a permissioned network), an issuer uses it to let one client write, or to
+// The grant transaction. On a permissioned chain, an issuer uses it to let one client write, or to
 // revoke that right. A grant is an allowlist entry.
 //
 // The layout is fixed: tag, issuer key, epoch, serial number, client key, share, end and name, then the issuer's
@@ -54,7 +54,7 @@ export const readRow = (reader: LayoutReader) => ({
 });
 
 /**
- * True if the transaction begins with the tag that is reserved for grants (allowlist entries), whether or not it is
+ * True if the transaction begins with the tag that is reserved for grants, whether or not it is
  * valid. An application can use this to skip such transactions. Never throws.
  */
 export const isGrant = (transaction: Bytes): boolean =>

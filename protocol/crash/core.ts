@@ -5,11 +5,11 @@
 // that is not yet linked to its parent (value.ts). This class does the rest, mostly with the same code as PBFT
 // (engine/):
 //
-//   bundles in the pool ──▶ proposed value ──(the protocol)──▶ chosen ──all lower slots are decided──▶ decided block
+//   bundles in the mempool ──▶ proposed value ──(the protocol)──▶ chosen ──all lower slots are decided──▶ decided block
 //
-// A bundle is a client's list of transactions, and the pool is the mempool. A subclass implements the abstract members
-// below, and calls `decideValue` for each chosen value, in the order of the slots. After the inputs of a step, the
-// rules run in a fixed order: catch up, decide, check the timers, forward bundles, propose, and answer reads.
+// A bundle is a client's list of transactions, and the mempool is the mempool. A subclass implements the abstract
+// members below, and calls `decideValue` for each chosen value, in the order of the slots. After the inputs of a step,
+// the rules run in a fixed order: catch up, decide, check the timers, forward bundles, propose, and answer reads.
 //
 // Invariants:
 //   - A block follows from its value and the blocks below it. So replicas that agree on the values have the same chain.
@@ -52,7 +52,7 @@ import { encodeStoredBlock } from '../wire/codec.ts';
 import type { ReplicaMessage, Verified } from '../wire/replica-messages.ts';
 import { explainHeight, explainOf } from './explain.ts';
 import { forgetSent, loadOf, noteChosen } from './feed.ts';
-import { forwardBundles, poolForwarded } from './forward.ts';
+import { forwardBundles, mempoolForwarded } from './forward.ts';
 import { beginTransfer, type Lead, transferLeadership } from './leadership-transfer.ts';
 import type { ReadContext } from './reads.ts';
 import { type CrashState, heardWithin, horizonOf, newState, peerOf } from './state.ts';
@@ -221,7 +221,7 @@ export abstract class CrashCore extends Shell implements Core {
 
   protected onMessage(signed: Verified<ReplicaMessage>): void {
     if (signed.kind === 'batch')
-      return poolForwarded(this.s, signed.sender, this.keepsLog ? signed.message.bundles : []);
+      return mempoolForwarded(this.s, signed.sender, this.keepsLog ? signed.message.bundles : []);
     if (signed.kind !== 'read-query' && signed.kind !== 'read-reply') return this.onOwnKind(signed);
     this.s.reads.onMessage(this.s, signed.message, signed.sender, this.reading);
   }
@@ -283,7 +283,7 @@ export abstract class CrashCore extends Shell implements Core {
     this.installing(state.header);
     adoptState(s, state);
     this.#passed(state.certificate.height);
-    s.out.admissions.push(...s.pool.sweep(s.chainState));
+    s.out.admissions.push(...s.mempool.sweep(s.chainState));
   }
 
   #passed(height: Height): void {

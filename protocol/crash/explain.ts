@@ -39,7 +39,7 @@ export function explainOf(s: CrashState, { ballot, primary, active, elections, w
 function phaseOf(s: CrashState, active: boolean, undecided: number): Explanation['phase'] {
   if (s.catchUp.active) return 'catching-up';
   if (!active) return 'view-change';
-  return undecided > 0 || s.pool.bundles > 0 ? 'ordering' : 'idle';
+  return undecided > 0 || s.mempool.bundles > 0 ? 'ordering' : 'idle';
 }
 
 /** Returns a wait for `need` replicas, by default a quorum. Without `have`, the wait is for any one of `missing`. */
@@ -73,10 +73,10 @@ interface Waited {
 export const waitForLeader = (s: CrashState, view: View, since: Millis): Wait =>
   waitOf(s, view, { what: 'leader', height: nextOf(s), have: leaderless(s), since });
 
-/** Returns a follower's wait for its leader, if the pool holds a bundle. */
+/** Returns a follower's wait for its leader, if the mempool holds a bundle. */
 export function waitForProposal(s: CrashState, view: View, leader: ReplicaId, since: Millis): Wait[] {
-  if (s.pool.oldestAt === null) return [];
-  const waiting = latest(s.decidedAt, s.pool.oldestAt, since);
+  if (s.mempool.oldestAt === null) return [];
+  const waiting = latest(s.decidedAt, s.mempool.oldestAt, since);
   return [waitOf(s, view, { what: 'pre-prepare', height: nextOf(s), missing: [leader], since: waiting })];
 }
 

@@ -127,7 +127,7 @@ export function recipients(s: CrashState): 'all' | ReplicaId[] {
 /** [LINK-5] Returns the load on the uplink of a replica that proposes. */
 export function loadOf(s: CrashState): UplinkLoad {
   const { window, busy, followers } = s.feed;
-  const waitingBytes = Math.max(0, s.pool.bytes - Math.floor(window.bytes / followers.length));
+  const waitingBytes = Math.max(0, s.mempool.bytes - Math.floor(window.bytes / followers.length));
   const bytesPerMs = busy.ms === 0 ? window.bytesPerMs : busy.bytes / busy.ms;
   return {
     isFull: window.bytes > 0 && waitingBytes * followers.length > Math.max(0, window.room),

@@ -1,24 +1,24 @@
 // Brings a follower's pooled bundles to the leader, in crash-fault mode (LINK-2). The leader puts them into its own
-// pool (mempool). T is the view timeout.
+// mempool. T is the view timeout.
 //
 // A new leader, or a new connection to the leader, gets all bundles again. A frame can also be lost, or find the
-// leader's pool full. So a bundle that stays undecided leaves again, but only at a small, fixed rate.
+// leader's mempool full. So a bundle that stays undecided leaves again, but only at a small, fixed rate.
 
 import { hexOf, type ReplicaId } from '../base/types.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
+import { costOf } from '../engine/mempool-limits.ts';
 import { batchBytes, leastRate, sendBatch } from '../engine/paths.ts';
-import { costOf } from '../engine/pool-limits.ts';
 import { enqueue, nextToLeave, partOfShare, SendQueue, takeBatch } from '../engine/send-queue.ts';
 import type { CrashState } from './state.ts';
 
 /** [LINK-2] Sends the waiting bundles to the leader. `leader` is null if no bundles can leave now. */
 export function forwardBundles(s: CrashState, leader: ReplicaId | null): void {
-  const fresh = s.pool.takeFresh();
+  const fresh = s.mempool.takeFresh();
   const isNew = leader !== s.forwarded.to;
   s.forwarded.to = leader;
   if (isNew) Object.assign(s.queue, new SendQueue());
   if (leader === null || leader === s.self) return;
-  for (const bundle of isNew ? s.pool.waiting() : fresh) sendAgain(s, bundle);
+  for (const bundle of isNew ? s.mempool.waiting() : fresh) sendAgain(s, bundle);
   if (s.now >= s.forwarded.repeatAt) repeatOldest(s);
   while (nextToLeave(s) !== undefined) {
     let cost = 0;
@@ -42,8 +42,8 @@ function repeatOldest(s: CrashState): void {
   const before = Math.min(s.now - viewTimeoutMs / 2, flight?.sentAt ?? s.now);
   let ms = 0;
   for (const [digest, { bundle, at }] of s.queue.sent) {
-    if (!s.pool.has(bundle.digest)) s.queue.sent.delete(digest);
-    else if (at < before && ms < heartbeatMs && !s.pool.isPaused(bundle)) {
+    if (!s.mempool.has(bundle.digest)) s.queue.sent.delete(digest);
+    else if (at < before && ms < heartbeatMs && !s.mempool.isPaused(bundle)) {
       sendAgain(s, bundle);
       ms += (16 * batchBytes([bundle])) / leastRate(s);
     }
@@ -51,8 +51,8 @@ function repeatOldest(s: CrashState): void {
   s.forwarded.repeatAt = s.now + Math.max(ms, heartbeatMs);
 }
 
-/** [LINK-2] Pools a peer's bundles, within that peer's share. */
-export function poolForwarded(s: CrashState, peer: ReplicaId, bundles: readonly SignedBundle[]): void {
-  for (const bundle of bundles) if (partOfShare(s, s.pool.usedBy(peer)) < 1) s.pool.admit(bundle, s, peer);
+/** [LINK-2] Mempools a peer's bundles, within that peer's share. */
+export function mempoolForwarded(s: CrashState, peer: ReplicaId, bundles: readonly SignedBundle[]): void {
+  for (const bundle of bundles) if (partOfShare(s, s.mempool.usedBy(peer)) < 1) s.mempool.admit(bundle, s, peer);
   s.mayPropose = true;
 }

@@ -1,8 +1,8 @@
-// Picks the bundles (lists of transactions) for the next slot, in every crash-fault protocol. `bundlesFor` returns
+// Picks the bundles for the next slot, in every crash-fault protocol. `bundlesFor` returns
 // null while a proposer must wait, for example for room in a window, or until a small block is due (engine/pacing.ts).
 //
-// Several slots are undecided at a time, and their bundles are still in the pool (mempool). So `extendChain` predicts
-// the blocks of those slots, and the pool picks on top of the prediction. A wrong prediction is harmless, because
+// Several slots are undecided at a time, and their bundles are still in the mempool. So `extendChain` predicts
+// the blocks of those slots, and the mempool picks on top of the prediction. A wrong prediction is harmless, because
 // value.ts leaves out every bundle that is invalid when its slot is decided.
 
 import { PROPOSED_INTERVALS } from '../base/bounds.ts';
@@ -44,7 +44,7 @@ export function bundlesFor(s: CrashState, slot: Height): readonly SignedBundle[]
 
 /** [LINK-10] Returns the bundles for a block on top of `s.chain`, as many as suit the uplink. */
 export const pickBundles = (s: CrashState): SignedBundle[] =>
-  s.pool.pick(s.chain, s.chainState, { ...s.parameters, blockBytesMax: blockBytes(s) });
+  s.mempool.pick(s.chain, s.chainState, { ...s.parameters, blockBytesMax: blockBytes(s) });
 
 /**
  * Extends `s.chain` with the blocks that the proposed values would become.

@@ -23,8 +23,8 @@ export interface CrashState extends SharedState {
 
   // ---- undecided
   /**
-   * The leader's prediction of the blocks above the head, one per proposed slot, without gaps. The pool picks bundles
-   * on top of these. Dropped if a different value is chosen.
+   * The leader's prediction of the blocks above the head, one per proposed slot, without gaps. The mempool picks
+   * bundles on top of these. Dropped if a different value is chosen.
    */
   chain: Extension[];
   /** The values that the blocks of `chain` are made of. */
@@ -33,7 +33,7 @@ export interface CrashState extends SharedState {
   transfer: LeadershipTransfer | null;
   readonly feed: ProposerFeed;
 
-  // ---- pool and timers
+  // ---- mempool and timers
   readonly peers: Map<ReplicaId, SharedPeer>;
   /** Reads of local clients and, at a leader, of followers. */
   readonly reads: Reads;

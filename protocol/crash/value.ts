@@ -1,6 +1,5 @@
-// The value of a slot in crash-fault mode: a block that is not yet linked into the chain. A value has bundles (lists
-// of transactions), a proposer and a time. It cannot name a parent, because Paxos may choose a slot before the lower
-// ones.
+// The value of a slot in crash-fault mode: a block that is not yet linked into the chain. A value has bundles, a
+// proposer and a time. It cannot name a parent, because Paxos may choose a slot before the lower ones.
 //
 // When all lower slots are decided, `chained` builds the block with the same code as PBFT, and leaves out the bundles
 // that are invalid there. All replicas have the same lower blocks, so all build the same block.

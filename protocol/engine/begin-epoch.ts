@@ -1,4 +1,4 @@
-// Finds the epoch in which a replica starts, and decides which waiting bundles (lists of transactions) may follow
+// Finds the epoch in which a replica starts, and decides which waiting bundles may follow
 // into a new epoch. The daemon and the simulator call it before they create a core.
 //
 // One write stores an epoch's last decision together with the state and the document of the next epoch. So the log's
@@ -40,7 +40,7 @@ export interface EpochTransition {
 }
 
 /**
- * [CFT-W-2] True if a bundle may stay in the pool.
+ * [CFT-W-2] True if a bundle may stay in the mempool.
  * On a switch to Byzantine mode, checks the signatures that crash-fault mode skipped.
  */
 export function goesOn(bundle: SignedBundle, { from, to, crypto }: EpochTransition): boolean {

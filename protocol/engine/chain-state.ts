@@ -2,7 +2,7 @@
 // the ordering alone, and an application's state is not part of it. It has four parts:
 //   - the head, which is the last decided block;
 //   - the frontier of the Merkle tree over all blocks, which gives each header its log root;
-//   - the client sessions, which order each bundle (list of transactions) at most once (client-sessions.ts);
+//   - the client sessions, which order each bundle at most once (client-sessions.ts);
 //   - the grants, which are the allowlist of a permissioned network (grants.ts).
 //
 // Several blocks are undecided at a time, and a view change may discard them. So validation never changes the state. It
@@ -224,8 +224,8 @@ export class ChainState {
     return validUntil === height;
   }
 
-  /** [SES-11] True if the session table is full, and fillers can make the blocks that let sessions expire. */
-  get needsFillers(): boolean {
+  /** [SES-11] True if the session table is full, and no-ops can make the blocks that let sessions expire. */
+  get needsNoOps(): boolean {
     return this.#sessions.isFull;
   }
 

@@ -10,7 +10,7 @@
 //   - A vote is a pledge, so it leaves only after the state's chunks are durable. An honest signer can therefore serve
 //     the state that it has signed.
 //   - If a quorum signs another state than this replica has computed, this replica is broken, and the step throws.
-//   - Each member has one vote at a height. A second, different vote is evidence (proof of equivocation).
+//   - Each member has one vote at a height. A second, different vote is evidence.
 //   - The stable height never falls. Proposers stay within four intervals above it (PBFT-PP-7).
 //
 // Example: with an interval of 64, each of four replicas votes after it has decided block 128. When a replica has three

@@ -1,4 +1,4 @@
-// The table of client sessions, which orders each bundle (list of transactions) at most once, and keeps each client's
+// The table of client sessions, which orders each bundle at most once, and keeps each client's
 // order. chain-state.ts applies the rules, and this file stores and encodes the table.
 //
 // A client that gets no answer sends its bundle again, perhaps to another member. So a bundle names a session, which is

@@ -19,7 +19,7 @@ import type { CheckpointCertificate } from '../wire/replica-messages.ts';
 import type { ChainState, Extension } from './chain-state.ts';
 import { type Checkpoints, checkpointOf, logTreeOf } from './checkpoints.ts';
 import { endsBetween } from './grants.ts';
-import type { Pool } from './pool.ts';
+import type { Mempool } from './mempool.ts';
 import type { SendQueue } from './send-queue.ts';
 
 export interface DeliveryHost {
@@ -27,7 +27,7 @@ export interface DeliveryHost {
   readonly parameters: Parameters;
   readonly chainState: ChainState;
   readonly chain: readonly Extension[];
-  readonly pool: Pool;
+  readonly mempool: Mempool;
   /** Absent at an observer. */
   readonly queue?: SendQueue;
   readonly checkpoints: Checkpoints;
@@ -35,7 +35,7 @@ export interface DeliveryHost {
 }
 
 /**
- * Makes a decided block the head, records and delivers it, and removes its bundles from the pool. The block's bytes
+ * Makes a decided block the head, records and delivers it, and removes its bundles from the mempool. The block's bytes
  * must be in the log or among the records. If a checkpoint is due, the caller takes it.
  */
 export function deliver(s: DeliveryHost, extension: Extension, certificate: Certificate | null): void {
@@ -52,21 +52,21 @@ export function deliver(s: DeliveryHost, extension: Extension, certificate: Cert
   if (isFrontierKept(s.chainState.height)) s.out.records.push(logTreeOf(s.chainState));
   if (s.queue?.sent.size) for (const { digest } of block.bundles) s.queue.sent.delete(hexOf(digest));
   s.out.deliver.push({ block, certificate });
-  s.out.admissions.push(...s.pool.settle(block.bundles, s.now));
+  s.out.admissions.push(...s.mempool.settle(block.bundles, s.now));
   // [GRANT-7] The clients of these bundles learn at once that they have no grant.
-  if (endsGrant || extension.grants !== null) s.out.admissions.push(...s.pool.sweep(s.chainState, s.chain));
+  if (endsGrant || extension.grants !== null) s.out.admissions.push(...s.mempool.sweep(s.chainState, s.chain));
 }
 
 /** [REQ-3] Periodically drops and reports the bundles that can no longer be ordered. */
 export function sweep(s: DeliveryHost & { sweptAt: Millis }): void {
   if (s.now - s.sweptAt < s.parameters.viewTimeoutMs) return;
   s.sweptAt = s.now;
-  s.out.admissions.push(...s.pool.sweep(s.chainState, s.chain), ...s.pool.sweepEarly(s));
+  s.out.admissions.push(...s.mempool.sweep(s.chainState, s.chain), ...s.mempool.sweepEarly(s));
 }
 
 interface EndingHost {
   readonly chainState: ChainState;
-  readonly pool: Pool;
+  readonly mempool: Mempool;
   readonly out: { readonly records: LogRecord[]; ended: EpochEnd | null };
 }
 
@@ -86,7 +86,7 @@ export function endEpoch(
   s.out.ended = {
     next,
     proof: { headerBytes, certificate, control },
-    waiting: [...s.pool.waiting()],
+    waiting: [...s.mempool.waiting()],
     ...(endsQuarantine && { endsQuarantine }),
   };
 }

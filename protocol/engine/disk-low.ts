@@ -8,22 +8,22 @@
 import type { ReplicaId } from '../base/types.ts';
 import type { Explanation } from '../explanation.ts';
 import type { Status } from '../wire/replica-messages.ts';
-import type { Pool } from './pool.ts';
+import type { Mempool } from './mempool.ts';
 
 interface DiskHost {
   readonly self: ReplicaId;
   readonly diskLow: boolean;
   readonly peers: ReadonlyMap<ReplicaId, { readonly connected: boolean; readonly status: Status | null }>;
   readonly quorums: { readonly f: number };
-  readonly pool: Pool;
+  readonly mempool: Mempool;
   mayPropose: boolean;
 }
 
-/** [DISK-2] While f+1 members report low disks, the pool admits and offers only control and grant transactions. */
+/** [DISK-2] While f+1 members report low disks, the mempool admits and offers only control and grant transactions. */
 export function heedDisks(s: DiskHost): void {
   const areTooManyLow = lowDisks(s).length > s.quorums.f;
-  if (s.pool.controlOnly === areTooManyLow) return;
-  s.pool.controlOnly = areTooManyLow;
+  if (s.mempool.controlOnly === areTooManyLow) return;
+  s.mempool.controlOnly = areTooManyLow;
   s.mayPropose = true;
 }
 

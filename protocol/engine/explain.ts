@@ -11,7 +11,7 @@ import type { Block } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import type { BundleExplanation, Explanation } from '../explanation.ts';
 import { explainDisks } from './disk-low.ts';
-import { costOf } from './pool-limits.ts';
+import { costOf } from './mempool-limits.ts';
 import { forwardedAt } from './send-queue.ts';
 import type { SharedState } from './state.ts';
 
@@ -39,7 +39,7 @@ export function findTransaction(
 
 /**
  * Returns the progress of a bundle, given its digest or that of one of its transactions.
- * Looks in these undecided blocks and in the pool, and for a transaction also in the `others`.
+ * Looks in these undecided blocks and in the mempool, and for a transaction also in the `others`.
  */
 export function explainBundle(
   s: SharedState,
@@ -48,19 +48,21 @@ export function explainBundle(
   others: readonly SignedBundle[] = [],
 ): BundleExplanation {
   const proposed = blocks.flatMap(({ bundles }) => bundles);
-  const named = s.pool.get(digest) ?? proposed.find((each) => equalBytes(each.digest, digest));
-  const holder = named ? undefined : findTransaction(s.sha256, [...proposed, ...s.pool.waiting(), ...others], digest);
+  const named = s.mempool.get(digest) ?? proposed.find((each) => equalBytes(each.digest, digest));
+  const holder = named
+    ? undefined
+    : findTransaction(s.sha256, [...proposed, ...s.mempool.waiting(), ...others], digest);
   const bundle = named ?? holder?.bundle;
-  if (bundle === undefined) return { digest: null, transaction: null, height: null, pool: null };
+  if (bundle === undefined) return { digest: null, transaction: null, height: null, mempool: null };
   const block = blocks.find(({ bundles }) => bundles.some((each) => equalBytes(each.digest, bundle.digest)));
-  const position = s.pool.position(bundle.digest);
+  const position = s.mempool.position(bundle.digest);
   const { session, sequence, validUntil } = bundle;
   const nextSequence = s.chainState.nextSequence(s.chain, bundle, plus.height(s.chainState.height, 1));
   return {
     digest: bundle.digest,
     transaction: holder?.transaction ?? null,
     height: block?.header.height ?? null,
-    pool: position
+    mempool: position
       ? { ...position, forwardedAt: forwardedAt(s, bundle), session, sequence, nextSequence, validUntil }
       : null,
   };
@@ -83,7 +85,7 @@ export function explainShared(s: SharedState, view: View, votesOf: VotesOf = () 
     hash: s.chainState.head.hash,
     stable: s.checkpoints.stableHeight,
     highestSeen: asHeight(Math.max(s.chainState.height, s.catchUp.believed(s))),
-    pool: { bundles: s.pool.bundles, bytes: s.pool.bytes },
+    mempool: { bundles: s.mempool.bundles, bytes: s.mempool.bytes },
     baseTimeoutMs: s.parameters.viewTimeoutMs,
     quorum: s.quorums.quorum,
     window: s.parameters.window,

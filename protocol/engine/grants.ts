@@ -1,5 +1,5 @@
-// The grants after a block: the allowlist of a closed chain (permissioned network). chain-state.ts asks `accessProblem`
-// for each bundle of a block, and the pool asks at admission.
+// The grants after a block: the allowlist of a permissioned chain. chain-state.ts asks `accessProblem`
+// for each bundle of a block, and the mempool asks at admission.
 //
 // The epoch's document names the issuers. Each issuer has its own list, which it changes with signed grant
 // transactions. A rising serial number prevents their replay. A client may submit while any list has a grant for it
@@ -14,13 +14,14 @@
 //   - With rising serials, a revocation needs no lasting record. Gaps are allowed, so an offline issuer can use its
 //     clock. Such an issuer hears of no epoch change, so its signatures count for as long as it stays. Only a recovery
 //     can lose serials, and so only a recovery voids those signatures.
-//   - The parent block decides, because the pool knows the parent. So a primary and its backups agree on what is owed.
+//   - The parent block decides, because the mempool knows the parent. So a primary and its backups agree on what is
+//     owed.
 //   - The lists are in chunk 0, because a new chunk would change the state digest of every open chain. Every checkpoint
 //     writes all lists, at most 585 KiB.
 //   - A grant for a member would need an issuer to begin, and would outlast the membership. A second key in the epoch
 //     would need a place in every founding, rotation and recovery, and the same process would hold both keys.
 //   - A suspension belongs to the member, because one operator alone can replace its key. A suspended member keeps its
-//     fillers, because its quarantine must still end.
+//     no-ops, because its quarantine must still end.
 //
 // The grants are an immutable value. Blocks that change no grant share one value, and discarding a block needs no undo.
 
@@ -31,7 +32,7 @@ import type { Bundle } from '../chain/bundle.ts';
 import { type Grant, type GrantChange, grantIn, isGrant, ROW_BYTES, readRow, writeRow } from '../chain/grant.ts';
 import { isControl } from '../epoch/control.ts';
 import type { EpochDocument } from '../epoch/document.ts';
-import { isMemberFiller } from './filler.ts';
+import { isMemberNoOp } from './no-op.ts';
 
 /** With 16 issuers, the lists take at most 585 KiB of a state chunk. */
 export const ISSUER_GRANTS_MAX = 512;
@@ -111,9 +112,7 @@ export function accessProblem(
     return isValid ? null : 'grant-refused';
   }
   const isGranted = grantAt(lists, bundle.client, parent.time) !== null;
-  return mayWrite(document, bundle, isGranted) || isMemberFiller(bundle, document, parent.height)
-    ? null
-    : 'not-granted';
+  return mayWrite(document, bundle, isGranted) || isMemberNoOp(bundle, document, parent.height) ? null : 'not-granted';
 }
 
 /** [GRANT-5] [GRANT-6] [GRANT-11] True if the client may write. For a member's key, only the epoch decides. */

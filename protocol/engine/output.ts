@@ -2,7 +2,7 @@
 // `s.out`, and shell.ts replaces the output after each step.
 //
 // `say` is for messages that may leave at once. `pledge` is for messages that bind this replica, which leave only after
-// a durable write. The types keep the two apart. In quarantine (non-voting recovery) the output drops every pledge, so
+// a durable write. The types keep the two apart. In quarantine the output drops every pledge, so
 // no rule can vote by mistake.
 
 import type { Certificate } from '../base/certificate.ts';

@@ -13,7 +13,7 @@
 // time and disk space.
 //
 // Example: four members, a window of 8, and a round of 210 ms. Seven blocks are undecided, and one leaves every 30 ms.
-// A bundle (list of transactions) waits for 15 ms on average. If the proposer's event loop is 20 ms late, the gap is
+// A bundle waits for 15 ms on average. If the proposer's event loop is 20 ms late, the gap is
 // 80 ms.
 
 import { ROUND_TRIP_MS_MAX } from './paths.ts';

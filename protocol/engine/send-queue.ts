@@ -1,8 +1,8 @@
 // The pooled bundles that have not left this member yet, and how they form batches (REQ-1, REQ-4). A bundle is a
-// client's signed list of transactions, and the pool is the mempool. pbft/broadcast.ts sends each batch to all members,
-// and crash/forward.ts sends it to the leader.
+// client's signed list of transactions, and the mempool is the mempool. pbft/broadcast.ts sends each batch to all
+// members, and crash/forward.ts sends it to the leader.
 //
-//   pool ──▶ waiting ──the send window has room──▶ sent ──▶ decided, or dropped from the pool
+//   mempool ──▶ waiting ──the send window has room──▶ sent ──▶ decided, or dropped from the mempool
 //
 // Signed changes and grants leave first. Otherwise the oldest bundle alternates with the clients in turn, so that
 // neither a busy client nor a crowd of small ones can starve the other.
@@ -72,14 +72,14 @@ export function enqueue({ queue }: SharedState, bundle: SignedBundle): void {
   else own.push(digest);
 }
 
-/** [REQ-4] Returns the next bundle to leave, and drops those before it that have left the pool. */
-export function nextToLeave({ queue, pool }: SharedState): SignedBundle | undefined {
+/** [REQ-4] Returns the next bundle to leave, and drops those before it that have left the mempool. */
+export function nextToLeave({ queue, mempool }: SharedState): SignedBundle | undefined {
   const { urgent, waiting, clients } = queue;
   while (urgent.length + waiting.size > 0) {
     // If nothing is urgent, a bundle waits, and no client's list is empty.
     const [digest] = queue.isOldestNext ? waiting.keys() : (clients.values().next().value ?? []);
     const bundle = urgent[0] ?? waiting.get(digest!)!;
-    if (pool.has(bundle.digest)) return bundle;
+    if (mempool.has(bundle.digest)) return bundle;
     take(queue, bundle);
   }
   return undefined;
@@ -116,8 +116,8 @@ export function takeBatch(s: SharedState, filled: number, blocksMax: number): Si
     blocks += blockShareOf(s, bundle);
     if (bundles.length > 0 && (bytes > batchBytesMax(s) || blocks > blocksMax)) break;
     take(queue, bundle);
-    // [LINK-40] Early bundles may never be ordered, so they leave room for the others. The pool reports them again.
-    if (filled >= SHARE_PART.early && s.pool.isEarly(bundle.digest)) continue;
+    // [LINK-40] Early bundles may never be ordered, so they leave room for the others. The mempool reports them again.
+    if (filled >= SHARE_PART.early && s.mempool.isEarly(bundle.digest)) continue;
     bundles.push(bundle);
     queue.sent.set(hexOf(bundle.digest), { bundle, at: s.now });
   }

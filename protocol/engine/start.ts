@@ -1,9 +1,8 @@
 // The arguments of a core's constructor. `CoreOptions` says which member of which epoch the core is, and `CoreRecovery`
 // holds what has survived from before.
 //
-// A core reads no files, so the caller passes the contents of two: the log, and the file of the vote guard (double-sign
-// protection). The two are written in parallel, so after a crash either may be ahead. Each protocol reconciles them in
-// its constructor.
+// A core reads no files, so the caller passes the contents of two: the log, and the file of the vote guard. The two are
+// written in parallel, so after a crash either may be ahead. Each protocol reconciles them in its constructor.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Sha256 } from '../../crypto/provider.ts';

@@ -26,10 +26,10 @@ import { UplinkBudget } from './budget.ts';
 import type { CatchUp } from './catch-up.ts';
 import type { ChainState, Extension } from './chain-state.ts';
 import { Checkpoints } from './checkpoints.ts';
+import { Mempool } from './mempool.ts';
 import { CoreOutput } from './output.ts';
 import { Pacing } from './pacing.ts';
 import { Paths } from './paths.ts';
-import { Pool } from './pool.ts';
 import { SendQueue } from './send-queue.ts';
 import { noStalls } from './stalls.ts';
 import { type CoreOptions, startOf } from './start.ts';
@@ -72,7 +72,7 @@ export interface SharedState {
   readonly headCertificate: Certificate | null;
   readonly chain: readonly Extension[];
   readonly peers: ReadonlyMap<ReplicaId, SharedPeer>;
-  readonly pool: Pool;
+  readonly mempool: Mempool;
   readonly queue: SendQueue;
   readonly paths: Paths;
   readonly budget: UplinkBudget;
@@ -120,7 +120,7 @@ export function newSharedState(options: CoreOptions, inherited: ChainState | nul
     headCertificate: null,
     chain: [],
     peers: new Map(),
-    pool: new Pool(),
+    mempool: new Mempool(),
     queue: new SendQueue(),
     paths: new Paths(),
     budget: new UplinkBudget(),

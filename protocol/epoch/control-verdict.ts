@@ -1,4 +1,4 @@
-// Checks the control transaction in a bundle before a core receives the bundle. A stranger (an unauthenticated client)
+// Checks the control transaction in a bundle before a core receives the bundle. A stranger
 // can put thousands of signatures and new keys into one frame, so the order of the checks bounds the cost of an attack:
 //   1. The form, the epoch, and whether the named signers are operators. This needs no signature check.
 //   2. The operators' signatures. A stranger's transaction fails at the first one.

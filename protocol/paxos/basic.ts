@@ -146,7 +146,7 @@ export class BasicPaxos extends CrashCore {
     if (this.#proposer.phase !== 'idle' || s.now < this.#restsUntil || !this.active) return;
     if (this.#slot > s.checkpoints.anchorHeight + PROPOSED_INTERVALS * s.parameters.checkpointInterval) return;
     const isAbandoned = this.#acceptor.open > 0 && s.now - s.decidedAt > s.parameters.viewTimeoutMs;
-    if (!isAbandoned && s.pool.pick([], s.chainState, s.parameters).length === 0) return;
+    if (!isAbandoned && s.mempool.pick([], s.chainState, s.parameters).length === 0) return;
     const ballot = ownBallotAbove(Math.max(this.#seen, this.#acceptor.promised), s.self, this.members); // PXS-P-1
     this.#seen = ballot;
     this.#begunAt = s.now;
@@ -155,7 +155,7 @@ export class BasicPaxos extends CrashCore {
     assert(this.#acceptor.prepare(s, ballot, s.self), 'a number above all that were promised');
   }
 
-  /** [PXS-P-2] Phase 2a: proposes the value that the promises require, or else bundles from the pool. */
+  /** [PXS-P-2] Phase 2a: proposes the value that the promises require, or else bundles from the mempool. */
   #proposeValue(): void {
     const { s } = this;
     const { bounds } = this.#proposer;

@@ -1,4 +1,4 @@
-// Fast Paxos: Lamport (2006). It extends Multi-Paxos (multi.ts), in which a follower's bundle (list of transactions)
+// Fast Paxos: Lamport (2006). It extends Multi-Paxos (multi.ts), in which a follower's bundle
 // must first travel to the leader. Here the leader can *open* its ballot. Every replica then sends its values directly
 // to the acceptors, which saves one message delay.
 //
@@ -24,7 +24,7 @@
 //
 // Example: of five replicas, four are a fast quorum. The leader sees two acceptances of A and one of B for slot 7. With
 // the two unseen acceptors A may have four, but B has three at most. So the leader proposes A. The bundles of B stay in
-// their replica's pool (mempool), and go into a later slot.
+// their replica's mempool, and go into a later slot.
 
 import { toHex } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
@@ -165,7 +165,9 @@ export class FastPaxos extends MultiPaxos {
     }
   }
 
-  /** Updates `s.chain` to the blocks that the accepted values would become. The pool picks bundles on top of these. */
+  /**
+   * Updates `s.chain` to the blocks that the accepted values would become. The mempool picks bundles on top of these.
+   */
   #followAccepted(): void {
     const { s } = this;
     const at = (index: number) => this.acceptor.acceptedIn(asHeight(s.chainState.height + 1 + index))?.value;

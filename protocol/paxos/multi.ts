@@ -4,7 +4,7 @@
 //
 // Basic Paxos needs both phases for each slot, and its proposers preempt each other. But phase 1 does not depend on the
 // value. So one replica, the leader, runs phase 1 once for all open slots. From then on it needs only phase 2, for many
-// slots at a time. The other replicas forward their bundles (lists of transactions) to the leader.
+// slots at a time. The other replicas forward their bundles to the leader.
 //
 //   follower ──a majority has no leader──▶ preparing ──a majority has promised──▶ leading: bound, then free
 //      ▲                                       │                                     │
@@ -423,7 +423,7 @@ export class MultiPaxos extends CrashCore {
     if (this.acceptor.accept(this.s, ballot, value) === 'passed') this.#resign();
   }
 
-  /** [PXS-M-5] Proposes bundles from the pool in as many slots as the window allows. */
+  /** [PXS-M-5] Proposes bundles from the mempool in as many slots as the window allows. */
   protected propose(): void {
     const { s } = this;
     if (!this.isFree) return;

@@ -1,4 +1,4 @@
-// Finds evidence (proof of equivocation): two conflicting statements that one key has signed. verify/conflict.ts
+// Finds evidence: two conflicting statements that one key has signed. verify/conflict.ts
 // defines a conflict. The other files of this folder call these functions for each vote, certificate and view-change.
 //
 // A replica keeps no history of all messages. It compares each new message with those that it still holds, which
@@ -29,8 +29,8 @@ import { connectedPeers } from '../engine/paths.ts';
 import { denies } from '../verify/conflict.ts';
 import { encodePayload } from '../wire/codec.ts';
 import type {
+  CompactBlock,
   NewView,
-  Outline,
   PbftMessage,
   PrePrepare,
   ShownVotes,
@@ -163,9 +163,9 @@ function voteAsSigned(message: Vote, sender: ReplicaId, signature: Bytes) {
 }
 
 /** [PBFT-PP-5] Returns the prepare that a proposal's signature represents: a few bytes instead of a block. */
-export function voteOfProposal({ message, sender, signature }: Verified<PrePrepare | Outline>): Verified<Vote> {
+export function voteOfProposal({ message, sender, signature }: Verified<PrePrepare | CompactBlock>): Verified<Vote> {
   const { epoch, view } = message;
-  const { header, hash } = message.kind === 'outline' ? message : message.block;
+  const { header, hash } = message.kind === 'compact-block' ? message : message.block;
   const vote = { kind: 'prepare', epoch, view, height: header.height, hash } as const;
   return voteAsSigned(vote, sender, signature);
 }

@@ -46,7 +46,9 @@ import {
 } from './lanes.ts';
 import { AHEAD_BLOCKS, type PbftState, seesQuorum } from './state.ts';
 
-/** [LANE-2] The own lanes of all members together hold this many windows of blocks. A lane may always hold two blocks. */
+/**
+ * [LANE-2] The own lanes of all members together hold this many windows of blocks. A lane may always hold two blocks.
+ */
 const LANE_SIZE = { windowsOfAll: 4, blocksMin: 2 } as const;
 /** [LANE-2] A lane takes wanted batches until it has this many times its share. */
 const WANTED_SHARES = 4;
@@ -78,7 +80,7 @@ export function sendOwn(s: PbftState): void {
   const { lanes, queue, self } = s;
   const lane = laneOf(s, self);
   const blocksMax = Math.max(LANE_SIZE.blocksMin, (LANE_SIZE.windowsOfAll * s.parameters.window) / s.members.length);
-  for (const bundle of s.pool.takeFresh()) enqueue(s, bundle);
+  for (const bundle of s.mempool.takeFresh()) enqueue(s, bundle);
   while (nextToLeave(s) !== undefined && seesQuorum(s)) {
     const { filled, blocks } = sizeOf(s, self);
     if (blocks >= blocksMax && queue.urgent.length === 0) return;
@@ -187,7 +189,9 @@ export function onReport(s: PbftState, peer: ReplicaId, { held, passed, wanted }
   s.mayPropose ||= passed.length > 0;
 }
 
-/** [LANE-2] Returns the reports about a batch that the peer names. Forgets the peer's oldest name if it has too many. */
+/**
+ * [LANE-2] Returns the reports about a batch that the peer names. Forgets the peer's oldest name if it has too many.
+ */
 export function spreadOf(s: PbftState, name: BatchName, peer: ReplicaId): Spread {
   const { held, missing, all } = s.lanes;
   const batch = held.get(name);

@@ -91,7 +91,7 @@ export function noteCommitCertificate(s: PbftState, certificate: Certificate): v
 }
 
 /**
- * [PBFT-C-2] [PBFT-C-3] The only function that decides a block: updates the chain state, the log and the pool, and
+ * [PBFT-C-2] [PBFT-C-3] The only function that decides a block: updates the chain state, the log and the mempool, and
  * delivers the block. [PBFT-CU-4] Forgets all undecided state of the height, so this replica never votes there again.
  */
 export function decide(s: PbftState, extension: Extension, certificate: Certificate | null): void {
@@ -137,7 +137,7 @@ export function forgetUndecided(s: PbftState, height: Height): void {
   keepProposals(s, height);
   s.view.votes.forgetUpTo(height);
   for (const map of [s.view.proposals, s.view.proposed]) for (const at of map.keys()) if (at <= height) map.delete(at);
-  for (const map of [s.view.commitPledged, s.view.pledged, s.view.phases, s.view.outlines, s.view.sent])
+  for (const map of [s.view.commitPledged, s.view.pledged, s.view.phases, s.view.compactBlocks, s.view.sent])
     for (const at of map.keys()) if (at <= height) map.delete(at);
   for (const [key, { block }] of s.known) if (block.header.height <= height) s.known.delete(key);
 }

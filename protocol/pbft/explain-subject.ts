@@ -1,8 +1,8 @@
-// Reports the progress of one height or one bundle (list of transactions) at a PBFT replica, for `synod why`.
+// Reports the progress of one height or one bundle at a PBFT replica, for `synod why`.
 // These functions only read the state.
 //
-// They see only what the core holds: the pool, the undecided blocks, and the votes of the current view. For a decided
-// block or bundle the caller must ask the log.
+// They see only what the core holds: the mempool, the undecided blocks, and the votes of the current view. For a
+// decided block or bundle the caller must ask the log.
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import type { Hash, Height, ReplicaId } from '../base/types.ts';

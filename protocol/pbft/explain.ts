@@ -41,7 +41,7 @@ function phaseOf(s: PbftState): Explanation['phase'] {
   if (s.quarantine !== null) return 'quarantine';
   if (s.catchUp.active) return 'catching-up';
   if (s.view.mode === 'changing') return 'view-change';
-  return s.chain.length > 0 || s.view.base !== null || s.pool.bundles > 0 ? 'ordering' : 'idle';
+  return s.chain.length > 0 || s.view.base !== null || s.mempool.bundles > 0 ? 'ordering' : 'idle';
 }
 
 function clockOf(s: PbftState): ClockView {
@@ -124,7 +124,7 @@ function waitsInView(s: PbftState): Wait[] {
     const { height, voters } = checkpoint;
     waits.push(wait(s, { what: 'checkpoint', height, have: voters, need: quorum, since: s.decidedAt }));
   }
-  const { oldestAt } = s.pool;
+  const { oldestAt } = s.mempool;
   if (s.chain.length > 0 || s.view.base !== null || oldestAt === null || checkpoint !== null) return waits;
   if (!isPrimary(s)) {
     const since = latest(s.decidedAt, s.view.since, oldestAt);

@@ -30,14 +30,14 @@
 // node-0 and node-1 hold the batch, and wants it. They relay it, and pass it. Only then does the primary propose it.
 //
 // This file has the store and the clock. broadcast.ts has the reports and relays, propose.ts the primary's choice, and
-// outline.ts the backup's check.
+// compact-block.ts the backup's check.
 
 import { toHex } from '../../crypto/bytes.ts';
 import { LayoutWriter } from '../base/layout.ts';
 import { type Hex, hexOf, type Millis, type ReplicaId } from '../base/types.ts';
 import { hasExpired, type SignedBundle } from '../chain/bundle.ts';
+import { costOf } from '../engine/mempool-limits.ts';
 import { batchBytes, leastRate } from '../engine/paths.ts';
-import { costOf } from '../engine/pool-limits.ts';
 import { blockShareOf, enqueue, partOfShare } from '../engine/send-queue.ts';
 import { NAME_BYTES } from '../wire/limits.ts';
 import type { BatchName, BundleBatch, Verified } from '../wire/replica-messages.ts';
@@ -280,7 +280,9 @@ export function closeDecided(s: PbftState, bundles: readonly SignedBundle[]): vo
   timeLanes(s);
 }
 
-/** [LANE-9] Closes the bundles that no block can ever hold: they are expired, or will be before their number is free. */
+/**
+ * [LANE-9] Closes the bundles that no block can ever hold: they are expired, or will be before their number is free.
+ */
 function closeRuledOut({ chainState, queue }: PbftState, { open, bundles }: HeldBatch): void {
   for (const [digest, index] of open) {
     const bundle = bundles[index]!; // an index of the batch
@@ -324,7 +326,7 @@ export function sweepLanes(s: PbftState): void {
   }
   const isOrderable = drafting(s);
   for (const [digest, { bundle, at }] of lanes.parked) {
-    const isPooled = s.pool.has(bundle.digest);
+    const isPooled = s.mempool.has(bundle.digest);
     if (isPooled && !(isOlder(s, at, STUCK_TIMEOUTS.expected) && isOrderable(bundle))) continue;
     lanes.parked.delete(digest);
     s.queue.sent.delete(digest);
@@ -334,9 +336,9 @@ export function sweepLanes(s: PbftState): void {
 }
 
 /** Returns a function that tells whether blocks could hold a bundle, after those for which it has returned true. */
-function drafting({ chainState, pool }: PbftState): (bundle: SignedBundle) => boolean {
+function drafting({ chainState, mempool }: PbftState): (bundle: SignedBundle) => boolean {
   const tryNext = chainState.draft([], { isOneBlock: false });
-  return (bundle) => !pool.isPaused(bundle) && tryNext(bundle) === null;
+  return (bundle) => !mempool.isPaused(bundle) && tryNext(bundle) === null;
 }
 
 /** [LANE-9] Tries the due batches of a lane against the chain state. A batch without an orderable bundle is stuck. */

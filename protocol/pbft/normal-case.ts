@@ -8,7 +8,7 @@
 //   3. Commit. With a quorum of commits the block and its ancestors are *decided*. Enough honest replicas now have the
 //      lock, so every later view keeps the block.
 //
-// Messages arrive in any order. So `onPrePrepare`, `onOutline` and `onVote` only check and record a message. The
+// Messages arrive in any order. So `onPrePrepare`, `onCompactBlock` and `onVote` only check and record a message. The
 // functions under "moving on" then make all possible progress, and each step calls them.
 //
 // Invariants:
@@ -35,12 +35,12 @@ import type { BlockProblem } from '../engine/chain-state.ts';
 import { noteVotingTime } from '../engine/pacing.ts';
 import { busyMs, roundTrips } from '../engine/paths.ts';
 import { timeProblem } from '../engine/wall-clock.ts';
-import type { Outline, PbftMessage, PrePrepare, Verified, Vote } from '../wire/replica-messages.ts';
+import type { CompactBlock, PbftMessage, PrePrepare, Verified, Vote } from '../wire/replica-messages.ts';
 import { accuse, compareWithProposal, countedVote, voteOfProposal } from './accuse.ts';
 import { spreadOf, want } from './broadcast.ts';
 import { accept, decide, noteCommitCertificate } from './chain.ts';
+import { awaitsBodies, leadsToBase, takesWhole } from './compact-block.ts';
 import { baseOf } from './new-view.ts';
-import { awaitsBodies, leadsToBase, takesWhole } from './outline.ts';
 import {
   AHEAD_BLOCKS,
   acceptedAt,
@@ -78,19 +78,19 @@ export function onPrePrepare(s: PbftState, signed: Verified<PrePrepare>, isRebui
   if (!isRebuilt && !takesWhole(s, message.block)) return;
   // From now on this replica waits for something to be decided.
   if (!isWaiting(s)) s.movedAt = s.now;
-  s.view.outlines.delete(header.height);
+  s.view.compactBlocks.delete(header.height);
   s.view.proposed.set(header.height, signed);
   s.view.proposals.set(header.height, signed);
   count(s, voteOfProposal(signed)); // PBFT-PP-5
 }
 
-/** [LANE-7] Keeps an outline until its batches are here. Its signature counts as the primary's prepare at once. */
-export function onOutline(s: PbftState, signed: Verified<Outline>, from: ReplicaId): void {
+/** [LANE-7] Keeps a compact block until its batches are here. Its signature counts as the primary's prepare at once. */
+export function onCompactBlock(s: PbftState, signed: Verified<CompactBlock>, from: ReplicaId): void {
   const { message, sender } = signed;
   const { height } = message.header;
   const isEarlier = message.view < s.view.number;
   if ((isEarlier && !leadsToBase(s, message)) || height <= s.chainState.height) return;
-  // PBFT-PP-1. Any prepare has the signature of an outline, so the peer that brings it is to blame.
+  // PBFT-PP-1. Any prepare has the signature of a compact block, so the peer that brings it is to blame.
   if (sender !== primaryOf(s, message.view)) return s.out.refuse(from, message.kind, 'not-primary');
   if (message.view > s.view.number || s.view.mode !== 'active')
     return from === sender ? keepForLater(s, signed) : undefined;
@@ -99,11 +99,11 @@ export function onOutline(s: PbftState, signed: Verified<Outline>, from: Replica
     if (height > horizonOf(s)) return keepAhead(s, height, signed, from);
     onVote(s, voteOfProposal(signed));
   }
-  const pending = s.view.outlines.get(height) ?? { hash: message.hash, since: s.now, copies: new Map() };
+  const pending = s.view.compactBlocks.get(height) ?? { hash: message.hash, since: s.now, copies: new Map() };
   if (s.view.proposed.has(height) || pending.copies.has(from)) return;
   if (!isWaiting(s)) s.movedAt = s.now;
   pending.copies.set(from, signed);
-  s.view.outlines.set(height, pending);
+  s.view.compactBlocks.set(height, pending);
   for (const name of from === sender ? message.batches : []) {
     if (s.lanes.held.has(name)) continue;
     spreadOf(s, name, sender);
@@ -116,8 +116,10 @@ export function onOutline(s: PbftState, signed: Verified<Outline>, from: Replica
 const baseHeight = ({ view }: PbftState): number =>
   (view.newView && baseOf(view.newView.message)?.certificate.height) ?? 0;
 
-/** [LANE-10] Keeps a message from above the horizon. A replica that has waited for relays then needs no whole blocks. */
-function keepAhead(s: PbftState, height: Height, signed: Verified<Outline | Vote>, from: ReplicaId): void {
+/**
+ * [LANE-10] Keeps a message from above the horizon. A replica that has waited for relays then needs no whole blocks.
+ */
+function keepAhead(s: PbftState, height: Height, signed: Verified<CompactBlock | Vote>, from: ReplicaId): void {
   if (height > s.chainState.height + AHEAD_BLOCKS) return;
   s.view.ahead.set(height, (s.view.ahead.get(height) ?? new Map()).set(`${signed.kind} ${from}`, { signed, from }));
 }
@@ -128,7 +130,7 @@ export function takeAhead(s: PbftState): void {
     if (height > horizonOf(s)) continue;
     s.view.ahead.delete(height);
     for (const { signed, from } of kept.values())
-      if (signed.kind === 'outline') onOutline(s, signed, from);
+      if (signed.kind === 'compact-block') onCompactBlock(s, signed, from);
       else onVote(s, signed);
   }
 }
@@ -295,7 +297,7 @@ export function decideCovered(s: PbftState): void {
   // [LOG-22] The path to a view's base can be longer. Catch-up then brings the certificates in between.
   if (count > SEGMENT_MAX) return;
   for (const [index, extension] of s.chain.slice(0, count).entries()) {
-    // [GRANT-7] The later blocks stay in the chain, because the pool judges by their grants.
+    // [GRANT-7] The later blocks stay in the chain, because the mempool judges by their grants.
     s.chain.shift();
     decide(s, extension, index === count - 1 ? certificate : null);
   }
@@ -330,4 +332,4 @@ export function keepForLater(s: PbftState, signed: Verified<PbftMessage & { read
 }
 
 const isProposal = (signed: Verified<PbftMessage>): boolean =>
-  signed.kind === 'pre-prepare' || signed.kind === 'outline';
+  signed.kind === 'pre-prepare' || signed.kind === 'compact-block';

@@ -1,5 +1,5 @@
 // Stops a replica that finds a signature of its own key which it does not remember. Either the whole disk was rolled
-// back, or a second process has the key. After a rollback the log and the vote guard (double-sign protection) are old
+// back, or a second process has the key. After a rollback the log and the vote guard are old
 // but consistent, so only messages from peers can reveal it.
 //
 // The replica keeps upper bounds on the views and heights that it may have signed. chain.ts and new-view.ts compare

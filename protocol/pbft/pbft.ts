@@ -44,10 +44,10 @@
 //   view-change.ts, new-view.ts     leaving a view, and entering the next
 //   hard-state.ts, recover.ts       what survives a crash, and the restart
 //   suspicion.ts, timers.ts         when a primary is too slow; heartbeats and retransmission
-//   accuse.ts                       evidence (proof of equivocation)
+//   accuse.ts                       evidence
 //   quarantine.ts                   non-voting recovery after amnesia; own-signatures.ts detects amnesia
 //   lanes.ts, broadcast.ts          how bundles reach all members, and when the primary owes them
-//   outline.ts                      proposals that only name their bundles
+//   compact-block.ts                      proposals that only name their bundles
 //   placement.ts, geography.ts      moving the primary near the users
 //   reads.ts                        a member's part in a linearizable read
 //   wants.ts, explain.ts            which messages are worth verifying; what the replica waits for
@@ -75,6 +75,7 @@ import type { ReplicaMessage, ReplicaPledge, Verified } from '../wire/replica-me
 import { isOtherNewView, isOtherViewChange, onShownVotes, proofIn, show } from './accuse.ts';
 import { forgetPeer, hasRoomFor, onBatch, onReport, sendOwn } from './broadcast.ts';
 import { decideFetched, forgetUndecided, giveUpChain, noteCommitCertificate } from './chain.ts';
+import { awaitsBodies, noticeLacking, rebuildCompactBlocks, relayCompactBlocks } from './compact-block.ts';
 import { explain } from './explain.ts';
 import { explainHeight, explainUndecided } from './explain-subject.ts';
 import { drop, Lanes, nameOf } from './lanes.ts';
@@ -84,13 +85,12 @@ import {
   countTurnout,
   decideCovered,
   noticeCommitQuorums,
-  onOutline,
+  onCompactBlock,
   onPrePrepare,
   onVote,
   prepareAccepted,
   takeAhead,
 } from './normal-case.ts';
-import { awaitsBodies, noticeLacking, rebuildOutlines, relayOutlines } from './outline.ts';
 import { inheritPlacement, onDistance, Placement, remeasure, wantsDistance } from './placement.ts';
 import { propose } from './propose.ts';
 import { onFetchStanding, onReadmitted, onStanding } from './quarantine.ts';
@@ -157,7 +157,7 @@ export class Pbft extends Shell implements Core {
       reportEarly,
       advance,
       noticeLacking,
-      relayOutlines,
+      relayCompactBlocks,
       countTurnout,
       leaveSuspected,
       onTime,
@@ -229,8 +229,8 @@ export class Pbft extends Shell implements Core {
       case 'pre-prepare':
         if (sender === primaryOf(s, s.view.number)) s.primaryHeardAt = s.now;
         return onPrePrepare(s, signed);
-      case 'outline':
-        return onOutline(s, signed, via ?? sender);
+      case 'compact-block':
+        return onCompactBlock(s, signed, via ?? sender);
       case 'batch':
         // [PBFT-HB-1] Batches use the other connection, so they arrive while TCP repeats a lost heartbeat.
         if (via === undefined && sender === this.primary && this.peer(sender).status?.active) s.primaryHeardAt = s.now;
@@ -320,7 +320,7 @@ export class Pbft extends Shell implements Core {
       case 'commit':
         return wantsVote(s, message, sender, others);
       case 'pre-prepare':
-      case 'outline':
+      case 'compact-block':
         return wantsProposal(s, message);
       case 'batch':
         return message.bundles.length === 0 || hasRoomFor(s, sender, nameOf(s, sender, message), false);
@@ -400,7 +400,7 @@ const tick = (s: PbftState): void =>
 /** Reaches the base, accepts proposals, prepares and decides, as far as possible. */
 function advance(s: PbftState): void {
   takeAhead(s);
-  for (const signed of rebuildOutlines(s)) onPrePrepare(s, signed, true);
+  for (const signed of rebuildCompactBlocks(s)) onPrePrepare(s, signed, true);
   if (s.view.mode === 'active') {
     reachBase(s);
     if (s.view.base === null) acceptProposals(s);
@@ -464,5 +464,5 @@ function installState(s: PbftState, state: CheckpointState): void {
   forgetUndecided(s, certificate.height);
   s.decidedAt = s.now;
   s.mayPropose = true;
-  s.out.admissions.push(...s.pool.sweep(s.chainState));
+  s.out.admissions.push(...s.mempool.sweep(s.chainState));
 }

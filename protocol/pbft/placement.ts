@@ -1,4 +1,4 @@
-// Moves the lead to a member that is near the users (PLACE-1 to PLACE-5). Every bundle (list of transactions) travels
+// Moves the lead to a member that is near the users (PLACE-1 to PLACE-5). Every bundle travels
 // through the primary, so a far primary slows every receipt. geography.ts has the arithmetic. A move is an ordinary
 // view change, so agreement does not depend on this file.
 //

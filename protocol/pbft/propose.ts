@@ -1,13 +1,13 @@
 // The primary's part: which bundles go into the next block, and when the block leaves (PBFT-PP-2, LANE-6, PACE-3). A
 // bundle is a client's signed list of transactions. `propose` is the last rule of each step.
 //
-// A primary proposes only after its vote guard (double-sign protection) has recorded that it leads the view. After a
+// A primary proposes only after its vote guard has recorded that it leads the view. After a
 // restart it never leads that view again. So a proposal can leave at once, without waiting for a write, and still never
 // has a rival.
 //
 // The lanes (lanes.ts) get equal shares of each block, and take turns in being first. A lane offers its settled
 // batches, and unsettled ones within its credit. Each bundle is tried against the chain state, so the block is always
-// valid. The proposal travels as an outline, which only names the bundles (outline.ts).
+// valid. The proposal travels as a compact block, which only names the bundles (compact-block.ts).
 
 import { PROPOSED_INTERVALS } from '../base/bounds.ts';
 import { asReplicaId, hexOf, plus, type ReplicaId } from '../base/types.ts';
@@ -18,7 +18,7 @@ import { BLOCK_OPENINGS_MAX, sessionKey } from '../engine/client-sessions.ts';
 import { isSmallBlockDue } from '../engine/pacing.ts';
 import { bareTripMs, wasFull } from '../engine/paths.ts';
 import { blockClock } from '../engine/wall-clock.ts';
-import type { Outline } from '../wire/replica-messages.ts';
+import type { CompactBlock } from '../wire/replica-messages.ts';
 import { isSomeoneFull, paced } from './broadcast.ts';
 import { accept, NEAR } from './chain.ts';
 import {
@@ -35,7 +35,7 @@ import { type PbftState, tip } from './state.ts';
 
 /** A round is three messages: the proposal, the prepares and the commits. */
 const TRIPS_PER_ROUND = 1.5;
-/** [PACE-6] The bytes of an outline and a commit on the uplink. */
+/** [PACE-6] The bytes of a compact block and a commit on the uplink. */
 const BLOCK_BYTES = 830;
 
 /** The bundles of the next block. */
@@ -68,13 +68,17 @@ export function propose(s: PbftState): void {
     s.pacing.proposedAt = s.now;
     view.pacedAt = paced(s, view.pacedAt, BLOCK_BYTES, wasFull(s, 1) ? 1 / 8 : 1 / 4);
     accept(s, extension, { broadcast: false });
-    view.sent.set(height, outlineFor(s, extension.block, bundles));
+    view.sent.set(height, compactBlockFor(s, extension.block, bundles));
     sayProposal(s, extension.block, 'all');
   }
 }
 
-/** Returns the content of a block's outline. [EPO-8] A control transaction may have pushed chosen bundles out. */
-function outlineFor(s: PbftState, block: Block, chosen: Choice['bundles']): Pick<Outline, 'batches' | 'picks'> {
+/** Returns the content of a block's compact block. [EPO-8] A control transaction may have pushed chosen bundles out. */
+function compactBlockFor(
+  s: PbftState,
+  block: Block,
+  chosen: Choice['bundles'],
+): Pick<CompactBlock, 'batches' | 'picks'> {
   const offsets = new Map<HeldBatch, number>();
   let count = 0;
   const picks = block.bundles.map((bundle) => {
@@ -88,7 +92,10 @@ function outlineFor(s: PbftState, block: Block, chosen: Choice['bundles']): Pick
   return { batches: [...offsets.keys()].map(({ name }) => name), picks };
 }
 
-/** [PACE-3] [PACE-6] True if a small block may leave now. Near members save votes by waiting, and far ones would lose a round. */
+/**
+ * [PACE-3] [PACE-6] True if a small block may leave now. Near members save votes by waiting, and far ones would lose a
+ * round.
+ */
 function maySendSmall(s: PbftState): boolean {
   return isSmallBlockDue(s, {
     eagerDepth: s.view.nearRounds >= NEAR.rounds ? 1 : 2,
@@ -134,7 +141,7 @@ function choose(s: PbftState): Choice {
       choice.share = 1;
       return false;
     }
-    const problem = s.pool.isPaused(bundle) ? 'disk-low' : tryNext(bundle);
+    const problem = s.mempool.isPaused(bundle) ? 'disk-low' : tryNext(bundle);
     // Its check is expensive, so it is not repeated before the next heartbeat.
     if (problem === 'block-control') s.view.refused.add(hexOf(bundle.digest));
     if (problem === 'block-bundle-out-of-sequence')
@@ -163,10 +170,10 @@ function choose(s: PbftState): Choice {
   return choice;
 }
 
-/** Sends the outline of a block, if this replica has proposed the block in this view. Returns true if it has. */
+/** Sends the compact block of a block, if this replica has proposed the block in this view. Returns true if it has. */
 export function sayProposal(s: PbftState, block: Block, to: 'all' | ReplicaId): boolean {
-  const outline = s.view.sent.get(block.header.height);
-  if (outline !== undefined)
-    s.out.say(to, { kind: 'pre-prepare', epoch: s.epoch, view: s.view.number, block, outline });
-  return outline !== undefined;
+  const compactBlock = s.view.sent.get(block.header.height);
+  if (compactBlock !== undefined)
+    s.out.say(to, { kind: 'pre-prepare', epoch: s.epoch, view: s.view.number, block, compactBlock });
+  return compactBlock !== undefined;
 }

@@ -10,7 +10,7 @@
 //      bound and the view of that decision are the *terms* of its return (REC-4).
 //   3. Waiting for a view. The replica's status asks for a view above the terms, and the others change the view for it.
 //      The replica sends no view-change itself, because it may have sent a different one before (REC-5).
-//   4. Readmission. The vote guard (double-sign protection) records the terms, and takes the prepared certificate as
+//   4. Readmission. The vote guard records the terms, and takes the prepared certificate as
 //      the lock. Then the replica votes again.
 //
 // Invariants:

@@ -2,7 +2,7 @@
 // protocols share (engine/state.ts). view.ts holds the fields that end with a view.
 //
 // The state is not durable. Only the log's records, among them the hard state (hard-state.ts), and the file of the vote
-// guard (double-sign protection) survive a crash.
+// guard survive a crash.
 //
 // Three heights are easily confused. `chainState.height` is the last decided block, and `tip` is the last accepted one.
 // `headCertificate` is the highest block known to be decided anywhere, which may be missing here.
@@ -16,7 +16,7 @@ import { newPeer, type SharedPeer, type SharedState } from '../engine/state.ts';
 import type { Turnout } from '../engine/turnout.ts';
 import type { Tally } from '../engine/votes.ts';
 import { primaryIn } from '../epoch/document.ts';
-import type { Outline, PbftMessage, ShownVotes, Verified, ViewChange } from '../wire/replica-messages.ts';
+import type { CompactBlock, PbftMessage, ShownVotes, Verified, ViewChange } from '../wire/replica-messages.ts';
 import type { Lanes } from './lanes.ts';
 import type { OwnSignatures } from './own-signatures.ts';
 import type { Placement } from './placement.ts';
@@ -50,11 +50,13 @@ export interface PbftState extends SharedState {
   // ---- undecided
   /**
    * Accepted in this view, by rising height from the decided head + 1, each extending the one before.
-   * The pool reads it here, in every protocol.
+   * The mempool reads it here, in every protocol.
    */
   chain: Extension[];
-  /** [LANE-10] The latest correct outlines, by height. Those of earlier views lie at or below this view's base. */
-  readonly rebuilt: Map<number, Verified<Outline>>;
+  /**
+   * [LANE-10] The latest correct compact blocks, by height. Those of earlier views lie at or below this view's base.
+   */
+  readonly rebuilt: Map<number, Verified<CompactBlock>>;
   /** [ACC-5] The primaries' prepares at the latest positions that were decided or left, oldest first. */
   proposedBefore: readonly ShownVotes[];
   /** The highest prepared certificate ever held, by view, then height. The guard's file holds it. Never goes back. */
@@ -79,7 +81,7 @@ export interface PbftState extends SharedState {
   /** Messages of views this replica has not entered yet, by sender. */
   readonly early: Map<ReplicaId, Verified<PbftMessage>[]>;
 
-  // ---- pool and timers
+  // ---- mempool and timers
   readonly suspicion: Suspicion;
   readonly placement: Placement;
   readonly lanes: Lanes;
@@ -132,7 +134,7 @@ export function isWaiting({ chain, view, chainState, headCertificate }: PbftStat
     chainState.height + chain.length,
     view.base?.certificate.height ?? 0,
     ...view.proposals.keys(),
-    ...view.outlines.keys(),
+    ...view.compactBlocks.keys(),
   ];
   return Math.max(...heights) > Math.max(chainState.height, headCertificate?.height ?? 0);
 }
@@ -140,7 +142,7 @@ export function isWaiting({ chain, view, chainState, headCertificate }: PbftStat
 /** Votes and proposals above this height are ignored, which bounds their memory. */
 export const horizonOf = (s: PbftState): Height => horizonAbove(s.chainState.height, s.parameters);
 
-/** [LANE-10] A replica that is at most this many blocks behind keeps the outlines and votes for later. */
+/** [LANE-10] A replica that is at most this many blocks behind keeps the compact blocks and votes for later. */
 export const AHEAD_BLOCKS = 256;
 
 /** True if this replica and its connected peers form a quorum. Timers that blame others run only then. */

@@ -185,7 +185,7 @@ function faultOf(s: PbftState): string | null {
   const overMs = stillMs - timeout - suspicion.allowedMs;
   if (overMs <= 0) return null;
   const awaitsRelays =
-    [...view.outlines.values()].some(({ copies }) => [...copies.values()].some((copy) => copy !== null)) ||
+    [...view.compactBlocks.values()].some(({ copies }) => [...copies.values()].some((copy) => copy !== null)) ||
     allBatches(s).some(({ orderedAt, wanters }) => orderedAt !== null && wanters.size > 0);
   return awaitsRelays && overMs <= RELAY_TIMEOUTS * s.parameters.viewTimeoutMs
     ? null

@@ -23,7 +23,7 @@ import { isPrimary, isWaiting, type PbftPeer, type PbftState, primaryOf, seesQuo
 import { noteProgress, timeoutOf } from './suspicion.ts';
 import { askForNewView, startViewChange } from './view-change.ts';
 
-/** The bytes of a status without its report, on the uplink, and about the payload of an outline. */
+/** The bytes of a status without its report, on the uplink, and about the payload of a compact block. */
 const SMALL_BYTES = 330;
 
 export function onTime(s: PbftState): void {
@@ -50,9 +50,16 @@ function withReport(
   { held, passed, wanted }: ReportedNames,
   newViewFrom: ReplicaId | null = null,
 ): Status {
-  const report = { held, passed, wanted, wasFull: wasFull(s), lacksOutlines: s.now < s.view.lackingUntil, newViewFrom };
+  const report = {
+    held,
+    passed,
+    wanted,
+    wasFull: wasFull(s),
+    lacksCompactBlocks: s.now < s.view.lackingUntil,
+    newViewFrom,
+  };
   const isEmpty = held.length + passed.length + wanted.length === 0 && newViewFrom === null;
-  return isEmpty && !report.wasFull && !report.lacksOutlines ? statusOf(s) : { ...statusOf(s), report };
+  return isEmpty && !report.wasFull && !report.lacksCompactBlocks ? statusOf(s) : { ...statusOf(s), report };
 }
 
 /** [LINK-3] [BUDGET-2] Measures the round trips: once in T while bundles are ordered, and more often for the budget. */
@@ -143,7 +150,9 @@ function retransmit(s: PbftState): void {
   for (const { connected, owed } of s.peers.values()) if (connected) owed.add('votes');
 }
 
-/** [PBFT-HB-2] [BUDGET-1] Retransmits what the peer is owed: the new-view, the reports, or the messages of this view. */
+/**
+ * [PBFT-HB-2] [BUDGET-1] Retransmits what the peer is owed: the new-view, the reports, or the messages of this view.
+ */
 function sendOwed(s: PbftState, to: ReplicaId, owed: PbftPeer['owed']): void {
   const { view } = s;
   if (owed.delete('new-view') && view.newView !== null) repeat(s, to, view.newView);

@@ -8,7 +8,7 @@ import type { Certificate } from '../base/certificate.ts';
 import type { Quorums } from '../base/quorum.ts';
 import type { Epoch, Hash, Height, Hex, Millis, ReplicaId, View } from '../base/types.ts';
 import { VoteBox } from '../engine/votes.ts';
-import type { NewView, Outline, PrePrepare, Verified, ViewChange, Vote } from '../wire/replica-messages.ts';
+import type { CompactBlock, NewView, PrePrepare, Verified, ViewChange, Vote } from '../wire/replica-messages.ts';
 
 /** The certified block from which a view starts. */
 export interface ViewBase {
@@ -17,11 +17,11 @@ export interface ViewBase {
   readonly certificate: Certificate;
 }
 
-interface PendingOutline {
+interface PendingCompactBlock {
   readonly hash: Hash;
   readonly since: Millis;
   /** By the peer that has sent it. Null once that copy was tried. */
-  readonly copies: Map<ReplicaId, Verified<Outline> | null>;
+  readonly copies: Map<ReplicaId, Verified<CompactBlock> | null>;
 }
 
 /** A rule may read every field in both modes. To write a field of one mode, the rule must first check the mode. */
@@ -44,21 +44,24 @@ interface AnyView {
   readonly proposals: Map<Height, Verified<PrePrepare>>;
   /** The primary's proposals in this view, by height, to detect a second one. */
   readonly proposed: Map<Height, Verified<PrePrepare>>;
-  /** [LANE-7] Outlines that wait for batches, by height. */
-  readonly outlines: Map<Height, PendingOutline>;
+  /** [LANE-7] Compact blocks that wait for batches, by height. */
+  readonly compactBlocks: Map<Height, PendingCompactBlock>;
   /** [LANE-10] Messages that came from above the horizon, by height, and then by their kind and peer. */
-  readonly ahead: Map<Height, Map<string, { readonly signed: Verified<Outline | Vote>; readonly from: ReplicaId }>>;
+  readonly ahead: Map<
+    Height,
+    Map<string, { readonly signed: Verified<CompactBlock | Vote>; readonly from: ReplicaId }>
+  >;
   /** [LANE-7] The time at which the proposals that came with their bundles are paid. */
   wholeAt: number;
-  /** [LANE-10] Since when the next proposal is missing, and until when this replica asks for relayed outlines. */
+  /** [LANE-10] Since when the next proposal is missing, and until when this replica asks for relayed compact blocks. */
   lackingSince: Millis | null;
   lackingUntil: number;
-  /** [LANE-10] The height of the last outline that each peer was sent. */
+  /** [LANE-10] The height of the last compact block that each peer was sent. */
   readonly relayedTo: Map<ReplicaId, number>;
   /** [PBFT-NV-5] When this replica next asks for a new-view. Null while no peer has one that it lacks. */
   askAt: number | null;
-  /** At the primary: the outlines of the undecided blocks, and the digests of their bundles. */
-  readonly sent: Map<Height, Pick<Outline, 'batches' | 'picks'>>;
+  /** At the primary: the compact blocks of the undecided blocks, and the digests of their bundles. */
+  readonly sent: Map<Height, Pick<CompactBlock, 'batches' | 'picks'>>;
   readonly taken: Set<Hex>;
   /** At the primary: the control transactions that no block could hold since the last heartbeat. */
   readonly refused: Set<Hex>;
@@ -125,7 +128,7 @@ function emptyView({ epoch, quorums, now }: Host, number: View): Omit<ActiveView
     contradicted: false,
     proposals: new Map(),
     proposed: new Map(),
-    outlines: new Map(),
+    compactBlocks: new Map(),
     ahead: new Map(),
     wholeAt: 0,
     lackingSince: null,

@@ -5,14 +5,14 @@
 //
 // The first two are asked before any signature is checked. A wrong answer can cost time, but never agreement, because
 // the protocol tolerates late and lost messages. A vote that contradicts a counted vote is always wanted, because it is
-// evidence (proof of equivocation).
+// evidence.
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import type { ReplicaId } from '../base/types.ts';
-import type { Outline, PrePrepare, ReplicaMessage, Status, Vote } from '../wire/replica-messages.ts';
+import type { CompactBlock, PrePrepare, ReplicaMessage, Status, Vote } from '../wire/replica-messages.ts';
 import { proposalAgainst } from './accuse.ts';
+import { leadsToBase } from './compact-block.ts';
 import { laneOf, nameOf } from './lanes.ts';
-import { leadsToBase } from './outline.ts';
 import { AHEAD_BLOCKS, horizonOf, type PbftState, primaryOf, tip } from './state.ts';
 
 /**
@@ -65,8 +65,8 @@ export function mayComplete(s: PbftState, vote: Vote, sender: ReplicaId, others:
   return count >= s.quorums.quorum;
 }
 
-/** True if a batch or a report may end a wait. Otherwise both can wait for the next outline or heartbeat. */
-export const awaitsLanes = ({ lanes, view }: PbftState): boolean => lanes.awaitsReports || view.outlines.size > 0;
+/** True if a batch or a report may end a wait. Otherwise both can wait for the next compact block or heartbeat. */
+export const awaitsLanes = ({ lanes, view }: PbftState): boolean => lanes.awaitsReports || view.compactBlocks.size > 0;
 
 /** True if the status needs a step now. The status of a peer that is unchanged or behind can wait. */
 export function tellsNews(
@@ -76,7 +76,7 @@ export function tellsNews(
 ): boolean {
   const known = s.peers.get(sender)?.status;
   if (known === null || known === undefined || s.view.mode !== 'active' || s.quarantine !== null) return true;
-  if (report && (awaitsLanes(s) || report.wanted.length > 0 || report.lacksOutlines)) return true;
+  if (report && (awaitsLanes(s) || report.wanted.length > 0 || report.lacksCompactBlocks)) return true;
   const isAhead = height > s.chainState.height || stable > s.checkpoints.stableHeight;
   const isChanged = active !== known.active || lowest !== known.lowest || suspects !== known.suspects;
   return epoch !== s.epoch || view !== s.view.number || isChanged || isAhead;
@@ -86,15 +86,15 @@ export function tellsNews(
  * True if the proposal is new and within the horizon, or is for a view not yet entered.
  * Proposals are expensive to verify.
  */
-export function wantsProposal(s: PbftState, proposal: PrePrepare | Outline): boolean {
+export function wantsProposal(s: PbftState, proposal: PrePrepare | CompactBlock): boolean {
   const { view } = proposal;
-  const block = proposal.kind === 'outline' ? proposal : proposal.block;
+  const block = proposal.kind === 'compact-block' ? proposal : proposal.block;
   const { height } = block.header;
   if (height <= s.chainState.height) return false;
-  if (view < s.view.number) return proposal.kind === 'outline' && leadsToBase(s, proposal);
+  if (view < s.view.number) return proposal.kind === 'compact-block' && leadsToBase(s, proposal);
   if (view > s.view.number || s.view.mode !== 'active') return true;
   const known = s.view.proposed.get(height);
-  const heightMax = proposal.kind === 'outline' ? s.chainState.height + AHEAD_BLOCKS : horizonOf(s);
+  const heightMax = proposal.kind === 'compact-block' ? s.chainState.height + AHEAD_BLOCKS : horizonOf(s);
   return height <= heightMax && (known === undefined || !equalBytes(known.message.block.hash, block.hash));
 }
 
@@ -115,9 +115,9 @@ export function isNeeded(s: PbftState, message: ReplicaMessage, sender: ReplicaI
       const isNear = message.block.header.height <= tip(s).height + 2 * s.parameters.window;
       return isCurrent && isNear && sender === primaryOf(s, message.view);
     }
-    case 'outline': {
+    case 'compact-block': {
       const { height } = message.header;
-      const isNew = height <= tip(s).height + 2 * s.parameters.window && !s.view.outlines.has(height);
+      const isNew = height <= tip(s).height + 2 * s.parameters.window && !s.view.compactBlocks.has(height);
       return isCurrent && isNew && sender === primaryOf(s, message.view);
     }
     case 'status':

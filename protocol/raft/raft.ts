@@ -445,7 +445,7 @@ export class Raft extends CrashCore {
     this.#follow();
   }
 
-  /** Appends bundles from the pool in as many entries as the window allows. */
+  /** Appends bundles from the mempool in as many entries as the window allows. */
   protected propose(): void {
     const { s } = this;
     if (!this.leads) return;

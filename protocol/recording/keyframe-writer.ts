@@ -2,7 +2,7 @@
 //
 // A keyframe is the MessagePack array [version, root value, blocks, bundles, shapes]. Each composite value is an array
 // that begins with its type (`SORT`). An object names its shape, which is its sorted list of keys, by an index. Blocks
-// and bundles are indexes too, so a bundle that is both in the pool and in a block is written once.
+// and bundles are indexes too, so a bundle that is both in the mempool and in a block is written once.
 //
 // Indexes are assigned in the order of the walk, and by content, never by object identity. So equal states give equal
 // bytes.
@@ -54,8 +54,8 @@ interface Shape {
 }
 
 /**
- * Writes MessagePack directly. With a full pool, building arrays for each bundle was most of the work. Measured on Node
- * 20.20: 16,000 bundles take 35 ms instead of 300. Referenced items come after their references.
+ * Writes MessagePack directly. With a full mempool, building arrays for each bundle was most of the work. Measured on
+ * Node 20.20: 16,000 bundles take 35 ms instead of 300. Referenced items come after their references.
  */
 class KeyframeWriter {
   readonly #out = new GrowingWriter();

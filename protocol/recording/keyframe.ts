@@ -37,7 +37,7 @@ export { encodeKeyframe } from './keyframe-writer.ts';
 const DEPTH_MAX = 64;
 /**
  * Limits the memory that decoding a file can take. A value averages at least six bytes (the smallest bundles in a full
- * pool). Short keyframes may average less.
+ * mempool). Short keyframes may average less.
  */
 const VALUE_BYTES_MIN = 4;
 const VALUES_FREE = 65_536;

@@ -6,7 +6,7 @@
 //   a keyframe  the core's whole state, at the start of a segment (state-keyframe.ts, keyframe.ts, keyframe-writer.ts)
 //   steps       the time and the inputs of each call, and a 32-bit digest of the Ready that the core returned
 //
-// A replay cannot start from the log instead of a keyframe, because a restart forgets votes, the pool and timers.
+// A replay cannot start from the log instead of a keyframe, because a restart forgets votes, the mempool and timers.
 //
 // Outputs are not stored. A replay computes them again and compares the digests, so it finds the first step that
 // differs.

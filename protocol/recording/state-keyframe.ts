@@ -13,13 +13,13 @@ import { type Hex, hexOf, type Millis } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { ChainState } from '../engine/chain-state.ts';
 import { SESSION_BYTES } from '../engine/client-sessions.ts';
-import type { Pool } from '../engine/pool.ts';
+import type { Mempool } from '../engine/mempool.ts';
 import type { WireContext } from '../wire/codec.ts';
 import { decodeKeyframe, encodeKeyframe, type KeyframeRefusal } from './keyframe.ts';
 
 /** The fields that every state needs for a keyframe. */
 export interface KeyframeHost extends WireContext {
-  readonly pool: Pool;
+  readonly mempool: Mempool;
   readonly chainState: ChainState;
   /** Blocks and values by their hashes. */
   readonly known: ReadonlyMap<Hex, { readonly block: Block }>;
@@ -42,10 +42,10 @@ const CONSTANT = ['members', 'parameters', 'epoch', 'self', 'quorums', 'sha256']
 
 /**
  * Returns null if the keyframe would exceed `bytesMax`.
- * Skips the encoding if the pool and the sessions already exceed it.
+ * Skips the encoding if the mempool and the sessions already exceed it.
  */
 export function keyframeOf(s: KeyframeHost, { own, wakeAt }: Beside, bytesMax: number): Bytes | null {
-  if (s.pool.bytes + s.chainState.sessionCount * SESSION_BYTES > bytesMax) return null;
+  if (s.mempool.bytes + s.chainState.sessionCount * SESSION_BYTES > bytesMax) return null;
   const bytes = encodeKeyframe({ ...stateFields(s), ...(own === undefined ? {} : { own: fieldsOf(own) }), wakeAt });
   return bytes.length <= bytesMax ? bytes : null;
 }

@@ -1,4 +1,4 @@
-// Encodes and verifies evidence (proof of equivocation): statements of one key that an honest replica never signs.
+// Encodes and verifies evidence: statements of one key that an honest replica never signs.
 // conflict.ts defines the offences, and docs/reference/wire.md, "Evidence", the bytes.
 //
 // A piece has two statements, or one vote and the epoch end that the vote's block extends. The statements are kept
@@ -43,7 +43,7 @@ export interface Statement {
   readonly signature: Bytes;
 }
 
-/** Evidence (proof of equivocation) against one key, decoded but not verified. */
+/** Evidence against one key, decoded but not verified. */
 export interface EvidencePiece {
   readonly chainId: Hash;
   readonly epoch: Epoch;
@@ -179,9 +179,9 @@ export function evidenceAfterEnd(
  */
 export function asPledge(signed: SignedMessage<ReplicaMessage>): SignedMessage<PbftPledge> | null {
   const { sender, message, payload, signature } = signed;
-  if (message.kind === 'pre-prepare' || message.kind === 'outline') {
+  if (message.kind === 'pre-prepare' || message.kind === 'compact-block') {
     const { epoch, view } = message;
-    const { header, hash } = message.kind === 'outline' ? message : message.block;
+    const { header, hash } = message.kind === 'compact-block' ? message : message.block;
     const vote = { kind: 'prepare', epoch, view, height: header.height, hash } as const;
     return { sender, message: vote, payload: encodeReplicaPayload(vote), signature };
   }

@@ -75,9 +75,9 @@ export type OpenContext = Omit<VerifyContext, 'document'>;
 export function signingBytes(chainId: Hash, message: Message, payload: Bytes): Bytes {
   switch (message.kind) {
     case 'pre-prepare':
-    case 'outline': {
+    case 'compact-block': {
       // A proposal is also its primary's prepare (PBFT), so its signature goes into certificates unchanged.
-      const { header, hash } = message.kind === 'outline' ? message : message.block;
+      const { header, hash } = message.kind === 'compact-block' ? message : message.block;
       const { epoch, height } = header;
       return voteSigningBytes(chainId, { phase: 'prepare', epoch, view: message.view, height, hash });
     }
@@ -229,7 +229,7 @@ function verifyInside(message: ReplicaMessage, context: VerifyContext): VerifyRe
       if (!equalBytes(message.block.header.chainId, context.chainId))
         return refuseVerify('chain-mismatch', message.kind, 'block.header.chainId');
       return verifyBundles(message.block.bundles, message.kind, context);
-    case 'outline':
+    case 'compact-block':
       return equalBytes(message.header.chainId, context.chainId)
         ? null
         : refuseVerify('chain-mismatch', message.kind, 'header.chainId');

@@ -1,7 +1,7 @@
 // The types of the messages between a client and a node's gateway, which is its WebSocket API. layouts.ts and
 // client-payloads.ts encode them, and docs/reference/wire.md, "The client API", defines the bytes.
 //
-// A client submits bundles (lists of transactions), follows the blocks, and asks queries. It need not trust the node
+// A client submits bundles, follows the blocks, and asks queries. It need not trust the node
 // about what is decided, because blocks, heads and receipts carry certificates. Other answers, such as an admission or
 // "bundle not found", are only that node's claim.
 

@@ -19,7 +19,7 @@ export function describeMessage(message: ReplicaMessage): string {
   if (message.kind === 'status' && !message.active) parts.push('between views');
   if (message.kind === 'status' && message.suspects) parts.push('suspects the primary');
   if (message.kind === 'batch') parts.push(`${message.bundles.length} bundles`);
-  if (message.kind === 'outline')
+  if (message.kind === 'compact-block')
     parts.push(`height ${message.header.height}, ${message.picks.length} bundles`, short(message.hash));
   if (message.kind === 'blocks') parts.push(`${message.blocks.length} blocks`);
   if (message.kind === 'fetch-blocks') parts.push(`${message.from} to ${message.to}`);

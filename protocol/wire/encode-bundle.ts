@@ -56,7 +56,8 @@ export function encodeBundlePayload({ client, session, sequence, validUntil, exp
 }
 
 /**
- * [WIRE-9] Returns a bundle that owns its memory, for pools and single bundles. Does not check the client's signature.
+ * [WIRE-9] Returns a bundle that owns its memory, for mempools and single bundles. Does not check the client's
+ * signature.
  */
 export function decodeBundle({ payload, signature }: BundleBytes, context: WireContext): SignedBundle | WireRefusal {
   if (signature.length !== 64) return refuse('payload-malformed', 'bundle', 'signature');

@@ -28,7 +28,7 @@ export const kindNumbers = {
   'new-view': 20,
   'fetch-standing': 21,
   standing: 22,
-  outline: 23,
+  'compact-block': 23,
   'shown-votes': 24,
   distances: 25,
   echo: 26,

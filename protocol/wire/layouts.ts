@@ -57,7 +57,7 @@ import {
 export const admissionCodes = [
   'pooled',
   'known',
-  'pool-full',
+  'mempool-full',
   'client-quota',
   'sequence-passed',
   'sequence-gap',
@@ -125,7 +125,7 @@ const report = nullable(
     passed: names,
     wanted: names,
     wasFull: flag,
-    lacksOutlines: flag,
+    lacksCompactBlocks: flag,
     newViewFrom: nullable(replica),
   }),
 );
@@ -166,7 +166,7 @@ type AnyMessage = ReplicaMessage | ClientMessage | GatewayMessage;
 /** replica-payloads.ts and client-payloads.ts have the code for these kinds. */
 type NestingKind =
   | 'batch'
-  | 'outline'
+  | 'compact-block'
   | 'blocks'
   | 'block-data'
   | 'pre-prepare'

@@ -17,7 +17,7 @@ export const BATCH_BUNDLES_MAX = 128;
 
 /** [LANE-1] The bytes of a batch's name. */
 export const NAME_BYTES = 16;
-/** Names in one list, and bundles in one outline: those of the largest block. */
+/** Names in one list, and bundles in one compact block: those of the largest block. */
 export const NAMES_MAX = 2048;
 
 export const CHANGES_MAX = 32;

@@ -13,7 +13,8 @@ import type { Epoch, Hash, Height, ReplicaId, View, WallTime } from '../base/typ
 import type { Block } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 
-// ---- shared: pool, heads, catch-up, checkpoints ---------------------------------------------------------------------
+// ---- shared: mempool, heads, catch-up, checkpoints
+// ---------------------------------------------------------------------
 
 /** Sent at every heartbeat and on connecting, so that replicas constantly compare heads (PBFT-CU-1). Not binding. */
 export interface Status {
@@ -51,8 +52,8 @@ export interface LaneReport {
   readonly wanted: readonly BatchName[];
   /** [PACE-6] True if the sender's uplink was full lately. */
   readonly wasFull: boolean;
-  /** [LANE-10] True if the other backups should relay the primary's outlines. */
-  readonly lacksOutlines: boolean;
+  /** [LANE-10] True if the other backups should relay the primary's compact blocks. */
+  readonly lacksCompactBlocks: boolean;
   /** [PBFT-NV-5] The member that should send its new-view, or null. */
   readonly newViewFrom: ReplicaId | null;
 }
@@ -189,13 +190,13 @@ export interface PrePrepare {
   readonly epoch: Epoch;
   readonly view: View;
   readonly block: Block;
-  /** Only in a core's output. If set, the caller signs the proposal as usual, and sends `outlineOf` it instead. */
-  readonly outline?: Pick<Outline, 'batches' | 'picks'>;
+  /** Only in a core's output. If set, the caller signs the proposal as usual, and sends `compactBlockOf` it instead. */
+  readonly compactBlock?: Pick<CompactBlock, 'batches' | 'picks'>;
 }
 
 /** [LANE-7] A proposal that only names its bundles. It has the signature of the pre-prepare. */
-export interface Outline extends Pick<Block, 'header' | 'headerBytes' | 'hash'> {
-  readonly kind: 'outline';
+export interface CompactBlock extends Pick<Block, 'header' | 'headerBytes' | 'hash'> {
+  readonly kind: 'compact-block';
   readonly epoch: Epoch;
   readonly view: View;
   readonly batches: readonly BatchName[];
@@ -203,18 +204,18 @@ export interface Outline extends Pick<Block, 'header' | 'headerBytes' | 'hash'> 
   readonly picks: readonly number[];
 }
 
-/** Returns the outline that travels in place of this message, or null if the message travels as it is. */
-export function outlineOf(message: ReplicaMessage): Outline | null {
-  if (message.kind !== 'pre-prepare' || message.outline === undefined) return null;
-  const { epoch, view, block, outline } = message;
+/** Returns the compact block that travels in place of this message, or null if the message travels as it is. */
+export function compactBlockOf(message: ReplicaMessage): CompactBlock | null {
+  if (message.kind !== 'pre-prepare' || message.compactBlock === undefined) return null;
+  const { epoch, view, block, compactBlock } = message;
   return {
-    kind: 'outline',
+    kind: 'compact-block',
     epoch,
     view,
     header: block.header,
     headerBytes: block.headerBytes,
     hash: block.hash,
-    ...outline,
+    ...compactBlock,
   };
 }
 
@@ -312,7 +313,7 @@ export interface Echo {
 export type PbftMessage =
   | SharedMessage
   | PrePrepare
-  | Outline
+  | CompactBlock
   | Vote
   | ViewChange
   | NewView

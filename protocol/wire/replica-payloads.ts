@@ -36,8 +36,8 @@ import type {
   Blocks,
   BundleBatch,
   CertifiedBlock,
+  CompactBlock,
   NewView,
-  Outline,
   ReplicaMessage,
   SignedMessage,
   StandingMessage,
@@ -68,7 +68,7 @@ const standing = new Tuple<Omit<StandingMessage, 'asked'> & { readonly asked: Si
   asked: nullable(signedPayload),
 });
 const batchHead = new Tuple<Omit<BundleBatch, 'bundles'>>({ epoch: epoch(), number: uint(), flight: uint() });
-const outline = new Tuple<Pick<Outline, 'view' | 'headerBytes' | 'batches' | 'picks'>>({
+const compactBlock = new Tuple<Pick<CompactBlock, 'view' | 'headerBytes' | 'batches' | 'picks'>>({
   view: view(),
   headerBytes: header,
   batches: names,
@@ -84,8 +84,8 @@ export function encodeReplicaPayload(message: ReplicaMessage): Bytes {
       const size = 1 + uintBytes(epoch) + uintBytes(view) + uintBytes(height) + binBytes(32);
       return new Writer(size).array(4).uint(epoch).uint(view).uint(height).bin(hash).done();
     }
-    case 'outline':
-      return encodeMsgpack(outline.write(message));
+    case 'compact-block':
+      return encodeMsgpack(compactBlock.write(message));
     case 'batch': {
       const head = encodeMsgpack(batchHead.write(message));
       return writeBody(
@@ -157,7 +157,7 @@ function blockLimits(parameters: Parameters, bytes: number, depthMax: number, va
 }
 
 const batchLimits = { bytesMax: PAYLOAD_BYTES_MAX, depthMax: 3, valuesMax: 6 + 3 * BATCH_BUNDLES_MAX };
-const outlineLimits = { bytesMax: 320 + (NAME_BYTES + 5) * NAMES_MAX, depthMax: 2, valuesMax: 5 + NAMES_MAX };
+const compactBlockLimits = { bytesMax: 320 + (NAME_BYTES + 5) * NAMES_MAX, depthMax: 2, valuesMax: 5 + NAMES_MAX };
 const newViewLimits = { bytesMax: PAYLOAD_BYTES_MAX, depthMax: 3, valuesMax: 4 + 4 * MEMBERS_MAX };
 const standingLimits = { bytesMax: 2 * VIEW_CHANGE_BYTES_MAX, depthMax: 4, valuesMax: 8 + 3 * CERTIFICATE_VALUES_MAX };
 
@@ -176,8 +176,8 @@ export function decodeReplicaPayload(
       return fastVote(kind, payload) ?? decodeFlat(kind, payload);
     case 'batch':
       return decodeFields(kind, payload, batchLimits, 2, (f) => readBatch(f, context));
-    case 'outline':
-      return decodeFields(kind, payload, outlineLimits, 4, (f) => readOutline(f, context));
+    case 'compact-block':
+      return decodeFields(kind, payload, compactBlockLimits, 4, (f) => readCompactBlock(f, context));
     case 'blocks':
       return decodeFields(kind, payload, frameLimits, 2, (f) => readBlocks(f, context));
     case 'block-data':
@@ -247,15 +247,15 @@ function readBatch(f: Fields, context: WireContext): BundleBatch | WireRefusal {
   return { ...head, kind, bundles };
 }
 
-function readOutline(f: Fields, context: WireContext): Outline | WireRefusal {
-  const fields = outline.readInline(f);
+function readCompactBlock(f: Fields, context: WireContext): CompactBlock | WireRefusal {
+  const fields = compactBlock.readInline(f);
   const header = decodeHeader(fields.headerBytes);
-  if (header === undefined) return refuse('payload-malformed', 'outline', 'headerBytes');
+  if (header === undefined) return refuse('payload-malformed', 'compact-block', 'headerBytes');
   if (header.bundleCount !== fields.picks.length || fields.batches.length > fields.picks.length)
-    return refuse('block-body-mismatch', 'outline', 'bundleCount');
+    return refuse('block-body-mismatch', 'compact-block', 'bundleCount');
   return {
     ...fields,
-    kind: 'outline',
+    kind: 'compact-block',
     epoch: header.epoch,
     header,
     hash: blockHash(context.sha256, fields.headerBytes),

@@ -280,7 +280,7 @@ t.test('without a network directory, a plan asks the given HTTP APIs', async (t)
         gaps: [],
         ...{ ready: true, epoch: 1, reason: null, view: 0, primary: named, phase: 'idle', height, stable: 0 },
         hash: '0'.repeat(64),
-        ...{ lowest: 1, highestSeen: height, pool: { bundles: 0, bytes: 0 }, viewChanges: 0, waits: [], peers: [] },
+        ...{ lowest: 1, highestSeen: height, mempool: { bundles: 0, bytes: 0 }, viewChanges: 0, waits: [], peers: [] },
       };
       response.end(JSON.stringify(status));
     });

@@ -130,12 +130,12 @@ t.test('the first transaction leaves at once, and later ones are batched while i
   log.automatic = false;
   const client = await connect({ bundleDelayMs: 60_000 });
   const first = client.submit(text('first'));
-  await eventually('the bundle is in the pool', () => log.pool.length === 1);
+  await eventually('the bundle is in the mempool', () => log.mempool.length === 1);
   const rest = [client.submit(text('second')), client.submit(text('third'))];
   t.same(client.pending, { transactions: 2, bundles: 1 });
   log.order();
   await first;
-  await eventually('the bundle is in the pool', () => log.pool.length === 1);
+  await eventually('the bundle is in the mempool', () => log.mempool.length === 1);
   log.order();
   await Promise.all(rest);
   t.equal(replicas[0]!.submitted.length, 2);
@@ -211,7 +211,7 @@ t.test('the queue is bounded, and signals when there is room again', async (t) =
   log.automatic = false;
   const client = await connect({ queueTransactionsMax: 4, bundlesInFlightMax: 1, bundleTransactionsMax: 2 });
   const all = [client.submit(text('0'))];
-  await eventually('the bundle is in the pool', () => log.pool.length === 1);
+  await eventually('the bundle is in the mempool', () => log.mempool.length === 1);
   for (const name of ['1', '2', '3', '4']) all.push(client.submit(text(name)));
   t.notOk(client.writable);
   t.equal(await codeOf(client.submit(text('5'))), 'client-queue-full');
@@ -239,8 +239,8 @@ t.test('[EPO-7] a transaction that no replica would order is refused locally, an
   t.same(mine(log), ['pay bob 5']);
 });
 
-t.test('if the pool is full, the client waits and keeps the order of its bundles', async (t) => {
-  for (const code of ['pool-full', 'client-quota', 'busy', 'sessions-full'] as const) {
+t.test('if the mempool is full, the client waits and keeps the order of its bundles', async (t) => {
+  for (const code of ['mempool-full', 'client-quota', 'busy', 'sessions-full'] as const) {
     const { log, replicas, connect } = await cluster(t);
     const client = await connect({ bundleTransactionsMax: 1 });
     let refusals = 0;
@@ -341,7 +341,8 @@ t.test('a retry spares the replicas that hold the bundle, and still repairs a si
   await eventually('every replica has heard the client', () => replicas.every(({ heard }) => heard.length > 0));
   for (const replica of replicas)
     replica.onSubmit = (api, bundle) => {
-      // The last replica receives the bundle at the second and third retries. Until then every pool loses the bundle.
+      // The last replica receives the bundle at the second and third retries. Until then every mempool loses the
+      // bundle.
       if (replica.id === 3 && replica.submitted.length === 2) replica.admit(api, bundle);
       else api.admission(bundle, 'pooled');
     };
@@ -357,7 +358,7 @@ t.test('a retry spares the replicas that hold the bundle, and still repairs a si
   t.same(mine(log), ['a']);
 });
 
-t.test('a bundle that the pool reports as dropped is sent again without a retry', async (t) => {
+t.test('a bundle that the mempool reports as dropped is sent again without a retry', async (t) => {
   const { replicas, connect } = await cluster(t);
   const client = await connect();
   const primary = replicas[0]!;
@@ -658,7 +659,7 @@ t.test('close() with work in progress', async (t) => {
   log.automatic = false;
   const client = await connect({ bundlesInFlightMax: 1 });
   const codes = Promise.all(['a', 'b'].map((name) => codeOf(client.submit(text(name)))));
-  await eventually('the bundle is in the pool', () => log.pool.length === 1);
+  await eventually('the bundle is in the mempool', () => log.mempool.length === 1);
   const waiting = codeOf(client.submit(text('c')));
   const accepted = codeOf(client.submit(text('d'), { wait: 'accepted' }));
   const stream = client.follow({ from: 1 });

@@ -90,7 +90,7 @@ t.test('a command says what is missing before it writes anything', async (t) => 
       ['app', 'serve', 'abci', '--state', 'net', '--socket', 's', '--', 'nothing', '{socket}'],
       /nothing is not installed/,
     ],
-    [['init', 'net', ...hosts, '--app-settings', 'evm.json'], /needs a closed chain/],
+    [['init', 'net', ...hosts, '--app-settings', 'evm.json'], /needs a permissioned chain/],
     [['init', 'net', ...hosts, ...issuer], /settings.chainId/],
   ];
   for (const [args, stderr] of refusals) t.match(await run(...args), { code: 2, stderr }, args.join(' '));

@@ -268,8 +268,8 @@ async function connectToAnotherChain({ directory, network: { replicas } }: Chaos
 
 /**
  * Limit on a replica's resident memory, whatever clients do. Sums the benchmark load (lab/bench/targets.ts, 400 MiB), a
- * full pool (protocol/engine/pool.ts, 160 MiB), as much again for unchecked input, and 300 MiB of uncollected heap.
- * Measured: 384 to 637 MiB, more on faster machines.
+ * full mempool (protocol/engine/mempool.ts, 160 MiB), as much again for unchecked input, and 300 MiB of uncollected
+ * heap. Measured: 384 to 637 MiB, more on faster machines.
  */
 const RESIDENT_MIB_MAX = 1_024;
 

@@ -59,7 +59,7 @@ t.test('[CON-3] the headline names each outage, and no honest member is accused'
   await shows(/^nothing is ordered.*node-2.*node-3/);
   const submitted = net.submit('node-1', file);
   const stuck = await shows(/^nothing is ordered/, ({ changes, waiting }) => changes.length === 2 && Boolean(waiting));
-  t.match(stuck, { waiting: { oldestMs: Number }, changes: [{ from: 'pool', signed, unsigned: ['node-3'] }] });
+  t.match(stuck, { waiting: { oldestMs: Number }, changes: [{ from: 'mempool', signed, unsigned: ['node-3'] }] });
   const metrics = async () => (await fetch(`${net.api('node-0')}/metrics`)).text();
   await eventually('a node judges without a reader', async () =>
     /synod_service.code="stopped". 1/.test(await metrics()),

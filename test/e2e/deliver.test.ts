@@ -77,24 +77,27 @@ for (const protocol of casesOf(protocols, ['pbft']))
   );
 
 if (runsIn('long'))
-  t.test('on a closed chain an observer waits for one grant, and then reads and submits without a token', async (t) => {
-    const net = new EpochNet(t, testdir(t));
-    await net.ok('keys', 'generate', 'issuer.key', '--unencrypted');
-    await net.ok('init', 'net', '--unencrypted', '--protocol', 'raft', '--issuer', 'issuer.key');
-    for (const name of ['node-0', 'node-1']) net.start(name);
-    t.match(await observe(net, '--source', 'nowhere').ended, { code: 2, stderr: /--source: .*\[usage\]/ });
-    t.notOk(existsSync(join(net.dir, 'net/own')));
-    const observer = observe(net, '--port', `${await freePort()}`);
-    await observer.printed(/synod grant add .* --key/);
-    const [, command = '', key] = /synod (grant add (\w+) .* --key) /.exec(observer.stdout) ?? [];
-    await net.ok(...command.split(' '), 'issuer.key', '--network', 'net', '--timeout', '180s');
-    await order(net.api('own'), 'one');
-    t.match((await pageAt(net.api('own'), 'start', 'timeout=60000')).transactions, [
-      { data: btoa('one'), submitter: key },
-    ]);
-    t.equal(net.config('own').retainBlocks, 'all');
-    t.equal((await observer.end('SIGTERM')).code, 0);
+  t.test(
+    'on a permissioned chain an observer waits for one grant, and then reads and submits without a token',
+    async (t) => {
+      const net = new EpochNet(t, testdir(t));
+      await net.ok('keys', 'generate', 'issuer.key', '--unencrypted');
+      await net.ok('init', 'net', '--unencrypted', '--protocol', 'raft', '--issuer', 'issuer.key');
+      for (const name of ['node-0', 'node-1']) net.start(name);
+      t.match(await observe(net, '--source', 'nowhere').ended, { code: 2, stderr: /--source: .*\[usage\]/ });
+      t.notOk(existsSync(join(net.dir, 'net/own')));
+      const observer = observe(net, '--port', `${await freePort()}`);
+      await observer.printed(/synod grant add .* --key/);
+      const [, command = '', key] = /synod (grant add (\w+) .* --key) /.exec(observer.stdout) ?? [];
+      await net.ok(...command.split(' '), 'issuer.key', '--network', 'net', '--timeout', '180s');
+      await order(net.api('own'), 'one');
+      t.match((await pageAt(net.api('own'), 'start', 'timeout=60000')).transactions, [
+        { data: btoa('one'), submitter: key },
+      ]);
+      t.equal(net.config('own').retainBlocks, 'all');
+      t.equal((await observer.end('SIGTERM')).code, 0);
 
-    await net.ok('init', 'other', '--unencrypted');
-    t.match(await net.synod('observe', 'other/genesis.json', 'net/own'), { code: 2, stderr: /another chain/ });
-  });
+      await net.ok('init', 'other', '--unencrypted');
+      t.match(await net.synod('observe', 'other/genesis.json', 'net/own'), { code: 2, stderr: /another chain/ });
+    },
+  );

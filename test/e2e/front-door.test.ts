@@ -67,7 +67,7 @@ t.test('a working probe is no evidence of users, and each broken proxy fails it'
     net.synod('node', 'probe', 'net/genesis.json', '--url', url, '--token-file', 'token', '--timeout', timeout);
   await eventually('the probe passes', async () => (await probe('30s')).code === 0);
   t.match(await says(/"healthy":true,"level"/), { words: /the nodes pass their own trials, but no user/ });
-  const cached = await post('synod-v1:filler\0');
+  const cached = await post('synod-v1:noop\0\0\0');
   const faults: [RegExp, Proxy][] = [
     [/token-missing/, forwarding({ headers: {} })],
     [/answers 404/, forwarding({ path: '/elsewhere' })],

@@ -1,5 +1,5 @@
-// An archive of a closed chain is away while the others prune, with real processes. It keeps its blocks, names its gap,
-// and fills the gap when a node with the blocks returns.
+// An archive of a permissioned chain is away while the others prune, with real processes. It keeps its blocks, names
+// its gap, and fills the gap when a node with the blocks returns.
 // Suite: long, 25 s.
 
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';

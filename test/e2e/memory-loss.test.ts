@@ -52,7 +52,7 @@ t.test(
     start('node-2');
     await inEpoch(0, four);
     const transactions = (await ok('follow', '--network', 'net', '--from', '2', '--to', '3', '--json')).stdout;
-    t.match(transactions, Buffer.from('synod-v1:filler\0').toString('base64'), 'what it has ordered says what it is');
+    t.match(transactions, Buffer.from('synod-v1:noop\0\0\0').toString('base64'), 'what it has ordered says what it is');
     await stop('node-2');
     t.match(
       await ok('node', 'repair', config('node-2'), '--readmit'),

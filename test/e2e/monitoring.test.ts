@@ -238,7 +238,7 @@ t.test('the alerts fire with the name, and only then', needsPromtool, async (t) 
     [states.healthy[0] + [...Object.values(faults), 'synod_app_up 0'].join('\n'), ...states.away.slice(1)],
     firing('.*', 'severity', ['warning'], 70),
   );
-  const refused = 'synod_user_requests_total{kind="receipt",result="pool-full"}';
+  const refused = 'synod_user_requests_total{kind="receipt",result="mempool-full"}';
   for (const [alerts, ...lines] of [
     // The other members know better.
     ['', ...healthStatus({ unknown: '1' })],

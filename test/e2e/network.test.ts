@@ -240,7 +240,7 @@ tap.test('why: two of four are stopped, and it says which; nothing is ordered, a
   const stuck = begun(t, ['submit', ...net, 'stuck'], dir);
   const position = createHash('sha256').update('stuck').digest('hex');
   const explain = ['why', position, ...net];
-  const waits = /is in a block that is not decided yet: block 2 is proposed, .*2 of 4 prepares|waits in the pool/;
+  const waits = /is in a block that is not decided yet: block 2 is proposed, .*2 of 4 prepares|waits in the mempool/;
   await told(waits, explain);
   await told(/Why not yet: 2 of 4 replicas answer, 3 are needed/, explain);
 

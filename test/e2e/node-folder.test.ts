@@ -1,4 +1,4 @@
-// An operator's day in one node's folder, on a closed chain: no command is told where the network is.
+// An operator's day in one node's folder, on a permissioned chain: no command is told where the network is.
 // Suite: long, 30 s.
 
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';

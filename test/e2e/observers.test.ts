@@ -1,4 +1,5 @@
-// Four members of a closed chain hide behind two observers. After the setup, users know only the observers' addresses.
+// Four members of a permissioned chain hide behind two observers. After the setup, users know only the observers'
+// addresses.
 // Suite: long, 45 s.
 
 import assert from 'node:assert/strict';

@@ -181,7 +181,7 @@ function* wrongBlame(watch: Watch, truth: readonly NetworkOverview[]): Generator
     if ((service.usualMs ?? 0) > most((report) => report.service?.requests[0]?.usualMs))
       yield [i, "the usual time is a liar's"];
     if (run.trouble === 'none' && service.unserved > 0) yield [i, "the users are a liar's"];
-    if (waiting.bundles > most(({ explanation }) => explanation.pool.bundles)) yield [i, "the pool is a liar's"];
+    if (waiting.bundles > most(({ explanation }) => explanation.mempool.bundles)) yield [i, "the mempool is a liar's"];
     if ((waiting.oldestMs ?? 0) > most(({ oldestMs }) => oldestMs)) yield [i, "the oldest wait is a liar's"];
     if (state !== null) yield [i, "the state is a liar's"];
     if (liars.some((id) => run.victims.includes(id))) continue;

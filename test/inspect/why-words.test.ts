@@ -765,7 +765,7 @@ t.test('a height in words', async (t) => {
 });
 
 t.test('a bundle in words', async (t) => {
-  const pool = {
+  const mempool = {
     since: ago(2_000),
     ahead: 3,
     session: 1,
@@ -779,7 +779,7 @@ t.test('a bundle in words', async (t) => {
     transaction: null,
     height: null,
     index: null,
-    pool: null,
+    mempool: null,
     refused: null,
     block: null,
     diagnosis: healthy,
@@ -789,15 +789,15 @@ t.test('a bundle in words', async (t) => {
   const words = (change: Partial<typeof base>) => describeBundle({ ...base, ...change }, formatter);
   t.match(words({}), /^neither a bundle nor a transaction of this digest waits here/);
   t.equal(
-    words({ stage: 'pooled', pool }),
-    'this bundle waits in the pool for 2.0 s, behind 3 bundles, valid until block 900; not sent to north, the primary',
+    words({ stage: 'pooled', mempool }),
+    'this bundle waits in the mempool for 2.0 s, behind 3 bundles, valid until block 900; not sent to north, the primary',
   );
   t.match(
-    words({ stage: 'pooled', pool: { ...pool, nextSequence: 2, forwardedAt: ago(100) as never } }),
+    words({ stage: 'pooled', mempool: { ...mempool, nextSequence: 2, forwardedAt: ago(100) as never } }),
     /; its session needs number 2 first, this is 4; sent to north, the primary, 100 ms ago$/,
   );
-  t.match(words({ stage: 'pooled', pool, primary: null }), /; no view is active, so there is no primary$/);
-  t.match(words({ stage: 'pooled', pool, self: asReplicaId(0) }), /; north is the primary and has not proposed it$/);
+  t.match(words({ stage: 'pooled', mempool, primary: null }), /; no view is active, so there is no primary$/);
+  t.match(words({ stage: 'pooled', mempool, self: asReplicaId(0) }), /; north is the primary and has not proposed it$/);
   t.equal(words({ stage: 'decided', height: h(7), index: 5 }), 'this bundle is decided: block 7, index 5');
   t.match(words({ stage: 'decided', transaction: 2 }), /^this transaction, number 2 of its bundle, is decided/);
   const block = facts('proposed');
@@ -825,8 +825,8 @@ t.test('the newest refusals are remembered until the bundle is accepted', async 
     },
   });
   const digest = (i: number) => asHash(native.sha256(Buffer.from(String(i))));
-  admission(digest(1), 'pool-full');
-  t.match(memory.of(digest(1)), { code: 'pool-full', at: Number });
+  admission(digest(1), 'mempool-full');
+  t.match(memory.of(digest(1)), { code: 'mempool-full', at: Number });
   admission(digest(1), 'pooled');
   t.equal(memory.of(digest(1)), null);
   for (let i = 0; i < 5_000; i++) admission(digest(i), 'sequence-gap');
@@ -846,7 +846,7 @@ function routes(change: Partial<ReplicaPort> = {}, more: Partial<WhyParts> = {})
     log: { lowest: h(1), gaps: [] },
     explain: () => calm(),
     explainHeight: (height: Height) => ({ height, stage: 'unknown', view: asView(0), candidates: [] }),
-    explainBundle: () => ({ digest: null, transaction: null, height: null, pool: null }),
+    explainBundle: () => ({ digest: null, transaction: null, height: null, mempool: null }),
     writingMs: () => 0,
     head: () => ({ height: h(0), hash: fx.hashOf(9), certificate: null }),
     ...change,
@@ -889,13 +889,21 @@ t.test('/v1/explain: an invalid subject is refused, and each stage has its answe
   t.match(await explained(refused, hex), { stage: 'refused', refused: { code: 'client-quota' } });
   const expired = routes({}, { refusals: { of: () => ({ code: 'expired', at }) } });
   t.match(await explained(expired, hex), { stage: 'expired', words: /has expired/ });
-  const pool = { since: at, ahead: 0, session: 1, sequence: 1, nextSequence: 1, validUntil: h(9), forwardedAt: null };
-  const pooled = routes({ explainBundle: () => ({ digest, transaction: 1, height: null, pool }) });
+  const mempool = {
+    since: at,
+    ahead: 0,
+    session: 1,
+    sequence: 1,
+    nextSequence: 1,
+    validUntil: h(9),
+    forwardedAt: null,
+  };
+  const pooled = routes({ explainBundle: () => ({ digest, transaction: 1, height: null, mempool }) });
   t.match(await explained(pooled, 'aa'.repeat(32)), {
     stage: 'pooled',
     bundle: hex,
     transaction: 1,
-    pool: { ahead: 0 },
+    mempool: { ahead: 0 },
   });
   const explainHeight = (height: Height) => ({
     height,
@@ -903,7 +911,7 @@ t.test('/v1/explain: an invalid subject is refused, and each stage has its answe
     view: asView(0),
     candidates: [candidate],
   });
-  const flying = routes({ explainHeight, explainBundle: () => ({ digest, transaction: null, height: h(7), pool }) });
+  const flying = routes({ explainHeight, explainBundle: () => ({ digest, transaction: null, height: h(7), mempool }) });
   t.match(await explained(flying, hex), {
     stage: 'prepared',
     height: 7,

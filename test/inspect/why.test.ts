@@ -284,7 +284,8 @@ t.test('PACE-2: a primary that is always late is named, from long before its fal
   const { cluster, client } = begin();
   let isHolding = true;
   cluster.tamper = (from, to, message) => {
-    if (from !== 0 || !isHolding || (message.kind !== 'pre-prepare' && message.kind !== 'outline')) return message;
+    if (from !== 0 || !isHolding || (message.kind !== 'pre-prepare' && message.kind !== 'compact-block'))
+      return message;
     cluster.after(T, () => {
       isHolding = false;
       cluster.inject(from, to, message);
@@ -316,7 +317,7 @@ t.test('PACE-2: a primary that is always late is named, from long before its fal
 t.test('a certified block is withheld from one: that block', async (t) => {
   const { cluster, client } = begin();
   cluster.tamper = (_, to, message) =>
-    to === 3 && ['pre-prepare', 'outline', 'block-data', 'blocks'].includes(message.kind) ? null : message;
+    to === 3 && ['pre-prepare', 'compact-block', 'block-data', 'blocks'].includes(message.kind) ? null : message;
   t.ok(order(cluster, client, [0, 1, 2]));
   cluster.run(T + 100);
   const { causes } = network(cluster);
@@ -436,7 +437,7 @@ t.test('a height, from unknown to decided, with who has voted', async (t) => {
   t.match(cluster.nodes[1]!.core!.explainBundle(bundle.digest), { height: 2 }, 'known by its block alone');
   cluster.tamper = null;
   t.ok(cluster.until(() => explained(0, 2).stage === 'decided', 8 * T));
-  t.match(cluster.nodes[0]!.core!.explainBundle(bundle.digest), { digest: null, height: null, pool: null });
+  t.match(cluster.nodes[0]!.core!.explainBundle(bundle.digest), { digest: null, height: null, mempool: null });
 });
 
 t.test('a prepared height: its commits', async (t) => {
@@ -453,7 +454,7 @@ t.test('a prepared height: its commits', async (t) => {
 t.test('a height that is committed and not here, and one that is pruned', async (t) => {
   const { cluster, client } = begin();
   cluster.tamper = (_, to, message) =>
-    to === 3 && ['pre-prepare', 'outline', 'block-data', 'blocks'].includes(message.kind) ? null : message;
+    to === 3 && ['pre-prepare', 'compact-block', 'block-data', 'blocks'].includes(message.kind) ? null : message;
   t.ok(order(cluster, client, [0, 1, 2]));
   cluster.run(100);
   t.match(cluster.nodes[3]!.core!.explainHeight(asHeight(2)), { stage: 'committed' });
@@ -462,7 +463,7 @@ t.test('a height that is committed and not here, and one that is pruned', async 
 });
 
 t.test(
-  'a bundle in the pool: its age, position and predecessor in its session; also found by transaction',
+  'a bundle in the mempool: its age, position and predecessor in its session; also found by transaction',
   async (t) => {
     const { cluster } = begin();
     cluster.partition = [[0], [1], [2], [3]];
@@ -473,11 +474,11 @@ t.test(
     for (const bundle of [first, second]) cluster.submit(1, bundle);
     cluster.run(40);
     const core = cluster.nodes[1]!.core!;
-    t.match(core.explainBundle(first.digest), { pool: { since: at, ahead: 0, sequence: 1, nextSequence: 1 } });
-    t.match(core.explainBundle(second.digest), { height: null, pool: { ahead: 1, sequence: 2, nextSequence: 1 } });
+    t.match(core.explainBundle(first.digest), { mempool: { since: at, ahead: 0, sequence: 1, nextSequence: 1 } });
+    t.match(core.explainBundle(second.digest), { height: null, mempool: { ahead: 1, sequence: 2, nextSequence: 1 } });
     const digest = asHash(native.sha256(text('two')));
-    t.match(core.explainBundle(digest), { transaction: 1, pool: { ahead: 0 } });
+    t.match(core.explainBundle(digest), { transaction: 1, mempool: { ahead: 0 } });
     t.equal(toHex(core.explainBundle(digest).digest!), toHex(first.digest));
-    t.match(core.explainBundle(asHash(native.sha256(text('none')))), { digest: null, pool: null });
+    t.match(core.explainBundle(asHash(native.sha256(text('none')))), { digest: null, mempool: null });
   },
 );

@@ -114,7 +114,7 @@ const KNOWN: Record<string, Attack> = {
     { how: 'claim-lack' },
     { how: 'withhold' },
   ),
-  'a primary withholds outlines, and both large batches and those on credit': attackOf(
+  'a primary withholds compact blocks, and both large batches and those on credit': attackOf(
     { loadPercent: 40 },
     { how: 'pad', ms: 20, bytes: 2_000 },
     { how: 'pad', bytes: 250_000 },
@@ -166,7 +166,7 @@ const FOUND: Record<keyof typeof WEAKENINGS, Attack> = {
   'LANE-7: a backup forgets what was ordered on credit': attackOf({}, ...FLOOD, STARVE, { how: 'ignore-credit' }),
   'LANE-8: a backup times only its own lane': attackOf({}, { how: 'ignore', victims: 'one' }, { how: 'pad', ms: 700 }),
   'LANE-9: unorderable bundles stay due': attackOf({ firstFaulty: 3 }, { how: 'spoil', ms: 3_000 }),
-  'LANE-10: nobody relays outlines': attackOf({}, ...FLOOD, { ...STARVE, subject: 'proposals' }),
+  'LANE-10: nobody relays compact blocks': attackOf({}, ...FLOOD, { ...STARVE, subject: 'proposals' }),
   'PBFT-VC-1: a standstill is only lateness': attackOf({}, { how: 'withhold', subject: 'proposals' }),
   'PBFT-VC-6: readmissions follow each other without a gap': attackOf({ firstFaulty: 3 }, { how: 'claim-quarantine' }),
   'PBFT-VC-7: f suspicions are joined': attackOf({ firstFaulty: 3 }, { how: 'claim-suspicion' }),

@@ -19,7 +19,7 @@ import { assert } from '../../protocol/base/assert.ts';
 import { grantIn } from '../../protocol/chain/grant.ts';
 import type { Input, Ready } from '../../protocol/core.ts';
 import { ChainState } from '../../protocol/engine/chain-state.ts';
-import { isFiller } from '../../protocol/engine/filler.ts';
+import { isNoOp } from '../../protocol/engine/no-op.ts';
 import { decodeControl, isControl } from '../../protocol/epoch/control.ts';
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
 import { patched, Wrong } from '../support/planted/pbft.ts';
@@ -107,7 +107,7 @@ const BUGS: readonly Bug[] = [
     by: 'newcomer-is-served',
     fault: 'small-table',
     needs: ({ issuers, habits }) => issuers === undefined && habits.sessionBundles > 50,
-    Replica: ignoring((input) => input.type === 'bundle' && input.bundle.transactions.some(isFiller)),
+    Replica: ignoring((input) => input.type === 'bundle' && input.bundle.transactions.some(isNoOp)),
   },
   {
     name: "one operator's epoch voids what a quorum has signed",

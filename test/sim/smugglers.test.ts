@@ -16,7 +16,7 @@ for (const how of ['primary-only', 'backups-only', 'late', 'twice', 'no-vote', '
     `LANE-5, LANE-6: the primary stays, and the rate is that of whole blocks at least, with the lie ${how}`,
     async (t) => {
       const { cluster, byKind, ofLeader } = withLiar(2, how, 3_000);
-      t.ok(byKind.has('outline'));
+      t.ok(byKind.has('compact-block'));
       t.same(
         [0, 1, 3].map((id) => cluster.nodes[id]!.core!.explain().view),
         [0, 0, 0],

@@ -91,8 +91,8 @@ function ownMessage(bytes: Uint8Array, { chainId, initial }: Genesis): ReplicaMe
 }
 
 /**
- * Makes the core send no outlines.
- * The liar sees only finished frames, and cannot build the rival of a block from its outline.
+ * Makes the core send no compact blocks.
+ * The liar sees only finished frames, and cannot build the rival of a block from its compact block.
  */
 function proposeWhole(core: Core): void {
   const step = core.step.bind(core);
@@ -100,7 +100,7 @@ function proposeWhole(core: Core): void {
     const ready = step(inputs, now);
     const send = ready.send.map((each) => {
       if (each.message.kind !== 'pre-prepare') return each;
-      const { outline: _, ...message } = each.message;
+      const { compactBlock: _, ...message } = each.message;
       return { ...each, message };
     });
     return { ...ready, send };

@@ -28,7 +28,7 @@ import type { AppContext, Application, OrderedBlock, Result } from '../../ledger
 import { IDLE_LAG_MS, keepTime, quorumTime } from '../../ledger/index.ts';
 import { settingsReader } from '../shared/setup.ts';
 import { type Abci, startProgram } from './connection.ts';
-import { Mempool, REPEATED } from './mempool.ts';
+import { AbciMempool, REPEATED } from './mempool.ts';
 import { acceptedOf, preparedOf } from './propose.ts';
 import { hashOf, ResultStore, upperHex } from './results.ts';
 import { NOBODY, serveRpc, VERSIONS } from './rpc.ts';
@@ -46,7 +46,7 @@ const timestampOf = (ms: number, nanos = 0) => ({
 export default class AbciDriver implements Application {
   readonly name = 'abci';
   #consensus!: Abci;
-  #mempool!: Mempool;
+  #mempool!: AbciMempool;
   #store!: ResultStore;
   #settingsOf!: (text: string) => ReturnType<typeof readSettings>;
   /** Of the last block, or of the genesis document before the first block of this run. */
@@ -68,7 +68,7 @@ export default class AbciDriver implements Application {
     this.#consensus = consensus;
     this.#rules = chain;
     const { maxBytes } = initChainOf(genesis, chainId).consensusParams.block;
-    this.#mempool = new Mempool({
+    this.#mempool = new AbciMempool({
       abci: mempool,
       prepare: (tx) => preparedOf(tx, (txs) => this.#prepare(chain, txs, maxBytes > 0n ? maxBytes : BLOCK_BYTES_MAX)),
       problemOf: (tx, isPrepared) => this.#problemOf(tx, isPrepared),

@@ -35,7 +35,7 @@ export interface Added {
   readonly left?: Promise<string | null>;
 }
 
-export class Mempool {
+export class AbciMempool {
   readonly #parts: MempoolParts;
   /** The bytes that CheckTx has seen, by the hash of the ordered bytes, in the order of their checks. */
   readonly #pending = new Map<string, Uint8Array>();

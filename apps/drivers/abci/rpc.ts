@@ -11,7 +11,7 @@ import { type AppNode, decodeUtf8, parseExact } from '../../ledger/index.ts';
 import { parse } from '../shared/setup.ts';
 import { Allowance, inTurns, isReplaying, REPLAYING, serveUsers } from '../shared/users.ts';
 import type { Abci } from './connection.ts';
-import type { Added, Mempool } from './mempool.ts';
+import type { AbciMempool, Added } from './mempool.ts';
 import { type AbciBlock, base64, type ResultStore, resultJson, upperHex } from './results.ts';
 
 /** Clients choose their dialect by this. */
@@ -30,7 +30,7 @@ export interface RpcParts {
   readonly chainId: string;
   readonly node: AppNode;
   readonly query: Abci;
-  readonly mempool: Mempool;
+  readonly mempool: AbciMempool;
   readonly store: ResultStore;
 }
 

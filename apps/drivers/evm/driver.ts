@@ -2,7 +2,7 @@
 // geth builds the same block from them. Users get geth's RPC, so wallets and tools work unchanged.
 //
 // The path of a transaction:
-//   1. A user sends it to one node's RPC (front.ts). That node's geth checks it, and keeps it in its pool (mempool).
+//   1. A user sends it to one node's RPC (front.ts). That node's geth checks it, and keeps it in its pool.
 //   2. pool.ts submits it to synod, which orders it.
 //   3. On every node, `execute` adds it to the backlog (backlog.ts), and to that node's pool.
 //   4. EVM timestamps are whole seconds and must grow, so many blocks of synod may pass. The first one that is due

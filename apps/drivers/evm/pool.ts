@@ -1,7 +1,7 @@
 // [DRV-12] This node's pending transactions: it takes them from its users, shares them with all nodes, and proposes
 // them until a block has them. Nothing here affects the state.
 //
-// geth's pool (mempool) checks each transaction, decides about replacement and eviction, and answers the users'
+// geth's pool checks each transaction, decides about replacement and eviction, and answers the users'
 // questions. But geth has no peers, so synod's log carries the transactions from pool to pool:
 //   1. A user sends a transaction. If geth takes it, this node proposes it, or else announces it (backlog.ts).
 //   2. Every node finds the transaction in the log, and gives it to its own geth.

@@ -273,7 +273,7 @@ class Chain:
             digest = sha256(packed(fields + ([bundle['expiresAt']] if 'expiresAt' in bundle else [])))
             need(digest.hex() == bundle['digest'] and len(bundle['signature']) == 128, 'a bundle is another one')
             system = [index for index, each in enumerate(fields[4])
-                      if each == tag('filler') or each[:16] in (tag('control'), tag('grant'))]
+                      if each == tag('noop') or each[:16] in (tag('control'), tag('grant'))]
             need(bundle.get('system') == (system or None), "a bundle marks other transactions as synod's own")
             body += [digest, unhex(bundle['signature'])]
         need(sha256(tag('body'), *body) == block.bodyHash, 'the bundles are not those of the block')

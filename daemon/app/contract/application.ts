@@ -173,7 +173,8 @@ export interface AppContext extends ChainFacts {
 
 /**
  * Submits under the node's replica key. A member's key needs no grant, but a suspended member gets `not-granted`.
- * So does an observer on a closed chain, unless its key has a grant. An observer that is cut off or behind gets `busy`.
+ * So does an observer on a permissioned chain, unless its key has a grant. An observer that is cut off or behind gets
+ * `busy`.
  */
 export interface AppNode {
   /**
@@ -231,7 +232,7 @@ export interface OrderedBlock {
    */
   readonly version: number;
   readonly settings: string;
-  /** In order, without synod's own control and filler transactions. May be empty. */
+  /** In order, without synod's own control and no-op transactions. May be empty. */
   readonly transactions: readonly Uint8Array[];
   /**
    * For each transaction: the client key, of 32 bytes, that has signed its bundle. On an open chain keys cost nothing.

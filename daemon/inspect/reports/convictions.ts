@@ -1,4 +1,4 @@
-// The keys that the evidence (proof of equivocation) in signed reports proves guilty. The health checker asks here, and
+// The keys that the evidence in signed reports proves guilty. The health checker asks here, and
 // does not believe a member that only names a culprit. One valid piece is enough, whoever reports it.
 //
 // A key stays on record when its reporter goes away, and in later epochs. Guilt belongs to the key, so a member with a

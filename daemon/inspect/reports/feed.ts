@@ -62,7 +62,7 @@ const member = z
         primary: text,
         phase: text,
         stable: int,
-        pool: int,
+        mempool: int,
         gaps: gapsSchema,
         app: app.optional(),
       })
@@ -91,7 +91,9 @@ const member = z
   .describe('One member. Null means unknown.');
 
 const change = z.object({
-  from: z.enum(['pool', 'file']).describe('pool: submitted, but not yet ordered. file: from `synod console --change`.'),
+  from: z
+    .enum(['mempool', 'file'])
+    .describe('mempool: submitted, but not yet ordered. file: from `synod console --change`.'),
   epoch: int.describe('The epoch that the change would begin.'),
   words: texts,
   signed: texts.describe('The operators with a valid signature.'),
@@ -122,7 +124,7 @@ export const networkOverviewSchema = z.object({
   view: int,
   primary: text.nullable().describe('Null between views.'),
   head: z.object({ height: int, hash: text }),
-  waiting: z.object({ bundles: int, oldestMs: int.nullable() }).describe('The bundles in the pool.'),
+  waiting: z.object({ bundles: int, oldestMs: int.nullable() }).describe('The bundles in the mempool.'),
   accusations: findings.describe('Codes: proven-faulty, accused, false-overview, disputed-overview, fork.'),
   warnings: findings.describe('Future trouble. Codes: disk, clock, versions, keys.'),
   changes: z.array(change),

@@ -12,7 +12,7 @@
 //   - Among more than f members one is honest, so liars alone cannot dispute a report.
 //   - A lower epoch, height or view is never disputed, because an honest member may be behind.
 //   - Valid certificates for two blocks at one height are a fork. From then on, another block is no lie.
-//   - An accusation without valid evidence (proof of equivocation) is a finding about the accuser.
+//   - An accusation without valid evidence is a finding about the accuser.
 // Even in a credible report, a claim that another member's disk is low counts only if enough members make it.
 //
 // Example: node-1 reports that node-0 is proven faulty, and attaches no evidence. The checker removes node-0 from that

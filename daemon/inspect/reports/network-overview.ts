@@ -1,4 +1,4 @@
-// Builds the parts of a network overview that do not depend on the health status: the members, the head, the pool,
+// Builds the parts of a network overview that do not depend on the health status: the members, the head, the mempool,
 // warnings of future trouble, and waiting epoch changes. overview.ts calls it with the reports that the health checker
 // found credible.
 //
@@ -55,7 +55,7 @@ export function factsOf(known: Known) {
   const { genesis, document, reports, lead, head, margin } = known;
   const members = document.members.map((member) => memberStatusOf(member, known));
   // The middle figure cannot be a liar's, unless it lies between honest ones.
-  const pool = median(reports, ({ explanation }) => explanation.pool.bundles);
+  const mempool = median(reports, ({ explanation }) => explanation.mempool.bundles);
   const state = median(reports, (each) => (each.state ? (each.state.certified ?? -1) : -2))?.state;
   const waitingMs = median(reports, (each) => each.state?.waitingMs ?? -1)?.state?.waitingMs ?? 0;
   const controls = new Map(reports.flatMap((report) => report.controls).map((bytes) => [toHex(bytes), bytes]));
@@ -75,14 +75,14 @@ export function factsOf(known: Known) {
     primary: lead === null || isBetweenViews(lead) ? null : (members[lead.primary]?.name ?? null),
     head: { height: head.height, hash: toHex(head.hash) },
     waiting: {
-      bundles: pool?.explanation.pool.bundles ?? 0,
+      bundles: mempool?.explanation.mempool.bundles ?? 0,
       oldestMs: median(reports, ({ oldestMs }) => oldestMs ?? -1)?.oldestMs ?? null,
     },
     state: state ? { certified: state.certified, waitingMs } : null,
     warnings: [...warningsOf(members, known)],
     changes: [...controls.values()]
       .map((bytes) => decodeControl(native.sha256, bytes))
-      .flatMap((control) => ('refused' in control ? [] : (changeOf('pool', control, document) ?? [])))
+      .flatMap((control) => ('refused' in control ? [] : (changeOf('mempool', control, document) ?? [])))
       .filter(({ signed }) => signed.length > 0),
   };
 }
@@ -167,7 +167,7 @@ function ownOf(
   const differs = state?.differsAt !== undefined || pauseReason === 'contradicts';
   const culprit = trouble?.failing?.transaction;
   const app = settled === undefined ? {} : { app: { code, settled, proved, differs, isWorking, pauseReason, culprit } };
-  const { primary, phase, stable, pool, peers, distance } = explanation;
+  const { primary, phase, stable, mempool, peers, distance } = explanation;
   const diagnosis = diagnose(report);
   const formatter = formatterOf(explanation, names);
   return {
@@ -177,7 +177,7 @@ function ownOf(
       primary: formatter.nameOf(primary),
       phase,
       stable,
-      pool: pool.bundles,
+      mempool: mempool.bundles,
       gaps,
       ...app,
     },

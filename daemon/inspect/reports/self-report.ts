@@ -18,7 +18,7 @@ export const COMMITS_MAX = 4;
  * The bytes of all evidence in one report. Two votes take about 330, so f culprits of the largest network fit.
  */
 export const REPORTED_EVIDENCE_BYTES_MAX = 16 << 10;
-/** One report serves all queries for this long, because making it walks the pool. */
+/** One report serves all queries for this long, because making it walks the mempool. */
 export const REPORT_MS = 100;
 
 const count = z.int().min(0);

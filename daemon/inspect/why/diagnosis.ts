@@ -551,7 +551,7 @@ function behindOf(explanation: Explanation, away: readonly ReplicaId[]): Replica
  * Returns null if nothing is wrong yet, or if another cause explains the wait.
  */
 function causeOf(explanation: Explanation, wait: Wait, who: readonly ReplicaId[], late: boolean): ReplicaCause | null {
-  const { at, self, view, pool, peers, baseTimeoutMs } = explanation;
+  const { at, self, view, mempool, peers, baseTimeoutMs } = explanation;
   const { what, height, since, have, need } = wait;
   const count = { have, need, of: peers.length + 1 };
   switch (what) {
@@ -594,7 +594,7 @@ function causeOf(explanation: Explanation, wait: Wait, who: readonly ReplicaId[]
       return late ? { code: 'block-missing', who: [self], from: who, since, height } : null;
     case 'pre-prepare':
       return late && !wait.missing.includes(self) && who.length > 0
-        ? { code: 'proposal-missing', who, since, height, bundles: pool.bundles }
+        ? { code: 'proposal-missing', who, since, height, bundles: mempool.bundles }
         : null;
   }
 }

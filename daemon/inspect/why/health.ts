@@ -461,8 +461,8 @@ const quietMsOf = ({ service }: Witness): number => service.quietMs ?? Number.PO
 const requestsOf = ({ service }: Witness, kind: string) => service.requests.find((each) => each.kind === kind);
 
 /** Estimates the service of a core without a meter: one that is simulated or recorded. */
-function estimatedService({ at, pool, waits }: Explanation): ServiceFigures {
-  const waitingMs = pool.bundles === 0 ? 0 : Math.max(0, ...waits.map(({ since }) => at - since));
+function estimatedService({ at, mempool, waits }: Explanation): ServiceFigures {
+  const waitingMs = mempool.bundles === 0 ? 0 : Math.max(0, ...waits.map(({ since }) => at - since));
   return { waitingMs, quietMs: null, writeMs: 0, requests: [] };
 }
 
@@ -503,7 +503,7 @@ export const symptomCodes: readonly string[] = [
 
 /** These answers only say that a node cannot serve now, so another cause may say why. */
 const VAGUE_ANSWER =
-  /^(busy|app-unavailable|no-quorum|not-ordered|read-unconfirmed|draining|damaged|disk-low|pool-full)$/;
+  /^(busy|app-unavailable|no-quorum|not-ordered|read-unconfirmed|draining|damaged|disk-low|mempool-full)$/;
 
 /** Nothing waits for these, so they explain no outage. */
 const asideCodes: readonly string[] = ['clock-off', 'accused', 'log-pinned'];

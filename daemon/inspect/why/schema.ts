@@ -56,7 +56,7 @@ const explanationSchema = z.object({
   hash,
   stable: count,
   highestSeen: count,
-  pool: z.object({ bundles: count, bytes: count }),
+  mempool: z.object({ bundles: count, bytes: count }),
   inFlight: count,
   waits: z
     .array(

@@ -1,5 +1,5 @@
-// The small cards of the console: the figures that a user feels, lists of findings, waiting epoch changes
-// (reconfigurations), and the form for a token. `Card` is the frame that the other cards use too.
+// The small cards of the console: the figures that a user feels, lists of findings, waiting epoch changes, and the form
+// for a token. `Card` is the frame that the other cards use too.
 //
 // The cards only format the network overview, and judge nothing. A card without findings or changes draws nothing, so
 // the console of a healthy network is short.
@@ -118,7 +118,7 @@ export function Epoch({ epoch, changes }: NetworkOverview) {
         <div key={`${from} ${words}`}>
           <p>
             <b>
-              {from === 'pool' ? 'Submitted' : 'Drafted'} for epoch {epoch}:
+              {from === 'mempool' ? 'Submitted' : 'Drafted'} for epoch {epoch}:
             </b>{' '}
             {words.join('; ')}
           </p>

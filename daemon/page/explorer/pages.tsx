@@ -1,5 +1,5 @@
 // The pages of the explorer: the latest blocks, a block, a transaction, an outcome, a key of the state, a list of keys,
-// an epoch, and evidence (proof of equivocation). Each is a function that fetches and verifies, and then returns what
+// an epoch, and evidence. Each is a function that fetches and verifies, and then returns what
 // to show. index.tsx chooses one by the address, and shows any error that it throws.
 //
 // A fact from chain.ts or the ledger client goes into `Proved`. Anything that only the node says is marked as its

@@ -1,4 +1,4 @@
-// Epoch changes (reconfigurations) for a bench cluster, and the files of a node that joins it. A change is signed with
+// Epoch changes for a bench cluster, and the files of a node that joins it. A change is signed with
 // the cluster's local key files, by the operators of all members, and submitted through the HTTP API.
 //
 // Signing and submitting are separate functions, so that the signing does not count in a measurement. A change is valid

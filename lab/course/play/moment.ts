@@ -7,14 +7,14 @@
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';
 import { hasLeader, isByzantine, type Protocol, quorumsAmong } from '../../../protocol/base/modes.ts';
 import { fastQuorum } from '../../../protocol/base/quorum.ts';
-import type { Outline, ReplicaMessage, ReplicaPledge } from '../../../protocol/wire/replica-messages.ts';
+import type { CompactBlock, ReplicaMessage, ReplicaPledge } from '../../../protocol/wire/replica-messages.ts';
 import { blockName, payeeOf, shortNameOf } from './payments.ts';
 import { DELAY_MS, type Flight, FRAME_MS, type PlayFrame, type Run, SILENCE_MS } from './play.ts';
 
 /** A timer is shown once a heartbeat is overdue. An auxiliary counts as awake for as long after a vote. */
 const QUIET_MS = 300;
 /** A message of the leader with one of these kinds sets a follower's timer back. */
-const SIGNS_OF_LIFE = ['status', 'pre-prepare', 'outline', 'new-view', 'accept', 'append-entries'];
+const SIGNS_OF_LIFE = ['status', 'pre-prepare', 'compact-block', 'new-view', 'accept', 'append-entries'];
 
 export const nameOf = (id: number): string => `node-${id}`;
 export const frameAt = ({ frames }: Run, at: number): PlayFrame => frames[Math.floor(at / FRAME_MS)] ?? frames.at(-1)!;
@@ -22,11 +22,12 @@ export const flightsAt = ({ flights }: Run, at: number) => flights.filter((each)
 export const contentOf = ({ names }: Run, hash: Bytes): string => names.get(toHex(hash)) ?? 'a block';
 
 /**
- * Returns the block that a PBFT message proposes, or null. An honest primary sends an outline, and the thief a block.
+ * Returns the block that a PBFT message proposes, or null. An honest primary sends a compact block, and the thief a
+ * block.
  */
-export function proposedIn(message: ReplicaMessage): Pick<Outline, 'view' | 'header' | 'hash'> | null {
+export function proposedIn(message: ReplicaMessage): Pick<CompactBlock, 'view' | 'header' | 'hash'> | null {
   if (message.kind === 'pre-prepare') return { view: message.view, ...message.block };
-  return message.kind === 'outline' ? message : null;
+  return message.kind === 'compact-block' ? message : null;
 }
 
 export interface ReplicaMoment {
@@ -204,7 +205,7 @@ export function lookOf(run: Run, flight: Pick<Flight, 'signed' | 'isRepeat' | 't
       return message.blocks[0] ? carrying('copy of ', blockName(message.blocks[0].block)) : look('minor');
     case 'pre-prepare':
       return proposal('', message.block.hash);
-    case 'outline':
+    case 'compact-block':
       return proposal('', message.hash);
     case 'view-change':
     case 'new-view': {

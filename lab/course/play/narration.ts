@@ -80,7 +80,7 @@ function describeFlight(run: Run, { from, signed: { message, sender: signer } }:
       return `${sender} sends decided blocks to a replica that lacks them.`;
     case 'pre-prepare':
       return `The primary ${sender} proposes “${contentOf(run, message.block.hash)}”.`;
-    case 'outline':
+    case 'compact-block':
       return `The primary ${nameOf(signer)} proposes “${contentOf(run, message.hash)}”.`;
     case 'prepare':
       return 'First vote: each replica signs the block that it was shown.';

@@ -358,7 +358,7 @@ class Player {
     if (kind === 'status') return false;
     const vote = (view: number, hash: Bytes) => `prepare ${view} ${toHex(hash)}`;
     let said = kind === 'promise' ? `promise ${message.ballot}` : describeMessage(message as ReplicaMessage);
-    if (kind === 'pre-prepare' || kind === 'outline' || kind === 'prepare')
+    if (kind === 'pre-prepare' || kind === 'compact-block' || kind === 'prepare')
       said = vote(message.view, 'block' in message ? message.block.hash : message.hash);
     if (kind === 'batch') said += message.bundles.map(({ digest }) => toHex(digest));
     const name = `${way} ${'epoch' in message ? message.epoch : ''} ${said}`;
@@ -368,7 +368,7 @@ class Player {
   #observe(id: number, { pledges, send, deliver }: Ready): void {
     const at = this.#now;
     const isLiar = this.#cluster.byzantine.has(id);
-    // An outline does not show what its block holds.
+    // A compact block does not show what its block holds.
     for (const { message } of send)
       if (message.kind === 'pre-prepare') this.#names.set(toHex(message.block.hash), blockName(message.block));
     for (const { pledge } of pledges) if (!this.#isRepeat(`${id}`, pledge)) this.#pledges.push({ at, id, pledge });

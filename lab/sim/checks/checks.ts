@@ -34,7 +34,7 @@ import type { ReplicaId } from '../../../protocol/base/types.ts';
 import type { Block, BlockHeader } from '../../../protocol/chain/block.ts';
 import type { Decided, Ready } from '../../../protocol/core.ts';
 import { sessionKey } from '../../../protocol/engine/client-sessions.ts';
-import { POOL_LIMITS } from '../../../protocol/engine/pool-limits.ts';
+import { MEMPOOL_LIMITS } from '../../../protocol/engine/mempool-limits.ts';
 import type { Explanation } from '../../../protocol/explanation.ts';
 import { controlIn } from '../../../protocol/verify/epoch-chain.ts';
 import type { EpochProof } from '../../../protocol/verify/epoch-proof.ts';
@@ -487,8 +487,8 @@ export class Checks {
     const within = (what: string, value: number, max: number) => {
       if (value > max) fail('within-bounds', `node-${replica} holds ${value} ${what}, at most ${max} are allowed`);
     };
-    within('bundles in its pool', explanation.pool.bundles, POOL_LIMITS.poolBundlesMax);
-    within('bytes in its pool', explanation.pool.bytes, POOL_LIMITS.poolCostMax);
+    within('bundles in its mempool', explanation.mempool.bundles, MEMPOOL_LIMITS.mempoolBundlesMax);
+    within('bytes in its mempool', explanation.mempool.bytes, MEMPOOL_LIMITS.mempoolCostMax);
     within('blocks in flight', explanation.inFlight, use.inFlightMax);
     within('undecided blocks on its disk', undecidedOnDisk, UNDECIDED_ON_DISK_MAX);
     within('marks in its guard', marks, heightsMax);

@@ -1,5 +1,5 @@
 // Checks "persist before you send". A pledge is a message that binds its sender, such as a vote. When a replica sends a
-// pledge or counts its own, the log and the file of the vote guard (double-sign protection) must already hold what the
+// pledge or counts its own, the log and the file of the vote guard must already hold what the
 // pledge promises.
 //
 // checks.ts calls this with the state that would survive a crash at that moment. So a missing write fails at the first

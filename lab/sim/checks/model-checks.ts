@@ -15,7 +15,7 @@
 //                earlier than any commit of the key.
 //   readmission  The bound covers the horizons above the locks that a quorum has answered with. A block above the
 //                bound is decided in a view that the replica gives up.
-// In quarantine (non-voting recovery after amnesia) a replica neither votes nor shows a lock.
+// In quarantine a replica neither votes nor shows a lock.
 //
 // Example: of four members, node-3 is faulty, and only node-0 has prepared a block. If node-0 now commits, the check
 // fails: with node-3 there can be two prepares, and a quorum is three.

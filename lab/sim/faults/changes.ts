@@ -1,4 +1,4 @@
-// Random epoch changes (reconfigurations): members join and leave, keys are replaced and limits change, at any moment
+// Random epoch changes: members join and leave, keys are replaced and limits change, at any moment
 // and sometimes two at once. The operators do not wait for a healthy network. They only ensure that the next epoch
 // tolerates the permanently broken members, because the run must be able to demand progress.
 //

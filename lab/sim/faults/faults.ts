@@ -11,8 +11,8 @@
 //     replicas are a quorum, and the run may demand progress from them. `brokenForEver` returns the broken replicas.
 //
 // Example: `{ kind: 'crash', at: 18245, lasts: 19, node: 'primary', point: 'log-written', log: 'kept', guard: 'lost'
-// }`. From 18.245 s on, the fault waits until the primary has written its log but not yet its vote guard (double-sign
-// protection). The primary crashes there, loses the guard's write, and restarts 19 ms later.
+// }`. From 18.245 s on, the fault waits until the primary has written its log but not yet its vote guard. The primary
+// crashes there, loses the guard's write, and restarts 19 ms later.
 //
 // Tests pin seeds, so the order of the draws must not change. Give a new kind its own random stream, or draw it last.
 //
@@ -94,7 +94,7 @@ export type Fault = Timed &
     | { readonly kind: 'small-table' }
     /** This node's operator ends every epoch as early as it may. The replica is honest. */
     | { readonly kind: 'hostile-operator'; readonly operator: number }
-    /** On a closed chain, this client has no grant until the fault ends. */
+    /** On a permissioned chain, this client has no grant until the fault ends. */
     | { readonly kind: 'revocation'; readonly client: number }
     /** Not a fault: an operator asks the leader to transfer leadership, as before a shutdown. */
     | { readonly kind: 'transfer-leadership' }
@@ -331,7 +331,7 @@ export function drawLongTrouble(
 }
 
 /**
- * Draws the faults around the core. `granted` is the number of clients of a closed chain, or 0.
+ * Draws the faults around the core. `granted` is the number of clients of a permissioned chain, or 0.
  * Needs separate random numbers.
  */
 export function drawAroundCore(

@@ -10,7 +10,7 @@ import type { Random } from '../random.ts';
 /** The kinds of messages that a lie can concern. */
 export const SUBJECTS = {
   bodies: ['batch'],
-  proposals: ['pre-prepare', 'outline'],
+  proposals: ['pre-prepare', 'compact-block'],
   acknowledgements: ['ack'],
   commits: ['commit'],
   votes: ['prepare', 'commit', 'checkpoint'],
@@ -26,7 +26,16 @@ const LIE_VALUES = {
     ...['withhold', 'withhold', 'withhold', 'withhold', 'delay', 'delay', 'ignore', 'ignore', 'hear-late', 'hear-late'],
     ...['pad', 'pad', 'pad', 'smuggle', 'smuggle', 'whisper', 'splinter', 'misnumber', 'spoil', 'change-address'],
     ...['ignore-credit', 'propose-whole', 'misname', 'claim-lack', 'claim-lack', 'claim-held', 'claim-passed'],
-    ...['want-new', 'want-old', 'invent', 'report-nothing', 'report-late', 'never-pass', 'claim-full', 'want-outlines'],
+    ...[
+      'want-new',
+      'want-old',
+      'invent',
+      'report-nothing',
+      'report-late',
+      'never-pass',
+      'claim-full',
+      'want-compact-blocks',
+    ],
     ...['want-view', 'claim-receipt', 'claim-suspicion', 'claim-quarantine', 'ask-view', 'fetch'],
     ...['claim-distance', 'claim-users'],
   ],

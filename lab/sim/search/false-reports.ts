@@ -9,7 +9,7 @@
 //   report-late              it reports each batch `ms` late
 //   never-pass               it holds batches, and passes none
 //   claim-full               its uplink is full
-//   want-outlines, want-view it lacks the primary's outlines, or the new-view
+//   want-compact-blocks, want-view it lacks the primary's compact blocks, or the new-view
 
 import { native } from '../../../crypto/native.ts';
 import { asReplicaId } from '../../../protocol/base/types.ts';
@@ -24,7 +24,7 @@ const NO_REPORT: LaneReport = {
   passed: [],
   wanted: [],
   wasFull: false,
-  lacksOutlines: false,
+  lacksCompactBlocks: false,
   newViewFrom: null,
 };
 /** A report has one invented name for this many of the lie's bytes. */
@@ -76,7 +76,7 @@ export class FalseReports {
     if (how === 'report-late') return changed({ held: [], passed: aged(ms), wanted: [] });
     if (how === 'never-pass') return changed({ held: joined(held, passed), passed: [] });
     if (how === 'claim-full') return changed({ wasFull: true });
-    if (how === 'want-outlines') return changed({ lacksOutlines: true });
+    if (how === 'want-compact-blocks') return changed({ lacksCompactBlocks: true });
     if (how === 'want-view') return { ...changed({ newViewFrom: asReplicaId(to) }), active: false };
     if (how !== 'invent') return status;
     // All liars invent the same names.

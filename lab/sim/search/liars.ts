@@ -11,8 +11,8 @@
 //   misnumber           batches whose numbers fall, and repeat
 //   spoil               bundles that are expired, valid for too long, rivals, or behind a gap that closes `ms` later
 //   ignore-credit       its core takes every batch for settled, and so passes and proposes it at once
-//   propose-whole       it sends whole blocks instead of outlines
-//   misname             its outlines name the wrong bundles
+//   propose-whole       it sends whole blocks instead of compact blocks
+//   misname             its compact blocks name the wrong bundles
 //   change-address      its operator ends the epoch as often as the rules allow
 //   claim-receipt       it acknowledges the victims' batches before they arrive
 //   claim-suspicion     it says that the primary is at fault
@@ -25,7 +25,7 @@
 import { asHeight, asView } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { Input } from '../../../protocol/core.ts';
-import { outlineOf, type ReplicaMessage } from '../../../protocol/wire/replica-messages.ts';
+import { compactBlockOf, type ReplicaMessage } from '../../../protocol/wire/replica-messages.ts';
 import { Changes } from '../faults/changes.ts';
 import { heardInstead } from '../signing-facts.ts';
 import { SimClient, validForIn } from '../users/clients.ts';
@@ -35,7 +35,7 @@ import { type Lie, SUBJECTS } from './attack.ts';
 import { FalseReports } from './false-reports.ts';
 
 /**
- * A lie makes no more bundles while the faulty member's sockets or pool hold this many bytes.
+ * A lie makes no more bundles while the faulty member's sockets or mempool hold this many bytes.
  * That bounds the time of a trial.
  */
 const BACKLOG_BYTES_MAX = 2 << 20;
@@ -103,10 +103,11 @@ export class Liars {
     for (const lie of this.#lies.filter((each) => this.#tells(liar, each))) said = this.#toAll(lie, said);
     for (const lie of this.#aimedAt(liar, to)) {
       if (said.kind === 'status') said = this.#reports.tell(said, lie, liar, to);
-      if (said.kind === 'pre-prepare' && said.outline !== undefined) {
-        const { outline, ...whole } = said;
+      if (said.kind === 'pre-prepare' && said.compactBlock !== undefined) {
+        const { compactBlock, ...whole } = said;
         if (lie.how === 'propose-whole') said = whole;
-        if (lie.how === 'misname') said = outlineOf({ ...whole, outline: { ...outline, picks: [0, 0] } }) ?? said;
+        if (lie.how === 'misname')
+          said = compactBlockOf({ ...whole, compactBlock: { ...compactBlock, picks: [0, 0] } }) ?? said;
       }
       if (lie.how === 'withhold' && concerns(lie, message)) return null;
       if (lie.how === 'delay' && concerns(lie, message)) delayMs += lie.ms;
@@ -115,7 +116,7 @@ export class Liars {
         said = { ...said, view: asView(said.view + 1), active: false, voting: false };
     }
     if (delayMs === 0) return said;
-    this.#cluster.after(delayMs, () => this.#cluster.inject(liar, to, outlineOf(said) ?? said));
+    this.#cluster.after(delayMs, () => this.#cluster.inject(liar, to, compactBlockOf(said) ?? said));
     return null;
   }
 
@@ -165,7 +166,7 @@ export class Liars {
 
   #act(liar: number, lie: Lie): void {
     const cluster = this.#cluster;
-    const { epoch, view, height, pool } = cluster.nodes[liar]!.core!.explain(); // a member that tells a lie runs
+    const { epoch, view, height, mempool } = cluster.nodes[liar]!.core!.explain(); // a member that tells a lie runs
     const victims = this.#victimsOf(lie);
     const tell = (peers: readonly number[], message: ReplicaMessage) => {
       for (const peer of peers) if (peer !== liar) cluster.inject(liar, peer, message);
@@ -176,7 +177,7 @@ export class Liars {
       tell(peers, batch);
     };
     const fresh = (bytes = lie.bytes) => this.#session(liar)(bytes);
-    if (Math.max(pool.bytes, cluster.network.uplinks[liar]!.waitingBytes) > BACKLOG_BYTES_MAX) return;
+    if (Math.max(mempool.bytes, cluster.network.uplinks[liar]!.waitingBytes) > BACKLOG_BYTES_MAX) return;
     const others = cluster.live().filter((id) => !victims.includes(id));
     if (lie.how === 'pad') cluster.submit(liar, fresh());
     if (lie.how === 'smuggle') send(fresh(), others);

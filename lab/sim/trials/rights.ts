@@ -1,8 +1,8 @@
-// [GRANT-6] [GRANT-11] Tries the members' right to write on a closed chain.
+// [GRANT-6] [GRANT-11] Tries the members' right to write on a permissioned chain.
 //
 // The first replica key of every node submits, before and after the operators suspend one member. After the run's
 // changes, some of those keys are members', some were replaced or removed, and some have never joined. The first
-// bundles race with the suspension, so some wait in the pools when the epoch ends.
+// bundles race with the suspension, so some wait in the mempools when the epoch ends.
 
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { fail } from '../failure.ts';
@@ -12,7 +12,7 @@ import { Courier } from '../users/courier.ts';
 import type { Cluster } from '../world/cluster.ts';
 import { eventually } from './promises.ts';
 
-/** Above the sessions of fillers, which use the same keys. */
+/** Above the sessions of no-ops, which use the same keys. */
 const FIRST_SESSION = 2 ** 32;
 
 export function checkRights(cluster: Cluster, changes: Changes, courier: Courier, random: Random): void {

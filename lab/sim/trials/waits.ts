@@ -52,7 +52,7 @@ function watchWaiters(
     if (cluster.now < cluster.network.blockedUntil) return look([], away);
     const waiters = working.flatMap((id) => {
       const core = cluster.nodes[id]!.core!; // a working member runs
-      const { oldest } = core.explainPool();
+      const { oldest } = core.explainMempool();
       return oldest === null ? [] : { id, digest: toHex(oldest), bytes: core.pooled(oldest)?.payload.length ?? 0 };
     });
     look(waiters, away);

@@ -1,4 +1,4 @@
-// Simulated clients. `SimClient` only signs the bundles (lists of transactions) of one session, and tests use it too.
+// Simulated clients. `SimClient` only signs the bundles of one session, and tests use it too.
 // `PatientClient` is the load of a run: it retransmits its bundles to random running replicas until one shows that the
 // bundles are decided.
 //

@@ -1,4 +1,4 @@
-// Carries transactions that operators or an issuer have signed: epoch changes and grants (allowlist entries). Each is
+// Carries transactions that operators or an issuer have signed: epoch changes and grants. Each is
 // signed once, and submitted to all running replicas until it is decided or void.
 //
 // Only the bundle around the transaction is renewed when it expires. The courier never asks for new signatures, because

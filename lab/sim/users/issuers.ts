@@ -1,4 +1,4 @@
-// The issuers of a closed chain (permissioned network). They grant and revoke the right to write, one transaction after
+// The issuers of a permissioned chain. They grant and revoke the right to write, one transaction after
 // the other, for the clients of run.ts and for the fault `revocation`.
 //
 // The issuers keep their own record of who may write from which height on. At the end of a run, `check` compares the

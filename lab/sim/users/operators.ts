@@ -1,5 +1,5 @@
-// The operators of a simulated chain: they hold the operator keys, and build the signed bundle of an epoch change
-// (reconfiguration). The caller submits the bundle. faults/changes.ts, the playground and tests use them.
+// The operators of a simulated chain: they hold the operator keys, and build the signed bundle of an epoch change. The
+// caller submits the bundle. faults/changes.ts, the playground and tests use them.
 //
 // A change is signed for the latest epoch that any replica has begun, and gets a session of its own. Nothing here
 // checks that a change is allowed or has enough signers, so a test can build one that the replicas must refuse.

@@ -1,7 +1,7 @@
 // A whole cluster in one thread and in virtual time. This is the main file of world/. The runs of seeds, the search,
 // the playground and many tests of protocol/ are built on it.
 //
-// The cores, the loop, the rules of the vote guard (double-sign protection), certificates and sessions are the real
+// The cores, the loop, the rules of the vote guard, certificates and sessions are the real
 // code. Disks, clocks and links are simulated. The cluster connects these parts, and shows the checks (checks/) all
 // that a replica sends, stores and decides.
 //
@@ -51,7 +51,7 @@ import { type EpochDocument, genesisEpoch, primaryIn } from '../../../protocol/e
 import { SeenSignatures } from '../../../protocol/verify/verify.ts';
 import { describeMessage } from '../../../protocol/wire/describe.ts';
 import type { ReplicaMessage, SignedMessage, Verified } from '../../../protocol/wire/replica-messages.ts';
-import { outlineOf } from '../../../protocol/wire/replica-messages.ts';
+import { compactBlockOf } from '../../../protocol/wire/replica-messages.ts';
 import { CheckFailure, Checks, fail } from '../checks/checks.ts';
 import { ModelChecks } from '../checks/model-checks.ts';
 import { deserved, memberIn, nodeOf } from '../membership.ts';
@@ -538,8 +538,8 @@ export class Cluster {
       if (message === null) return;
       if (message !== signed.message) sent = this.sign(from, message);
     }
-    const outline = sent === signed ? outlineOf(signed.message) : null;
-    this.network.send(from, to, outline === null ? sent : this.#signers.sign(from, outline));
+    const compactBlock = sent === signed ? compactBlockOf(signed.message) : null;
+    this.network.send(from, to, compactBlock === null ? sent : this.#signers.sign(from, compactBlock));
   }
 
   /** Sends a message in a replica's name, as an adversary with its key would. */

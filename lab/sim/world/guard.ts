@@ -1,4 +1,4 @@
-// The vote guard (double-sign protection) of one key: the real rules (keys/guard/rules.ts) and the real bytes
+// The vote guard of one key: the real rules (keys/guard/rules.ts) and the real bytes
 // (keys/guard/sign-state.ts), on a simulated file.
 //
 // It has two states: the rules in memory, and the content of the file (`durable`). `beginWrite` takes a snapshot of the

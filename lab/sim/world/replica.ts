@@ -624,7 +624,9 @@ export class SimReplica {
     this.#persistSoon();
   }
 
-  /** [EPO-12] Starts the next epoch once the end of this one is durable. Works like a restart, but keeps the pool. */
+  /**
+   * [EPO-12] Starts the next epoch once the end of this one is durable. Works like a restart, but keeps the mempool.
+   */
   #nextEpoch({ next, waiting, endsQuarantine }: EpochEnd): void {
     if (this.world.strikes(this, 'epoch-ended')) return;
     const before = this.core!; // as below

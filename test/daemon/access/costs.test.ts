@@ -164,7 +164,7 @@ t.test('looking for a transaction costs a bounded number of hashes, however smal
       bundles.map((bundle) => ({ type: 'bundle', bundle })),
       asMillis(2),
     );
-    t.equal(core.explain().pool.bundles, bundles.length);
+    t.equal(core.explain().mempool.bundles, bundles.length);
     hashes = 0;
     t.equal(core.explainBundle(asHash(new Uint8Array(32))).digest, null);
     t.ok(hashes < 3_000, `${protocol}: ${hashes} hashes for ${8 * 1024} transactions`);

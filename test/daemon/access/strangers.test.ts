@@ -16,7 +16,7 @@ import { native } from '../../../crypto/native.ts';
 import { BUDGET_LIMITS, Budget, type BudgetOptions, ownTurn, type TimeAccount } from '../../../daemon/access/budget.ts';
 import { calibrate } from '../../../daemon/access/prices.ts';
 import { deferred } from '../../../daemon/deferred.ts';
-import { PoolShares } from '../../../daemon/gateway/pool-shares.ts';
+import { MempoolShares } from '../../../daemon/gateway/mempool-shares.ts';
 import { socketLimits } from '../../../daemon/node/sockets.ts';
 import { ClientSlots } from '../../../daemon/transport/client-slots.ts';
 import { KeyHints } from '../../../daemon/transport/server.ts';
@@ -96,7 +96,7 @@ t.test('BUD-3: new keys earn no time', async (t) => {
   t.equal(percents([stays('b'), ...crowd])[0], 30, 'many old keys are one address');
 });
 
-t.test('strangers together get one share of a closed chain', async (t) => {
+t.test('strangers together get one share of a permissioned chain', async (t) => {
   const granted = randomBytes(32);
   const percentAgainst = (addresses: number, isClosed: boolean) => {
     const shareOf = (key: Uint8Array) => (key === granted ? 9 : undefined);
@@ -134,8 +134,8 @@ t.test('expensive jobs of an account run one by one, and wait until its debt is 
   t.ok(order.indexOf('votes') < order.lastIndexOf('long step') && order.includes('votes'));
 });
 
-t.test('addresses that take all they can leave room in the pool', async (t) => {
-  const shares = new PoolShares(1_000);
+t.test('addresses that take all they can leave room in the mempool', async (t) => {
+  const shares = new MempoolShares(1_000);
   const takes = (address: string) => {
     let held = 0;
     for (; shares.hasRoom(address); held++) shares.reserve(address, 1);

@@ -3,7 +3,7 @@
 // Suite: no build.
 
 import t from 'tap';
-import { PoolShares } from '../../../daemon/gateway/pool-shares.ts';
+import { MempoolShares } from '../../../daemon/gateway/mempool-shares.ts';
 import { UplinkQueue } from '../../../daemon/gateway/uplink-queue.ts';
 import { RequestQueue } from '../../../daemon/http/request-queue.ts';
 import { asEpoch } from '../../../protocol/base/types.ts';
@@ -120,7 +120,7 @@ t.test('bundles are small if the uplink is full, or this replica sends them to a
 });
 
 t.test('[LINK-32] addresses get equal bytes of the queue, and senders of the uplink', async (t) => {
-  const requests = new RequestQueue(new PoolShares(1 << 30), () => 0);
+  const requests = new RequestQueue(new MempoolShares(1 << 30), () => 0);
   for (let i = 0; i < 20; i++) requests.add({ address: 'large', bundleBytes: 50_000, transactions: [] });
   for (let i = 0; i < 999; i++) requests.add({ address: 'small', bundleBytes: 1_000, transactions: [] });
   const large = requests.take(1_000_000, 1).filter(({ address }) => address === 'large');
@@ -223,7 +223,7 @@ t.test('[LINK-35] the gateway holds bundles in order, without a refusal, and cli
 });
 
 t.test('[BUD-7] behind one address, a small request overtakes large ones, and does not starve them', async (t) => {
-  const requests = new RequestQueue(new PoolShares(1 << 30), () => 0);
+  const requests = new RequestQueue(new MempoolShares(1 << 30), () => 0);
   const add = (bundleBytes: number) => requests.add({ address: 'one', bundleBytes, transactions: [], connection: {} });
   add(3_500);
   const taken = Array.from({ length: 4 }, () => {

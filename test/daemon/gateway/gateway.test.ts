@@ -217,7 +217,7 @@ t.test('verdicts that end a wait, and a full replica', async (t) => {
   const { replica, client, gateway } = await world(t);
   const mine = await client();
   for (const code of [
-    'pool-full',
+    'mempool-full',
     'client-quota',
     'sequence-gap',
     'sequence-taken',

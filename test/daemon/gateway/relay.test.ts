@@ -92,14 +92,14 @@ t.test('[RLY-4] no refusal by members ends a bundle for certain, and retransmiss
   const { relay, heard, copies, say, pass } = relayed(t);
   const bundle = bundleOf(1);
   relay.submit(bundle);
-  const codes = ['expired', 'sequence-gap', 'pool-full', 'pool-full'] as const;
+  const codes = ['expired', 'sequence-gap', 'mempool-full', 'mempool-full'] as const;
   const refuse = () => {
     for (const [node, code] of codes.entries()) say(node, bundle, code);
   };
   pass(59_000, refuse);
   t.strictSame(heard, []);
   pass(60_000, refuse);
-  t.strictSame([heard, relay.pool.bundles, relay.uplink().waitingBytes], [['busy'], 0, 0]);
+  t.strictSame([heard, relay.mempool.bundles, relay.uplink().waitingBytes], [['busy'], 0, 0]);
   t.ok(Math.max(...copies()) < 25, String(copies()));
 });
 

@@ -1,11 +1,12 @@
-// Tests GET /v1/deliver over real sockets, with a replica that the test controls. e2e/deliver.test.ts has real networks.
+// Tests GET /v1/deliver over real sockets, with a replica that the test controls. e2e/deliver.test.ts has real
+// networks.
 
 import t from 'tap';
 import { toHex } from '../../../crypto/bytes.ts';
 import { ABANDONED } from '../../../daemon/access/turns.ts';
 import { Deliveries } from '../../../daemon/http/deliver.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
-import { fillerTransaction } from '../../../protocol/engine/filler.ts';
+import { noOpTransaction } from '../../../protocol/engine/no-op.ts';
 import { eventually } from '../../support/eventually.ts';
 import { pageAt, readAll } from '../../support/sockets/delivery.ts';
 import { bundleOf, world } from '../../support/sockets/gateway-world.ts';
@@ -14,28 +15,28 @@ import * as fixture from '../../support/wire/fixtures.ts';
 
 t.setTimeout(0);
 
-const filler = () => fixture.bundle(1, [fillerTransaction()]);
+const noOp = () => fixture.bundle(1, [noOpTransaction()]);
 const codeAt = async (url: string, after: string) =>
   (await described(`${url}/v1/deliver?timeout=0&after=${after}`)).body.error?.code;
 
 for (const [source, recentBlocksMax] of Object.entries({ memory: 256, 'the log': 0, both: 2 })) {
   t.test(`from ${source}: pages of any size give each transaction of a user once`, async (t) => {
     const { replica, url, errors } = await world(t, { gateway: { recentBlocksMax } });
-    const mixed = fixture.bundle(2, [fixture.text('a'), fillerTransaction(), fixture.text('b')]);
+    const mixed = fixture.bundle(2, [fixture.text('a'), noOpTransaction(), fixture.text('b')]);
     const large = Array.from({ length: 6 }, () => bundleOf('large', { bytes: 100_000 }));
-    const blocks = [[filler()], [bundleOf(), mixed], large.slice(0, 3), large.slice(3), [bundleOf()], [filler()]];
+    const blocks = [[noOp()], [bundleOf(), mixed], large.slice(0, 3), large.slice(3), [bundleOf()], [noOp()]];
     await replica.decide(blocks);
     const all = await readAll(url);
     const sent = blocks.flat().flatMap(({ transactions }) => transactions.map((each) => Buffer.from(each)));
     t.ok(
       all.map(({ data }) => data).join() ===
-        sent.flatMap((each) => (each.equals(fillerTransaction()) ? [] : each.toString('base64'))).join(),
+        sent.flatMap((each) => (each.equals(noOpTransaction()) ? [] : each.toString('base64'))).join(),
     );
     t.has(all[0], { height: 2, time: replica.blocks[1]!.block.header.time, submitter: toHex(mixed.client) });
     for (const limit of [1, 3]) t.strictSame(await readAll(url, `limit=${limit}`), all);
     t.ok((await pageAt(url, 'start')).transactions.length <= 10, 'a page ends at 512 KiB');
     const { next } = await pageAt(url, all.at(-1)!.position);
-    t.match(next, /-6-1-/, 'an empty page moves the position over a filler');
+    t.match(next, /-6-1-/, 'an empty page moves the position over a no-op');
     t.match((await described(`${url}/v1/blocks/2`)).body.bundles, [{ system: undefined }, { system: [1] }]);
     t.strictSame(errors, []);
   });
@@ -77,13 +78,13 @@ t.test('missing blocks are an error, and never a gap', async (t) => {
   t.equal((await pageAt(url, 'start')).next, next);
 });
 
-t.test('waiting readers sleep through a filler, share one page, and end with their connection', async (t) => {
+t.test('waiting readers sleep through a no-op, share one page, and end with their connection', async (t) => {
   const { replica, url, http } = await world(t);
   const calls = t.capture(Deliveries.prototype, 'answer', Deliveries.prototype.answer).calls;
   const answers = () => Promise.all(calls.map((call) => Object(call).returned));
   const pages = Array.from({ length: 20 }, () => pageAt(url, 'start', 'timeout=60000'));
   await eventually('all wait', () => calls.length === 20);
-  await replica.decide([[filler()]]);
+  await replica.decide([[noOp()]]);
   await replica.decide([[bundleOf()]]);
   for (const { transactions } of await Promise.all(pages)) t.equal(transactions.length, 2);
   t.ok(new Set(await answers()).size < 20);

@@ -160,7 +160,7 @@ t.test('HTTP: concurrent requests share bundles; accepted, pending, refused, wit
   const pending = await post(`${url}/v1/transactions?timeout=20`, hex('p'));
   t.strictSame([pending.status, (pending.body as { status?: string }).status], [202, 'pending']);
 
-  for (const code of ['pool-full', 'client-quota', 'sessions-full', 'valid-until-too-far'] as const) {
+  for (const code of ['mempool-full', 'client-quota', 'sessions-full', 'valid-until-too-far'] as const) {
     replica.verdict = () => code;
     const refused = await post(`${url}/v1/transactions`, hex(code));
     t.strictSame(
@@ -189,8 +189,8 @@ t.test('HTTP: each error of a submission says whether it may be ordered, and whe
   const errorOf = async (body: string, at = url) =>
     (await post(`${at}/v1/transactions?wait=accepted`, body)).body.error;
   t.has(await errorOf('{'), { code: 'body-not-json', mayBeOrdered: false, retryable: false });
-  replica.verdict = () => 'pool-full';
-  t.has(await errorOf(hex('a')), { code: 'pool-full', mayBeOrdered: false, retryable: true });
+  replica.verdict = () => 'mempool-full';
+  t.has(await errorOf(hex('a')), { code: 'mempool-full', mayBeOrdered: false, retryable: true });
   replica.verdict = () => 'app-refused';
   t.has(await errorOf(hex('b')), { code: 'app-refused', mayBeOrdered: true, retryable: false });
 
@@ -780,7 +780,7 @@ t.test('HTTP: a flooding address leaves room for another', twoAddresses, async (
     charges();
     const other = send(neighbour);
     await eventually('the request is charged', () => charges().length > 0);
-    // Only a request that has found room can get the verdict of the pool.
+    // Only a request that has found room can get the verdict of the mempool.
     replica.verdict = () => 'client-quota';
     for (const { digest } of replica.submitted) replica.admit(digest, 'client-quota');
     t.equal(await other, 429);

@@ -1,4 +1,4 @@
-// Bundles on their way from the pool of one epoch into that of the next one.
+// Bundles on their way from the mempool of one epoch into that of the next one.
 
 import t from 'tap';
 import { native } from '../../../crypto/native.ts';
@@ -25,7 +25,7 @@ const slow: typeof native = {
 const turn = () => new Promise((resolve) => setImmediate(resolve));
 
 t.test(
-  '[EPO-15] [CFT-W-2] after crash-fault mode the pool is checked in turns, and sessions keep their order',
+  '[EPO-15] [CFT-W-2] after crash-fault mode the mempool is checked in turns, and sessions keep their order',
   async (t) => {
     const client = clientOf('alice');
     const bundles = Array.from({ length: 6 }, (_, i) => client.bundle([text(`${i}`)]));
@@ -64,6 +64,6 @@ t.test('[EPO-15] more bundles than fit in one turn are carried over, unless the 
   t.strictSame(refused, []);
   room = 0;
   await turn();
-  t.strictSame(refused, ['pool-full']);
+  t.strictSame(refused, ['mempool-full']);
   t.notOk(carryOver.isOpen);
 });

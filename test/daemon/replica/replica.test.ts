@@ -129,7 +129,7 @@ class TestNetwork implements PeerTransport {
 
 /** Promises and signs anything, possibly after a delay. */
 class TestGuard implements Guard {
-  readonly signFiller = () => new Uint8Array(64);
+  readonly signNoOp = () => new Uint8Array(64);
   readonly batches: PledgeBatch[] = [];
   readonly floor = { sequence: 0, hash: new Uint8Array(32) };
   readonly #stage: Stage;
@@ -226,7 +226,7 @@ class TestGuard implements Guard {
 /** A core that the test scripts. */
 
 class TestCore implements Core {
-  readonly fillerHeight = null;
+  readonly noOpHeight = null;
   readonly chainTime = 0;
   readonly quorumAheadMs = null;
   readonly grants = () => [];
@@ -264,7 +264,7 @@ class TestCore implements Core {
       lagMs: 0,
     };
   }
-  explainPool = () => ({ oldestMs: null, oldest: null, controls: [] });
+  explainMempool = () => ({ oldestMs: null, oldest: null, controls: [] });
 
   takeOver(): never {
     throw new Error('not asked for');

@@ -1,4 +1,4 @@
-// A member of a closed chain is removed. Readers still dial its host, which relays their calls to a member.
+// A member of a permissioned chain is removed. Readers still dial its host, which relays their calls to a member.
 // Suite: long, 20 s.
 
 import { once } from 'node:events';

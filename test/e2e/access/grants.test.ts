@@ -1,4 +1,4 @@
-// A closed network of real processes, run by the commands of docs/how-to/access.md.
+// A permissioned network of real processes, run by the commands of docs/how-to/access.md.
 // Suite: long, 30 s.
 
 import { appendFileSync, readFileSync, rmSync } from 'node:fs';

@@ -237,7 +237,7 @@ t.test('[FATE-4] [FATE-6] [FATE-7] users know the fate of each payment, and the 
   t.equal((await get(Uint8Array.of(1))).status, 400);
 });
 
-t.test('a transaction expires on a quiet, closed chain, through an observer', async (t) => {
+t.test('a transaction expires on a quiet, permissioned chain, through an observer', async (t) => {
   const net = new EpochNet(t, testdir(t));
   await net.ok('keys', 'generate', 'issuer.key', '--unencrypted');
   const closed = ['--issuer', 'issuer.key', '--app', app];

@@ -1,5 +1,5 @@
-// The auction house on a closed network, for users who reach one node: from a page of another site, after restarts, and
-// through a liar. SYNOD_SCREENSHOTS names a folder for pictures of the explorer.
+// The auction house on a permissioned network, for users who reach one node: from a page of another site, after
+// restarts, and through a liar. SYNOD_SCREENSHOTS names a folder for pictures of the explorer.
 // Suite: long, 70 s.
 
 import { once } from 'node:events';
@@ -22,7 +22,7 @@ import { loadConfig } from '../../../daemon/config.ts';
 import { Nodes } from '../../../daemon/nodes/nodes.ts';
 import { modulePath } from '../../../daemon/own-files.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
-import { fillerTransaction } from '../../../protocol/engine/filler.ts';
+import { noOpTransaction } from '../../../protocol/engine/no-op.ts';
 import { launchBrowser } from '../../support/browser.ts';
 import { eventually } from '../../support/eventually.ts';
 import { EpochNet } from '../../support/hosts/epoch-net.ts';
@@ -107,8 +107,8 @@ t.test('outcomes', async (t) => {
     await t.rejects(new LedgerClient({ genesis, url }).value('a'), /token-missing/);
   });
 
-  await t.test('[OUT-1] a filler shifts no result, and a copy has the outcome of the original', async (t) => {
-    const { height, proof, unproven } = await call('transactions?wait=outcome', [fillerTransaction(), refused, paid]);
+  await t.test('[OUT-1] a no-op shifts no result, and a copy has the outcome of the original', async (t) => {
+    const { height, proof, unproven } = await call('transactions?wait=outcome', [noOpTransaction(), refused, paid]);
     const { results } = await call(`results/${height}`);
     t.same(
       proof.receipts.map(({ index }: { index: number }) => results[index]),

@@ -86,7 +86,7 @@ export const paxos: Readonly<Record<string, readonly string[]>> = {
   'Only saves work: the same chain is built again.': [
     'protocol/paxos/fast.ts followAccepted: toHex(hash) !== toHex(at(index)?.hash ?? NOTHING) => true',
   ],
-  'Opening a ballot changes neither the pool nor the chain, and each of those changes sets `mayPropose` itself.': [
+  'Opening a ballot changes neither the mempool nor the chain, and each of those changes sets `mayPropose` itself.': [
     'protocol/paxos/fast.ts openRound: s.mayPropose = true; => nothing',
   ],
   'A slot with a timer was accepted by a majority. The next ballot is bound there, and opens above it.': [

@@ -20,7 +20,7 @@ export const raft: Readonly<Record<string, readonly string[]>> = {
     'protocol/crash/core.ts module: this.s.reads.isIdle(this.s.parameters) => false',
     'protocol/crash/reads.ts answer: this.#own.length === 0 => false',
   ],
-  'Only saves work: until a bundle comes or the chain moves, the pool offers nothing again.': [
+  'Only saves work: until a bundle comes or the chain moves, the mempool offers nothing again.': [
     'protocol/crash/propose.ts bundlesFor: !s.mayPropose => false',
     'protocol/crash/propose.ts bundlesFor: s.mayPropose = false; => nothing',
   ],

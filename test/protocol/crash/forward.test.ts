@@ -3,7 +3,7 @@
 
 import t from 'tap';
 import { asReplicaId } from '../../../protocol/base/types.ts';
-import { poolForwarded } from '../../../protocol/crash/forward.ts';
+import { mempoolForwarded } from '../../../protocol/crash/forward.ts';
 import { partOfShare } from '../../../protocol/engine/send-queue.ts';
 import { batch, sized, submitted } from '../../support/core/batches.ts';
 import { type CrashSolo, connected, heard, plain, stateOf } from '../../support/core/crash-solo.ts';
@@ -73,18 +73,18 @@ t.test('[LINK-2] bundles wait for the send window, and leave again at a sixteent
 t.test('[LINK-2] the leader acknowledges a flight, and no other batch', async (t) => {
   const solo = leader();
   for (const flight of [0, 7]) solo.take(heard(0, batch(several(1), { flight })));
-  t.same([solo.sent('ack'), solo.core.explain().pool.bundles], [[{ kind: 'ack', epoch, flight: 7 }], 2]);
+  t.same([solo.sent('ack'), solo.core.explain().mempool.bundles], [[{ kind: 'ack', epoch, flight: 7 }], 2]);
 });
 
-t.test('[LINK-2] a peer fills only its own share of the pool', async (t) => {
+t.test('[LINK-2] a peer fills only its own share of the mempool', async (t) => {
   const state = stateOf();
   // Many members make the share small.
   const s = { ...state, members: new Array(128).fill(state.members[0]) };
   const share = Math.ceil(1 / partOfShare(s, { bundles: 1, cost: 0 }));
   const peers = [0, 1].map(asReplicaId);
-  for (const peer of peers) poolForwarded(s, peer, several(share + 1, plain));
+  for (const peer of peers) mempoolForwarded(s, peer, several(share + 1, plain));
   t.same(
-    peers.map((peer) => s.pool.usedBy(peer).bundles),
+    peers.map((peer) => s.mempool.usedBy(peer).bundles),
     [share, share],
   );
 });

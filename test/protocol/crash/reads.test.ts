@@ -345,7 +345,7 @@ t.test('CFT-RP-4: an auxiliary takes no bundles and has no part in reads', async
   const solo = new CrashSolo(chainOf('cheap-paxos'));
   const forward = heard(0, batch([bundleOf(solo)]));
   t.same(solo.take(submit(solo), forward, query(0, 1), { type: 'read', id: 7 }), []);
-  t.equal(solo.core.explain().pool.bundles, 0);
+  t.equal(solo.core.explain().mempool.bundles, 0);
   t.same(readPoints(solo), [{ id: 7, refused: 'reads-unsupported' }]);
 });
 

@@ -5,14 +5,14 @@
 import t from 'tap';
 import { toHex } from '../../../crypto/bytes.ts';
 import { SimClient } from '../../../lab/sim/users/clients.ts';
-import { fillWhileQuiet } from '../../../lab/sim/users/fillers.ts';
+import { fillWhileQuiet } from '../../../lab/sim/users/no-ops.ts';
 import type { Cluster } from '../../../lab/sim/world/cluster.ts';
 import { standInKey } from '../../../lab/sim/world/signatures.ts';
 import { protocols } from '../../../protocol/base/modes.ts';
 import { asHeight, asReplicaId, asWallTime } from '../../../protocol/base/types.ts';
 import { encodeGrant, NO_END } from '../../../protocol/chain/grant.ts';
 import { BUCKET_SESSIONS_MAX, SessionTable } from '../../../protocol/engine/client-sessions.ts';
-import { fillerAt, isMemberFiller } from '../../../protocol/engine/filler.ts';
+import { isMemberNoOp, noOpAt } from '../../../protocol/engine/no-op.ts';
 import { begin, type Options, text } from '../../support/core/cluster-world.ts';
 import { EpochWorld, start } from '../../support/core/epoch-world.ts';
 
@@ -56,7 +56,7 @@ function filled(options: Options) {
   return { cluster, isServed };
 }
 
-t.test('SES-11: a full table empties by itself, and then the fillers stop', async (t) => {
+t.test('SES-11: a full table empties by itself, and then the no-ops stop', async (t) => {
   const closed = { issuers: [toHex(standInKey('issuer').publicKey)] };
   for (const options of [...protocols.map((protocol) => ({ protocol })), closed]) {
     const { cluster, isServed } = filled(options);
@@ -70,7 +70,7 @@ t.test('SES-11: a full table empties by itself, and then the fillers stop', asyn
   }
 });
 
-t.test('SES-11: a primary that omits the fillers is replaced', async (t) => {
+t.test('SES-11: a primary that omits the no-ops is replaced', async (t) => {
   const { cluster, isServed } = filled({});
   cluster.byzantine.add(0);
   cluster.tamper = (from, _to, message) => (from === 0 && message.kind !== 'status' ? null : message);
@@ -91,7 +91,7 @@ t.test('SES-10: only in its last block does a bundle need no entry, and only onc
     proposer: asReplicaId(0),
   });
   t.same(built?.block.bundles, [last]);
-  t.equal(w.chainState.needsFillers, true);
-  const filler = fillerAt(asHeight(3), w.epoch.members[0]!.publicKey, 'full-table');
-  t.equal(isMemberFiller(filler, w.epoch, w.height), true);
+  t.equal(w.chainState.needsNoOps, true);
+  const noOp = noOpAt(asHeight(3), w.epoch.members[0]!.publicKey, 'full-table');
+  t.equal(isMemberNoOp(noOp, w.epoch, w.height), true);
 });

@@ -1,4 +1,4 @@
-// Closed chains (docs/how-to/access.md):
+// Permissioned chains (docs/how-to/access.md):
 // grants and issuers, the chain state, one core, simulated clusters and both APIs.
 // Suite: long, 6 s.
 
@@ -10,7 +10,7 @@ import { Budget } from '../../../daemon/access/budget.ts';
 import { ClientSlots } from '../../../daemon/transport/client-slots.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { SimClient } from '../../../lab/sim/users/clients.ts';
-import { fillWhileQuiet } from '../../../lab/sim/users/fillers.ts';
+import { fillWhileQuiet } from '../../../lab/sim/users/no-ops.ts';
 import { Cluster } from '../../../lab/sim/world/cluster.ts';
 import { keyPair } from '../../../lab/sim/world/signatures.ts';
 import { protocols } from '../../../protocol/base/modes.ts';
@@ -19,7 +19,6 @@ import type { Bundle, SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { encodeGrant, type GrantChange, grantIn, NO_END, SHARE_MAX } from '../../../protocol/chain/grant.ts';
 import { ChainState } from '../../../protocol/engine/chain-state.ts';
 import { BLOCK_OPENINGS_MAX } from '../../../protocol/engine/client-sessions.ts';
-import { fillerAt } from '../../../protocol/engine/filler.ts';
 import {
   accessProblem,
   endsBetween,
@@ -30,8 +29,9 @@ import {
   isSelfAuthorised,
   withChange,
 } from '../../../protocol/engine/grants.ts';
+import { Mempool } from '../../../protocol/engine/mempool.ts';
+import { noOpAt } from '../../../protocol/engine/no-op.ts';
 import { Observer } from '../../../protocol/engine/observer.ts';
-import { Pool } from '../../../protocol/engine/pool.ts';
 import { controlFlaw } from '../../../protocol/epoch/control.ts';
 import { decodeEpoch, encodeEpoch } from '../../../protocol/epoch/document.ts';
 import { judgeControl, nextEpoch } from '../../../protocol/epoch/successor.ts';
@@ -193,7 +193,7 @@ const by = ['a', 'b', 'c'];
 const fromKey = (w: EpochWorld, name: string) => ({ ...w.bundle('x'), client: replicaKey(name).publicKey });
 const rotation = { change: 'replace-replica-key', name: 'a', publicKey: replicaKey('a2').publicKey } as const;
 
-t.test('GRANT-11: a suspended member may write its filler, and nothing else', async (t) => {
+t.test('GRANT-11: a suspended member may write its no-op, and nothing else', async (t) => {
   const { w, change, problem } = closed();
   const suspend = [{ change: 'suspend-member', name: 'a' }] as const;
   const resume = [{ change: 'resume-member', name: 'a' }] as const;
@@ -203,19 +203,19 @@ t.test('GRANT-11: a suspended member may write its filler, and nothing else', as
   t.strictSame(decodeEpoch(sha256, encodeEpoch(w.epoch)), w.epoch);
   t.has(judged({ changes: suspend, by }), { refused: 'control-nothing' });
   t.has(judged({ changes: resume, by: ['a'] }), { refused: 'control-unauthorised' });
-  const filler = fillerAt(w.height, replicaKey('a').publicKey);
-  const result = (more: Partial<Bundle>) => problem({ ...w.bundle('x'), ...filler, ...more });
+  const noOp = noOpAt(w.height, replicaKey('a').publicKey);
+  const result = (more: Partial<Bundle>) => problem({ ...w.bundle('x'), ...noOp, ...more });
   t.equal(result({}), null);
   for (const more of [
     { client: alice.publicKey },
     { sequence: 2 },
     { validUntil: asHeight(99) },
     { transactions: [text('x')] },
-    { transactions: [...filler.transactions, ...filler.transactions] },
-    fillerAt(asHeight(w.height + 1), filler.client),
+    { transactions: [...noOp.transactions, ...noOp.transactions] },
+    noOpAt(asHeight(w.height + 1), noOp.client),
   ])
     t.equal(result(more), 'not-granted');
-  w.decide(change({ epoch: 1, client: filler.client }));
+  w.decide(change({ epoch: 1, client: noOp.client }));
   t.same([problem(fromKey(w, 'a')), problem(fromKey(w, 'b'))], ['not-granted', null], 'despite a grant');
   w.end({ changes: [rotation, { change: 'set-issuers', issuers: [] }], by, joins: { a2: 0 } });
   t.equal(problem(fromKey(w, 'a2')), 'not-granted', 'despite a new key and an open chain');
@@ -290,33 +290,33 @@ t.test('GRANT-7: the bundle of a revoked client is dropped, and the primary is n
 t.test('GRANT-7: no primary owes a forbidden bundle', async (t) => {
   const { w, change } = closed();
   w.decide(change());
-  const pool = new Pool();
+  const mempool = new Mempool();
   const now = asMillis(1);
   const { chainState } = w;
   const { parameters } = w.epoch;
   const bundle = w.bundle('x');
-  pool.admit(bundle, { now, chainState, chain: [], parameters });
+  mempool.admit(bundle, { now, chainState, chain: [], parameters });
   const revoking = chainState.build([], { bundles: [change({ serial: 2, share: 0 })], ...byPrimary })!;
-  t.not(pool.explain(chainState, now).oldest, null);
+  t.not(mempool.explain(chainState, now).oldest, null);
   t.same([chainState.draft([])(bundle), chainState.draft([revoking])(bundle) !== null], [null, true]);
-  t.same(pool.pick([revoking], chainState, parameters), []);
+  t.same(mempool.pick([revoking], chainState, parameters), []);
   chainState.apply(revoking);
-  t.equal(pool.explain(chainState, now).oldest, null);
+  t.equal(mempool.explain(chainState, now).oldest, null);
 });
 
 t.test('GRANT-7: copies of a grant leave room for other clients', async (t) => {
   const { w, change } = closed();
   w.decide(change());
-  const pool = new Pool();
+  const mempool = new Mempool();
   const { chainState } = w;
   const { parameters } = w.epoch;
   const copy = grant(w.genesis, { serial: 2 });
   const copies = Array.from({ length: BLOCK_OPENINGS_MAX }, () => w.bundle(copy));
   const others = [w.bundle('x'), change({ serial: 3 }), change({}, south)];
   for (const bundle of [...copies, ...others])
-    pool.admit(bundle, { now: asMillis(1), chainState, chain: [], parameters });
+    mempool.admit(bundle, { now: asMillis(1), chainState, chain: [], parameters });
   const sessions = (bundles: SignedBundle[]) => bundles.map(({ session }) => session);
-  t.same(sessions(pool.pick([], chainState, parameters)), sessions([copies[0]!, ...others]));
+  t.same(sessions(mempool.pick([], chainState, parameters)), sessions([copies[0]!, ...others]));
 });
 
 t.test('GRANT-7: a bundle stays if its grant is the second of two that are decided together', async (t) => {
@@ -364,7 +364,7 @@ for (const protocol of protocols)
     const guard = wipe(cluster, 3);
     t.ok(
       cluster.until(() => !guard.quarantined, 60_000),
-      'GRANT-6: fillers end a quarantine',
+      'GRANT-6: no-ops end a quarantine',
     );
   });
 

@@ -12,7 +12,7 @@ import { thisBuild } from '../../../protocol/base/versions.ts';
 import { type Block, blockHash, bodyHash, encodeHeader } from '../../../protocol/chain/block.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { parseGenesis } from '../../../protocol/chain/genesis.ts';
-import { Pool } from '../../../protocol/engine/pool.ts';
+import { Mempool } from '../../../protocol/engine/mempool.ts';
 import { controlIn } from '../../../protocol/verify/epoch-chain.ts';
 import {
   type Change,
@@ -76,7 +76,7 @@ const verdict = (epoch: EpochDocument, draft: Draft, height = 1) => codeOf(judge
  */
 function careless(world: EpochWorld, bundles: Block['bundles']): Block {
   const { chainState } = world;
-  const plain = world.bundle('filler');
+  const plain = world.bundle('no-op');
   const like = chainState.build([], {
     bundles: [plain],
     time: asWallTime(1_700_000_900_000),
@@ -370,7 +370,7 @@ t.test('EPO-7, EPO-8: an invalid control transaction is left out, or makes its b
 });
 
 t.test(
-  '[EPO-7] an invalid control transaction is refused at the pool, in a proposal and before a vote; nothing halts',
+  '[EPO-7] an invalid control transaction is refused at the mempool, in a proposal and before a vote; nothing halts',
   async (t) => {
     const world = new EpochWorld();
     const { chainState } = world;
@@ -380,8 +380,9 @@ t.test(
     const garbage = world.bundle(concat(Buffer.from('synod-v1:control'), Uint8Array.of(1, 2, 3)));
     const crowd = world.bundle('first', controlFor(world.epoch, { changes: [set('blockBytesMax', 300_000)], by: abc }));
     const plain = world.bundle('plain');
-    const pool = new Pool();
-    const admit = (bundle: typeof good) => pool.admit(bundle, { now: asMillis(1), chainState, chain: [], parameters });
+    const mempool = new Mempool();
+    const admit = (bundle: typeof good) =>
+      mempool.admit(bundle, { now: asMillis(1), chainState, chain: [], parameters });
     t.strictSame([few, garbage, crowd].map(admit), ['control-refused', 'control-refused', 'control-refused']);
     t.equal(chainState.controlProblem(few, asHeight(1))?.refused, 'control-unauthorised');
     t.equal(chainState.controlProblem(garbage, asHeight(1))?.refused, 'control-malformed');
@@ -400,15 +401,15 @@ t.test(
       t.strictSame(built?.block.bundles, [plain], 'no honest primary proposes it');
     }
 
-    // A bundle that became invalid after its admission leaves the pool with its code.
+    // A bundle that became invalid after its admission leaves the mempool with its code.
     const late = world.bundle(
       controlFor(world.epoch, { changes: [set('blockBytesMax', 400_000)], by: abc, body: { validUntil: asHeight(2) } }),
     );
     t.equal(admit(late), 'pooled');
-    t.equal(pool.bundles, 3);
+    t.equal(mempool.bundles, 3);
     world.idle(2);
     t.strictSame(
-      pool.sweep(chainState).map(({ digest, code }) => [toHex(digest), code]),
+      mempool.sweep(chainState).map(({ digest, code }) => [toHex(digest), code]),
       [[toHex(late.digest), 'control-refused']],
     );
   },

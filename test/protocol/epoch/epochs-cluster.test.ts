@@ -114,7 +114,7 @@ t.test('[EPO-9] blocks in flight are decided with the change or after it, withou
   const at = cluster.positionOf(toHex(change.digest))!;
   t.ok(
     bundles.some((bundle) => cluster.positionOf(toHex(bundle.digest))! > at),
-    'some of them in the next epoch, out of the pool',
+    'some of them in the next epoch, out of the mempool',
   );
   t.equal(cluster.positionOf(toHex(bundles[59]!.digest))! > at, true);
 });
@@ -196,7 +196,7 @@ t.test('[EPO-16] each key is replaced in turn, including the primary’s, while 
   t.equal(new Set(cluster.nodes.map(({ id }) => toHex(cluster.keyOf(id).publicKey))).size, 4);
 });
 
-t.test('[EPO-15] a waiting bundle stays in the pool under the new limits, or its client is told', async (t) => {
+t.test('[EPO-15] a waiting bundle stays in the mempool under the new limits, or its client is told', async (t) => {
   const { cluster, operators, client, inEpoch } = begin();
   cluster.faults = { ...calm, writeMs: [30, 60] };
   cluster.run(20);
@@ -577,7 +577,7 @@ t.test('[EPO-12] everybody crashes at the end of the epoch', async (t) => {
     armed = true;
     const change = operators.bundle([set('window', 4)]);
     cluster.submit(1, change);
-    // The client retries, because pools are not durable.
+    // The client retries, because mempools are not durable.
     const again = () => {
       if (cluster.positionOf(toHex(change.digest)) !== undefined) return;
       for (const id of cluster.live()) cluster.submit(id, change);

@@ -79,8 +79,8 @@ t.test(
       const before = solo.core.explain().pace!;
       t.ok(before.lateMs > T);
       solo.decide(ending(solo, change));
-      const { pace, pool } = goOn(solo).core.explain();
-      return [pace!.lateMs === before.lateMs, pace!.owedSince === before.owedSince, pool.bundles];
+      const { pace, mempool } = goOn(solo).core.explain();
+      return [pace!.lateMs === before.lateMs, pace!.owedSince === before.owedSince, mempool.bundles];
     };
     t.strictSame(after(move), [true, true, 1]);
     t.strictSame(after(agreed), [true, false, 0], 'the caller moves the bundles');

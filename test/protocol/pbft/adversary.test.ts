@@ -11,7 +11,7 @@ import { type Cluster, calm } from '../../../lab/sim/world/cluster.ts';
 import { asView, asWallTime, hexOf } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
-import { POOL_LIMITS } from '../../../protocol/engine/pool-limits.ts';
+import { MEMPOOL_LIMITS } from '../../../protocol/engine/mempool-limits.ts';
 import type { ReplicaMessage } from '../../../protocol/wire/replica-messages.ts';
 import { batch } from '../../support/core/batches.ts';
 import {
@@ -31,7 +31,7 @@ import {
   views,
 } from '../../support/core/cluster-world.ts';
 import { LIES, type LieName, lieIn, NEW_VIEW_FORGERIES } from '../../support/liars.ts';
-import { epoch, hashOf, outline } from '../../support/wire/fixtures.ts';
+import { compactBlock, epoch, hashOf } from '../../support/wire/fixtures.ts';
 
 // These tests take seconds on an idle machine, but much longer on a busy one.
 t.setTimeout(0);
@@ -119,7 +119,7 @@ t.test('A1 another block to one replica: [ACC-5] [ACC-6] every honest member get
     'a valid block': (_, block) => ({ kind: 'pre-prepare', epoch, view: asView(0), block }),
     // The victim casts no vote for these two, so only the victim can notice.
     'an invalid block': (block) => ({ kind: 'pre-prepare', epoch, view: asView(0), block: spoilt(block) }),
-    'an outline': (block) => ({ ...outline(spoilt(block)), references: [hexOf(block.hash)] }),
+    'a compact block': (block) => ({ ...compactBlock(spoilt(block)), references: [hexOf(block.hash)] }),
   };
   for (const [story, tell] of Object.entries(stories))
     for (const [n, lateMs] of [
@@ -151,7 +151,7 @@ t.test('A1 another block to one replica: [ACC-5] [ACC-6] every honest member get
       const isProven = () => ids().every((id) => cluster.nodes[id]!.core!.explain().proven.join() === '0');
       const bound = 2 * heartbeat + lateMs + VC(0);
       within(t, msUntil(cluster, isProven, bound), bound, what);
-      // A pool refuses the second bundle of a session that the chain does not know yet.
+      // A mempool refuses the second bundle of a session that the chain does not know yet.
       const end = cluster.now + bound + 4 * lateMs;
       cluster.until(() => cluster.has(1, first), end - cluster.now);
       t.ok(orders(cluster, client, { at: 1, ids: ids(), ms: end - cluster.now }), `${what}: the chain goes on`);
@@ -616,19 +616,22 @@ t.test('A14 a client that floods leaves the others at least half their throughpu
       if (flooding) flood();
       cluster.run(500);
       let ordered = 0;
-      let poolMax = 0;
+      let mempoolMax = 0;
       const end = cluster.now + 1_000;
       while (cluster.now < end) {
         if (orders(cluster, client, { at: 1, ids: [1], ms: end - cluster.now })) ordered += 1;
-        poolMax = Math.max(poolMax, ...cluster.live().map((id) => cluster.nodes[id]!.core!.explain().pool.bundles));
+        mempoolMax = Math.max(
+          mempoolMax,
+          ...cluster.live().map((id) => cluster.nodes[id]!.core!.explain().mempool.bundles),
+        );
       }
       t.strictSame(started(cluster), [], 'no primary is blamed');
-      return { ordered, poolMax };
+      return { ordered, mempoolMax };
     };
     const alone = count(false);
     const beside = count(true);
-    t.ok(beside.poolMax > 100, `n = ${n}: a flood (${beside.poolMax} bundles wait)`);
-    t.ok(beside.poolMax <= POOL_LIMITS.poolBundlesMax / 2 + 4, 'within its quota');
+    t.ok(beside.mempoolMax > 100, `n = ${n}: a flood (${beside.mempoolMax} bundles wait)`);
+    t.ok(beside.mempoolMax <= MEMPOOL_LIMITS.mempoolBundlesMax / 2 + 4, 'within its quota');
     t.ok(beside.ordered >= alone.ordered / 2, `n = ${n}: ${beside.ordered} of ${alone.ordered}`);
   }
 });

@@ -7,7 +7,7 @@ import {
   batch,
   batchesIn,
   CREDIT,
-  outline,
+  compactBlock,
   receive,
   relayed,
   reported,
@@ -172,7 +172,7 @@ t.test('[LANE-4] a late want for a proposed batch overtakes the other relays', a
     wanting(solo, namesOf(solo, 1, 20));
     const block = solo.block();
     const name = receive(solo, 1, block.bundles);
-    solo.all(...solo.reports(passers, { passed: [name] }), heard(0, outline(block, [name])));
+    solo.all(...solo.reports(passers, { passed: [name] }), heard(0, compactBlock(block, [name])));
     const sent = relays(join(wanting(solo, [name]), solo.wait(0.6 * T)));
     t.ok(sent.includes(name) && sent.length < 5, `within the allowance, passed by [${passers}]`);
   }
@@ -187,9 +187,9 @@ t.test('[LANE-4] wants for decided batches hold up a new one only if they had cr
     const old = several(solo, 30, LARGE).map((bundle) => {
       const block = solo.block({ bundles: [bundle] });
       const name = receive(solo, 1, [bundle]);
-      if (isLent) solo.hear(0, outline(block, [name]));
+      if (isLent) solo.hear(0, compactBlock(block, [name]));
       solo.all(...solo.reports([0, 1], { passed: [name] }));
-      solo.hear(0, outline(block, [name]));
+      solo.hear(0, compactBlock(block, [name]));
       solo.decide(block);
       return name;
     });

@@ -292,7 +292,7 @@ t.test('LANE-9, SES-5: no client breaks a primary by filling the session table',
   );
 });
 
-t.test('REQ-4: bundles behind a gap do not fill the pool', async (t) => {
+t.test('REQ-4: bundles behind a gap do not fill the mempool', async (t) => {
   const cluster = begin();
   const sample = new SimClient(cluster.genesis, 'sample').bundle([text('x')], { validUntil: 4_000 });
   let count = 0;
@@ -307,9 +307,9 @@ t.test('REQ-4: bundles behind a gap do not fill the pool', async (t) => {
     }
   }
   cluster.run(HEARTBEAT);
-  t.ok(count > 16_384, 'more than the pool takes');
+  t.ok(count > 16_384, 'more than the mempool takes');
   t.same(
-    cluster.live().map((id) => explain(cluster, id).pool.bundles),
+    cluster.live().map((id) => explain(cluster, id).mempool.bundles),
     [0, 0, 0, 0],
   );
   const bundle = new SimClient(cluster.genesis, 'alice').bundle([text('hello')]);
@@ -327,7 +327,7 @@ t.test(
     const cluster = begin({ parameters: { blockBundlesMax: 16 } });
     const flooding = new SimClient(cluster.genesis, 'mallory', 1);
     const flood = () => {
-      for (let waiting = explain(cluster, 0).pool.bundles; waiting < 200; waiting++)
+      for (let waiting = explain(cluster, 0).mempool.bundles; waiting < 200; waiting++)
         submitTo(cluster, [0, 1, 2, 3], flooding.bundle([text('f')], { validUntil: 4_000 }));
       cluster.after(10, flood);
     };

@@ -8,8 +8,8 @@ import {
   batch,
   batchesIn,
   CREDIT,
+  compactBlock,
   newSession,
-  outline,
   receive,
   relayed,
   settled,
@@ -73,7 +73,7 @@ t.test("[LANE-8] a primary cannot restart a lane's clock by relaying an old batc
   solo.wait(200);
   const block = solo.block();
   const old = batch(block.bundles);
-  solo.all(heard(0, outline(block, [batchName(1, old)])), relayed(0, 1, old));
+  solo.all(heard(0, compactBlock(block, [batchName(1, old)])), relayed(0, 1, old));
   t.strictSame([solo.prepares(), pace(solo).owedSince], [['0/1'], began]);
 });
 
@@ -146,23 +146,26 @@ t.test('[EPO-15] lanes outlast an own change, but not the batches under a replac
   t.strictSame([2, 1].map(isDueAfterwards), [true, false]);
 });
 
-t.test('[LANE-4] [LANE-10] a member that is denied batches or outlines keeps up without whole blocks', async (t) => {
-  for (const [liar, victim, kinds] of [
-    [1, 2, ['batch']],
-    [1, 0, ['batch']],
-    [0, 2, ['batch', 'pre-prepare', 'outline']],
-  ] as [number, number, string[]][]) {
-    const { cluster } = begin();
-    cluster.tamper = (from, to, message) => {
-      if (message.kind === 'blocks' || message.kind === 'block-data') return null;
-      return from === liar && to === victim && kinds.includes(message.kind) ? null : message;
-    };
-    const isOrdered = (bytes: number) => {
-      const bundle = sized(cluster, bytes);
-      cluster.submit(liar, bundle);
-      return cluster.until(() => everywhere(cluster, bundle), 4 * T);
-    };
-    t.ok([1, CREDIT, 1, CREDIT].every(isOrdered), `${liar} keeps ${kinds} from ${victim}`);
-    t.strictSame(started(cluster), []);
-  }
-});
+t.test(
+  '[LANE-4] [LANE-10] a member that is denied batches or compact blocks keeps up without whole blocks',
+  async (t) => {
+    for (const [liar, victim, kinds] of [
+      [1, 2, ['batch']],
+      [1, 0, ['batch']],
+      [0, 2, ['batch', 'pre-prepare', 'compact-block']],
+    ] as [number, number, string[]][]) {
+      const { cluster } = begin();
+      cluster.tamper = (from, to, message) => {
+        if (message.kind === 'blocks' || message.kind === 'block-data') return null;
+        return from === liar && to === victim && kinds.includes(message.kind) ? null : message;
+      };
+      const isOrdered = (bytes: number) => {
+        const bundle = sized(cluster, bytes);
+        cluster.submit(liar, bundle);
+        return cluster.until(() => everywhere(cluster, bundle), 4 * T);
+      };
+      t.ok([1, CREDIT, 1, CREDIT].every(isOrdered), `${liar} keeps ${kinds} from ${victim}`);
+      t.strictSame(started(cluster), []);
+    }
+  },
+);

@@ -29,7 +29,7 @@ const timeouts = (cluster: Cluster, ids: readonly number[]) => ids.map((id) => e
 const areTogether = (cluster: Cluster, ids: readonly number[]) =>
   new Set(views(cluster, ids)).size === 1 && ids.every((id) => explain(cluster, id).phase === 'idle');
 
-const LARGE: readonly string[] = ['new-view', 'pre-prepare', 'outline', 'blocks', 'block-data'];
+const LARGE: readonly string[] = ['new-view', 'pre-prepare', 'compact-block', 'blocks', 'block-data'];
 
 /** Drops large messages for this long, so that every view fails. Batches pass, or nothing would be due. */
 function plague(cluster: Cluster, ms: number): void {

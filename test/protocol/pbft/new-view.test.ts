@@ -6,7 +6,7 @@ import { asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts
 import type { Block } from '../../../protocol/chain/block.ts';
 import { baseOf } from '../../../protocol/pbft/new-view.ts';
 import type { PrePrepare, ViewChange } from '../../../protocol/wire/replica-messages.ts';
-import { outline, receive } from '../../support/core/batches.ts';
+import { compactBlock, receive } from '../../support/core/batches.ts';
 import { afterViews, begin, everywhere } from '../../support/core/cluster-world.ts';
 import {
   asking,
@@ -396,7 +396,7 @@ t.test('PBFT-NV-5: a replica that lacks the new-view asks the members of that vi
 t.test('LANE-6: a new primary proposes the batches of abandoned blocks', async (t) => {
   const leads = new Solo({ self: 1 }).connect();
   const lost = leads.block();
-  leads.hear(0, outline(lost, [receive(leads, 0, lost.bundles)]));
+  leads.hear(0, compactBlock(lost, [receive(leads, 0, lost.bundles)]));
   const opened = leads.all(heard(2, viewChange(1)), heard(3, viewChange(1)));
   const [again] = sentKinds(opened, 'pre-prepare').map(({ message }) => (message as PrePrepare).block);
   t.ok(equalBytes(again!.bundles[0]!.digest, lost.bundles[0]!.digest), 'the bundle of the abandoned block');

@@ -441,8 +441,8 @@ t.test('PBFT-PP-9, PBFT-CU-3: a state from peers ends the view, unless the chain
     const blocks = history(solo, 4);
     solo.all(...proposals(blocks.slice(0, accepted)));
     install(solo, blocks);
-    const { height, inFlight, pool } = solo.core.explain();
-    t.strictSame([solo.view, height, inFlight, pool.bundles], [view, 4, 0, 0]);
+    const { height, inFlight, mempool } = solo.core.explain();
+    t.strictSame([solo.view, height, inFlight, mempool.bundles], [view, 4, 0, 0]);
     t.strictSame(resentKinds(solo.all(connected(1)), 'prepare'), []);
   }
 });

@@ -18,7 +18,7 @@ t.test('LANE-6: a proposal names its batches, and picks each valid bundle once',
   const batches = [batch([shared!]), batch([shared!, other!])];
   const out = solo.all(...batches.map((each, i) => heard(i + 1, each)));
   t.strictSame(
-    out.send.flatMap(({ message }) => (message.kind === 'pre-prepare' ? [message.outline] : [])),
+    out.send.flatMap(({ message }) => (message.kind === 'pre-prepare' ? [message.compactBlock] : [])),
     [{ batches: batches.map((each, i) => batchName(i + 1, each)), picks: [0, 2] }],
   );
 });

@@ -1,4 +1,5 @@
-// How PBFT replicas take bundles, and notice a primary that leaves one out. engine/pool.test.ts has the pool alone.
+// How PBFT replicas take bundles, and notice a primary that leaves one out. engine/mempool.test.ts has the mempool
+// alone.
 
 import t from 'tap';
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';
@@ -87,7 +88,7 @@ t.test('REQ-3, SES-6: every bundle gets an answer, and a last one if it can neve
   t.strictSame(result(bundle), ['known']);
   solo.decide(solo.block({ bundles: [bundle] }));
   t.strictSame(result(bundle), ['sequence-passed'], 'decided: not ordered again');
-  t.equal(solo.core.explain().pool.bundles, 0);
+  t.equal(solo.core.explain().mempool.bundles, 0);
 
   const rival = solo.client.bundle([text('b')], { sequence: 2 });
   t.strictSame(result(solo.client.bundle([text('a')], { sequence: 2 })), ['pooled']);

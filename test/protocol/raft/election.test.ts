@@ -333,7 +333,7 @@ t.test('RAFT-E-5: a leader without a majority steps down', async (t) => {
   );
   t.ok(
     cluster.until(() => cluster.has(leader, lost), 4 * T),
-    'what its pool held is ordered by the next',
+    'what its mempool held is ordered by the next',
   );
 });
 

@@ -21,7 +21,7 @@ import { CatchUp } from '../../../protocol/engine/catch-up.ts';
 import { ChainState } from '../../../protocol/engine/chain-state.ts';
 import { Checkpoints } from '../../../protocol/engine/checkpoints.ts';
 import { SessionTable } from '../../../protocol/engine/client-sessions.ts';
-import { Pool } from '../../../protocol/engine/pool.ts';
+import { Mempool } from '../../../protocol/engine/mempool.ts';
 import { Tally, VoteBox } from '../../../protocol/engine/votes.ts';
 import { Pbft } from '../../../protocol/pbft/pbft.ts';
 import { decodeKeyframe, encodeKeyframe } from '../../../protocol/recording/keyframe.ts';
@@ -143,7 +143,7 @@ t.test('also if the last block of an epoch is decided after its proposer was dep
 t.test('also while requests for a withheld block stay unanswered', async (t) => {
   const cluster = new Cluster({ Replica: twinned(tally, { seed: 1, every: 1 }) });
   cluster.run(20);
-  const withheld = ['pre-prepare', 'outline', 'block-data', 'blocks'];
+  const withheld = ['pre-prepare', 'compact-block', 'block-data', 'blocks'];
   cluster.tamper = (_, to, message) => (to === 3 && withheld.includes(message.kind) ? null : message);
   cluster.submit(0, sized(cluster));
   t.ok(cluster.until(() => tally.moved.has('catchUp.unanswered'), 3_000));
@@ -193,7 +193,7 @@ t.test('LOG-22: also while fetched blocks wait for the end of their segment', as
   t.ok(cluster.until(() => cluster.height(3) === 10, 20_000));
 });
 
-t.test('also while bodies travel apart, and an outline waits for them', async (t) => {
+t.test('also while bodies travel apart, and a compact block waits for them', async (t) => {
   const cluster = new Cluster({ seed: 1, Replica: twinned(tally, { seed: 1, every: 1 }) });
   cluster.run(20);
   // Replica 3 gets bodies only by asking the primary.
@@ -259,10 +259,10 @@ t.test('the coverage of the runs above', async (t) => {
   // The other two are settled inside every step: see sendOwn and leaveContradicted. The next test has fresh bundles.
   t.same(
     still,
-    ['chainState.grants', 'pool.fresh', 'view.contradicted'],
+    ['chainState.grants', 'mempool.fresh', 'view.contradicted'],
     'every other field of the state was more than one thing in keyframes',
   );
-  const messages = 'status batch ack outline blocks block-data checkpoint checkpoint-proof state-chunk';
+  const messages = 'status batch ack compact-block blocks block-data checkpoint checkpoint-proof state-chunk';
   const heardKinds = `${messages} pre-prepare prepare commit view-change new-view shown-votes`.split(' ');
   const own = 'prepare commit checkpoint view-change new-view'.split(' ');
   const types = ['bundle', 'answered', 'connected', 'disconnected', 'retained', 'leading', 'stalled', 'wall'];
@@ -270,7 +270,7 @@ t.test('the coverage of the runs above', async (t) => {
     t.ok(tally.inputs.has(name), name);
 });
 
-t.test('a core that has not taken a step yet, and fresh bundles of a pool', async (t) => {
+t.test('a core that has not taken a step yet, and fresh bundles of a mempool', async (t) => {
   const { core, genesis } = new Solo({ self: 0 });
   const options = { genesis, self: asReplicaId(0), sha256: native.sha256 };
   const twin = Pbft.restore(options, core.keyframe());
@@ -281,15 +281,15 @@ t.test('a core that has not taken a step yet, and fresh bundles of a pool', asyn
 
   const chainState = new ChainState({ sha256: native.sha256, genesis });
   const client = new SimClient(genesis, 'alice');
-  const pool = new Pool();
+  const mempool = new Mempool();
   const host = { now: asMillis(5), chainState, chain: [], parameters: genesis.initial.parameters };
   const bundles = [1, 2, 3].map((i) => client.bundle([text(`${i}`)]));
-  for (const bundle of bundles) t.equal(pool.admit(bundle, host), 'pooled');
-  pool.settle(bundles.slice(0, 1), asMillis(6));
-  const again = new Pool();
-  again.load(pool.dump());
+  for (const bundle of bundles) t.equal(mempool.admit(bundle, host), 'pooled');
+  mempool.settle(bundles.slice(0, 1), asMillis(6));
+  const again = new Mempool();
+  again.load(mempool.dump());
   t.same(again.takeFresh(), bundles.slice(1), 'and one that has left is not in it');
-  t.same([again.bundles, again.bytes], [pool.bundles, pool.bytes]);
+  t.same([again.bundles, again.bytes], [mempool.bundles, mempool.bytes]);
 });
 
 // ---- a forgotten field is noticed -----------------------------------------------------------------------------------
@@ -307,7 +307,7 @@ const NOT_DUMPED: Readonly<Record<string, readonly string[]>> = {
   Checkpoints: ['quorums', 'interval', 'start'],
   CatchUp: ['actions'],
   ChainState: ['sha256', 'genesis', 'mayBeEmpty', 'stateDigest', 'successor', 'forgottenAt'],
-  Pool: ['bytes', 'cost', 'sources', 'limits'],
+  Mempool: ['bytes', 'cost', 'sources', 'limits'],
   SessionTable: ['all', 'chunks', 'expiring'], // derived from its buckets
 };
 /** Classes that hold no state of a core between steps. `Pbft` is not listed, because keyframes consist of its state. */
@@ -327,7 +327,7 @@ const NO_STATE = [
   ],
   // Followers and verifiers keep these outside any core.
   ...['EpochChain', 'Observer'],
-  // Fillers are submitted from outside of the core.
+  // No-ops are submitted from outside of the core.
   ...['SeenSignatures', 'KeyframeReader', 'KeyframeWriter', 'QuietChain'],
 ];
 
@@ -412,7 +412,7 @@ const forgotten: readonly (readonly [name: string, prototype: object, field: str
   ['the skipped peers', CatchUp.prototype, 'skippedUntil', () => new Map()],
   ['since when others are ahead', CatchUp.prototype, 'behind', () => null],
   ['which peer is asked next', CatchUp.prototype, 'rotation', () => 0],
-  ['pooled bundles', Pool.prototype, 'entries', () => []],
+  ['pooled bundles', Mempool.prototype, 'entries', () => []],
 ];
 
 /** Runs twins through checkpoints, a catch-up from peers that do not answer, and a view change. */

@@ -65,7 +65,7 @@ const messages: readonly ReplicaMessage[] = [
   },
   fx.batch(b1.bundles),
   { kind: 'ack', epoch: fx.epoch, flight: 1 },
-  fx.outline(b1, 2),
+  fx.compactBlock(b1, 2),
   { kind: 'fetch-blocks', from: asHeight(1), to: asHeight(9) },
   {
     kind: 'blocks',
@@ -155,9 +155,9 @@ t.test('WIRE-18 WIRE-19: a frame is accepted only from its sender, on its chain,
       `${message.kind} on another chain`,
     );
     // Changing any byte of the payload breaks either the signature or the format.
-    // [LANE-7] Only the header's body hash binds an outline's batches and picks, which come last.
+    // [LANE-7] Only the header's body hash binds a compact block's batches and picks, which come last.
     const signedBytes =
-      message.kind === 'outline'
+      message.kind === 'compact-block'
         ? Buffer.from(frame.payload).indexOf(message.batches[0]!, 0, 'hex')
         : frame.payload.length;
     for (let i = 0; i < signedBytes; i += frame.payload.length > 600 ? 11 : 1) {
@@ -344,7 +344,7 @@ t.test('WIRE-20: bundles and client messages', async (t) => {
   t.equal(
     verdict(fx.batch([forged]), { bundleVerified: (bundle) => bundle === forged }),
     'ok',
-    'the pool answers for it',
+    'the mempool answers for it',
   );
   const tailed = (links: readonly (typeof b1)[], certificate: Certificate): ReplicaMessage => ({
     kind: 'blocks',
@@ -359,7 +359,7 @@ t.test('WIRE-20: bundles and client messages', async (t) => {
   t.equal(verdict(tailed([b2], fx.certificate(b2, 'commit', 0, [0, 1]))), 'certificate-below-quorum');
   const elsewhere = fx.block(b1.bundles, { chainId: fx.hashOf(5) });
   t.equal(verdict({ kind: 'pre-prepare', epoch: fx.epoch, view: asView(0), block: elsewhere }), 'chain-mismatch');
-  t.equal(verdict(fx.outline(elsewhere)), 'chain-mismatch');
+  t.equal(verdict(fx.compactBlock(elsewhere)), 'chain-mismatch');
 
   const submit = fx.frameOf({ kind: 'submit', bundle: good }, fx.client);
   t.equal(codeOf(verifyClientFrame(submit, context)), 'ok');

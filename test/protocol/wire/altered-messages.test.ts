@@ -20,7 +20,7 @@ import {
   kindNumbers,
 } from '../../../protocol/wire/codec.ts';
 import { isKindOf } from '../../../protocol/wire/kinds.ts';
-import { outlineOf } from '../../../protocol/wire/replica-messages.ts';
+import { compactBlockOf } from '../../../protocol/wire/replica-messages.ts';
 import { begin, culprits, everywhere, orders, retained, text } from '../../support/core/cluster-world.ts';
 import { wipe } from '../../support/readmission.ts';
 import { fieldsOf, mutantsOf } from '../../support/wire/altered-messages.ts';
@@ -63,9 +63,9 @@ t.test('WIRE-4, A26: a minimal change to any field of any kind is refused, or gi
       // [VER-2] A hello with one more field is read as the hello without it.
       const meant = message.kind === 'hello' && field === '' && what === 'its last twice' ? frame.payload : payload;
       if (!equalBytes(encodePayload(decoded), meant)) t.fail(`${name}: read as something else than what was written`);
-      // [LANE-7] An outline's batches and picks are not signed.
+      // [LANE-7] A compact block's batches and picks are not signed.
       // The header's body hash binds the rebuilt block.
-      if (message.kind === 'outline' && /^[23](\.|$)/.test(field)) continue;
+      if (message.kind === 'compact-block' && /^[23](\.|$)/.test(field)) continue;
       // A third replica's changes do not affect what two replicas signed.
       if (isReplicaKind(message.kind) && !isRefusal(verifyFrame(received, fx.verifyContext)))
         t.fail(`${name}: passes with the signature of another message`);
@@ -96,7 +96,7 @@ t.test('GEN-1, A10: mutated and old messages, signed by one replica, break no ot
   const said = new Map<Kind, Uint8Array[]>();
   cluster.tamper = (_, __, message) => {
     // A liar may also send a proposal whole.
-    for (const sent of new Set([message, outlineOf(message) ?? message])) {
+    for (const sent of new Set([message, compactBlockOf(message) ?? message])) {
       const payloads = said.get(sent.kind) ?? [];
       payloads.push(encodePayload(sent));
       if (payloads.length > 4) payloads.splice(2, 1);

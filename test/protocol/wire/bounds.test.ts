@@ -155,13 +155,13 @@ t.test('[PBFT-B-1] the longest lists of bundles and names can be decoded', async
   const headerBytes = encodeHeader({ ...block.header, bundleCount: limits.blockBundlesMax });
   const names = new Array<string>(NAMES_MAX).fill('01'.repeat(NAME_BYTES));
   const picks = new Array<number>(limits.blockBundlesMax).fill(NAMES_MAX * BATCH_BUNDLES_MAX - 1);
-  const asks = { wasFull: true, lacksOutlines: true, newViewFrom: asReplicaId(127) };
+  const asks = { wasFull: true, lacksCompactBlocks: true, newViewFrom: asReplicaId(127) };
   const position = { epoch, view, height, hash, stable: height, lowest: height, time: asWallTime(most) };
   const flags = { active: true, voting: true, diskLow: true, suspects: true };
   const messages: ReplicaMessage[] = [
     fx.batch(new Array(BATCH_BUNDLES_MAX).fill(fx.bundle(1, [fx.filled(1)])), batchHead),
     { kind: 'status', ...position, ...flags, report: { held: names, passed: names, wanted: names, ...asks } },
-    { ...fx.outline(fx.block([]), view), headerBytes, batches: names, picks },
+    { ...fx.compactBlock(fx.block([]), view), headerBytes, batches: names, picks },
   ];
   for (const message of messages)
     t.notOk(isRefusal(decodePayload(message.kind, encodePayload(message), fx.wire)), message.kind);

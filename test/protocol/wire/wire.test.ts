@@ -407,7 +407,7 @@ t.test('WIRE-7: every kind has one number, for ever', async (t) => {
     distances: 25,
     echo: 26,
     standing: 22,
-    outline: 23,
+    'compact-block': 23,
     'shown-votes': 24,
     'paxos-prepare': 32,
     promise: 33,

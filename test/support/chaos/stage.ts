@@ -131,9 +131,9 @@ export class ChaosStage extends EpochNet {
   async #waits(): Promise<string> {
     const lines = (await this.statuses()).flatMap((status) => {
       if (status === null) return [];
-      const { node, phase, highestSeen, stable, pool, waits } = status;
+      const { node, phase, highestSeen, stable, mempool, waits } = status;
       const words = waits.map((wait) => wait.words).join('; ');
-      return `${node.name}: ${phase}, has seen ${highestSeen}, stable ${stable}, pool ${pool.bundles}; ${words}`;
+      return `${node.name}: ${phase}, has seen ${highestSeen}, stable ${stable}, mempool ${mempool.bundles}; ${words}`;
     });
     return lines.join('\n');
   }

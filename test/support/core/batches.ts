@@ -5,7 +5,7 @@ import { standInKey } from '../../../lab/sim/world/signatures.ts';
 import { asReplicaId, asView } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
-import type { BatchName, BundleBatch, Outline, ReplicaMessage } from '../../../protocol/wire/replica-messages.ts';
+import type { BatchName, BundleBatch, CompactBlock, ReplicaMessage } from '../../../protocol/wire/replica-messages.ts';
 import { batchName, epoch, heard, type Out, Solo, type Step, said, T } from './solo.ts';
 
 /** U in bytes per ms, and the credit of a lane in bytes, for four members with the default parameters. */
@@ -67,9 +67,9 @@ export const relayed = (via: number, signer: number, message: ReplicaMessage): S
   via: asReplicaId(via),
 });
 
-/** Returns the outline of a block that has the bundles of these batches, in their order. */
-export function outline({ bundles, ...block }: Block, batches: readonly BatchName[], view = 0): Outline {
-  return { kind: 'outline', epoch, view: asView(view), ...block, batches, picks: [...bundles.keys()] };
+/** Returns the compact block of a block that has the bundles of these batches, in their order. */
+export function compactBlock({ bundles, ...block }: Block, batches: readonly BatchName[], view = 0): CompactBlock {
+  return { kind: 'compact-block', epoch, view: asView(view), ...block, batches, picks: [...bundles.keys()] };
 }
 
 /** Returns the replica's own batches, without the probes. */

@@ -48,7 +48,7 @@ const coherent = {
     const hours = { waitingMs: HOUR, quietMs: HOUR, requests: [{ kind: 'receipt', ms: HOUR, usualMs: 1, users }] };
     Object.assign(r.service, hours);
     Object.assign(r, { oldestMs: HOUR, certificate: null, state: { executed: 9, certified: 0, waitingMs: HOUR } });
-    r.explanation.pool.bundles = 9e6;
+    r.explanation.mempool.bundles = 9e6;
   },
   deaf: (r) => r.explanation.peers.map((peer: Json) => Object.assign(peer, { connected: false })),
   'deaf to some': (r, { targets, random }) => {

@@ -217,10 +217,10 @@ export class Scenario {
         this.#say(`node-${id} down`);
         continue;
       }
-      const { view, phase, height, stable, inFlight, pool, timeoutMs } = core.explain();
+      const { view, phase, height, stable, inFlight, mempool, timeoutMs } = core.explain();
       const parts = [`view ${view}`, phase, `height ${height}`, `stable ${stable}`];
       if (inFlight > 0) parts.push(`${inFlight} in flight`);
-      if (pool.bundles > 0) parts.push(`${pool.bundles} in the pool`);
+      if (mempool.bundles > 0) parts.push(`${mempool.bundles} in the mempool`);
       if (timeoutMs !== this.#of.genesis.initial.parameters.viewTimeoutMs) parts.push(`timeout ${timeoutMs} ms`);
       this.#say(`node-${id} ${parts.join(', ')}`);
     }

@@ -290,7 +290,7 @@ export const report = (more: Partial<LaneReport> = {}): LaneReport => ({
   passed: [],
   wanted: [],
   wasFull: false,
-  lacksOutlines: false,
+  lacksCompactBlocks: false,
   newViewFrom: null,
   ...more,
 });

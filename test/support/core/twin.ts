@@ -89,7 +89,7 @@ export function twinned(tally: TwinTally, { seed, every }: { readonly seed: numb
 }
 
 const PARTS: ReadonlySet<string> = new Set(
-  'chainState checkpoints catchUp view viewChanges pool suspicion stalls own'.split(' '),
+  'chainState checkpoints catchUp view viewChanges mempool suspicion stalls own'.split(' '),
 );
 
 /** Records which fields have changed, including nested ones. A field that never changes is untested. */

@@ -69,7 +69,7 @@ const troubles = {
 } satisfies Record<string, (victims: readonly number[]) => Effect>;
 
 const lost = { log: 'lost', guard: 'lost' };
-const PROPOSALS = /^(pre-prepare|outline|accept|append)/;
+const PROPOSALS = /^(pre-prepare|compactBlock|accept|append)/;
 
 export type Trouble = keyof typeof troubles;
 export const troubleKinds = Object.keys(troubles) as Trouble[]; // the keys of a literal
@@ -240,7 +240,7 @@ export class WatchedRun {
     const { core, writingMs } = node;
     if (core === null) return null;
     const { meter, certificate, header } = this.#telemetryOf(node);
-    const { oldestMs } = core.explainPool();
+    const { oldestMs } = core.explainMempool();
     const service = meter.read(oldestMs ?? 0, writingMs);
     const rest = { draining: false, version: '1', disk: null, controls: [], commits: [] };
     const report = { ...rest, explanation: core.explain(), service, writingMs, oldestMs, certificate, header };

@@ -1,4 +1,4 @@
-// The good days: four parties found a closed network, and it grows old.
+// The good days: four parties found a permissioned network, and it grows old.
 
 import assert from 'node:assert/strict';
 import { basename } from 'node:path';

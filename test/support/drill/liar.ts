@@ -27,7 +27,7 @@ let secret: SecretKey;
 /** Returns the frames to send instead of this one. */
 function instead(bytes: Uint8Array): Uint8Array[] {
   const frame = decodeFrame(bytes);
-  if (isRefusal(frame) || !['pre-prepare', 'outline', 'prepare', 'commit'].includes(frame.kind)) return [bytes];
+  if (isRefusal(frame) || !['pre-prepare', 'compact-block', 'prepare', 'commit'].includes(frame.kind)) return [bytes];
   if (tells('withholds-votes')) return [];
   const vote = decodeMessage(frame, { sha256: native.sha256, parameters: storedParameters });
   if (!tells('votes-twice') || isRefusal(vote) || (vote.kind !== 'prepare' && vote.kind !== 'commit')) return [bytes];

@@ -47,7 +47,7 @@ export async function observe(net: Consortium, party: Party, helper: Party): Pro
     await root.run(`SYNOD_PASSPHRASE='${party.passphrase}' ${join} ${configOptions()} ${peers.join(' ')}`),
   );
   await net.tellRecoveries(party.shell);
-  // On a closed chain, a node that is no member needs a grant to read blocks.
+  // On a permissioned chain, a node that is no member needs a grant to read blocks.
   await net.grant(key, `${party.name}-observer`, helper);
   await net.enlist(party);
   await party.start(pages.change('--observe'));

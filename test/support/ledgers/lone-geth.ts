@@ -8,7 +8,7 @@ import { callRpc } from '../../../apps/drivers/shared/setup.ts';
 import { AppProcess } from '../../../daemon/app/app-process.ts';
 import { sha256 } from '../../../daemon/app/contract/driver.ts';
 import { appModule } from '../../../daemon/own-files.ts';
-import { isFiller } from '../../../protocol/engine/filler.ts';
+import { isNoOp } from '../../../protocol/engine/no-op.ts';
 import { freePort } from '../hosts/epoch-net.ts';
 import { answersWith } from './balancer.ts';
 
@@ -71,7 +71,7 @@ export class LoneGeth {
       // The blocks for the node's own messages have no new time, so they seal nothing.
       submit: async (all) => {
         await pause(0);
-        const own = all.filter((each) => !isFiller(each));
+        const own = all.filter((each) => !isNoOp(each));
         const isWanted = this.isOrdering && (await this.order(own, OWN).then(Boolean, () => false));
         return isWanted ? { count: all.length, height: this.height } : { count: all.length, refused: 'busy' };
       },

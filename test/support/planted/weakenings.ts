@@ -35,7 +35,7 @@ export const WEAKENINGS = {
     for (const batch of s.lanes.held.values())
       if (batch.stuckAt !== null) Object.assign(batch, { stuckAt: null, dueAt: batch.quorumAt });
   }),
-  'LANE-10: nobody relays outlines': spoiledBy((s) => s.rebuilt.clear()),
+  'LANE-10: nobody relays compact blocks': spoiledBy((s) => s.rebuilt.clear()),
   'PBFT-VC-1: a standstill is only lateness': spoiledBy((s) => {
     s.movedAt = s.now;
   }),

@@ -51,7 +51,7 @@ const genesisHash = genesisBlock({
 /** The decided blocks and waiting bundles, which all honest replicas share. */
 export class Log {
   readonly blocks: Block[] = [];
-  readonly pool: SignedBundle[] = [];
+  readonly mempool: SignedBundle[] = [];
   readonly positions = new Map<string, { readonly block: Block; readonly index: number }>();
   readonly #sessions = new Map<string, number>();
   /** If false, bundles wait for `order`. */
@@ -70,9 +70,9 @@ export class Log {
 
   admit(bundle: SignedBundle): api.BundleAdmission['code'] {
     if (this.positions.has(toHex(bundle.digest))) return 'known';
-    if (this.pool.some(({ digest }) => equalBytes(digest, bundle.digest))) return 'known';
+    if (this.mempool.some(({ digest }) => equalBytes(digest, bundle.digest))) return 'known';
     const session = `${toHex(bundle.client)}.${bundle.session}`;
-    const waiting = this.pool.filter((each) => `${toHex(each.client)}.${each.session}` === session).length;
+    const waiting = this.mempool.filter((each) => `${toHex(each.client)}.${each.session}` === session).length;
     const last = (this.#sessions.get(session) ?? 0) + waiting;
     if (bundle.sequence <= last) return 'sequence-passed';
     if (bundle.sequence > last + 1) {
@@ -80,14 +80,14 @@ export class Log {
       return this.keepsEarly ? 'pooled' : 'sequence-gap';
     }
     if (bundle.validUntil <= this.height) return 'expired';
-    this.pool.push(bundle);
-    if (this.automatic && this.pool.length === 1) setImmediate(() => this.order());
+    this.mempool.push(bundle);
+    if (this.automatic && this.mempool.length === 1) setImmediate(() => this.order());
     const follower = this.#early.get(`${session}.${bundle.sequence + 1}`);
     if (follower !== undefined) this.admit(follower);
     return 'pooled';
   }
 
-  order(bundles: readonly SignedBundle[] = this.pool.splice(0)): void {
+  order(bundles: readonly SignedBundle[] = this.mempool.splice(0)): void {
     if (bundles.length === 0) return;
     for (const { client, session, sequence } of bundles) this.#sessions.set(`${toHex(client)}.${session}`, sequence);
     const parent = this.blocks.at(-1)?.hash ?? genesisHash;

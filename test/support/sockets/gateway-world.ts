@@ -94,7 +94,7 @@ export class FakeReplica implements ReplicaPort {
   lists: Grants = [];
   explanation: Explanation;
   unproposed: HeightExplanation = { height: asHeight(0), stage: 'unknown', view: asView(0), candidates: [] };
-  nowhere: BundleExplanation = { digest: null, transaction: null, height: null, pool: null };
+  nowhere: BundleExplanation = { digest: null, transaction: null, height: null, mempool: null };
   readonly #subscribers = new Set<ReplicaEvents>();
   #head: { readonly height: Height; readonly hash: Hash; readonly certificate: Certificate | null };
   #writes: Promise<unknown> = Promise.resolve();

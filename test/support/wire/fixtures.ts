@@ -49,7 +49,7 @@ import type {
   BundleBatch,
   CheckpointCertificate,
   CheckpointContent,
-  Outline,
+  CompactBlock,
   ReplicaMessage,
   ShownVotes,
   SignedMessage,
@@ -220,11 +220,11 @@ export const batch = (bundles: readonly SignedBundle[], more: Partial<BundleBatc
   ...more,
 });
 
-/** Returns the outline of a block whose bundles are one `batch` of replica 0. */
-export function outline({ header, headerBytes, hash, bundles }: Block, view = 0): Outline {
+/** Returns the compact block of a block whose bundles are one `batch` of replica 0. */
+export function compactBlock({ header, headerBytes, hash, bundles }: Block, view = 0): CompactBlock {
   const batches = bundles.length === 0 ? [] : [nameOf({ sha256 }, asReplicaId(0), batch(bundles))];
   const picks = bundles.map((_, index) => index);
-  return { kind: 'outline', epoch: header.epoch, view: asView(view), header, headerBytes, hash, batches, picks };
+  return { kind: 'compact-block', epoch: header.epoch, view: asView(view), header, headerBytes, hash, batches, picks };
 }
 
 /** Returns the prepares of this replica for these blocks of one height. */
@@ -308,7 +308,7 @@ export function calm(self: ReplicaId, at: Millis = asMillis(1)): Explanation {
     hash: hashOf(9),
     stable: asHeight(0),
     highestSeen: asHeight(0),
-    pool: { bundles: 0, bytes: 0 },
+    mempool: { bundles: 0, bytes: 0 },
     inFlight: 0,
     waits: [],
     viewChanges: 0,

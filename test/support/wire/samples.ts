@@ -32,7 +32,7 @@ const status = {
 const answer = { question: 9, digest: fx.hashOf(8), lowest: asHeight(3), height: asHeight(12) };
 export const samples: readonly Message[] = [
   status,
-  { ...status, report: { ...names, wasFull: true, lacksOutlines: false, newViewFrom: asReplicaId(127) } },
+  { ...status, report: { ...names, wasFull: true, lacksCompactBlocks: false, newViewFrom: asReplicaId(127) } },
   fx.batch([...first.bundles, ...second.bundles], { epoch: asEpoch(1), number: 2 ** 40, flight: 2 ** 33 }),
   fx.batch([]),
   { kind: 'ack', epoch: asEpoch(1), flight: 2 ** 40 },
@@ -67,7 +67,7 @@ export const samples: readonly Message[] = [
   { kind: 'state-chunk', height: asHeight(64), chunk: 0, bytes: new Uint8Array(0), proof: [] },
   { kind: 'pre-prepare', epoch: first.header.epoch, view: asView(2 ** 33), block: first },
   { kind: 'pre-prepare', epoch: first.header.epoch, view: asView(0), block: fx.block([]) },
-  fx.outline(first, 2 ** 33),
+  fx.compactBlock(first, 2 ** 33),
   { kind: 'prepare', epoch: asEpoch(1), view: asView(2), height: asHeight(3), hash: fx.hashOf(4) },
   { kind: 'commit', epoch: asEpoch(1), view: asView(2), height: asHeight(3), hash: fx.hashOf(4) },
   three[0]!.message,

@@ -1,6 +1,6 @@
-// The pool (mempool): the undecided bundles for which this member is responsible. A bundle is a client's signed list
-// of transactions. The pool holds the bundles of this member's own clients, and at a crash-fault leader those of its
-// peers. It is in memory only, and the pools of two members differ.
+// The mempool: the undecided bundles for which this member is responsible. A bundle is a client's signed list
+// of transactions. The mempool holds the bundles of this member's own clients, and at a crash-fault leader those of its
+// peers. It is in memory only, and the mempools of two members differ.
 //
 //   admit ──▶ pooled ──▶ decided (`settle`), or dropped with a code (`settle`, `sweep`, `sweepEarly`)
 //     └─────▶ refused with a code
@@ -11,14 +11,14 @@
 //
 // Invariants:
 //   - An admitted bundle never vanishes silently: it is decided, or its client gets a code (REQ-3).
-//   - The pool holds one bundle for each sequence number of a session. If a block decides a rival bundle with that
+//   - The mempool holds one bundle for each sequence number of a session. If a block decides a rival bundle with that
 //     number, the pooled one is dropped.
 //   - The number of bundles and their memory are limited, in total and for each client (REQ-4).
 //   - A bundle is *early* if an earlier bundle of its session is missing. It may never be ordered, so early bundles get
 //     only a quarter of the room, for a limited time (LINK-40).
 //
-// Example: a session's last decided bundle is number 4, and number 6 arrives. The pool admits it as early. If number 5
-// arrives here, or is decided through another member, number 6 is sent again and ordered. If the session does not
+// Example: a session's last decided bundle is number 4, and number 6 arrives. The mempool admits it as early. If number
+// 5 arrives here, or is decided through another member, number 6 is sent again and ordered. If the session does not
 // advance for eight view timeouts, number 6 is dropped with `sequence-gap`.
 
 import { toHex } from '../../crypto/bytes.ts';
@@ -27,16 +27,16 @@ import { type Hash, type Hex, type Millis, plus, type ReplicaId } from '../base/
 import { type AdmissionCode, hasExpired, type SignedBundle } from '../chain/bundle.ts';
 import { blockTransactionsMax, type Parameters } from '../chain/genesis.ts';
 import { grantIn } from '../chain/grant.ts';
-import { POOLED_CONTROLS_MAX, type PoolExplanation } from '../explanation.ts';
+import { type MempoolExplanation, POOLED_CONTROLS_MAX } from '../explanation.ts';
 import { controlIn } from '../verify/epoch-chain.ts';
 import type { ChainState, Extension } from './chain-state.ts';
 import { BLOCK_OPENINGS_MAX, type SessionKey, sessionKey, validBlocksMax } from './client-sessions.ts';
 import { isSelfAuthorised } from './grants.ts';
-import { costOf, POOL_LIMITS } from './pool-limits.ts';
+import { costOf, MEMPOOL_LIMITS } from './mempool-limits.ts';
 
-export interface PoolEntry {
+export interface MempoolEntry {
   readonly bundle: SignedBundle;
-  readonly client: PoolClient;
+  readonly client: MempoolClient;
   readonly session: Queue;
   readonly arrivedAt: Millis;
   /** The peer that sent the bundle. Null for a client of this replica. */
@@ -50,12 +50,12 @@ export interface PoolEntry {
 
 export interface Queue {
   readonly key: SessionKey;
-  readonly bySequence: Map<number, PoolEntry>;
+  readonly bySequence: Map<number, MempoolEntry>;
   /** When the session last advanced. Its next bundle could not be ordered earlier. */
   advancedAt: Millis | null;
 }
 
-export interface PoolClient {
+export interface MempoolClient {
   readonly name: Hex;
   readonly sessions: Map<SessionKey, Queue>;
   bundles: number;
@@ -78,28 +78,28 @@ const followsGap = (session: Queue, { sequence }: SignedBundle, next: number) =>
 
 type Dropped = { readonly digest: Hash; readonly code: AdmissionCode };
 
-interface PoolHost {
+interface MempoolHost {
   readonly now: Millis;
   readonly chainState: ChainState;
   readonly chain: readonly Extension[];
   readonly parameters: Parameters;
 }
 
-export class Pool {
+export class Mempool {
   /**
    * [DISK-2] While true, all but control and grant transactions are refused.
    * Waiting ones are paused, and no primary is blamed for them.
    */
   controlOnly = false;
-  readonly #entries = new Map<Hex, PoolEntry>();
+  readonly #entries = new Map<Hex, MempoolEntry>();
   /** In round-robin order: a client that was served moves to the end. */
-  readonly #clients = new Map<Hex, PoolClient>();
+  readonly #clients = new Map<Hex, MempoolClient>();
   /** Admitted since takeFresh was last called. */
-  #fresh: PoolEntry[] = [];
+  #fresh: MempoolEntry[] = [];
   readonly #sources = new Map<ReplicaId | null, { bundles: number; cost: number }>();
   #bytes = 0;
   #cost = 0;
-  readonly #limits = POOL_LIMITS;
+  readonly #limits = MEMPOOL_LIMITS;
 
   get bundles(): number {
     return this.#entries.size;
@@ -114,13 +114,13 @@ export class Pool {
     return this.#cost;
   }
 
-  /** The arrival time of the oldest bundle. Null if the pool is empty. */
+  /** The arrival time of the oldest bundle. Null if the mempool is empty. */
   get oldestAt(): Millis | null {
     return this.#entries.values().next().value?.arrivedAt ?? null;
   }
 
   /** Takes linear time. */
-  explain(chainState: ChainState, now: Millis): PoolExplanation {
+  explain(chainState: ChainState, now: Millis): MempoolExplanation {
     const controls = [];
     for (const bundle of this.waiting()) {
       const control = controlIn([bundle]);
@@ -132,7 +132,7 @@ export class Pool {
   }
 
   /** [REQ-2] Returns the oldest bundle that the next block could hold. */
-  #oldest(chainState: ChainState): PoolEntry | undefined {
+  #oldest(chainState: ChainState): MempoolEntry | undefined {
     for (const entry of this.#entries.values())
       if (!entry.isEarly && !this.isPaused(entry.bundle) && chainState.draft([])(entry.bundle) === null) return entry;
     return undefined;
@@ -157,7 +157,7 @@ export class Pool {
     return { since: entry.arrivedAt, ahead };
   }
 
-  /** Returns the part of the pool that came from this peer, or from clients. */
+  /** Returns the part of the mempool that came from this peer, or from clients. */
   usedBy(source: ReplicaId | null): { bundles: number; cost: number } {
     const used = this.#sources.get(source) ?? { bundles: 0, cost: 0 };
     this.#sources.set(source, used);
@@ -183,7 +183,7 @@ export class Pool {
    */
   chainStateProblem(
     bundle: SignedBundle,
-    { chainState, chain, parameters }: Omit<PoolHost, 'now'>,
+    { chainState, chain, parameters }: Omit<MempoolHost, 'now'>,
   ): AdmissionCode | null {
     const nextHeight = plus.height(chainState.height, 1);
     if (hasExpired(bundle, chainState.head.header)) return 'expired';
@@ -199,7 +199,7 @@ export class Pool {
    * [REQ-3] Admits the bundle ('pooled'), or returns the reason for refusing it. Its form and signature have been
    * checked.
    */
-  admit(bundle: SignedBundle, host: PoolHost, source: ReplicaId | null = null): AdmissionCode {
+  admit(bundle: SignedBundle, host: MempoolHost, source: ReplicaId | null = null): AdmissionCode {
     const { now, chainState, chain, parameters } = host;
     if (this.has(bundle.digest)) return 'known';
     const problem = this.chainStateProblem(bundle, host);
@@ -209,7 +209,7 @@ export class Pool {
     const name = toHex(bundle.client) as Hex; // as above
     const client = this.#clients.get(name) ?? { name, sessions: new Map(), bundles: 0, cost: 0 };
     const key = sessionKey(bundle);
-    const session = client.sessions.get(key) ?? { key, bySequence: new Map<number, PoolEntry>(), advancedAt: null };
+    const session = client.sessions.get(key) ?? { key, bySequence: new Map<number, MempoolEntry>(), advancedAt: null };
     if (session.bySequence.has(bundle.sequence)) return 'sequence-taken';
     const next = chainState.nextSequence(chain, bundle, nextHeight);
     const isEarly = followsGap(session, bundle, next);
@@ -219,11 +219,11 @@ export class Pool {
     if (chainState.controlProblem(bundle, nextHeight) !== null) return 'control-refused'; // EPO-7
     if (this.isPaused(bundle)) return 'disk-low';
     const cost = costOf(bundle);
-    const { poolBundlesMax, poolCostMax, earlyShare } = this.#limits;
+    const { mempoolBundlesMax, mempoolCostMax, earlyShare } = this.#limits;
     const exceeds = (used: { bundles: number; cost: number }, part: number) =>
-      used.bundles >= poolBundlesMax * part || used.cost + cost > poolCostMax * part;
-    if (exceeds(this, 1)) return 'pool-full';
-    // [REQ-4] A client that floods the pool must leave room for the others.
+      used.bundles >= mempoolBundlesMax * part || used.cost + cost > mempoolCostMax * part;
+    if (exceeds(this, 1)) return 'mempool-full';
+    // [REQ-4] A client that floods the mempool must leave room for the others.
     const share = parameters.clientPoolPercent / 100;
     // [LINK-40] Early bundles may never be ordered.
     // They must leave room for all others, and for the bundle that closes their gap.
@@ -231,7 +231,7 @@ export class Pool {
     // Always allow one bundle. Otherwise a bundle larger than the share would be refused forever.
     if (exceeds(client, share) && client.bundles > 0) return 'client-quota';
 
-    const entry: PoolEntry = { bundle, client, session, arrivedAt: now, source, isEarly };
+    const entry: MempoolEntry = { bundle, client, session, arrivedAt: now, source, isEarly };
     this.#clients.set(name, client);
     client.sessions.set(key, session);
     this.#put(entry);
@@ -252,13 +252,13 @@ export class Pool {
     const nextOf = new Map<SessionKey, number>();
     let openings = 0;
     /** The first client whose new session found no room. */
-    let postponed: PoolClient | undefined;
+    let postponed: MempoolClient | undefined;
     /**
      * [GRANT-7] The last picked serial of each issuer.
      * Copies of a grant would take the room of others, and the block would have room.
      */
     const serials = new Map<string, number>();
-    const mayStand = ({ bundle, client }: PoolEntry): boolean => {
+    const mayStand = ({ bundle, client }: MempoolEntry): boolean => {
       if (hasExpired(bundle, (chain.at(-1)?.block ?? chainState.head).header) || this.isPaused(bundle)) return false;
       if (chainState.accessProblem(chain, bundle) !== null) return false;
       const change = grantIn(bundle);
@@ -270,7 +270,7 @@ export class Pool {
     };
     let round = [...this.#clients.values()];
     while (round.length > 0) {
-      const again: PoolClient[] = [];
+      const again: MempoolClient[] = [];
       for (const client of round) {
         const entry = this.#nextOf(
           client,
@@ -308,11 +308,11 @@ export class Pool {
 
   /** Returns the client's next bundle that the block may take, from the first of its sessions that has one. */
   #nextOf(
-    client: PoolClient,
+    client: MempoolClient,
     nextOf: Map<SessionKey, number>,
     fromChainState: (bundle: SignedBundle) => number,
-    mayStand: (entry: PoolEntry) => boolean,
-  ): PoolEntry | undefined {
+    mayStand: (entry: MempoolEntry) => boolean,
+  ): MempoolEntry | undefined {
     for (const session of client.sessions.values()) {
       let sequence = nextOf.get(session.key);
       if (sequence === undefined) {
@@ -332,7 +332,7 @@ export class Pool {
     return this.controlOnly && !isSelfAuthorised(bundle);
   }
 
-  #rotateTo(first: PoolClient): void {
+  #rotateTo(first: MempoolClient): void {
     for (const client of [...this.#clients.values()]) {
       if (client === first) return;
       this.#clients.delete(client.name);
@@ -371,7 +371,7 @@ export class Pool {
   sweep(chainState: ChainState, chain: readonly Extension[] = []): Dropped[] {
     const nextHeight = plus.height(chainState.height, 1);
     const dropped: Dropped[] = [];
-    const drop = (entry: PoolEntry, code: AdmissionCode) => {
+    const drop = (entry: MempoolEntry, code: AdmissionCode) => {
       this.#remove(entry);
       dropped.push({ digest: entry.bundle.digest, code });
     };
@@ -399,7 +399,7 @@ export class Pool {
    * [LINK-40] Ends the wait of early bundles:
    * sends them again if their gap is closed, or drops them if their session stands still.
    */
-  sweepEarly({ now, chainState, chain, parameters }: PoolHost): Dropped[] {
+  sweepEarly({ now, chainState, chain, parameters }: MempoolHost): Dropped[] {
     const nextHeight = plus.height(chainState.height, 1);
     const early = [...this.#entries.values()].filter(({ isEarly }) => isEarly);
     const dropped: Dropped[] = [];
@@ -447,7 +447,7 @@ export class Pool {
     };
   }
 
-  load({ entries, clients, fresh, controlOnly }: ReturnType<Pool['dump']>): void {
+  load({ entries, clients, fresh, controlOnly }: ReturnType<Mempool['dump']>): void {
     this.#entries.clear();
     this.#clients.clear();
     this.#sources.clear();
@@ -460,7 +460,7 @@ export class Pool {
       ]);
       this.#clients.set(name, { name, sessions: new Map(queues), bundles: 0, cost: 0 });
     }
-    const loaded = entries.map((fields): PoolEntry => {
+    const loaded = entries.map((fields): MempoolEntry => {
       const { bundle } = fields;
       const client = this.#clients.get(toHex(bundle.client) as Hex); // as above
       const session = client?.sessions.get(sessionKey(bundle));
@@ -469,16 +469,16 @@ export class Pool {
       this.#put(entry);
       return entry;
     });
-    const entryAt = (at: number): PoolEntry => {
+    const entryAt = (at: number): MempoolEntry => {
       const entry = loaded[at];
-      assert(entry !== undefined, 'what is fresh is in the pool');
+      assert(entry !== undefined, 'what is fresh is in the mempool');
       return entry;
     };
     this.#fresh = fresh.map(entryAt);
     this.controlOnly = controlOnly;
   }
 
-  #put(entry: PoolEntry): void {
+  #put(entry: MempoolEntry): void {
     const { bundle, client, session } = entry;
     session.bySequence.set(bundle.sequence, entry);
     const cost = costOf(bundle);
@@ -491,7 +491,7 @@ export class Pool {
     this.#entries.set(hex(bundle.digest), entry);
   }
 
-  #remove(entry: PoolEntry): void {
+  #remove(entry: MempoolEntry): void {
     const key = hex(entry.bundle.digest);
     this.#entries.delete(key);
     const cost = costOf(entry.bundle);

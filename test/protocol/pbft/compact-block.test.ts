@@ -5,7 +5,7 @@ import { asReplicaId } from '../../../protocol/base/types.ts';
 import {
   batch,
   CREDIT,
-  outline,
+  compactBlock,
   receive,
   relayed,
   reported,
@@ -43,26 +43,29 @@ const blockOf = (solo: Solo, ...sizes: number[]) => solo.block({ bundles: sizes.
 
 const MISSING = ['ff'.repeat(16)];
 
-t.test("[LANE-7] an outline is the primary's prepare at once, and a proposal when its batches are here", async (t) => {
-  const solo = unanswered();
-  const block = blockOf(solo, 1, 1);
-  const late = batch(block.bundles.slice(1));
-  const message = outline(block, [receive(solo, 1, block.bundles.slice(0, 1)), batchName(2, late)]);
-  t.strictSame(codes(solo.hear(1, message)), ['not-primary']);
-  solo.hear(0, message);
-  t.strictSame([solo.prepares(), candidates(solo, 1).length], [[], 1]);
-  solo.hear(2, late);
-  t.strictSame(solo.prepares(), ['0/1']);
-  solo.all(...votes('prepare', block, 0, [1]));
-  t.strictSame(solo.commits(), ['0/1']);
+t.test(
+  "[LANE-7] a compact block is the primary's prepare at once, and a proposal when its batches are here",
+  async (t) => {
+    const solo = unanswered();
+    const block = blockOf(solo, 1, 1);
+    const late = batch(block.bundles.slice(1));
+    const message = compactBlock(block, [receive(solo, 1, block.bundles.slice(0, 1)), batchName(2, late)]);
+    t.strictSame(codes(solo.hear(1, message)), ['not-primary']);
+    solo.hear(0, message);
+    t.strictSame([solo.prepares(), candidates(solo, 1).length], [[], 1]);
+    solo.hear(2, late);
+    t.strictSame(solo.prepares(), ['0/1']);
+    solo.all(...votes('prepare', block, 0, [1]));
+    t.strictSame(solo.commits(), ['0/1']);
 
-  const witness = unanswered();
-  witness.hear(0, message);
-  t.strictSame(culprits(witness.hear(0, outline(altered(block, { proposer: asReplicaId(1) }), MISSING))), [0]);
-});
+    const witness = unanswered();
+    witness.hear(0, message);
+    t.strictSame(culprits(witness.hear(0, compactBlock(altered(block, { proposer: asReplicaId(1) }), MISSING))), [0]);
+  },
+);
 
 t.test(
-  '[LANE-7] an outline is dropped without blame unless the named batches give exactly the bundles of its header',
+  '[LANE-7] a compact block is dropped without blame unless the named batches give exactly the bundles of its header',
   async (t) => {
     for (const picks of [
       [1, 0],
@@ -72,14 +75,14 @@ t.test(
     ]) {
       const solo = near();
       const block = blockOf(solo, 1, 1);
-      const out = solo.hear(0, { ...outline(block, [receive(solo, 1, [...block.bundles, sized(solo)])]), picks });
+      const out = solo.hear(0, { ...compactBlock(block, [receive(solo, 1, [...block.bundles, sized(solo)])]), picks });
       t.strictSame([solo.prepares(), codes(out).length], [[], 0], `${picks}`);
       t.not(suspectedAfter(solo, 2 * T), null);
     }
     const solo = near();
     const block = blockOf(solo, 1, 1);
     const names = block.bundles.map((bundle) => receive(solo, 1, [bundle]));
-    solo.hear(0, outline(block, names.slice(0, 1)));
+    solo.hear(0, compactBlock(block, names.slice(0, 1)));
     t.strictSame(solo.prepares(), [], 'a batch that is here, but not named');
   },
 );
@@ -90,7 +93,7 @@ t.test('[LANE-7] beyond twice the credit, a vote waits for an honest pass or for
     const blocks = [1, 2, 3].map(() => blockOf(solo, CREDIT - 1_000));
     const names = blocks.map((block) => {
       const name = receive(solo, 0, block.bundles);
-      solo.hear(0, outline(block, [name]));
+      solo.hear(0, compactBlock(block, [name]));
       return name;
     });
     solo.decide(blocks[0]!);
@@ -109,7 +112,7 @@ t.test('[LANE-7] a primary cannot avoid the credit by sending whole blocks', asy
 t.test('[LANE-4] [LANE-7] a missing batch of a proposal is wanted soon, and the whole block much later', async (t) => {
   const solo = near();
   const block = blockOf(solo, 1);
-  const outs = [solo.all(heard(0, outline(block, MISSING)), ...votes('prepare', block)), solo.wait(T / 2)];
+  const outs = [solo.all(heard(0, compactBlock(block, MISSING)), ...votes('prepare', block)), solo.wait(T / 2)];
   t.strictSame(
     outs.map((out) => reported(out, 'wanted')),
     [[], MISSING],
@@ -129,7 +132,7 @@ t.test(
       const solo = near();
       const block = blockOf(solo, bytes);
       const late = batch(block.bundles);
-      const message = heard(0, outline(block, [batchName(1, late)]));
+      const message = heard(0, compactBlock(block, [batchName(1, late)]));
       solo.all(message);
       t.equal(suspectedAfter(solo, T), null);
       solo.all(message, ...(isHere ? [heard(1, late)] : []));
@@ -142,81 +145,85 @@ t.test('[LANE-4] a restarted member takes its own batch back from a peer', async
   const solo = near();
   const block = blockOf(solo, 1);
   const own = batch(block.bundles);
-  solo.all(heard(0, outline(block, [batchName(solo.self, own)])), relayed(1, solo.self, own));
+  solo.all(heard(0, compactBlock(block, [batchName(solo.self, own)])), relayed(1, solo.self, own));
   t.strictSame(solo.prepares(), ['0/1']);
 });
 
-const asksForOutlines = ({ send }: Out) =>
-  send.some(({ message }) => message.kind === 'status' && message.report?.lacksOutlines);
+const asksForCompactBlocks = ({ send }: Out) =>
+  send.some(({ message }) => message.kind === 'status' && message.report?.lacksCompactBlocks);
 
 t.test(
-  '[LANE-10] a backup that sees only votes asks for outlines, and a false relay keeps out no true one',
+  '[LANE-10] a backup that sees only votes asks for compact blocks, and a false relay keeps out no true one',
   async (t) => {
     const solo = near();
     const block = blockOf(solo, 1);
-    const message = outline(block, [receive(solo, 1, block.bundles)]);
+    const message = compactBlock(block, [receive(solo, 1, block.bundles)]);
     solo.all(...votes('prepare', block, 0, [1]));
-    t.notOk(asksForOutlines(solo.wait(T / 2)), 'one voter may lie');
+    t.notOk(asksForCompactBlocks(solo.wait(T / 2)), 'one voter may lie');
     solo.all(...votes('prepare', block, 0, [2]));
-    t.ok(asksForOutlines(solo.wait(T / 2)));
-    t.strictSame(solo.all(relayed(1, 0, outline(block, [receive(solo, 1)]))).refusals, []);
+    t.ok(asksForCompactBlocks(solo.wait(T / 2)));
+    t.strictSame(solo.all(relayed(1, 0, compactBlock(block, [receive(solo, 1)]))).refusals, []);
     solo.all(relayed(2, 0, message));
     t.strictSame([solo.prepares(), solo.view], [['0/1'], '0']);
   },
 );
 
-t.test('[LANE-10] each outline is relayed once, and only to a peer that asks', async (t) => {
+t.test('[LANE-10] each compact block is relayed once, and only to a peer that asks', async (t) => {
   const solo = near();
-  const receivers = (out: Out) => resentKinds(out, 'outline').map(({ to }) => to);
-  const propose = (block = solo.block()) => solo.hear(0, outline(block, [receive(solo, 1, block.bundles)]));
-  const ask = () => solo.all(...solo.reports([2], { lacksOutlines: true }));
+  const receivers = (out: Out) => resentKinds(out, 'compact-block').map(({ to }) => to);
+  const propose = (block = solo.block()) => solo.hear(0, compactBlock(block, [receive(solo, 1, block.bundles)]));
+  const ask = () => solo.all(...solo.reports([2], { lacksCompactBlocks: true }));
   t.strictSame([propose(), ask(), ask(), propose()].map(receivers), [[], [2], [], [2]]);
 });
 
-t.test('[LANE-10] a backup that has waited for one batch decides the later blocks from their outlines', async (t) => {
-  const solo = near({ parameters: { window: 2 } });
-  const blocks = history(solo, 20);
-  const late = batch(blocks[0]!.bundles);
-  for (const block of blocks) {
-    const name = block === blocks[0] ? batchName(1, late) : receive(solo, 2, block.bundles);
-    solo.all(heard(0, outline(block, [name])), ...votes('prepare', block), ...votes('commit', block));
-  }
-  solo.all(relayed(2, 1, late));
-  solo.wait(100);
-  t.equal(solo.core.explain().height, 20);
-});
+t.test(
+  '[LANE-10] a backup that has waited for one batch decides the later blocks from their compact blocks',
+  async (t) => {
+    const solo = near({ parameters: { window: 2 } });
+    const blocks = history(solo, 20);
+    const late = batch(blocks[0]!.bundles);
+    for (const block of blocks) {
+      const name = block === blocks[0] ? batchName(1, late) : receive(solo, 2, block.bundles);
+      solo.all(heard(0, compactBlock(block, [name])), ...votes('prepare', block), ...votes('commit', block));
+    }
+    solo.all(relayed(2, 1, late));
+    solo.wait(100);
+    t.equal(solo.core.explain().height, 20);
+  },
+);
 
 t.test('[PACE-1] a block with a commit certificate waits no more, although its bodies are missing here', async (t) => {
   const solo = unanswered();
   const block = blockOf(solo, 1);
-  solo.hear(0, outline(block, MISSING));
+  solo.hear(0, compactBlock(block, MISSING));
   t.match(solo.core.explain().pace, { owedSince: solo.now });
   solo.all(...votes('commit', block));
   t.match(solo.core.explain(), { height: 0, pace: { owedSince: null } });
 });
 
-t.test('[PBFT-HB-2] a proposal is retransmitted as an outline', async (t) => {
+t.test('[PBFT-HB-2] a proposal is retransmitted as a compact block', async (t) => {
   const solo = unanswered(0);
   const [block] = proposed(solo.all(...submitted(sized(solo))));
   solo.all(...votes('prepare', block!, 0, [1]));
-  const receivers = (out: Out) => sentKinds(out, 'pre-prepare').map(({ to, message }) => 'outline' in message && to);
+  const receivers = (out: Out) =>
+    sentKinds(out, 'pre-prepare').map(({ to, message }) => 'compact-block' in message && to);
   t.strictSame([solo.all(connected(2)), solo.wait(T / 2)].map(receivers), [[2], [2, 3]]);
 });
 
-t.test('[LANE-10] relayed outlines of an earlier view lead to the base, and to nothing above it', async (t) => {
+t.test('[LANE-10] relayed compact blocks of an earlier view lead to the base, and to nothing above it', async (t) => {
   const solo = near();
   const blocks = history(solo, 3);
-  const outlines = blocks.map((block) => outline(block, [receive(solo, 1, block.bundles)]));
+  const compactBlocks = blocks.map((block) => compactBlock(block, [receive(solo, 1, block.bundles)]));
   solo.hear(1, solo.newView(1, [{ prepared: solo.certificate('prepare', blocks[1]!) }]));
-  t.ok(asksForOutlines(solo.wait(T / 2)));
-  solo.all(...outlines.map((message) => relayed(2, 0, message)));
+  t.ok(asksForCompactBlocks(solo.wait(T / 2)));
+  solo.all(...compactBlocks.map((message) => relayed(2, 0, message)));
   t.strictSame(solo.prepares(), ['1/2']);
 });
 
-t.test('[LANE-10] a new view keeps the outlines up to its base for relays', async (t) => {
+t.test('[LANE-10] a new view keeps the compact blocks up to its base for relays', async (t) => {
   const solo = near();
   const blocks = history(solo, 3);
-  for (const block of blocks) solo.hear(0, outline(block, [receive(solo, 1, block.bundles)]));
+  for (const block of blocks) solo.hear(0, compactBlock(block, [receive(solo, 1, block.bundles)]));
   solo.hear(1, solo.newView(1, [{ prepared: solo.certificate('prepare', blocks[1]!) }]));
-  t.equal(resentKinds(solo.all(...solo.reports([2], { lacksOutlines: true })), 'outline').length, 2);
+  t.equal(resentKinds(solo.all(...solo.reports([2], { lacksCompactBlocks: true })), 'compact-block').length, 2);
 });

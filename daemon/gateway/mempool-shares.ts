@@ -1,4 +1,4 @@
-// Divides a fixed room among addresses. The gateway uses it for the pool (mempool): the pool's own quota is for each
+// Divides a fixed room among addresses. The gateway uses it for the mempool: the mempool's own quota is for each
 // key, and keys cost nothing. The HTTP API uses it for open requests, for their bodies and for its queue of
 // submissions.
 //
@@ -9,17 +9,17 @@
 // `hasRoom` does not know the size of the next item, so an address can exceed its share by one item.
 
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
-import { costOf, POOL_LIMITS } from '../../protocol/engine/pool-limits.ts';
+import { costOf, MEMPOOL_LIMITS } from '../../protocol/engine/mempool-limits.ts';
 
-/** The pool also limits the number of bundles, so a small bundle counts as this many bytes. */
-const BUNDLE_COST_MIN = POOL_LIMITS.poolCostMax / POOL_LIMITS.poolBundlesMax;
+/** The mempool also limits the number of bundles, so a small bundle counts as this many bytes. */
+const BUNDLE_COST_MIN = MEMPOOL_LIMITS.mempoolCostMax / MEMPOOL_LIMITS.mempoolBundlesMax;
 export const roomOf = (bundle: SignedBundle): number => Math.max(BUNDLE_COST_MIN, costOf(bundle));
 
 /**
  * An address may hold as much as is still free.
  * So one address gets half of the room, three get a quarter each, and a newcomer finds some.
  */
-export class PoolShares {
+export class MempoolShares {
   /** By address, in the unit of the room. */
   readonly #held = new Map<string, number>();
   readonly #factor: number;

@@ -1,31 +1,31 @@
-// Submits fillers (no-op transactions) as the daemon does (daemon/replica/filler.ts). A quarantine ends and sessions
+// Submits no-ops as the daemon does (daemon/replica/no-op.ts). A quarantine ends and sessions
 // expire only when blocks are decided, and a chain without clients decides none. So a replica that waits for either
-// submits fillers.
+// submits no-ops.
 //
-// The filler itself and the rule for a quiet chain are the real code. Only the timers are the simulator's. run.ts
+// The no-op itself and the rule for a quiet chain are the real code. Only the timers are the simulator's. run.ts
 // starts them once for all nodes.
 
 import type { SimulationKey } from '../../../keys/simulation-key.ts';
 import type { Height } from '../../../protocol/base/types.ts';
-import { type FillerCause, fillerAt, QuietChain } from '../../../protocol/engine/filler.ts';
+import { type NoOpCause, noOpAt, QuietChain } from '../../../protocol/engine/no-op.ts';
 import type { Cluster } from '../world/cluster.ts';
 import { SimClient } from './clients.ts';
 
-/** The daemon submits a filler after each decision. The simulator looks this often instead. */
+/** The daemon submits a no-op after each decision. The simulator looks this often instead. */
 const FULL_TABLE_LOOK_MS = 10;
 
-/** [REC-13] [SES-11] Starts the fillers of every replica. They continue after restarts. */
+/** [REC-13] [SES-11] Starts the no-ops of every replica. They continue after restarts. */
 export function fillWhileQuiet(cluster: Cluster, keyOf: (name: string) => SimulationKey): void {
   const { heartbeatMs } = cluster.genesis.initial.parameters;
   for (const node of cluster.nodes) {
-    const submit = (height: Height, cause: FillerCause) => {
-      const key = node.epoch.issuers === undefined ? keyOf(`filler-${node.id}`) : cluster.keyOf(node.id);
-      const { session, sequence, validUntil, transactions } = fillerAt(height, key.publicKey, cause);
+    const submit = (height: Height, cause: NoOpCause) => {
+      const key = node.epoch.issuers === undefined ? keyOf(`no-op-${node.id}`) : cluster.keyOf(node.id);
+      const { session, sequence, validUntil, transactions } = noOpAt(height, key.publicKey, cause);
       const client = new SimClient(cluster.genesis, '', session, key);
       cluster.submit(node.id, client.bundle(transactions, { sequence, validUntil }));
     };
     const expireSessions = (until: number, last: Height | null) => {
-      const height = node.core?.fillerHeight ?? null;
+      const height = node.core?.noOpHeight ?? null;
       if (height === null || cluster.now >= until) return;
       if (height !== last) submit(height, 'full-table');
       cluster.after(FULL_TABLE_LOOK_MS, () => expireSessions(until, height));

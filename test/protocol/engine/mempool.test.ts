@@ -1,4 +1,4 @@
-// Tests the pool alone (REQ-1 to REQ-4 of docs/reference/spec.md) against a model, in random runs.
+// Tests the mempool alone (REQ-1 to REQ-4 of docs/reference/spec.md) against a model, in random runs.
 
 import t from 'tap';
 import { toHex } from '../../../crypto/bytes.ts';
@@ -7,8 +7,8 @@ import { settingOf } from '../../../lab/sim/world/setting.ts';
 import { asHash, asHeight, asMillis, asReplicaId, asWallTime } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { ChainState, type Extension } from '../../../protocol/engine/chain-state.ts';
-import { Pool } from '../../../protocol/engine/pool.ts';
-import { POOL_LIMITS } from '../../../protocol/engine/pool-limits.ts';
+import { Mempool } from '../../../protocol/engine/mempool.ts';
+import { MEMPOOL_LIMITS } from '../../../protocol/engine/mempool-limits.ts';
 import { decodeBundle, encodeBundlePayload } from '../../../protocol/wire/codec.ts';
 import { fc } from '../../support/property.ts';
 
@@ -20,10 +20,10 @@ const text = (value: string) => Buffer.from(value);
 function world(parameters: Parameters<typeof settingOf>[1] = {}) {
   const { genesis } = settingOf(4, { validUntilHorizon: 64, ...parameters });
   const chainState = new ChainState({ sha256: native.sha256, genesis });
-  const pool = new Pool();
+  const mempool = new Mempool();
   const state = { now: asMillis(1_700_000_000_000), chainState, chain: [], parameters: genesis.initial.parameters };
-  const admit = (bundle: SignedBundle) => pool.admit(bundle, state);
-  const pick = (chain: readonly Extension[] = []) => pool.pick(chain, chainState, genesis.initial.parameters);
+  const admit = (bundle: SignedBundle) => mempool.admit(bundle, state);
+  const pick = (chain: readonly Extension[] = []) => mempool.pick(chain, chainState, genesis.initial.parameters);
   const build = (bundles: readonly SignedBundle[]): Extension => {
     const extension = chainState.build([], { bundles, time: asWallTime(state.now), proposer: asReplicaId(0) });
     if (extension === null || extension.block.bundles.length < bundles.length) throw new Error('not as a block');
@@ -31,12 +31,12 @@ function world(parameters: Parameters<typeof settingOf>[1] = {}) {
   };
   const decide = (bundles: readonly SignedBundle[]) => {
     chainState.apply(build(bundles));
-    return pool.settle(bundles, state.now);
+    return mempool.settle(bundles, state.now);
   };
-  return { genesis, chainState, pool, state, admit, pick, build, decide };
+  return { genesis, chainState, mempool, state, admit, pick, build, decide };
 }
 
-/** The pool checks no signatures, so none is made. */
+/** The mempool checks no signatures, so none is made. */
 function bundle(
   client: number,
   { session = 1, sequence = 1, validUntil = 60, body = '', bytes = 1, transactions = 1, expiresAt = 0 } = {},
@@ -59,7 +59,7 @@ function bundle(
 const name = ({ client, session, sequence }: SignedBundle) => `${client[1]}.${session}.${sequence}`;
 
 t.test('REQ-3: a bundle that is not admitted is refused with a reason', async (t) => {
-  const { admit, decide, pool, chainState } = world();
+  const { admit, decide, mempool, chainState } = world();
   t.equal(admit(bundle(1)), 'pooled');
   t.equal(admit(bundle(1)), 'known');
   t.equal(admit(bundle(1, { body: 'y' })), 'sequence-taken');
@@ -73,15 +73,15 @@ t.test('REQ-3: a bundle that is not admitted is refused with a reason', async (t
   t.strictSame(decide([bundle(1)]), []);
   t.equal(admit(bundle(1)), 'sequence-passed');
   t.strictSame(
-    pool.sweep(chainState).map(({ digest, code }) => [toHex(digest), code]),
+    mempool.sweep(chainState).map(({ digest, code }) => [toHex(digest), code]),
     [[toHex(bundle(2, { validUntil: 1 }).digest), 'expired']],
     'and what can never be ordered any more is given back',
   );
-  t.equal(pool.bundles, 3);
+  t.equal(mempool.bundles, 3);
 });
 
 t.test('[SES-12] the first block after the time of expiry is the last that can hold a bundle', async (t) => {
-  const { admit, pick, build, decide, pool, chainState, state, genesis } = world();
+  const { admit, pick, build, decide, mempool, chainState, state, genesis } = world();
   state.now = asMillis(state.now + 10);
   const late = bundle(1, { expiresAt: state.now - 1 });
   const timely = bundle(2, { expiresAt: state.now });
@@ -93,20 +93,20 @@ t.test('[SES-12] the first block after the time of expiry is the last that can h
   t.equal(chainState.draft([first])(late), 'block-bundle-out-of-date');
   t.strictSame(pick([first]), [timely]);
   decide([bundle(3)]);
-  t.strictSame(pool.sweep(chainState), [{ digest: late.digest, code: 'expired' }]);
+  t.strictSame(mempool.sweep(chainState), [{ digest: late.digest, code: 'expired' }]);
   t.equal(admit(late), 'expired');
 });
 
 t.test('REQ-3: a bundle whose sequence number another one took is given back', async (t) => {
-  const { admit, decide, pool } = world();
+  const { admit, decide, mempool } = world();
   const loser = bundle(1, { body: 'a' });
   admit(loser);
   t.strictSame(decide([bundle(1, { body: 'b' })]), [{ digest: loser.digest, code: 'sequence-passed' }]);
-  t.strictSame([pool.bundles, pool.bytes], [0, 0]);
+  t.strictSame([mempool.bundles, mempool.bytes], [0, 0]);
 });
 
 t.test('REQ-4: bounded in all and per client, in bundles and in bytes', async (t) => {
-  const limits = POOL_LIMITS;
+  const limits = MEMPOOL_LIMITS;
   const many = world();
   let taken = 0;
   const fill = (client: number) => {
@@ -118,17 +118,17 @@ t.test('REQ-4: bounded in all and per client, in bundles and in bytes', async (t
       }
   };
   t.equal(fill(1), 'client-quota');
-  t.equal(taken, limits.poolBundlesMax / 2);
-  t.equal(fill(2), 'pool-full');
-  t.equal(taken, limits.poolBundlesMax, 'one that floods leaves half of it to the others');
-  t.equal(many.pool.bundles, limits.poolBundlesMax);
+  t.equal(taken, limits.mempoolBundlesMax / 2);
+  t.equal(fill(2), 'mempool-full');
+  t.equal(taken, limits.mempoolBundlesMax, 'one that floods leaves half of it to the others');
+  t.equal(many.mempool.bundles, limits.mempoolBundlesMax);
 
   const narrow = world({ clientPoolPercent: 25 });
   let some = 0;
   for (let session = 1; some === (session - 1) * 4000; session++)
     for (let sequence = 1; sequence <= 4000; sequence++)
       if (narrow.admit(bundle(1, { session, sequence })) === 'pooled') some += 1;
-  t.equal(some, limits.poolBundlesMax / 4, 'or as much as the chain says');
+  t.equal(some, limits.mempoolBundlesMax / 4, 'or as much as the chain says');
 
   const large = world();
   const bytes = 200_000;
@@ -139,23 +139,25 @@ t.test('REQ-4: bounded in all and per client, in bundles and in bytes', async (t
     }
   };
   t.equal(flood(1), 'client-quota');
-  t.ok(large.pool.cost <= limits.poolCostMax / 2 && large.pool.cost > limits.poolCostMax / 2 - bytes - 1000);
-  const held = large.pool.bundles;
+  t.ok(
+    large.mempool.cost <= limits.mempoolCostMax / 2 && large.mempool.cost > limits.mempoolCostMax / 2 - bytes - 1000,
+  );
+  const held = large.mempool.bundles;
   large.decide([bundle(1, { bytes })]);
   t.equal(large.admit(bundle(1, { sequence: held + 1, bytes })), 'pooled', 'one decided makes room for one');
   t.equal(large.admit(bundle(1, { sequence: held + 2, bytes })), 'client-quota');
   t.equal(flood(2), 'client-quota');
-  t.equal(flood(3), 'pool-full');
+  t.equal(flood(3), 'mempool-full');
   const free = () => {
     while (large.chainState.height < 61) {
       const sequence = large.chainState.nextSequence([], bundle(9), asHeight(large.chainState.height + 1));
       large.decide([bundle(9, { sequence, validUntil: large.chainState.height + 1 })]);
     }
-    large.pool.sweep(large.chainState);
-    t.equal(large.pool.bytes, 0);
-    return large.pool.cost;
+    large.mempool.sweep(large.chainState);
+    t.equal(large.mempool.bytes, 0);
+    return large.mempool.cost;
   };
-  t.ok(large.pool.cost <= limits.poolCostMax && large.pool.cost > limits.poolCostMax - bytes - 1000);
+  t.ok(large.mempool.cost <= limits.mempoolCostMax && large.mempool.cost > limits.mempoolCostMax - bytes - 1000);
   t.equal(free(), 0);
   t.equal(
     large.admit(bundle(1, { session: 2, validUntil: 100, bytes })),
@@ -172,8 +174,8 @@ t.test('REQ-4: bounded in all and per client, in bundles and in bytes', async (t
     break;
   }
   t.ok(
-    tiny.pool.bundles < 220 && tiny.pool.bytes < 1 << 20,
-    `${tiny.pool.bundles} bundles of ${tiny.pool.bytes} bytes`,
+    tiny.mempool.bundles < 220 && tiny.mempool.bytes < 1 << 20,
+    `${tiny.mempool.bundles} bundles of ${tiny.mempool.bytes} bytes`,
   );
 });
 
@@ -241,7 +243,7 @@ t.test('REQ-4, SES-1, SES-2: picked bundles are valid in the block they are pick
   gap.decide([bundle(9)]);
   t.strictSame(gap.pick().map(name), ['1.1.1'], 'no gap is jumped');
   t.strictSame(
-    gap.pool.sweep(gap.chainState).map(({ code }) => code),
+    gap.mempool.sweep(gap.chainState).map(({ code }) => code),
     ['expired', 'sequence-gap'],
     'REQ-3: and what follows one is given back',
   );
@@ -257,26 +259,30 @@ t.test('REQ-4, SES-1, SES-2: picked bundles are valid in the block they are pick
 });
 
 t.test('LINK-2: a forwarded bundle counts for its source, and for its client’s share', async (t) => {
-  const { admit, pool, state } = world({ clientPoolPercent: 1, bundleBytesMax: 524_288, bundleTransactionsMax: 4096 });
+  const { admit, mempool, state } = world({
+    clientPoolPercent: 1,
+    bundleBytesMax: 524_288,
+    bundleTransactionsMax: 4096,
+  });
   const [first, second] = [1, 2].map((sequence) => bundle(1, { sequence, bytes: 100, transactions: 4096 }));
   const peer = asReplicaId(2);
   admit(first!);
-  t.equal(pool.admit(second!, state, peer), 'client-quota');
-  t.equal(pool.admit(bundle(2), state, peer), 'pooled');
-  t.strictSame([pool.usedBy(peer).bundles, pool.usedBy(null).bundles], [1, 1]);
+  t.equal(mempool.admit(second!, state, peer), 'client-quota');
+  t.equal(mempool.admit(bundle(2), state, peer), 'pooled');
+  t.strictSame([mempool.usedBy(peer).bundles, mempool.usedBy(null).bundles], [1, 1]);
 });
 
 t.test('REQ-2: a bundle waits only while it could be ordered', async (t) => {
-  const { admit, pool, state, chainState, decide } = world();
+  const { admit, mempool, state, chainState, decide } = world();
   const first = bundle(1);
   const late = bundle(2, { validUntil: 1 });
   const second = bundle(1, { sequence: 2 });
   for (const one of [first, late, second]) admit(one);
   state.now = asMillis(state.now + 100);
-  t.has(pool.explain(chainState, state.now), { oldest: first.digest, oldestMs: 100 });
+  t.has(mempool.explain(chainState, state.now), { oldest: first.digest, oldestMs: 100 });
   decide([first]);
   t.has(
-    pool.explain(chainState, state.now),
+    mempool.explain(chainState, state.now),
     { oldest: second.digest, oldestMs: 0 },
     'the second one counts from its turn, the late one not at all',
   );
@@ -312,8 +318,8 @@ const action: fc.Arbitrary<Action> = fc.oneof(
   { weight: 1, arbitrary: fc.constant({ type: 'sweep' as const }) },
 );
 
-t.test('LINK-40: early bundles wait for their turn, within a part of the pool', async (t) => {
-  const { admit, decide, pick, pool } = world();
+t.test('LINK-40: early bundles wait for their turn, within a part of the mempool', async (t) => {
+  const { admit, decide, pick, mempool } = world();
   const clients = [1, 2, 3];
   decide(clients.map((client) => bundle(client)));
   for (const sequence of [4, 3]) t.equal(admit(bundle(1, { sequence })), 'pooled');
@@ -327,21 +333,21 @@ t.test('LINK-40: early bundles wait for their turn, within a part of the pool', 
     while (admit(bundle(client, { sequence })) === 'pooled') sequence += 1;
     return [sequence - 10, admit(bundle(client, { sequence }))];
   };
-  const most = POOL_LIMITS.poolBundlesMax / 4;
+  const most = MEMPOOL_LIMITS.mempoolBundlesMax / 4;
   t.strictSame(
     clients.map(flood),
     [most / 2, most / 2, 0].map((count) => [count, 'sequence-gap']),
     'the followers of an early bundle are early too',
   );
-  t.equal(pool.bundles, most);
+  t.equal(mempool.bundles, most);
   t.equal(admit(bundle(2, { sequence: 2 })), 'pooled', 'a gap can still be closed');
 });
 
 t.test('LINK-40: an early bundle is dropped if its session stands still', async (t) => {
-  const { admit, decide, pool, state } = world();
+  const { admit, decide, mempool, state } = world();
   const after = (timeouts: number) => {
     state.now = asMillis(state.now + timeouts * state.parameters.viewTimeoutMs);
-    return pool.sweepEarly(state).map(({ code }) => code);
+    return mempool.sweepEarly(state).map(({ code }) => code);
   };
   decide([bundle(1)]);
   for (const sequence of [4, 5]) admit(bundle(1, { sequence }));
@@ -349,25 +355,25 @@ t.test('LINK-40: an early bundle is dropped if its session stands still', async 
   decide([bundle(1, { sequence: 2 })]);
   t.strictSame(after(8), [], 'the session has advanced');
   t.strictSame(after(1), ['sequence-gap', 'sequence-gap']);
-  t.equal(pool.bundles, 0);
+  t.equal(mempool.bundles, 0);
 });
 
 t.test('LINK-40: an early bundle is sent again when its gap has closed', async (t) => {
-  const { admit, decide, pool, state } = world();
-  const fresh = () => pool.takeFresh().map(name);
+  const { admit, decide, mempool, state } = world();
+  const fresh = () => mempool.takeFresh().map(name);
   const early = bundle(1, { sequence: 3 });
   decide([bundle(1)]);
   admit(early);
-  t.strictSame([fresh(), fresh(), pool.isEarly(early.digest)], [['1.1.3'], [], true]);
+  t.strictSame([fresh(), fresh(), mempool.isEarly(early.digest)], [['1.1.3'], [], true]);
   decide([bundle(1, { sequence: 2 })]);
-  pool.sweepEarly(state);
-  t.strictSame([fresh(), pool.isEarly(early.digest)], [['1.1.3'], false]);
+  mempool.sweepEarly(state);
+  t.strictSame([fresh(), mempool.isEarly(early.digest)], [['1.1.3'], false]);
 });
 
 t.test('REQ-3: an admitted bundle is there, decided, or reported; and the counts agree', async (t) => {
   fc.assert(
     fc.property(fc.array(action, { maxLength: 120 }), (actions) => {
-      const { admit, pick, decide, pool, chainState } = world({ blockBundlesMax: 3 });
+      const { admit, pick, decide, mempool, chainState } = world({ blockBundlesMax: 3 });
       const inside = new Map<string, SignedBundle>();
       const decided = new Set<string>();
       const report = (dropped: readonly { readonly digest: Uint8Array }[]) => {
@@ -404,10 +410,10 @@ t.test('REQ-3: an admitted bundle is there, decided, or reported; and the counts
             inside.delete(toHex(digest));
           }
           report(dropped);
-        } else report(pool.sweep(chainState));
+        } else report(mempool.sweep(chainState));
         const bytes = [...inside.values()].reduce((sum, { payload }) => sum + payload.length, 0);
-        if (pool.bundles !== inside.size || pool.bytes !== bytes) throw new Error('the counts differ');
-        for (const one of inside.values()) if (!pool.has(one.digest)) throw new Error('a bundle vanished');
+        if (mempool.bundles !== inside.size || mempool.bytes !== bytes) throw new Error('the counts differ');
+        for (const one of inside.values()) if (!mempool.has(one.digest)) throw new Error('a bundle vanished');
       }
       // The remaining bundles are removed when they expire.
       for (let i = 0; i < 20; i++)
@@ -419,8 +425,8 @@ t.test('REQ-3: an admitted bundle is there, decided, or reported; and the counts
             }),
           ].map((b) => b),
         );
-      report(pool.sweep(chainState));
-      return inside.size === 0 && pool.bundles === 0 && pool.bytes === 0 && pick().length === 0;
+      report(mempool.sweep(chainState));
+      return inside.size === 0 && mempool.bundles === 0 && mempool.bytes === 0 && pick().length === 0;
     }),
     { seed: 21, numRuns: 60 },
   );

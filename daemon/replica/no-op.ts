@@ -1,30 +1,30 @@
-// Submits fillers (no-op transactions, protocol/engine/filler.ts) as a client does. A chain without users makes no
+// Submits no-ops (protocol/engine/no-op.ts) as a client does. A chain without users makes no
 // blocks, but three things need its height to grow:
-//   - A replica in quarantine (non-voting recovery after amnesia) votes again only when the chain has gone far enough.
+//   - A replica in quarantine votes again only when the chain has gone far enough.
 //   - A full table of sessions has room again only when sessions expire, and they expire by height.
 //   - A bundle or a transaction has expired only when a block has a later time (daemon/gateway/chain-time.ts).
 //
-// A filler is a bundle that the member's own key signs, and it is ordered like any other bundle.
+// A no-op is a bundle that the member's own key signs, and it is ordered like any other bundle.
 
 import type { Guard } from '../../keys/guard/guard.ts';
 import { assert } from '../../protocol/base/assert.ts';
 import type { Height } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
-import { type FillerCause, fillerAt, QuietChain } from '../../protocol/engine/filler.ts';
+import { type NoOpCause, noOpAt, QuietChain } from '../../protocol/engine/no-op.ts';
 import { decodeBundle, encodeBundlePayload, isRefusal } from '../../protocol/wire/codec.ts';
 import type { ReplicaPort } from '../ports.ts';
 import type { Replica } from './replica.ts';
 
-/** Submits fillers whenever they are needed, until this replica's epoch ends, or the process is stopping. */
-export function submitFillers(replica: Replica, signer: Guard, stopping: AbortSignal): void {
+/** Submits no-ops whenever they are needed, until this replica's epoch ends, or the process is stopping. */
+export function submitNoOps(replica: Replica, signer: Guard, stopping: AbortSignal): void {
   const { core, crypto } = replica.view;
   const chain = new QuietChain();
   let inQuarantine = signer.state.quarantined;
-  const submit = (height: Height, cause: FillerCause) =>
-    replica.submit(fillerBundle({ crypto, document: replica.document }, signer, height, cause));
+  const submit = (height: Height, cause: NoOpCause) =>
+    replica.submit(noOpBundle({ crypto, document: replica.document }, signer, height, cause));
   // [SES-11]
   const expireSessions = () => {
-    if (core.fillerHeight !== null) submit(core.fillerHeight, 'full-table');
+    if (core.noOpHeight !== null) submit(core.noOpHeight, 'full-table');
   };
   const look = () => {
     expireSessions();
@@ -38,7 +38,7 @@ export function submitFillers(replica: Replica, signer: Guard, stopping: AbortSi
     stopping.removeEventListener('abort', stop);
     unsubscribe();
   };
-  // Outside a quarantine each decision causes a look, so the timer only covers the start and a refused filler.
+  // Outside a quarantine each decision causes a look, so the timer only covers the start and a refused no-op.
   const { heartbeatMs, viewTimeoutMs } = replica.document.parameters;
   const timer = setInterval(look, inQuarantine ? heartbeatMs : viewTimeoutMs);
   const unsubscribe = replica.subscribe({ decided: expireSessions, ended: stop, fatal: stop });
@@ -46,16 +46,16 @@ export function submitFillers(replica: Replica, signer: Guard, stopping: AbortSi
   if (stopping.aborted) stop();
 }
 
-/** Returns this member's filler for a height, signed. */
-export function fillerBundle(
+/** Returns this member's no-op for a height, signed. */
+export function noOpBundle(
   { crypto, document }: Pick<ReplicaPort, 'crypto' | 'document'>,
   signer: Guard,
   height: Height,
-  cause: FillerCause,
+  cause: NoOpCause,
 ): SignedBundle {
-  const payload = encodeBundlePayload(fillerAt(height, signer.publicKey, cause));
-  const signature = signer.signFiller(height, cause);
+  const payload = encodeBundlePayload(noOpAt(height, signer.publicKey, cause));
+  const signature = signer.signNoOp(height, cause);
   const bundle = decodeBundle({ payload, signature }, { sha256: crypto.sha256, parameters: document.parameters });
-  assert(!isRefusal(bundle), 'a filler fits into every limit');
+  assert(!isRefusal(bundle), 'a no-op fits into every limit');
   return bundle;
 }

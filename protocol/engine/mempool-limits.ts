@@ -1,17 +1,17 @@
-// The limits of the pool (mempool), and the cost of a bundle (list of transactions).
+// The limits of the mempool, and the cost of a bundle.
 //
 // The cost is memory, and not bytes on the wire, because many tiny transactions take far more memory than their bytes.
-// pool.ts, pbft/lanes.ts and explain.ts all count with this cost.
+// mempool.ts, pbft/lanes.ts and explain.ts all count with this cost.
 
 import type { SignedBundle } from '../chain/bundle.ts';
 
-export const POOL_LIMITS = {
-  poolBundlesMax: 16_384,
+export const MEMPOOL_LIMITS = {
+  mempoolBundlesMax: 16_384,
   /** In bytes of memory (`costOf`). */
-  poolCostMax: 160 << 20,
+  mempoolCostMax: 160 << 20,
   /** How far a session's sequence number may run ahead of its last decided one. */
   sessionWindowMax: 4_096,
-  /** [LINK-40] An early bundle is admitted only within this part of the pool's limits, and of its client's. */
+  /** [LINK-40] An early bundle is admitted only within this part of the mempool's limits, and of its client's. */
   earlyShare: 0.25,
   /** [LINK-40] For how many view timeouts an early bundle waits for its session to advance. */
   earlyTimeoutsMax: 8,

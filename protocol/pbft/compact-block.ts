@@ -1,4 +1,4 @@
-// A backup's side of an outline (compact block): a proposal that only names its bundles (LANE-7, LANE-10). The bundles
+// A backup's side of a compact block: a proposal that only names its bundles (LANE-7, LANE-10). The bundles
 // have usually arrived before, in the batches of lanes.ts. T is the view timeout.
 //
 // The backup rebuilds the block, checks it against the signed header, and then treats it as any pre-prepare. It votes
@@ -7,11 +7,12 @@
 // A faulty primary could leave honest members behind in two ways:
 //   - It could order batches that they lack, faster than the relays flow. So a backup accepts only twice the credit of
 //     a lane, unless an honest member has passed the batches.
-//   - It could keep its outlines from them, and whole blocks would cost too much. So a backup that sees only the votes
-//     says so, and the other backups then relay the outlines. They also do so after that primary's view has ended.
+//   - It could keep its compact blocks from them, and whole blocks would cost too much. So a backup that sees only the
+//     votes says so, and the other backups then relay the compact blocks. They also do so after that primary's view has
+//     ended.
 //
-// The signature covers only the header, so an outline can be altered on its way. A wrong outline is dropped without
-// blame, and does not keep out that of another peer.
+// The signature covers only the header, so a compact block can be altered on its way. A wrong compact block is dropped
+// without blame, and does not keep out that of another peer.
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { type Height, hexOf, plus } from '../base/types.ts';
@@ -20,19 +21,19 @@ import { SEGMENT_MAX } from '../chain/provable.ts';
 import { hasBudget, repeat } from '../engine/budget.ts';
 import { busyMs } from '../engine/paths.ts';
 import { blockOf, encodePayload, isRefusal } from '../wire/codec.ts';
-import { asVerified, type Outline, type PrePrepare, type Verified } from '../wire/replica-messages.ts';
+import { asVerified, type CompactBlock, type PrePrepare, type Verified } from '../wire/replica-messages.ts';
 import { batchesOf, creditOf, type HeldBatch, isOlder, noteOrdered } from './lanes.ts';
 import { AHEAD_BLOCKS, type PbftState, tip } from './state.ts';
 
 /** [LANE-7] After this many T without the batches, the whole block is fetched. */
 const AWAITED_TIMEOUTS = 2;
-/** [LANE-10] A backup asks for relayed outlines for this many T. */
+/** [LANE-10] A backup asks for relayed compact blocks for this many T. */
 const LACKING_TIMEOUTS = 20;
 
 /** [LANE-7] Returns the proposals whose batches are all here, and within the credit. */
-export function rebuildOutlines(s: PbftState): Verified<PrePrepare>[] {
+export function rebuildCompactBlocks(s: PbftState): Verified<PrePrepare>[] {
   const rebuilt: Verified<PrePrepare>[] = [];
-  for (const [height, { copies }] of s.view.outlines)
+  for (const [height, { copies }] of s.view.compactBlocks)
     for (const [from, signed] of copies) {
       if (signed === null || !signed.message.batches.every((name) => s.lanes.held.has(name))) continue;
       const { message, sender, signature } = signed;
@@ -45,7 +46,7 @@ export function rebuildOutlines(s: PbftState): Verified<PrePrepare>[] {
       const picked = message.picks.flatMap((index) => all[index] ?? []);
       // A needless name could bring back an old batch of an honest lane.
       const isExact = new Set(picked.map(({ batch }) => batch)).size === batches.length;
-      const block = blockOf(message.headerBytes, isExact ? picked.map(({ bundle }) => bundle) : [], s, 'outline');
+      const block = blockOf(message.headerBytes, isExact ? picked.map(({ bundle }) => bundle) : [], s, 'compact-block');
       if (isRefusal(block)) continue;
       if (isEarlier) {
         if (leadsToBase(s, message)) s.known.set(hexOf(block.hash), { block, stored: false });
@@ -84,7 +85,7 @@ export function takesWhole(s: PbftState, { header }: Block): boolean {
 
 /** [LANE-7] True while the batches of this block are expected, so that fetching the block would send them twice. */
 export function awaitsBodies(s: PbftState, height: Height, hash?: Block['hash']): boolean {
-  const pending = s.view.outlines.get(height);
+  const pending = s.view.compactBlocks.get(height);
   return (
     pending !== undefined &&
     height > (s.view.base?.certificate.height ?? 0) &&
@@ -93,18 +94,20 @@ export function awaitsBodies(s: PbftState, height: Height, hash?: Block['hash'])
   );
 }
 
-function keepForRelays({ rebuilt }: PbftState, signed: Verified<Outline>): void {
+function keepForRelays({ rebuilt }: PbftState, signed: Verified<CompactBlock>): void {
   rebuilt.set(signed.message.header.height, signed);
   const [oldest = 0] = rebuilt.keys();
   if (rebuilt.size > AHEAD_BLOCKS) rebuilt.delete(oldest);
 }
 
-/** [LANE-10] True if this outline of an earlier view may show a block that is missing on the path to the base. */
-export const leadsToBase = (s: PbftState, { header: { height }, hash }: Outline): boolean =>
+/** [LANE-10] True if this compact block of an earlier view may show a block that is missing on the path to the base. */
+export const leadsToBase = (s: PbftState, { header: { height }, hash }: CompactBlock): boolean =>
   height <= Math.min(s.view.base?.certificate.height ?? 0, s.chainState.height + SEGMENT_MAX) &&
   !s.known.has(hexOf(hash));
 
-/** [LANE-10] Asks for relayed outlines if an honest member has voted for the next block, and that block is late. */
+/**
+ * [LANE-10] Asks for relayed compact blocks if an honest member has voted for the next block, and that block is late.
+ */
 export function noticeLacking(s: PbftState): void {
   const { view, now } = s;
   const { viewTimeoutMs } = s.parameters;
@@ -112,21 +115,21 @@ export function noticeLacking(s: PbftState): void {
   const isVoted = (hash: Block['hash']) => view.votes.voters('prepare', height, hash).length > s.quorums.f;
   const isLacking = view.base !== null || (!view.proposed.has(height) && view.votes.hashes(height).some(isVoted));
   view.lackingSince = isLacking ? (view.lackingSince ?? now) : null;
-  const waitMs = busyMs(s) + (view.outlines.has(height) ? viewTimeoutMs : viewTimeoutMs / 8);
+  const waitMs = busyMs(s) + (view.compactBlocks.has(height) ? viewTimeoutMs : viewTimeoutMs / 8);
   if (view.lackingSince === null || !s.out.hasCome(view.lackingSince + waitMs, now)) return;
   if (now >= view.lackingUntil) s.heartbeatAt = now;
   view.lackingUntil = now + LACKING_TIMEOUTS * viewTimeoutMs;
 }
 
-/** [LANE-10] Relays each outline once to the peers that ask for outlines, within the budget. */
-export function relayOutlines(s: PbftState): void {
+/** [LANE-10] Relays each compact block once to the peers that ask for compact blocks, within the budget. */
+export function relayCompactBlocks(s: PbftState): void {
   const { relayedTo, number } = s.view;
   for (const [peer, { status, connected }] of s.peers) {
-    if (!connected || status?.report?.lacksOutlines !== true || status.view !== number || s.view.mode !== 'active')
+    if (!connected || status?.report?.lacksCompactBlocks !== true || status.view !== number || s.view.mode !== 'active')
       continue;
     for (let height = Math.max(status.height, relayedTo.get(peer) ?? 0) + 1; ; height++) {
       const signed = s.rebuilt.get(height);
-      // Outlines may run further ahead than batches, which could otherwise take the whole part.
+      // Compact blocks may run further ahead than batches, which could otherwise take the whole part.
       if (signed === undefined || !hasBudget(s, peer, 'urgent', 2 * s.quorums.f * creditOf(s))) break;
       repeat(s, peer, signed, 'urgent');
       relayedTo.set(peer, height);
