@@ -5,7 +5,7 @@
 // duration, and appears during its own part of that loop. The output depends only on the run, so a test can compare it
 // with docs/liar.svg.
 
-import { along, PEOPLE, type Point, positionsOf, STAGE } from '../../daemon/inspect/circle.ts';
+import { along, PEOPLE, type Point, positionsOf, STAGE } from './play/circle.ts';
 import { lookOf, type MessageLook, nameOf, replicaAt, WALLET_LABELS, walletsAt } from './play/moment.ts';
 import { narrationAt } from './play/narration.ts';
 import { colourNumberOf } from './play/payments.ts';

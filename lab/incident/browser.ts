@@ -4,7 +4,7 @@
 // In a folder only `.flight` files are read, because a node's keys may lie beside them. `paced` makes a replay pause
 // after each 20 ms of work, and tells it when it is cancelled.
 
-import type { FlightFile } from '../../daemon/inspect/replay/cursor.ts';
+import type { FlightFile } from './cursor.ts';
 import type { LoadProgress } from './load.ts';
 
 /** The replay lets the browser draw after this much work. */

@@ -19,9 +19,9 @@
 
 import './incident.css';
 import { useEffect, useLayoutEffect, useState } from 'preact/hooks';
-import type { FlightFile } from '../../daemon/inspect/replay/cursor.ts';
 import { count, sentence } from '../../daemon/page/format.ts';
 import { chosenFiles, droppedFiles, paced } from './browser.ts';
+import type { FlightFile } from './cursor.ts';
 import { type FileProblem, load, type Track } from './load.ts';
 import { Viewer } from './viewer.tsx';
 

@@ -6,6 +6,8 @@
 // before the problem. Files of another chain than most, and second copies of a segment, are left out and reported.
 
 import { equalBytes } from '../../crypto/bytes.ts';
+import { advice, type Origin } from '../../daemon/inspect/replay/origin.ts';
+import { short } from '../../protocol/wire/describe.ts';
 import {
   type Bookmark,
   type FlightFile,
@@ -13,9 +15,7 @@ import {
   ReplayCursor,
   type ReplayProblemCode,
   Unplayable,
-} from '../../daemon/inspect/replay/cursor.ts';
-import { advice, type Origin } from '../../daemon/inspect/replay/origin.ts';
-import { short } from '../../protocol/wire/describe.ts';
+} from './cursor.ts';
 import { Survey } from './survey.ts';
 
 export const LIMITS = {

@@ -8,9 +8,9 @@
 import { isBetweenViews } from '../../daemon/inspect/why/diagnosis.ts';
 import { hue } from '../../daemon/page/format.ts';
 import '../course/page/playground.css';
-import { along, positionsOf } from '../../daemon/inspect/circle.ts';
-import { Ring } from '../../daemon/page/views/ring.tsx';
 import { useWidth } from '../../daemon/page/views/time-axis.tsx';
+import { Ring } from '../course/page/ring.tsx';
+import { along, positionsOf } from '../course/play/circle.ts';
 import type { Moment } from './player.ts';
 
 /** More replicas than this would overlap. */

@@ -17,7 +17,6 @@
 // Example: the user is at step 5,000 of node-1, and goes back one step. That frame is kept. A jump to step 900 restores
 // the bookmark at step 700, and replays 200 steps. Every other member is brought to its last step up to that time.
 
-import { openSegment, ReplayCursor, Unplayable } from '../../daemon/inspect/replay/cursor.ts';
 import { type ReplayedStep, stepText } from '../../daemon/inspect/replay/replay.ts';
 import { describeEffects, describeInput, type Told } from '../../daemon/inspect/replay/words.ts';
 import { diagnose } from '../../daemon/inspect/why/diagnosis.ts';
@@ -26,6 +25,7 @@ import { formatterOf, headline } from '../../daemon/inspect/why/words.ts';
 import { type HealthStatus, type SeatView, toned } from '../../daemon/page/model.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import type { Explanation, HeightExplanation } from '../../protocol/explanation.ts';
+import { openSegment, ReplayCursor, Unplayable } from './cursor.ts';
 import { isSameProcess, type LoadProgress, type Track } from './load.ts';
 import { heardBy, namesOf, reportOf } from './survey.ts';
 

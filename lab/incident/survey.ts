@@ -7,13 +7,13 @@
 // overview.ts can align the recordings.
 
 import { toHex } from '../../crypto/bytes.ts';
-import { type ReplayCursor, Unplayable } from '../../daemon/inspect/replay/cursor.ts';
 import type { Origin } from '../../daemon/inspect/replay/origin.ts';
 import type { ReplayedStep } from '../../daemon/inspect/replay/replay.ts';
 import { answers, type CauseCode, diagnose, isDiskStop, waitBetweenViews } from '../../daemon/inspect/why/diagnosis.ts';
 import { describeCause, formatterOf } from '../../daemon/inspect/why/words.ts';
 import type { BlockMark, TransactionMark, ViewSpan } from '../../daemon/page/model.ts';
 import type { Explanation } from '../../protocol/explanation.ts';
+import { type ReplayCursor, Unplayable } from './cursor.ts';
 
 export const SAMPLES_MAX = 2048;
 /** The most bundles whose time to commit is measured at once. */

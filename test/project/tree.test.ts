@@ -28,7 +28,7 @@ const folders: Readonly<Record<string, string>> = {
   'lab/course/play': `${BASE} daemon/loop lab/sim`,
   'lab/course/page': 'crypto protocol daemon/inspect daemon/page lab/sim lab/course/play',
   'lab/course': `${DAEMON} lab/sim lab/course/play`,
-  'lab/incident': 'crypto protocol client daemon/inspect daemon/page lab/course/page',
+  'lab/incident': 'crypto protocol client daemon/inspect daemon/page lab/course/play lab/course/page',
   'lab/sim/cli': `${DAEMON} lab/sim lab/course/play lab/course`,
   'lab/bench': `${DAEMON} apps/ledger apps/drivers apps/examples`,
 };

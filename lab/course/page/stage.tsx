@@ -10,13 +10,13 @@
 //     replica has a place of its own for its name and two more lines, so labels do not overlap at any moment.
 // With more than five members, the stage leaves out most words.
 
-import { along, PEOPLE, type Point, positionsOf, STAGE } from '../../../daemon/inspect/circle.ts';
 import { hue } from '../../../daemon/page/format.ts';
-import { Ring } from '../../../daemon/page/views/ring.tsx';
+import { along, PEOPLE, type Point, positionsOf, STAGE } from '../play/circle.ts';
 import { nameOf, WALLET_LABELS } from '../play/moment.ts';
 import { colourNumberOf, shortNameOf } from '../play/payments.ts';
 import { ALICE, type MessagePicture, type Picture } from '../play/picture.ts';
 import { connectionName } from '../play/play.ts';
+import { Ring } from './ring.tsx';
 
 export interface StageProps {
   readonly picture: Picture;

@@ -1,11 +1,11 @@
 // The votes that a replica has counted, as a ring of arcs around it, for the pictures of the playground and the
 // incident viewer.
 //
-// The arcs are arranged like the members in the picture (daemon/inspect/circle.ts), and by default a voter's arc has
+// The arcs are arranged like the members in the picture (lab/course/play/circle.ts), and by default a voter's arc has
 // the voter's colour. So a grey arc shows at a glance whose vote is missing.
 
-import { onCircle } from '../../inspect/circle.ts';
-import { hue } from '../format.ts';
+import { hue } from '../../../daemon/page/format.ts';
+import { onCircle } from '../play/circle.ts';
 
 interface Props {
   readonly radius: number;

@@ -5,11 +5,17 @@
 // core and an offset in the file. Each step is still compared with the recording (replay.ts). Any problem throws
 // `Unplayable`, but a file that merely ends early has no more steps.
 
-import type { Bytes } from '../../../crypto/bytes.ts';
-import { asHash } from '../../../protocol/base/types.ts';
-import { ENDS_EARLY, entryAt, readStart, SEGMENT_BYTES_MAX, type SegmentEntry } from './format.ts';
-import { type Origin, originOf, type RecordingProblem } from './origin.ts';
-import { type Difference, type ReplayedStep, SegmentReplay, stepText } from './replay.ts';
+import type { Bytes } from '../../crypto/bytes.ts';
+import {
+  ENDS_EARLY,
+  entryAt,
+  readStart,
+  SEGMENT_BYTES_MAX,
+  type SegmentEntry,
+} from '../../daemon/inspect/replay/format.ts';
+import { type Origin, originOf, type RecordingProblem } from '../../daemon/inspect/replay/origin.ts';
+import { type Difference, type ReplayedStep, SegmentReplay, stepText } from '../../daemon/inspect/replay/replay.ts';
+import { asHash } from '../../protocol/base/types.ts';
 
 /** The part of a browser's `File` that a replay needs. */
 export interface FlightFile {
