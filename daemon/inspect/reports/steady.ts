@@ -6,7 +6,8 @@
 // beginning or end of an outage, and a proven fault, are not delayed. Only in the first seconds of an epoch does an
 // outage wait too, because the latest reports are then of the old epoch, and do not count.
 
-import { type Judgement, symptomCodes, type ToldCause } from '../why/health.ts';
+import type { Judgement, ToldCause } from '../why/health.ts';
+import { symptomCodes } from '../why/ranking.ts';
 
 /**
  * A change must last this long, unless it is proven, an outage begins or ends, or nothing was known.

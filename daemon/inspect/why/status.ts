@@ -1,0 +1,203 @@
+// Says what users get. The rules are tried from the worst status to the best, and the first that applies counts.
+//
+// The status follows from two kinds of figures: what users got (service.ts), and each node's trial of itself, which
+// needs no users. The trial asks: is the node in a quorum that can order, does its application answer, and can it prove
+// a state? docs/reference/causes.md has the table that gives the status.
+//
+// Only a user's success makes the status `served`. If nobody asks, the headline claims no more than the trials show.
+// This folder gets no more cases: a new outage must show in those two kinds of figures.
+//
+// The trial also runs while there are users. Otherwise a node whose users ask only for receipts would not learn that it
+// can prove nothing.
+
+import { hasLeader } from '../../../protocol/base/modes.ts';
+import type { Explanation } from '../../../protocol/explanation.ts';
+import type { CauseCode } from './diagnosis.ts';
+import { isBetweenViews, isDiskStop } from './diagnosis.ts';
+import { type Members, type Reports, requestsOf, type Witness } from './facts.ts';
+import type { Judgement, ServiceCode } from './health.ts';
+import type { Margin } from './margin.ts';
+import type { NamedCause } from './network.ts';
+import {
+  commonest,
+  distinct,
+  isMild,
+  isSlow,
+  lapseOf,
+  MEMORY_MS,
+  median,
+  OUTAGE_USERS,
+  proofOverdueMs,
+  requestKinds,
+} from './service.ts';
+import { age, counted, describeHealthy, listed, named } from './words.ts';
+
+/** A block this recent shows that the network orders now. */
+const ORDERING_MS = 1_500;
+/** Nearly all users fail if more than this many fail for each one that is served. */
+const NEARLY_ALL = 4;
+const stopCodes: readonly CauseCode[] = ['no-quorum', 'working-set', 'view-change'];
+const awayCodes: readonly CauseCode[] = ['member-away', 'cut-off', 'primary-silent'];
+
+type ServiceStatus = Pick<Judgement, 'code' | 'words'> & {
+  readonly isOutage?: boolean;
+  readonly answers?: NamedCause[];
+};
+
+const outage = (code: ServiceCode, words: string): ServiceStatus => ({ code, words, isOutage: true });
+const slow = (words: string): ServiceStatus => ({ code: 'slow', words: `slow, ${words}` });
+
+export const statusOf = (reports: Reports, margin: Margin): ServiceStatus =>
+  unordered(reports) ??
+  unproved(reports) ??
+  unserved(reports) ??
+  lapsed(reports) ??
+  delayed(reports) ??
+  served(reports, margin);
+
+/** Returns the status if nothing can be ordered, or nothing is known. Otherwise null. */
+function unordered(reports: Reports): ServiceStatus | null {
+  const { doubt } = reports.input;
+  if (reports.all.length === 0) return outage('unknown', 'nothing is known of the network');
+  const able = reports.all.filter((each) => isAble(reports, each));
+  const unable = reports.all.filter((each) => !able.includes(each));
+  const { state, causes } = reports.network;
+  const isLeaderless = state === 'view-change' && reports.most(leaderlessMs) > reports.overdueMs;
+  const isStranded = state === 'stopped' || causes.some((said) => reports.weighed(said) !== said);
+  if (isLeaderless || (isStranded && !(doubt && reports.isFact(able)))) {
+    const isFull = causes.some(({ cause }) => isDiskStop(cause));
+    if (!doubt || isFull || reports.leaveNoQuorum(unable)) return outage('stopped', 'nothing is ordered');
+    if (!reports.isFact(able))
+      return outage('unknown', `${usersOf(reports, unable)} are not served, and the rest is unknown`);
+  }
+  const waitedMs = Math.min(
+    reports.quietMs,
+    reports.most(({ service }) => service.waitingMs),
+  );
+  return waitedMs > reports.overdueMs ? outage('stopped', `nothing has been ordered for ${age(waitedMs)}`) : null;
+}
+
+/** Returns the status if no new result of the application can be proved. Otherwise null. */
+function unproved(reports: Reports): ServiceStatus | null {
+  const running = reports.all.flatMap(({ id, report: { state } }) => (state ? { id, ...state } : []));
+  if (!reports.isFact(running) || !reports.hasAskedQuorum) return null;
+  const limitMs = proofOverdueMs(reports.input.timeoutMs);
+  const waitedMs = reports.most(({ report }) => report.state?.waitingMs ?? 0);
+  // One honest member whose results are certified shows that a quorum agrees.
+  const proving = running.filter(({ failingMs, waitingMs }) => !failingMs && waitingMs < limitMs / 2);
+  if (waitedMs > limitMs && proving.length < reports.oneHonest)
+    return outage('uncertified', `no result could be proved for ${age(waitedMs)}`);
+  const failing = running.filter(({ failingMs = 0 }) => failingMs > reports.overdueMs);
+  return reports.leaveNoQuorum(failing) ? outage('uncertified', 'no result can be proved') : null;
+}
+
+/** [WHY-23] Returns the status if users fail, for the kind of request that is worst off. Otherwise null. */
+function unserved(reports: Reports): ServiceStatus | null {
+  const all = reports.users.flatMap(({ kind, failing, served, answer }) => {
+    const names = distinct(failing, 'name');
+    const who = distinct(failing, 'id');
+    if (names.length === 0) return [];
+    const grave = failing.filter(({ failure }) => !isMild(failure?.code));
+    const isNearlyAll = reports.atLeast(grave) > Math.max(1, NEARLY_ALL * distinct(served, 'name').length);
+    const isOutage = isNearlyAll && distinct(grave, 'name').length >= OUTAGE_USERS && reports.hasAskedQuorum;
+    const share = `${names.length} of ${counted(distinct([...failing, ...served], 'name').length, 'user')}`;
+    const lack = `${share} (${listed(names)}) got no ${kind} at ${named(who, reports.formatter)}${source(reports, failing)}`;
+    const cause = { code: 'requests-fail', who, since: null, answer } as const;
+    return {
+      code: isOutage ? ('stopped' as const) : ('partial' as const),
+      words: isOutage ? `users are not served, ${lack}` : lack,
+      isOutage,
+      answers: answer === 'overdue' ? [] : [{ cause, by: who }],
+      weight: isOutage ? Number.MAX_SAFE_INTEGER : names.length,
+    };
+  });
+  return all.sort((a, b) => b.weight - a.weight)[0] ?? null;
+}
+
+/**
+ * Returns the status if known users' successes have stopped. A dead balancer looks like the night, so it is amber.
+ */
+function lapsed(reports: Reports): ServiceStatus | null {
+  for (const kind of reports.all.length >= reports.quorum ? requestKinds : []) {
+    const lapse = lapseOf(reports.all.flatMap((each) => requestsOf(each, kind)?.habits ?? []));
+    if (lapse === null) continue;
+    const lack = `${listed(lapse.names)} got no ${kind} for ${age(lapse.ms)}, after ${lapse.perMinute} a minute`;
+    return { code: 'lapsed', words: `${lack}; ${hint(reports) ?? 'no member refuses a request'}` };
+  }
+  return null;
+}
+
+function hint(reports: Reports): string | undefined {
+  const answer = commonest(reports.all.flatMap(({ service }) => service.answer ?? []));
+  return answer && `the commonest answer is \`${answer}\``;
+}
+
+/** Returns the status if users wait, or too little is known. Otherwise null. */
+function delayed(reports: Reports): ServiceStatus | null {
+  const { protocol, timeoutMs } = reports.input;
+  const { state, causes } = reports.network;
+  const isOrdering = reports.input.doubt !== undefined && reports.quietMs < ORDERING_MS;
+  if (!reports.isFact(reports.all))
+    return { code: 'unknown', words: `too few members answer to know whether users are served` };
+  if (state === 'stopped' && !isOrdering) return { code: 'unknown', words: 'users may not be served' };
+  const delays = reports.all.flatMap(({ id, service: { requests, waitingMs } }) => {
+    const times = requests.filter((each) => isSlow(each) || (each.ms ?? 0) > reports.overdueMs);
+    const isWaiting = waitingMs > Math.max(timeoutMs, ORDERING_MS, ...requests.map((each) => 5 * (each.usualMs ?? 0)));
+    return [...times, ...(isWaiting ? [{ ms: waitingMs, usualMs: null }] : [])].map((each) => ({ ...each, id }));
+  });
+  const { ms, usualMs } = median(delays, (each) => each.ms ?? 0) ?? {};
+  const usual = usualMs ? ` instead of ${age(usualMs)}` : '';
+  if (ms) return slow(`${usersOf(reports, delays)} wait ${age(ms)}${usual}${source(reports, delays)}`);
+  const retrying = reports.users.flatMap((each) => each.retrying);
+  if (retrying.length > 0)
+    return slow(`${usersOf(reports, retrying)} (${listed(distinct(retrying, 'name'))}) must repeat failed requests`);
+  if (reports.leaveNoQuorum(reports.all.filter(({ report }) => report.app?.stage === 'starting')))
+    return { code: 'slow', words: 'users must wait for the applications' };
+  const primary = leadOf(reports)?.primary;
+  const isAway = causes.some(({ cause }) => awayCodes.includes(cause.code) && cause.who.some((id) => id === primary));
+  return !isOrdering && (state === 'view-change' || (isAway && hasLeader({ protocol })))
+    ? { code: 'slow', words: 'users must wait for a new primary' }
+    : null;
+}
+
+function served(reports: Reports, margin: Margin): ServiceStatus {
+  const isOrdering = reports.network.state !== 'idle' || (reports.input.doubt && reports.quietMs < ORDERING_MS);
+  const clocks = reports.all.map(({ report }) => report.explanation.clock);
+  // `unordered` found a witness
+  const lead = { ...leadOf(reports)!, clock: median(clocks, (clock) => clock?.chainAheadMs ?? 0) ?? null };
+  const words = describeHealthy(isOrdering ? 'ordering' : 'idle', lead, reports.formatter, margin);
+  // A core without a meter shows its service only by ordering.
+  if (reports.all.every(({ report }) => !report.service)) return { code: isOrdering ? 'served' : 'idle', words };
+  if (reports.users.some(({ seen }) => seen.some(({ failure, ageMs }) => !failure && ageMs < MEMORY_MS)))
+    return { code: 'served', words };
+  const users = hint(reports) ? `no user has a success, and ${hint(reports)}` : 'no user asks';
+  return { code: 'idle', words: `${words}; the nodes pass their own trials, but ${users}` };
+}
+
+/** True if the member says that it is part of a quorum that can order. */
+function isAble(reports: Reports, { diagnosis: { causes, margin } }: Witness): boolean {
+  return (
+    margin.voting.length >= reports.quorum && !causes.some((each) => isDiskStop(each) || stopCodes.includes(each.code))
+  );
+}
+
+function source(reports: Reports, some: Members): string {
+  return reports.isFact(some)
+    ? ''
+    : ` (by ${distinct(some, 'id').length === 1 ? 'its own report' : 'their own reports'})`;
+}
+
+function usersOf(reports: Reports, some: Members): string {
+  const ids = distinct(some, 'id');
+  return ids.length === reports.input.names.length ? 'users' : `users of ${named(ids, reports.formatter)}`;
+}
+
+function leadOf(reports: Reports): Explanation | undefined {
+  const all = reports.all.map(({ report }) => report.explanation);
+  const led = all.filter((each) => !isBetweenViews(each));
+  return median(led.length >= reports.oneHonest ? led : all, ({ view, height }) => view + 1 - 1 / (height + 1));
+}
+
+function leaderlessMs({ report: { explanation }, diagnosis }: Witness): number {
+  return explanation.at - (diagnosis.causes.find(({ code }) => code === 'view-change')?.since ?? explanation.at);
+}
