@@ -156,7 +156,25 @@ export class Gateway {
       head: () => replica.head().height,
     });
     this.recent = source.recent;
-    this.#parts = {
+    this.#parts = this.#partsFor(options, limits, source);
+    this.#unsubscribe = replica.subscribe({
+      decided: (blocks) => {
+        this.#busyUntil = now() + BUSY_MS;
+        source.push(blocks);
+        for (const connection of this.#connections) connection.wake();
+      },
+      event: (event) => {
+        if (event.type === 'view-change-started') this.#busyUntil = now() + BUSY_MS;
+        if (event.type === 'view-entered') this.#announceHead();
+      },
+    });
+  }
+
+  /** Returns all that a client's connection may use. */
+  #partsFor(options: GatewayOptions, limits: GatewayLimits, source: FollowSource): GatewayParts {
+    const { replica, meter, onError } = options;
+    const { now } = this;
+    return {
       app: options.app,
       service: options.service,
       time: options.time,
@@ -168,7 +186,7 @@ export class Gateway {
       onError,
       // Uses the parameters of the current epoch.
       get wire() {
-        return { sha256, parameters: replica.document.parameters };
+        return { sha256: replica.crypto.sha256, parameters: replica.document.parameters };
       },
       tracker: this.tracker,
       signer: this.#signer,
@@ -200,17 +218,6 @@ export class Gateway {
         meter.gauge('synod_follow_streams', this.#streams);
       },
     };
-    this.#unsubscribe = replica.subscribe({
-      decided: (blocks) => {
-        this.#busyUntil = now() + BUSY_MS;
-        source.push(blocks);
-        for (const connection of this.#connections) connection.wake();
-      },
-      event: (event) => {
-        if (event.type === 'view-change-started') this.#busyUntil = now() + BUSY_MS;
-        if (event.type === 'view-entered') this.#announceHead();
-      },
-    });
   }
 
   get connections(): number {

@@ -34,8 +34,6 @@ import { HttpApi, type HttpApiOptions } from '../http/http-api.ts';
 import type { RulesStatus } from '../http/status.ts';
 import { notReady } from '../http/status.ts';
 import { Why } from '../http/why.ts';
-import type { Report } from '../inspect/why/diagnosis.ts';
-import type { Duplicate } from '../inspect/why/duplicates.ts';
 import { Nodes } from '../nodes/nodes.ts';
 import type { Logger, ReplicaPort } from '../ports.ts';
 import { hostTime } from '../quorum-clock.ts';
@@ -133,12 +131,92 @@ export interface Services {
   drain(finish?: () => Promise<void>): Promise<void>;
 }
 
-export async function openServices(context: NodeContext, role: RoleParts): Promise<Services> {
-  const { logger, metrics, resources, damage } = context;
-  const { replica, epochs, disk, keys } = role;
-  const secrets = keys.map(({ secret }) => secret);
-  const config = await addOwnReader(context.config, secrets, context.genesis.chainId, logger);
-  const nodeKey = () => readingKey(keys, epochs.last);
+export async function openServices(given: NodeContext, role: RoleParts): Promise<Services> {
+  const { logger, metrics, resources } = given;
+  const { replica, epochs } = role;
+  const secrets = role.keys.map(({ secret }) => secret);
+  const config = await addOwnReader(given.config, secrets, given.genesis.chainId, logger);
+  const context = { ...given, config };
+  const nodeKey = () => nodeKeyOf(role);
+  watchNode(context, role);
+  const limits = socketLimits(config, replica.document.members.length, logger);
+  const opened = deferred<Gateway>();
+  let isOpen = false;
+  const submitter: AppSubmitter = new AppSubmitter({
+    replica,
+    gateway: opened.promise,
+    nodeKey,
+    service: () => reporter.service,
+  });
+  const { app, time } = openApp(context, role, {
+    submitter,
+    whyNotReady: (): string | null =>
+      isOpen ? (notReady(reporter.report(), replica.document)?.code ?? null) : 'starting',
+    onTimerThrew: (): void => reporter.service.begin('application', 'outcome').end('timer-threw'),
+  });
+  const access = new Access(config, replica, epochs);
+  const { reporter, incidents } = await openReporter(context, role, app, (): Transport => transport);
+  const onError = failureReporter({ meter: metrics, logger });
+  const gateway: Gateway = resources.use(
+    new Gateway({
+      ...role.gateway,
+      app,
+      time,
+      replica,
+      meter: metrics,
+      epochs,
+      report: () => reporter.encoded(),
+      service: reporter.service,
+      detail: async (topic, account) => (topic === 'incidents' ? incidents.list : why.progress(topic, account)),
+      mayRead: (reader) => access.mayRead(reader),
+      named: new Set(Object.values(config.clients)),
+      limits: limits.gateway,
+      onError,
+    }),
+  );
+  const { tracker, refusals } = gateway;
+  const why = new Why({ replica, tracker, refusals, report: () => reporter.report(), app });
+  const transport = await openTransport(context, role, gateway, limits.transport);
+  isOpen = true;
+  resources.defer(() => {
+    isOpen = false;
+  });
+  const http = await openHttp(context, role, {
+    access,
+    app,
+    time,
+    feed: reporter,
+    limits: limits.http,
+    gateway,
+    onError,
+  });
+  const checks = [setupCheck(given, epochs, role.signStates), ...(app ? [() => app.scrub()] : [])];
+  resources.use(new Scrubber({ ...given, log: replica.log, checks }));
+  reporter.start();
+  opened.resolve(gateway);
+  return {
+    gateway,
+    transport,
+    addresses: {
+      listen: `ws://${config.listen.host}:${transport.port}`,
+      http: http && `http://${config.http?.host}:${http.port}`,
+    },
+    async drain(finish) {
+      reporter.draining = true;
+      gateway.drain();
+      http?.drain();
+      submitter.drain();
+      await finish?.();
+      gateway.close();
+    },
+  };
+}
+
+const nodeKeyOf = ({ keys, epochs }: RoleParts) => readingKey(keys, epochs.last);
+
+/** Connects the metrics, the disk's watch and the quorum's clock to the replica. */
+function watchNode({ config, logger, metrics, resources }: NodeContext, role: RoleParts): void {
+  const { replica, disk } = role;
   if (replica.document.issuers === undefined)
     logger.info(
       {},
@@ -163,13 +241,16 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
   // Without regular readings, an idle node would not know the quorum's clock when an outage begins.
   const readings = setInterval(() => replica.quorumTime(), CLOCK_READING_MS).unref();
   resources.defer(() => clearInterval(readings));
-  const limits = socketLimits(config, replica.document.members.length, logger);
+}
+
+type AppHooks = Pick<ConstructorParameters<typeof AppService>[0], 'submitter' | 'whyNotReady' | 'onTimerThrew'>;
+
+/** Returns the application, if the node has one, and the chain's time. */
+function openApp({ config, logger, metrics, resources, damage }: NodeContext, role: RoleParts, hooks: AppHooks) {
+  const { replica, epochs } = role;
   const host = appHostOf(config);
-  const opened = deferred<Gateway>();
-  let isOpen = false;
-  const submitter = new AppSubmitter({ replica, gateway: opened.promise, nodeKey, service: () => reporter.service });
   const closing = new AbortController();
-  const peers = new Peers(Nodes.of(config, epochs, nodeKey, closing.signal));
+  const peers = new Peers(Nodes.of(config, epochs, () => nodeKeyOf(role), closing.signal));
   const time = new ChainTime(replica, role.fill ?? (() => peers.askForTime()));
   const app =
     host === null
@@ -181,9 +262,7 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
             time,
             host,
             damage,
-            submitter,
-            whyNotReady: () => (isOpen ? (notReady(reporter.report(), replica.document)?.code ?? null) : 'starting'),
-            onTimerThrew: () => reporter.service.begin('application', 'outcome').end('timer-threw'),
+            ...hooks,
             config,
             replica,
             epochs,
@@ -194,11 +273,19 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
         );
   // This runs before the application closes, which may wait for a peer.
   resources.defer(() => closing.abort());
-  const access = new Access(config, replica, epochs);
-  const duplicates = (): Duplicate[] => transport.duplicates();
-  const failures = (): Report['failures'] => transport.failures();
+  return { app, time };
+}
+
+async function openReporter(
+  context: NodeContext,
+  role: RoleParts,
+  app: AppService | undefined,
+  transport: () => Transport,
+) {
+  const { config, logger, metrics, resources, damage } = context;
+  const { replica, epochs, disk } = role;
   const { incidents } = resources.use(await openIncidents(config.dataDir, config.member, logger));
-  const reporter: Reporter = resources.use(
+  const reporter = resources.use(
     new Reporter({
       replica,
       epochs,
@@ -206,105 +293,76 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
       app,
       damage,
       tokens: new Tokens(config.dataDir),
-      duplicates,
-      failures,
-      outflow: () => transport.outflow(),
+      duplicates: () => transport().duplicates(),
+      failures: () => transport().failures(),
+      outflow: () => transport().outflow(),
       name: config.member,
       version: version(),
       incidents,
-      key: nodeKey,
+      key: () => nodeKeyOf(role),
       urlOf: ({ name, address }) => addressOf(address, givenByConfig(epochs, name, config.peers.get(name))),
       meter: metrics,
       logger,
     }),
   );
-  const onError = failureReporter({ meter: metrics, logger });
-  const gateway: Gateway = resources.use(
-    new Gateway({
-      ...role.gateway,
-      app,
-      time,
-      replica,
-      meter: metrics,
-      epochs,
-      report: () => reporter.encoded(),
-      service: reporter.service,
-      detail: async (topic, account) => (topic === 'incidents' ? incidents.list : why.progress(topic, account)),
-      mayRead: (reader) => access.mayRead(reader),
-      named: new Set(Object.values(config.clients)),
-      limits: limits.gateway,
-      onError,
-    }),
-  );
-  const { tracker, refusals } = gateway;
-  const why = new Why({ replica, tracker, refusals, report: () => reporter.report(), app });
-  const transport = resources.use(
+  return { reporter, incidents };
+}
+
+async function openTransport(
+  context: NodeContext,
+  role: RoleParts,
+  gateway: Gateway,
+  options: SocketLimits['transport'],
+) {
+  const { config, logger, metrics, resources } = context;
+  return resources.use(
     await Transport.open({
       ...role.transport,
       listen: config.listen,
       onClient: (socket) => gateway.accept(socket),
       budget: gateway.budget,
-      options: limits.transport,
+      options,
       meter: metrics,
       log: logger,
     }),
   );
-  isOpen = true;
-  resources.defer(() => {
-    isOpen = false;
-  });
+}
+
+type SocketLimits = ReturnType<typeof socketLimits>;
+type HttpParts = Pick<HttpApiOptions, 'access' | 'app' | 'time' | 'feed' | 'limits' | 'gateway' | 'onError'>;
+
+/** Returns null if the config has no HTTP API. */
+async function openHttp(context: NodeContext, role: RoleParts, parts: HttpParts): Promise<HttpApi | null> {
+  const { config, metrics, resources, damage } = context;
+  const { replica, epochs } = role;
   const observer = role.transport.self === null ? { observer: config.member } : {};
-  const http =
-    config.http &&
-    resources.use(
-      await HttpApi.listen({
-        ...role.http,
-        signer: clientSigner(config.http.signWithNodeKey ? nodeKey() : SecretKey.generate(), context.genesis.chainId),
-        isLogDamaged: () => damage.has('log'),
-        access,
-        app,
-        time,
-        // Under `synod dev`, pages on this machine may use the node.
-        listen: config.dev
-          ? { ...config.http, names: [...(config.http.names ?? []), 'localhost', '127.0.0.1'] }
-          : config.http,
-        feed: reporter,
-        limits: limits.http,
-        replica,
-        gateway,
-        meter: metrics,
-        metrics,
-        genesisDocument: context.document,
-        epochs,
-        node: {
-          version: version(),
-          startedAt: hostTime(),
-          ...observer,
-          rules: rulesStatus(role),
-        },
-        onError,
-      }),
-    );
-  const checks = [setupCheck(context, epochs, role.signStates), ...(app ? [() => app.scrub()] : [])];
-  resources.use(new Scrubber({ ...context, log: replica.log, checks }));
-  reporter.start();
-  opened.resolve(gateway);
-  return {
-    gateway,
-    transport,
-    addresses: {
-      listen: `ws://${config.listen.host}:${transport.port}`,
-      http: http === null ? null : `http://${config.http?.host}:${http.port}`,
-    },
-    async drain(finish) {
-      reporter.draining = true;
-      gateway.drain();
-      http?.drain();
-      submitter.drain();
-      await finish?.();
-      gateway.close();
-    },
-  };
+  if (config.http === null) return null;
+  return resources.use(
+    await HttpApi.listen({
+      ...role.http,
+      ...parts,
+      signer: clientSigner(
+        config.http.signWithNodeKey ? nodeKeyOf(role) : SecretKey.generate(),
+        context.genesis.chainId,
+      ),
+      isLogDamaged: () => damage.has('log'),
+      // Under `synod dev`, pages on this machine may use the node.
+      listen: config.dev
+        ? { ...config.http, names: [...(config.http.names ?? []), 'localhost', '127.0.0.1'] }
+        : config.http,
+      replica,
+      meter: metrics,
+      metrics,
+      genesisDocument: context.document,
+      epochs,
+      node: {
+        version: version(),
+        startedAt: hostTime(),
+        ...observer,
+        rules: rulesStatus(role),
+      },
+    }),
+  );
 }
 
 /** [VER-6] Signs once in each epoch, for the last agreed one, so that requests for the status cost no signatures. */

@@ -58,17 +58,22 @@ function assertSigned(frame: Bytes): void {
     throw new Error('bench: a frame of the exchange has an invalid signature');
 }
 
-/** Runs until its parent kills it. */
-async function replica({ index, ports, path }: Extract<ExchangeTask, { kind: 'exchange-replica' }>): Promise<never> {
-  const { quorum } = byzantineQuorums(ports.length);
+/** Returns a function that appends one record to a new file, and syncs it. */
+function syncedWriter(path: string): () => void {
   const fd = openSync(path, 'w', 0o600);
   const record = new Uint8Array(recordBytes);
   let written = 0;
-  const write = () => {
+  return () => {
     writeSync(fd, record, 0, recordBytes, written);
     written += recordBytes;
     fdatasyncSync(fd);
   };
+}
+
+/** Runs until its parent kills it. */
+async function replica({ index, ports, path }: Extract<ExchangeTask, { kind: 'exchange-replica' }>): Promise<never> {
+  const { quorum } = byzantineQuorums(ports.length);
+  const write = syncedWriter(path);
   const peers: WebSocket[] = [];
   const toAll = (frame: Bytes) => {
     for (const peer of peers) peer.send(frame, { binary: true });

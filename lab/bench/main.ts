@@ -192,38 +192,9 @@ async function bench(options: Options): Promise<void> {
     program.error(
       `--n ${options.n}: pbft needs at least ${membersMin('pbft')} replicas; --only family measures others`,
     );
-  const plans = SWEEPS.filter(wants).map((part) => [part, sweepPlan(part, options, seconds)] as const);
   if (profileDirectory !== null) mkdirSync(profileDirectory, { recursive: true });
 
-  if (wants('links') && !isIsolated && !options.relay && options.delay === 0) {
-    const exitCode = await isolate();
-    if (exitCode !== null) process.exit(exitCode);
-    say('network namespaces need Linux, root and iproute2, so a relay in user space limits the links');
-  }
-  for (const [part, plan] of plans) {
-    const result = await sweep(plan, (what) => say(`${part}, ${what}`));
-    process.stdout.write(`${sweepTable(result)}\n`);
-    save(options.results, part, result);
-  }
-  if (wants('distance')) {
-    const times = { seconds: options.seconds ?? 15, warmupSeconds: options.warmup };
-    const result = await measureDistance({ placements: options.placement ?? placements, ...times }, say);
-    process.stdout.write(`${distanceTable(result)}\n`);
-    save(options.results, 'distance', result);
-  }
-  if (wants('capacity')) {
-    say('capacity');
-    process.stdout.write(`${await measureCapacity(seconds)}\n\n`);
-  }
-  if (wants('readers')) process.stdout.write(`${await measureReaders(seconds)}\n\n`);
-  if (wants('payments')) process.stdout.write(`${await measurePayments(seconds)}\n\n`);
-  if (wants('execution')) process.stdout.write(`${measureExecution(seconds)}\n\n`);
-  // It needs geth, so it runs only if it is named.
-  if (only?.includes('evm')) process.stdout.write(`${await measureEvm(seconds, say)}\n\n`);
-  if (wants('member'))
-    process.stdout.write(
-      `${await measureFaultyMember(options.attack ?? MEMBER_ATTACKS, { seconds, viewTimeoutMs }, say)}\n\n`,
-    );
+  await printOwnTables(options, seconds, wants);
   // Those tables need no baselines.
   if (
     only?.every((part) =>
@@ -287,6 +258,41 @@ async function bench(options: Options): Promise<void> {
     writeFileSync(options.json, asJson(result, targets));
   }
   if (options.check && targets.some(({ met }) => !met)) process.exitCode = 1;
+}
+
+/** Runs the parts that print a table of their own. */
+async function printOwnTables(options: Options, seconds: number, wants: (part: Part) => boolean): Promise<void> {
+  const { only, viewTimeout: viewTimeoutMs = null } = options;
+  const plans = SWEEPS.filter(wants).map((part) => [part, sweepPlan(part, options, seconds)] as const);
+  if (wants('links') && !isIsolated && !options.relay && options.delay === 0) {
+    const exitCode = await isolate();
+    if (exitCode !== null) process.exit(exitCode);
+    say('network namespaces need Linux, root and iproute2, so a relay in user space limits the links');
+  }
+  for (const [part, plan] of plans) {
+    const result = await sweep(plan, (what) => say(`${part}, ${what}`));
+    process.stdout.write(`${sweepTable(result)}\n`);
+    save(options.results, part, result);
+  }
+  if (wants('distance')) {
+    const times = { seconds: options.seconds ?? 15, warmupSeconds: options.warmup };
+    const result = await measureDistance({ placements: options.placement ?? placements, ...times }, say);
+    process.stdout.write(`${distanceTable(result)}\n`);
+    save(options.results, 'distance', result);
+  }
+  if (wants('capacity')) {
+    say('capacity');
+    process.stdout.write(`${await measureCapacity(seconds)}\n\n`);
+  }
+  if (wants('readers')) process.stdout.write(`${await measureReaders(seconds)}\n\n`);
+  if (wants('payments')) process.stdout.write(`${await measurePayments(seconds)}\n\n`);
+  if (wants('execution')) process.stdout.write(`${measureExecution(seconds)}\n\n`);
+  // It needs geth, so it runs only if it is named.
+  if (only?.includes('evm')) process.stdout.write(`${await measureEvm(seconds, say)}\n\n`);
+  if (wants('member'))
+    process.stdout.write(
+      `${await measureFaultyMember(options.attack ?? MEMBER_ATTACKS, { seconds, viewTimeoutMs }, say)}\n\n`,
+    );
 }
 
 /** Saves a result, and draws it. */

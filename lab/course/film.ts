@@ -29,8 +29,8 @@ const rounded = (point: Point): string => point.map((each) => each.toFixed(1)).j
 const text = ([x, y]: Point, words: string, attributes = ''): string =>
   `<text x="${x.toFixed(1)}" y="${y.toFixed(1)}" ${attributes}>${words}</text>`;
 
-/** Returns the document. @param ms the end of the part that is shown */
-export function filmOf(run: Run, ms: number): string {
+/** Returns the two kinds of animation of a film that ends at `ms`, rests, and repeats. */
+function animationsUntil(ms: number) {
   const total = ms + REST_MS;
   const loop = `dur="${(SLOWDOWN * total) / 1000}s" repeatCount="indefinite"`;
   const times = (...each: number[]) => `keyTimes="${each.map((at) => Math.min(1, at / total).toFixed(4)).join(';')}"`;
@@ -51,6 +51,12 @@ export function filmOf(run: Run, ms: number): string {
     const motion = `<animateMotion path="${path}" calcMode="linear" keyPoints="0;0;1;1" ${times(0, at, at + DELAY_MS, total)} ${loop}/>`;
     return at + DELAY_MS > ms ? '' : during(at, at + DELAY_MS, motion + content);
   };
+  return { changing, travel };
+}
+
+/** Returns the document. @param ms the end of the part that is shown */
+export function filmOf(run: Run, ms: number): string {
+  const { changing, travel } = animationsUntil(ms);
   const points = positionsOf(run.frames.at(-1)!.members, { ...STAGE, middle: 220, reach: 116 });
   const people = (position: keyof typeof PEOPLE, down = 0): Point => [
     PEOPLE[position][0] + 20,

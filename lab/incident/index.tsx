@@ -92,19 +92,23 @@ export function Incident() {
           {notice} Choose a copy of a replica's data/recorder folder.
         </p>
       )}
-      {loaded !== null && loaded.problems.length > 0 && (
-        <div class="incident-problems" role="alert">
-          {loaded.problems.map(({ file, code, words, remedy, steps }, index) => (
-            <p key={index}>
-              <b>
-                {file} {steps === 0 ? 'is left out.' : `is shown only up to step ${steps}.`}
-              </b>{' '}
-              {sentence(words)} {remedy} <span class="mono">[{code}]</span>
-            </p>
-          ))}
-        </div>
-      )}
+      {loaded !== null && loaded.problems.length > 0 && <Problems problems={loaded.problems} />}
       {isShown && <Viewer tracks={loaded.tracks} />}
+    </div>
+  );
+}
+
+function Problems({ problems }: { problems: readonly FileProblem[] }) {
+  return (
+    <div class="incident-problems" role="alert">
+      {problems.map(({ file, code, words, remedy, steps }, index) => (
+        <p key={index}>
+          <b>
+            {file} {steps === 0 ? 'is left out.' : `is shown only up to step ${steps}.`}
+          </b>{' '}
+          {sentence(words)} {remedy} <span class="mono">[{code}]</span>
+        </p>
+      ))}
     </div>
   );
 }

@@ -10,7 +10,7 @@ import { hue } from '../../daemon/page/format.ts';
 import '../course/page/playground.css';
 import { useWidth } from '../../daemon/page/views/time-axis.tsx';
 import { Ring } from '../course/page/ring.tsx';
-import { along, positionsOf } from '../course/play/circle.ts';
+import { along, type Point, positionsOf } from '../course/play/circle.ts';
 import type { Moment } from './player.ts';
 
 /** More replicas than this would overlap. */
@@ -18,17 +18,20 @@ export const DRAWN_MAX = 8;
 
 const HEIGHT = 420;
 
+const pointsOf = (count: number, width: number) =>
+  positionsOf(count, {
+    middle: width / 2,
+    reach: Math.min(width / 2 - 84, count > 4 ? 240 : 190),
+    top: 90,
+    bottom: HEIGHT - 90,
+  });
+
 /** `names` determines the colours. */
 export function Picture({ moment, names, isPbft }: { moment: Moment; names: readonly string[]; isPbft: boolean }) {
   const { seats, frame, frames, member } = moment;
   const [ref, pixels] = useWidth();
   const width = Math.max(pixels, seats.length > 4 ? 520 : 340);
-  const points = positionsOf(seats.length, {
-    middle: width / 2,
-    reach: Math.min(width / 2 - 84, seats.length > 4 ? 240 : 190),
-    top: 90,
-    bottom: HEIGHT - 90,
-  });
+  const points = pointsOf(seats.length, width);
   const self = seats.findIndex(({ name }) => name === member);
   const colourOf = (id: number) => hue(names.indexOf(seats[id]!.name));
   const shown = seats
@@ -90,22 +93,7 @@ export function Picture({ moment, names, isPbft }: { moment: Moment; names: read
             const [first, ...more] = frame.received.filter(({ from }) => from === id);
             if (first === undefined || id === self) return null;
             const label = more.length === 0 ? first.kind : `${first.kind} +${more.length}`;
-            const on = (share: number, aside = 0) => along(point, points[self]!, share, aside);
-            const [x, y] = on(0.45);
-            const half = label.length * 3.6 + 7;
-            return (
-              <g key={id} style={{ '--c': colourOf(id) }}>
-                <path
-                  stroke="var(--c)"
-                  stroke-width={2}
-                  d={`M${on(0)}L${on(0.95)}M${on(0.9, 4)}L${on(0.95)}L${on(0.9, -4)}z`}
-                />
-                <rect x={x - half} y={y - 10} width={2 * half} height={20} rx={5} />
-                <text class="mono" x={x} y={y + 4}>
-                  {label}
-                </text>
-              </g>
-            );
+            return <Arrow key={id} from={point} to={points[self]!} label={label} colour={colourOf(id)} />;
           })}
         </g>
       </svg>
@@ -113,5 +101,20 @@ export function Picture({ moment, names, isPbft }: { moment: Moment; names: read
         {isPbft ? 'Inner ring: prepares. Outer ring: commits.' : 'Ring: votes.'} Dashed line: no connection.
       </p>
     </div>
+  );
+}
+
+function Arrow({ from, to, label, colour }: { from: Point; to: Point; label: string; colour: string }) {
+  const on = (share: number, aside = 0) => along(from, to, share, aside);
+  const [x, y] = on(0.45);
+  const half = label.length * 3.6 + 7;
+  return (
+    <g style={{ '--c': colour }}>
+      <path stroke="var(--c)" stroke-width={2} d={`M${on(0)}L${on(0.95)}M${on(0.9, 4)}L${on(0.95)}L${on(0.9, -4)}z`} />
+      <rect x={x - half} y={y - 10} width={2 * half} height={20} rx={5} />
+      <text class="mono" x={x} y={y + 4}>
+        {label}
+      </text>
+    </g>
   );
 }

@@ -194,25 +194,8 @@ function drawCorePlan({
     },
     readEveryMs,
     retain: Array.from({ length: size }, () => (random.chance(0.8) ? retain : Number.POSITIVE_INFINITY)),
-    base: {
-      delayMs: [1, random.pick([2, 5, 20])],
-      loss: 0,
-      repeat: 0,
-      writeMs: [1, random.pick([2, 4, 12])],
-      inOrder: true,
-    },
-    habits: {
-      clients: random.between(1, 4),
-      everyMs: random.pick([250, 600, 1_500]),
-      ahead: random.pick([1, 2, 8]),
-      bytesMax: random.pick([64, 1_024]),
-      validFor,
-      lifetimeMs: new Random(seedOf(seed, STREAM.lifetimes)).pick([0, 0, 0, 0, 500, 5_000]) || undefined,
-      replay: random.pick([0, 0.1]),
-      sessionBundles: random.pick([5, 50, 1_000_000]),
-      spread: new Random(seedOf(seed, STREAM.spread)).pick([0, 0, 0.5, 0.9]),
-      ...(window === null ? {} : FILLS_WINDOWS),
-    },
+    base: drawBase(random),
+    habits: { ...drawHabits(random, seed), validFor, ...(window === null ? {} : FILLS_WINDOWS) },
     noticeMs: random.pick([null, 300, 2_000]),
     // In crash-fault mode no member delays on purpose.
     dawdling: lies ? drawTrial(new Random(seedOf(seed, STREAM.slowPrimary))) : null,
@@ -235,6 +218,25 @@ function drawCorePlan({
     ],
   };
 }
+
+const drawBase = (random: Random): Plan['base'] => ({
+  delayMs: [1, random.pick([2, 5, 20])],
+  loss: 0,
+  repeat: 0,
+  writeMs: [1, random.pick([2, 4, 12])],
+  inOrder: true,
+});
+
+const drawHabits = (random: Random, seed: number) => ({
+  clients: random.between(1, 4),
+  everyMs: random.pick([250, 600, 1_500]),
+  ahead: random.pick([1, 2, 8]),
+  bytesMax: random.pick([64, 1_024]),
+  lifetimeMs: new Random(seedOf(seed, STREAM.lifetimes)).pick([0, 0, 0, 0, 500, 5_000]) || undefined,
+  replay: random.pick([0, 0.1]),
+  sessionBundles: random.pick([5, 50, 1_000_000]),
+  spread: new Random(seedOf(seed, STREAM.spread)).pick([0, 0, 0.5, 0.9]),
+});
 
 /** [PBFT-B-2] Returns a wide window, up to the maximum, in one run out of eight. Null keeps the narrow window. */
 function drawWideWindow(random: Random): number | null {

@@ -64,24 +64,6 @@ export function TimeAxis({ timeline, names, from, to, now = to, cursor, label, o
     const dots = tookMs === null || at + tookMs > now ? waiting : done;
     dots.add(`M${Math.round(x(at))} ${Math.round(y(end - at))}h0`);
   }
-  let free = 0;
-  const notes = timeline.notes.filter(shown).map(({ at, words }) => {
-    const text = words.slice(0, width / LETTER);
-    const left = Math.min(x(at), width - text.length * LETTER);
-    const fits = left >= free;
-    if (fits) free = left + text.length * LETTER + 12;
-    return (
-      <g key={`${at} ${words}`}>
-        <title>{words}</title>
-        <path class="flag" d={`M${x(at)} 15v7`} />
-        {fits && (
-          <text class="warn" x={left} y={11}>
-            {capital(text)}
-          </text>
-        )}
-      </g>
-    );
-  });
   const seek = (event: PointerEvent) => {
     if (event.buttons === 1)
       onSeek?.(from + span * clamp((event.clientX - ref.current!.getBoundingClientRect().left - LEFT) / inner));
@@ -103,30 +85,8 @@ export function TimeAxis({ timeline, names, from, to, now = to, cursor, label, o
         <text y={86}>Blocks</text>
         <text y={146}>Time to</text>
         <text y={162}>commit</text>
-        {views.map(({ at, end, view, primary }) => {
-          const room = Math.max(1, x(end) - x(at) - 1);
-          const words = primary === null ? 'view change' : `view ${view} under ${names[primary] ?? primary}`;
-          const text = [words, primary === null ? '' : `view ${view}`].find(
-            ({ length }) => length * LETTER + 12 < room,
-          );
-          return (
-            <g key={`${at} ${words}`}>
-              <title>{words}</title>
-              <rect
-                x={x(at)}
-                y={22}
-                width={room}
-                height={22}
-                rx={3}
-                fill={primary === null ? 'var(--line)' : hue(primary)}
-              />
-              <text x={x(at) + 7} y={37} fill={primary === null ? 'var(--ink)' : 'var(--sheet)'}>
-                {text}
-              </text>
-            </g>
-          );
-        })}
-        {notes}
+        <ViewBands views={views} names={names} x={x} />
+        <Notes notes={timeline.notes.filter(shown)} width={width} x={x} />
         <path class="rule" d={`M${LEFT} 92.5h${inner}`} />
         {[...bars].map(([colour, path]) => (
           <path key={colour} class="bars" stroke={colour} d={[...path].join('')} />
@@ -151,6 +111,49 @@ export function TimeAxis({ timeline, names, from, to, now = to, cursor, label, o
       </svg>
     </div>
   );
+}
+
+type Scale = (at: number) => number;
+
+/** Each note has a flag, and also its words if they fit. */
+function Notes({ notes, width, x }: { notes: Timeline['notes']; width: number; x: Scale }) {
+  let free = 0;
+  return notes.map(({ at, words }) => {
+    const text = words.slice(0, width / LETTER);
+    const left = Math.min(x(at), width - text.length * LETTER);
+    const fits = left >= free;
+    if (fits) free = left + text.length * LETTER + 12;
+    return (
+      <g key={`${at} ${words}`}>
+        <title>{words}</title>
+        <path class="flag" d={`M${x(at)} 15v7`} />
+        {fits && (
+          <text class="warn" x={left} y={11}>
+            {capital(text)}
+          </text>
+        )}
+      </g>
+    );
+  });
+}
+
+type Band = Timeline['views'][number] & { readonly end: number };
+
+function ViewBands({ views, names, x }: { views: readonly Band[]; names: readonly string[]; x: Scale }) {
+  return views.map(({ at, end, view, primary }) => {
+    const room = Math.max(1, x(end) - x(at) - 1);
+    const words = primary === null ? 'view change' : `view ${view} under ${names[primary] ?? primary}`;
+    const text = [words, primary === null ? '' : `view ${view}`].find(({ length }) => length * LETTER + 12 < room);
+    return (
+      <g key={`${at} ${words}`}>
+        <title>{words}</title>
+        <rect x={x(at)} y={22} width={room} height={22} rx={3} fill={primary === null ? 'var(--line)' : hue(primary)} />
+        <text x={x(at) + 7} y={37} fill={primary === null ? 'var(--ink)' : 'var(--sheet)'}>
+          {text}
+        </text>
+      </g>
+    );
+  });
 }
 
 /** The scale is logarithmic, from 3 ms to 30 s, so that it shows both a usual commit and an outage. */

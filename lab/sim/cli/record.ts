@@ -39,10 +39,8 @@ interface Recorded {
   end(): void;
 }
 
-/** Returns recording replicas for this run. @throws Complaint if the directory is not empty, or a system error */
-export function recordTo(directory: string, setup: SimulationOptions): Recorded {
-  mkdirSync(directory, { recursive: true });
-  if (contentOf(directory).length > 0) throw usageError(`--record: ${directory} is not empty`, 'Give a new folder.');
+/** Returns the fields that the heads of all segments share. @throws Complaint if no replay could repeat the run */
+function headOf(setup: SimulationOptions) {
   const { n, parameters, realSignatures, operators, issuers, faults } = drawPlan(setup);
   const small = faults.findIndex(({ kind }) => kind === 'small-table');
   if (small >= 0 && setup.only?.includes(small) !== false)
@@ -52,7 +50,14 @@ export function recordTo(directory: string, setup: SimulationOptions): Recorded 
     );
   const { protocol = 'pbft' } = setup;
   const { genesis, document } = settingOf(n, parameters, { realSignatures, operators, protocol, issuers });
-  const about = { chainId: genesis.chainId, genesis: document, software: version(), gap: 'none', missed: 0 } as const;
+  return { chainId: genesis.chainId, genesis: document, software: version(), gap: 'none', missed: 0 } as const;
+}
+
+/** Returns recording replicas for this run. @throws Complaint if the directory is not empty, or a system error */
+export function recordTo(directory: string, setup: SimulationOptions): Recorded {
+  mkdirSync(directory, { recursive: true });
+  if (contentOf(directory).length > 0) throw usageError(`--record: ${directory} is not empty`, 'Give a new folder.');
+  const about = headOf(setup);
   const running = new Map<SimReplica, { readonly core: Core; fd: number; bytes: number; steps: number }>();
   const numbers = new Map<SimReplica, number>();
 
