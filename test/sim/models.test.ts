@@ -1,9 +1,10 @@
 // The models of the papers follow the papers' rules: under random faults they never fork, and with one rule broken they
 // do. The exercises are other ones than the course shows.
 
-import t from 'tap';
+import t, { type Test } from 'tap';
 import type { Model } from '../../lab/course/play/model.ts';
-import { PaxosModel } from '../../lab/course/play/paxos-model.ts';
+import { PaxosModel, type PaxosOptions } from '../../lab/course/play/paxos-model.ts';
+import { PbftModel } from '../../lab/course/play/pbft-model.ts';
 import { RaftModel } from '../../lab/course/play/raft-model.ts';
 import { Random } from '../../lab/sim/random.ts';
 
@@ -53,15 +54,79 @@ function paxos(seed: number, phase2: 'propose' | 'ask', isFast = false) {
 
 t.test('Paxos and Fast Paxos never fork, unless a proposer ignores the reports', async (t) => {
   for (const isFast of [false, true]) {
-    const runs = SEEDS.map((seed) => paxos(seed, 'propose', isFast));
-    t.strictSame(
-      SEEDS.filter((seed) => runs[seed]!.hasForked),
-      [],
-      'the seeds that fork',
-    );
-    t.ok(runs.filter(({ hasDecided }) => hasDecided).length > SEEDS.length / 2);
+    holds(t, (seed) => paxos(seed, 'propose', isFast));
     t.ok(SEEDS.some((seed) => paxos(seed, 'ask', isFast).hasForked));
   }
+});
+
+/** Asserts that no seed forks, and that most seeds decide. */
+function holds(t: Test, run: (seed: number) => ReturnType<typeof explore>): void {
+  const runs = SEEDS.map(run);
+  t.strictSame(
+    SEEDS.filter((seed) => runs[seed]!.hasForked),
+    [],
+    'the seeds that fork',
+  );
+  t.ok(runs.filter(({ hasDecided }) => hasDecided).length > SEEDS.length / 2);
+}
+
+/** Leaders work on several slots at once, change the members, and send each request to a random part of the servers. */
+function withChanges(seed: number, options: Partial<PaxosOptions>, forgets = false) {
+  const random = new Random(seed);
+  const model = new PaxosModel({ n: 3, slots: 6, ...options });
+  const some = (share: number) => [0, 1, 2, 3, 4].filter(() => random.chance(share));
+  model.addSpare();
+  model.addSpare();
+  return explore(model, random, 5, (id, turn) => {
+    if (forgets) model.forgetPromise(id);
+    if (random.chance(0.3)) model.prepare(id, turn, some(0.8));
+    if (random.chance(0.3)) model.dismissAuxiliaries(id);
+    for (const leader of some(0.6))
+      for (let slot = 1; slot <= 6; slot++) {
+        const wish = random.pick([`value ${turn}`, ...Object.keys(options.changes ?? {})]);
+        if (model.mayPropose(leader, slot)) model.propose(leader, wish, slot, some(0.6));
+      }
+  });
+}
+
+t.test('Multi-Paxos and Cheap Paxos never fork, unless a leader runs further ahead than α', async (t) => {
+  for (const options of [
+    { changes: { out: [2, 3, 4], back: [0, 1, 2] } },
+    { auxiliaries: [2], changes: { 'drop 0': [1, 2], 'drop 1': [0, 2], both: [0, 1, 2] } },
+  ]) {
+    holds(t, (seed) => withChanges(seed, options));
+    t.ok(SEEDS.some((seed) => withChanges(seed, { ...options, window: 6 }).hasForked));
+  }
+  t.ok(
+    SEEDS.some((seed) => withChanges(seed, {}, true).hasForked),
+    'or unless promises are forgotten',
+  );
+});
+
+/** The liar equivocates, votes for both values, and hides or invents certificates. */
+function pbft(seed: number, skipped?: PbftModel['skipped']) {
+  const random = new Random(seed);
+  const liar = seed % 4;
+  const model = Object.assign(new PbftModel(liar), { skipped });
+  const some = (share: number) => [0, 1, 2, 3].filter(() => random.chance(share));
+  let view = 0;
+  return explore(model, random, 4, () => {
+    const value = random.pick(['a', 'b']);
+    if (random.chance(0.25)) view += 1;
+    const claimed = random.chance(0.3) ? { view: view - 1, value } : undefined;
+    for (const id of some(0.7)) model.askForView(id, view, claimed);
+    for (const id of some(1)) if (model.mayPropose(id)) model.propose(id, value, some(0.7));
+    model.vote(liar, random.pick(['prepare', 'commit'] as const), { view, value }, some(0.4));
+  });
+}
+
+t.test('PBFT never forks with one liar, unless it skips the commits or the check of a new view', async (t) => {
+  holds(t, (seed) => pbft(seed));
+  for (const skipped of ['commit', 'check'] as const)
+    t.ok(
+      SEEDS.some((seed) => pbft(seed, skipped).hasForked),
+      skipped,
+    );
 });
 
 t.test('a proposer takes the value of the highest ballot, in whatever order the promises come', async (t) => {
@@ -87,7 +152,7 @@ t.test('a proposer takes the value of the highest ballot, in whatever order the 
 });
 
 t.test('Raft never forks', async (t) => {
-  const runs = SEEDS.map((seed) => {
+  holds(t, (seed) => {
     const random = new Random(seed);
     const n = seed % 2 === 0 ? 3 : 5;
     const model = new RaftModel({ n, slots: 12 }, seed);
@@ -96,12 +161,6 @@ t.test('Raft never forks', async (t) => {
       else if (random.chance(0.2)) model.timeOut(id);
     });
   });
-  t.strictSame(
-    SEEDS.filter((seed) => runs[seed]!.hasForked),
-    [],
-    'the seeds that fork',
-  );
-  t.ok(runs.filter(({ hasDecided }) => hasDecided).length > SEEDS.length / 2);
 });
 
 t.test('of five Raft logs, those can win that a majority is not ahead of', async (t) => {

@@ -6,7 +6,7 @@
 //
 // A real run is written as its protocol, its number of replicas and its acts, as in a link (docs/learn/playground.md).
 // For example, `raft 3 100.pay.0_400.kill.1` pays at node-0 after 100 ms, and kills node-1 after 400 ms.
-// daemon/page/build.mjs searches this file for quoted rule tags and paths, and copies their texts into the page.
+// lab/build.mjs searches this file for quoted rule tags and paths, and copies their texts into the page.
 
 import { isPaid } from '../play/moment.ts';
 import type { Picture, Simplification } from '../play/picture.ts';
@@ -49,7 +49,7 @@ export type CourseStep = ModelStep | RealStep;
 export interface Chapter {
   readonly name: string;
   readonly title: string;
-  /** The tags of its rules in the specification, and its file. daemon/page/build.mjs copies both into the page. */
+  /** The tags of its rules in the specification, and its file. lab/build.mjs copies both into the page. */
   readonly rules: readonly string[];
   readonly code: string;
   readonly steps: readonly CourseStep[];
@@ -204,6 +204,11 @@ export const CHAPTERS: readonly Chapter[] = [
         'Now five servers. Do not count the reports: two say “pay Bob”, and only one says “pay Eve”. But that one has the highest ballot, so node-0 must propose “pay Eve”. Only if no promise reports a value is a proposer free.',
       ),
       model(
+        simple('2.5'),
+        stories.forgetsPromise,
+        'node-1 has promised ballot 5, but only in memory, and restarts. Now it accepts the older ballot 3, and then ballot 5: a fork. So an acceptor writes each promise and each acceptance to its **disk** before it answers.',
+      ),
+      model(
         simple('2.4'),
         stories.duel,
         'Two proposers can **duel**. The promises for ballot 5 make the acceptors refuse ballot 3. Then ballot 6 spoils ballot 5, and so on, perhaps forever. Nothing goes wrong, but nothing is chosen.',
@@ -230,7 +235,7 @@ export const CHAPTERS: readonly Chapter[] = [
       model(
         simple('3'),
         stories.leavesGap,
-        'A leader may work on several slots at once, and messages get lost. “pay Cy” in slot 2 reaches no other acceptor. “pay Di” in slot 3 reaches node-2, and is chosen. Then the leader dies.',
+        'A leader may work on its first **α** open slots at once; here α is 2. But messages get lost. “pay Cy” in slot 2 reaches no other acceptor. “pay Di” in slot 3 reaches node-2, and is chosen. Then the leader dies.',
       ),
       model(
         simple('3'),
@@ -245,7 +250,7 @@ export const CHAPTERS: readonly Chapter[] = [
       model(
         simple('3'),
         stories.replaces,
-        'node-0 stays dead, and node-3 replaces it. That change is a value in the log too, so all agree from which slot on node-3 is an acceptor. Here that is the next slot; the paper allows any fixed distance.',
+        'node-0 stays dead, and node-3 replaces it. That change is the value of slot 4, and counts α slots later, from slot 6. It must be the same α: then a leader knows the acceptors of every slot on which it works.',
       ),
       real(
         simple('2.4, 3'),
@@ -374,7 +379,7 @@ export const CHAPTERS: readonly Chapter[] = [
       model(
         cheap('3.1, steps 4–7'),
         stories.reconfigures,
-        'This quorum chooses a command that drops node-1, and a no-op. Now node-0 is the only main in use, and a quorum by itself. The auxiliary forgets those slots, and node-0 pays Di alone.',
+        'This quorum chooses a command that drops node-1, and a no-op, since α is 2. Now node-0 is the only main in use, and a quorum by itself. The auxiliary forgets those slots, and node-0 pays Di alone.',
       ),
       model(
         cheap('1, 3.1'),
@@ -512,6 +517,36 @@ export const CHAPTERS: readonly Chapter[] = [
         [1_306, 1_470],
         'Three replicas had sent commits, and the new primary heard three. Those groups share two replicas, so at least one honest one, which had the certificate. Bob keeps his coin.',
       ),
+      model(
+        pbft('4.2'),
+        stories.decidesEarly,
+        'Why the commits? Leave them out, so that a prepared replica decides at once. Nobody lies, but messages get lost. Only node-0 sees three votes, and it pays Bob.',
+      ),
+      model(
+        pbft('4.5.1'),
+        stories.forksWithoutCommits,
+        'The others change the view, and none has a certificate. A bare “I voted for Bob” could be a lie, so it cannot count. The new primary is free, and pays Eve: a fork. Commits prove that enough replicas hold the certificate.',
+      ),
+      model(
+        pbft('4.4'),
+        stories.hidesCertificate,
+        'Now with commits, and with a liar. node-0 has paid Bob, and is cut off. node-1 voted for Bob, but hides its certificate. That gains nothing: the honest node-2 sends its own.',
+      ),
+      {
+        ...model(
+          pbft('4.4'),
+          stories.proposesOther,
+          'But the liar is also the new primary. It proposes “pay Eve”, and attaches the three signed requests. You are the backups. What do you do?',
+        ),
+        question: {
+          choices: { 'Follow the primary': stories.afterOther(false), 'Check the requests': stories.afterOther(true) },
+          isSolved: hasNoFork,
+          right:
+            'One request proves “pay Bob”, so you refuse. The liar cannot leave that request out, because it must show three. Your timers will run out, and the next primary keeps “pay Bob”.',
+          wrong:
+            'You and the liar make three votes for Eve, but node-0 has paid Bob: a fork. A backup must work out the value for itself.',
+        },
+      },
       real(
         pbft('4.1, 4.4'),
         'pbft 4 100.pay.0_400.pay.0_700.kill.0',

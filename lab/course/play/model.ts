@@ -1,13 +1,12 @@
-// The network of the small models of the papers (paxos-model.ts, raft-model.ts), which the course plays.
+// The network of the small models of the papers (paxos-model.ts, raft-model.ts, pbft-model.ts), which the course plays.
 //
 // synod's cores differ from the papers in places, and never break a rule on request. A student needs both: the paper's
 // own algorithm, and the fork that follows from a wrong choice. So the course has models, and says so on each page.
 // They share no code with protocol/, and nothing but the course uses them.
 //
 // A switch in protocol/ would put an unsafe path into every replica, and a drawn animation could show something that
-// the rules do not allow. The price: the rules of Paxos and Raft are written twice, and only tests with random faults
-// keep the models right. A visitor can answer a model's questions, but cannot act freely in its picture. PBFT has no
-// model, because its differences hardly show in a run of one slot, and the real code can be lied to.
+// the rules do not allow. The price: the rules of each protocol are written twice, and only tests with random faults
+// keep the models right. A visitor can answer a model's questions, but cannot act freely in its picture.
 //
 // A model runs in *beats*. A message that is sent in one beat arrives at the end of that beat, or is lost. A *story*
 // (stories.ts) plays the environment: it says who begins something, who crashes, and which connections are cut. The
@@ -46,6 +45,7 @@ export abstract class Model<Message> {
   veiled: readonly number[] = [];
   protected readonly down = new Set<number>();
   protected abstract readonly slotWord: Picture['slotWord'];
+  protected readonly hasPrepares: boolean = false;
   readonly #options: ModelOptions;
   readonly #cut = new Set<string>();
   readonly #beats: Picture[] = [];
@@ -168,7 +168,7 @@ export abstract class Model<Message> {
       slots,
       slotWord: this.slotWord,
       forkedAt: slots.find((_, index) => decided[index]!.size > 1) ?? null,
-      hasPrepares: false,
+      hasPrepares: this.hasPrepares,
     };
   }
 }

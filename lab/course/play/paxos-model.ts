@@ -3,7 +3,7 @@
 // Every server is an acceptor and a learner, and may be a proposer. The rules come from three papers:
 //   - Paxos Made Simple. Section 2.2 has the two phases. The proposer is the distinguished learner of section 2.3. One
 //     phase 1 covers all slots from the proposer's first open one, as in section 3.
-//   - Cheap Paxos, section 3.1. Commands in the log change the members, here from the next slot on (α = 1). The mains
+//   - Cheap Paxos, section 3.1. Commands in the log change the members, `ALPHA` slots later. The mains
 //     together are a quorum, and so is a majority that includes a main.
 //   - Fast Paxos, sections 3.1 and 3.2. After an `any` message an acceptor takes the first value that a client sends,
 //     and tells every learner. This model has fast rounds only in slot 1.
@@ -19,6 +19,12 @@ import { shortNameOf } from './payments.ts';
 import { ALICE, type LogCell } from './picture.ts';
 
 export const NO_OP = 'no-op';
+
+/**
+ * The paper's α. A change in slot i counts from slot i + α on. So a proposer must know slot i before it uses slot i +
+ * α, or it might count the votes of the wrong members.
+ */
+const ALPHA = 2;
 
 export interface Proposal {
   readonly ballot: number;
@@ -55,6 +61,8 @@ class Server {
 export interface PaxosOptions extends ModelOptions {
   /** The title of a proposer that has its promises. A `coordinator` calls its ballots rounds. */
   readonly title?: 'leader' | 'coordinator';
+  /** The number of open slots that a proposer may use. Default: α. More break the rule. */
+  readonly window?: number;
   readonly auxiliaries?: readonly number[];
   /** The members that each of these values puts in force, once it is chosen. */
   readonly changes?: Readonly<Record<string, readonly number[]>>;
@@ -87,6 +95,11 @@ export class PaxosModel extends Model<Message> {
     this.#servers[id]!.ballot = 0;
   }
 
+  /** Breaks the rule: the acceptor has kept its promise only in memory, and has lost it. */
+  forgetPromise(id: number): void {
+    this.#servers[id]!.promised = 0;
+  }
+
   /** Alice sends a value to these servers. */
   hand(value: string, ...ids: number[]): void {
     this.send(ALICE, ids, { kind: 'request', value });
@@ -98,10 +111,11 @@ export class PaxosModel extends Model<Message> {
     this.send(id, acceptors, { kind: 'prepare', ballot, first: this.#firstOpen(id) });
   }
 
-  /** True if the proposer has the promises of a quorum for this slot. */
+  /** True if the proposer knows the members of this slot, and has the promises of a quorum of them. */
   mayPropose(id: number, slot = 1): boolean {
     const { ballot, promises } = this.#servers[id]!;
-    return ballot > 0 && this.#isQuorum(id, slot, [...promises.keys()]);
+    const isNear = slot < this.#firstOpen(id) + (this.#options.window ?? ALPHA);
+    return ballot > 0 && isNear && this.#isQuorum(id, slot, [...promises.keys()]);
   }
 
   /**
@@ -128,16 +142,18 @@ export class PaxosModel extends Model<Message> {
 
   /** Phase 2a, with any value. Throws without the promises of a quorum. */
   ask(id: number, value: string, slot = 1, acceptors: readonly number[] = this.#mainsAt(id, slot)): void {
-    if (!this.mayPropose(id, slot)) throw new Error(`node-${id} lacks the promises for slot ${slot}`);
+    if (!this.mayPropose(id, slot))
+      throw new Error(`node-${id} lacks the promises for slot ${slot}, or an earlier decision`);
     const { ballot, asked } = this.#servers[id]!;
     asked.set(slot, value);
     this.send(id, acceptors, { kind: 'accept', ballot, slot, value });
   }
 
-  /** Proposes in each open slot up to the last one that a promise reports. A free slot gets a no-op. */
+  /** Proposes in each usable slot up to the last one that a promise reports. A free slot gets a no-op. */
   takeOver(id: number): void {
     const reported = [...this.#servers[id]!.promises.values()].flatMap((accepted) => [...accepted.keys()]);
-    for (let slot = this.#firstOpen(id); slot <= Math.max(...reported); slot++) this.propose(id, NO_OP, slot);
+    for (let slot = this.#firstOpen(id); slot <= Math.max(...reported) && this.mayPropose(id, slot); slot++)
+      this.propose(id, NO_OP, slot);
   }
 
   /** Makes the coordinator's round a fast one. Throws unless the coordinator is free. */
@@ -196,7 +212,7 @@ export class PaxosModel extends Model<Message> {
         for (const [slot, value] of message.decided) if (!server.decided.has(slot)) server.decided.set(slot, value);
         return;
       case 'forget':
-        server.forgotten = message.last;
+        server.forgotten = Math.max(server.forgotten, message.last);
         for (let slot = 1; slot <= message.last; slot++) server.accepted.delete(slot);
     }
   }
@@ -248,7 +264,7 @@ export class PaxosModel extends Model<Message> {
   /** Returns the acceptors of a slot, by what this server knows to be decided below it. */
   #membersAt(id: number, slot: number): readonly number[] {
     let members: readonly number[] = this.ids.slice(0, this.#options.n);
-    for (let below = 1; below < slot; below++)
+    for (let below = 1; below + ALPHA <= slot; below++)
       members = this.#options.changes?.[this.#servers[id]!.decided.get(below) ?? ''] ?? members;
     return members;
   }

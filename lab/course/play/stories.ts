@@ -7,6 +7,7 @@
 
 import type { Model } from './model.ts';
 import { NO_OP, PaxosModel } from './paxos-model.ts';
+import { PbftModel } from './pbft-model.ts';
 import { RaftModel } from './raft-model.ts';
 
 /** Plays a story from its beginning, on a new model. */
@@ -110,6 +111,21 @@ const outvoted = next(synod(5), (m) => {
 export const countingMisleads = next(outvoted, (m) => {
   m.prepare(0, 5);
   m.tick();
+});
+
+const promisedTwice = next(cutOff, (m) => {
+  m.prepare(2, 5);
+  m.settle();
+});
+export const forgetsPromise = next(promisedTwice, (m) => {
+  m.crash(1);
+  m.tick();
+  m.forgetPromise(1);
+  m.restart(1);
+  m.propose(0, BOB);
+  m.settle();
+  m.propose(2, EVE);
+  m.settle();
 });
 
 export const duel = next(synod(3), (m) => {
@@ -382,4 +398,50 @@ export const figure8End = (counts: boolean) =>
     if (!counts) return;
     m.settle();
     write(m, 4, FAY);
+  });
+
+// ---- PBFT -----------------------------------------------------------------------------------------------------------
+
+/** node-0 is cut off, and the others ask for view 1. */
+function changeView(m: PbftModel): void {
+  m.repair();
+  m.cut([0]);
+  for (const id of [1, 2, 3]) m.askForView(id, 1);
+}
+
+export const decidesEarly = next(
+  () => new PbftModel(),
+  (m) => {
+    m.skipped = 'commit';
+    m.cut([3]);
+    m.cut([1], [2]);
+    m.propose(0, BOB);
+    m.settle();
+  },
+);
+export const forksWithoutCommits = next(decidesEarly, (m) => {
+  changeView(m);
+  m.settle();
+  m.propose(1, EVE);
+  m.settle();
+});
+
+const decidesAlone = next(
+  () => new PbftModel(1),
+  (m) => {
+    m.cut([3]);
+    m.propose(0, BOB);
+    m.tick(2);
+    m.cut([1], [2]);
+    m.settle();
+  },
+);
+export const hidesCertificate = next(decidesAlone, changeView);
+export const proposesOther = next(hidesCertificate, (m) => m.propose(1, EVE));
+export const afterOther = (isChecked: boolean) =>
+  next(hidesCertificate, (m) => {
+    m.skipped = isChecked ? undefined : 'check';
+    m.propose(1, EVE);
+    if (isChecked) m.tick();
+    else m.settle();
   });
