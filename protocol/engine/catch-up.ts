@@ -449,13 +449,14 @@ export class CatchUp {
   onBlocks(host: CatchUpHost, { sender: peer, message, payload }: Verified<Blocks>): void {
     const { blocks, tail } = message;
     const owed = this.#blockRequests.owed(peer);
-    const from = owed.find((first) => first === blocks[0]?.block.header.height) ?? owed[0];
+    // [PBFT-CU-8] [PBFT-B-3] Other blocks may answer a request that has expired, or one from before a restart.
+    // If they made this replica skip the peer, its open requests would bring more such answers, without an end.
+    const from = blocks.length === 0 ? owed[0] : owed.find((first) => first === blocks[0]!.block.header.height);
     if (from === undefined) return;
     this.#blockRequests.answered(peer, from, host.now);
     if (tail !== null) this.#actions.noteCertificate(tail.certificate);
     const count = (unprovableIn(message)[0]?.block.header.height ?? from + blocks.length) - from;
-    // PBFT-B-3: an answer with another height is perhaps for a request from before a restart.
-    if (count === 0 || blocks[0]?.block.header.height !== from) {
+    if (count === 0) {
       this.#skipPeer(host, peer);
     } else {
       this.#blockBytes = Math.ceil(payload.length / blocks.length);

@@ -250,3 +250,9 @@ if (runsIn('long'))
     const run = { seed: 3392133752, protocol: 'basic-paxos', n: null, ms: 30_000, realSignatures: null } as const;
     t.equal(simulate(run).failure, null);
   });
+
+if (runsIn('long'))
+  t.test('[PBFT-CU-8] stale answers of the only source do not starve a returning member', async (t) => {
+    const run = { seed: 772021, protocol: 'cheap-paxos', n: null, ms: 8_000, realSignatures: null } as const;
+    t.equal(simulate(run).failure, null);
+  });

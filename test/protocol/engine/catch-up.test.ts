@@ -63,6 +63,8 @@ t.test('PBFT-CU-2: uncertified or unlinked blocks are refused, and their sender 
   const certified = (block: Block) => ({ block, certificate: solo.certificate('commit', block) });
   const later = solo.hear(second, { kind: 'blocks', blocks: [certified(blocks[1]!)], tail: null });
   t.strictSame(codes(later), [], '[PBFT-B-3] perhaps it answers a question from before a restart');
+  t.equal(asked(), second, '[PBFT-CU-8] the request stays open');
+  solo.hear(second, { kind: 'blocks', blocks: [], tail: null });
   const third = asked();
   t.notOk([first, second].includes(third));
   const covered = [
