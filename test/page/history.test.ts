@@ -6,6 +6,7 @@ import { advance, type History, MARKS_MAX, TRANSITIONS_MAX, timelineOf } from '.
 
 const overview = {
   at: 9000,
+  epoch: 1,
   view: 3,
   primary: 'b',
   members: [{ name: 'a' }, { name: 'b' }],
@@ -63,4 +64,15 @@ t.test('the timeline keeps the slowest commit, the waiting bundle, an old view a
       notes: [{ at: 2000, words: 'timeout' }],
     },
   });
+});
+
+t.test('after an epoch, the timeline names the view of the headline', async (t) => {
+  const history = after(null, [
+    { type: 'view', at: 1, view: 9, primary: 'a' },
+    { type: 'epoch', at: 5, epoch: 1 },
+  ]);
+  t.strictSame(timelineOf(after(history, [])).timeline.views, [
+    { at: 1, view: 9, primary: 0 },
+    { at: 5, view: 3, primary: 1 },
+  ]);
 });

@@ -21,9 +21,9 @@ export function Distances({ members, primary }: NetworkOverview) {
         <table class="small">
           <tr>
             <th>From</th>
-            <th>A receipt needs</th>
+            <th>Receipt</th>
             {members.map(({ name }) => (
-              <th key={name}>To {name} and back</th>
+              <th key={name}>{name}</th>
             ))}
           </tr>
           {members.map(({ name, distance }, from) => (
@@ -40,7 +40,7 @@ export function Distances({ members, primary }: NetworkOverview) {
         </table>
       </div>
       <p class="soft small">
-        These times are the network's alone; disks, processors and queues add to them.
+        The time that a receipt needs, and the round trip to each member. These times are the network's alone; disks, processors and queues add to them.
         {better && ` ${primary} finds ${better} nearer to the users, and will transfer leadership if that lasts.`}
       </p>
     </Card>

@@ -40,11 +40,13 @@ export function advance(before: History | null, { first, overview, entries }: Up
     else transitions.push(entry);
   }
   const since = kept?.since ?? entries[0]?.at ?? overview.at;
-  // The view may be older than all entries of the server's ring.
-  if (overview.primary !== null && transitions.every(({ type }) => type === 'epoch'))
+  // The view may be older than all entries of the server's ring, and the first view of an epoch has no entry.
+  const last = transitions.at(-1);
+  const isUnnamed = last === undefined || (last.type === 'epoch' && last.epoch === overview.epoch);
+  if (overview.primary !== null && isUnnamed)
     transitions.push({
       type: 'view',
-      at: transitions.at(-1)?.at ?? since,
+      at: last?.at ?? since,
       view: overview.view,
       primary: overview.primary,
     });
@@ -78,17 +80,11 @@ export function timelineOf({ overview, blocks, commits, transitions }: History):
   const idOf = (name: string) => (names.includes(name) ? names.indexOf(name) : names.push(name) - 1);
   const { oldestMs } = overview.waiting;
   const timeline = {
-    views: transitions.flatMap((transition): ViewSpan[] =>
-      transition.type === 'epoch'
-        ? []
-        : [
-            {
-              at: transition.at,
-              view: transition.view,
-              primary: transition.type === 'view' ? idOf(transition.primary) : null,
-            },
-          ],
-    ),
+    views: transitions.flatMap((transition): ViewSpan[] => {
+      if (transition.type === 'epoch') return [];
+      const { at, view } = transition;
+      return [{ at, view, primary: transition.type === 'view' ? idOf(transition.primary) : null }];
+    }),
     blocks: blocks.map((block) => ({ ...block, proposer: idOf(block.proposer) })),
     transactions: [
       ...commits.map(({ at, ms }) => ({ at: at - ms, tookMs: ms })),

@@ -164,6 +164,9 @@ t.test('the console of a network', async (t) => {
   await shows('Who hears whom', 'node-0 and node-1 report no messages from node-2 and node-3.');
   t.equal(await card('Who hears whom').locator('line').count(), 4);
   await shows('Distances', /node-0\s*190 ms\s*161 ms\s*\?\s*18 ms/);
+  await page.setViewportSize({ width: 375, height: 700 });
+  const lines = `[...document.querySelectorAll('.distances b')].map((each) => each.getClientRects().length)`;
+  t.strictSame(await page.evaluate(lines), [1, 1, 1, 1], 'a phone breaks no cell');
   await inspect('split');
   t.same(faults, [], 'no error, and no violation of the content security policy');
 });
