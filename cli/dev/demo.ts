@@ -25,7 +25,7 @@ const define = () =>
       'take the sample transactions from this raw Bitcoin block, which must have no segwit data (default: block ' +
         '413567, which is included)',
     )
-    .option('--dir <dir>', "put the network's files into this new directory (default: a new directory in ./data)")
+    .option('--dir <dir>', "put the network's files into this new directory (default: data/demo, if that is free)")
     .option('--once', 'exit after the checks, instead of leaving the network running until Ctrl-C')
     .option('--keep', "keep the network's directory, with the replicas' logs, when the demo ends")
     .option('--bundle <n>', 'the number of transactions that the client sends in one bundle', wholeNumber(1, 1024), 12)

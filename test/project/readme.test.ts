@@ -7,6 +7,7 @@ import { promisify } from 'node:util';
 import t from 'tap';
 import { projectPath } from '../../daemon/own-files.ts';
 import { eventually } from '../support/eventually.ts';
+import { projectFiles } from '../support/links.ts';
 import { npmRunSim, Program, synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
 
@@ -20,7 +21,7 @@ const patternOf = (line: string) =>
   new RegExp(
     line
       .replace(/[.*+?^${}()|[\]\\]/g, '\\$&')
-      .replace(/(?<="height":|block |view )\d+/g, '\\d+')
+      .replace(/(?<=block )\d+/g, '\\d+')
       .replaceAll('…', '.*'),
   );
 
@@ -36,33 +37,40 @@ t.test('the simulator draws the moving picture of the README', async (t) => {
   for (const part of ['<animateMotion', 'node-0 lies', '✓ paid']) t.match(stdout, part);
 });
 
-t.test("the demo prints the README's two commands, and they give the README's answers", async (t) => {
-  const [, submit = '', answer = '', verify = '', ...proved] =
-    /```console\n\$ (.*)\n(.*)\n\$ (.*)\n(.*)\n(.*)\n(.*)\n```/.exec(readme)!;
+t.test('the README is short, and its tree has every folder', async (t) => {
+  t.ok(readme.split(/\s+/).length <= 1_400);
+  const folders = new Set(projectFiles.flatMap((path) => /^\w+\//.exec(path) ?? []));
+  t.strictSame(readme.match(/^\w+\/(?= )/gm)?.sort(), [...folders].sort());
+});
+
+t.test("the README's commands run as printed, and so do the demo's", async (t) => {
+  const lines = /```console\n(.*?)\n```/s.exec(readme)![1]!.split('\n');
   const cwd = testdir(t);
   const demo = new Program(['demo', '--pace', '0ms', '--bundle', '100'], { cwd });
   try {
     await demo.printed('Ctrl-C ends it');
-    const url = /Its console is at (\S+)\//.exec(demo.stdout)![1]!;
-    const folder = /--network (\S+)/.exec(demo.stdout)![1]!;
-    t.match(demo.stdout, submit.replace(/http:\/\/[\d.:]+/, url));
-    t.match(demo.stdout, verify.replace(/\S+$/, folder));
+    const shell = (line: string) => synod(['-c', line], { executable: 'sh', cwd, env: { npm_config_offline: 'true' } });
+    let output = '';
+    for (const line of lines) {
+      if (line.startsWith('$ ')) {
+        const { code, stdout, stderr } = await shell(line.slice(2));
+        t.equal(code, 0, `${line} ${stderr}`);
+        output = stdout;
+      } else t.match(output, patternOf(line));
+    }
 
     // A machine may lack curl, so the test sends the request that the command describes.
-    const [, path, type = '', body, file = ''] = /:\d+(\S+) -H 'content-type: (.*)' -d '(.*)' \| tee (\S+)/.exec(
-      submit,
-    )!;
-    const response = await fetch(url + path, { method: 'POST', headers: { 'content-type': type }, body: body ?? '' });
+    const [, url = '', type = '', body, file = '', verify = ''] =
+      /curl -s (\S+) -H 'content-type: (.*)' -d '(.*)' \| tee (\S+)\n(.*)/.exec(demo.stdout)!;
+    const response = await fetch(url, { method: 'POST', headers: { 'content-type': type }, body: body ?? '' });
     const text = await response.text();
-    t.match(text, patternOf(answer));
     writeFileSync(join(cwd, file), text);
 
-    const { stdout } = await synod([...verify.split(' ').slice(2, -1), folder], { cwd });
-    for (const line of proved) t.match(stdout, patternOf(line));
+    t.match(await shell(verify), { code: 0, stdout: /^proved/ });
 
     writeFileSync(join(cwd, file), text.replace(btoa(body ?? ''), btoa('pay eve 5')));
     t.match(
-      await synod(['verify', file, '--extract', 'changed.proof', '--network', folder], { cwd }),
+      await synod(['verify', file, '--extract', 'changed.proof', '--network', 'data/demo'], { cwd }),
       { code: 3, stderr: /receipt-range/ },
       'a changed answer proves nothing',
     );

@@ -5,7 +5,7 @@
 // fails with the reason and not with a timeout.
 
 import { mkdirSync, mkdtempSync, rmdirSync, rmSync } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { dirname, join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { mainsOf, type Protocol } from '../../../protocol/base/modes.ts';
 import { describeExit, LocalCluster, type ReplicaExit } from '../../shared/cluster.ts';
@@ -108,18 +108,16 @@ export class Stage {
  */
 function freshDirectory(): string {
   mkdirSync('data', { recursive: true });
-  return join(mkdtempSync(resolve('data', 'demo-')), 'net');
+  // The README names data/demo. If another demo has that folder, `mkdirSync` returns undefined.
+  return mkdirSync(resolve('data', 'demo'), { recursive: true, mode: 0o700 }) ?? mkdtempSync(resolve('data', 'demo-'));
 }
 
 function removeDirectory(directory: string): void {
   rmSync(directory, { recursive: true, force: true });
-  // Remove the directories that `freshDirectory` created, if they are empty.
-  for (const parent of [join(directory, '..'), join(directory, '..', '..')]) {
-    try {
-      if (/(^|[/\\])(demo-\w+|data)$/.test(resolve(parent))) rmdirSync(parent);
-    } catch {
-      return;
-    }
+  try {
+    if (dirname(directory) === resolve('data')) rmdirSync('data');
+  } catch {
+    // The folder holds other files.
   }
 }
 
