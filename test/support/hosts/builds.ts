@@ -24,7 +24,10 @@ export function patchedBuild(
   const filter = (path: string) => !path.endsWith('.map') && path !== join(root, 'dist', 'test');
   cpSync(join(root, 'dist'), join(directory, 'dist'), { recursive: true, filter });
   symlinkSync(join(root, 'node_modules'), join(directory, 'node_modules'));
-  writeFileSync(join(directory, 'package.json'), JSON.stringify({ type: 'module', version }));
+  writeFileSync(
+    join(directory, 'package.json'),
+    JSON.stringify({ ...JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')), version }),
+  );
   for (const [file, from, to] of patches) {
     const path = join(directory, 'dist', file);
     const text = readFileSync(path, 'utf8');

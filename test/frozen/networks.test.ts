@@ -1,0 +1,81 @@
+// This build continues the networks of every release, and reads their keys, backups and proofs.
+// The release tests also plant a change in each format, and see that it is noticed.
+// Suite: long, split, 40 s.
+
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { freePortRange } from '../../cli/shared/ports.ts';
+import { patchedBuild } from '../support/hosts/builds.ts';
+import { EpochNet } from '../support/hosts/epoch-net.ts';
+import { synod } from '../support/program.ts';
+import { runsIn } from '../support/suite.ts';
+import { testdir } from '../support/testdir.ts';
+import { membersIn, OFFLINE, PROOFS, PROTOCOLS, releases, unpack } from './releases.ts';
+
+t.setTimeout(0);
+
+const verifying = (file: string) => `verify ${file} --network net/genesis.json --epochs net.epochs --json`;
+
+/** Gives the nodes free ports. An unpacked sign-state is a copy, so each node is then told that it has moved. */
+async function settle(net: EpochNet): Promise<void> {
+  const names = membersIn(net.dir);
+  const ports = names.map(net.config).flatMap(({ listen, http }) => [listen.port, http.port]);
+  const base = await freePortRange('127.0.0.1', ports.length);
+  for (const name of names) {
+    const file = join(net.dir, 'net', name, 'config.json');
+    const moved = (port: string) => String(base + ports.indexOf(Number(port)));
+    writeFileSync(file, readFileSync(file, 'utf8').replace(new RegExp(ports.join('|'), 'g'), moved));
+    await net.ok('node', 'repair', `net/${name}`, '--moved');
+  }
+}
+
+for (const release of runsIn('long') ? releases() : [])
+  for (const protocol of PROTOCOLS)
+    t.test(`a network of ${release} goes on under ${protocol}`, async (t) => {
+      const net = new EpochNet(t, join(unpack(release, testdir(t)), protocol));
+      const run = async (line: string) => (await net.ok(...line.split(' '))).stdout;
+      const read = (file: string) => readFileSync(join(net.dir, file), 'utf8');
+      const hasLedger = protocol === 'pbft';
+      await settle(net);
+      for (const line of hasLedger ? Object.values(OFFLINE) : []) await t.resolves(run(line), line);
+      for (const name of membersIn(net.dir)) net.start(name);
+      await net.inEpoch(hasLedger ? 2 : 0, membersIn(net.dir));
+      await run('submit next --network net --timeout 180s --receipt next.receipt');
+      for (const file of ['first.receipt', 'next.receipt'])
+        t.match(await run(`verify ${file} --network net`), /^proved/);
+      if (!hasLedger) return;
+      for (const file of PROOFS) t.has(JSON.parse(await run(verifying(file))), JSON.parse(read(`${file}.facts`)), file);
+      t.match(await run('ledger get sum --network net --timeout 180s --json'), '"value":7');
+      const headers = { authorization: `Bearer ${read('token')}` };
+      t.equal((await fetch(`${net.api('node-0')}/metrics`, { headers })).status, 200);
+      for (const [name, { stdout }] of net.nodes) t.notMatch(stdout, /damaged/, `${name} has needed no healing`);
+    });
+
+/** For each format: a built file, a change in it, and the command of the test above that then fails. */
+const PLANTED: Record<string, readonly [file: string, from: RegExp, to: string, line: string]> = {
+  'genesis document': ['protocol/chain/genesis.js', /v1:genesis'/, "v1:other'", verifying('first.receipt')],
+  'epoch document': ['protocol/epoch/document.js', /v1:epoch'/, "v1:other'", verifying('last.receipt')],
+  vote: ['protocol/base/certificate.js', /v1:vote'/, "v1:other'", verifying('first.receipt')],
+  change: ['protocol/epoch/control.js', /const VERSION = 1/, '$&0', OFFLINE.change],
+  'party file': ['keys/party.js', /v1:party'/, "v1:other'", OFFLINE.party],
+  "ledger's transaction": ['keys/user-key.js', /v1:user'/, "v1:other'", OFFLINE.ledger],
+  'key file': ['crypto/encrypt.js', /'synod-seal'/, "'other'", OFFLINE.key],
+  'sign-state': ['keys/guard/slots.js', /synodSS1/, 'synodSS2', OFFLINE.node],
+  config: ['daemon/config.js', /recorderMiB/g, 'other', OFFLINE.node],
+  backup: ['cli/node/backup-folder.js', /'backup.json'/, "'other.json'", OFFLINE.restore],
+  rules: ['protocol/base/versions.js', /RULES_M(IN|AX) = /g, '$&1', verifying('net.chain')],
+};
+
+if (runsIn('release'))
+  t.test('a planted change of each format is noticed', async (t) => {
+    const root = unpack(releases()[0]!, testdir(t));
+    const net = new EpochNet(t, join(root, 'pbft'));
+    await settle(net);
+    for (const [at, [name, [file, from, to, line]]] of Object.entries(PLANTED).entries()) {
+      const main = patchedBuild(join(root, `build-${at}`), '50.0.0', [[file, from, to]]);
+      const { code, stdout, stderr } = await synod(line.split(' '), { main, cwd: net.dir });
+      t.not(code, 0, `${name}: ${(stderr || stdout).slice(0, 200)}`);
+      await net.ok(...line.split(' '));
+    }
+  });
