@@ -91,7 +91,7 @@ t.test('new garbage and new copies in every report cost few checks', async (t) =
 t.test('[CON-4] a false report stays on record after its signer tells the truth again', async (t) => {
   const checker = checkerOf(fx.document);
   for (const [now, claim] of [{ quorum: 1 }, {}].entries())
-    t.strictSame(judged(checker, claim, now), [3, 'false-snapshot']);
+    t.strictSame(judged(checker, claim, now), [3, 'false-report']);
 });
 
 t.test('[CON-5] in crash-fault mode, no report is disputed', async (t) => {
@@ -99,5 +99,5 @@ t.test('[CON-5] in crash-fault mode, no report is disputed', async (t) => {
     const checker = checkerOf({ ...fx.document, protocol });
     return [0, DISPUTE_MS].map((now) => judged(checker, { height: 900 }, now))[1];
   };
-  t.strictSame([after('pbft'), after('raft')], [[3, 'disputed-snapshot'], [4]]);
+  t.strictSame([after('pbft'), after('raft')], [[3, 'disputed-report'], [4]]);
 });

@@ -352,7 +352,7 @@ t.test('a heading holds still', async (t) => {
   t.same(shown([0, 'idle'], [1, 'stopped'], [2, 'served']), ['idle', 'stopped', 'served'], 'an outage shows at once');
   t.same(shown([0, 'stopped', 'split'], [1, 'stopped', 'no-quorum']), ['split', 'split'], 'its cause holds still');
   t.same(shown([0, 'stopped', 'unreachable'], [1, 'stopped', 'split']), ['unreachable', 'split'], 'the first reports');
-  t.same(shown([0, 'idle'], [1, 'idle', 'false-snapshot']), ['idle', 'false-snapshot'], 'so does a proof');
+  t.same(shown([0, 'idle'], [1, 'idle', 'false-report']), ['idle', 'false-report'], 'so does a proof');
   const flaps = [0, 1, 2, 3, 4, 5].map((i): [number, string, string?] =>
     i % 2 === 0 ? [100 * i, 'idle', 'disk-slow'] : [100 * i, 'idle'],
   );

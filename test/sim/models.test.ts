@@ -81,10 +81,13 @@ function withChanges(seed: number, options: Partial<PaxosOptions>, forgets = fal
     if (forgets) model.forgetPromise(id);
     if (random.chance(0.3)) model.prepare(id, turn, some(0.8));
     if (random.chance(0.3)) model.dismissAuxiliaries(id);
+    // At first the odd slots lose most requests, and news of a decision often gets lost.
+    if (random.chance(0.5)) model.cut([id]);
     for (const leader of some(0.6))
       for (let slot = 1; slot <= 6; slot++) {
         const wish = random.pick([`value ${turn}`, ...Object.keys(options.changes ?? {})]);
-        if (model.mayPropose(leader, slot)) model.propose(leader, wish, slot, some(0.6));
+        if (model.mayPropose(leader, slot))
+          model.propose(leader, wish, slot, some(slot % 2 === 1 && turn < 30 ? 0.15 : 0.7));
       }
   });
 }

@@ -125,7 +125,7 @@ export const networkOverviewSchema = z.object({
   primary: text.nullable().describe('Null between views.'),
   head: z.object({ height: int, hash: text }),
   waiting: z.object({ bundles: int, oldestMs: int.nullable() }).describe('The bundles in the mempool.'),
-  accusations: findings.describe('Codes: proven-faulty, accused, false-overview, disputed-overview, fork.'),
+  accusations: findings.describe('Codes: proven-faulty, accused, false-report, disputed-report, fork.'),
   warnings: findings.describe('Future trouble. Codes: disk, clock, versions, keys.'),
   changes: z.array(change),
 });

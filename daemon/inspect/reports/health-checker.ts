@@ -87,7 +87,7 @@ export class HealthChecker {
     const findings = this.#fork === null ? [] : [this.#fork];
     const find = (code: string, id: ReplicaId, words: string) =>
       findings.push({ code, who: [members[id]!.name], words: `${members[id]!.name} ${words}` });
-    for (const [id, lie] of this.#lies) find('false-snapshot', id, `lies about its state: it ${lie}`);
+    for (const [id, lie] of this.#lies) find('false-report', id, `lies about its state: it ${lie}`);
     // If an honest member is in a later epoch, the health checker is the one that is behind.
     const isLate =
       [...all.values()].filter((each) => each.explanation.epoch > epoch).length > quorumsOf(this.document).f;
@@ -100,7 +100,7 @@ export class HealthChecker {
         this.#lies.has(id) || (isLate && explanation.epoch > epoch) ? null : this.#dispute(explanation, others);
       if (dispute === null) continue;
       this.#disputedSince.set(id, before.get(id) ?? now);
-      if (isDisputed(id)) find('disputed-snapshot', id, `is contradicted by the others: it ${dispute}`);
+      if (isDisputed(id)) find('disputed-report', id, `is contradicted by the others: it ${dispute}`);
     }
     const credible = unrefuted.filter(([id]) => !isDisputed(id)).map(([, report]) => report);
     const proven = this.#convictions.among(members, all, now);

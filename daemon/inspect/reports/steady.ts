@@ -19,7 +19,7 @@ export const NEW_EPOCH_MS = 4_000;
 /** A cause that returns twice, each time within this time, stays until it has been absent as long. */
 const FLAP_MS = 15_000;
 
-const provenCodes: readonly string[] = ['fork', 'false-snapshot', 'proven-faulty'];
+const provenCodes: readonly string[] = ['fork', 'false-report', 'proven-faulty'];
 
 const keyOf = ({ code, who, isClaim }: ToldCause): string => `${code} ${who} ${isClaim}`;
 

@@ -63,7 +63,7 @@ t.test('[CON-4] proofs name a liar at once, and a fork names nobody', async (t) 
   t.match(overviewOf({}), { level: 'well', mayFail: 1, head: { height: 2 } });
   const lies = [{ hash: fx.hashOf(1) }, { quorum: 1 }, { self: 0 }].map((claim) => overviewOf(claim, proof(), 0));
   for (const overview of [...lies, overviewOf({}, { ...proof(), hash: fx.hashOf(1) }, 0)]) {
-    t.same(blame(overview), [`false-overview ${names[3]}`]);
+    t.same(blame(overview), [`false-report ${names[3]}`]);
     t.match(overview, { headline: `${names[3]} lies`, mayFail: 0 });
   }
   const rival = fx.chain(2, 5)[1];
@@ -73,7 +73,7 @@ t.test('[CON-4] proofs name a liar at once, and a fork names nobody', async (t) 
 t.test('[CON-5] the others contradict a lasting claim, but not a member that is behind or ahead', async (t) => {
   for (const claim of [{ height: 900 }, { view: 4 }, { primary: 3 }, { epoch: 1 }]) {
     t.same(blame(overviewOf(claim, proof(), DISPUTE_MS - 1)), []);
-    t.same(blame(overviewOf(claim)), [`disputed-overview ${names[3]}`]);
+    t.same(blame(overviewOf(claim)), [`disputed-report ${names[3]}`]);
     t.match(overviewOf(claim, proof(), 0), { view: 0, primary: names[0], head: { height: 2 } });
   }
   for (const block of [low, fx.chain(3)[2]]) t.same(blame(overviewOf(at(block), proof(block))), []);

@@ -206,7 +206,7 @@ t.test('[PBFT-HB-2] a proposal is retransmitted as a compact block', async (t) =
   const [block] = proposed(solo.all(...submitted(sized(solo))));
   solo.all(...votes('prepare', block!, 0, [1]));
   const receivers = (out: Out) =>
-    sentKinds(out, 'pre-prepare').map(({ to, message }) => 'compact-block' in message && to);
+    sentKinds(out, 'pre-prepare').map(({ to, message }) => 'compactBlock' in message && to);
   t.strictSame([solo.all(connected(2)), solo.wait(T / 2)].map(receivers), [[2], [2, 3]]);
 });
 
