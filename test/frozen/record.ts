@@ -54,7 +54,7 @@ async function live(net: EpochNet, run: (line: string) => Promise<{ stdout: stri
   save('token', /synod_\S+/.exec((await run('node token create old net/node-0 --role metrics')).stdout)![0]);
   save('waiting.json', readFileSync(join(net.dir, await change('param set window=6'))));
   await run('backup net/node-0 --out backup --with-log');
-  await run('audit export --network net --out net.chain');
+  await run('audit export --key net/client.key --network net --out net.chain');
   for (const file of PROOFS)
     save(`${file}.facts`, (await net.ok('verify', file, ...GENESIS, '--epochs', 'net.epochs', '--json')).stdout);
   for (const [at, name] of ['a', 'b', 'c'].entries()) {

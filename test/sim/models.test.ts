@@ -11,9 +11,15 @@ import { Random } from '../../lab/sim/random.ts';
 const SEEDS = Array.from({ length: 150 }, (_, seed) => seed);
 
 /** Plays random moves and faults. Returns the values that any server ever held as decided, by slot. */
-function explore(model: Model<unknown>, random: Random, n: number, move: (id: number, turn: number) => void) {
+function explore(
+  model: Model<unknown>,
+  random: Random,
+  n: number,
+  move: (id: number, turn: number) => void,
+  turns = 60,
+) {
   const decided = new Map<number, Set<string>>();
-  for (let turn = 1; turn <= 60; turn++) {
+  for (let turn = 1; turn <= turns; turn++) {
     const id = random.between(0, n - 1);
     if (random.chance(0.3)) model.repair();
     if (random.chance(0.3))
@@ -77,19 +83,27 @@ function withChanges(seed: number, options: Partial<PaxosOptions>, forgets = fal
   const some = (share: number) => [0, 1, 2, 3, 4].filter(() => random.chance(share));
   model.addSpare();
   model.addSpare();
-  return explore(model, random, 5, (id, turn) => {
-    if (forgets) model.forgetPromise(id);
-    if (random.chance(0.3)) model.prepare(id, turn, some(0.8));
-    if (random.chance(0.3)) model.dismissAuxiliaries(id);
-    // At first the odd slots lose most requests, and news of a decision often gets lost.
-    if (random.chance(0.5)) model.cut([id]);
-    for (const leader of some(0.6))
-      for (let slot = 1; slot <= 6; slot++) {
-        const wish = random.pick([`value ${turn}`, ...Object.keys(options.changes ?? {})]);
-        if (model.mayPropose(leader, slot))
-          model.propose(leader, wish, slot, some(slot % 2 === 1 && turn < 30 ? 0.15 : 0.7));
-      }
-  });
+  return explore(
+    model,
+    random,
+    5,
+    (id, turn) => {
+      model.prepare(id, turn, some(0.7));
+      model.tick(2);
+      if (forgets) for (const each of some(0.5)) model.forgetPromise(each);
+      for (const leader of some(0.8))
+        for (let slot = 1; slot <= 6; slot++) {
+          const wish = random.pick([`value ${turn} of ${leader}`, ...Object.keys(options.changes ?? {})]);
+          if (model.mayPropose(leader, slot) && random.chance(0.7)) model.propose(leader, wish, slot, some(0.7));
+        }
+      model.tick(2);
+      // A crash keeps the leader's decisions secret.
+      if (random.chance(0.6)) model.crash(id);
+      else model.dismissAuxiliaries(id);
+      model.restart(id);
+    },
+    20,
+  );
 }
 
 t.test('Multi-Paxos and Cheap Paxos never fork, unless a leader runs further ahead than α', async (t) => {
