@@ -81,6 +81,16 @@ function withChanges(seed: number, options: Partial<PaxosOptions>, forgets = fal
   const random = new Random(seed);
   const model = new PaxosModel({ n: 3, slots: 6, ...options });
   const some = (share: number) => [0, 1, 2, 3, 4].filter(() => random.chance(share));
+  // Forks need quorums that barely meet.
+  const few = () =>
+    random.pick([
+      [0, 1],
+      [0, 1, 2],
+      [1, 2],
+      [0, 2],
+      [0, 3, 4],
+      [1, 3, 4],
+    ]);
   model.addSpare();
   model.addSpare();
   return explore(
@@ -88,13 +98,13 @@ function withChanges(seed: number, options: Partial<PaxosOptions>, forgets = fal
     random,
     5,
     (id, turn) => {
-      model.prepare(id, turn, some(0.7));
+      model.prepare(id, turn, few());
       model.tick(2);
       if (forgets) for (const each of some(0.5)) model.forgetPromise(each);
       for (const leader of some(0.8))
         for (let slot = 1; slot <= 6; slot++) {
           const wish = random.pick([`value ${turn} of ${leader}`, ...Object.keys(options.changes ?? {})]);
-          if (model.mayPropose(leader, slot) && random.chance(0.7)) model.propose(leader, wish, slot, some(0.7));
+          if (model.mayPropose(leader, slot) && random.chance(0.4)) model.propose(leader, wish, slot, few());
         }
       model.tick(2);
       // A crash keeps the leader's decisions secret.
@@ -108,7 +118,7 @@ function withChanges(seed: number, options: Partial<PaxosOptions>, forgets = fal
 
 t.test('Multi-Paxos and Cheap Paxos never fork, unless a leader runs further ahead than α', async (t) => {
   for (const options of [
-    { changes: { out: [2, 3, 4], back: [0, 1, 2] } },
+    { changes: { out: [2, 3, 4], left: [0], right: [1] } },
     { auxiliaries: [2], changes: { 'drop 0': [1, 2], 'drop 1': [0, 2], both: [0, 1, 2] } },
   ]) {
     holds(t, (seed) => withChanges(seed, options));

@@ -34,7 +34,7 @@ t.test(
     git -C "$clone" reset --quiet
     (cd "$0" && git ls-files -z --cached --others --exclude-standard | tar -c --null --ignore-failed-read -T - node_modules) |
       tar -x --touch --no-same-owner --no-same-permissions -C "$clone"
-    "$1" "$clone/setup.mjs" --build-only
+    "$1" "$clone/tools/setup.mjs" --build-only
     "$1" "$clone/deploy/release.mjs" second`;
     const second = await run('sh', '-ec', script, projectPath('.'), process.execPath);
     t.equal(read(second, 'SHA256SUMS'), read(release, 'SHA256SUMS'), 'every file');
