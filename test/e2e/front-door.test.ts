@@ -1,10 +1,10 @@
 // Outages in front of the nodes and behind them, and a node that cannot start.
-// Suite: long, 45 s.
+// Suite: long, 70 s.
 
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { createServer, type IncomingMessage, type RequestOptions, request, type ServerResponse } from 'node:http';
-import type { AddressInfo } from 'node:net';
+import { type AddressInfo, connect } from 'node:net';
 import { join } from 'node:path';
 import t from 'tap';
 import { eventually } from '../support/eventually.ts';
@@ -62,9 +62,10 @@ const post = (body: string) =>
     body,
   }).then((answer) => answer.text());
 
+const probe = (timeout: string) =>
+  net.synod('node', 'probe', 'net/genesis.json', '--url', url, '--token-file', 'token', '--timeout', timeout);
+
 t.test('a working probe is no evidence of users, and each broken proxy fails it', { timeout: 0 }, async (t) => {
-  const probe = (timeout: string) =>
-    net.synod('node', 'probe', 'net/genesis.json', '--url', url, '--token-file', 'token', '--timeout', timeout);
   await eventually('the probe passes', async () => (await probe('30s')).code === 0);
   t.match(await says(/"healthy":true,"level"/), { words: /the nodes pass their own trials, but no user/ });
   const cached = await post('synod-v1:noop\0\0\0');
@@ -75,6 +76,16 @@ t.test('a working probe is no evidence of users, and each broken proxy fails it'
     [/no answer in time/, () => {}],
     [/answers 504/, onPost((_, answer) => answer.writeHead(504).end())],
     [/proof-invalid/, onPost((_, answer) => answer.end('{"status":"committed"}'))],
+    [/token-/, forwarding({ headers: { authorization: 'Bearer synod_other' } })],
+    [/answers 502/, (_, answer) => answer.writeHead(502).end()],
+    [/answers 429/, onPost((_, answer) => answer.writeHead(429).end())],
+    [/answers 413/, onPost((_, answer) => answer.writeHead(413).end())],
+    [/answers 405/, onPost(forwarding({ method: 'PUT' }))],
+    [/answers 4/, onPost(forwarding({ headers: { authorization, 'content-type': 'application/json' } }))],
+    [/^synod: /, (_, answer) => answer.destroy()],
+    [/^synod: /, (_, answer) => answer.writeHead(302, { location: '/login' }).end()],
+    [/^synod: /, onPost((_, answer) => answer.writeHead(202).end('{"status":"accepted"}'))],
+    [/^synod: /, onPost((_, answer) => answer.write(cached.slice(0, 99), () => answer.destroy()))],
     [/an old one/, onPost((_, answer) => answer.end(cached))],
   ];
   for (const [stderr, fault] of faults) {
@@ -100,6 +111,51 @@ t.test('users whose proxy drops their token, and a timer that throws, are amber'
   proxy = forwarding();
   await ok('ledger send {"later":true} --key net/client.key --network net/node-1');
   t.match(await says(/timer-threw/), { level: 'warning' });
+});
+
+t.test('harmless events page nobody, and a frozen quorum does', { timeout: 0 }, async (t) => {
+  const ask =
+    (path: string, init: RequestInit = { headers: { authorization } }) =>
+    () =>
+      Promise.all(
+        Array.from({ length: 5 }, () => fetch(net.api('node-0') + path, init).then((answer) => answer.text())),
+      );
+  const junk = (port: number) => () => once(connect(port, '127.0.0.1').end('\0junk\r\n\r\n').resume(), 'close');
+  const posting = (type: string, body: string) =>
+    ask('/v1/transactions', { method: 'POST', headers: { authorization, 'content-type': type }, body });
+  const events = {
+    'no token': ask('/v1/status', {}),
+    'a wrong token': ask('/v1/status', { headers: { authorization: 'Bearer synod_other' } }),
+    'a scanner': ask('/wp-login.php', {}),
+    "a stranger's submission": ask('/v1/transactions', { method: 'POST', body: 'a' }),
+    'a missing role': ask('/metrics'),
+    'a future block': ask('/v1/blocks/999999'),
+    'a wrong height': ask('/v1/blocks/first'),
+    'an unknown parameter': ask('/v1/blocks/1?colour=red'),
+    'a wrong method': ask('/v1/status', { method: 'DELETE', headers: { authorization } }),
+    'broken JSON': posting('application/json', '{'),
+    'a wrong type': posting('image/png', 'a'),
+    'an unsigned payment': posting('application/octet-stream', 'pay'),
+    'junk at the API': junk(net.config('node-0').http.port),
+    "junk at the peers' port": junk(net.config('node-0').listen.port),
+    'a new token': () => ok('node token create other net/node-0 --role read'),
+    'a revoked token': () => ok('node token revoke other net/node-0'),
+    'a backup': () => ok('backup net/node-1 --out backup --with-log'),
+    'an export': () => ok('audit export --network net/node-1 --out net.chain'),
+    'a stop': () => net.stop('node-2'),
+    'a start': () => net.start('node-2', '--app', join(net.dir, 'ledger.mjs')),
+  };
+  for (const [name, event] of Object.entries(events)) {
+    await event();
+    t.not((await says(/"level"/)).level, 'stopped', name);
+  }
+  await net.inEpoch(0, ['node-2']);
+  t.match(await probe('60s'), { code: 0 });
+  for (const name of ['node-1', 'node-2']) net.nodes.get(name)!.child.kill('SIGSTOP');
+  t.match(await probe('2s'), { code: 1 });
+  t.notMatch((await says(/"level":"stopped"/)).words, /users are served/);
+  for (const name of ['node-1', 'node-2']) net.nodes.get(name)!.child.kill('SIGCONT');
+  await net.inEpoch(0, ['node-1', 'node-2']);
 });
 
 t.test('`why` quotes a wrong passphrase, and two keys may have two passphrases', { timeout: 0 }, async (t) => {

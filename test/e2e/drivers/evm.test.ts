@@ -232,6 +232,9 @@ t.test('an EVM network in production', needs('geth'), async (t) => {
   for (const name of MEMBERS) net.up(name);
   await net.agree();
   await net.hasHead('node-1', 'a block');
+  await eventually('the debt has a series', async () =>
+    /^synod_app_debt_seconds 0$/m.test(await (await fetch(`${net.api('node-1')}/metrics`)).text()),
+  );
   const first = await net.block('node-1', '0x0');
   t.match(
     [first.extraData, Number(first.gasLimit)],
