@@ -106,7 +106,10 @@ export class LedgerNet extends EpochNet {
   #attach(name: string): void {
     const config = this.config(name);
     const more = { appSocket: this.path(`${name}.sock`), reading: 'open', recorderMiB: 0 };
-    const http = { ...config.http, roles: { read: { access: 'open' }, submit: { access: 'open' } } };
+    const http = {
+      ...config.http,
+      roles: { read: { access: 'open' }, submit: { access: 'open' }, metrics: { access: 'open' } },
+    };
     writeFileSync(this.path('net', name, 'config.json'), JSON.stringify({ ...config, ...more, http }));
   }
 
