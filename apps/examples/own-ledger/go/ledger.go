@@ -1,7 +1,7 @@
 // A ledger that synod orders. docs/learn/own-ledger.md explains it.
 package main
 
-//go:generate go tool oapi-codegen -package api -generate types,client -o api/client.go ../../../docs/reference/openapi.json
+//go:generate go tool oapi-codegen -package api -generate types,client -o api/client.go ../../../../docs/reference/openapi.json
 
 import (
 	"bufio"

@@ -26,7 +26,7 @@
           <execution>
             <goals><goal>generate</goal></goals>
             <configuration>
-              <inputSpec>${project.basedir}/../../../docs/reference/openapi.json</inputSpec>
+              <inputSpec>${project.basedir}/../../../../docs/reference/openapi.json</inputSpec>
               <generatorName>java</generatorName>
               <generateApiTests>false</generateApiTests>
               <generateModelTests>false</generateModelTests>
