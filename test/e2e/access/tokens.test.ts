@@ -171,7 +171,7 @@ t.test('[AUTH-5] a stranger gets only heads and epoch proofs from the client API
     'query-epochs': [{ from: 1 }, 'epochs', 'epochs'],
     'query-checkpoint': [{}, 'checkpoint-here', 'read-refused'],
     'query-state': [{ height: 1, chunk: 0 }, 'state-here', 'read-refused'],
-    'query-app': [{ what: 'overview', height: 1, part: 0 }, 'app-here', 'read-refused'],
+    'query-app': [{ what: 'snapshot', height: 1, part: 0 }, 'app-here', 'read-refused'],
     'follow-app': [{ from: 1, count: 1 }, 'app-statement', 'read-refused'],
     'query-proof': [
       { path: Buffer.from('count'), data: new Uint8Array(), height: 0, challenge: null },

@@ -105,7 +105,7 @@ t.test('the network knows which code it runs', async (t) => {
     rmSync(path('switch.json'), { force: true });
     // The plan needs a report of each member, which may be late.
     const { stderr } = await eventually('the change is written', async () => {
-      const run = await net.synod('app', ...args, ...where, '--out', 'switch.json');
+      const run = await net.synod('change', 'app', ...args, ...where, '--out', 'switch.json');
       return run.code === 0 && run;
     });
     const control = signed(readControlFile(path('switch.json')).payload);

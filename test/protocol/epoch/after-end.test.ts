@@ -106,12 +106,12 @@ class Files {
   }
 
   async audit(...args: string[]) {
-    const run = await synod(['audit', ...args, '--network', this.path('genesis.json'), '--json']);
+    const run = await synod(['audit', 'forks', ...args, '--network', this.path('genesis.json'), '--json']);
     return { ...run, json: JSON.parse(run.stdout === '' ? 'null' : run.stdout) };
   }
 
   printed(...args: string[]) {
-    return synod(['audit', ...args, '--network', this.path('genesis.json')]);
+    return synod(['audit', 'forks', ...args, '--network', this.path('genesis.json')]);
   }
 }
 
