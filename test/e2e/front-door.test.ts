@@ -1,5 +1,5 @@
 // Outages in front of the nodes and behind them, and a node that cannot start.
-// Suite: long, 70 s.
+// Suite: long, split, 50 s.
 
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -10,6 +10,7 @@ import t from 'tap';
 import { eventually } from '../support/eventually.ts';
 import { EpochNet } from '../support/hosts/epoch-net.ts';
 import { shortFolder } from '../support/ledgers/programs.ts';
+import { runsIn } from '../support/suite.ts';
 import { testdir } from '../support/testdir.ts';
 
 t.setTimeout(0);
@@ -113,50 +114,51 @@ t.test('users whose proxy drops their token, and a timer that throws, are amber'
   t.match(await says(/timer-threw/), { level: 'warning' });
 });
 
-t.test('harmless events page nobody, and a frozen quorum does', { timeout: 0 }, async (t) => {
-  const ask =
-    (path: string, init: RequestInit = { headers: { authorization } }) =>
-    () =>
-      Promise.all(
-        Array.from({ length: 5 }, () => fetch(net.api('node-0') + path, init).then((answer) => answer.text())),
-      );
-  const junk = (port: number) => () => once(connect(port, '127.0.0.1').end('\0junk\r\n\r\n').resume(), 'close');
-  const posting = (type: string, body: string) =>
-    ask('/v1/transactions', { method: 'POST', headers: { authorization, 'content-type': type }, body });
-  const events = {
-    'no token': ask('/v1/status', {}),
-    'a wrong token': ask('/v1/status', { headers: { authorization: 'Bearer synod_other' } }),
-    'a scanner': ask('/wp-login.php', {}),
-    "a stranger's submission": ask('/v1/transactions', { method: 'POST', body: 'a' }),
-    'a missing role': ask('/metrics'),
-    'a future block': ask('/v1/blocks/999999'),
-    'a wrong height': ask('/v1/blocks/first'),
-    'an unknown parameter': ask('/v1/blocks/1?colour=red'),
-    'a wrong method': ask('/v1/status', { method: 'DELETE', headers: { authorization } }),
-    'broken JSON': posting('application/json', '{'),
-    'a wrong type': posting('image/png', 'a'),
-    'an unsigned payment': posting('application/octet-stream', 'pay'),
-    'junk at the API': junk(net.config('node-0').http.port),
-    "junk at the peers' port": junk(net.config('node-0').listen.port),
-    'a new token': () => ok('node token create other net/node-0 --role read'),
-    'a revoked token': () => ok('node token revoke other net/node-0'),
-    'a backup': () => ok('backup net/node-1 --out backup --with-log'),
-    'an export': () => ok('audit export --network net/node-1 --out net.chain'),
-    'a stop': () => net.stop('node-2'),
-    'a start': () => net.start('node-2', '--app', join(net.dir, 'ledger.mjs')),
-  };
-  for (const [name, event] of Object.entries(events)) {
-    await event();
-    t.not((await says(/"level"/)).level, 'stopped', name);
-  }
-  await net.inEpoch(0, ['node-2']);
-  t.match(await probe('60s'), { code: 0 });
-  for (const name of ['node-1', 'node-2']) net.nodes.get(name)!.child.kill('SIGSTOP');
-  t.match(await probe('2s'), { code: 1 });
-  t.notMatch((await says(/"level":"stopped"/)).words, /users are served/);
-  for (const name of ['node-1', 'node-2']) net.nodes.get(name)!.child.kill('SIGCONT');
-  await net.inEpoch(0, ['node-1', 'node-2']);
-});
+if (runsIn('release'))
+  t.test('harmless events page nobody, and a frozen quorum does', { timeout: 0 }, async (t) => {
+    const ask =
+      (path: string, init: RequestInit = { headers: { authorization } }) =>
+      () =>
+        Promise.all(
+          Array.from({ length: 5 }, () => fetch(net.api('node-0') + path, init).then((answer) => answer.text())),
+        );
+    const junk = (port: number) => () => once(connect(port, '127.0.0.1').end('\0junk\r\n\r\n').resume(), 'close');
+    const posting = (type: string, body: string) =>
+      ask('/v1/transactions', { method: 'POST', headers: { authorization, 'content-type': type }, body });
+    const events = {
+      'no token': ask('/v1/status', {}),
+      'a wrong token': ask('/v1/status', { headers: { authorization: 'Bearer synod_other' } }),
+      'a scanner': ask('/wp-login.php', {}),
+      "a stranger's submission": ask('/v1/transactions', { method: 'POST', body: 'a' }),
+      'a missing role': ask('/metrics'),
+      'a future block': ask('/v1/blocks/999999'),
+      'a wrong height': ask('/v1/blocks/first'),
+      'an unknown parameter': ask('/v1/blocks/1?colour=red'),
+      'a wrong method': ask('/v1/status', { method: 'DELETE', headers: { authorization } }),
+      'broken JSON': posting('application/json', '{'),
+      'a wrong type': posting('image/png', 'a'),
+      'an unsigned payment': posting('application/octet-stream', 'pay'),
+      'junk at the API': junk(net.config('node-0').http.port),
+      "junk at the peers' port": junk(net.config('node-0').listen.port),
+      'a new token': () => ok('node token create other net/node-0 --role read'),
+      'a revoked token': () => ok('node token revoke other net/node-0'),
+      'a backup': () => ok('backup net/node-1 --out backup --with-log'),
+      'an export': () => ok('audit export --network net/node-1 --out net.chain'),
+      'a stop': () => net.stop('node-2'),
+      'a start': () => net.start('node-2', '--app', join(net.dir, 'ledger.mjs')),
+    };
+    for (const [name, event] of Object.entries(events)) {
+      await event();
+      t.not((await says(/"level"/)).level, 'stopped', name);
+    }
+    await net.inEpoch(0, ['node-2']);
+    t.match(await probe('60s'), { code: 0 });
+    for (const name of ['node-1', 'node-2']) net.nodes.get(name)!.child.kill('SIGSTOP');
+    t.match(await probe('2s'), { code: 1 });
+    t.notMatch((await says(/"level":"stopped"/)).words, /users are served/);
+    for (const name of ['node-1', 'node-2']) net.nodes.get(name)!.child.kill('SIGCONT');
+    await net.inEpoch(0, ['node-1', 'node-2']);
+  });
 
 t.test('`why` quotes a wrong passphrase, and two keys may have two passphrases', { timeout: 0 }, async (t) => {
   await net.stop('node-2');
