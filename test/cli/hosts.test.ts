@@ -174,6 +174,6 @@ t.test('a start before the mount creates nothing, and may be repeated', async (t
   t.match(await synod(['start', node]), { code: 1, stderr: /guard-missing/ }, 'the data is missing');
   t.match(await synod(['start', at('data')]), { code: 1, stderr: /config-unreadable/ }, 'the whole node is missing');
   const serve = ['app', 'serve', at('data/main.js'), '--state', at('data/state'), '--socket', 'socket'];
-  t.match(await synod(serve), { code: 1, stderr: /app-missing/ }, 'the application is missing');
+  t.match(await synod(serve, { cwd: node }), { code: 1, stderr: /app-missing/ }, 'the application is missing');
   t.strictSame(fs.readdirSync(at('data')), []);
 });
