@@ -57,12 +57,12 @@ t.test('GEN-2: the same seed gives the same run, in this process and in another 
   }
 });
 
-t.test('nothing in lab/sim/ depends on the machine', async (t) => {
-  const folder = projectPath('lab/sim/');
+t.test('no simulation depends on the machine', async (t) => {
+  const folder = projectPath('lab/');
   const asks =
     /\bDate\b|Math\.random\(|\bperformance\b|\bprocess\.\w|\bset(Timeout|Immediate|Interval)\b|randomBytes|node:(os|fs|net|child_process)/;
   for (const file of readdirSync(folder, { recursive: true, encoding: 'utf8' }).filter((path) =>
-    path.endsWith('.ts'),
+    /^(sim\/(?!cli\/)|course\/play\/).*\.ts$/.test(path),
   )) {
     const lines = readFileSync(join(folder, file), 'utf8')
       .split('\n')

@@ -186,6 +186,7 @@ async function theSwitch(t: Test, net: EvmNet): Promise<void> {
   ] as const) {
     writeFileSync(net.path('settings.json'), JSON.stringify({ ...next, ...slip }));
     const args = [
+      'change',
       'app',
       'switch',
       version,

@@ -48,7 +48,7 @@ t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new on
   await order();
 
   step(t, 'an operator replaces the key of their own replica');
-  // The replica's own operator signs alone, which is refused in the first blocks of an epoch.
+  // The replica's own operator signs alone. The first such change passes at once, and a second one must wait.
   const own = ['--key', 'net/node-2/new.key'];
   const alone = await change(
     'node-2',
@@ -56,12 +56,12 @@ t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new on
     ['change', 'member', 'rotate', 'node-2', ...own],
     [...own, '--at', '1'],
   );
-  const soon = await synod('change', 'submit', alone, ...GENESIS, '--replica', api('node-2'));
-  t.equal(soon.code, 1, 'too soon');
-  t.match(soon.stderr, /control-refused/);
-  while ((await answerOf('node-2')).height < 8) await order();
   t.match((await submit('node-2', alone)).stdout, /^epoch 1 began at height \d+: /);
   await inEpoch(1, four);
+  const again = await change('node-2', [operatorOf(2)], ['change', 'member', 'address', 'node-2', 'none']);
+  const soon = await synod('change', 'submit', again, ...GENESIS, '--replica', api('node-2'));
+  t.equal(soon.code, 1, 'too soon');
+  t.match(soon.stderr, /control-refused/);
   // The old key is destroyed, and the config still names it.
   await net.kill(['node-2']);
   rmSync(join(dir, 'net/node-2/replica.key'));
