@@ -8,6 +8,7 @@ import t from 'tap';
 import { freePortRange } from '../../cli/shared/ports.ts';
 import { patchedBuild } from '../support/hosts/builds.ts';
 import { EpochNet } from '../support/hosts/epoch-net.ts';
+import { shortFolder } from '../support/ledgers/programs.ts';
 import { synod } from '../support/program.ts';
 import { runsIn } from '../support/suite.ts';
 import { testdir } from '../support/testdir.ts';
@@ -69,7 +70,11 @@ const PLANTED: Record<string, readonly [file: string, from: RegExp, to: string, 
 
 if (runsIn('release'))
   t.test('a planted change of each format is noticed', async (t) => {
-    const root = unpack(releases()[0]!, testdir(t));
+    // Inside the project, the ledger would import the unchanged kit.
+    const root = unpack(
+      releases()[0]!,
+      shortFolder(t, () => {}),
+    );
     const net = new EpochNet(t, join(root, 'pbft'));
     await settle(net);
     for (const [at, [name, [file, from, to, line]]] of Object.entries(PLANTED).entries()) {
