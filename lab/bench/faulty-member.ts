@@ -47,7 +47,7 @@ export interface MemberTask {
 }
 
 const TICK_MS = 10;
-/** What the attacker offers to each replica in a tick, at most. */
+/** The load that the attacker offers to each replica in a tick, at most. */
 const TICK_FRAMES_MAX = 200;
 const TICK_BYTES_MAX = 256 << 10;
 

@@ -1,4 +1,4 @@
-// What the first replay of a segment (load.ts) keeps: the time of each step, and bounded samples of views, blocks,
+// The first replay of a segment (load.ts) keeps this: the time of each step, and bounded samples of views, blocks,
 // times to commit and troubles for the time axis. A trouble is a time in which the replica's own diagnosis named a
 // cause.
 //

@@ -14,7 +14,7 @@ import type { Run } from '../play/play.ts';
 import * as stories from '../play/stories.ts';
 
 interface Question<Choice, Result> {
-  /** What each choice plays, by its label. */
+  /** The story or the acts of each choice, by its label. */
   readonly choices: Readonly<Record<string, Choice>>;
   isSolved(result: Result): boolean;
   readonly right: string;
