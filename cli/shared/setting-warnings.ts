@@ -43,7 +43,7 @@ const ranges: Record<keyof Parameters, Range> = {
   // A lease is never longer than viewTimeoutMs.
   leaseMs: {},
   retainBlocksMin: { max: [100_000, 'no operator can prune these blocks, even if its disk is full'] },
-  clientPoolPercent: {
+  clientMempoolPercent: {
     min: [5, 'a busy client is refused while the mempool is almost empty'],
     max: [75, 'one client can crowd all others out of the mempool'],
   },

@@ -47,7 +47,7 @@ export interface Parameters {
   /** Decided blocks that every replica keeps at least, whatever its config says. */
   readonly retainBlocksMin: number;
   /** How much of the mempool one client may fill (REQ-4). */
-  readonly clientPoolPercent: number;
+  readonly clientMempoolPercent: number;
   /** U: the uplink that every honest member has at least, in Mbit/s. */
   readonly uplinkMbit: number;
 }
@@ -99,7 +99,7 @@ const parametersSchema = z.strictObject({
   heartbeatMs: integer(10, 60_000).default(100),
   leaseMs: integer(0, 600_000).default(0),
   retainBlocksMin: integer(0, 1_000_000_000).default(0),
-  clientPoolPercent: integer(1, 100).default(50),
+  clientMempoolPercent: integer(1, 100).default(50),
   uplinkMbit: integer(1, 100_000).default(5),
 });
 

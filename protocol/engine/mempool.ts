@@ -224,7 +224,7 @@ export class Mempool {
       used.bundles >= mempoolBundlesMax * part || used.cost + cost > mempoolCostMax * part;
     if (exceeds(this, 1)) return 'mempool-full';
     // [REQ-4] A client that floods the mempool must leave room for the others.
-    const share = parameters.clientPoolPercent / 100;
+    const share = parameters.clientMempoolPercent / 100;
     // [LINK-40] Early bundles may never be ordered.
     // They must leave room for all others, and for the bundle that closes their gap.
     if (isEarly && (exceeds(this, earlyShare) || exceeds(client, share * earlyShare))) return 'sequence-gap';

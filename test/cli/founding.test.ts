@@ -161,7 +161,7 @@ t.test('a party is warned of harmful parameters, and of a shared address', async
     viewTimeoutMs: [50, 600_000],
     heartbeatMs: [10, 60_000],
     retainBlocksMin: [1_000_000_000],
-    clientPoolPercent: [1, 100],
+    clientMempoolPercent: [1, 100],
     uplinkMbit: [1, 1_000],
   };
   for (const [name, values] of Object.entries(harmful))

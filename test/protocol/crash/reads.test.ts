@@ -616,7 +616,7 @@ t.test('WIRE-32: only Multi-Paxos has a lease parameter, and it is off by defaul
   }
   const first = genesisEpoch(native.sha256, genesis);
   const { hash: _, ...fields } = { ...first, epoch: asEpoch(1), start: { ...first.start, height: asHeight(3) } };
-  for (const more of [{}, { leaseMs: 400 }, { retainBlocksMin: 5 }, { leaseMs: 400, clientPoolPercent: 60 }]) {
+  for (const more of [{}, { leaseMs: 400 }, { retainBlocksMin: 5 }, { leaseMs: 400, clientMempoolPercent: 60 }]) {
     const document = epochDocument(native.sha256, { ...fields, parameters: { ...parameters, ...more } });
     t.same(decodeEpoch(native.sha256, encodeEpoch(document)), document);
   }

@@ -123,7 +123,7 @@ t.test('REQ-4: bounded in all and per client, in bundles and in bytes', async (t
   t.equal(taken, limits.mempoolBundlesMax, 'one that floods leaves half of it to the others');
   t.equal(many.mempool.bundles, limits.mempoolBundlesMax);
 
-  const narrow = world({ clientPoolPercent: 25 });
+  const narrow = world({ clientMempoolPercent: 25 });
   let some = 0;
   for (let session = 1; some === (session - 1) * 4000; session++)
     for (let sequence = 1; sequence <= 4000; sequence++)
@@ -180,7 +180,7 @@ t.test('REQ-4: bounded in all and per client, in bundles and in bytes', async (t
 });
 
 t.test('REQ-4: a bundle that is larger than its client’s share is taken alone, and not refused for ever', async (t) => {
-  const { admit } = world({ clientPoolPercent: 1, bundleBytesMax: 524_288, bundleTransactionsMax: 4096 });
+  const { admit } = world({ clientMempoolPercent: 1, bundleBytesMax: 524_288, bundleTransactionsMax: 4096 });
   const large = (sequence: number) => bundle(1, { sequence, bytes: 100, transactions: 4096 });
   t.strictSame([admit(large(1)), admit(large(2))], ['pooled', 'client-quota']);
 });
@@ -260,7 +260,7 @@ t.test('REQ-4, SES-1, SES-2: picked bundles are valid in the block they are pick
 
 t.test('LINK-2: a forwarded bundle counts for its source, and for its client’s share', async (t) => {
   const { admit, mempool, state } = world({
-    clientPoolPercent: 1,
+    clientMempoolPercent: 1,
     bundleBytesMax: 524_288,
     bundleTransactionsMax: 4096,
   });

@@ -94,7 +94,7 @@ export const parameters: Parameters = {
   heartbeatMs: 100,
   leaseMs: 0,
   retainBlocksMin: 0,
-  clientPoolPercent: 50,
+  clientMempoolPercent: 50,
   uplinkMbit: 5,
 };
 
