@@ -210,3 +210,28 @@ t.test('a kill and a rolling upgrade are two incidents', async (t) => {
     ['a,b,c,d 99', 'b 900'],
   );
 });
+
+t.test('a trouble that still lasts is not told as the end of a past one', async (t) => {
+  const toldAt = (second: number) => {
+    const absence = (name: string, from: number, to: number, code = 'member-away') => ({
+      began: START + 1_000 * from,
+      ended: START + 1_000 * to,
+      level: 'warning' as const,
+      code,
+      who: [name],
+      words: `${name}: ${code}`,
+      service: 'served' as const,
+      waitedMs: 0,
+      unserved: 0,
+    });
+    const incidents = [absence('d', 0, 10), absence('a', 20, 24, 'primary-silent'), absence('a', 24, 50)];
+    const at = START + 1_000 * second;
+    const told = tellIncidents(new Map([...'bc'].map((by) => [by, { at, incidents }])), 2, at);
+    return told.incidents.map(({ who, words, isOpen }) => [`${who}`, words, isOpen]);
+  };
+  t.strictSame(toldAt(50), [
+    ['a', 'a: member-away', true],
+    ['d', 'd: member-away', false],
+  ]);
+  t.strictSame(toldAt(60), [['d,a', 'd: member-away; then a: primary-silent', false]], 'afterwards it is one event');
+});

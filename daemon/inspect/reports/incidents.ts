@@ -18,6 +18,8 @@
 // shown as a claim, with the names of its sources.
 //
 // One event, such as a rolling upgrade, has many causes in a row. So brief warnings within a minute are told as one.
+// A trouble that still lasts is named after its own cause, and takes in only warnings about the same members.
+// Otherwise a member that is down now would hide behind one that is back.
 //
 // Example: of four members, three report an outage with waits of 20 s, 21 s and 900 s. The confirmed incident shows 21
 // s.
@@ -270,7 +272,7 @@ export function tellIncidents(lists: ReadonlyMap<string, IncidentList>, oneHones
 type ToldIncident = z.output<typeof told>;
 
 const isClaim = ({ accordingTo }: ToldIncident): number => Number(accordingTo.length > 0);
-const isBrief = (each: KeptIncident): boolean => each.level === 'warning' && lengthOf(each) <= BRIEF_MS;
+const isBrief = (each: ToldIncident): boolean => each.level === 'warning' && !each.isOpen && lengthOf(each) <= BRIEF_MS;
 
 /** Joins each brief warning to the warning beside it. A claim changes nothing about a confirmed incident. */
 function asEvents(incidents: readonly ToldIncident[]): ToldIncident[] {
@@ -278,10 +280,12 @@ function asEvents(incidents: readonly ToldIncident[]): ToldIncident[] {
   const rank = (each: ToldIncident) => 2 * isClaim(each) + Number(isBrief(each));
   for (const part of incidents.toSorted((a, b) => rank(a) - rank(b) || a.began - b.began)) {
     const isNear = (time: number) => part.began - QUIET_MS <= time && time <= part.ended + QUIET_MS;
-    const fits = ({ began, ended, level, who, accordingTo }: ToldIncident) => {
+    const fits = ({ began, ended, level, who, isOpen, accordingTo }: ToldIncident) => {
       if (accordingTo.length > 0 && `${accordingTo}` !== `${part.accordingTo}`) return false;
+      const namesNoOther = part.who.every((name) => who.includes(name));
+      if (isOpen && !namesNoOther) return false;
       const isWithin = began - QUIET_MS <= part.began && part.ended <= ended + QUIET_MS;
-      const isRetold = isClaim(part) && part.level === 'warning' && part.who.every((name) => who.includes(name));
+      const isRetold = isClaim(part) && part.level === 'warning' && namesNoOther;
       return (isWithin && isRetold) || (level === 'warning' && isBrief(part) && (isNear(began) || isNear(ended)));
     };
     const event = events.find(fits);
