@@ -28,7 +28,7 @@ export const clientErrors = {
     'read-refused':
       'reading is closed to this key; use a key with a grant, or ask the operators to add the key to `clients` in their config files; a source may need its `publicKey`',
     'not-granted':
-      "the chain is closed, and this client key has no grant, or one that has ended by the chain's time, which can be ahead of the clocks; ask an issuer to run `synod grant add`",
+      "the chain is permissioned, and this client key has no grant, or one that has ended by the chain's time, which can be ahead of the clocks; ask an issuer to run `synod grant add`",
   },
   'fix-config': {
     'genesis-invalid': 'the genesis document is not valid',

@@ -212,7 +212,7 @@ async function list(options: SubmitOptions & { readonly json?: true }): Promise<
   if (options.json === true) return writeLine(JSON.stringify(newest));
   const { epoch, height, issuers, time = Date.now() } = newest;
   const aheadMs = time - Date.now();
-  await writeLine(`epoch ${epoch}, height ${height}: the chain is ${issuers.length === 0 ? 'open' : 'closed'}`);
+  await writeLine(`epoch ${epoch}, height ${height}: the chain is ${issuers.length === 0 ? 'open' : 'permissioned'}`);
   if (aheadMs > askMs) await writeLine(`its time is ${age(aheadMs)} ahead of this clock, and grants end by that time`);
   const told = genesis === null ? [] : await askEpochs(endpoints, genesis);
   for (const { name, isSuspended } of told.flatMap((each) => each?.documents[epoch] ?? [])[0]?.members ?? [])

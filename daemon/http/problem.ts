@@ -56,7 +56,7 @@ export const problems = {
   ],
   'not-granted': [
     403,
-    "the chain is closed, and the client key of this request has no grant, or one that has ended by the chain's time, which can be ahead of the clocks; ask an issuer to run `synod grant add`",
+    "the chain is permissioned, and the client key of this request has no grant, or one that has ended by the chain's time, which can be ahead of the clocks; ask an issuer to run `synod grant add`",
   ],
   'grant-refused': [
     422,

@@ -250,7 +250,7 @@ export const status = z.object({
   chain: z.object({
     name: text,
     chainId,
-    access: z.enum(['open', 'closed']).describe('On a permissioned chain, only granted clients may write.'),
+    access: z.enum(['open', 'permissioned']).describe('On a permissioned chain, only granted clients may write.'),
     protocol: text,
     members: z.array(member),
   }),

@@ -57,7 +57,7 @@ export function statusForm(replica: ReplicaPort, node: NodeInfo, report: Report)
       name: genesis.name,
       chainId: toHex(genesis.chainId),
       protocol: document.protocol,
-      access: replica.document.issuers === undefined ? ('open' as const) : ('closed' as const),
+      access: replica.document.issuers === undefined ? ('open' as const) : ('permissioned' as const),
       members: document.members.map(({ id, name, publicKey }) => ({ replica: id, name, publicKey: toHex(publicKey) })),
     },
     rules: node.rules?.(epoch),

@@ -49,7 +49,7 @@ t.test("[AUTH-12] the main commands work in a node's folder, without the folders
   await ok(/ {2}0 {2}hello\n/, 'follow', '--from', 'oldest', '--to', '2');
   await ok(/^node-0 +0 +node-0 .*\nnode-1 .*\nnode-2 .*\nnode-3 /m, 'status');
   await ok(/decided/, 'why', '1');
-  await ok(/the chain is closed.* node-1-shop /s, 'grant', 'list');
+  await ok(/the chain is permissioned.* node-1-shop /s, 'grant', 'list');
   await ok(/^no changes/, 'change', 'list');
   await ok(/^no evidence against anybody, says node-0/, 'audit', 'evidence');
   t.match((await run('change', 'param', 'set', 'window=5', '--plan')).stdout, /window: \d+ now, 5 then/);

@@ -106,7 +106,7 @@ export const networkOverviewSchema = z.object({
   source: z
     .object({ kind: z.enum(['replica', 'console']), name: text })
     .describe('The program that verified the signed reports of the members: a node, or `synod console`.'),
-  chain: z.object({ name: text, chainId: text, protocol: text, access: z.enum(['open', 'closed']) }),
+  chain: z.object({ name: text, chainId: text, protocol: text, access: z.enum(['open', 'permissioned']) }),
   level: z.enum(['well', 'warning', 'stopped']).describe('With a warning there is a cause, but no outage.'),
   headline: text.describe('The sentence of `synod why`.'),
   action: text.nullable(),

@@ -65,7 +65,7 @@ export function factsOf(known: Known) {
       name: genesis.name,
       chainId: toHex(genesis.chainId),
       protocol: document.protocol,
-      access: document.issuers ? 'closed' : 'open',
+      access: document.issuers ? 'permissioned' : 'open',
     } as const,
     quorum: quorumsOf(document).quorum,
     mayFail: margin.mayFail,

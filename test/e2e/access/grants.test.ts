@@ -41,7 +41,7 @@ t.test('GRANT-1 GRANT-6: grant, revoke offline, end a quarantine, and open the c
   const slow = { NODE_OPTIONS: '--import=data:text/javascript,Date.now=((now)=>()=>now()-7.2e6)(Date.now)' };
   const dead = `grant add net/client.key --key issuer.key --until ${new Date(Date.now() - 3.6e6).toISOString()}`;
   await says(dead, /ahead of this clock: nothing was submitted \[grant-ended\]/, undefined, slow);
-  await says('grant list', /closed\n.*\n.*share 7 +until 2999/);
+  await says('grant list', /permissioned\n.*\n.*share 7 +until 2999/);
   await says(
     'grant revoke net/client.key --key issuer.key --out r.json',
     /before any later file/,

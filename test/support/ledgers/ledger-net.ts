@@ -1,4 +1,4 @@
-// A network with a driver, as in production: founded by many hands, closed, and with a supervisor beside each node.
+// A network with a driver, as in production: founded by many hands, permissioned, and with a supervisor at each node.
 
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
