@@ -1,5 +1,5 @@
-// Checks of receipts, blocks, certificates, messages and evidence. Clients, auditors and the daemon all use this code,
-// and `synod/verify` exports it. It is portable and pure, and needs none of a core's state.
+// Checks of receipts, blocks, certificates, messages and evidence. Clients, auditors and the daemon all use this code.
+// It is portable and pure, and needs none of a core's state.
 //
 // The problem. Any single replica may lie, so a reader must be able to check what it is told. The only thing that it
 // trusts is the genesis document. Each link of the proof has its file:
@@ -19,39 +19,27 @@
 // caller must look at every result. docs/reference/wire.md lists the codes and their rules. Functions named `decode...`
 // and `parse...` check only the form, and prove nothing.
 
-export { mainMembers, type Trust } from '../base/modes.ts';
-export { type Seen, SeenSignatures, verifyOnce } from '../base/seen.ts';
+export { mainMembers } from '../base/modes.ts';
+export { type Seen, SeenSignatures } from '../base/seen.ts';
 export {
   type Change,
   type Control,
   type ControlBody,
-  type ControlFlaw,
   controlFlaw,
   controlSigningBytes,
   decodeControl,
-  decodeControlBody,
   encodeControl,
   encodeControlBody,
   isControl,
-  type Join,
   joinSigningBytes,
   recoveryIn,
 } from '../epoch/control.ts';
-export { type ControlVerdict, controlVerdict, isControlValid } from '../epoch/control-verdict.ts';
+export { controlVerdict, isControlValid } from '../epoch/control-verdict.ts';
+export { decodeEpoch, type EpochDocument, encodeEpoch, genesisEpoch, signaturesNeeded } from '../epoch/document.ts';
 export {
-  decodeEpoch,
-  type EpochDocument,
-  encodeEpoch,
-  genesisEpoch,
-  signaturesNeeded,
-} from '../epoch/document.ts';
-export {
-  type ControlCode,
-  type ControlRefusal,
   JOIN_INTERVALS_MAX,
   judgeControl,
   judgeRecovery,
-  nextEpoch,
   recoveryChanges,
   type Successor,
 } from '../epoch/successor.ts';
@@ -61,15 +49,12 @@ export {
   exportCheckpointNote,
   importCheckpointNote,
   memberVerifierKey,
-  type NoteProblem,
-  type NoteSigners,
 } from './checkpoint-note.ts';
 export type { Conflict, Offence } from './conflict.ts';
 export { EpochChain } from './epoch-chain.ts';
-export { decodeEpochProof, type EpochProof, encodeEpochProof, type SentEpochProof } from './epoch-proof.ts';
+export { decodeEpochProof, type EpochProof, encodeEpochProof } from './epoch-proof.ts';
 export {
   decodeEvidence,
-  type EvidenceContext,
   type EvidencePiece,
   encodeEvidence,
   evidenceAfterEnd,
@@ -80,7 +65,6 @@ export {
 } from './evidence.ts';
 export {
   firstSpan,
-  type SignerSet,
   type Span,
   type VerifyCode,
   type VerifyRefusal,
@@ -104,13 +88,9 @@ export {
 export {
   certificateForm,
   certificateOf,
-  type DecidedHeader,
-  genesisSigners,
   inclusionForm,
-  type ProvenRange,
   type ProvenTransaction,
   parseReceipt,
-  type ReceiptContext,
   type TransactionReceipt,
   transactionReceipt,
   verifyDecided,
