@@ -33,6 +33,11 @@ for (const release of releases()) {
   });
 }
 
+t.test('the record has the public methods, and no internal one', async (t) => {
+  t.ok(surface.sdk['.']!.includes('Client.head'));
+  t.notOk(surface.sdk['.']!.includes('Client.nodes'));
+});
+
 t.test('a planted change is found, and an addition is allowed', async (t) => {
   const breaks = (from: string, to: string) =>
     breaksOf(surface, JSON.parse(JSON.stringify(surface).replace(from, to))).length > 0;

@@ -20,12 +20,21 @@ const isProse = (key: string, value: unknown) =>
   ['description', 'summary', 'title'].includes(key) && typeof value === 'string';
 const schemaIn = (path: string) => JSON.parse(read(path), (key, value) => (isProse(key, value) ? undefined : value));
 
-/** Returns the names that a module exports, with its types and the methods of its classes. */
+/** True if the docstring of this method says `@internal`. */
+const isInternal = (owner: string, method: string): boolean =>
+  sources.some(
+    ({ text }) =>
+      text.includes(`export class ${owner} `) && new RegExp(`@internal.*\\s*\\*/\\s+(get )?${method}\\(`).test(text),
+  );
+
+/** Returns the names that a module exports, with its types and the public methods of its classes. */
 async function exportsOf(source: string): Promise<string[]> {
   const values = Object.entries<{ prototype?: object }>(await import(moduleUrl(source).href));
   const members = values.flatMap(([name, { prototype = {} }]) => [
     name,
-    ...Object.getOwnPropertyNames(prototype).map((each) => `${name}.${each}`),
+    ...Object.getOwnPropertyNames(prototype)
+      .filter((each) => each !== 'constructor' && !isInternal(name, each))
+      .map((each) => `${name}.${each}`),
   ]);
   return [...new Set([...members, ...typesOf(source)])];
 }
