@@ -34,7 +34,7 @@ class CatchesUpOnlyInQuiet extends Wrong {
   #proposedAt = 0;
 
   override arrive(...[from, signed]: Parameters<SimReplica['arrive']>): void {
-    if (signed.message.kind === 'pre-prepare') this.#proposedAt = this.world.timeline.now;
+    if (['pre-prepare', 'compact-block'].includes(signed.message.kind)) this.#proposedAt = this.world.timeline.now;
     super.arrive(from, signed);
   }
   protected override afterwards(ready: Ready): Ready {
