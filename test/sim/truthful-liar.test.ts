@@ -4,6 +4,7 @@
 import t from 'tap';
 import { type AnswerShape, reshapeIn, SHAPES } from '../../lab/sim/faults/truthful-liar.ts';
 import { Random } from '../../lab/sim/random.ts';
+import { simulate } from '../../lab/sim/run.ts';
 import { checkServed } from '../../lab/sim/trials/served.ts';
 import { SimClient } from '../../lab/sim/users/clients.ts';
 import { Cluster } from '../../lab/sim/world/cluster.ts';
@@ -73,4 +74,9 @@ t.test('blocks-are-served catches at the end: a log keeps only the last certific
   });
   t.teardown(plant());
   t.throws(() => catchUp(['padded']), { check: 'blocks-are-served', message: /node-3 keeps/ });
+});
+
+t.test("the liar's answer with a lone block is valid, so a chain that needs the member goes on", async (t) => {
+  const run = { seed: 3499385142, protocol: 'multi-paxos', n: null, ms: 30_000, realSignatures: null } as const;
+  t.equal(simulate(run).failure, null);
 });

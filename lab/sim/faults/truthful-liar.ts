@@ -65,7 +65,9 @@ function withTail(all: Blocks, count: number): Blocks {
   const segment = thinned(all.blocks.slice(0, SEGMENT_MAX), SEGMENT_MAX);
   const certificate = segment.at(-1)?.certificate;
   if (!certificate) return all;
-  const blocks = segment.splice(0, Math.max(1, Math.min(count, segment.length - 1))).map(bare);
+  // [WIRE-21] A tail needs a header, so a lone block keeps its certificate. Otherwise the answer would be invalid.
+  if (segment.length === 1) return { ...all, blocks: segment };
+  const blocks = segment.splice(0, Math.min(count, segment.length - 1)).map(bare);
   return { ...all, blocks, tail: { links: segment.map(({ block }) => block.headerBytes), certificate } };
 }
 
