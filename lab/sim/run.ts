@@ -251,11 +251,11 @@ class Simulation {
     };
     fillWhileQuiet(cluster, this.#keyOf);
     cluster.run(ms + this.#plan.troubleMs);
-    injector.heal();
+    const blockedMs = injector.heal();
     cluster.remark('the safety phase is over');
     this.#healedAt = cluster.now;
     watchWaits(cluster, this.#faulty);
-    cluster.run(STILL_BUSY_MS + (this.#options.protocol === 'cheap-paxos' ? MAINS_WELL_MS : 0));
+    cluster.run(STILL_BUSY_MS + (this.#options.protocol === 'cheap-paxos' ? blockedMs + MAINS_WELL_MS : 0));
     // A quarantine ends through client traffic, or else through no-ops (REC-13).
     if (this.#plan.endsQuietly) silence();
     const isReadmitted = (id: number) => !cluster.nodes[id]!.guard.quarantined;

@@ -256,3 +256,9 @@ if (runsIn('long'))
     const run = { seed: 772021, protocol: 'cheap-paxos', n: null, ms: 8_000, realSignatures: null } as const;
     t.equal(simulate(run).failure, null);
   });
+
+if (runsIn('long'))
+  t.test('[CHP-2] a main fails for ever only after delayed messages have stopped blocking the links', async (t) => {
+    const run = { seed: 11536921, protocol: 'cheap-paxos', n: null, ms: 8_000, realSignatures: null } as const;
+    t.equal(simulate(run).failure, null);
+  });

@@ -61,6 +61,7 @@ export class Injector {
   readonly #unheard = new Set<ForgettingFault>();
   readonly #memories: Memories;
   #conspiracy: Conspiracy | null = null;
+  #blockedMs = 0;
 
   constructor(cluster: Cluster, { faults, f, seed, noticeMs, changes, issuers }: InjectorOptions) {
     this.#issuers = issuers;
@@ -75,15 +76,24 @@ export class Injector {
     this.#twinRandom = new Random(seedOf(seed, STREAM.twins));
     const liars = faults.flatMap((fault) => (fault.kind === 'liar' ? [fault.node] : []));
     if (liars.length > 0) this.#conspiracy = new Conspiracy(cluster, liars);
-    for (const fault of faults) cluster.after(fault.at, () => this.#begin(fault));
+    for (const fault of faults) {
+      const begin = () => this.#begin(fault);
+      cluster.after(fault.at, () => (this.#blockedMs > 0 ? cluster.after(this.#blockedMs, begin) : begin()));
+    }
   }
 
-  /** Ends the safety phase: cancels waiting crashes, ends temporary faults, and restarts their replicas. */
-  heal(): void {
+  /**
+   * Ends the safety phase: cancels waiting crashes, ends temporary faults, and restarts their replicas.
+   * Returns for how many milliseconds delayed messages still block a link. Each later fault begins that much later,
+   * because it is meant for a healthy network.
+   */
+  heal(): number {
+    this.#blockedMs = Math.max(0, this.#cluster.network.blockedUntil - this.#cluster.now);
     this.#armed.clear();
     for (const fault of [...this.#active]) if (fault.lasts !== null) this.#end(fault);
     if (this.#conspiracy !== null) this.#conspiracy.cutsPower = false;
     for (const { id, isUp } of this.#cluster.nodes) if (!isUp && !this.#keepsDown(id)) this.#cluster.boot(id);
+    return this.#blockedMs;
   }
 
   #begin(fault: Fault): void {
