@@ -23,6 +23,8 @@ interface Source {
   movedAt: number;
   /** The keys of overdue requests. Their answers still count, until the peer is asked again. */
   late: readonly number[];
+  /** How long the peer's last answer took, in ms. Null before its first answer. */
+  answerMs: number | null;
 }
 
 /** A request is known by its peer and a key: the number of a chunk, or a height. */
@@ -54,6 +56,15 @@ export class Requests {
     return undefined;
   }
 
+  /** [PBFT-CU-10] Returns the peers that have answered and owe nothing, the fastest first. */
+  idle(): { peer: ReplicaId; answerMs: number }[] {
+    return [...this.#sources]
+      .flatMap(([peer, { window, answerMs }]) =>
+        answerMs === null || window.flights.size > 0 ? [] : { peer, answerMs },
+      )
+      .sort((a, b) => a.answerMs - b.answerMs);
+  }
+
   /** @param bytes the expected size of the answer */
   sent(peer: ReplicaId, key: number, bytes: number, now: Millis): void {
     const source = this.#source(peer);
@@ -67,6 +78,8 @@ export class Requests {
     const [oldest] = window.flights.keys();
     if (oldest === key) source.movedAt = now;
     source.late = source.late.filter((each) => each !== key);
+    const flight = window.flights.get(key);
+    if (flight !== undefined) source.answerMs = now - flight.sentAt;
     window.delivered(key, now);
   }
 
@@ -81,7 +94,7 @@ export class Requests {
       if (oldest === undefined) continue;
       const waitedMs = now - Math.max(oldest.sentAt, movedAt);
       if (waitedMs < timeoutMs + SHARED_FACTOR * transferMs(Math.max(oldest.bytes, bytesMin))) continue;
-      this.#sources.set(peer, { window: new SendWindow(), movedAt, late: this.owed(peer) });
+      this.#sources.set(peer, { window: new SendWindow(), movedAt, late: this.owed(peer), answerMs: null });
       overdue.push(peer);
     }
     return overdue;
@@ -93,7 +106,7 @@ export class Requests {
   }
 
   #source(peer: ReplicaId): Source {
-    const source = this.#sources.get(peer) ?? { window: new SendWindow(), movedAt: 0, late: [] };
+    const source = this.#sources.get(peer) ?? { window: new SendWindow(), movedAt: 0, late: [], answerMs: null };
     this.#sources.set(peer, source);
     return source;
   }

@@ -21,6 +21,8 @@
 //   - A checkpoint leaves a gap in the log, so it is the last resort. The replica takes one only if an honest peer has
 //     pruned the next block, or if nobody delivers that block in time (PBFT-CU-7).
 //   - A peer that lies or stays silent is skipped for 4 T, and the request goes to another peer.
+//   - Blocks are decided in order, so one slow range holds up all others. A peer that is idle is therefore asked for
+//     that range too: a hedged request (Dean and Barroso, The Tail at Scale, CACM 2013; PBFT-CU-10).
 //   - The ranges and chunks in flight are limited for each peer (base/requests.ts), so that the answers do not delay
 //     the peer's votes.
 //
@@ -130,6 +132,8 @@ interface Transfer {
 /** Blocks that are requested, or that have arrived before lower ones. */
 interface Range {
   readonly to: Height;
+  /** When the last request for these blocks has left, or their answer has arrived. */
+  at: Millis;
   answer: Answer | null;
 }
 
@@ -162,6 +166,8 @@ const SKIP_TIMEOUTS = 4;
 const VOTES_HEARTBEATS = 2;
 /** A request for blocks aims at this part of a frame, because the size of the blocks is only a guess. */
 const FRAME_PART = 3 / 4;
+/** [PBFT-CU-10] A request is slow if it has taken this many times as long as an idle peer's last answer. */
+const HEDGE_FACTOR = 2;
 /** [PBFT-CU-7] In view timeouts: long enough to ask a skipped peer again. Each faulty peer can waste one more. */
 const DELIVERY_TIMEOUTS = 8;
 
@@ -355,6 +361,7 @@ export class CatchUp {
     const isServed = isAsked || ahead.some((peer) => serves(host, peer, from));
     if (isServed && this.#shortfall < SHORTFALL_MAX) {
       const hasAsked = this.#askForBlocks(host, goal);
+      this.#hedge(host);
       if (hasAsked && isScarce) this.#noteShortfall(host, believed);
     } else if (!isAsked) {
       // [PBFT-CU-3] No peer serves the next blocks, or only too slowly, so fetch a checkpoint.
@@ -402,16 +409,17 @@ export class CatchUp {
    * [PBFT-CU-8] Requests the lowest missing ranges, as far as the peers' windows allow. Returns true if it has asked.
    */
   #askForBlocks(host: CatchUpHost, goal: Height): boolean {
-    const blockBytes = this.#blockBytes ?? Math.max(BLOCK_BYTES_GUESS, host.chainState.head.header.payloadBytes);
+    const blockBytes = this.#expectedBlockBytes(host);
     const next: number = this.#next(host);
     const before = this.#ranges.size;
+    const isYoung = ({ at }: Range) => host.now - at < host.parameters.viewTimeoutMs;
     for (let from = next; from <= goal; from = this.#ranges.get(from)!.to + 1) {
       from = this.#rangeAt(from) ?? from;
       if (this.#ranges.has(from)) continue;
-      // The first answer tells the size of the blocks.
-      if (from > next && (this.#blockBytes === null || this.#ranges.size >= RANGES_MAX)) break;
-      const serving = this.#having(host, from).filter((peer) => serves(host, peer, from));
-      const source = this.#blockRequests.withRoom(rotated(serving, this.#rotation));
+      // The first answer tells the size of the blocks. Until then, one more peer is asked in each view timeout.
+      const awaitsFirst = this.#blockBytes === null && [...this.#ranges.values()].some(isYoung);
+      if (from > next && (awaitsFirst || this.#ranges.size >= RANGES_MAX)) break;
+      const source = this.#blockRequests.withRoom(rotated(this.#serving(host, from), this.#rotation));
       if (source === undefined) break;
       const bytes = Math.min(source.bytesMax / 2, FRAME_PART * PAYLOAD_BYTES_MAX);
       const count = Math.max(1, Math.min(BLOCKS_PER_REQUEST, Math.floor(bytes / blockBytes)));
@@ -420,11 +428,39 @@ export class CatchUp {
       this.#rotation += 1;
       // The request reaches beyond the goal, because the chain grows while the request travels.
       const to = asHeight(Math.min(from + count, ...[...this.#ranges.keys()].filter((first) => first > from)) - 1);
-      this.#ranges.set(from, { to: asHeight(Math.min(to, goal)), answer: null });
-      this.#blockRequests.sent(source.peer, from, (to - from + 1) * blockBytes, host.now);
-      host.out.send.push({ to: source.peer, message: { kind: 'fetch-blocks', from: asHeight(from), to } });
+      this.#ranges.set(from, { to: asHeight(Math.min(to, goal)), at: host.now, answer: null });
+      this.#askForRange(host, source.peer, asHeight(from), to);
     }
     return this.#ranges.size > before;
+  }
+
+  /** [PBFT-CU-10] Repeats slow requests at peers that are idle, the lowest range first. */
+  #hedge(host: CatchUpHost): void {
+    const idle = this.#blockRequests.idle();
+    for (const [from, range] of idle.length === 0 ? [] : [...this.#ranges].sort(([a], [b]) => a - b)) {
+      const waitedMs = host.now - range.at;
+      if (range.answer !== null || waitedMs < host.parameters.viewTimeoutMs) continue;
+      const serving = this.#serving(host, from);
+      const faster = idle.filter(({ peer, answerMs }) => serving.includes(peer) && waitedMs >= HEDGE_FACTOR * answerMs);
+      const source = this.#blockRequests.withRoom(faster.map(({ peer }) => peer));
+      if (source === undefined) continue;
+      range.at = host.now;
+      this.#askForRange(host, source.peer, asHeight(from), range.to);
+    }
+  }
+
+  #askForRange(host: CatchUpHost, peer: ReplicaId, from: Height, to: Height): void {
+    this.#blockRequests.sent(peer, from, (to - from + 1) * this.#expectedBlockBytes(host), host.now);
+    host.out.send.push({ to: peer, message: { kind: 'fetch-blocks', from, to } });
+  }
+
+  #expectedBlockBytes(host: CatchUpHost): number {
+    return this.#blockBytes ?? Math.max(BLOCK_BYTES_GUESS, host.chainState.head.header.payloadBytes);
+  }
+
+  /** Returns the usable peers that have decided this height, and have not pruned it. */
+  #serving(host: CatchUpHost, height: number): ReplicaId[] {
+    return this.#having(host, height).filter((peer) => serves(host, peer, height));
   }
 
   /** [PBFT-CU-7] True if this replica may skip its next block, and take a checkpoint instead. */
@@ -465,6 +501,7 @@ export class CatchUp {
       if (this.#ranges.has(from) || from <= this.#next(host) || this.#ranges.size < 2 * RANGES_MAX)
         this.#ranges.set(from, {
           to: asHeight(from + count - 1),
+          at: host.now,
           answer: { peer, blocks: blocks.slice(0, count), later: tail?.certificate ?? null },
         });
     }

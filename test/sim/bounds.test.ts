@@ -123,6 +123,12 @@ const KNOWN: Record<string, Attack> = {
     { how: 'withhold', subject: 'answers' },
     { how: 'claim-lack' },
   ),
+  'two of seven make two members fetch every block, and never answer them (PBFT-CU-10)': attackOf(
+    { n: 7, layout: 'far', mbit: 100, loadPercent: 150 },
+    { how: 'ask-view', victims: 'f', firstVictim: 4, ms: 20 },
+    { how: 'smuggle', victims: 'one', firstVictim: 2, bytes: 64_000 },
+    { how: 'withhold', subject: 'answers' },
+  ),
 };
 
 const known = Object.entries(KNOWN);

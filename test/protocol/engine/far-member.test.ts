@@ -125,7 +125,8 @@ t.test('[LINK-21] the same holds for a block that is fetched by its hash', async
   t.same(fetches(solo.wait(T / 2)), [2]);
 });
 
-t.test('[PBFT-CU-8] ranges are requested from several peers at once, and are decided in order', async (t) => {
+/** Returns a replica that lacks 200 blocks, and a function that makes the answer to one of its requests. */
+function lagging() {
   const solo = replica();
   const blocks = history(solo, 200);
   const answer = ({ peer, from, to }: ReturnType<typeof rangesOf>[number], most = Infinity) => {
@@ -133,6 +134,11 @@ t.test('[PBFT-CU-8] ranges are requested from several peers at once, and are dec
     const certified = some.map((block) => ({ block, certificate: solo.certificate('commit', block) }));
     return heard(peer, { kind: 'blocks', blocks: certified, tail: null });
   };
+  return { solo, answer };
+}
+
+t.test('[PBFT-CU-8] ranges are requested from several peers at once, and are decided in order', async (t) => {
+  const { solo, answer } = lagging();
   const probes = rangesOf(solo.wait(50, { ahead: { height: asHeight(200) } }));
   t.equal(probes.length, 1, 'the size of the blocks is not known yet');
   const [lowest, ...higher] = rangesOf(solo.all(answer(probes[0]!)));
@@ -142,6 +148,35 @@ t.test('[PBFT-CU-8] ranges are requested from several peers at once, and are dec
   t.match(rest, { from: lowest!.from + 1, to: lowest!.to }, 'a short answer leaves a hole');
   solo.all(answer(rest!));
   t.equal(solo.core.explain().height, Math.min(200, higher.at(-1)!.to));
+});
+
+t.test('[PBFT-CU-10] a slow request is repeated at one idle peer in each T, and either answer counts', async (t) => {
+  const { solo, answer } = lagging();
+  const ahead = { height: asHeight(200) };
+  const [probe] = rangesOf(solo.wait(50, { ahead }));
+  const [lowest, ...others] = rangesOf(solo.all(answer(probe!)));
+  for (const range of others) others.push(...rangesOf(solo.all(answer(range))));
+  t.same(rangesOf(solo.wait(T - 50, { ahead })), []);
+  const [second, ...more] = rangesOf(solo.wait(100, { ahead }));
+  t.match(second, { from: lowest!.from, to: lowest!.to });
+  t.not(second!.peer, lowest!.peer);
+  t.same(solo.core.explain().catchUp!.skipped, [], 'no deadline has passed'); // it is behind
+  t.same([...more, ...rangesOf(solo.wait(T / 2, { ahead }))], []);
+  solo.all(answer(lowest!));
+  t.equal(solo.core.explain().height, Math.min(200, others.at(-1)!.to));
+});
+
+t.test('[PBFT-CU-10] if the first peer is silent, the next range goes to another peer after T', async (t) => {
+  const solo = replica();
+  solo.decide(large(solo));
+  const ahead = { height: asHeight(100) };
+  const [first] = rangesOf(solo.wait(50, { ahead }));
+  t.same(rangesOf(solo.wait(T - 100, { ahead })), []);
+  const next = rangesOf(solo.wait(T / 2, { ahead }));
+  t.same(
+    next.map(({ from, peer }) => [from, peer === first!.peer]),
+    [[first!.to + 1, false]],
+  );
 });
 
 t.test('[LINK-21] no block is requested by hash while ranges are open', async (t) => {
