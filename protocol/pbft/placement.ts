@@ -25,7 +25,7 @@
 
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
 import { asReplicaId, asView, type Millis, next, type ReplicaId, type View } from '../base/types.ts';
-import { busyMs, livePeers, wasFull } from '../engine/paths.ts';
+import { busyMs, FRAME_BYTES, leastRate, livePeers, wasFull } from '../engine/paths.ts';
 import type { DistanceView } from '../explanation.ts';
 import { TRIP_MS_UNKNOWN } from '../wire/limits.ts';
 import type { Distances, Echo } from '../wire/replica-messages.ts';
@@ -44,6 +44,8 @@ const BAR = { firstMs: 30_000, longestMs: 3_600_000 } as const;
 const DECLINES_MS = 600_000;
 /** Round trips that differ by less than this count as equal. */
 const NOISE_MS = 4;
+/** A report or an echo takes about this many bytes on the uplink. */
+const PROBE_BYTES = FRAME_BYTES + 64;
 /**
  * The share of the load that a report takes over from the previous one, and the load that even an idle member is given.
  */
@@ -156,6 +158,12 @@ function isFit(s: PbftState, member: ReplicaId, at: number): boolean {
   return status?.voting === true && status.height >= placement.heightBefore && votes.silentSince === null;
 }
 
+/**
+ * [PLACE-3] Returns the difference between two round trips that shows no distance, in ms. A challenge can wait behind
+ * its copies for all other peers, and so can its echo. A member with a fast uplink must not look nearer for that.
+ */
+const noiseMs = (s: PbftState): number => NOISE_MS + busyMs(s) + (2 * s.peers.size * PROBE_BYTES) / leastRate(s);
+
 /** [PLACE-3] [PLACE-4] Looks for a better primary among the members that a move can reach. */
 function review(s: PbftState): void {
   const { placement, view, now } = s;
@@ -170,7 +178,7 @@ function review(s: PbftState): void {
   const unfit = successors.findIndex((member) => !isFit(s, member, Math.max(now, since + STEADY_MS)));
   const reachable = unfit < 0 ? successors : successors.slice(0, unfit);
   const candidates = reachable.filter((member) => freshReportOf(s, member)?.mayLead);
-  const better = betterPrimary(geography, primary, candidates, NOISE_MS + busyMs(s));
+  const better = betterPrimary(geography, primary, candidates, noiseMs(s));
   const steps = better === null ? 0 : 1 + successors.indexOf(asReplicaId(better));
   placement.move = steps === 0 ? null : { from: view.number, to: asView(view.number + steps), since };
   placement.heightBefore = s.chainState.height;

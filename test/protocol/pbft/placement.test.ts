@@ -3,6 +3,7 @@
 
 import t from 'tap';
 import { Random } from '../../../lab/sim/random.ts';
+import { stageOf } from '../../../lab/sim/search/stage.ts';
 import type { Cluster } from '../../../lab/sim/world/cluster.ts';
 import { asEpoch } from '../../../protocol/base/types.ts';
 import { betterPrimary, type Geography, receiptTimes } from '../../../protocol/pbft/geography.ts';
@@ -56,6 +57,15 @@ t.test('[PLACE-3] whatever f liars report, no move leaves a primary that is as g
     moves.push(betterPrimary({ trips, weights, quorum: 2 * f + 1, f }, 0, ids.slice(1), NOISE_MS) ?? []);
   }
   t.same(moves.flat(), []);
+});
+
+t.test('[PLACE-3] at one site, a member does not look nearer because its uplink is faster', async (t) => {
+  const cluster = stageOf('near', (id) => (id >= 1 && id <= 6 ? 100 : 5), { n: 19, checksMessages: false });
+  const seesBetter = () => cluster.live().some((id) => distanceAt(cluster, id).betterPrimary !== null);
+  for (let seconds = 4; seconds <= 16; seconds += 4) {
+    cluster.run(4_000);
+    t.notOk(seesBetter(), `after ${seconds} s`);
+  }
 });
 
 t.test('[PLACE-1] [PLACE-4] a minute after a restart, the users wait as long as before', async (t) => {
