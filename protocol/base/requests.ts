@@ -5,7 +5,8 @@
 // kept busy, and a thin uplink keeps room for ordering (LINK-20).
 //
 // An overdue request may go to another peer, but the first peer's late answer still counts. Otherwise a timeout that is
-// too short for a slow link would discard every answer.
+// too short for a slow link would discard every answer. The deadline also follows the measured answers, as TCP's does
+// (RFC 6298). Otherwise a replica whose answers are all slow would repeat its requests, and so make them slower still.
 
 import { SendWindow, transferMs } from './send-window.ts';
 import type { Millis, ReplicaId } from './types.ts';
@@ -16,14 +17,18 @@ const PEER_REQUESTS_MAX = 24;
  * An answer shares its uplink with ordering, so it may take this many times as long as on the thinnest uplink alone.
  */
 const SHARED_FACTOR = 4;
+/** [LINK-21] [PBFT-CU-10] A request is slow if it has taken this many times as long as a measured answer. */
+export const SLOW_FACTOR = 2;
+/** [LINK-21] Slow answers raise a deadline to at most this many timeouts, because an outage also looks like one. */
+const SLOW_TIMEOUTS_MAX = 16;
 
 interface Source {
   readonly window: SendWindow;
   /** When the peer last answered its oldest request. */
   movedAt: number;
-  /** The keys of overdue requests. Their answers still count, until the peer is asked again. */
-  late: readonly number[];
-  /** How long the peer's last answer took, in ms. Null before its first answer. */
+  /** The newest overdue requests. Their answers still count. */
+  late: readonly { readonly key: number; readonly sentAt: Millis }[];
+  /** How long the peer's last answer took, in ms. Null if it has not answered since its last deadline passed. */
   answerMs: number | null;
 }
 
@@ -41,10 +46,10 @@ export class Requests {
     return [...this.#sources].flatMap(([peer, { window }]) => (window.flights.size > 0 ? peer : []));
   }
 
-  /** Returns the keys whose answers are taken from this peer, the oldest first. */
+  /** Returns the keys whose answers are taken from this peer: the open ones, oldest first, and then the overdue. */
   owed(peer: ReplicaId): number[] {
     const source = this.#sources.get(peer);
-    return source === undefined ? [] : [...source.late, ...source.window.flights.keys()];
+    return source === undefined ? [] : [...source.window.flights.keys(), ...source.late.map(({ key }) => key)];
   }
 
   /** Returns the first of these peers whose window has room, and the size of that window in bytes. */
@@ -68,7 +73,8 @@ export class Requests {
   /** @param bytes the expected size of the answer */
   sent(peer: ReplicaId, key: number, bytes: number, now: Millis): void {
     const source = this.#source(peer);
-    source.late = [];
+    // A repeated request is timed from its last copy, so that a lost one does not look like a slow answer.
+    source.late = source.late.filter((each) => each.key !== key);
     source.window.sent(key, bytes, now);
   }
 
@@ -77,24 +83,33 @@ export class Requests {
     const { window } = source;
     const [oldest] = window.flights.keys();
     if (oldest === key) source.movedAt = now;
-    source.late = source.late.filter((each) => each !== key);
-    const flight = window.flights.get(key);
-    if (flight !== undefined) source.answerMs = now - flight.sentAt;
+    const request = window.flights.get(key) ?? source.late.find((each) => each.key === key);
+    if (request !== undefined) source.answerMs = now - request.sentAt;
+    source.late = source.late.filter((each) => each.key !== key);
     window.delivered(key, now);
   }
 
   /**
    * [LINK-21] Returns the peers whose oldest answer had `timeoutMs`, and the time for its bytes, or for `bytesMin`. All
-   * their requests become overdue.
+   * their requests become overdue. If `oneHonest` peers have answered slowly, every peer gets more time.
    */
-  expire(now: Millis, timeoutMs: number, bytesMin = 0): ReplicaId[] {
+  expire(now: Millis, timeoutMs: number, oneHonest: number, bytesMin = 0): ReplicaId[] {
     const overdue: ReplicaId[] = [];
-    for (const [peer, { window, movedAt }] of this.#sources) {
+    const measured = [...this.#sources.values()].map(({ answerMs }) => answerMs ?? 0).sort((a, b) => b - a);
+    const slowMs = Math.min(SLOW_FACTOR * (measured[oneHonest - 1] ?? 0), SLOW_TIMEOUTS_MAX * timeoutMs);
+    for (const [peer, { window, movedAt, late }] of this.#sources) {
       const [oldest] = window.flights.values();
       if (oldest === undefined) continue;
       const waitedMs = now - Math.max(oldest.sentAt, movedAt);
-      if (waitedMs < timeoutMs + SHARED_FACTOR * transferMs(Math.max(oldest.bytes, bytesMin))) continue;
-      this.#sources.set(peer, { window: new SendWindow(), movedAt, late: this.owed(peer), answerMs: null });
+      const dueMs = timeoutMs + SHARED_FACTOR * transferMs(Math.max(oldest.bytes, bytesMin));
+      if (waitedMs < Math.max(dueMs, slowMs)) continue;
+      const all = [...late, ...[...window.flights].map(([key, { sentAt }]) => ({ key, sentAt }))];
+      this.#sources.set(peer, {
+        window: new SendWindow(),
+        movedAt,
+        late: all.slice(-PEER_REQUESTS_MAX),
+        answerMs: null,
+      });
       overdue.push(peer);
     }
     return overdue;

@@ -40,7 +40,7 @@ import type { Sha256 } from '../../crypto/provider.ts';
 import { horizonAbove } from '../base/bounds.ts';
 import type { Certificate } from '../base/certificate.ts';
 import type { Quorums } from '../base/quorum.ts';
-import { Requests } from '../base/requests.ts';
+import { Requests, SLOW_FACTOR } from '../base/requests.ts';
 import { transferMs } from '../base/send-window.ts';
 import { asHeight, type Hash, type Height, type Hex, type Millis, plus, type ReplicaId } from '../base/types.ts';
 import { type Block, type BlockHeader, blockHash, decodeHeader } from '../chain/block.ts';
@@ -166,8 +166,6 @@ const SKIP_TIMEOUTS = 4;
 const VOTES_HEARTBEATS = 2;
 /** A request for blocks aims at this part of a frame, because the size of the blocks is only a guess. */
 const FRAME_PART = 3 / 4;
-/** [PBFT-CU-10] A request is slow if it has taken this many times as long as an idle peer's last answer. */
-const HEDGE_FACTOR = 2;
 /** [PBFT-CU-7] In view timeouts: long enough to ask a skipped peer again. Each faulty peer can waste one more. */
 const DELIVERY_TIMEOUTS = 8;
 
@@ -265,7 +263,8 @@ export class CatchUp {
    */
   tick(host: CatchUpHost, awaitsBodies = false): void {
     this.#askForWants(host);
-    for (const peer of this.#blockRequests.expire(host.now, host.parameters.viewTimeoutMs, this.#largestBytes))
+    const { now, parameters, quorums } = host;
+    for (const peer of this.#blockRequests.expire(now, parameters.viewTimeoutMs, quorums.oneHonest, this.#largestBytes))
       this.#skipPeer(host, peer);
     if (this.#ranges.size + this.#segment.length > 0) this.#decideRanges(host);
     if (host.chainState.ended !== null) return;
@@ -319,7 +318,7 @@ export class CatchUp {
     if (this.#gainedAt !== null && this.believed(host) <= host.chainState.height) this.#gainedAt = null;
     this.#installed = null;
     // The sizes of blocks and the state of the links may differ at the next catch-up.
-    if (this.#blockBytes !== null && this.#blockRequests.keys().length === 0) {
+    if (this.#gainedAt === null && this.#blockBytes !== null && this.#blockRequests.keys().length === 0) {
       this.#blockBytes = null;
       this.#largestBytes = 0;
       this.#blockRequests = new Requests();
@@ -441,7 +440,7 @@ export class CatchUp {
       const waitedMs = host.now - range.at;
       if (range.answer !== null || waitedMs < host.parameters.viewTimeoutMs) continue;
       const serving = this.#serving(host, from);
-      const faster = idle.filter(({ peer, answerMs }) => serving.includes(peer) && waitedMs >= HEDGE_FACTOR * answerMs);
+      const faster = idle.filter(({ peer, answerMs }) => serving.includes(peer) && waitedMs >= SLOW_FACTOR * answerMs);
       const source = this.#blockRequests.withRoom(faster.map(({ peer }) => peer));
       if (source === undefined) continue;
       range.at = host.now;
@@ -582,7 +581,7 @@ export class CatchUp {
 
   /** [PBFT-CU-3] Requests the missing chunks of the state, several at a time and spread over the peers. */
   #askForChunks(host: CatchUpHost, transfer: Transfer): void {
-    for (const peer of this.#chunkRequests.expire(host.now, host.parameters.viewTimeoutMs)) {
+    for (const peer of this.#chunkRequests.expire(host.now, host.parameters.viewTimeoutMs, host.quorums.oneHonest)) {
       transfer.silent.add(peer);
       this.#skipPeer(host, peer);
     }

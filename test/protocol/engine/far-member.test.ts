@@ -9,7 +9,8 @@ import { SimClient } from '../../../lab/sim/users/clients.ts';
 import { OpenLoad } from '../../../lab/sim/users/open-load.ts';
 import { Cluster, calm } from '../../../lab/sim/world/cluster.ts';
 import { standInKey } from '../../../lab/sim/world/signatures.ts';
-import { asHeight, asReplicaId } from '../../../protocol/base/types.ts';
+import { Requests } from '../../../protocol/base/requests.ts';
+import { asHeight, asMillis, asReplicaId } from '../../../protocol/base/types.ts';
 import type { FetchBlocks } from '../../../protocol/wire/replica-messages.ts';
 import { overload } from '../../support/core/overload.ts';
 import { fetches, proposals, replica, votes } from '../../support/core/pbft-kit.ts';
@@ -23,7 +24,15 @@ const FAR = 3;
  * Returns a busy cluster whose member FAR has missed `missed` blocks and has just started.
  * `fetched` counts the bytes of its answers.
  */
-function returning({ oneWayMs = 0, everyMs = 10, bytes = 1, missed = 0, retain = Infinity, bytesPerMs = Infinity }) {
+function returning({
+  oneWayMs = 0,
+  answerMs = 0,
+  everyMs = 10,
+  bytes = 1,
+  missed = 0,
+  retain = Infinity,
+  bytesPerMs = Infinity,
+}) {
   const cluster = new Cluster({ history: false });
   cluster.faults = { ...calm, delayMs: [1, 1], writeMs: [1, 1], inOrder: bytesPerMs === Infinity };
   const send = cluster.network.send.bind(cluster.network);
@@ -31,7 +40,8 @@ function returning({ oneWayMs = 0, everyMs = 10, bytes = 1, missed = 0, retain =
   cluster.network.send = (from, to, signed) => {
     if (signed.message.kind === 'blocks') fetched.bytes += signed.payload.length;
     if (signed.message.kind === 'fetch-blocks') fetched.requests += 1;
-    cluster.after(from === FAR || to === FAR ? oneWayMs : 0, () => send(from, to, signed));
+    const delayMs = (from === FAR || to === FAR ? oneWayMs : 0) + (signed.message.kind === 'blocks' ? answerMs : 0);
+    cluster.after(delayMs, () => send(from, to, signed));
   };
   for (const { disk } of cluster.nodes) disk.retain = retain;
   cluster.crash(FAR);
@@ -96,6 +106,21 @@ t.test('[LINK-20] [LINK-21] at 5 Mbit/s little is fetched twice, and ordering go
   t.ok(cluster.chain.size - missed >= (cluster.now - since) / 250 - 2);
   t.equal(cluster.viewChanges, 0);
 });
+
+t.test(
+  '[LINK-21] if every answer misses the first deadline, the member returns, and fetches little twice',
+  async (t) => {
+    const bytes = 5_000;
+    for (const answerMs of [1_500, 3_500]) {
+      const { cluster, fetched } = returning({ bytes, missed: 150, everyMs: 250, answerMs });
+      t.ok(
+        cluster.until(() => cluster.height(FAR) >= 150, 8 * answerMs),
+        `${answerMs} ms`,
+      );
+      t.ok(fetched.bytes < 2 * bytes * cluster.chain.size, `${fetched.bytes} bytes`);
+    }
+  },
+);
 
 const BYTES = 250_000;
 const large = (solo: Solo) => solo.block({ bundles: [solo.client.bundle([new Uint8Array(BYTES)])] });
@@ -164,6 +189,33 @@ t.test('[PBFT-CU-10] a slow request is repeated at one idle peer in each T, and 
   t.same([...more, ...rangesOf(solo.wait(T / 2, { ahead }))], []);
   solo.all(answer(lowest!));
   t.equal(solo.core.explain().height, Math.min(200, others.at(-1)!.to));
+});
+
+t.test('[LINK-21] slow answers raise the deadline only if f+1 peers gave them, and only to 16 T', async (t) => {
+  /** Returns the deadline of a further peer in T, after each of some peers has answered after so many T. */
+  const deadline = (...answers: readonly number[]) => {
+    const requests = new Requests();
+    for (const peer of answers.keys()) requests.sent(asReplicaId(peer), 1, 0, asMillis(0));
+    requests.expire(asMillis(T), T, 2);
+    for (const [peer, timeouts] of answers.entries()) requests.answered(asReplicaId(peer), 1, asMillis(timeouts * T));
+    requests.sent(asReplicaId(FAR), 2, 0, asMillis(100 * T));
+    let timeouts = 0;
+    while (requests.expire(asMillis((100 + timeouts) * T), T, 2).length === 0) timeouts += 1;
+    return timeouts;
+  };
+  t.same([deadline(), deadline(5), deadline(3, 5), deadline(2, 3, 50), deadline(50, 50)], [1, 1, 6, 6, 16]);
+});
+
+t.test('[LINK-21] the last 24 overdue answers still count after the peer is asked again', async (t) => {
+  const requests = new Requests();
+  const peer = asReplicaId(1);
+  const keys = [...Array(30).keys()];
+  for (const key of keys) {
+    requests.sent(peer, key, 0, asMillis(key * T));
+    requests.expire(asMillis((key + 1) * T), T, 2);
+  }
+  requests.sent(peer, 30, 0, asMillis(30 * T));
+  t.same(requests.owed(peer), [30, ...keys.slice(-24)]);
 });
 
 t.test('[PBFT-CU-10] if the first peer is silent, the next range goes to another peer after T', async (t) => {
