@@ -2,8 +2,8 @@
 // checks as late and as seldom as it can. It also keeps a peer that floods from delaying the others.
 //
 // A frame passes these stages:
-//   1. `push` puts the frame into its sender's queue for votes, or into that for bulk data. A full queue drops the
-//      frame, and the peer retransmits it later.
+//   1. `push` puts the frame into one of its sender's queues: for votes, for answers to catch-up requests, or for
+//      other bulk data. A full queue drops the frame, and the peer retransmits it later.
 //   2. A vote, a status or a small batch is decoded at once, to see whether it needs a turn. A vote waits until it can
 //      complete a quorum (LOOP-1). This cuts the steps for a block from six to three.
 //   3. `take` serves the queues for one turn, and drops each frame that the core does not want.
@@ -92,7 +92,18 @@ interface Queued<Frame> extends Arrived<Frame> {
   readonly signed: SignedMessage<ReplicaMessage> | null;
 }
 
-/** The waiting frames of one peer. A frame's kind decides its channel, whichever connection brought it. */
+/**
+ * [SHARE-3] Answers are bulk data with a queue of their own. A replica that has no time for all new batches could
+ * otherwise not catch up, because each answer would wait behind more of them.
+ */
+type QueueName = Channel | 'answers';
+
+function queueOf(kind: string | undefined): QueueName {
+  if (isAnswer(kind)) return 'answers';
+  return isRequestKind(kind) ? 'bulk' : channelOf(kind);
+}
+
+/** The waiting frames of one peer. A frame's kind decides its queue, whichever connection brought it. */
 interface Queue<Frame> {
   readonly from: ReplicaId;
   readonly channel: Channel;
@@ -104,7 +115,11 @@ interface Queue<Frame> {
 
 export class PeerInbox<Frame> {
   readonly #parts: InboxParts<Frame>;
-  readonly #queues = { vote: new Map<ReplicaId, Queue<Frame>>(), bulk: new Map<ReplicaId, Queue<Frame>>() };
+  readonly #queues: Record<QueueName, Map<ReplicaId, Queue<Frame>>> = {
+    vote: new Map(),
+    bulk: new Map(),
+    answers: new Map(),
+  };
   /** The queues that are not empty. */
   readonly #filled = new Set<Queue<Frame>>();
   #pushed = 0;
@@ -141,16 +156,18 @@ export class PeerInbox<Frame> {
 
   /**
    * [SHARE-2] True if the peer's connection of this channel should not be read now.
-   * Either connection can fill either queue.
+   * Either connection can fill any queue.
    */
   isBlocked(from: ReplicaId, channel: Channel): boolean {
     const { shares } = this.#parts;
     const { framesPerPeerMax, frameBytesPerPeerMax } = LOOP_LIMITS;
     const votes = this.#queue(from, 'vote');
     const bulk = this.#queue(from, 'bulk');
-    const bytes = votes.bytes + bulk.bytes;
+    const answers = this.#queue(from, 'answers');
+    const bytes = votes.bytes + bulk.bytes + answers.bytes;
     if (bytes >= frameBytesPerPeerMax || shares?.isThrottled(from, 'vote')) return true;
-    const isHalfFull = bytes >= frameBytesPerPeerMax / 2 || bulk.frames.length >= framesPerPeerMax / 2;
+    const frames = bulk.frames.length + answers.frames.length;
+    const isHalfFull = bytes >= frameBytesPerPeerMax / 2 || frames >= framesPerPeerMax / 2;
     return channel === 'bulk' && (isHalfFull || shares?.isThrottled(from, 'bulk') === true);
   }
 
@@ -162,7 +179,7 @@ export class PeerInbox<Frame> {
     const { opener, now, dropped, shares } = this.#parts;
     const { from, frame, key } = arrived;
     const kind = opener.kindOf(frame);
-    const queue = this.#queue(from, isRequestKind(kind) ? 'bulk' : channelOf(kind));
+    const queue = this.#queue(from, queueOf(kind));
     const cost = shares?.meter(opener.sizeOf(frame));
     const isFull = queue.frames.length >= LOOP_LIMITS.framesPerPeerMax;
     if (isFull) dropped();
@@ -178,9 +195,10 @@ export class PeerInbox<Frame> {
     return signed === null || this.presses(signed.message, signed.sender);
   }
 
-  #queue(from: ReplicaId, channel: Channel): Queue<Frame> {
-    const queue = this.#queues[channel].get(from) ?? { from, channel, frames: [], bytes: 0, servedAt: 0 };
-    this.#queues[channel].set(from, queue);
+  #queue(from: ReplicaId, name: QueueName): Queue<Frame> {
+    const channel = name === 'answers' ? 'bulk' : name;
+    const queue = this.#queues[name].get(from) ?? { from, channel, frames: [], bytes: 0, servedAt: 0 };
+    this.#queues[name].set(from, queue);
     return queue;
   }
 
@@ -252,7 +270,7 @@ export class PeerInbox<Frame> {
 
   /**
    * [SHARE-3] Sets the queue's rank in this turn; the lowest goes first. While time suffices, frames are taken in their
-   * order of arrival. Otherwise votes come first, and the peers are served in rotation. A peer in debt always comes
+   * order of arrival. Otherwise votes come first, and the queues are served in rotation. A peer in debt always comes
    * last.
    */
   #rank(queue: Queue<Frame>, ranks: Map<Queue<Frame>, number>): void {

@@ -6,7 +6,7 @@
 /** Every queue of the loop has its bound. */
 export const LOOP_LIMITS = {
   /**
-   * Frames of one peer that wait for the loop, in each channel, and their bytes in both.
+   * Frames of one peer that wait for the loop, in each of its queues, and their bytes in all.
    * At half of either, its bulk channel is not read.
    */
   framesPerPeerMax: 1024,

@@ -32,6 +32,7 @@ import {
   proposal,
   Solo,
   said,
+  T,
   text,
   viewChange,
   vote,
@@ -214,6 +215,27 @@ t.test(
     world.push(2, vote('prepare', block));
     const order = [world.turn(), world.turn()].flat().map(({ kind, sender }) => `${kind} ${sender}`);
     t.strictSame(order, ['pre-prepare 2', 'prepare 2', 'pre-prepare 0', 'pre-prepare 2']);
+  },
+);
+
+t.test(
+  '[SHARE-3] an answer passes the batches for which a replica has no time, but not a debt of its peer',
+  async (t) => {
+    const world = new World(3);
+    const { solo, inbox, shares } = world;
+    // A quorum has prepared a block that this replica lacks, so it asks for the block.
+    const block = solo.block({ bundles: world.bundles('missing', 1) });
+    for (const id of [0, 1, 2]) solo.hear(id, vote('prepare', block));
+    solo.wait(T / 2);
+    for (let i = 0; i < 8; i++) world.push(one, batch(world.bundles(`slow ${i}`, LOOP_LIMITS.turnMsMax)));
+    world.push(one, { kind: 'block-data', block });
+    world.turn();
+    shares.charge(one, 'bulk', 2 * SHARE_LIMITS.creditMs);
+    t.strictSame(world.turn(), []);
+    world.now += 10 * SHARE_LIMITS.contentionMs;
+    const kinds = [world.turn(), world.turn()].flat().map(({ kind }) => kind);
+    t.strictSame(kinds, ['batch', 'block-data', 'batch'], 'after the first turn that had no time for all');
+    t.equal(inbox.size, 5, 'the other batches still wait');
   },
 );
 
