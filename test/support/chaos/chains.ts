@@ -5,6 +5,7 @@ import type { Network } from '../../../cli/shared/network.ts';
 import { type Client, connect, type FollowedBlock, openWebSocket, verifyReceiptFile } from '../../../client/index.ts';
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
+import { isNoOp } from '../../../protocol/engine/no-op.ts';
 import { eventually } from '../eventually.ts';
 import { isOfFlood } from './flood.ts';
 import { type Acknowledged, connectTimeoutMs, readText, type Submitter, textOf } from './load.ts';
@@ -30,11 +31,13 @@ const stuckMs = 10_000;
  */
 export async function readChain(network: Network, name: string, to: number): Promise<ReadChain> {
   const client = await connectTo(network, name);
-  return eventually(`${name} serves its blocks up to ${to}`, () => readOnce(client, to)).finally(() => client.close());
+  const members = new Set(network.genesis.initial.members.map(({ publicKey }) => toHex(publicKey)));
+  const read = () => readOnce(client, to, members);
+  return eventually(`${name} serves its blocks up to ${to}`, read).finally(() => client.close());
 }
 
 /** Returns null if the stream gets stuck. */
-async function readOnce(client: Client, to: number): Promise<ReadChain | null> {
+async function readOnce(client: Client, to: number, members: ReadonlySet<string>): Promise<ReadChain | null> {
   const chain: ReadChain = { from: 0, digests: [], positions: new Map(), twice: [], gaps: [] };
   const sequences = new Map<string, number>();
   const stream = client.follow({ from: 'oldest', to });
@@ -42,14 +45,20 @@ async function readOnce(client: Client, to: number): Promise<ReadChain | null> {
   while (step !== null) {
     if (step.done) return chain;
     if (chain.from === 0) chain.from = step.value.header.height;
-    addBlock(chain, step.value, sequences);
+    addBlock(chain, step.value, sequences, members);
     step = await Promise.race([stream.next(), pause(stuckMs, null, { ref: false })]);
   }
   await stream.return?.();
   return null;
 }
 
-function addBlock(chain: ReadChain, { header, headerBytes, bundles }: FollowedBlock, sequences: Map<string, number>) {
+/** @param members the members' public keys, in hex */
+function addBlock(
+  chain: ReadChain,
+  { header, headerBytes, bundles }: FollowedBlock,
+  sequences: Map<string, number>,
+  members: ReadonlySet<string>,
+) {
   const parts: Bytes[] = [headerBytes];
   let index = 0;
   for (const { client, session, sequence, transactions, payload, signature } of bundles ?? []) {
@@ -62,6 +71,8 @@ function addBlock(chain: ReadChain, { header, headerBytes, bundles }: FollowedBl
       const position = { height: header.height, index, order: chain.positions.size };
       index += 1;
       if (isOfFlood(transaction)) continue;
+      // [REC-13] A member in quarantine submits no-ops whenever the chain is quiet for a moment.
+      if (isNoOp(transaction) && members.has(toHex(client))) continue;
       const text = textOf(transaction);
       if (chain.positions.has(text)) chain.twice.push(text);
       chain.positions.set(text, position);
