@@ -71,12 +71,6 @@ export function noteKeyId(sha256: Sha256, name: string, publicKey: Bytes): Bytes
   return sha256(concat(encodeUtf8(name), Uint8Array.of(10), ALGORITHM_ED25519, publicKey)).slice(0, 4);
 }
 
-/** The key as note verifiers are configured with it: `name+id+base64`. Throws on a name that no note can carry. */
-export function noteVerifierKey(sha256: Sha256, name: string, publicKey: Bytes): string {
-  if (!isName(name)) throw new Error('noteVerifierKey: name');
-  return `${name}+${toHex(noteKeyId(sha256, name, publicKey))}+${toBase64(concat(ALGORITHM_ED25519, publicKey))}`;
-}
-
 /** Returns the note as it is stored and served. Throws if parseNote would refuse it. */
 export function formatNote(text: string, signatures: readonly NoteSignature[]): string {
   let note = `${text}\n`;

@@ -273,7 +273,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     if (!isClientKind(frame.kind)) return this.#end('kind-not-for-replicas');
     this.#gateway.meter.count('synod_client_frames_total', { kind: frame.kind });
     if (frame.kind === 'submit') return this.#submit(frame);
-    // Only bundles may be relayed. Other frames must come from the key that the connection has proved.
+    // [WIRE-20] Only bundles may be relayed. Other frames must come from the key that the connection has proved.
     if (!equalBytes(frame.sender, this.#socket.clientKey)) return this.#end('sender-not-the-client');
     const message = decodePayload(frame.kind, frame.payload, this.#gateway.wire);
     if (isRefusal(message)) return this.#end(message.refused);

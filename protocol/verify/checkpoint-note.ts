@@ -13,11 +13,9 @@ import {
   formatNote,
   type NoteSignature,
   noteKeyId,
-  noteVerifierKey,
   parseCheckpointText,
   parseNote,
 } from '../../crypto/note.ts';
-import type { Sha256 } from '../../crypto/provider.ts';
 import { assert } from '../base/assert.ts';
 import type { SignatureOf } from '../base/certificate.ts';
 import { asEpoch, asHash, asHeight, type Hash, type Member } from '../base/types.ts';
@@ -60,15 +58,6 @@ export function checkpointSigningBytes(chainId: Hash, position: CheckpointConten
 /** Returns the name under which a member signs this chain's notes. */
 export function noteKeyName(chainId: Hash, member: Member): string {
   return `${checkpointOrigin(chainId)}/${member.name}`;
-}
-
-/**
- * Returns the member's key in the format that note verifiers expect.
- * @throws Error if the member's name has a character that no note allows, such as a blank. A valid epoch has no such
- * name.
- */
-export function memberVerifierKey(sha256: Sha256, chainId: Hash, member: Member): string {
-  return noteVerifierKey(sha256, noteKeyName(chainId, member), member.publicKey);
 }
 
 /** The members whose lines count in a note. `EpochChain.signersOf` returns a value of this type. */

@@ -24,12 +24,9 @@ import { unprovableIn } from '../chain/provable.ts';
 import { controlVerdict } from '../epoch/control-verdict.ts';
 import type { EpochDocument } from '../epoch/document.ts';
 import { own } from '../wire/bytes.ts';
-import type { ClientMessage } from '../wire/client-messages.ts';
-import { decodeSubmit } from '../wire/client-payloads.ts';
 import type { WireContext } from '../wire/encode-bundle.ts';
 import { type Frame, frameSigningBytes } from '../wire/frame.ts';
-import { isClientKind, isKindOf, isReplicaKind } from '../wire/kinds.ts';
-import { decodeFlat } from '../wire/layouts.ts';
+import { isKindOf, isReplicaKind } from '../wire/kinds.ts';
 import type { Message } from '../wire/payload.ts';
 import { isRefusal } from '../wire/refusal.ts';
 import {
@@ -177,27 +174,6 @@ export function verifyMessage(
 export function verifyFrame(frame: Frame, context: VerifyContext): Verified<ReplicaMessage> | VerifyRefusal {
   const signed = openFrame(frame, context);
   return isRefusal(signed) ? signed : verifyMessage(signed, context);
-}
-
-/**
- * [WIRE-20] Checks that a client's frame is signed by its sender. The sender of a submit must be the bundle's client.
- *
- * Never throws. A refusal has the code `kind-not-allowed`, `payload-malformed`, `field-out-of-range`,
- * `bundle-too-large`, `sender-unknown`, `bundle-signature` or `signature-invalid`.
- */
-export function verifyClientFrame(frame: Frame, context: VerifyContext): ClientMessage | VerifyRefusal {
-  const { kind, payload, sender, signature } = frame;
-  if (!isClientKind(kind)) return refuseVerify('kind-not-allowed', kind);
-  const message =
-    kind === 'submit' ? decodeSubmit({ payload, signature }, wireContext(context)) : decodeFlat(kind, payload);
-  if (isRefusal(message)) return message;
-  if (message.kind === 'submit') {
-    if (!equalBytes(message.bundle.client, sender)) return refuseVerify('sender-unknown', kind, 'sender');
-    return verifyBundle(message.bundle, context) ? message : refuseVerify('bundle-signature', kind, 'signature');
-  }
-  if (!context.crypto.verify(sender, frameSigningBytes(context.chainId, kind, payload), signature))
-    return refuseVerify('signature-invalid', kind, 'signature');
-  return message;
 }
 
 /**

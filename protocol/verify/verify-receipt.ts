@@ -86,36 +86,7 @@ export interface ReceiptContext {
 
 type ReceiptBasis = Pick<ReceiptContext, 'crypto' | 'epochs'>;
 
-/** The position of proven transactions. */
-export interface ProvenRange {
-  readonly header: BlockHeader;
-  readonly hash: Hash;
-  readonly height: Height;
-  readonly time: WallTime;
-  /** The first transaction's index in the block. */
-  readonly firstTransaction: number;
-}
-
-/**
- * [WIRE-24] Verifies that the receipt proves exactly these transactions, in order. Pass those of the submitted bundle.
- * The receipt's digest is only a lookup key, and is not proven.
- *
- * Never throws. A refusal has the code `receipt-range`, `epoch-control`, or one of the codes of `verifyDecided`.
- */
-export function verifyReceipt(
-  receipt: WireReceipt,
-  context: ReceiptContext,
-  transactions: readonly Bytes[],
-): ProvenRange | VerifyRefusal {
-  const decided = verifyDecided(receipt, context);
-  if ('refused' in decided) return decided;
-  const { header, hash } = decided;
-  const { firstTransaction } = receipt;
-  const problem = verifyTransactions(receipt, header, transactions, context);
-  return problem ?? { header, hash, height: header.height, time: header.time, firstTransaction };
-}
-
-/** Returns null if the header's block holds these transactions, in order, at the receipt's position. */
+/** [WIRE-24] Returns null if the header's block holds these transactions, in order, at the receipt's position. */
 function verifyTransactions(
   { transactionCount, firstTransaction: start, proof, links }: WireReceipt,
   header: BlockHeader,

@@ -48,7 +48,6 @@ export {
   checkpointSigningText,
   exportCheckpointNote,
   importCheckpointNote,
-  memberVerifierKey,
 } from './checkpoint-note.ts';
 export type { Conflict, Offence } from './conflict.ts';
 export { EpochChain } from './epoch-chain.ts';
@@ -81,7 +80,6 @@ export {
   type VerifyContext,
   verifyBundle,
   verifyCheckpointProof,
-  verifyClientFrame,
   verifyFrame,
   verifyMessage,
 } from './verify-message.ts';
@@ -94,6 +92,5 @@ export {
   type TransactionReceipt,
   transactionReceipt,
   verifyDecided,
-  verifyReceipt,
   verifyTransactionReceipt,
 } from './verify-receipt.ts';

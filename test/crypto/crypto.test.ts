@@ -35,7 +35,6 @@ import {
   noteCharsMax,
   noteKeyId,
   noteSignaturesMax,
-  noteVerifierKey,
   parseCheckpointText,
   parseNote,
 } from '../../crypto/note.ts';
@@ -767,11 +766,6 @@ t.test('a published note verifies', async (t) => {
   t.same(signature?.keyId, noteKeyId(sha256, 'PeterNeumann', publicKey));
   t.equal(verdict(publicKey, encodeUtf8(note.text), signature!.signature), true);
   t.equal(verdict(publicKey, encodeUtf8(`${note.text}\n`), signature!.signature), false);
-  t.equal(
-    noteVerifierKey(portable.sha256, 'PeterNeumann', publicKey),
-    'PeterNeumann+c74f20a3+ARpc2QcUPDhMQegwxbzhKqiBfsVkmqq/LDE4izWy10TW',
-  );
-  t.throws(() => noteVerifierKey(sha256, 'Peter Neumann', publicKey));
 });
 
 t.test('a checkpoint with a quorum of signatures survives a round trip', async (t) => {

@@ -13,7 +13,6 @@ import { Metrics } from '../../../daemon/telemetry/metrics.ts';
 import { assert } from '../../../protocol/base/assert.ts';
 import { asEpoch, asHeight, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
-import { verifyReceipt } from '../../../protocol/verify/verify.ts';
 import type { BundleAdmission } from '../../../protocol/wire/client-messages.ts';
 import { encodeBundlePayload, encodeFrame, type Message } from '../../../protocol/wire/codec.ts';
 import { StorageError } from '../../../storage/errors.ts';
@@ -33,6 +32,7 @@ import {
 } from '../../support/sockets/gateway-world.ts';
 import * as fixture from '../../support/wire/fixtures.ts';
 import { rangeProof } from '../../support/wire/range-proof.ts';
+import { verifyReceipt } from '../../support/wire/receipts.ts';
 
 const { parameters, sha256, text, keyOf, filled } = fixture;
 type TestKey = fixture.TestKey;
@@ -355,7 +355,7 @@ t.test('BUD-2: a client that has spent its time waits, also on a new connection 
   }
 });
 
-t.test('frames that an honest client never sends (A12, A26) get a code, and cause no crash', async (t) => {
+t.test('WIRE-20: frames that an honest client never sends (A12, A26) get a code, and cause no crash', async (t) => {
   const { client, replica, metrics } = await world(t);
   const good = bundleOf('good');
   const bad = { ...good, signature: filled(7, 64) };

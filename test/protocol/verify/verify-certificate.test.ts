@@ -11,7 +11,6 @@ import {
   checkpointSigningText,
   exportCheckpointNote,
   importCheckpointNote,
-  memberVerifierKey,
   type Seen,
   SeenSignatures,
   type Span,
@@ -54,10 +53,7 @@ t.test('WIRE-15 WIRE-16: a stable checkpoint is a C2SP signed note', async (t) =
   const note = exportCheckpointNote(checkpoint, signers);
   t.ok(note.startsWith(`${textOf}\n\u2014 synod/${chain}/replica-0 `));
   t.equal(note.split('\n').filter((line) => line.startsWith('\u2014')).length, 3);
-  t.match(
-    memberVerifierKey(fx.sha256, fx.chainId, fx.members[0]!),
-    new RegExp(`^synod/${chain}/replica-0\\+[0-9a-f]{8}\\+A`),
-  );
+  t.match(note, `\u2014 synod/${chain}/replica-0 `);
   const back = fx.must(importCheckpointNote(note, signers));
   t.strictSame(
     back.signatures.map(({ replica }) => replica),

@@ -17,12 +17,10 @@ import {
   signingBytes,
   type VerifyContext,
   verifyCheckpointProof,
-  verifyClientFrame,
   verifyFrame,
   verifyMessage,
 } from '../../../protocol/verify/verify.ts';
 import type { Message } from '../../../protocol/wire/codec.ts';
-import type { Frame } from '../../../protocol/wire/frame.ts';
 import type {
   Blocks,
   CheckpointCertificate,
@@ -233,8 +231,6 @@ t.test(
           t.fail(`${message.kind}: byte ${i} is not signed`);
       }
     }
-    const submit: Frame = { kind: 'submit', payload: good.payload, sender: good.client, signature: forged.signature };
-    t.equal(codeOf(verifyClientFrame(submit, trusted)), 'bundle-signature', 'from the client itself it is not');
     const passes = (bundle: SignedBundle, from: Protocol, protocol: Protocol, parameters = fx.parameters) =>
       goesOn(bundle, { from, to: { ...context.document, parameters, protocol }, crypto: context.crypto });
     t.ok(passes(forged, 'raft', 'multi-paxos'));
@@ -281,13 +277,11 @@ t.test('WIRE-19: checkpoints from a peer', async (t) => {
   t.equal(verdict(proof({}, new Uint8Array(HEADER_BYTES))), 'checkpoint-header');
 });
 
-t.test('[WIRE-19] [WIRE-20] a frame needs a kind that its sender may send, and a payload of that kind', async (t) => {
+t.test('[WIRE-19] a frame needs a kind that its sender may send, and a payload of that kind', async (t) => {
   const query = fx.frameOf({ kind: 'query-head' });
   const fetch = fx.frameOf({ kind: 'fetch-checkpoint' });
   t.equal(codeOf(verifyFrame(query, raft)), 'kind-not-allowed');
-  t.equal(codeOf(verifyClientFrame(fetch, context)), 'kind-not-allowed');
   t.equal(codeOf(verifyFrame({ ...fetch, payload: noMsgpack }, context)), 'payload-malformed');
-  t.equal(codeOf(verifyClientFrame({ ...query, payload: noMsgpack }, context)), 'payload-malformed');
 });
 
 t.test('[WIRE-19] the sender is a member, also if the caller names the key', async (t) => {
@@ -334,7 +328,7 @@ t.test('[WIRE-19] the checkpoint at the start of an epoch has a header of the ep
   t.equal(verifyCheckpointProof({ kind: 'checkpoint-proof', checkpoint, headerBytes }, context), null);
 });
 
-t.test('WIRE-20: bundles and client messages', async (t) => {
+t.test('WIRE-20: bundles in the messages of replicas', async (t) => {
   const [good] = b1.bundles as [SignedBundle];
   const forged: SignedBundle = { ...good, signature: fx.replicas[0]!.sign(good.payload) };
   t.equal(verdict(fx.batch([good, forged])), 'bundle-signature');
@@ -360,24 +354,6 @@ t.test('WIRE-20: bundles and client messages', async (t) => {
   const elsewhere = fx.block(b1.bundles, { chainId: fx.hashOf(5) });
   t.equal(verdict({ kind: 'pre-prepare', epoch: fx.epoch, view: asView(0), block: elsewhere }), 'chain-mismatch');
   t.equal(verdict(fx.compactBlock(elsewhere)), 'chain-mismatch');
-
-  const submit = fx.frameOf({ kind: 'submit', bundle: good }, fx.client);
-  t.equal(codeOf(verifyClientFrame(submit, context)), 'ok');
-  t.equal(
-    codeOf(verifyClientFrame({ ...submit, sender: fx.members[0]!.publicKey }, context)),
-    'sender-unknown',
-    'another’s bundle under one’s own key',
-  );
-  t.equal(codeOf(verifyClientFrame({ ...submit, signature: new Uint8Array(64) }, context)), 'bundle-signature');
-  t.equal(codeOf(verifyClientFrame(submit, { ...context, chainId: fx.hashOf(5) })), 'bundle-signature');
-  const follow = fx.frameOf(
-    { kind: 'follow', from: asHeight(1), to: asHeight(0), headersOnly: true, credit: 8 },
-    fx.client,
-  );
-  t.equal(codeOf(verifyClientFrame(follow, context)), 'ok');
-  t.equal(codeOf(verifyClientFrame({ ...follow, sender: fx.members[0]!.publicKey }, context)), 'signature-invalid');
-  t.equal(codeOf(verifyClientFrame({ ...follow, payload: Uint8Array.of(0x90) }, context)), 'payload-malformed');
-  t.equal(codeOf(verifyClientFrame(fx.frameOf(messages[0]!), context)), 'kind-not-allowed');
 });
 
 t.test('WIRE-21, LOG-22: at most 64 headers lie between a block of an answer and its certificate', async (t) => {

@@ -14,7 +14,6 @@ import {
   transactionReceipt,
   verifyCertificate,
   verifyDecided,
-  verifyReceipt,
   verifyTransactionReceipt,
 } from '../../../protocol/verify/verify.ts';
 import { inclusionForm, inclusionFromRange, RECEIPT_CHARS_MAX } from '../../../protocol/verify/verify-receipt.ts';
@@ -40,6 +39,7 @@ import * as fx from '../../support/wire/fixtures.ts';
 import { codeOf, verifyContext as context, must } from '../../support/wire/fixtures.ts';
 import { above, first, noHeader, other, second, singleChanges, successors } from '../../support/wire/proofs.ts';
 import { rangeProof } from '../../support/wire/range-proof.ts';
+import { verifyReceipt } from '../../support/wire/receipts.ts';
 
 const receiptContext = { genesis: fx.genesis, crypto: native };
 const bundles = [4, 3, 6].map((count, b) =>
