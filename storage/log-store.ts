@@ -52,7 +52,7 @@
 //   reader.ts, log-tree.ts         verified reads of blocks, and proofs that a block is in the log
 //   recent.ts, retention-pins.ts   blocks in memory, and retention pins for checkpoints that peers are fetching
 //   damage/                        the scrubber's checks, and the rescue of records from damaged files
-//   kv.ts                          the interface below the log; memory.ts implements it for the simulator
+//   kv.ts                          the interface below the log
 //   bulk.ts, body-file.ts          the layer that moves large bodies into files
 //   engine-store.ts                one wrapper for both engines, rocks.ts and classic.ts
 //   open.ts, convert.ts, files.ts  the choice of the engine, its replacement, and atomic writes of files and folders

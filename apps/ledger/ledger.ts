@@ -54,14 +54,7 @@ import type {
   TracedStep,
 } from '../../daemon/app/contract/application.ts';
 import { SKIPPED, transactionHashHex, withoutSkipped } from '../../daemon/app/contract/skips.ts';
-import {
-  APP_FAILURES,
-  flawOf,
-  isLocalFault,
-  LEDGER_LIMITS,
-  refusalFor,
-  TOO_DEEP,
-} from '../../daemon/app/contract/values.ts';
+import { APP_FAILURES, LEDGER_LIMITS, refusalFor } from '../../daemon/app/contract/values.ts';
 import { isId, isSpan, LIFETIME_MS } from '../../keys/user-key.ts';
 import type { OutcomeLine } from './archive.ts';
 import { IDLE_LAG_MS, keepTime } from './keep-time.ts';
@@ -69,6 +62,7 @@ import { checkSignatures } from './signature-threads.ts';
 import { checkedText, State, TIMERS } from './state.ts';
 import { misused, type StateContext, Store } from './store.ts';
 import { bucketOf, storeBucket, sweepIds, withoutDue } from './used-ids.ts';
+import { flawOf, isLocalFault, TOO_DEEP } from './values.ts';
 
 /** Nothing, or `applied`, means applied without a value. A refusal's code has 1 to 64 characters of printable ASCII. */
 // biome-ignore lint/suspicious/noConfusingVoidType: a method may end without `return`

@@ -9,8 +9,9 @@ import { IDS } from '../../client/ledger/id-bucket.ts';
 import type { ValueAt } from '../../client/ledger/ledger-types.ts';
 import { flawIn, type KeyRange } from '../../client/ledger/list-page.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
-import { flawOf, isLocalFault, LEDGER_LIMITS, TOO_DEEP, TOO_LARGE } from '../../daemon/app/contract/values.ts';
+import { LEDGER_LIMITS } from '../../daemon/app/contract/values.ts';
 import { misused, type Store } from './store.ts';
+import { flawOf, isLocalFault, TOO_DEEP, TOO_LARGE } from './values.ts';
 
 export const TIMERS = 'timer/';
 

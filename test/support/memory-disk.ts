@@ -2,10 +2,10 @@
 // the faults.
 
 import type { Bytes } from '../../crypto/bytes.ts';
+import { MemoryStore } from '../../lab/sim/world/memory-store.ts';
 import { assert } from '../../protocol/base/assert.ts';
 import { StorageError } from '../../storage/errors.ts';
 import type { KeyValueStore, KvEntry, KvOp, KvRange } from '../../storage/kv.ts';
-import { MemoryStore } from '../../storage/memory.ts';
 
 /**
  * The outcome of one write.

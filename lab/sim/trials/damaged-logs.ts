@@ -14,9 +14,9 @@ import { indexed, Salvage } from '../../../storage/damage/salvage.ts';
 import type { KvEntry } from '../../../storage/kv.ts';
 import { column, keys, parseKey } from '../../../storage/layout.ts';
 import { openLogStore } from '../../../storage/log-store.ts';
-import { MemoryStore } from '../../../storage/memory.ts';
 import { fail } from '../failure.ts';
 import type { Random } from '../random.ts';
+import { MemoryStore } from '../world/memory-store.ts';
 
 const { sha256 } = native;
 const everything = { gte: keys.start('body'), lt: keys.end('journal') };

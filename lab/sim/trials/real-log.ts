@@ -27,12 +27,12 @@ import type { Genesis } from '../../../protocol/chain/genesis.ts';
 import type { LogPosition, LogRecord, RecoveredLog } from '../../../protocol/chain/log-records.ts';
 import { isIncluded } from '../../../protocol/verify/inclusion.ts';
 import { type LogStore, openLogStore } from '../../../storage/log-store.ts';
-import { MemoryStore } from '../../../storage/memory.ts';
 import type { PinOwner } from '../../../storage/retention-pins.ts';
 import { CheckFailure } from '../failure.ts';
 import { Random, STREAM, seedOf } from '../random.ts';
 import { type RunResult, type SimulationOptions, simulate } from '../run.ts';
 import { SimDisk } from '../world/disk.ts';
+import { MemoryStore } from '../world/memory-store.ts';
 import type { Surroundings } from '../world/replica.ts';
 import { checkDamagedBlocks, checkRebuild } from './damaged-logs.ts';
 

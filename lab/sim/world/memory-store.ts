@@ -1,11 +1,11 @@
-// A key-value store in memory, so that the simulator can run the real log without a disk. It keeps the rules of kv.ts:
-// a write batch is atomic, only one is in flight, and a range reads from a snapshot.
+// A key-value store in memory, so that the simulator can run the real log without a disk. It keeps the rules of
+// storage/kv.ts: a write batch is atomic, only one is in flight, and a range reads from a snapshot.
 //
 // It never fails. To try crashes and damage, tests wrap it in a store that fails on command, or use `copy` and `set`.
 
-import { type Bytes, compareBytes } from '../crypto/bytes.ts';
-import { assert } from '../protocol/base/assert.ts';
-import type { KeyValueStore, KvEntry, KvOp, KvRange } from './kv.ts';
+import { type Bytes, compareBytes } from '../../../crypto/bytes.ts';
+import { assert } from '../../../protocol/base/assert.ts';
+import type { KeyValueStore, KvEntry, KvOp, KvRange } from '../../../storage/kv.ts';
 
 export class MemoryStore implements KeyValueStore {
   readonly name = 'memory';
