@@ -88,7 +88,9 @@ import {
 import {
   collected,
   hostList,
+  issuerOption,
   type OptionsOf,
+  paramOption,
   passphraseFileOption,
   protocolOption,
   wholeNumber,
@@ -174,19 +176,8 @@ const defineAssemble = () =>
     .requiredOption('--name <name>', 'the name of the network')
     .requiredOption('--out <file>', 'the genesis file to create')
     .addOption(protocolOption())
-    .option(
-      '--param <name=value>',
-      'set a consensus parameter, such as viewTimeoutMs=1000 (docs/reference/wire.md lists them); repeat for ' +
-        'several',
-      collected,
-    )
-    .option(
-      '--issuer <key>',
-      'make the network permissioned: only clients that this issuer puts on the allowlist may write and, by ' +
-        "default, read; give the issuer's key file or public key in hex, and repeat for several (default: anybody " +
-        'may write and read)',
-      collected,
-    )
+    .addOption(paramOption())
+    .addOption(issuerOption())
     .addOption(appOption())
     .addOption(appSettingsOption())
     .addOption(trialOption())

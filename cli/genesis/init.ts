@@ -13,9 +13,10 @@ import { usageError } from '../shared/errors.ts';
 import { keyOf } from '../shared/key-files.ts';
 import { createNetwork, localReplicas, remoteReplicas } from '../shared/network-files.ts';
 import {
-  collected,
   hostList,
+  issuerOption,
   type OptionsOf,
+  paramOption,
   protocolOption,
   replicasHelp,
   replicasOf,
@@ -61,19 +62,8 @@ const define = () =>
         'ask on the terminal)',
     )
     .addOption(new Option('--unencrypted', 'store the keys without a passphrase').conflicts('passphraseFile'))
-    .option(
-      '--param <name=value>',
-      'set a consensus parameter, such as viewTimeoutMs=1000 (docs/reference/wire.md lists them); repeat for ' +
-        'several',
-      collected,
-    )
-    .option(
-      '--issuer <key>',
-      'make the network permissioned: only clients that this issuer puts on the allowlist may write and, by ' +
-        "default, read; give the issuer's key file or public key in hex, and repeat for several (default: anybody " +
-        'may write and read)',
-      collected,
-    )
+    .addOption(paramOption())
+    .addOption(issuerOption())
     .addOption(appOption())
     .addOption(appSettingsOption())
     .addOption(trialOption())

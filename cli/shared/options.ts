@@ -76,6 +76,20 @@ export const protocolOption = () =>
     .choices(protocols)
     .default('pbft');
 
+export const paramOption = () =>
+  new Option(
+    '--param <name=value>',
+    'set a consensus parameter, such as viewTimeoutMs=1000 (docs/reference/wire.md lists them); repeat for several',
+  ).argParser(collected);
+
+export const issuerOption = () =>
+  new Option(
+    '--issuer <key>',
+    'make the network permissioned: only clients that this issuer puts on the allowlist may write and, by ' +
+      "default, read; give the issuer's key file or public key in hex, and repeat for several (default: anybody " +
+      'may write and read)',
+  ).argParser(collected);
+
 export const replicasHelp = (what: string): string =>
   `the number of replicas ${what}: at most 128, and at least 4 for pbft or 3 for the other protocols ` +
   '(default: that minimum)';
