@@ -1,11 +1,14 @@
 // This build keeps the API, the layouts and the proofs of every release. A failure here breaks somebody's network:
 // change the code, and never the fixture.
 
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import t from 'tap';
 import { type ClientError, verifyProof } from '../../client/index.ts';
 import type { ProofVectors } from '../references/proof-vectors.ts';
 import { testdir } from '../support/testdir.ts';
 import { recordOf, releases } from './releases.ts';
+import { typesOf } from './sdk-types.ts';
 import { breaksOf, surfaceOf } from './surface.ts';
 
 t.setTimeout(0);
@@ -33,9 +36,45 @@ for (const release of releases()) {
   });
 }
 
-t.test('the record has the public methods, and no internal one', async (t) => {
-  t.ok(surface.sdk['.']!.includes('Client.head'));
-  t.notOk(surface.sdk['.']!.includes('Client.nodes'));
+const LIBRARY = `
+type Height = number & { readonly brand: 'height' };
+interface Found { readonly height: Height; readonly code: 'early' | 'late'; readonly next: Found[] }
+export class Store {
+  /** @internal */
+  constructor(secret: string) {}
+  static open(options: { path: string; size?: number }): Store { return new Store(''); }
+  async find(key: string): Promise<Found> { throw new Error(); }
+  /** @internal */
+  compact(): void {}
+}`;
+
+t.test("a change of the SDK's types is found if it breaks a user's program", async (t) => {
+  const changes = [
+    ['class Store', 'class Other', true],
+    ['static open', 'static create', true],
+    ['async find', 'async seek', true],
+    ['readonly height', 'readonly level', true],
+    ['number &', 'bigint &', true],
+    ["'late'", "'last'", true],
+    ['size?', 'size', true],
+    ['path: string', 'path: string; mode: number', true],
+    ['key: string', 'key: string, limit: number', true],
+    ['key: string', 'name: string | number, limit = 1', false],
+    ['path: string', 'path: string; mode?: number', false],
+    ["'late'", "'late' | 'lost'; readonly time: number", false],
+    ['Found', 'Entry', false],
+    ['compact', 'shrink', false],
+    ['secret: string', 'secret: unknown, more: number', false],
+  ] as const;
+  const folder = testdir(t);
+  const entries = [LIBRARY, ...changes.map(([from, to]) => LIBRARY.replaceAll(from, to))].map((text, at) => {
+    const file = join(folder, `${at}.mts`);
+    writeFileSync(file, text);
+    return [at, file];
+  });
+  const [old, ...changed] = Object.values(typesOf(Object.fromEntries(entries)));
+  for (const [at, [from, to, breaks]] of changes.entries())
+    t.equal(breaksOf(old, changed[at]).length > 0, breaks, `${from} becomes ${to}`);
 });
 
 t.test('a planted change is found, and an addition is allowed', async (t) => {
@@ -46,7 +85,7 @@ t.test('a planted change is found, and an addition is allowed', async (t) => {
     '"mayBeOrdered',
     '"integer',
     '"retainMiB',
-    '"Client.submit',
+    '"submitBundle',
     '"OrderedBlock',
     'v1:pass',
     '"commit ',

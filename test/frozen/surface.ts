@@ -9,47 +9,17 @@ import { Request, Response } from 'cosmjs-types/tendermint/abci/types';
 import AbciDriver from '../../apps/drivers/abci/driver.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import type { AppContext } from '../../daemon/app/contract/application.ts';
-import { moduleUrl, projectPath } from '../../daemon/own-files.ts';
+import { projectPath } from '../../daemon/own-files.ts';
 import { encodeFrame } from '../../protocol/wire/codec.ts';
 import { sources } from '../support/sources.ts';
 import { filled, frameOf } from '../support/wire/fixtures.ts';
 import { samples } from '../support/wire/samples.ts';
+import { typesOf } from './sdk-types.ts';
 
 const read = (path: string) => readFileSync(projectPath(path), 'utf8');
 const isProse = (key: string, value: unknown) =>
   ['description', 'summary', 'title'].includes(key) && typeof value === 'string';
 const schemaIn = (path: string) => JSON.parse(read(path), (key, value) => (isProse(key, value) ? undefined : value));
-
-/** True if the docstring of this method says `@internal`. */
-const isInternal = (owner: string, method: string): boolean =>
-  sources.some(
-    ({ text }) =>
-      text.includes(`export class ${owner} `) && new RegExp(`@internal.*\\s*\\*/\\s+(get )?${method}\\(`).test(text),
-  );
-
-/** Returns the names that a module exports, with its types and the public methods of its classes. */
-async function exportsOf(source: string): Promise<string[]> {
-  const values = Object.entries<{ prototype?: object }>(await import(moduleUrl(source).href));
-  const members = values.flatMap(([name, { prototype = {} }]) => [
-    name,
-    ...Object.getOwnPropertyNames(prototype)
-      .filter((each) => each !== 'constructor' && !isInternal(name, each))
-      .map((each) => `${name}.${each}`),
-  ]);
-  return [...new Set([...members, ...typesOf(source)])];
-}
-
-function typesOf(source: string): string[] {
-  const code = read(source);
-  const listed =
-    code.match(/(?<=^export (type )?\{)[^}]*/gm)?.flatMap((list) => list.match(/\w+(?=\s*(,|$))/g) ?? []) ?? [];
-  const whole = code.match(/(?<=^export (type )?\* from ')[^']+/gm) ?? [];
-  return [
-    ...listed,
-    ...(code.match(/(?<=^export (interface|type) )\w+/gm) ?? []),
-    ...whole.flatMap((path) => typesOf(`${source}/../${path}`)),
-  ];
-}
 
 /** An ABCI program whose hash covers every byte of InitChain and FinalizeBlock. It rejects `bad`, and fails `no`. */
 function answerAbci(socket: Socket): void {
@@ -110,13 +80,13 @@ async function abciBlocks(directory: string): Promise<string[]> {
 /** @param scratch an empty folder */
 export async function surfaceOf(scratch: string) {
   const { paths, components } = schemaIn('docs/reference/openapi.json');
-  const sdk: Record<string, string[]> = {};
+  const entries: Record<string, string> = {};
   for (const [name, path] of Object.entries<string>(JSON.parse(read('package.json')).exports))
-    sdk[name] = await exportsOf(path.replace(/^\.\/dist\/(.*)\.js$/, '$1.ts'));
+    entries[name] = projectPath(path.replace(/^\.\/dist\/(.*)\.js$/, '$1.ts'));
   return {
     http: { paths, components },
     config: schemaIn('docs/reference/config.schema.json'),
-    sdk,
+    sdk: typesOf(entries),
     tags: sources.flatMap(({ text }) => text.match(/(?<=domainTag\(')[^']+/g) ?? []),
     frames: samples.map((message) => `${message.kind} ${toHex(encodeFrame(frameOf(message)))}`),
     abci: await abciBlocks(scratch),
@@ -128,6 +98,7 @@ export function breaksOf(old: unknown, now: unknown, path = ''): string[] {
   if (typeof old !== 'object' || old === null || typeof now !== 'object' || now === null)
     return old === now ? [] : [path];
   if (Array.isArray(old) && Array.isArray(now)) {
+    if (old.length === 1 && now.length === 1) return breaksOf(old[0], now[0], path);
     const lost = old.filter((each) => now.every((other) => breaksOf(each, other).length > 0));
     return lost.map((each) => `${path}: ${JSON.stringify(each).slice(0, 60)}`);
   }
