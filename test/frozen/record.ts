@@ -10,7 +10,7 @@ import t from 'tap';
 import { projectPath } from '../../daemon/own-files.ts';
 import { version } from '../../daemon/version.ts';
 import { EpochNet, GENESIS } from '../support/hosts/epoch-net.ts';
-import { fixtureOf, membersIn, PROOFS, PROTOCOLS } from './releases.ts';
+import { fixtureOf, membersIn, PROOFS, PROTOCOLS, releases } from './releases.ts';
 import { surfaceOf } from './surface.ts';
 
 t.setTimeout(0);
@@ -98,6 +98,8 @@ for (const protocol of PROTOCOLS) {
 }
 
 const surface = JSON.stringify(await surfaceOf(root));
+for (const candidate of releases().filter((name) => name.includes('-')))
+  rmSync(fixtureOf(candidate), { recursive: true });
 mkdirSync(fixtureOf(release), { recursive: true });
 execFileSync('tar', ['-czf', fixtureOf(release, 'networks.tar.gz'), '--numeric-owner', '-C', root, ...PROTOCOLS]);
 writeFileSync(fixtureOf(release, 'surface.json.gz'), gzipSync(surface));
