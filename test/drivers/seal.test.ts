@@ -3,6 +3,7 @@
 
 import t from 'tap';
 import { doneMessageOf, QUEUE } from '../../apps/drivers/evm/backlog.ts';
+import { debtKinds } from '../../apps/drivers/evm/debts.ts';
 import { bytesOf } from '../../apps/drivers/evm/geth.ts';
 import { Random, seedOf } from '../../lab/sim/random.ts';
 import { GAS_LIMIT, ModelChain, type ModelFields, RICH, WORK } from '../support/ledgers/model-geth.ts';
@@ -73,6 +74,39 @@ t.test('[DRV-6] a queue with a debt still gets its delegated accounts in, whatev
     await chain.seal();
   }
   t.ok(chain.blockOf.has(victim));
+});
+
+t.test(
+  "[DRV-17] a liar cannot bring another queue's transactions under its debt by proposing them first",
+  async (t) => {
+    const copy: Move = { trick: 'copy one of the honest', by: 'liar', count: 2, gas: 21_000 };
+    const { score, what } = await play([copy, { ...copy, trick: 'drain each other', count: 30 }]);
+    t.ok(score <= 1, what);
+
+    for (const kind of debtKinds) {
+      const chain = new ModelChain();
+      chain.backlog.debts.charge(kind, 'liar', 4 * GAS_LIMIT, 5, 1);
+      const delegated = [1, 2, 3].map(() => chain.sign({ from: chain.delegate(++last), gas: 400_000 }));
+      const victims = [...delegated, ...many(chain, 5, { gas: HALF, uses: 21_000 })];
+      for (const queue of ['liar', 'honest']) await chain.order(queue, victims);
+      t.equal((await chain.seal()).length, victims.length, `a debt of the kind ${kind}`);
+    }
+  },
+);
+
+t.test('[DRV-17] the same holds for a debt that begins while the block is sealed', async (t) => {
+  const chain = new ModelChain();
+  const victim = chain.sign({ from: chain.delegate(++last), gas: 2_000_000 });
+  const drained = Array.from({ length: 30 }, () => [chain.delegate(++last), chain.delegate(++last)]).flatMap((pair) =>
+    pair.map((from, index) => chain.sign({ from, gas: 30_000, drains: pair[1 - index]! })),
+  );
+  await chain.order('liar', [victim, ...drained]);
+  await chain.order('honest', [victim]);
+  t.ok((await chain.seal()).includes(victim));
+  t.same(
+    ['liar', 'honest'].map((queue) => chain.backlog.debts.owes('delegated', queue)),
+    [true, false],
+  );
 });
 
 t.test('[DRV-5] heavy transactions before an invalid one are paid for', async (t) => {

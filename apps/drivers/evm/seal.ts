@@ -20,6 +20,7 @@
 //   - Every member chooses alike. The choice depends only on the backlog and on geth's verdicts, and never on a clock
 //     or a local option. A change here therefore needs a new version of the driver.
 //   - A debt never keeps a certain transaction out, unless the queue has proposed what no honest geth would take.
+//   - A queue's debt never holds back a transaction that a queue without that debt has proposed too.
 //   - Only an error that the list can explain is a verdict (DRV-18). Any other error is a fault of this geth.
 //
 // Example: queue A has four transactions that each burn half a block, and queue B has a transfer. The transfer ranks
@@ -105,20 +106,34 @@ export function chooseBlock<Built>(sealing: Sealing<Built>): Promise<Built> {
  * [DRV-6] Step 1. Returns the entries in synod's order. No entry ranks before the sender's lower nonces.
  * A transaction that is larger than a share could wait for ever, so in every second block one queue's ranks first.
  */
-function ranked({ backlog: { entries, queues, head }, gasLimit }: Sealing<unknown>): Ranked[] {
+function ranked(sealing: Sealing<unknown>): Ranked[] {
+  const { backlog, gasLimit } = sealing;
+  const { entries, queues, head } = backlog;
   let favoured = queues[(Number(head.number) / 2) % queues.length];
   const lastRanks = new Map<string, number>();
   return [...entries.values()].map((entry) => {
     const { sender, gas } = entry.transaction;
-    const [queue, claimed] = [...entry.claims].reduce((best, claim) => (claim[1] < best[1] ? claim : best));
+    const claimed = Math.min(...entry.claims.values());
     const isLarge =
       gas > gasLimit / queues.length && gas <= Math.max(EXECUTION_GAS_MAX, gasLimit / 2) && !lastRanks.has(sender);
     const isFavoured = isLarge && entry.claims.has(favoured ?? '');
     if (isFavoured) favoured = undefined;
     const rank = isFavoured ? 0 : Math.max(claimed, lastRanks.get(sender) ?? 0);
     lastRanks.set(sender, rank);
-    return { ...entry, queue, rank };
+    return { ...entry, queue: queueOf(entry, sealing), rank };
   });
+}
+
+/**
+ * [DRV-17] Returns the queue that takes the transaction's risk: of those without such a debt, the one that ranks it
+ * first. Otherwise a liar could run into debt, and hold back other queues' transactions by proposing them too.
+ */
+function queueOf(entry: Entry, { backlog: { debts }, timestamp }: Sealing<unknown>): string {
+  const claimants = [...entry.claims].sort((one, other) => one[1] - other[1]).map(([queue]) => queue);
+  const open = claimants.filter((queue) => !debts.owes('invalid', queue));
+  const owes = (queue: string) =>
+    isDelegated(entry) ? debts.owes('delegated', queue) : debts.owes('overflow', queue, timestamp);
+  return open.find((queue) => !owes(queue)) ?? open[0] ?? claimants[0]!; // an entry has a claim
 }
 
 const isDelegated = ({ account }: Entry): boolean => account.kind === 'delegated';
@@ -150,7 +165,7 @@ function byLot(entries: readonly Ranked[], { seed, backlog, gasLimit }: Sealing<
 class Draft<Built> {
   readonly #sealing: Sealing<Built>;
   /** In synod's order. */
-  readonly #all: readonly Ranked[];
+  #all: readonly Ranked[];
   /** The transactions that fit by their declared gas, and the others that their queues risk. */
   readonly #fitting = new Set<Entry['transaction']>();
   readonly #risked = new Set<Entry['transaction']>();
@@ -197,6 +212,8 @@ class Draft<Built> {
       } catch (error) {
         if (!(error instanceof GethError)) throw error;
         if (!this.#settleOverflow(list, error) && !this.#settleSpent(list, error)) await this.#settleOther(list, error);
+        // A new debt can pass a transaction to another queue.
+        this.#all = ranked(this.#sealing);
       }
     }
   }
@@ -263,9 +280,9 @@ class Draft<Built> {
   #settleUnused(list: readonly Listed[]): void {
     const { queues, debts } = this.#sealing.backlog;
     if (this.#all.length <= 2 * list.length + QUEUE.count) return;
+    const listed = new Set(list.map(({ transaction }) => transaction));
     for (const name of queues.filter((each) => !debts.owes('unused', each))) {
-      const isOwn = ({ queue }: Ranked) => queue === name;
-      const unused = this.#all.filter(isOwn).length - list.filter(isOwn).length;
+      const unused = this.#all.filter(({ queue, transaction }) => queue === name && !listed.has(transaction)).length;
       if (unused > QUEUE.count) this.#charge('unused', name, WASTE.admission * unused);
     }
   }

@@ -55,6 +55,7 @@ const tricks = {
       return [1, 0].map((nonce) => chain.sign({ from, nonce, price: (RICH * 3n) / 5n / 21_000n }));
     }),
   'copy the honest': ({ waiting }) => [...waiting],
+  'copy one of the honest': ({ waiting }, count) => waiting.filter((_, index) => index === count % waiting.length),
 } satisfies Record<string, (stage: Stage, count: number, gas: number) => string[]>;
 
 export interface Move {
@@ -125,14 +126,15 @@ async function playOn(attack: readonly Move[], chain: ModelChain) {
         if (by === 'user') chain.work.all = before;
       }
     };
-    await playAll(attack.filter(({ by }) => by !== 'user'));
-    await chain.propose();
-    await playAll(attack.filter(({ by }) => by === 'user'));
+    // A faulty primary sees a proposal before it is ordered, and can put its own copy first.
     if (block === SENDS_AT) {
       for (const kind of kinds) sent.set(chain.sign(victims[kind]!.fields(stage)), { kind, at: block });
       stage.waiting.push(...sent.keys());
-      await chain.send(stage.waiting);
     }
+    await playAll(attack.filter(({ by }) => by !== 'user'));
+    await chain.propose();
+    await playAll(attack.filter(({ by }) => by === 'user'));
+    if (block === SENDS_AT) await chain.send(stage.waiting);
     await chain.seal();
   }
   await chain.close();
