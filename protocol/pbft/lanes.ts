@@ -34,7 +34,7 @@
 
 import { toHex } from '../../crypto/bytes.ts';
 import { LayoutWriter } from '../base/layout.ts';
-import { type Hex, hexOf, type Millis, type ReplicaId } from '../base/types.ts';
+import { type Hex, hexOf, type Millis, plus, type ReplicaId } from '../base/types.ts';
 import { hasExpired, type SignedBundle } from '../chain/bundle.ts';
 import { costOf } from '../engine/mempool-limits.ts';
 import { batchBytes, leastRate } from '../engine/paths.ts';
@@ -124,8 +124,8 @@ export class Lanes {
   reportedAt = 0;
   /** The number of the last own batch. */
   number = 0;
-  /** [LANE-9] Own bundles of stuck or lost batches. They leave again when a block could hold them. */
-  parked = new Map<Hex, { readonly bundle: SignedBundle; readonly at: Millis }>();
+  /** [LANE-9] Own bundles of stuck or lost batches, with the time and their session's gap when they got stuck. */
+  parked = new Map<Hex, { readonly bundle: SignedBundle; readonly at: Millis; readonly gap: number }>();
   /** When the batches must be looked at again. Any news sets this to 0. */
   reviewAt = 0;
   /** [LOOP-1] True if some batch waited for reports at the last review. */
@@ -324,15 +324,32 @@ export function sweepLanes(s: PbftState): void {
     if (isOlder(s, batch.toldAt, 1)) closeRuledOut(s, batch);
     if (isNeedless(s, batch)) drop(s, batch);
   }
+  unpark(s);
+  timeLanes(s);
+}
+
+/** Returns the number of undecided bundles before this one in its session. */
+const gapBefore = ({ chainState }: PbftState, bundle: SignedBundle): number =>
+  bundle.sequence - chainState.nextSequence([], bundle, plus.height(chainState.height, 1));
+
+/**
+ * [LANE-9] Sends the parked bundles again that a block could hold, or whose gap has halved.
+ *
+ * A client may spread its session over the lanes. If each bundle waited for its turn, that session would advance by one
+ * bundle in a round, and its new bundles would get stuck too. With the halving it doubles its pace in each round.
+ * A gap is below 4,096, so closing it slowly earns a client at most 12 more copies.
+ */
+function unpark(s: PbftState): void {
   const isOrderable = drafting(s);
-  for (const [digest, { bundle, at }] of lanes.parked) {
+  for (const [digest, { bundle, at, gap }] of s.lanes.parked) {
     const isPooled = s.mempool.has(bundle.digest);
-    if (isPooled && !(isOlder(s, at, STUCK_TIMEOUTS.expected) && isOrderable(bundle))) continue;
-    lanes.parked.delete(digest);
+    const hasTurn = isPooled && isOlder(s, at, STUCK_TIMEOUTS.expected) && isOrderable(bundle);
+    const isNear = gap > 0 && isOlder(s, at, STUCK_TIMEOUTS.proposed) && gapBefore(s, bundle) <= gap / 2;
+    if (isPooled && !hasTurn && !isNear) continue;
+    s.lanes.parked.delete(digest);
     s.queue.sent.delete(digest);
     if (isPooled) enqueue(s, bundle);
   }
-  timeLanes(s);
 }
 
 /** Returns a function that tells whether blocks could hold a bundle, after those for which it has returned true. */
@@ -368,11 +385,13 @@ function isNeedless(s: PbftState, batch: HeldBatch): boolean {
   return isOlder(s, batch.at, KEPT_TIMEOUTS[open.size === 0 ? 'decided' : 'unsettled']);
 }
 
-/** [LANE-9] Ends the batch's clock for good. Its owner sends the bundles again when a block could hold them. */
+/** [LANE-9] Ends the batch's clock for good. Its owner parks the bundles, to send them again later. */
 function giveUp(s: PbftState, batch: HeldBatch): void {
   batch.stuckAt = s.now;
-  for (const [digest, index] of batch.owner === s.self ? batch.open : [])
-    s.lanes.parked.set(digest, { bundle: batch.bundles[index]!, at: s.now }); // an index of the batch
+  for (const [digest, index] of batch.owner === s.self ? batch.open : []) {
+    const bundle = batch.bundles[index]!; // an index of the batch
+    s.lanes.parked.set(digest, { bundle, at: s.now, gap: gapBefore(s, bundle) });
+  }
 }
 
 export function drop(s: PbftState, batch: HeldBatch): void {
