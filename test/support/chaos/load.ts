@@ -124,6 +124,8 @@ export class Submitter {
     // The rejections come in the microtasks after it.
     await pause(0);
     await this.#connect();
+    // A client that connects after `close` would keep the process alive.
+    if (this.#stopping) await this.#client?.close();
   }
 
   #next(): { readonly text: string; readonly bytes: Buffer } {
