@@ -7,7 +7,7 @@
 //
 //   bundles in the mempool ──▶ proposed value ──(the protocol)──▶ chosen ──all lower slots are decided──▶ decided block
 //
-// A bundle is a client's list of transactions, and the mempool is the mempool. A subclass implements the abstract
+// A bundle is a client's list of transactions. A subclass implements the abstract
 // members below, and calls `decideValue` for each chosen value, in the order of the slots. After the inputs of a step,
 // the rules run in a fixed order: catch up, decide, check the timers, forward bundles, propose, and answer reads.
 //

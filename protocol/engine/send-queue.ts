@@ -1,5 +1,5 @@
 // The pooled bundles that have not left this member yet, and how they form batches (REQ-1, REQ-4). A bundle is a
-// client's signed list of transactions, and the mempool is the mempool. pbft/broadcast.ts sends each batch to all
+// client's signed list of transactions. pbft/broadcast.ts sends each batch to all
 // members, and crash/forward.ts sends it to the leader.
 //
 //   mempool ──▶ waiting ──the send window has room──▶ sent ──▶ decided, or dropped from the mempool
