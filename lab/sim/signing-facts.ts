@@ -3,7 +3,7 @@
 // keep those objects as part of their state.
 //
 // The table is keyed by the signature's array, which copies of a message share. A copy may have other content, so only
-// the very object that was signed may skip verification. A message that was decoded from bytes has no metadata.
+// the very object that was signed may skip verification. A receiver that numbers the sender anew gets a separate entry.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { encodePayload } from '../../protocol/wire/codec.ts';
@@ -17,7 +17,7 @@ import {
 export interface SigningFacts {
   /** The signed object itself. Another object with the same signature may have any content. */
   readonly of: SignedMessage<unknown>;
-  /** The signer's epoch, to which the sender's number refers. */
+  /** The epoch to which the sender's number refers. */
   readonly epoch: number;
   /**
    * True if a member signed the message and it contains no proofs. Receivers in the same epoch may skip verification.
@@ -38,13 +38,17 @@ export function withSigningFacts<S extends SignedMessage<unknown>>(
   return of;
 }
 
-/** Undefined if the message was decoded from bytes, or is not the signed object. */
+/** Returns a copy whose sender's number refers to this epoch, so that a relay into another epoch is translated. */
+export const numberedIn = <S extends SignedMessage<unknown>>(epoch: number, signed: S): S =>
+  withSigningFacts({ ...signed, signature: Uint8Array.from(signed.signature) }, { epoch, trusted: false });
+
+/** Undefined unless the facts were recorded for this very object. */
 export function signingFactsOf(signed: SignedMessage<unknown>): SigningFacts | undefined {
   const facts = factsBySignature.get(signed.signature);
   return facts?.of === signed ? facts : undefined;
 }
 
-/** Returns the epoch in which the message was signed. Undefined if it was decoded from bytes. */
+/** Returns the epoch of the sender's number. Undefined if no replica has signed or received the message. */
 export const originOf = ({ signature }: SignedMessage<unknown>): number | undefined =>
   factsBySignature.get(signature)?.epoch;
 

@@ -262,3 +262,8 @@ if (runsIn('long'))
     const run = { seed: 11536921, protocol: 'cheap-paxos', n: null, ms: 8_000, realSignatures: null } as const;
     t.equal(simulate(run).failure, null);
   });
+
+if (runsIn('long'))
+  t.test('[LANE-4] a relayed batch of a removed member does not reach a core of the next epoch', async (t) => {
+    t.equal(simulate({ seed: 3090342384, n: null, ms: 30_000, realSignatures: null }).failure, null);
+  });

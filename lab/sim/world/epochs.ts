@@ -30,7 +30,7 @@ import type {
   Verified,
 } from '../../../protocol/wire/replica-messages.ts';
 import { asVerified } from '../../../protocol/wire/replica-messages.ts';
-import { originOf, signingFactsOf } from '../signing-facts.ts';
+import { numberedIn, originOf, signingFactsOf } from '../signing-facts.ts';
 import type { SimReplica } from './replica.ts';
 
 type Verification = Verified<ReplicaMessage> | string;
@@ -97,7 +97,7 @@ export class KnownEpochs {
         ({ publicKey }) => key !== undefined && equalBytes(publicKey, key),
       );
       if (member === undefined) heard = null;
-      else heard = member.id === signed.sender ? signed : { ...signed, sender: member.id };
+      else heard = member.id === signed.sender ? signed : numberedIn(epoch, { ...signed, sender: member.id });
       byEpoch.set(epoch, heard);
     }
     return heard;

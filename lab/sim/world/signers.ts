@@ -18,7 +18,7 @@ import {
   type SignedMessage,
   type Verified,
 } from '../../../protocol/wire/replica-messages.ts';
-import { withSigningFacts } from '../signing-facts.ts';
+import { numberedIn, withSigningFacts } from '../signing-facts.ts';
 import type { KnownEpochs } from './epochs.ts';
 import type { SimReplica, Surroundings } from './replica.ts';
 import { PLAIN_KINDS } from './signatures.ts';
@@ -98,7 +98,7 @@ export class Signers {
     const frame = decodeFrame(bytes);
     const signed = isRefusal(frame) ? frame : openFrame(frame, context);
     const verified = isRefusal(signed) ? signed : verifyMessage(signed, context);
-    if (!isRefusal(verified)) return verified;
+    if (!isRefusal(verified)) return numberedIn(context.epoch, verified);
     const from = isRefusal(signed) ? at : signed.sender;
     const kind = isRefusal(frame) ? 'frame' : frame.kind;
     this.#options.refused(at, from, verified.refused, kind);
