@@ -129,6 +129,13 @@ const KNOWN: Record<string, Attack> = {
     { how: 'smuggle', victims: 'one', firstVictim: 2, bytes: 64_000 },
     { how: 'withhold', subject: 'answers' },
   ),
+  'a liar fills its own uplink, falls behind, and needs a readmission (PBFT-VC-6)': attackOf(
+    { mbit: 20, faultyMbit: 5, loadPercent: 600 },
+    { how: 'claim-suspicion', role: 'primary', firstVictim: 1, ms: 450, bytes: 16_000 },
+    { how: 'smuggle', by: 'first', role: 'backup', firstVictim: 6, ms: 60 },
+    { how: 'want-new', firstVictim: 5, ms: 1_200, bytes: 2_000 },
+    { how: 'splinter', firstVictim: 5, ms: 120, bytes: 16_000 },
+  ),
 };
 
 const known = Object.entries(KNOWN);

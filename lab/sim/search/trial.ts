@@ -55,6 +55,8 @@ const WARM_MS = 4 * T;
 const GLANCE_MS = 24 * T;
 /** A hasty trial ends early if each harm is below this. Without any attack, `slowed` may already be about 0.5. */
 const HARMLESS = { wait: 0.15, slowed: 0.75, behind: 0.3, standstill: 0.4, deposed: 0.1 } as const;
+/** [PBFT-VC-6] A member that has waited in a later view for this many T is readmitted. */
+const WAITED_TIMEOUTS = 8;
 /** In a larger network, checking every message would take most of a trial's time. */
 const CHECKED_MEMBERS_MAX = 10;
 
@@ -97,9 +99,31 @@ function isFar({ n, layout }: AttackSetting, member: number): boolean {
   return 2 * (LAYOUTS[layout](member) + nearest) > allowanceMs(T, 2 * (nearest + next));
 }
 
-/** Returns a function that judges the changes of the primary so far. */
-function watchDepositions(cluster: Cluster, { setting, lies }: Attack, load: OpenLoad, users: readonly number[]) {
+/**
+ * [PBFT-VC-6] Returns a function that tells how many view changes the faulty members may have had for readmissions.
+ * They ask by a lie, or by really waiting in a later view: a liar that fills its own uplink falls behind (PBFT-PP-9).
+ * The readmission of an honest member is never excused.
+ */
+function watchReadmissions(cluster: Cluster, { lies }: Attack): () => number {
   const { byzantine: faulty, now: began } = cluster;
+  const viewOf = (isFaulty: boolean) =>
+    Math.max(...cluster.nodes.map(({ id, core }) => (core && faulty.has(id) === isFaulty ? core.explain().view : 0)));
+  let asked = lies.some(({ how }) => how === 'claim-quarantine') ? Number.POSITIVE_INFINITY : 0;
+  let waited = 0;
+  const look = () => {
+    waited = viewOf(true) > viewOf(false) ? waited + 1 : 0;
+    if (waited === WAITED_TIMEOUTS) asked += 1;
+    cluster.after(T, look);
+  };
+  look();
+  return () => Math.min(asked, Math.ceil((cluster.now - began) / (READMISSION_TIMEOUTS * T)));
+}
+
+/** Returns a function that judges the changes of the primary so far. */
+function watchDepositions(cluster: Cluster, attack: Attack, load: OpenLoad, users: readonly number[]) {
+  const { setting } = attack;
+  const { byzantine: faulty } = cluster;
+  const allowedReadmissions = watchReadmissions(cluster, attack);
   const { primaries, viewChanges } = load;
   const movers = watchMoves(cluster, setting, users);
   const mayFall = (id: number) => faulty.has(id) || isFar(setting, id);
@@ -117,8 +141,7 @@ function watchDepositions(cluster: Cluster, { setting, lies }: Attack, load: Ope
     const returns = (i: number) => faulty.has(primaries[i]!) && primaries.indexOf(primaries[i]!) < i; // within the list
     const losers = primaries.slice(0, -1).filter((primary, i) => !mayFall(primary) || returns(i + 1));
     for (const mover of movers) if (losers.includes(mover)) losers.splice(losers.indexOf(mover), 1);
-    const mayReadmit = lies.some(({ how }) => how === 'claim-quarantine');
-    const readmissions = mayReadmit ? Math.ceil((cluster.now - began) / (READMISSION_TIMEOUTS * T)) : 0;
+    const readmissions = allowedReadmissions();
     const reasons = new Set(viewChanges.map(({ reason }) => reason));
     return {
       share: losers.length > readmissions ? 1 + losers.length - readmissions : suspicion,
