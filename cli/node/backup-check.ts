@@ -86,7 +86,7 @@ export async function checkHistory(history: History, onUnproved?: () => void): P
       { genesis, config: { logDir, retainBlocks: 'all' } },
       null,
       async ({ log, recovered }) => {
-        const stored = new Observer({ sha256: native.sha256, genesis }, recovered);
+        const stored = new Observer({ crypto: native, genesis }, recovered);
         const { epoch } = stored.document;
         if (epochs.last.epoch < epoch) throw unproven(`it lacks the proof of epoch ${epoch}`);
         if (log.head !== blocks.to) throw unproven(`its log ends at block ${log.head}, not at ${blocks.to}`);

@@ -31,7 +31,7 @@ import type { LogStore } from '../../storage/log-store.ts';
  */
 export async function provesChainState(stored: Observer, log: LogStore, genesis: Genesis, epochs: EpochChain) {
   const { sha256 } = native;
-  const proved = new Observer({ sha256, genesis }, null);
+  const proved = new Observer({ crypto: native, genesis }, null);
   const signed = await signedStateIn(log, epochs);
   if (signed !== null) proved.install(signed);
   while (proved.height < log.head) {

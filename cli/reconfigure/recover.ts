@@ -373,7 +373,7 @@ async function checkNode(file: string, files: OwnFiles, epochs: EpochChain): Pro
     });
   if (hasRun(config))
     await withOwnLog(files, null, ({ recovered }) => {
-      const { document, height, hash } = new Observer({ sha256: native.sha256, genesis }, recovered);
+      const { document, height, hash } = new Observer({ crypto: native, genesis }, recovered);
       const known = epochs.at(document.epoch) ?? document;
       if (!equalBytes(known.hash, document.hash) || epochs.rulesOut({ epoch: document.epoch, height, hash }))
         throw leftOut(file);

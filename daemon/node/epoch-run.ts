@@ -90,7 +90,6 @@ export function beginEpochRun(
   { own, from, guard, marks: state, self, before }: Beginning,
 ): EpochRun {
   const { config, genesis, log, clock, disk, metrics, evidence, recorder, logger, between } = surroundings;
-  const { sha256 } = native;
   const { epoch } = own;
   const { quarantined, abstained } = state;
   if (isFrozen(state)) throw new GuardError('guard-frozen', { member: config.member, epoch });
@@ -98,7 +97,7 @@ export function beginEpochRun(
   if (!isByzantine(own.protocol) && (quarantined || abstained.view !== null))
     throw new GuardError('guard-memory-lost', { member: config.member, epoch });
   const core = makeCore(
-    { genesis, document: own, self, sha256 },
+    { genesis, document: own, self, crypto: native },
     {
       ...from,
       guard: recoveryOf(state),
@@ -177,7 +176,7 @@ function headOf(
   { log: recovered, inherited }: Beginning['from'],
   genesis: Genesis,
 ): { height: Height; hash: Hash; certificate: Certificate | null } {
-  const { head } = inherited?.chainState ?? new ChainState({ sha256: native.sha256, genesis });
+  const { head } = inherited?.chainState ?? new ChainState({ crypto: native, genesis });
   const here = { height: head.header.height, hash: asHash(head.hash), certificate: null };
   if (recovered === null) return here;
   const certified = recovered.decided.findLast((block) => block.certificate !== null)?.certificate ?? null;

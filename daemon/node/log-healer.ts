@@ -190,7 +190,7 @@ export class LogHealer {
         this.#logger.warn({ folder }, 'taking the sound records from a damaged log');
         const salvage = this.#salvages.get(folder) ?? (await openSalvage(folder, chain));
         this.#salvages.set(folder, salvage);
-        epoch = await takeDecided(log, salvage, { ...chain, genesis, epochs });
+        epoch = await takeDecided(log, salvage, { crypto: native, genesis, epochs });
       }
       this.#heads.prepared = log.head;
       if (!meetsFloors) this.awaited = await this.#settle(log, epoch, files, floorsOf(reached));

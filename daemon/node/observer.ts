@@ -85,14 +85,13 @@ export async function observe(options: ObserveOptions): Promise<boolean> {
   const { config, keys, until, logger, signal, healer } = options;
   const context = await openContext(config, logger, healer);
   const { genesis, resources } = context;
-  const { sha256 } = native;
   try {
     // Use the next key, if there is one.
     const key = keys.at(-1)!; // never empty
     if (until === 'member' && !(await hasGuard(config, key, genesis.chainId)))
       logger.warn({ key: key.path }, 'this key has no sign-state: it can observe, but never be the key of a member');
     const { log, recovered } = await openNodeLog(context, null);
-    const observer = new Observer({ sha256, genesis }, recovered);
+    const observer = new Observer({ crypto: native, genesis }, recovered);
     const epochs = await keepEpochs({ path: config.epochsFile, genesis, log, document: observer.document, logger });
     const isThere = () =>
       observer.height >= (healer?.awaited?.height ?? Number.POSITIVE_INFINITY) ||

@@ -80,7 +80,7 @@ async function recoverEpoch(own: OwnLog, { config, genesis, logger }: Omit<OwnLo
   log.retainAtLeast(document.parameters.retainBlocksMin);
   const epochs = await readEpochs(config.epochsFile, genesis, logger);
   if (epochs === null || epochs.lastRecovered <= document.epoch) return own;
-  const observer = new Observer({ sha256, genesis }, recovered);
+  const observer = new Observer({ crypto: native, genesis }, recovered);
   const { height, hash } = observer;
   const { epoch } = document;
   if (epochs.rulesOut({ epoch, height, hash })) throw forkedHistory(epoch, height);

@@ -100,7 +100,7 @@ class Member {
     const { genesis, task } = this;
     const proposer = genesis.initial.members.find(({ name }) => name === task.name)!.id;
     const bundles = many(1_000, (i) => this.bundle(i, { validUntil: asHeight(1_000) }));
-    const chainState = new ChainState({ sha256: native.sha256, genesis });
+    const chainState = new ChainState({ crypto: native, genesis });
     // The bundles are in order.
     const { block } = chainState.build([], { bundles, time: asWallTime(Date.now()), proposer })!;
     const header = { ...block.header, height: asHeight(height) };

@@ -28,7 +28,7 @@
 
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
 import { Frontier, leafHash, merkleRoot } from '../../crypto/merkle.ts';
-import type { Sha256 } from '../../crypto/provider.ts';
+import type { Crypto, Sha256 } from '../../crypto/provider.ts';
 import { assert } from '../base/assert.ts';
 import { LayoutReader, LayoutWriter } from '../base/layout.ts';
 import { isByzantine } from '../base/modes.ts';
@@ -121,6 +121,7 @@ class Execution {
 }
 
 export class ChainState {
+  readonly #crypto: Crypto;
   readonly #sha256: Sha256;
   readonly #genesis: Genesis;
   #sessions = new SessionTable();
@@ -144,10 +145,12 @@ export class ChainState {
 
   /** `document` gives the members and parameters. If it is absent, the chain state is in the first epoch. */
   constructor({
-    sha256,
+    crypto,
     genesis,
     document,
-  }: { sha256: Sha256; genesis: Genesis; document?: EpochDocument | undefined }) {
+  }: { crypto: Crypto; genesis: Genesis; document?: EpochDocument | undefined }) {
+    const { sha256 } = crypto;
+    this.#crypto = crypto;
     this.#sha256 = sha256;
     this.#genesis = genesis;
     this.document = document ?? genesisEpoch(sha256, genesis);
@@ -497,7 +500,7 @@ export class ChainState {
   succeed(recovered: EpochDocument | null = null): ChainState {
     const document = recovered ?? this.#ended?.next;
     assert(document !== undefined && equalBytes(document.start.hash, this.#head.hash), 'the epoch has ended here');
-    const chainState = new ChainState({ sha256: this.#sha256, genesis: this.#genesis, document });
+    const chainState = new ChainState({ crypto: this.#crypto, genesis: this.#genesis, document });
     chainState.#sessions = this.#sessions;
     chainState.#chunkLeaves = this.#chunkLeaves;
     chainState.#frontier = this.#frontier;

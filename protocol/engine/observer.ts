@@ -6,7 +6,7 @@
 // epoch, but an observer goes on across epochs, whoever their members are.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
-import type { Sha256 } from '../../crypto/provider.ts';
+import type { Crypto } from '../../crypto/provider.ts';
 import { isFrontierKept } from '../../crypto/sparse-tree.ts';
 import { assert } from '../base/assert.ts';
 import type { Certificate } from '../base/certificate.ts';
@@ -43,16 +43,16 @@ export interface FetchedState {
 }
 
 export class Observer {
-  readonly #sha256: Sha256;
+  readonly #crypto: Crypto;
   readonly #genesis: Genesis;
   #chainState: ChainState;
 
   /** Starts from the recovered log, which is null if empty. Throws if the log's content is invalid. */
-  constructor({ sha256, genesis }: { sha256: Sha256; genesis: Genesis }, log: RecoveredLog | null) {
-    this.#sha256 = sha256;
+  constructor({ crypto, genesis }: { crypto: Crypto; genesis: Genesis }, log: RecoveredLog | null) {
+    this.#crypto = crypto;
     this.#genesis = genesis;
-    const document = epochOf(sha256, genesis, log);
-    this.#chainState = new ChainState({ sha256, genesis, document });
+    const document = epochOf(crypto.sha256, genesis, log);
+    this.#chainState = new ChainState({ crypto, genesis, document });
     if (log !== null) this.#restore(log);
   }
 
@@ -89,9 +89,9 @@ export class Observer {
     if (checkpoint !== null) {
       const header = decodeHeader(checkpoint.header);
       assert(header !== undefined, 'a stored header is well formed');
-      this.#chainState.restore(header, blockHash(this.#sha256, checkpoint.header), checkpoint.chunks);
+      this.#chainState.restore(header, blockHash(this.#crypto.sha256, checkpoint.header), checkpoint.chunks);
     }
-    const context = { sha256: this.#sha256, parameters: storedParameters };
+    const context = { sha256: this.#crypto.sha256, parameters: storedParameters };
     for (const { bytes } of decided) {
       const block = decodeStoredBlock(bytes, context);
       assert(!isRefusal(block), 'a stored block decodes');
@@ -146,13 +146,9 @@ export class Observer {
     const header = decodeHeader(headerBytes);
     const log = chunks.get(0);
     assert(header !== undefined && log !== undefined, 'a certified checkpoint has its header and its log chunk');
-    const document = documentIn(this.#sha256, log) ?? genesisEpoch(this.#sha256, this.#genesis);
+    const document = documentIn(this.#crypto.sha256, log) ?? genesisEpoch(this.#crypto.sha256, this.#genesis);
     assert(document.epoch === certificate.epoch, 'a state is of the epoch whose members have signed for it');
-    this.#chainState = new ChainState({
-      sha256: this.#sha256,
-      genesis: this.#genesis,
-      document,
-    });
+    this.#chainState = new ChainState({ crypto: this.#crypto, genesis: this.#genesis, document });
     this.#chainState.restore(header, certificate.hash, chunks);
     assert(
       equalBytes(this.#chainState.stateDigest, certificate.stateDigest),

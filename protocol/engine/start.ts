@@ -5,7 +5,7 @@
 // written in parallel, so after a crash either may be ahead. Each protocol reconciles them in its constructor.
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import type { Sha256 } from '../../crypto/provider.ts';
+import type { Crypto } from '../../crypto/provider.ts';
 import { assert } from '../base/assert.ts';
 import type { Certificate } from '../base/certificate.ts';
 import type { Height, ReplicaId, View } from '../base/types.ts';
@@ -20,7 +20,8 @@ export interface CoreOptions {
   /** The epoch to run, with its members and parameters. If absent, the first epoch of `genesis`. */
   readonly document?: EpochDocument | undefined;
   readonly self: ReplicaId;
-  readonly sha256: Sha256;
+  /** The chain state verifies the signatures of operators and issuers itself (BLK-12). */
+  readonly crypto: Crypto;
 }
 
 export interface CoreRecovery {

@@ -103,7 +103,7 @@ export function newSharedState(options: CoreOptions, inherited: ChainState | nul
     epoch,
     self: options.self,
     quorums,
-    sha256: options.sha256,
+    sha256: options.crypto.sha256,
     now,
     decidedAt: now,
     heartbeatAt: now,

@@ -19,7 +19,7 @@
 //   check-files.ts, check-records.ts   the steps of the scrubber
 
 import { equalBytes } from '../../crypto/bytes.ts';
-import type { Sha256 } from '../../crypto/provider.ts';
+import type { Crypto } from '../../crypto/provider.ts';
 import { horizonAbove } from '../../protocol/base/bounds.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
@@ -39,7 +39,7 @@ const WRITE_BYTES = 8 << 20;
 const WRITE_BLOCKS = 256;
 
 interface RebuildContext {
-  readonly sha256: Sha256;
+  readonly crypto: Crypto;
   readonly genesis: Genesis;
   readonly epochs: Pick<EpochChain, 'recoveredAt'>;
 }

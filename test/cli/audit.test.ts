@@ -47,7 +47,7 @@ class Forger {
     this.directory = directory;
     mkdirSync(directory, { recursive: true });
     this.network = settingOf(n, {}, { operators: true });
-    this.#chainState = new ChainState({ sha256: native.sha256, genesis: this.network.genesis });
+    this.#chainState = new ChainState({ crypto: native, genesis: this.network.genesis });
     writeFileSync(this.path('genesis.json'), this.network.document);
   }
 

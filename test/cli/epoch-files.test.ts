@@ -371,7 +371,7 @@ t.test('[EPO-11] epoch proofs that the file still lacks are read from the log', 
   const logOf = async (blocks: typeof world.blocks) => {
     const options = { sha256, chainId, floor: null, retainBlocks: 'all' } as const;
     const { log } = await openLogStore(new MemoryDisk().open(), options);
-    const observer = new Observer({ sha256, genesis }, null);
+    const observer = new Observer({ crypto: native, genesis }, null);
     for (const { block, certificate } of blocks) await log.write(observer.take(block, certificate));
     return log;
   };

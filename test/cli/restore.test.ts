@@ -9,6 +9,7 @@ import { checkHistory } from '../../cli/node/backup-check.ts';
 import { MANIFEST_FILE, writeManifest } from '../../cli/node/backup-folder.ts';
 import { withOwnLog } from '../../cli/shared/own-keys.ts';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
 import { CERTIFIED_FILE, writeRecord } from '../../daemon/app/certified.ts';
 import { createQuarantined } from '../../keys/guard/sign-state-file.ts';
 import { SecretKey } from '../../keys/keypair.ts';
@@ -19,7 +20,7 @@ import { checkpointOf } from '../../protocol/engine/checkpoints.ts';
 import { Observer } from '../../protocol/engine/observer.ts';
 import { Batch } from '../../storage/batch.ts';
 import { decidedParts, keys } from '../../storage/layout.ts';
-import { EpochWorld, sha256 } from '../support/core/epoch-world.ts';
+import { EpochWorld } from '../support/core/epoch-world.ts';
 import { synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
 
@@ -33,7 +34,7 @@ const state = { height: 2, epoch: 0, blockHash: toHex(world.blocks[1]!.block.has
 async function history(dataDir: string, blocks = world.blocks, to = 3, after?: EpochWorld['state']) {
   mkdirSync(dataDir, { recursive: true });
   await withOwnLog({ genesis, config: { logDir: join(dataDir, 'log'), retainBlocks: 'all' } }, null, async (own) => {
-    const observer = new Observer({ sha256, genesis }, own.recovered);
+    const observer = new Observer({ crypto: native, genesis }, own.recovered);
     for (const { block, certificate } of blocks) {
       if (after && block.header.height === to) await own.log.write(observer.install(after));
       await own.log.write(observer.take(block, certificate));
@@ -102,7 +103,7 @@ t.test("[REC-29] the sessions and grants are not taken on another member's word"
 
   const { dataDir } = await history(join(cwd, 'forgetful'));
   await withOwnLog({ genesis, config: { logDir: join(dataDir, 'log'), retainBlocks: 'all' } }, null, async (own) => {
-    const records = checkpointOf(new Observer({ sha256, genesis }, own.recovered).chainState);
+    const records = checkpointOf(new Observer({ crypto: native, genesis }, own.recovered).chainState);
     await own.log.write(records.filter((record) => record.type !== 'state-chunk' || record.chunk === 0));
   });
   await describeLog(dataDir, 3);

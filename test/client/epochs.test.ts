@@ -563,7 +563,7 @@ t.test('[EPO-20] [WIRE-36] any node can serve a certified checkpoint, and the lo
   t.equal(fetched.certificate.height, state.certificate.height);
   // One observer has an empty log, and one has some blocks of an earlier epoch.
   for (const blocks of [0, 5]) {
-    const observer = new Observer({ sha256: native.sha256, genesis }, null);
+    const observer = new Observer({ crypto: native, genesis }, null);
     for (const { block, certificate } of world.blocks.slice(0, blocks)) observer.take(block, certificate);
     const records = observer.install(fetched);
     t.equal(records.at(-1)?.type, 'reset-to-checkpoint');

@@ -224,7 +224,7 @@ t.test(
       const cluster = new Cluster({ Replica });
       const { genesis } = cluster;
       const view = asView(0);
-      const chainState = new ChainState({ sha256: native.sha256, genesis });
+      const chainState = new ChainState({ crypto: native, genesis });
       const content = (name: string) => ({
         bundles: [new SimClient(genesis, name).bundle([Buffer.from(name)])],
         time: asWallTime(Math.floor(cluster.now)),

@@ -102,7 +102,7 @@ async function rebuild(directory: string) {
   await setLogAside(directory);
   const salvage = await openSalvage(asidesOf(directory)[0]!, chain);
   const log = await open(directory);
-  await takeDecided(log, salvage, { ...chain, genesis, epochs: { recoveredAt: () => null } });
+  await takeDecided(log, salvage, { crypto: native, genesis, epochs: { recoveredAt: () => null } });
   const promises = await takePromises(log, salvage, [position]);
   await scrub(log);
   const { hardState, accepted } = await log.recover();

@@ -78,8 +78,7 @@ export class SegmentReplay {
    */
   static begin(origin: Origin, keyframe: Uint8Array, done = 0): SegmentReplay | RecordingProblem {
     const { genesis, document, head, file } = origin;
-    const { sha256 } = native;
-    const options = { genesis, document, self: head.replica, sha256 };
+    const options = { genesis, document, self: head.replica, crypto: native };
     const core = restoreCore(options, keyframe);
     if (!('refused' in core)) return new SegmentReplay(origin, core, done);
     if (core.refused === 'keyframe-malformed')

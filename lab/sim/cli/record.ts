@@ -39,6 +39,12 @@ interface Recorded {
   end(): void;
 }
 
+/** Returns the options of a run that a replay can repeat: its core verifies operators' and issuers' real signatures. */
+export function withReplayableSignatures(setup: SimulationOptions): SimulationOptions {
+  const { operators, issuers } = drawPlan(setup);
+  return operators || issuers !== undefined ? { ...setup, realSignatures: true } : setup;
+}
+
 /** Returns the fields that the heads of all segments share. @throws Complaint if no replay could repeat the run */
 function headOf(setup: SimulationOptions) {
   const { n, parameters, realSignatures, operators, issuers, faults } = drawPlan(setup);

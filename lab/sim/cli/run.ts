@@ -23,7 +23,7 @@ import type { Failure, RunResult, SimulationOptions } from '../run.ts';
 import { type Shrunk, shrink } from '../shrink.ts';
 import { RunTotals, type Totals } from '../tally.ts';
 import { simulateWithLog } from '../trials/real-log.ts';
-import { recordTo } from './record.ts';
+import { recordTo, withReplayableSignatures } from './record.ts';
 import type { SimOptions } from './sim.ts';
 import { simulateAll } from './workers.ts';
 
@@ -48,7 +48,10 @@ export async function runSim(options: SimOptions): Promise<number> {
     changes: options.changes ?? null,
     only: options.faults ?? null,
   };
-  if (options.seed !== undefined) return runOne({ ...base, seed: options.seed }, options);
+  if (options.seed !== undefined) {
+    const setup = { ...base, seed: options.seed };
+    return runOne(options.record === undefined ? setup : withReplayableSignatures(setup), options);
+  }
   const { from, to } = options.seeds ?? DEFAULT_SEEDS;
   const began = performance.now();
   const tally = new RunTotals();

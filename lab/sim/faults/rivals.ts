@@ -13,6 +13,7 @@ import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
 import { ChainState, type Extension } from '../../../protocol/engine/chain-state.ts';
 import type { CertifiedBlock } from '../../../protocol/wire/replica-messages.ts';
+import { standInCrypto } from '../world/signatures.ts';
 
 export class Rivals {
   /** Follows the decided chain, so that the rivals are valid. */
@@ -22,7 +23,7 @@ export class Rivals {
   readonly #rivals = new Map<string, Block | null>();
 
   constructor(genesis: Genesis) {
-    this.#chainState = new ChainState({ sha256: native.sha256, genesis });
+    this.#chainState = new ChainState({ crypto: standInCrypto, genesis });
   }
 
   /** Registers a possible parent. */

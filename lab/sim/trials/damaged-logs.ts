@@ -17,6 +17,7 @@ import { openLogStore } from '../../../storage/log-store.ts';
 import { fail } from '../failure.ts';
 import type { Random } from '../random.ts';
 import { MemoryStore } from '../world/memory-store.ts';
+import { standInCrypto } from '../world/signatures.ts';
 
 const { sha256 } = native;
 const everything = { gte: keys.start('body'), lt: keys.end('journal') };
@@ -77,7 +78,7 @@ export async function checkRebuild(store: MemoryStore, genesis: Genesis, random:
   }
   const salvage = new Salvage(index, options, '');
   const { log } = await openLogStore(new MemoryStore(), options);
-  await takeDecided(log, salvage, { sha256, genesis, epochs: { recoveredAt: () => null } });
+  await takeDecided(log, salvage, { crypto: standInCrypto, genesis, epochs: { recoveredAt: () => null } });
   const isTaken = (await takePromises(log, salvage, [old.log.position])) === 'taken';
   if (!isTaken && share === 0 && old.log.position.sequence > 0) fail('damage-heals', 'a whole log loses its promises');
   if (isTaken && (log.head !== old.log.head || promisesIn(await log.recover()) !== promisesIn(old.recovered)))

@@ -133,6 +133,8 @@ interface ClusterRefusal {
 
 export class Cluster {
   readonly genesis: Genesis;
+  /** Verifies the kind of signatures that this cluster's keys make. */
+  readonly crypto: Crypto;
   /** By node number. Tests use them to sign in a replica's name. */
   readonly keys: readonly SimulationKey[];
   readonly operators: readonly SimulationKey[];
@@ -221,8 +223,8 @@ export class Cluster {
     this.random = new Random(seed);
     this.#hasHistory = history;
     this.#checksMessages = checksMessages;
-    const crypto: Crypto = realSignatures ? native : standInCrypto;
-    this.epochs = new KnownEpochs(crypto, realSignatures ? new SeenSignatures(SEEN_MAX) : undefined);
+    this.crypto = realSignatures ? native : standInCrypto;
+    this.epochs = new KnownEpochs(this.crypto, realSignatures ? new SeenSignatures(SEEN_MAX) : undefined);
     this.epochs.know(genesisEpoch(native.sha256, genesis));
     this.#signers = new Signers({
       epochs: this.epochs,
@@ -276,6 +278,7 @@ export class Cluster {
     return {
       timeline: this.timeline,
       genesis: this.genesis,
+      crypto: this.crypto,
       writeMs: (id) => diskRandom[id]!.between(...this.faults.writeMs) + this.slowMs(id),
       ...this.#signers.surroundings,
       heard: ({ epoch }, signed) => this.epochs.asHeardIn(epoch.epoch, signed),

@@ -21,6 +21,7 @@
 
 import { ascii, type Bytes, equalBytes } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
+import type { Crypto } from '../../../crypto/provider.ts';
 import { PeerInbox } from '../../../daemon/loop/inbox.ts';
 import { type FetchAnswer, type FetchRequest, isRequest } from '../../../daemon/loop/kinds.ts';
 import { LOOP_LIMITS } from '../../../daemon/loop/limits.ts';
@@ -89,6 +90,7 @@ const GIVE_UP_MS = 3_000;
 export interface Surroundings {
   readonly timeline: EventQueue;
   readonly genesis: Genesis;
+  readonly crypto: Crypto;
   /** Returns an empty disk. Default: a plain SimDisk. */
   readonly diskOf?: ((replica: ReplicaId, world: Surroundings) => SimDisk) | undefined;
   /** In milliseconds, a new draw for each write. */
@@ -404,7 +406,7 @@ export class SimReplica {
     this.#isObserving = true;
     this.member = null;
     const observer = new Observer(
-      { sha256: native.sha256, genesis },
+      { crypto: this.world.crypto, genesis },
       this.disk.writes === 0 ? null : this.disk.recover(),
     );
     let progressAt = this.world.timeline.now;
@@ -450,9 +452,9 @@ export class SimReplica {
 
   #coreFrom(recovery: CoreRecovery): Core {
     const { epoch: document } = this;
-    const { genesis } = this.world;
+    const { genesis, crypto } = this.world;
     const self = this.member!; // only a member has a core
-    const options = { genesis, document, self, sha256: native.sha256 };
+    const options = { genesis, document, self, crypto };
     return makeCore(options, recovery, this.clock.now());
   }
 

@@ -153,7 +153,11 @@ t.test('looking for a transaction costs a bounded number of hashes, however smal
       return native.sha256(bytes);
     };
     const core = makeCore(
-      { genesis: { ...genesis, initial: { ...genesis.initial, protocol } }, self: asReplicaId(1), sha256 },
+      {
+        genesis: { ...genesis, initial: { ...genesis.initial, protocol } },
+        self: asReplicaId(1),
+        crypto: { ...native, sha256 },
+      },
       { log: null, guard: { view: asView(0), led: null, lock: null } },
       asMillis(1),
     );

@@ -5,6 +5,7 @@ import { mock } from 'node:test';
 import t, { type Test } from 'tap';
 import type { Client } from '../../../client/client.ts';
 import type { ReplicaConnection } from '../../../client/net/replica-connection.ts';
+import { native } from '../../../crypto/native.ts';
 import { TimeAccount } from '../../../daemon/access/budget.ts';
 import { Relay } from '../../../daemon/gateway/relay.ts';
 import { asHeight, asMillis } from '../../../protocol/base/types.ts';
@@ -15,7 +16,7 @@ import type { BundleAdmission } from '../../../protocol/wire/client-messages.ts'
 import { world } from '../../support/sockets/gateway-world.ts';
 import * as fixture from '../../support/wire/fixtures.ts';
 
-const { document, members, sha256 } = fixture;
+const { document, members } = fixture;
 const bundleOf = (sequence: number, label = 'a') => fixture.bundle(sequence, [fixture.text(label)]);
 
 /** Returns a relay with four members and one source. Member 1 is the primary. */
@@ -34,7 +35,7 @@ function relayed(t: Test) {
     };
     return counted;
   });
-  const chainState = new ChainState({ sha256, genesis: fixture.genesisWith() });
+  const chainState = new ChainState({ crypto: native, genesis: fixture.genesisWith() });
   const relay = new Relay({
     chainState: () => chainState,
     admission: (_, code) => heard.push(code),

@@ -31,7 +31,7 @@ async function logWithGap() {
   world.idle(2);
   const kept = { sha256, chainId: genesis.chainId, floor: null, retainBlocks: 'all' } as const;
   const { log } = await openLogStore(new MemoryDisk().open(), kept);
-  const observer = new Observer({ sha256, genesis }, null);
+  const observer = new Observer({ crypto: native, genesis }, null);
   const take = (some: typeof world.blocks) =>
     some.flatMap(({ block, certificate }) => observer.take(block, certificate));
   await log.write([...take(world.blocks.slice(0, 3)), ...observer.install(state), ...take(world.blocks.slice(-2))]);
@@ -136,7 +136,7 @@ t.test('LOG-22: a segment that takes longer than a turn still arrives', async (t
   const { genesis } = world;
   const kept = { sha256, chainId: genesis.chainId, floor: null, retainBlocks: 'all' } as const;
   const { log } = await openLogStore(new MemoryDisk().open(), kept);
-  await log.write(new Observer({ sha256, genesis }, null).install(world.checkpoint()));
+  await log.write(new Observer({ crypto: native, genesis }, null).install(world.checkpoint()));
   const node = Object.assign(await serve(t, world), { shape: 'slow', uncertified: [1, 2, 3, 4, 5] });
   const epochs = new EpochChain({ genesis, crypto: native });
   const nodes = new Nodes({ epochs, list: () => [{ name: 'far', url: node.url }] });

@@ -2,6 +2,7 @@
 
 import t from 'tap';
 import { withOwnLog } from '../../../cli/shared/own-keys.ts';
+import { native } from '../../../crypto/native.ts';
 import { dataPaths, type NodeConfig } from '../../../daemon/config.ts';
 import { LogHealer } from '../../../daemon/node/log-healer.ts';
 import { MemoryStore } from '../../../lab/sim/world/memory-store.ts';
@@ -17,7 +18,7 @@ t.setTimeout(0);
 
 t.test('LOG-22: blocks below a checkpoint return when a peer has supplied their proof above it', async (t) => {
   const { genesis, blocks } = new EpochWorld(undefined, { parameters: { checkpointInterval: 4, window: 2 } }).idle(5);
-  const observer = new Observer({ sha256, genesis }, null);
+  const observer = new Observer({ crypto: native, genesis }, null);
   const records = blocks.map(({ block, certificate }, at) => observer.take(block, at === 4 ? certificate : null));
   const whole = new MemoryStore();
   const old = await openLogStore(whole, { sha256, chainId: genesis.chainId, floor: null, retainBlocks: 'all' });

@@ -1,6 +1,7 @@
 // When an observer takes bundles, and what it knows right after a start.
 
 import t from 'tap';
+import { native } from '../../../crypto/native.ts';
 import { diagnose } from '../../../daemon/inspect/why/diagnosis.ts';
 import { ObserverPort } from '../../../daemon/node/observer-port.ts';
 import { asHeight, asMillis } from '../../../protocol/base/types.ts';
@@ -13,7 +14,7 @@ import { MemoryDisk } from '../../support/memory-disk.ts';
 t.test('[RLY-2] an observer that is cut off or behind takes nothing, and is not ready', async (t) => {
   const options = { sha256, chainId: genesis.chainId, floor: null, retainBlocks: 'all' } as const;
   const { log } = await openLogStore(new MemoryDisk().open(), options);
-  const observer = new Observer({ sha256, genesis }, null);
+  const observer = new Observer({ crypto: native, genesis }, null);
   await log.write(observer.take(block(1), entry(1).certificate));
   let now = 0;
   const meter = { count() {}, gauge() {}, observe() {} };

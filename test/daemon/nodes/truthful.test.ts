@@ -74,7 +74,7 @@ function everyShape(title: string, run: (t: Test, shape: Shape, folder: string) 
 everyShape('[LOG-18] a gap is filled with blocks that can be proved', async (t, shape) => {
   const kept = { sha256, chainId: genesis.chainId, floor: null, retainBlocks: 'all' } as const;
   const { log } = await openLogStore(new MemoryDisk().open(), kept);
-  const observer = new Observer({ sha256, genesis }, null);
+  const observer = new Observer({ crypto: native, genesis }, null);
   const take = (at: number) => observer.take(world.blocks[at]!.block, world.blocks[at]!.certificate);
   await log.write([...take(0), ...observer.install(state), ...take(150), ...take(151)]);
   const { honest, nodes } = await liarFirst(t, shape, 'follow');
@@ -90,7 +90,7 @@ everyShape('[EPO-20] a checkpoint arrives', async (t, shape, folder) => {
   const { honest, nodes } = await liarFirst(t, shape, 'query-checkpoint');
   const fetch = () => fetchCheckpoint({ nodes, folder, above: asHeight(0), logger, turnMs: 1_000 });
   const fetched = await eventually(`${shape}: the state is whole`, fetch);
-  t.doesNotThrow(() => new Observer({ sha256, genesis }, null).install(fetched), shape);
+  t.doesNotThrow(() => new Observer({ crypto: native, genesis }, null).install(fetched), shape);
   if (shape === 'slow') t.ok(count(honest, 'query-state'), 'the slow node is left');
 });
 

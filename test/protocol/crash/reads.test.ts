@@ -365,7 +365,7 @@ t.test('reads that wait are in a keyframe', async (t) => {
   core!.step([{ type: 'read', id: 7 }], clock.now());
   const keyframe = core!.keyframe();
   const options = { genesis: cluster.genesis, epoch: epoch.epoch, document: epoch, self: core!.explain().self };
-  const restored = restoreCore({ ...options, sha256: native.sha256 }, keyframe);
+  const restored = restoreCore({ ...options, crypto: native }, keyframe);
   if ('refused' in restored) return t.fail(restored.problem);
   t.same(restored.keyframe(), keyframe);
   const late = asMillis(clock.now() + 5 * T);

@@ -48,7 +48,7 @@ t.test('PBFT-CP-1: at each interval, over the whole state, once its chunks are w
   t.equal(solo.pledgesOf('checkpoint').length, 1);
   t.equal(own.height, 4);
   t.ok(equalBytes(own.hash, solo.chain[3]!.block.hash));
-  const mirror = new ChainState({ sha256: native.sha256, genesis: solo.genesis });
+  const mirror = new ChainState({ crypto: native, genesis: solo.genesis });
   for (const { block } of solo.chain) mirror.apply(mirror.extend([], block) as Extension);
   const { stateDigest, logRoot } = mirror.checkpoint();
   t.ok(equalBytes(own.stateDigest, stateDigest));

@@ -165,10 +165,10 @@ t.test('GRANT-1 GRANT-8: epochs, observers and keyframes', async (t) => {
   t.equal(problem(), null, 'the issuer stays');
   w.decide(change({ serial: 8, share: 3, name: 'a-shop' }));
   t.has([...w.chainState.grants()[1]!.grants.values()], [{ name: 'a-shop' }], 'signed for epoch 0');
-  const observer = new Observer({ sha256, genesis: w.genesis }, null);
+  const observer = new Observer({ crypto: native, genesis: w.genesis }, null);
   observer.install(w.checkpoint());
   t.same(observer.grants(), w.chainState.grants());
-  const copy = new ChainState({ sha256, genesis: w.genesis, document: w.epoch });
+  const copy = new ChainState({ crypto: native, genesis: w.genesis, document: w.epoch });
   const keyframe = decodeKeyframe(encodeKeyframe(w.chainState.dump()), { sha256, parameters: w.epoch.parameters });
   copy.load((keyframe as { value: ReturnType<ChainState['dump']> }).value);
   t.same(copy.grants(), w.chainState.grants());
@@ -253,7 +253,7 @@ t.test("GRANT-5: a backup refuses a stranger's bundle, and judges by undecided b
     const blocks = isRevoked ? [change(), solo.block(), change({ serial: 2, share: 0 })] : [];
     for (const block of blocks) solo.hear(0, proposal(block));
     const { issuers: _, ...initial } = solo.genesis.initial;
-    const faulty = new ChainState({ sha256, genesis: { ...solo.genesis, initial } });
+    const faulty = new ChainState({ crypto: native, genesis: { ...solo.genesis, initial } });
     const chain = solo.chain.map((each) => ({ ...each, grants: null }));
     const { block } = faulty.build(chain, { bundles: [solo.client.bundle([text('x')])], ...byPrimary })!;
     t.same(codes(solo.hear(0, proposal(block))), ['block-not-granted']);

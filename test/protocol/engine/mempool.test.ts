@@ -19,7 +19,7 @@ const text = (value: string) => Buffer.from(value);
 
 function world(parameters: Parameters<typeof settingOf>[1] = {}) {
   const { genesis } = settingOf(4, { validUntilHorizon: 64, ...parameters });
-  const chainState = new ChainState({ sha256: native.sha256, genesis });
+  const chainState = new ChainState({ crypto: native, genesis });
   const mempool = new Mempool();
   const state = { now: asMillis(1_700_000_000_000), chainState, chain: [], parameters: genesis.initial.parameters };
   const admit = (bundle: SignedBundle) => mempool.admit(bundle, state);

@@ -1,6 +1,7 @@
 // An observer keeps the log that a member can start from, across epochs and recoveries.
 
 import t from 'tap';
+import { native } from '../../../crypto/native.ts';
 import { FRONTIER_INTERVAL } from '../../../crypto/sparse-tree.ts';
 import { SimDisk } from '../../../lab/sim/world/disk.ts';
 import { InvariantViolation } from '../../../protocol/base/assert.ts';
@@ -19,7 +20,8 @@ t.test('[EPO-17] an observer keeps the log that a member starts from, through ev
   const world = longWorld();
   world.idle(20);
   const disk = new SimDisk();
-  const begin = () => new Observer({ sha256, genesis: world.genesis }, disk.writes === 0 ? null : disk.recover());
+  const begin = () =>
+    new Observer({ crypto: native, genesis: world.genesis }, disk.writes === 0 ? null : disk.recover());
   let observer = begin();
   for (const [i, { block, certificate, epoch }] of world.blocks.entries()) {
     // The observer restarts now and then, as after a crash.
@@ -33,7 +35,7 @@ t.test('[EPO-17] an observer keeps the log that a member starts from, through ev
   t.same(epochOf(sha256, world.genesis, recovered).hash, world.epoch.hash, 'the log says which epoch goes on');
   const { epoch } = world;
   const core = new Pbft(
-    { genesis: world.genesis, document: epoch, self: asReplicaId(1), sha256 },
+    { genesis: world.genesis, document: epoch, self: asReplicaId(1), crypto: native },
     { log: recovered, guard: { view: asView(0), led: null, lock: null } },
     asMillis(start + 1_000),
   );
@@ -57,7 +59,7 @@ t.test('[EPO-17] an observer keeps the log that a member starts from, through ev
 });
 
 t.test('[EPO-17] an observer keeps certificates, and writes a checkpoint at each interval and each end', async (t) => {
-  const observer = new Observer({ sha256, genesis }, null);
+  const observer = new Observer({ crypto: native, genesis }, null);
   const records: LogRecord[] = [];
   const epochs = [observer.head.epoch];
   for (const { block, certificate } of world.blocks) {
@@ -72,13 +74,13 @@ t.test('[EPO-17] an observer keeps certificates, and writes a checkpoint at each
 
 t.test('[EPO-17] an observer keeps the frontiers of the log tree', async (t) => {
   const { genesis, blocks } = new EpochWorld().idle(FRONTIER_INTERVAL);
-  const observer = new Observer({ sha256, genesis }, null);
+  const observer = new Observer({ crypto: native, genesis }, null);
   const records = blocks.flatMap(({ block }) => observer.take(block, null));
   t.strictSame(heightsOf(records, 'log-tree'), [FRONTIER_INTERVAL - 1]);
 });
 
 t.test('[EPO-20] an observer installs the state of a later epoch, and goes on there', async (t) => {
-  const observer = new Observer({ sha256, genesis }, null);
+  const observer = new Observer({ crypto: native, genesis }, null);
   const all = Array.from(
     { length: 257 },
     (_, chunk) => [chunk, stateAt4.chunks.get(chunk) ?? new Uint8Array(0)] as const,
@@ -92,7 +94,7 @@ t.test('[EPO-20] an observer installs the state of a later epoch, and goes on th
 });
 
 t.test('[REC-24] an observer at the base enters the next epoch when it learns of the recovery', async (t) => {
-  const observer = new Observer({ sha256, genesis }, null);
+  const observer = new Observer({ crypto: native, genesis }, null);
   for (const height of [1, 2]) observer.take(block(height), null);
   t.strictSame(heightsOf(observer.recover(chainOf(recoveryProof)), 'checkpoint'), [2]);
   t.equal(observer.document.epoch, 1);

@@ -45,7 +45,7 @@ const changeOf = (cluster: Cluster) =>
   new Operators(cluster, false).bundle([{ change: 'set-parameter', parameter: 'window', value: 5 }], [], [0, 1, 2, 3]);
 
 function chainStateOf({ genesis }: Cluster) {
-  const chainState = new ChainState({ sha256, genesis });
+  const chainState = new ChainState({ crypto: native, genesis });
   const build = (...bundles: SignedBundle[]) =>
     chainState.build([], { bundles, time: asWallTime(0), proposer: asReplicaId(0) });
   return { chainState, build };

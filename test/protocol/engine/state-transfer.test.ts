@@ -87,7 +87,7 @@ class Snapshot {
 
 /** The checkpoints of the others' first blocks, by rising height. */
 function snapshotsOf(solo: Solo, blocks: readonly Block[]): Snapshot[] {
-  const source = new ChainState({ sha256: native.sha256, genesis: solo.genesis });
+  const source = new ChainState({ crypto: native, genesis: solo.genesis });
   const snapshots: Snapshot[] = [];
   for (const block of blocks) {
     source.apply(source.extend([], block) as Extension);

@@ -144,7 +144,7 @@ t.test('[EPO-9] nothing extends a block that ends the epoch, decided or not', as
   t.equal(chainState.build([before, end], { ...at, bundles: [world.bundle('after')] }), null, 'none is proposed');
 
   // A faulty primary proposes an otherwise valid block on top of the end.
-  const other = new ChainState({ sha256, genesis: world.genesis });
+  const other = new ChainState({ crypto: native, genesis: world.genesis });
   const twin = other.build([], { ...at, bundles: [world.bundle('before')] })!;
   const after = other.build([twin], { ...at, bundles: [world.bundle('after')] })!.block;
   const onEnd = { ...after.header, height: asHeight(3), parent: end.block.hash };
@@ -197,7 +197,7 @@ t.test('[EPO-10] the next epoch starts with the whole state, as at a checkpoint'
   const { changed, stateDigest } = chainState.checkpoint();
   const chunks = new Map(changed.map(({ chunk, bytes }) => [chunk, bytes]));
   const restored = new ChainState({
-    sha256,
+    crypto: native,
     genesis: world.genesis,
     document: world.epoch,
   });
@@ -239,11 +239,11 @@ t.test('[EPO-12] a core inherits the same state that it would read from the log'
   const world = new EpochWorld();
   world.idle(3).end({ changes: [{ change: 'set-parameter', parameter: 'window', value: 5 }], by: abc });
   const disk = new SimDisk();
-  const observer = new Observer({ sha256, genesis: world.genesis }, null);
+  const observer = new Observer({ crypto: native, genesis: world.genesis }, null);
   for (const { block, certificate } of world.blocks) disk.write(observer.take(block, certificate));
   const { epoch, chainState } = world;
   chainState.checkpoint();
-  const options = { genesis: world.genesis, document: epoch, self: asReplicaId(1), sha256 };
+  const options = { genesis: world.genesis, document: epoch, self: asReplicaId(1), crypto: native };
   const guard = { view: asView(0), led: null, lock: null };
   const connected = [0, 2, 3].map(asReplicaId);
   let now = start + 1_000;

@@ -229,7 +229,7 @@ t.test('[REC-31] the block that began an epoch is a base, also twice in a row', 
   const config = { epochsFile: join(dir, 'epochs'), retainBlocks: 'all' } as const;
   const kv = await openStore(join(dir, 'log'));
   const own = await openOwnLog(kv, { config, genesis: told, floor: null, logger: quiet });
-  const observer = new Observer({ sha256, genesis }, null);
+  const observer = new Observer({ crypto: native, genesis }, null);
   for (const { block, certificate } of world.blocks) await own.log.write(observer.take(block, certificate));
   await own.log.write(observer.recover(all.epochs));
   const document = epochOf(sha256, genesis, await own.log.recover());
@@ -325,7 +325,7 @@ t.test('[REC-24] a log goes on from the base, which it had accepted and not deci
   const logWith = async (name: string, decided: number, accepted: number) => {
     const kv = await openStore(join(dir, name));
     const { log } = await openLogStore(kv, { sha256, chainId: genesis.chainId, floor: null, retainBlocks: 'all' });
-    const observer = new Observer({ sha256, genesis }, null);
+    const observer = new Observer({ crypto: native, genesis }, null);
     for (const { block, certificate } of world.blocks.slice(0, decided))
       await log.write(observer.take(block, certificate));
     for (const { block } of world.blocks.slice(decided, accepted)) {

@@ -59,7 +59,7 @@ function goOn({ core: before, genesis, now }: Solo) {
   const { document } = chainState;
   const self = document.members.find(({ name }) => name === 'd')!.id;
   const core = new Pbft(
-    { genesis, document, self, sha256 },
+    { genesis, document, self, crypto: native },
     { log: null, inherited: { chainState, lowest: asHeight(1) }, guard: { view: asView(0), led: null, lock: null } },
     asMillis(now),
   );

@@ -84,7 +84,7 @@ t.test('FST-Q-1: in an open ballot a replica says that it waits for a fast quoru
 
 t.test('FST-P-1: after a fast round, a value binds if a fast quorum may have accepted it', async (t) => {
   const { genesis } = settingOf(5, {}, { realSignatures: false, protocol });
-  const options = { genesis, epoch: asEpoch(0), self: asReplicaId(0), sha256: native.sha256 };
+  const options = { genesis, epoch: asEpoch(0), self: asReplicaId(0), crypto: native };
   const core = new FastPaxos(options, { log: null, guard: { view: asView(0), led: null, lock: null } }, asMillis(0));
   // The method is for subclasses; it is the rule itself.
   const { pick } = core as unknown as { pick(reports: readonly PromisedValue[], asked: number): Bound };

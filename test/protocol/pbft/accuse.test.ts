@@ -108,7 +108,7 @@ const atAll = (cluster: Cluster, offence: string) => cluster.live().map((id) => 
 
 /** Two valid blocks for height 1, from the primary of a view. */
 function rivalBlocks(cluster: Cluster, proposer: number): [Block, Block] {
-  const chainState = new ChainState({ sha256: native.sha256, genesis: cluster.genesis });
+  const chainState = new ChainState({ crypto: native, genesis: cluster.genesis });
   const block = (name: string) => {
     const bundles = [new SimClient(cluster.genesis, name).bundle([text(name)])];
     const time = asWallTime(Math.floor(cluster.now));
@@ -686,7 +686,7 @@ t.test('PBFT-PP-9: a replica whose chain contradicts a decision stops voting in 
   // The next proposal of the view follows at once.
   // Its parent is the decided block, not the block that this replica voted for.
   const bundles = [new SimClient(cluster.genesis, 'z').bundle([text('z')])];
-  const chainState = new ChainState({ sha256: native.sha256, genesis: cluster.genesis });
+  const chainState = new ChainState({ crypto: native, genesis: cluster.genesis });
   const above = chainState.extend([], y);
   if ('refused' in above) return t.fail(above.refused);
   const z = chainState.build([above], { bundles, time: asWallTime(cluster.now), proposer: asReplicaId(0) })!.block;

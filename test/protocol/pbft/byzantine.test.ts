@@ -56,7 +56,7 @@ const explain = (cluster: Cluster, id: number) => cluster.nodes[id]!.core!.expla
 const started = (cluster: Cluster) => cluster.events.filter(({ type }) => type === 'view-change-started');
 const has = (cluster: Cluster, bundle: SignedBundle, ids: readonly number[] = cluster.live()) =>
   ids.every((id) => cluster.has(id, bundle));
-const newChainState = (genesis: Genesis) => new ChainState({ sha256: native.sha256, genesis });
+const newChainState = (genesis: Genesis) => new ChainState({ crypto: native, genesis });
 
 function submitTo(cluster: Cluster, ids: readonly number[], ...bundles: readonly SignedBundle[]): void {
   for (const bundle of bundles) for (const id of ids) cluster.submit(id, bundle);

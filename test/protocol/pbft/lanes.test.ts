@@ -1,6 +1,7 @@
 // Which batches the primary owes, and from when. broadcast.test.ts has their way to the members. T is 500 ms.
 
 import t from 'tap';
+import { native } from '../../../crypto/native.ts';
 import { asHeight, asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { Pbft } from '../../../protocol/pbft/pbft.ts';
@@ -18,7 +19,7 @@ import {
   submitted,
 } from '../../support/core/batches.ts';
 import { begin, everywhere, started } from '../../support/core/cluster-world.ts';
-import { controlFor, genesisWith, replicaKey, sha256 } from '../../support/core/epoch-world.ts';
+import { controlFor, genesisWith, replicaKey } from '../../support/core/epoch-world.ts';
 import { connected, near, suspectedAfter } from '../../support/core/pbft-kit.ts';
 import { batchName, heard, history, type Solo, small, T, text } from '../../support/core/solo.ts';
 
@@ -135,7 +136,7 @@ t.test('[EPO-15] lanes outlast an own change, but not the batches under a replac
     decide(solo, newSession(solo).bundle([control]));
     const chainState = solo.core.successor!;
     const core = new Pbft(
-      { genesis, document: chainState.document, self: asReplicaId(solo.self), sha256 },
+      { genesis, document: chainState.document, self: asReplicaId(solo.self), crypto: native },
       { log: null, inherited: { chainState, lowest: asHeight(1) }, guard: { view: asView(0), led: null, lock: null } },
       asMillis(solo.now),
     );

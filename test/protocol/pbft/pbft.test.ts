@@ -40,7 +40,7 @@ t.test(
     const end = world.decide(world.bundle(control));
     const beside = new EpochWorld();
     const rival = beside.decide(beside.bundle('x'));
-    const options = { genesis: world.genesis, self: asReplicaId(3), sha256: native.sha256 };
+    const options = { genesis: world.genesis, self: asReplicaId(3), crypto: native };
     const core = new Pbft(options, { log: null, guard: { view: asView(0), led: null, lock: null } }, asMillis(start));
     core.step([...proposals([rival]), ...votes('commit', end)], asMillis(start));
     const out = core.step([give(end)], asMillis(start + 100));
@@ -124,7 +124,7 @@ t.test('BLK-9: statuses tell the clocks of the others', async (t) => {
 
 t.test('a restored core has the same keyframe, and other bytes give no core', async (t) => {
   const { core, genesis } = replica();
-  const options = { genesis, self: asReplicaId(3), sha256: native.sha256 };
+  const options = { genesis, self: asReplicaId(3), crypto: native };
   const restored = Pbft.restore(options, core.keyframe());
   t.ok(restored instanceof Pbft && Buffer.from(restored.keyframe()).equals(core.keyframe()));
   t.notOk(Pbft.restore(options, text('no keyframe')) instanceof Pbft);

@@ -130,7 +130,7 @@ t.test(
   async (t) => {
     const world = new EpochWorld();
     const draft = { changes: [adding('e')], by: ['a', 'b', 'c'], joins: { e: 0 }, body: { validUntil: asHeight(1) } };
-    const options = { genesis: world.genesis, self: asReplicaId(0), sha256: native.sha256 };
+    const options = { genesis: world.genesis, self: asReplicaId(0), crypto: native };
     const core = new Pbft(options, { log: null, guard: { view: asView(0), led: null, lock: null } }, asMillis(start));
     core.step(
       [

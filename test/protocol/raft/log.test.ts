@@ -45,7 +45,7 @@ const installWith = (solo: CrashSolo, fourth: Block) =>
 
 /** node-2 of three. Each call runs one step and returns its pledges. */
 function server(): (...inputs: readonly Input[]) => readonly ReplicaPledge[] {
-  const options = { genesis, self: asReplicaId(2), sha256: native.sha256 };
+  const options = { genesis, self: asReplicaId(2), crypto: native };
   const core = new Raft(options, { log: null, guard: { view: asView(0), led: null, lock: null } }, asMillis(0));
   return (...inputs) => core.step(inputs, asMillis(1)).pledges.map(({ pledge }) => pledge);
 }

@@ -272,14 +272,14 @@ t.test('the coverage of the runs above', async (t) => {
 
 t.test('a core that has not taken a step yet, and fresh bundles of a mempool', async (t) => {
   const { core, genesis } = new Solo({ self: 0 });
-  const options = { genesis, self: asReplicaId(0), sha256: native.sha256 };
+  const options = { genesis, self: asReplicaId(0), crypto: native };
   const twin = Pbft.restore(options, core.keyframe());
   if ('refused' in twin) return t.fail(twin.problem);
   const [a, b] = [core, twin].map((each) => each.step([], asMillis(1_700_000_000_005)));
   t.same(a, b);
   t.equal(a?.lead, 0, 'what the recovery wants done is in it');
 
-  const chainState = new ChainState({ sha256: native.sha256, genesis });
+  const chainState = new ChainState({ crypto: native, genesis });
   const client = new SimClient(genesis, 'alice');
   const mempool = new Mempool();
   const host = { now: asMillis(5), chainState, chain: [], parameters: genesis.initial.parameters };
@@ -465,7 +465,7 @@ t.test('FLR-3: malformed keyframes and steps are refused without throwing', asyn
   const solo = new Solo().connect();
   const { genesis } = solo;
   solo.all({ type: 'bundle', bundle: solo.client.bundle([text('one')]) });
-  const options = { genesis, self: asReplicaId(3), sha256: native.sha256 };
+  const options = { genesis, self: asReplicaId(3), crypto: native };
   const context = { sha256: native.sha256, parameters: genesis.initial.parameters };
   const keyframe = solo.core.keyframe();
   t.notOk('refused' in Pbft.restore(options, keyframe));

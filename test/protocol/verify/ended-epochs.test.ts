@@ -540,7 +540,7 @@ t.test('[EPO-30] a node whose log holds another history than the known epochs do
   ] as const) {
     const options = { sha256, chainId: world.genesis.chainId, floor: null, retainBlocks: 'all' } as const;
     const { log } = await openLogStore(new MemoryDisk().open(), options);
-    const observer = new Observer({ sha256, genesis: world.genesis }, null);
+    const observer = new Observer({ crypto: native, genesis: world.genesis }, null);
     for (const { block, certificate } of of.blocks) await log.write(observer.take(block, certificate));
     const kept = keepEpochs({
       path,

@@ -24,7 +24,7 @@ export const time = asWallTime(1_700_000_000_500);
 const shortHorizon = { checkpointInterval: 16, validUntilHorizon: 64 } satisfies GenesisDocument['parameters'];
 export const { genesis } = settingOf(4, shortHorizon);
 
-export const newChainState = (of = genesis) => new ChainState({ sha256: native.sha256, genesis: of });
+export const newChainState = (of = genesis) => new ChainState({ crypto: native, genesis: of });
 export const proposer = asReplicaId(0);
 
 export function build(

@@ -2,6 +2,7 @@
 // The test supplies the peers' messages, and reads the answers as short lines of text.
 
 import { leafHash } from '../../../crypto/merkle.ts';
+import { native } from '../../../crypto/native.ts';
 import { MerkleTree } from '../../../crypto/tree.ts';
 import { SimDisk } from '../../../lab/sim/world/disk.ts';
 import { assert } from '../../../protocol/base/assert.ts';
@@ -100,7 +101,7 @@ export class CrashSolo {
   #unsynced: Step[] = [];
 
   constructor(genesis: Genesis, self = 2) {
-    this.options = { genesis, self: asReplicaId(self), sha256 };
+    this.options = { genesis, self: asReplicaId(self), crypto: native };
     this.#chainState = new ChainState(this.options);
     this.core = this.#boot(null, 0);
   }
@@ -245,7 +246,7 @@ const NOW = 10_000;
 export function stateOf(genesis = plain): CrashState {
   const self = asReplicaId(2);
   const actions = { noteCertificate() {}, decideFetched() {}, install() {} };
-  const s = newState({ genesis, self, sha256 }, null, asMillis(NOW), new CatchUp(actions));
+  const s = newState({ genesis, self, crypto: native }, null, asMillis(NOW), new CatchUp(actions));
   while (s.chainState.height < 5)
     s.chainState.apply(s.chainState.build([], { bundles: [], time: asWallTime(0), proposer: self })!);
   return s;

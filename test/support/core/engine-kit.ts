@@ -1,5 +1,6 @@
 // A host for the parts of protocol/engine/, so that a test can drive each of them without a core.
 
+import { native } from '../../../crypto/native.ts';
 import { SimClient } from '../../../lab/sim/users/clients.ts';
 import { settingOf } from '../../../lab/sim/world/setting.ts';
 import { byzantineQuorums } from '../../../protocol/base/quorum.ts';
@@ -22,7 +23,7 @@ export class Host {
   readonly sha256 = sha256;
   readonly parameters = genesis.initial.parameters;
   readonly epoch = epoch;
-  readonly chainState = new ChainState({ sha256, genesis });
+  readonly chainState = new ChainState({ crypto: native, genesis });
   readonly out = new CoreOutput();
   readonly checkpoints: Checkpoints;
   readonly #client = new SimClient(genesis, 'alice');

@@ -160,7 +160,7 @@ export class EpochWorld {
     const { genesis, document } = genesisWith(names, more);
     this.genesis = genesis;
     this.document = document;
-    this.chainState = new ChainState({ sha256, genesis });
+    this.chainState = new ChainState({ crypto: native, genesis });
     this.documents.push(this.epoch);
   }
 
@@ -262,7 +262,7 @@ export class EpochWorld {
   /** [REC-24] Continues after the block at which a recovery ended the epoch; discards the blocks above it. */
   recover(next: EpochDocument): void {
     this.blocks.length = next.start.height;
-    const chainState = new ChainState({ sha256, genesis: this.genesis });
+    const chainState = new ChainState({ crypto: native, genesis: this.genesis });
     for (const { block } of this.blocks) {
       const extension = chainState.extend([], block);
       if ('refused' in extension) throw new Error(extension.refused);

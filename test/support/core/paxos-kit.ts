@@ -14,7 +14,7 @@ import { epoch, text } from './solo.ts';
 export const { genesis } = settingOf(3, {}, { realSignatures: false, protocol: 'multi-paxos' });
 const { sha256 } = native;
 
-export const chainState = () => new ChainState({ sha256, genesis });
+export const chainState = () => new ChainState({ crypto: native, genesis });
 export const valueIn = (slot: number, time = 1): Block =>
   makeValue(
     { sha256, epoch, chainState: chainState() },

@@ -7,6 +7,7 @@
 //   again accepted 4 a1          a pledge is retransmitted
 
 import { toHex } from '../../../crypto/bytes.ts';
+import { native } from '../../../crypto/native.ts';
 import { SimClient } from '../../../lab/sim/users/clients.ts';
 import { SimDisk } from '../../../lab/sim/world/disk.ts';
 import { standInKey } from '../../../lab/sim/world/signatures.ts';
@@ -87,14 +88,14 @@ export class PaxosSolo {
   constructor(protocol: Protocol, options: Options = {}) {
     this.#self = options.self ?? 0;
     this.#genesis = genesisFor(protocol, options);
-    this.#chainState = new ChainState({ sha256, genesis: this.#genesis });
+    this.#chainState = new ChainState({ crypto: native, genesis: this.#genesis });
     this.others = this.#genesis.initial.members.map(({ id }) => id).filter((id) => id !== this.#self);
     this.core = this.#coreFrom(null);
     this.step();
   }
 
   #coreFrom(log: RecoveredLog | null): Core {
-    const options = { genesis: this.#genesis, self: asReplicaId(this.#self), sha256 };
+    const options = { genesis: this.#genesis, self: asReplicaId(this.#self), crypto: native };
     const guard = { view: asView(0), led: null, lock: null };
     return makeCore(options, { log, guard, connected: this.others.map(asReplicaId) }, asMillis(this.now));
   }

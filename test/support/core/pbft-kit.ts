@@ -185,7 +185,7 @@ export function catchUp(solo: Solo, blocks: readonly Block[], view = 0, more: re
 
 /** The replica takes the state after these blocks from a peer. */
 export function install(solo: Solo, blocks: readonly Block[]): Out {
-  const chainState = new ChainState({ sha256: native.sha256, genesis: solo.genesis });
+  const chainState = new ChainState({ crypto: native, genesis: solo.genesis });
   for (const block of blocks) {
     const extension = chainState.extend([], block);
     if ('refused' in extension) throw new Error(extension.refused);

@@ -16,7 +16,7 @@ export const { genesis } = settingOf(3, {}, { realSignatures: false, protocol: '
 
 export const valueIn = (slot: number, time = 1): Block => {
   const { sha256 } = native;
-  const chainState = new ChainState({ sha256, genesis });
+  const chainState = new ChainState({ crypto: native, genesis });
   const fields = { slot: asHeight(slot), bundles: [], time: asWallTime(time), proposer: asReplicaId(0) };
   return makeValue({ sha256, epoch, chainState }, fields);
 };

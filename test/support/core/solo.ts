@@ -94,9 +94,9 @@ export class Solo {
     this.now = now ?? this.now;
     this.quorum = byzantineQuorums(n).quorum;
     this.client = new SimClient(this.genesis, 'alice');
-    this.chainState = new ChainState({ sha256: native.sha256, genesis: this.genesis });
+    this.chainState = new ChainState({ crypto: native, genesis: this.genesis });
     this.core = new Pbft(
-      { genesis: this.genesis, self: asReplicaId(self), sha256: native.sha256 },
+      { genesis: this.genesis, self: asReplicaId(self), crypto: native },
       recovery,
       asMillis(this.now),
     );

@@ -48,7 +48,7 @@ export function twinned(tally: TwinTally, { seed, every }: { readonly seed: numb
       const { epoch: document } = this;
       const { genesis } = this.world;
       // Only a member has a core.
-      const options = { genesis, document, self: this.member!, sha256: native.sha256 };
+      const options = { genesis, document, self: this.member!, crypto: native };
       const context = { sha256: native.sha256, parameters: document.parameters };
       const restored = (): Core => {
         const keyframe = core.keyframe();
