@@ -135,10 +135,9 @@ export interface ReplicaPort {
 }
 
 /**
- * `bundle-invalid`: the bundle was admitted in an earlier epoch, but is invalid in this one (EPO-15).
  * `busy` and `app-refused`: an observer has given up a bundle that it has sent, and that may still be ordered (RLY-4).
  */
-export type AdmissionResult = AdmissionCode | 'bundle-invalid' | 'busy' | 'app-refused';
+export type AdmissionResult = AdmissionCode | 'busy' | 'app-refused';
 
 /** `have` of the `of` members answer an observer, and `need` make a quorum. */
 export interface Reach {

@@ -108,7 +108,7 @@ export interface Core {
   needs?(message: ReplicaMessage, sender: ReplicaId): boolean;
   /** The primary of the last view that this replica has entered or asked for. */
   readonly primary?: ReplicaId;
-  /** Returns the bundle if it waits in the mempool, so that the caller need not decode or verify it again. */
+  /** Returns the bundle if it waits in the mempool. */
   pooled(digest: Hash): SignedBundle | undefined;
   /**
    * Returns the replica's status for `synod why`, /readyz, the dashboard and the metrics.
@@ -148,7 +148,7 @@ export type Input =
   | { readonly type: 'answered'; readonly peer: ReplicaId; readonly bytes: number }
   /** This replica's own pledge, now durable and signed (duty 3). */
   | { readonly type: 'own'; readonly signed: Verified<ReplicaPledge> }
-  /** A bundle that a client submitted to this replica. The caller has checked its format, signature and limits. */
+  /** A bundle that a client submitted to this replica. The caller has checked its format and signature. */
   | { readonly type: 'bundle'; readonly bundle: SignedBundle }
   /**
    * The guard refused to sign this pledge, because it contradicts an earlier one that the core has forgotten.

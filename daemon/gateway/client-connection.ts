@@ -157,7 +157,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   /** By digest in hex: the bundles whose receipt is outstanding. */
   readonly #waiting = new Map<string, SignedBundle>();
   /** The bundles of `#waiting` that wait for the uplink, oldest first, and the epoch that they were checked for. */
-  readonly #queued = new Map<string, { readonly bundle: SignedBundle; readonly epoch: Epoch }>();
+  readonly #queued = new Map<string, SignedBundle>();
   /** The open submissions by digest. Those of a stranger do not count. */
   readonly #counted = new Map<string, OpenRequest | undefined>();
   #stream: ServedStream | null = null;
@@ -448,26 +448,22 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
       return;
     }
     // [LINK-35] A refusal would make the client send the bundle again. A socket that is not read would look dead to it.
-    this.#queued.set(key, { bundle, epoch: replica.document.epoch });
+    this.#queued.set(key, bundle);
     uplink.join(this);
     this.#answer(bundle.digest, 'queued');
   }
 
   /** [LINK-34] True for a control or grant transaction, unless it must follow a queued bundle of its session. */
   #isUrgent(bundle: SignedBundle): boolean {
-    return (
-      isSelfAuthorised(bundle) && ![...this.#queued.values()].some((queued) => queued.bundle.session === bundle.session)
-    );
+    return isSelfAuthorised(bundle) && ![...this.#queued.values()].some((queued) => queued.session === bundle.session);
   }
 
   sendBundle(): number {
     const { replica } = this.#gateway;
-    const [oldest] = this.#queued.values();
-    if (oldest === undefined) return 0;
-    const { bundle, epoch } = oldest;
+    const [bundle] = this.#queued.values();
+    if (bundle === undefined) return 0;
     this.#queued.delete(keyOf(bundle.digest));
-    // A later epoch may have lower limits, and its members would blame this replica for the bundle.
-    if (epoch !== replica.document.epoch || !replica.submit(bundle)) this.contain(() => this.#giveBack(bundle));
+    if (!replica.submit(bundle)) this.contain(() => this.#giveBack(bundle));
     return bundle.payload.length;
   }
 
@@ -660,7 +656,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   }
 
   drain(): void {
-    for (const { bundle } of this.#queued.values()) this.#giveBack(bundle);
+    for (const bundle of this.#queued.values()) this.#giveBack(bundle);
     this.#stream?.drain();
     this.#sendQueue.flush();
   }

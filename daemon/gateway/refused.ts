@@ -12,7 +12,7 @@ import { hostTime } from '../quorum-clock.ts';
 const REFUSED_MAX = 4_096;
 
 export interface RefusedBundle {
-  readonly code: AdmissionCode | 'bundle-invalid';
+  readonly code: AdmissionCode;
   readonly at: Millis;
 }
 

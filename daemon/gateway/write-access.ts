@@ -2,8 +2,8 @@
 // key needs a grant, unless the key is a member's or the bundle carries its own authority.
 //
 // The chain state makes the final decision when the bundle is ordered. This early check spares the mempool and the
-// application. One part is more than a shortcut: the core relies on this file to verify the issuer's signature in a
-// grant transaction.
+// application. One part is more than a shortcut: in crash-fault mode only this file verifies the issuer's signature in
+// a grant transaction.
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import type { Bundle } from '../../protocol/chain/bundle.ts';
@@ -11,7 +11,7 @@ import { grantIn, isGrant, isGrantValid } from '../../protocol/chain/grant.ts';
 import { type AccessProblem, mayWrite } from '../../protocol/engine/grants.ts';
 import type { ReplicaPort } from '../ports.ts';
 
-/** Returns the refusal, or null. Checks the issuer's signature, which the core relies on (GRANT-2). */
+/** Returns the refusal, or null. Checks the issuer's signature of a grant (GRANT-2). */
 export function writeProblem(
   replica: ReplicaPort,
   bundle: Pick<Bundle, 'client' | 'transactions'>,

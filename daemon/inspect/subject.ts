@@ -53,7 +53,7 @@ export interface BundleFacts {
   readonly result?: 'applied' | { readonly refused: string } | undefined;
   readonly mempool: Pooled | null;
   /** The last answer to its submission at this replica, and when. */
-  readonly refused: { readonly code: AdmissionCode | 'bundle-invalid'; readonly at: Millis } | null;
+  readonly refused: { readonly code: AdmissionCode; readonly at: Millis } | null;
   /** How far its block has come. */
   readonly block: HeightFacts | null;
   readonly diagnosis: Diagnosis;
@@ -176,7 +176,7 @@ function because({ diagnosis }: { readonly diagnosis: Diagnosis }, formatter: Fo
 }
 
 /** The answers to a submission, in words. Those that are not refusals are listed only for completeness. */
-export const refusals: Record<AdmissionCode | 'bundle-invalid', string> = {
+export const refusals: Record<AdmissionCode, string> = {
   pooled: 'it was accepted',
   known: 'it is already in the mempool',
   'disk-low': 'the disks of too many members were nearly full; it may be sent again',

@@ -7,7 +7,6 @@
 // crash-fault mode cannot recover in that way, and the run is refused.
 
 import { randomBytes } from 'node:crypto';
-import { equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { GuardError } from '../../keys/errors.ts';
 import type { Guard } from '../../keys/guard/guard.ts';
@@ -120,12 +119,6 @@ export function beginEpochRun(
     document: own,
     parameters: own.parameters,
     seen: new SeenSignatures(SEEN_SIGNATURES_MAX),
-    // Bundles from this replica's clients are already decoded and checked.
-    knownBundle: (digest) => core.pooled(digest),
-    bundleVerified: (bundle) => {
-      const known = core.pooled(bundle.digest);
-      return known !== undefined && equalBytes(known.signature, bundle.signature);
-    },
   };
   log.retainAtLeast(own.parameters.retainBlocksMin);
   const replica = new Replica({

@@ -8,7 +8,13 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';
 import type { Core } from '../../protocol/core.ts';
-import { epochOfFrame, openFrame, type VerifyContext, verifyMessage } from '../../protocol/verify/verify.ts';
+import {
+  dependsOnEpoch,
+  epochOfFrame,
+  openFrame,
+  type VerifyContext,
+  verifyMessage,
+} from '../../protocol/verify/verify.ts';
 import { decodeFrame, isRefusal, kindInFrame } from '../../protocol/wire/codec.ts';
 import { type InboxParts, type Opener, PeerInbox } from '../loop/inbox.ts';
 import type { Meter } from '../ports.ts';
@@ -42,7 +48,8 @@ export function frameInbox({ core, shares, verify, meter, now, refused }: FrameI
       const checked = verifyMessage(signed, verify, key);
       meter.observe('synod_verify_ms', performance.now() - started, { kind });
       if (!isRefusal(checked)) return checked;
-      refused(from, checked.refused, kind);
+      const isInnocentRelay = from !== signed.sender && dependsOnEpoch(checked);
+      if (!isInnocentRelay) refused(from, checked.refused, kind);
       return null;
     },
   };

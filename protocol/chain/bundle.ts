@@ -7,6 +7,7 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import { domainTag, LayoutWriter, pooledBytes } from '../base/layout.ts';
 import type { Hash, Height } from '../base/types.ts';
+import type { Parameters } from './genesis.ts';
 
 export interface Bundle {
   /** Ed25519 public key of the client, 32 bytes. */
@@ -45,6 +46,15 @@ export const hasExpired = (
   parent: { readonly height: number; readonly time: number },
 ): boolean => validUntil <= parent.height || (expiresAt !== undefined && expiresAt < parent.time);
 
+/** [BLK-12] True if the bundle is within an epoch's limits. It may have been decoded under those of another epoch. */
+export function isWithinLimits({ payload, transactions }: SignedBundle, limits: Parameters): boolean {
+  return (
+    payload.length <= limits.bundleBytesMax &&
+    transactions.length <= limits.bundleTransactionsMax &&
+    transactions.every(({ length }) => length <= limits.transactionBytesMax)
+  );
+}
+
 const bundleTag = domainTag('synod-v1:bundle');
 
 /** Returns the 80 bytes that a client signs: the domain, the chain id and the payload's digest. */
@@ -67,5 +77,7 @@ export type AdmissionCode =
   | 'sessions-full'
   | 'not-granted'
   | 'grant-refused'
+  /** The bundle was made for an earlier epoch, and is invalid in this one (EPO-15). */
+  | 'bundle-invalid'
   /** The bundle holds a control transaction that can no longer end this epoch (EPO-3). */
   | 'control-refused';

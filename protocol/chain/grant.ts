@@ -5,8 +5,8 @@
 // signature over those bytes and the chain id. This file checks only the form and the signature, which needs no state.
 // engine/grants.ts checks the issuer, the epoch and the serial number, and so prevents a replay.
 //
-// The check of the signature ignores the epoch, and the tag is reserved on open chains too. Otherwise an unchecked
-// grant could wait in a queue until an epoch makes it valid.
+// The check of the signature ignores the epoch, and the tag is reserved on open chains too. So replicas in different
+// epochs agree on whether a peer has sent a forged grant.
 
 import { type Bytes, concat } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';

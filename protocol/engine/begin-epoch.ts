@@ -8,7 +8,7 @@
 import type { Crypto, Sha256 } from '../../crypto/provider.ts';
 import { isByzantine, type Protocol } from '../base/modes.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
-import type { Genesis, Parameters } from '../chain/genesis.ts';
+import type { Genesis } from '../chain/genesis.ts';
 import type { RecoveredLog } from '../chain/log-records.ts';
 import { type EpochDocument, genesisEpoch } from '../epoch/document.ts';
 import { verifyBundle } from '../verify/verify-message.ts';
@@ -20,18 +20,6 @@ export function epochOf(sha256: Sha256, genesis: Genesis, log: RecoveredLog | nu
   return (chunk === undefined ? null : documentIn(sha256, chunk)) ?? genesisEpoch(sha256, genesis);
 }
 
-/**
- * [EPO-15] True if a bundle admitted under other limits meets these.
- * If not, it is dropped, because no block may hold it.
- */
-export function fits({ payload, transactions }: SignedBundle, limits: Parameters): boolean {
-  return (
-    payload.length <= limits.bundleBytesMax &&
-    transactions.length <= limits.bundleTransactionsMax &&
-    transactions.every(({ length }) => length <= limits.transactionBytesMax)
-  );
-}
-
 /** The transition from one epoch to the next. */
 export interface EpochTransition {
   readonly from: Protocol;
@@ -40,14 +28,9 @@ export interface EpochTransition {
 }
 
 /**
- * [CFT-W-2] True if a bundle may stay in the mempool.
+ * [CFT-W-2] True if a bundle may be offered to the next epoch's mempool, which checks that epoch's rules itself.
  * On a switch to Byzantine mode, checks the signatures that crash-fault mode skipped.
  */
 export function goesOn(bundle: SignedBundle, { from, to, crypto }: EpochTransition): boolean {
-  if (!fits(bundle, to.parameters)) return false;
-  return (
-    isByzantine(from) ||
-    !isByzantine(to.protocol) ||
-    verifyBundle(bundle, { crypto, chainId: to.chainId, document: to })
-  );
+  return isByzantine(from) || !isByzantine(to.protocol) || verifyBundle(bundle, { crypto, chainId: to.chainId });
 }

@@ -15,8 +15,12 @@
 //   checkpoint()           forgets expired sessions, and hashes the state in 257 chunks
 //
 // Invariants:
-//   - A block's validity depends only on the blocks below it, so all replicas agree on it. The checks that need more
-//     happen elsewhere: signatures in verify/, and the block's time in wall-clock.ts.
+//   - A block's validity depends only on the blocks below it, so all replicas agree on it. The block's time is checked
+//     in wall-clock.ts, and the signatures of clients in verify/.
+//   - The chain state believes nothing about authority or limits that it has not checked itself (BLK-12). A bundle may
+//     have waited in a mempool or a lane since an epoch with other operators and other limits. Only facts about bytes
+//     alone are remembered, such as "this key signed these bytes", and only for drafts and admissions.
+//   - An epoch ends only if the function of an offline client accepts its last block (EPO-37).
 //   - `extend` and `build` run each bundle through the same function. So no client can make an honest proposer build an
 //     invalid block.
 //   - The result is the same however many of the lower blocks are already decided here.
@@ -35,16 +39,17 @@ import { isByzantine } from '../base/modes.ts';
 import { asHash, asHeight, type Hash, type Height, type ReplicaId, type WallTime } from '../base/types.ts';
 import type { Block, BlockHeader, BodyMarks } from '../chain/block.ts';
 import { blockHash, encodeHeader, logLeafData, NO_HANDOVER } from '../chain/block.ts';
-import { hasExpired, type SignedBundle } from '../chain/bundle.ts';
+import { hasExpired, isWithinLimits, type SignedBundle } from '../chain/bundle.ts';
 import { blockTransactionsMax, type Genesis } from '../chain/genesis.ts';
 import { genesisBlock } from '../chain/genesis-block.ts';
-import { grantIn } from '../chain/grant.ts';
+import { grantIn, isGrantValid } from '../chain/grant.ts';
 import { bodyMarks } from '../chain/transaction-tree.ts';
-import { decodeControl, isControl } from '../epoch/control.ts';
+import { type ControlFlaw, decodeControl, isControl } from '../epoch/control.ts';
+import { withSignatureCache } from '../epoch/control-verdict.ts';
 import { decodeEpoch, type EpochDocument, encodeEpoch, genesisEpoch } from '../epoch/document.ts';
 import { encodeHandover } from '../epoch/handover.ts';
-import { type ControlRefusal, judgeControl, nextEpoch, type Successor } from '../epoch/successor.ts';
-import { controlIn } from '../verify/epoch-chain.ts';
+import { type ControlRefusal, judgeControl, nextEpoch, type Successor, verifyControl } from '../epoch/successor.ts';
+import { controlIn, epochAfter } from '../verify/epoch-chain.ts';
 import type { BucketedSession, ClientSession, SessionKey } from './client-sessions.ts';
 import {
   BLOCK_OPENINGS_MAX,
@@ -102,6 +107,7 @@ export type BlockProblem =
 /** The reason why a control transaction is invalid in the current epoch, or in every epoch. */
 export type ControlProblem =
   | ControlRefusal
+  | ControlFlaw
   | { readonly refused: 'control-malformed' | 'control-not-alone'; readonly field: string; readonly problem: string };
 
 /** Chunk 0 of the state holds the log; chunk 1 + b holds session bucket b. */
@@ -116,9 +122,19 @@ class Execution {
   /** The size of each bucket. Null until a new session meets a bucket that may be full. */
   sizes: number[] | null = null;
   grants: Grants | null = null;
+  /** The next epoch, if a bundle holds a valid control transaction. */
+  successor: Successor | null = null;
   openings = 0;
   transactions = 0;
+  /** Verifies the signatures of operators and issuers. Null if neither those nor a bundle's limits are checked. */
+  readonly verifier: Crypto | null;
+
+  constructor(verifier: Crypto | null) {
+    this.verifier = verifier;
+  }
 }
+
+const holdsControl = ({ transactions }: Pick<SignedBundle, 'transactions'>): boolean => transactions.some(isControl);
 
 export class ChainState {
   readonly #crypto: Crypto;
@@ -133,6 +149,8 @@ export class ChainState {
    * which decides a slot before it is known which of its bundles are still valid.
    */
   readonly #mayBeEmpty: boolean;
+  /** For checks that repeat while a bundle waits. No block is built or accepted with this verifier. */
+  readonly #cachingCrypto: Crypto;
   readonly document: EpochDocument;
   readonly genesisBlock: Block;
   #frontier: Frontier;
@@ -155,6 +173,7 @@ export class ChainState {
     this.#genesis = genesis;
     this.document = document ?? genesisEpoch(sha256, genesis);
     this.#mayBeEmpty = !isByzantine(this.document.protocol);
+    this.#cachingCrypto = withSignatureCache(crypto, this.document);
     this.genesisBlock = genesisBlock({ sha256, genesis, memberSetHash: this.document.hash });
     this.#frontier = Frontier.empty(sha256);
     this.#grants = grantsAtStart(this.document);
@@ -268,7 +287,7 @@ export class ChainState {
   }
 
   /**
-   * [BLK-2..6, SES-1, SES-2] Returns the block's extension of `chain`, or a refusal.
+   * [BLK-2..6, BLK-12, SES-1, SES-2] Returns the block's extension of `chain`, or a refusal.
    * The codec has checked the body against the header.
    */
   extend(chain: readonly Extension[], block: Block): Extension | { readonly refused: BlockProblem } {
@@ -293,13 +312,15 @@ export class ChainState {
       return refuse('block-too-large');
     if (header.transactionTotal !== parent.header.transactionTotal + header.transactionCount)
       return refuse('block-totals-wrong');
-    const running = new Execution();
+
+    const running = this.#beginBlock();
     for (const bundle of block.bundles) {
       const problem = this.#execute(chain, bundle, header.height, running);
       if (problem !== null) return refuse(problem);
+      if (running.successor !== null && block.bundles.length > 1) return refuse('block-control'); // EPO-8
     }
-    const successor = this.#successorIn(block.bundles, header.height);
-    if (successor !== null && 'refused' in successor) return refuse('block-control');
+
+    const { successor } = running;
     if (!equalBytes(header.handoverHash, this.#handoverHash(successor, header.height)))
       return refuse('block-wrong-members');
     const frontier = (chain.at(-1)?.frontier ?? this.#frontier).clone();
@@ -316,25 +337,28 @@ export class ChainState {
 
   /**
    * [EPO-3] [EPO-8] Returns why a bundle's control transaction is invalid at `height`. Null if there is none, or if it
-   * is valid alone in a block. verifyBundle has checked its signatures.
+   * is valid alone in a block.
    */
   controlProblem(bundle: Pick<SignedBundle, 'transactions'>, height: Height): ControlProblem | null {
-    const successor = this.#successorIn([bundle], height);
+    const successor = this.#successorIn(bundle, height, this.#cachingCrypto);
     return successor !== null && 'refused' in successor ? successor : null;
   }
 
-  /** [EPO-8] Takes all bundles of a block. Returns null if they hold no control transaction. */
+  /** [EPO-8] Returns the epoch that the bundle's control transaction begins. Null if the bundle has none. */
   #successorIn(
-    bundles: readonly Pick<SignedBundle, 'transactions'>[],
+    bundle: Pick<SignedBundle, 'transactions'>,
     height: Height,
+    verifier: Crypto | null,
   ): Successor | ControlProblem | null {
-    if (!bundles.some(({ transactions }) => transactions.some(isControl))) return null;
-    const transaction = controlIn(bundles);
+    if (!holdsControl(bundle)) return null;
+    const transaction = controlIn([bundle]);
     if (transaction === null)
       return { refused: 'control-not-alone', field: 'transactions', problem: 'it must be the only transaction' };
+
     const control = decodeControl(this.#sha256, transaction);
     if ('refused' in control) return { refused: 'control-malformed', field: control.field, problem: control.refused };
-    return judgeControl(this.document, control, height);
+    if (verifier === null) return judgeControl(this.document, control, height);
+    return verifyControl(verifier, this.document, control, height);
   }
 
   /** [PRF-2] Returns the header's commitment to the next members. */
@@ -348,9 +372,21 @@ export class ChainState {
     return nextEpoch(this.#sha256, this.document, successor, { header, hash });
   }
 
-  /** [SES-1] [SES-2] [SES-5] Adds one bundle to `running`, or returns the rule that the bundle would break. */
+  /**
+   * [BLK-12] Begins the execution of a block that may be decided. In crash-fault mode each replica builds the block
+   * from the chosen value. A check that an earlier release lacks could make the two releases build different blocks.
+   */
+  #beginBlock(): Execution {
+    return new Execution(isByzantine(this.document.protocol) ? this.#crypto : null);
+  }
+
+  /** [SES-1] [SES-2] [SES-5] [BLK-12] Adds one bundle to `running`, or returns the rule that the bundle would break. */
   #execute(chain: readonly Extension[], bundle: SignedBundle, height: Height, running: Execution): BlockProblem | null {
-    const horizon = validBlocksMax(bundle.sequence, this.document.parameters);
+    const { verifier } = running;
+    const { chainId, parameters } = this.document;
+    if (verifier !== null && !isWithinLimits(bundle, parameters)) return 'block-too-large';
+
+    const horizon = validBlocksMax(bundle.sequence, parameters);
     const parent = (chain.at(-1)?.block ?? this.#head).header;
     if (hasExpired(bundle, parent) || bundle.validUntil > height + horizon) return 'block-bundle-out-of-date';
     const key = sessionKey(bundle);
@@ -359,11 +395,18 @@ export class ChainState {
     const before = live?.session;
     if (bundle.sequence !== (before?.lastSequence ?? 0) + 1) return 'block-bundle-out-of-sequence';
     if (before === undefined && running.openings >= BLOCK_OPENINGS_MAX) return 'block-sessions-full'; // SES-7
+
     const change = grantIn(bundle);
     // [GRANT-3] Only grant transactions see the earlier changes of their own block.
     const grants = (change === null ? null : running.grants) ?? this.grants(chain);
     const forbidden = accessProblem(grants, this.document, parent, bundle);
     if (forbidden !== null) return `block-${forbidden}`;
+
+    // Signatures are the expensive checks, so they come last.
+    if (change !== null && verifier !== null && !isGrantValid(bundle, verifier, chainId)) return 'block-grant-refused';
+    const successor = this.#successorIn(bundle, height, verifier);
+    if (successor !== null && 'refused' in successor) return 'block-control';
+
     const bucket = live?.bucket ?? this.#reserve(chain, bundle, height, running);
     // [SES-8] A control transaction runs at most once, so it needs no session.
     if (bucket === null && !isSelfAuthorised(bundle)) {
@@ -371,6 +414,7 @@ export class ChainState {
       if (running.sessionless.has(key)) return 'block-bundle-out-of-sequence';
       running.sessionless.add(key);
     }
+    running.successor ??= successor;
     if (change !== null) running.grants = withChange(grants, change, parent.time);
     const firstTransaction = running.transactions;
     running.transactions += bundle.transactions.length;
@@ -403,9 +447,8 @@ export class ChainState {
    */
   draft(chain: readonly Extension[], { isOneBlock = true } = {}): (bundle: SignedBundle) => BlockProblem | null {
     const height = asHeight(this.height + chain.length + 1);
-    const running = new Execution();
+    const running = new Execution(this.#cachingCrypto);
     return (bundle) => {
-      if (this.controlProblem(bundle, height) !== null) return 'block-control';
       if (!isOneBlock) running.openings = 0;
       return this.#execute(chain, bundle, height, running);
     };
@@ -434,7 +477,8 @@ export class ChainState {
     if (this.endsEpoch(chain)) return null;
     const parent = chain.at(-1)?.block ?? this.#head;
     const height = asHeight(parent.header.height + 1);
-    const { bundles: chosen, running, successor } = this.#choose(chain, candidates, height);
+    const { bundles: chosen, running } = this.#choose(chain, candidates, height);
+    const { successor } = running;
     if (chosen.length === 0 && !this.#mayBeEmpty) return null;
     // If nothing was left out, keep the same array, so that results computed for it are reused.
     const isWhole = chosen.length === candidates.length;
@@ -467,29 +511,42 @@ export class ChainState {
   }
 
   #choose(chain: readonly Extension[], candidates: readonly SignedBundle[], height: Height) {
-    const plain: SignedBundle[] = [];
-    for (const bundle of candidates) {
-      const successor = this.#successorIn([bundle], height);
-      if (successor === null) plain.push(bundle);
-      if (successor === null || 'refused' in successor) continue;
-      const running = new Execution();
-      if (this.#execute(chain, bundle, height, running) === null) return { bundles: [bundle], running, successor };
+    for (const bundle of candidates.filter(holdsControl)) {
+      const running = this.#beginBlock();
+      if (this.#execute(chain, bundle, height, running) === null) return { bundles: [bundle], running };
     }
-    const running = new Execution();
-    const bundles = plain.filter((bundle) => this.#execute(chain, bundle, height, running) === null);
-    return { bundles, running, successor: null };
+
+    const running = this.#beginBlock();
+    const bundles = candidates.filter(
+      (bundle) => !holdsControl(bundle) && this.#execute(chain, bundle, height, running) === null,
+    );
+    return { bundles, running };
   }
 
-  /** Makes a decided block the new head. The block must directly follow the old head. */
+  /**
+   * Makes a decided block the new head. The block must directly follow the old head.
+   * @throws InvariantViolation if the block ends the epoch and a client would refuse it; nothing has changed then
+   */
   apply(extension: Extension): void {
-    const { block } = extension;
+    const { block, next } = extension;
     assert(equalBytes(block.header.parent, this.#head.hash), 'a decided block follows the head');
+    if (next !== null) this.#ended = { next, control: this.#verifiedControl(block, next) };
+
     for (const [key, entry] of extension.sessions) this.#sessions.set(key, entry);
     this.#frontier = extension.frontier;
     this.#grants = extension.grants ?? this.#grants;
     this.#head = { header: block.header, hash: block.hash };
-    // Only a control transaction sets `next`.
-    if (extension.next !== null) this.#ended = { next: extension.next, control: controlIn(block.bundles)! };
+  }
+
+  /** [EPO-37] Returns the control transaction of the epoch's last block, once it has proved `next` as to a client. */
+  #verifiedControl({ header, hash, bundles }: Block, next: EpochDocument): Bytes {
+    const control = controlIn(bundles);
+    assert(control !== null, 'only a control transaction ends an epoch');
+
+    const proved = epochAfter(this.#crypto, this.document, { header, hash, control });
+    assert(!('refused' in proved), () => `a client accepts the end of the epoch: ${JSON.stringify(proved)}`);
+    assert(equalBytes(proved.hash, next.hash), 'a client computes the same next epoch');
+    return control;
   }
 
   /**

@@ -98,7 +98,7 @@ export const isSelfAuthorised = ({ transactions }: Pick<Bundle, 'transactions'>)
 
 /**
  * [GRANT-3] [GRANT-5] Returns why the bundle may not be in the block after `parent`, or null.
- * verifyBundle has checked the signatures.
+ * Verifies no signature.
  */
 export function accessProblem(
   lists: Grants,

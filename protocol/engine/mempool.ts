@@ -24,7 +24,7 @@
 import { toHex } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
 import { type Hash, type Hex, type Millis, plus, type ReplicaId } from '../base/types.ts';
-import { type AdmissionCode, hasExpired, type SignedBundle } from '../chain/bundle.ts';
+import { type AdmissionCode, hasExpired, isWithinLimits, type SignedBundle } from '../chain/bundle.ts';
 import { blockTransactionsMax, type Parameters } from '../chain/genesis.ts';
 import { grantIn } from '../chain/grant.ts';
 import { type MempoolExplanation, POOLED_CONTROLS_MAX } from '../explanation.ts';
@@ -196,14 +196,15 @@ export class Mempool {
   }
 
   /**
-   * [REQ-3] Admits the bundle ('pooled'), or returns the reason for refusing it. Its form and signature have been
-   * checked.
+   * [REQ-3] Admits the bundle ('pooled'), or returns the reason for refusing it. Its form and its client's
+   * signature have been checked, but possibly in an earlier epoch.
    */
   admit(bundle: SignedBundle, host: MempoolHost, source: ReplicaId | null = null): AdmissionCode {
     const { now, chainState, chain, parameters } = host;
     if (this.has(bundle.digest)) return 'known';
     const problem = this.chainStateProblem(bundle, host);
     if (problem !== null) return problem;
+    if (!isWithinLimits(bundle, parameters)) return 'bundle-invalid';
     const nextHeight = plus.height(chainState.height, 1);
     const nextSequence = chainState.nextSequence([], bundle, nextHeight);
     const name = toHex(bundle.client) as Hex; // as above

@@ -6,6 +6,9 @@
 //
 // The result has three values, because a transaction that does not fit this epoch may come from an honest replica in
 // another epoch. Only an invalid transaction proves that its sender is faulty.
+//
+// The verdict keeps junk out of the mempool and the lanes, and grants nothing. A bundle may wait until another epoch has
+// begun, so the chain state checks the transaction again when a block holds it (BLK-12).
 
 import type { Crypto } from '../../crypto/provider.ts';
 import { SeenSignatures, verifyOnce } from '../base/seen.ts';
@@ -19,7 +22,7 @@ import { judgeAuthority, judgeControl } from './successor.ts';
  * `valid`: the bundle has no control transaction, or one that may end this epoch at some height, with valid signatures.
  * `unfit`: this epoch's chain state refuses the transaction at every height, or at the given one, so not every
  * signature was checked. The transaction may be valid in another epoch.
- * `invalid`: no honest replica forwards the bundle, in any epoch.
+ * `invalid`: no honest replica admits the bundle to its mempool, in any epoch.
  */
 export type ControlVerdict = 'valid' | 'unfit' | 'invalid';
 
@@ -40,10 +43,10 @@ export function controlVerdict(
   if (transactions.length > 1) return 'invalid';
   const control = decodeControl(crypto.sha256, transaction);
   if ('refused' in control || judgeAuthority(epoch, control, height) !== null) return 'unfit';
-  const remembering = withMemory(crypto, epoch);
-  if (operatorFlaw(remembering, epoch.chainId, control) !== null) return 'invalid';
+  const caching = withSignatureCache(crypto, epoch);
+  if (operatorFlaw(caching, epoch.chainId, control) !== null) return 'invalid';
   if ('refused' in judgeControl(epoch, control, height)) return 'unfit';
-  return newKeyFlaw(remembering, epoch.chainId, control) === null ? 'valid' : 'invalid';
+  return newKeyFlaw(caching, epoch.chainId, control) === null ? 'valid' : 'invalid';
 }
 
 /** More than the signatures of one control transaction: 128 of operators, and 32 joins or 128 rules statements. */
@@ -52,19 +55,16 @@ const MEMORY_ENTRIES = 512;
 const memories = new WeakMap<EpochDocument, SeenSignatures>();
 
 /**
- * [EPO-4] Returns a Crypto that caches the valid signatures of this epoch's control transactions. Until such a
+ * [EPO-4] Returns a Crypto that caches the valid signatures of this epoch's changes and grants. Until such a
  * transaction is decided, anybody can replay it many times, in new bundles or with a new flaw at its end.
  */
-function withMemory(crypto: Crypto, epoch: EpochDocument): Crypto {
+export function withSignatureCache(crypto: Crypto, epoch: EpochDocument): Crypto {
   const seen = memories.get(epoch) ?? new SeenSignatures(MEMORY_ENTRIES);
   memories.set(epoch, seen);
   return { ...crypto, verify: (key, message, signature) => verifyOnce(crypto, seen, key, message, signature) };
 }
 
-/**
- * True if `controlVerdict` is `valid`, so that a client's bundle may go to the core. An unfit bundle may not, because
- * the next epoch's core might receive it with unchecked signatures. Never throws.
- */
+/** True if `controlVerdict` is `valid`, so that a client's bundle is worth passing to the core. Never throws. */
 export const isControlValid = (
   bundle: Pick<SignedBundle, 'transactions'>,
   crypto: Crypto,

@@ -13,7 +13,8 @@
 //   3. Each change applies, in order, to a draft of the next epoch.
 //   4. The draft is valid, and its operators will be able to end it again.
 //   5. At most f members leave or change their keys, and each new replica key has signed at a recent height.
-// It only counts signers. The caller must also verify their signatures, with control.ts.
+// It only counts signers, so its result grants nothing. `verifyControl` also verifies the signatures. The chain state
+// and the verifiers take the next epoch only from that function (BLK-12).
 //
 // There are two special cases:
 //   own change  One operator alone may change its own member's replica key or address. Such a change does not void the
@@ -29,7 +30,7 @@
 // is cheap to refuse. rules.ts and address.ts serve upgrades and moves.
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
-import type { Sha256 } from '../../crypto/provider.ts';
+import type { Crypto, Sha256 } from '../../crypto/provider.ts';
 import { unreachable } from '../base/assert.ts';
 import { isByzantine, isProtocol, membersMin, quorumsOf } from '../base/modes.ts';
 import { encodeMsgpack } from '../base/msgpack.ts';
@@ -38,7 +39,16 @@ import { appField, appValues } from '../chain/app.ts';
 import { type BlockHeader, blockHash, decodeHeader, NO_HANDOVER } from '../chain/block.ts';
 import { type Genesis, type GenesisProblem, issuersField, parameterProblem } from '../chain/genesis.ts';
 import { MEMBERS_MAX } from '../wire/fields.ts';
-import { type Change, type Control, type ControlBody, patchFrom, type Recovery, recoveryIn } from './control.ts';
+import {
+  type Change,
+  type Control,
+  type ControlBody,
+  type ControlFlaw,
+  controlFlaw,
+  patchFrom,
+  type Recovery,
+  recoveryIn,
+} from './control.ts';
 import {
   agreedOf,
   type EpochDocument,
@@ -98,7 +108,7 @@ export type Successor = Pick<
 /**
  * [EPO-7] Returns the next epoch if this control transaction is valid at `height`, otherwise a refusal. If `height` is
  * null, the rules about heights are skipped, so a refusal applies to every height. It verifies no signature:
- * `controlFlaw` does.
+ * `verifyControl` does.
  *
  * Never throws. The codes of a refusal:
  * - not for this epoch: `control-chain`, `control-epoch`, `control-expired`, `control-recovery`
@@ -114,6 +124,23 @@ export function judgeControl(
   height: Height | null,
 ): Successor | ControlRefusal {
   return judgeAuthority(epoch, control, height) ?? successorOf(epoch, control, height);
+}
+
+/**
+ * [EPO-7] Returns the next epoch if `judgeControl` accepts the transaction, and all its signatures and new keys are
+ * valid. A transaction that no operator has signed costs at most one signature check.
+ *
+ * Never throws. A refusal has a code of `judgeControl`, or `control-signature` or `control-key`.
+ */
+export function verifyControl(
+  crypto: Crypto,
+  epoch: EpochDocument,
+  control: Control,
+  height: Height,
+): Successor | ControlRefusal | ControlFlaw {
+  const successor = judgeControl(epoch, control, height);
+  if ('refused' in successor) return successor;
+  return controlFlaw(crypto, epoch.chainId, control) ?? successor;
 }
 
 /**

@@ -32,13 +32,17 @@
 // This file has the store and the clock. broadcast.ts has the reports and relays, propose.ts the primary's choice, and
 // compact-block.ts the backup's check.
 
-import { toHex } from '../../crypto/bytes.ts';
+import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { LayoutWriter } from '../base/layout.ts';
 import { type Hex, hexOf, type Millis, plus, type ReplicaId } from '../base/types.ts';
 import { hasExpired, type SignedBundle } from '../chain/bundle.ts';
 import { costOf } from '../engine/mempool-limits.ts';
 import { batchBytes, leastRate } from '../engine/paths.ts';
 import { blockShareOf, enqueue, partOfShare } from '../engine/send-queue.ts';
+import { decodeControl } from '../epoch/control.ts';
+import type { EpochDocument } from '../epoch/document.ts';
+import { judgeControl } from '../epoch/successor.ts';
+import { controlIn } from '../verify/epoch-chain.ts';
 import { NAME_BYTES } from '../wire/limits.ts';
 import type { BatchName, BundleBatch, Verified } from '../wire/replica-messages.ts';
 import type { PbftState } from './state.ts';
@@ -394,10 +398,34 @@ function giveUp(s: PbftState, batch: HeldBatch): void {
   }
 }
 
-export function drop(s: PbftState, batch: HeldBatch): void {
+/**
+ * [EPO-15] After an own change, drops the batches that this epoch would not have taken as they are:
+ * - A batch under a replaced key cannot be relayed, so its owner sends the bundles again.
+ * - A change that did not fit the previous epoch has arrived unchecked. Drafts would now verify its signatures, again
+ *   and again and at nobody's cost. If other members hold the batch, it returns through the check of a frame.
+ */
+export function dropOutdatedBatches(s: PbftState, previous: EpochDocument): void {
+  const { document } = s.chainState;
+  const beginsToFit = (bundle: SignedBundle) => {
+    const transaction = controlIn([bundle]);
+    const control = transaction && decodeControl(s.sha256, transaction);
+    if (control === null || 'refused' in control) return false;
+    return 'refused' in judgeControl(previous, control, null) && !('refused' in judgeControl(document, control, null));
+  };
+
+  for (const batch of s.lanes.held.values()) {
+    // An own change keeps the members and their numbers.
+    const hasNewKey = !equalBytes(document.members[batch.owner]!.publicKey, previous.members[batch.owner]!.publicKey);
+    if (hasNewKey || batch.bundles.some(beginsToFit)) drop(s, batch);
+  }
+}
+
+function drop(s: PbftState, batch: HeldBatch): void {
   if (batch.stuckAt === null) giveUp(s, batch);
   leaveLane(s, batch);
   s.lanes.held.delete(batch.name);
+  s.lanes.news.held.delete(batch.name);
+  s.lanes.news.passed.delete(batch.name);
   for (const { wanted } of s.lanes.all) wanted.delete(batch.name);
 }
 

@@ -78,7 +78,7 @@ import { decideFetched, forgetUndecided, giveUpChain, noteCommitCertificate } fr
 import { awaitsBodies, noticeLacking, rebuildCompactBlocks, relayCompactBlocks } from './compact-block.ts';
 import { explain } from './explain.ts';
 import { explainHeight, explainUndecided } from './explain-subject.ts';
-import { drop, Lanes, nameOf } from './lanes.ts';
+import { dropOutdatedBatches, Lanes, nameOf } from './lanes.ts';
 import { enterView, onNewView, reachBase, reachDecided } from './new-view.ts';
 import {
   acceptProposals,
@@ -130,9 +130,7 @@ export class Pbft extends Shell implements Core {
     inheritPlacement(s, before.s);
     if (s.chainState.document.ownChanges === undefined) return;
     Object.assign(s, { lanes: before.s.lanes, probed: before.s.probed, turnout: before.s.turnout });
-    // [EPO-15] A batch under a replaced key cannot be relayed, so its owner sends the bundles again.
-    for (const batch of s.lanes.held.values())
-      if (!equalBytes(s.members[batch.owner]!.publicKey, before.s.members[batch.owner]!.publicKey)) drop(s, batch); // a member
+    dropOutdatedBatches(s, before.s.chainState.document);
     s.turnout.beginEpoch(s.chainState.height);
   }
 

@@ -22,6 +22,7 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import { LayoutReader } from '../base/layout.ts';
 import { decodeMsgpack, type WireValue } from '../base/msgpack.ts';
 import { asMillis, asReplicaId, type Millis } from '../base/types.ts';
+import { storedParameters } from '../chain/genesis.ts';
 import type { Input, Ready } from '../core.ts';
 import {
   decodeBundle,
@@ -174,7 +175,8 @@ function inputIn([tag, ...fields]: readonly WireValue[], behind: Behind, context
     case TAG.bundle: {
       const payload = payloadIn(first, behind);
       if (payload === undefined || !isBytes(second)) return undefined;
-      const bundle = decodeBundle({ payload, signature: second }, context);
+      // The bundle may exceed the epoch's limits, because the mempool is the one to refuse it.
+      const bundle = decodeBundle({ payload, signature: second }, { ...context, parameters: storedParameters });
       return isRefusal(bundle) ? undefined : { type: 'bundle', bundle };
     }
     case TAG.other:

@@ -36,7 +36,7 @@ import { type Control, controlFlaw, decodeControl, isControl, recoveryIn } from 
 import { type EpochDocument, genesisEpoch } from '../epoch/document.ts';
 import { encodeHandover } from '../epoch/handover.ts';
 import { knowsRules } from '../epoch/rules.ts';
-import { judgeControl, judgeRecovery, nextEpoch } from '../epoch/successor.ts';
+import { judgeRecovery, nextEpoch, verifyControl } from '../epoch/successor.ts';
 import type { WireRefusal } from '../wire/refusal.ts';
 import { decodeEpochProof, type EpochProof, encodeEpochProof } from './epoch-proof.ts';
 import type { EndBlock } from './inclusion.ts';
@@ -329,10 +329,8 @@ export function epochAfter(
   const control: Control | WireRefusal = decodeControl(crypto.sha256, transaction);
   if ('refused' in control) return control;
   // Honest members checked all this before they voted, but a verifier does not rely on that.
-  const successor = judgeControl(epoch, control, header.height);
+  const successor = verifyControl(crypto, epoch, control, header.height);
   if ('refused' in successor) return refuseVerify('epoch-control', 'epoch-link', `control.${successor.field}`);
-  const flaw = controlFlaw(crypto, epoch.chainId, control);
-  if (flaw !== null) return refuseVerify('epoch-control', 'epoch-link', `control.${flaw.field}`);
   const next = nextEpoch(crypto.sha256, epoch, successor, { header, hash });
   const isNamed = equalBytes(header.handoverHash, crypto.sha256(handoverTo(next, epoch, false))); // PRF-2
   return isNamed ? next : refuseVerify('epoch-control', 'epoch-link', 'header.handoverHash');

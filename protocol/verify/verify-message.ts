@@ -58,8 +58,6 @@ import {
 export interface VerifyContext extends SignerSet, Omit<WireContext, 'sha256'> {
   /** The document of the current epoch. */
   readonly document: EpochDocument;
-  /** True if this bundle was already verified with this signature. Pooled bundles need no second check. */
-  readonly bundleVerified?: ((bundle: SignedBundle) => boolean) | undefined;
 }
 
 /** Enough to decode a frame and identify its sender. */
@@ -177,29 +175,28 @@ export function verifyFrame(frame: Frame, context: VerifyContext): Verified<Repl
 }
 
 /**
- * [EPO-4] True if the client signed this bundle for this chain, and all signatures of its control transaction are
- * valid. A control transaction that cannot end this epoch also passes: the chain state refuses it, and nobody is blamed
- * (EPO-13). Never throws.
+ * [WIRE-20] True if the client signed this bundle for this chain, and the issuer signed its grant, if it has one.
+ * The result is the same in every epoch. Never throws.
  */
-export function verifyBundle(
-  bundle: SignedBundle,
-  { crypto, chainId, document, bundleVerified, seen }: BundleVerification,
-): boolean {
-  if (bundleVerified?.(bundle)) return true;
+export function verifyBundle(bundle: SignedBundle, { crypto, chainId, seen }: BundleVerification): boolean {
   const message = bundleSigningBytes(chainId, bundle.digest);
-  return (
-    verifyOnce(crypto, seen, bundle.client, message, bundle.signature) &&
-    isGrantValid(bundle, crypto, chainId) &&
-    controlVerdict(bundle, crypto, document) !== 'invalid'
-  );
+  return verifyOnce(crypto, seen, bundle.client, message, bundle.signature) && isGrantValid(bundle, crypto, chainId);
 }
 
-export type BundleVerification = Pick<VerifyContext, 'crypto' | 'chainId' | 'document' | 'bundleVerified' | 'seen'>;
+export type BundleVerification = Pick<VerifyContext, 'crypto' | 'chainId' | 'seen'>;
+
+/**
+ * [EPO-13] True if the refusal depends on the receiver's epoch. Only the signer of such a message is to blame: a peer
+ * that relays the message may have stored it in an earlier epoch, without a reason to refuse it.
+ */
+export const dependsOnEpoch = ({ field }: VerifyRefusal): boolean => field === FORGED_CONTROL_FIELD;
+
+const FORGED_CONTROL_FIELD = 'bundles.control';
 
 function verifyInside(message: ReplicaMessage, context: VerifyContext): VerifyRefusal | null {
   switch (message.kind) {
     case 'batch':
-      return verifyBundles(message.bundles, message.kind, context);
+      return verifyBundles(message.bundles, message.kind, context) ?? verifyControls(message.bundles, context);
     case 'pre-prepare':
     case 'block-data':
       if (!equalBytes(message.block.header.chainId, context.chainId))
@@ -251,6 +248,19 @@ function verifyBundles(
   for (const bundle of bundles)
     if (!verifyBundle(bundle, context)) return refuseVerify('bundle-signature', kind, 'bundles.signature');
   return null;
+}
+
+/**
+ * [EPO-4] Keeps forged changes out of the lanes, where every draft would check them again at nobody's cost.
+ * A change that cannot end this epoch passes unchecked, and so does a change in a block: the chain state judges both.
+ */
+function verifyControls(
+  bundles: readonly SignedBundle[],
+  { crypto, document, protocol }: VerifyContext,
+): VerifyRefusal | null {
+  if (!isByzantine(protocol)) return null; // CFT-W-2
+  const isForged = bundles.some((bundle) => controlVerdict(bundle, crypto, document) === 'invalid');
+  return isForged ? refuseVerify('bundle-signature', 'batch', FORGED_CONTROL_FIELD) : null;
 }
 
 /** Checks a certificate and its phase. Accepts null, which the decoder allows only in optional fields. */
@@ -398,8 +408,8 @@ function verifyShownVotes(
 }
 
 /** The decoder needs only the hash function of `crypto`. */
-function wireContext({ crypto, parameters, knownBundle }: OpenContext): WireContext {
-  return { sha256: crypto.sha256, parameters, knownBundle };
+function wireContext({ crypto, parameters }: OpenContext): WireContext {
+  return { sha256: crypto.sha256, parameters };
 }
 
 /**

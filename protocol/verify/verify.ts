@@ -73,6 +73,7 @@ export {
 export { type ChainOptions, ChainVerifier, type ProvenBlock, type TrustedHead } from './verify-chain.ts';
 export {
   countsIn,
+  dependsOnEpoch,
   epochIn,
   epochOfFrame,
   openFrame,

@@ -94,7 +94,7 @@ export interface Admissions {
 
 export interface BundleAdmission {
   readonly digest: Hash;
-  readonly code: AdmissionCode | 'busy' | 'bundle-invalid' | 'app-refused' | 'queued';
+  readonly code: AdmissionCode | 'busy' | 'app-refused' | 'queued';
   /** The replica's height when it answered. */
   readonly height: Height;
 }

@@ -5,7 +5,7 @@
 // store that payload without encoding it again. The decoder checks the form and the epoch's limits, but not the
 // signature: verify/verify-message.ts does that.
 
-import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
+import type { Bytes } from '../../crypto/bytes.ts';
 import { HASH_BYTES, leafHash } from '../../crypto/merkle.ts';
 import type { Sha256 } from '../../crypto/provider.ts';
 import { assert } from '../base/assert.ts';
@@ -21,11 +21,6 @@ export interface WireContext {
   readonly sha256: Sha256;
   /** The limits of the epoch that the bytes claim to belong to. */
   readonly parameters: Parameters;
-  /**
-   * Looks up an already decoded bundle, such as a pooled one, to reuse its transactions and leaf hashes. The digest is
-   * computed from the received bytes, so the payload is the same. The signature may differ.
-   */
-  readonly knownBundle?: ((digest: Hash) => SignedBundle | undefined) | undefined;
 }
 
 /** An encoded bundle in a body or a frame. */
@@ -67,9 +62,6 @@ export function decodeBundle({ payload, signature }: BundleBytes, context: WireC
 
 /** Decodes a bundle as views into `bytes`. `digest` is the hash of the payload. */
 export function bundleOf(bytes: BundleBytes, digest: Hash, context: WireContext): SignedBundle | WireRefusal {
-  const known = context.knownBundle?.(digest);
-  if (known !== undefined)
-    return equalBytes(known.signature, bytes.signature) ? known : { ...known, signature: bytes.signature };
   const payload = plain(bytes.payload);
   const bundle = parse(payload, context.parameters);
   if (isRefusal(bundle)) return bundle;

@@ -51,7 +51,7 @@ import type { LogRecord, RecoveredLog } from '../../../protocol/chain/log-record
 import { unprovable } from '../../../protocol/chain/provable.ts';
 import type { Audience, Core, EpochEnd, Input, Ready } from '../../../protocol/core.ts';
 import { makeCore } from '../../../protocol/cores.ts';
-import { epochOf, fits } from '../../../protocol/engine/begin-epoch.ts';
+import { epochOf } from '../../../protocol/engine/begin-epoch.ts';
 import type { BlockSigner } from '../../../protocol/engine/crash-proof.ts';
 import type { FetchedState } from '../../../protocol/engine/observer.ts';
 import { Observer } from '../../../protocol/engine/observer.ts';
@@ -644,8 +644,7 @@ export class SimReplica {
       connected,
     );
     if (this.core !== null && this.core !== before) this.core.takeOver(before);
-    for (const bundle of [...waiting, ...bundles])
-      if (fits(bundle, this.epoch.parameters)) this.input({ type: 'bundle', bundle });
+    for (const bundle of [...waiting, ...bundles]) this.input({ type: 'bundle', bundle });
     this.world.began(this, staysConnected);
     for (const { frame } of frames) this.arrive(frame.from, frame.signed); // EPO-22
   }

@@ -5,9 +5,11 @@ import t from 'tap';
 import type { Bytes } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import type { Crypto } from '../../../crypto/provider.ts';
+import { frameInbox } from '../../../daemon/replica/frames.ts';
 import { SimClient } from '../../../lab/sim/users/clients.ts';
 import { asHash, asHeight, asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
+import type { Input } from '../../../protocol/core.ts';
 import { makeCore } from '../../../protocol/cores.ts';
 import { signersOf } from '../../../protocol/verify/epoch-chain.ts';
 import {
@@ -18,7 +20,7 @@ import {
   signingBytes,
   verifyMessage,
 } from '../../../protocol/verify/verify.ts';
-import { decodePayload, encodePayload } from '../../../protocol/wire/codec.ts';
+import { decodePayload, encodeFrame, encodePayload } from '../../../protocol/wire/codec.ts';
 import type { ReplicaMessage } from '../../../protocol/wire/replica-messages.ts';
 import { batch, batchesIn, submitted } from '../../support/core/batches.ts';
 import { adding, controlFor, EpochWorld, opened, rekey, replicaKey } from '../../support/core/epoch-world.ts';
@@ -132,7 +134,37 @@ t.test('[EPO-13] a peer is blamed for a forged control transaction, and not for 
   t.strictSame(said([world.bundle(valid, valid)]), ['bundle-signature', 2]);
   const { block } = world.blocks[0] ?? { block: world.idle(1).blocks[0]!.block };
   const proposal = { ...block, bundles: [world.bundle(forged(valid))] };
-  t.equal(codeOf(epoch, crypto, { kind: 'block-data', block: proposal }), 'bundle-signature', 'also in a block');
+  t.equal(codeOf(epoch, crypto, { kind: 'block-data', block: proposal }), 'ok', 'a block is left to the chain state');
+  t.equal(chainState.controlProblem(proposal.bundles[0]!, asHeight(1))?.refused, 'control-signature');
+});
+
+t.test('[EPO-13] a forged change is refused in a relayed batch too, but only its owner is blamed', async (t) => {
+  const world = new EpochWorld();
+  const { epoch, genesis } = world;
+  const change = world.bundle(forged(controlFor(epoch, { changes, by: ['a', 'b', 'c'], joins })));
+  const unsigned = { ...world.bundle('a payment'), signature: new Uint8Array(64) };
+
+  const blamedFor = (bundle: SignedBundle, from: number) => {
+    const blamed: number[] = [];
+    const inbox = frameInbox({
+      core: new Solo({ genesis }).core,
+      verify: { ...signersOf(epoch, native), parameters: epoch.parameters, document: epoch },
+      meter: { count() {}, gauge() {}, observe() {} },
+      now: () => 0,
+      refused: (peer) => blamed.push(peer),
+    });
+    const message = batch([bundle]);
+    const payload = encodePayload(message);
+    const { publicKey: sender, sign } = replicaKey('b');
+    const signature = sign(signingBytes(epoch.chainId, message, payload));
+    inbox.push({ from: asReplicaId(from), frame: encodeFrame({ kind: 'batch', payload, sender, signature }) });
+
+    const inputs: Input[] = [];
+    inbox.take(inputs);
+    t.strictSame(inputs, []);
+    return blamed;
+  };
+  t.strictSame([blamedFor(change, 1), blamedFor(change, 2), blamedFor(unsigned, 2)], [[1], [], [2]]);
 });
 
 /** Returns the verdict of a replica of this epoch on a message from the second member. */

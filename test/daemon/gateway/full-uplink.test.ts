@@ -214,12 +214,12 @@ t.test('[LINK-35] the gateway holds bundles in order, without a refusal, and cli
   t.same(await codes(2), ['pooled']);
   replica.document = { ...replica.document, epoch: asEpoch(replica.document.epoch + 1) };
   send();
-  t.same(await codes(2), ['busy'], 'they were checked for another epoch');
+  t.same(await codes(2), ['pooled'], 'the mempool of the next epoch judges them itself');
   fill(replica);
   await turn();
   gateway.drain();
   t.same(await codes(7), ['busy']);
-  t.same([replica.submitted.length, gateway.tracker.size], [3, 3]);
+  t.same([replica.submitted.length, gateway.tracker.size], [5, 5]);
 });
 
 t.test('[BUD-7] behind one address, a small request overtakes large ones, and does not starve them', async (t) => {

@@ -123,7 +123,8 @@ t.test(
 );
 
 const BYTES = 250_000;
-const large = (solo: Solo) => solo.block({ bundles: [solo.client.bundle([new Uint8Array(BYTES)])] });
+const half = new Uint8Array(BYTES / 2);
+const large = (solo: Solo) => solo.block({ bundles: [solo.client.bundle([half, half])] });
 const rangesOf = (out: Out) =>
   sentKinds(out, 'fetch-blocks').map(({ to, message }) => ({ ...(message as FetchBlocks), peer: Number(to) }));
 

@@ -81,7 +81,7 @@ const listOf = (fields: Partial<GrantChange>): Grants =>
 t.test('GRANT-2: a grant is signed for this chain, and carries nothing else', async (t) => {
   const { w } = closed();
   const holds = (...all: (Bytes | string)[]) =>
-    verifyBundle(w.bundle(...all), { crypto: native, chainId: w.epoch.chainId, document: w.epoch });
+    verifyBundle(w.bundle(...all), { crypto: native, chainId: w.epoch.chainId });
   const good = grant(w.genesis);
   t.ok(holds(good));
   t.notOk(holds(good, 'smuggled'));

@@ -130,8 +130,8 @@ t.test('REQ-4: bounded in all and per client, in bundles and in bytes', async (t
       if (narrow.admit(bundle(1, { session, sequence })) === 'pooled') some += 1;
   t.equal(some, limits.mempoolBundlesMax / 4, 'or as much as the chain says');
 
-  const large = world();
   const bytes = 200_000;
+  const large = world({ transactionBytesMax: bytes });
   const flood = (client: number) => {
     for (let sequence = 1; ; sequence++) {
       const code = large.admit(bundle(client, { sequence, bytes }));

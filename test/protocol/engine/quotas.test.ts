@@ -44,8 +44,8 @@ const { sha256 } = native;
 const changeOf = (cluster: Cluster) =>
   new Operators(cluster, false).bundle([{ change: 'set-parameter', parameter: 'window', value: 5 }], [], [0, 1, 2, 3]);
 
-function chainStateOf({ genesis }: Cluster) {
-  const chainState = new ChainState({ crypto: native, genesis });
+function chainStateOf({ crypto, genesis }: Cluster) {
+  const chainState = new ChainState({ crypto, genesis });
   const build = (...bundles: SignedBundle[]) =>
     chainState.build([], { bundles, time: asWallTime(0), proposer: asReplicaId(0) });
   return { chainState, build };

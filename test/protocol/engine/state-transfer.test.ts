@@ -290,7 +290,8 @@ t.test('PBFT-CU-6: the only peer with the whole log is used while its answers ar
     [64, 1],
     [1, PAYLOAD_BYTES_MAX / 4],
   ] as const) {
-    const solo = new Solo({ n: 4, self: 3 }).connect();
+    const parameters = { bundleBytesMax: 1 << 19, transactionBytesMax: 1 << 18 };
+    const solo = new Solo({ n: 4, self: 3, parameters }).connect();
     const blocks = Array.from({ length: 12 * each }, () =>
       solo.block({ bundles: [solo.client.bundle([new Uint8Array(bytes)])] }),
     );

@@ -30,7 +30,6 @@ import {
   judgeControl,
   judgeRecovery,
   signaturesNeeded,
-  verifyBundle,
 } from '../../../protocol/verify/verify.ts';
 import { CONTROL_BYTES_MAX } from '../../../protocol/wire/limits.ts';
 import { World } from '../../support/core/chain-state-kit.ts';
@@ -229,10 +228,10 @@ t.test('[EPO-4] new replica keys must sign the change, and must have nearly caug
     ...body,
     signatures: body.signatures.map((s) => ({ ...s, signature: bent(s.signature) })),
   });
-  const context = { crypto: native, chainId: world.genesis.chainId, document: world.epoch };
-  t.ok(verifyBundle(world.bundle(good), context));
-  t.notOk(verifyBundle(world.bundle(bad), context));
-  t.notOk(verifyBundle(world.bundle('before', bad), context), 'wherever in the bundle it stands');
+  const verdictOn = (bundle: SignedBundle) => controlVerdict(bundle, native, world.epoch);
+  t.equal(verdictOn(world.bundle(good)), 'valid');
+  t.equal(verdictOn(world.bundle(bad)), 'invalid');
+  t.equal(verdictOn(world.bundle('before', bad)), 'invalid', 'wherever in the bundle it stands');
 });
 
 t.test('[EPO-4] [EPO-7] [EPO-8] only a valid control transaction goes to the core', async (t) => {

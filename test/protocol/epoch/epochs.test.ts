@@ -8,8 +8,9 @@ import type { Protocol } from '../../../protocol/base/modes.ts';
 import { encodeMsgpack } from '../../../protocol/base/msgpack.ts';
 import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
 import { blockHash, encodeHeader, memberSetHash } from '../../../protocol/chain/block.ts';
+import { isWithinLimits } from '../../../protocol/chain/bundle.ts';
 import { parameterNames, parseGenesis } from '../../../protocol/chain/genesis.ts';
-import { fits, goesOn } from '../../../protocol/engine/begin-epoch.ts';
+import { goesOn } from '../../../protocol/engine/begin-epoch.ts';
 import { ChainState } from '../../../protocol/engine/chain-state.ts';
 import { Observer } from '../../../protocol/engine/observer.ts';
 import { addressOf, givenByConfig } from '../../../protocol/epoch/address.ts';
@@ -291,8 +292,9 @@ t.test('[EPO-15] a waiting bundle must meet each limit of the next epoch', async
   const bundle = new EpochWorld().bundle('one', 'three');
   const exact = { bundleBytesMax: bundle.payload.length, bundleTransactionsMax: 2, transactionBytesMax: 5 };
   const limits = { ...epoch0.parameters, ...exact };
-  t.ok(fits(bundle, limits));
-  for (const [name, value] of Object.entries(exact)) t.notOk(fits(bundle, { ...limits, [name]: value - 1 }), name);
+  t.ok(isWithinLimits(bundle, limits));
+  for (const [name, value] of Object.entries(exact))
+    t.notOk(isWithinLimits(bundle, { ...limits, [name]: value - 1 }), name);
 });
 
 t.test('[EPO-25] an address from a config counts until an epoch moves that member', async (t) => {

@@ -24,7 +24,7 @@ t.test('LANE-6: a proposal names its batches, and picks each valid bundle once',
 });
 
 t.test('LANE-6: unsettled batches are proposed within the credit, which only settling gives back', async (t) => {
-  const solo = replica({ self: 0 });
+  const solo = replica({ self: 0, parameters: { transactionBytesMax: 2 * CREDIT } });
   const batches = several(solo, 4, LARGE).map((bundle, number) => batch([bundle], { number }));
   const out = solo.all(...batches.map((each) => heard(1, each)));
   t.strictSame([out, solo.decide(proposed(out)[0]!), solo.wait(T)].map(sizes), [[2], [], []]);

@@ -231,13 +231,12 @@ t.test(
           t.fail(`${message.kind}: byte ${i} is not signed`);
       }
     }
-    const passes = (bundle: SignedBundle, from: Protocol, protocol: Protocol, parameters = fx.parameters) =>
-      goesOn(bundle, { from, to: { ...context.document, parameters, protocol }, crypto: context.crypto });
+    const passes = (bundle: SignedBundle, from: Protocol, protocol: Protocol) =>
+      goesOn(bundle, { from, to: { ...context.document, protocol }, crypto: context.crypto });
     t.ok(passes(forged, 'raft', 'multi-paxos'));
     t.notOk(passes(forged, 'raft', 'pbft'), 'who may lie is shown the signature');
     t.ok(passes(good, 'raft', 'pbft'));
     t.ok(passes(forged, 'pbft', 'pbft'), 'and whoever could lie before has been shown it');
-    t.notOk(passes(good, 'raft', 'raft', { ...fx.parameters, bundleBytesMax: 1 }), 'EPO-15');
   },
 );
 
@@ -335,11 +334,6 @@ t.test('WIRE-20: bundles in the messages of replicas', async (t) => {
   const dirty = fx.block([forged]);
   t.equal(verdict({ kind: 'pre-prepare', epoch: fx.epoch, view: asView(0), block: dirty }), 'bundle-signature');
   t.equal(verdict({ kind: 'block-data', block: dirty }), 'bundle-signature');
-  t.equal(
-    verdict(fx.batch([forged]), { bundleVerified: (bundle) => bundle === forged }),
-    'ok',
-    'the mempool answers for it',
-  );
   const tailed = (links: readonly (typeof b1)[], certificate: Certificate): ReplicaMessage => ({
     kind: 'blocks',
     blocks: [{ block: b1, certificate: null }],

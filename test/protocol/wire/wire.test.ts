@@ -961,24 +961,6 @@ t.test('WIRE-9: bundles', async (t) => {
   t.throws(() => fx.bundle(1, []));
 });
 
-t.test('WIRE-9: a known bundle is used again, by its digest, and only with its own signature', async (t) => {
-  const [pooled] = first.bundles as [SignedBundle];
-  let asked = 0;
-  const knownBundle = (digest: Bytes) => {
-    asked += 1;
-    return toHex(digest) === toHex(pooled.digest) ? pooled : undefined;
-  };
-  const payload = encodePayload({ kind: 'block-data', block: first });
-  const got = decodePayload('block-data', payload, { ...fx.wire, knownBundle });
-  if (isRefusal(got) || got.kind !== 'block-data') return t.fail();
-  t.equal(got.block.bundles[0], pooled, 'the very object');
-  t.equal(asked, 1);
-  const other = decodeBundle({ payload: pooled.payload, signature: bin(64) }, { ...fx.wire, knownBundle });
-  if (isRefusal(other)) return t.fail();
-  t.equal(toHex(other.signature), '00'.repeat(64), 'another signature stays another signature');
-  t.same(other.leaves, pooled.leaves);
-});
-
 t.test('WIRE-2: hand-written encodings match the encoder at every length boundary', async (t) => {
   const hash = asHash(new Uint8Array(32).fill(7));
   for (const a of [0, 0x7f, 0x80, 0xff, 0x100, 0xffff, 0x10000, 0xffffffff, 0x100000000, 2 ** 53 - 1])

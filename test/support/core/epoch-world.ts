@@ -4,6 +4,7 @@
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';
 import { inclusionProof, leafHash } from '../../../crypto/merkle.ts';
 import { native } from '../../../crypto/native.ts';
+import type { Crypto } from '../../../crypto/provider.ts';
 import { type SimulationKey, simulationKey } from '../../../keys/simulation-key.ts';
 import { inclusionIn } from '../../../lab/sim/faults/old-keys.ts';
 import { type Certificate, voteSigningBytes } from '../../../protocol/base/certificate.ts';
@@ -111,6 +112,16 @@ export function opened(transaction: Bytes): Control {
   return control;
 }
 
+/** Returns the same control transaction with zeros in place of the operators' signatures. */
+export function withoutSignatures(transaction: Bytes): Bytes {
+  const control = opened(transaction);
+  const signatures = control.signatures.map((each) => ({ ...each, signature: new Uint8Array(64) }));
+  return encodeControl({ ...control, signatures });
+}
+
+/** Accepts every signature and key. A chain state with it builds the blocks of faulty members. */
+export const acceptsAll: Crypto = { ...native, verify: () => true, admitKey: () => 'ok' };
+
 /** The changes of a recovery at this block, with the hash of their handover. */
 export const recovering = (epoch: EpochDocument, header: Bytes, certificate: Certificate, ...changes: Change[]) =>
   recoveryChanges(sha256, epoch, { header, certificate: encodeCertificate(certificate) }, changes);
@@ -156,11 +167,15 @@ export class EpochWorld {
   proposer = asReplicaId(0);
   #session = 0;
 
-  constructor(names: readonly string[] = ['a', 'b', 'c', 'd'], more: Parameters<typeof genesisWith>[1] = {}) {
+  constructor(
+    names: readonly string[] = ['a', 'b', 'c', 'd'],
+    more: Parameters<typeof genesisWith>[1] = {},
+    crypto: Crypto = native,
+  ) {
     const { genesis, document } = genesisWith(names, more);
     this.genesis = genesis;
     this.document = document;
-    this.chainState = new ChainState({ crypto: native, genesis });
+    this.chainState = new ChainState({ crypto, genesis });
     this.documents.push(this.epoch);
   }
 
