@@ -2,7 +2,7 @@
 //
 // This file asks the members once, runs the checks of the folder doctor/, and prints one row for each. A check that
 // throws becomes a failed row, so that one problem does not hide the others. Only a failure gives exit code 1; a
-// warning does not. The command never decrypts the replica's key, and never opens its log.
+// warning does not. The command never decrypts the replica's key, and opens the log only of a stopped node.
 
 import { Command } from 'commander';
 import { native } from '../../crypto/native.ts';
@@ -16,7 +16,8 @@ import { findNode, nodeArgument } from '../shared/network.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { paletteFor, table, writeLine } from '../shared/output.ts';
 import { checkBackup } from './doctor/backup.ts';
-import { attempt } from './doctor/finding.ts';
+import { checkRunningEpoch, checkStoredEpoch, findForgedProof } from './doctor/epochs.ts';
+import { attempt, type DoctorFinding } from './doctor/finding.ts';
 import {
   checkFamily,
   checkModes,
@@ -34,7 +35,7 @@ const define = () =>
     .description(
       "Check a node's host for common problems, before a start or while the node runs. The checks cover the " +
         "network's health, the clock, the disk, the limit of open files, ports, peers, file permissions, versions, " +
-        'the last backup and, with `evm`, the time that geth needs for the worst block.',
+        "the last backup, the proof of the node's epoch and, with `evm`, the time that geth needs for the worst block.",
     )
     .addArgument(nodeArgument())
     .addOption(timeoutOption("how long to wait for the other members' answers", '5s'))
@@ -57,10 +58,15 @@ export const doctorCommand = () => define().action(doctor);
 
 const failed = (error: unknown) => ({ found: reasonOf(error), remedy: 'see docs/reference/drivers.md' });
 
-/** Runs all checks and prints their results. Sets exit code 1 if a check fails. */
+/** Runs all checks and prints their results. */
 async function doctor(node: string | undefined, { timeout, key, json }: Options) {
   const config = findNode(node);
   const { genesis } = orComplain(loadGenesis(native, config.genesis));
+  const { member } = config;
+  // The other checks need the members of the last epoch, and a forged epoch names none that count.
+  const forged = await findForgedProof(config, genesis);
+  if (forged !== null) return print({ member, checks: [{ check: 'epoch', ...forged }] }, json);
+
   const epochs = loadEpochs(genesis, ownEpochsFile(config));
   const { isRunning, peers, overview } = await askMembers(config, key, timeout);
   const { parameters, members } = epochs.last;
@@ -79,8 +85,27 @@ async function doctor(node: string | undefined, { timeout, key, json }: Options)
   ];
   const tried = await tryRunning(epochs.last.app, config.appOptions).catch(failed);
   if (tried) checks.push({ check: 'worst-block', result: tried.remedy === null ? 'ok' : 'warn', ...tried });
+
+  // This check comes last, because it may give up root's rights.
+  const checkEpoch = () =>
+    isRunning ? checkRunningEpoch(config, genesis, timeout) : checkStoredEpoch(config, genesis);
+  checks.push(await attempt('epoch', checkEpoch));
+  return print({ member, running: isRunning, checks }, json);
+}
+
+interface Report {
+  readonly member: string;
+  /** Absent if the node was not asked. */
+  readonly running?: boolean;
+  readonly checks: readonly (DoctorFinding & { readonly check: string })[];
+}
+
+/** Prints the results. Sets exit code 1 if a check has failed. */
+async function print(report: Report, json = false): Promise<void> {
+  const { checks } = report;
   if (checks.some(({ result }) => result === 'fail')) process.exitCode = EXIT.failure;
-  if (json === true) return writeLine(JSON.stringify({ member: config.member, running: isRunning, checks }));
+  if (json) return writeLine(JSON.stringify(report));
+
   const { red, yellow } = paletteFor(process.stdout);
   const rows = checks.flatMap(({ check, result, found, remedy }) => [
     [check, result, found],

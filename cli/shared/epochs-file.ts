@@ -11,7 +11,7 @@ import { LeadingProofs } from '../../client/proofs/file-proofs.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import type { NodeConfig } from '../../daemon/config.ts';
-import { unknownRules } from '../../daemon/node/history-error.ts';
+import { forgedEpoch, unknownRules } from '../../daemon/node/history-error.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import { Complaint } from './errors.ts';
@@ -35,7 +35,9 @@ export function loadEpochs(genesis: Genesis, file: string | undefined): EpochCha
     refused: chain.refused,
     sentence: `not proved: ${file}: ${chain.problem}`,
     remedy:
-      'Take the epochs of a replica of this network (GET /v1/epochs at its HTTP API), and the right genesis document.',
+      'forged' in chain
+        ? forgedEpoch(chain.forged, file).remedy
+        : 'Take the epochs of a replica of this network (GET /v1/epochs at its HTTP API), and the right genesis document.',
   });
 }
 

@@ -12,7 +12,8 @@ import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { domainTag, LayoutWriter } from '../../protocol/base/layout.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
-import { EpochChain, type EpochDocument } from '../../protocol/verify/verify.ts';
+import { isForgedEnd } from '../../protocol/verify/epoch-chain.ts';
+import { decodeEpochProof, EpochChain, type EpochDocument, type VerifyRefusal } from '../../protocol/verify/verify.ts';
 import { EPOCH_PROOF_BYTES_MAX } from '../../protocol/wire/limits.ts';
 
 const tag = domainTag('synod-v1:epochs');
@@ -27,7 +28,14 @@ export function encodeEpochsFile(chainId: Bytes, proofs: readonly Bytes[]): Byte
   return concat(tag, chainId, ...proofs.flatMap((proof) => [new LayoutWriter(4).u32(proof.length).done(), proof]));
 }
 
-export type EpochsFileProblem = { readonly refused: string; readonly problem: string; readonly beyond?: EpochDocument };
+export interface EpochsFileProblem {
+  readonly refused: string;
+  readonly problem: string;
+  /** The proved epoch whose rules this build does not know. */
+  readonly beyond?: EpochDocument;
+  /** [EPO-38] The epoch that the members began with an invalid change. */
+  readonly forged?: number;
+}
 
 /**
  * [EPO-11] Returns the epochs that these bytes prove, or the problem.
@@ -58,8 +66,14 @@ export function decodeEpochsFile(
         problem: `epoch ${beyond.epoch} has rules ${beyond.rules}: install a later version`,
         beyond,
       };
-    if ('refused' in known) return { refused: known.refused, problem: `epoch ${chain.last.epoch + 1}: ${known.field}` };
+    if ('refused' in known) return problemOf(proof, known, chain.last.epoch + 1);
     at += length;
   }
   return chain;
+}
+
+function problemOf(bytes: Bytes, refusal: VerifyRefusal, epoch: number): EpochsFileProblem {
+  const proof = decodeEpochProof(native.sha256, bytes);
+  const isForged = !('refused' in proof) && isForgedEnd(native.sha256, proof, refusal);
+  return { refused: refusal.refused, problem: `epoch ${epoch}: ${refusal.field}`, ...(isForged && { forged: epoch }) };
 }

@@ -5,6 +5,10 @@
 // Only the log determines the epoch in which the replica starts (EPO-12). The file may be behind the log after a crash,
 // and is then completed from the log at the next start. It may also be ahead, if the node has learnt of later epochs
 // from others. If the file and the log disagree about the last block of an epoch, the node refuses to start.
+//
+// The node adds each proof as a client would, also the proofs from its own log and its own core. If the file or the log
+// shows that an epoch began with an invalid change, the node refuses to start, and writes nothing over that evidence.
+// A proof that is only damaged or missing is a warning, because other nodes can supply it.
 
 import { readFile } from 'node:fs/promises';
 import { decodeEpochsFile, encodeEpochsFile } from '../../client/proofs/epochs-file.ts';
@@ -17,14 +21,14 @@ import { nextHeld } from '../../protocol/chain/gaps.ts';
 import { type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
 import type { EpochEnd } from '../../protocol/core.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
-import { controlIn } from '../../protocol/verify/epoch-chain.ts';
+import { controlIn, isForgedEnd } from '../../protocol/verify/epoch-chain.ts';
 import type { EpochProof } from '../../protocol/verify/epoch-proof.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import { decodeCertificate, decodeStoredBlock, isRefusal } from '../../protocol/wire/codec.ts';
 import { writeWhole } from '../../storage/files.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import type { Logger } from '../ports.ts';
-import { forkedHistory, unknownRules } from './history-error.ts';
+import { forgedEpoch, forkedHistory, unknownRules } from './history-error.ts';
 
 export interface EpochsOptions {
   readonly path: string;
@@ -35,24 +39,43 @@ export interface EpochsOptions {
   readonly logger: Logger;
 }
 
-/** [EPO-11] Returns the known epochs. Completes the file from the log, up to this epoch if possible. */
+/**
+ * [EPO-11] Returns the known epochs. Completes the file from the log, up to this epoch if possible.
+ * @throws HistoryError epoch-forged, history-fork or rules-unknown
+ */
 export async function keepEpochs({ path, genesis, log, document, logger }: EpochsOptions): Promise<EpochChain> {
   const chain = (await readEpochs(path, genesis, logger)) ?? new EpochChain({ genesis, crypto: native });
   const before = chain.last.epoch;
+
+  await addEpochsFromLog(chain, log, document);
+  const { epoch } = chain.last;
+  if (epoch < document.epoch)
+    logger.warn({ epoch, path }, 'the proof of the end of this epoch is missing: no later proofs are served');
+
+  if (epoch > before) await writeEpochs(path, chain, genesis);
+  return chain;
+}
+
+/**
+ * [EPO-38] Extends the chain with the log's proofs, up to the log's epoch `own`. Stops at a missing proof.
+ * @throws HistoryError epoch-forged, or history-fork if the log does not belong to the chain's epochs
+ */
+export async function addEpochsFromLog(chain: EpochChain, log: LogStore, own: EpochDocument): Promise<void> {
   // The file is written after the log, so it may be several epochs behind.
-  while (chain.last.epoch < document.epoch) {
+  while (chain.last.epoch < own.epoch) {
     const { epoch } = chain.last;
     const proof = await proofOutOf(log, epoch);
-    if (proof !== null) chain.addEnd(proof);
-    // [REC-31] For an epoch without blocks the log gives the proof of the epoch before.
-    if (chain.last.epoch === epoch) {
-      logger.warn({ epoch, path }, 'the proof of the end of this epoch is missing: no later proofs are served');
-      break;
-    }
+    if (proof === null) break;
+
+    const added = chain.addEnd(proof);
+    if ('refused' in added && isForgedEnd(native.sha256, proof, added)) throw forgedEpoch(epoch + 1, 'the log');
+    // For an epoch without blocks, the log gives the proof of the epoch before (REC-31).
+    if (chain.last.epoch === epoch) break;
   }
+
   await checkHistory(log, chain);
-  if (chain.last.epoch > before) await writeEpochs(path, chain, genesis);
-  return chain;
+  const proved = chain.at(own.epoch);
+  if (proved !== undefined && !equalBytes(proved.hash, own.hash)) throw forkedHistory(own.epoch - 1, own.start.height);
 }
 
 /** [EPO-30] Throws if the log and a known epoch proof disagree about the last block of an epoch. */
@@ -66,7 +89,10 @@ async function checkHistory(log: LogStore, { documents }: EpochChain): Promise<v
   }
 }
 
-/** [EPO-11] Appends one epoch with its proof. */
+/**
+ * [EPO-37] Adds the epoch that this node's core has just begun.
+ * @throws HistoryError history-fork if another end of the last epoch is already known
+ */
 export function addEpoch(
   chain: EpochChain,
   { next, proof: { certificate, ...proof } }: EpochEnd,
@@ -74,12 +100,20 @@ export function addEpoch(
 ): void {
   assert(certificate !== null, 'the caller of a core has put its proof in');
   // If earlier epoch proofs are missing, this one proves nothing. keepEpochs has logged that.
-  if (!chain.append(next, { ...proof, certificate }))
-    logger.warn({ epoch: next.epoch }, 'this epoch is not added to those that are served');
+  if (chain.last.epoch < next.epoch - 1)
+    return logger.warn({ epoch: next.epoch }, 'this epoch is not added to those that are served');
+
+  const added = chain.addEnd({ ...proof, certificate });
+  if ('refused' in added && added.refused === 'epoch-fork') throw forkedHistory(next.epoch - 1, next.start.height);
+  assert(!('refused' in added), () => `a client accepts the proof of a decided epoch: ${JSON.stringify(added)}`);
 }
 
-/** Returns null if the file is missing or invalid. @throws HistoryError rules-unknown */
-export async function readEpochs(path: string, genesis: Genesis, logger: Logger): Promise<EpochChain | null> {
+/** Returns null if the file is missing or damaged. @throws HistoryError epoch-forged or rules-unknown */
+export async function readEpochs(
+  path: string,
+  genesis: Genesis,
+  logger: Pick<Logger, 'warn'>,
+): Promise<EpochChain | null> {
   let bytes: Bytes;
   try {
     bytes = await readFile(path);
@@ -90,6 +124,7 @@ export async function readEpochs(path: string, genesis: Genesis, logger: Logger)
   const chain = decodeEpochsFile(bytes, genesis);
   if (chain instanceof EpochChain) return chain;
   if (chain.beyond !== undefined) throw unknownRules(chain.beyond);
+  if (chain.forged !== undefined) throw forgedEpoch(chain.forged, path);
   logger.warn({ path, code: chain.refused, problem: chain.problem }, 'the epochs file is invalid');
   return null;
 }

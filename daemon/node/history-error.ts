@@ -1,8 +1,8 @@
-// The errors after which a node cannot go on without its operator: [EPO-30] two histories of one epoch are signed, or
-// [VER-8] an epoch has rules that this version does not know.
+// The errors after which a node cannot go on without its operator: [EPO-30] two histories of one epoch are signed,
+// [EPO-38] an epoch is forged, or [VER-8] an epoch has rules that this version does not know.
 //
-// A restart repairs neither, and a node that guessed could vote on the wrong history. So the node stops, and each error
-// carries a remedy for the operator.
+// A restart repairs none of these, and a node that guessed could vote on the wrong history. So the node stops, and each
+// error carries a remedy for the operator.
 
 import { errnoOf } from '../../keys/errors.ts';
 import { thisBuild } from '../../protocol/base/versions.ts';
@@ -12,7 +12,7 @@ import type { DamageRecord } from '../damage.ts';
 
 export class HistoryError extends Error {
   override readonly name = 'HistoryError';
-  readonly code: 'history-fork' | 'epoch-fork' | 'rules-unknown';
+  readonly code: 'history-fork' | 'epoch-fork' | 'epoch-forged' | 'rules-unknown';
   /** Advice for the operator. */
   readonly remedy: string;
 
@@ -37,6 +37,14 @@ export const unknownHistory = (epochsFile: string): HistoryError =>
     'epoch-fork',
     'two histories are signed with keys of an epoch that has ended, and nothing here says which one is right',
     `The log names the nodes that report a different history. Put the epochs of a replica that you trust (GET /v1/epochs) at ${epochsFile}, take nodes that disagree out of \`peers\` and \`sources\`, and start again.`,
+  );
+
+/** The error for a file or a log which shows that the members began this epoch with an invalid change. */
+export const forgedEpoch = (epoch: number, path: string): HistoryError =>
+  new HistoryError(
+    'epoch-forged',
+    `epoch ${epoch} is forged: ${path} shows that it began with a change that the operators had not signed`,
+    `Keep the node's folder as evidence, tell the other operators, and trust nothing after epoch ${epoch - 1}. See "Advisories" in SECURITY.md.`,
   );
 
 /** The error for an epoch whose rules this build does not know. */

@@ -164,11 +164,11 @@ export class MemberNode {
     const { log, recovered } = await openNodeLog(context, latest.state.floor);
 
     const own = epochOf(native.sha256, genesis, recovered);
+    const epochs = await keepEpochs({ path: config.epochsFile, genesis, log, document: own, logger });
     const membership = membershipIn(own, config, keys);
     if (!('refused' in membership)) guards.current = await guardOf([latest], membership.key, config, own);
     const guard = guards.current;
     if (latest !== guard) await latest.close();
-    const epochs = await keepEpochs({ path: config.epochsFile, genesis, log, document: own, logger });
     const role = roleIn({ ...context, epochs }, last, own, guard);
     if (role.kind === 'observer') return role;
     assert('refused' in membership === (role.kind === 'refuse'), 'a node is refused for a reason');

@@ -239,19 +239,6 @@ export class EpochChain {
     return next !== undefined && equalBytes(next.start.hash, blockHash(this.#crypto.sha256, proof.headerBytes));
   }
 
-  /**
-   * Appends an epoch that this process saw decided, so the core has already checked it. Returns false if an earlier
-   * epoch is missing, or if a different epoch has this number.
-   */
-  append(next: EpochDocument, proof: EpochProof): boolean {
-    const known = this.#documents[next.epoch];
-    if (known !== undefined) return equalBytes(known.hash, next.hash);
-    if (next.epoch !== this.last.epoch + 1) return false;
-    const bytes = encodeEpochProof({ ...proof, handover: handoverTo(next, this.last, false) });
-    this.#push(next, bytes, decodeHeader(proof.headerBytes)!); // a core has decided it
-    return true;
-  }
-
   #push(next: EpochDocument, proof: Bytes, { logRoot }: BlockHeader, recovery?: Hash | undefined): void {
     this.#documents.push(next);
     this.#proofs.push(proof);
@@ -284,6 +271,14 @@ export class EpochChain {
     if ('refused' in next || this.#accepted.some((accepted) => equalBytes(accepted, digest))) return next;
     return refuseVerify('recovery-unknown', 'epoch-link', 'control');
   }
+}
+
+/**
+ * [EPO-38] True if this refusal of `addEnd` shows that the members have certified a change that was not valid. Damaged
+ * bytes cannot cause such a refusal, because the certificate covers the transaction. No certificate covers a recovery.
+ */
+export function isForgedEnd(sha256: Sha256, { control }: EpochProof, { refused, field }: VerifyRefusal): boolean {
+  return refused === 'epoch-control' && field?.startsWith('control.') === true && recoveryOf(sha256, control) === null;
 }
 
 const handoverTo = (next: EpochDocument, epoch: EpochDocument, isRecovery: boolean): Bytes =>

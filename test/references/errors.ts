@@ -29,6 +29,8 @@ const exits: Record<keyof typeof EXIT, string> = {
 const histories: Record<HistoryError['code'], string> = {
   'history-fork': 'the log differs from the history that ended its epoch; keep it for `synod audit forks`',
   'epoch-fork': 'old keys have signed two histories; take the epochs of a replica that you trust',
+  'epoch-forged':
+    "an epoch began with a change that the operators had not signed; keep the node's folder, and see SECURITY.md",
   'rules-unknown': 'the network has switched to later rules; upgrade, and the data needs no repair',
 };
 

@@ -1,19 +1,13 @@
 // Epoch proofs lead from the genesis document to the members of any epoch, also across recoveries.
 
 import t from 'tap';
-import { type Bytes, toHex } from '../../../crypto/bytes.ts';
+import type { Bytes } from '../../../crypto/bytes.ts';
 import { leafHash } from '../../../crypto/merkle.ts';
 import { native } from '../../../crypto/native.ts';
 import { portable } from '../../../crypto/portable.ts';
 import type { Certificate } from '../../../protocol/base/certificate.ts';
 import { asEpoch, asHash, asHeight } from '../../../protocol/base/types.ts';
-import {
-  decodeEpochProof,
-  EpochChain,
-  type EpochDocument,
-  transactionReceipt,
-  verifyDecided,
-} from '../../../protocol/verify/verify.ts';
+import { decodeEpochProof, EpochChain, transactionReceipt, verifyDecided } from '../../../protocol/verify/verify.ts';
 import { adding, controlFor, EpochWorld, longWorld, rekey, sha256 } from '../../support/core/epoch-world.ts';
 import {
   altered,
@@ -23,10 +17,7 @@ import {
   ending,
   entry,
   epoch0,
-  epoch1,
-  epoch2,
   forged,
-  genesis,
   headAt,
   link1,
   link2,
@@ -39,7 +30,6 @@ import {
   recoveryAt,
   recoveryProof,
   tag,
-  transactionsAt,
   weakened,
   world,
 } from '../../support/core/three-epochs.ts';
@@ -138,17 +128,6 @@ t.test('[EPO-11] the members of one epoch cannot sign for another; two ends of o
   );
 });
 
-t.test('[EPO-11] a replica appends its own epochs without a gap, and replaces none', async (t) => {
-  const epochs = chainOf();
-  const append = (next: EpochDocument, link: Bytes) => epochs.append(next, must(decodeEpochProof(native.sha256, link)));
-  t.notOk(append(epoch2, link2));
-  t.ok(append(epoch1, link1));
-  t.ok(append(epoch1, link1));
-  t.notOk(append({ ...epoch1, hash: other }, link1));
-  t.strictSame(epochs.proofs.map(toHex), [toHex(link1)]);
-  t.equal(epochs.signersOf(epoch2.epoch), undefined);
-});
-
 t.test('[EPO-30] an end rules out its rivals and every greater height', async (t) => {
   const epochs = chainOf(link1);
   for (const height of [3, 4, 5]) t.notOk(epochs.rulesOut(headAt(height)));
@@ -214,13 +193,18 @@ t.test('[REC-24] a chain tells the base of a recovery from other blocks and from
 });
 
 t.test('[CFT-PR-1] proofs rest on trust from the first epoch in crash-fault mode on', async (t) => {
-  const epochs = chainOf();
-  epochs.append({ ...epoch1, protocol: 'raft' }, must(decodeEpochProof(native.sha256, link1)));
-  epochs.append(epoch2, must(decodeEpochProof(native.sha256, link2)));
+  const switching = new EpochWorld();
+  const { genesis } = switching;
+  const epochs = new EpochChain({ genesis, crypto: native });
+  for (const protocol of ['raft', 'pbft']) switching.end({ changes: [{ change: 'set-protocol', protocol }], by: abc });
+  for (const link of switching.links) must(epochs.add(link));
   t.strictSame(
     [0, 1, 2].map((epoch) => epochs.trustUpTo(asEpoch(epoch))),
     ['byzantine', 'crash-fault', 'crash-fault'],
   );
-  const context = { genesis, crypto: native, epochs };
-  t.equal(must(transactionReceipt(receiptAt(8), context, transactionsAt(8), 0)).trust, 'crash-fault');
+
+  const { block, certificate } = switching.idle(1).blocks.at(-1)!;
+  const { digest, transactions } = block.bundles[0]!;
+  const receipt = { ...receiptAt(8), digest, headerBytes: block.headerBytes, certificate };
+  t.equal(must(transactionReceipt(receipt, { genesis, crypto: native, epochs }, transactions, 0)).trust, 'crash-fault');
 });

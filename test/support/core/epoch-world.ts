@@ -7,8 +7,8 @@ import { native } from '../../../crypto/native.ts';
 import type { Crypto } from '../../../crypto/provider.ts';
 import { type SimulationKey, simulationKey } from '../../../keys/simulation-key.ts';
 import { inclusionIn } from '../../../lab/sim/faults/old-keys.ts';
-import { type Certificate, voteSigningBytes } from '../../../protocol/base/certificate.ts';
-import { quorumsOf } from '../../../protocol/base/modes.ts';
+import { type Certificate, decidedSigningBytes, voteSigningBytes } from '../../../protocol/base/certificate.ts';
+import { isByzantine, quorumsOf } from '../../../protocol/base/modes.ts';
 import { asHash, asHeight, asReplicaId, asView, asWallTime, type Height } from '../../../protocol/base/types.ts';
 import { thisBuild } from '../../../protocol/base/versions.ts';
 import type { Block, EpochInclusion } from '../../../protocol/chain/block.ts';
@@ -289,7 +289,11 @@ export class EpochWorld {
 
   /** Returns a certificate signed by the first q members of the epoch. */
   certify(block: Block, epoch: EpochDocument = this.epoch, view = 0): Certificate {
-    return this.#signed('commit', block, epoch, view);
+    if (isByzantine(epoch.protocol)) return this.#signed('commit', block, epoch, view);
+    // In crash-fault mode one member states the decision (CFT-PR-1).
+    const position = { epoch: epoch.epoch, height: block.header.height, hash: block.hash };
+    const signature = signerOf(epoch.members[0]!.publicKey).sign(decidedSigningBytes(epoch.chainId, position));
+    return { phase: 'decided', view: asView(0), ...position, signatures: [{ replica: asReplicaId(0), signature }] };
   }
 
   prepare(block: Block, epoch: EpochDocument = this.epoch, view = 0): Certificate {
