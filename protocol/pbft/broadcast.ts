@@ -32,11 +32,15 @@ import {
   batchesOf,
   blocksIn,
   creditOf,
+  directBatchesOf,
+  enterLane,
   forgetMissing,
   type HeldBatch,
+  hold,
   holdsUpChain,
   isOlder,
   isSettled,
+  keepUnconfirmed,
   laneOf,
   nameOf,
   type Spread,
@@ -82,7 +86,7 @@ export function sendOwn(s: PbftState): void {
   const blocksMax = Math.max(LANE_SIZE.blocksMin, (LANE_SIZE.windowsOfAll * s.parameters.window) / s.members.length);
   for (const bundle of s.mempool.takeFresh()) enqueue(s, bundle);
   while (nextToLeave(s) !== undefined && seesQuorum(s)) {
-    const { filled, blocks } = sizeOf(s, self);
+    const { filled, blocks } = sizeOf(s, directBatchesOf(s, self));
     if (blocks >= blocksMax && queue.urgent.length === 0) return;
     const isSmall = queue.waitingBytes < WORTHWHILE_BYTES;
     if (!isSmall && wasFull(s) && yieldsUplink(s)) return;
@@ -100,25 +104,49 @@ export function sendOwn(s: PbftState): void {
   }
 }
 
-/** [LANE-2] True if the lane has room for the batch. A relay must be wanted, so that nobody can replay old batches. */
+const hasRoomForWanted = (s: PbftState, owner: ReplicaId): boolean =>
+  sizeOf(s, batchesOf(s, owner)).filled < WANTED_SHARES;
+
+/**
+ * [LANE-2] True if the lane has room for this copy of a batch. A relay must be wanted.
+ * If the batch is already here, only the owner's copy of an unconfirmed relay is of use.
+ */
 export function hasRoomFor(s: PbftState, owner: ReplicaId, name: BatchName, isRelay: boolean): boolean {
-  if (s.lanes.held.has(name)) return false;
-  const { filled } = sizeOf(s, owner);
-  return s.lanes.wants.has(name) ? filled < WANTED_SHARES : !isRelay && filled < 1;
+  const held = s.lanes.held.get(name);
+  if (held !== undefined && (isRelay || held.confirmedBy !== null)) return false;
+  if (!isRelay && sizeOf(s, directBatchesOf(s, owner)).filled < 1) return true;
+
+  const isWanted = held !== undefined || s.lanes.wants.has(name);
+  return isWanted && hasRoomForWanted(s, owner);
 }
 
-/** [LANE-1] Stores a peer's batch, and reports it. */
+/** [LANE-1] [LANE-11] Stores a peer's batch. Reports it too, unless it is an unconfirmed relay. */
 export function onBatch(s: PbftState, signed: Verified<BundleBatch>, isRelay: boolean): void {
   const { sender: owner, message } = signed;
   const { number, bundles } = message;
   if (bundles.length === 0 || (bundles.length > 1 && blocksIn(s, bundles) > batchBlocksMax(s))) return;
   const name = nameOf(s, owner, message);
   if (!hasRoomFor(s, owner, name, isRelay)) return;
-  const batch = store(s, { name, owner, signed, number, flight: 0, bundles });
-  for (const peer of batch.wanters) if (!batch.holders.has(peer)) owe(s, batch, peer);
-  // [LANE-8] The primary serves this batch first, so its owner must not blame the primary for the later ones.
-  for (const other of isRelay ? [] : batchesOf(s, owner)) if (other.number >= number) other.dueAt = null;
-  tell(s, batch);
+
+  const batch = s.lanes.held.get(name) ?? hold(s, { name, owner, signed, number, flight: 0, bundles });
+  if (isRelay) {
+    if (!maybeConfirm(s, batch)) keepUnconfirmed(s, batch);
+  } else {
+    enterLane(s, batch, 'owner');
+    tell(s, batch);
+    // The primary serves this batch first, so its owner must not blame the primary for the later ones (LANE-8).
+    for (const other of batchesOf(s, owner)) if (other.number >= number) other.dueAt = null;
+  }
+
+  for (const peer of batch.wanters) if (!batch.holders.has(peer) && peer !== owner) owe(s, batch, peer);
+}
+
+/** [LANE-11] If f+1 members have reported the relay, puts it into its lane, reports it, and returns true. */
+function maybeConfirm(s: PbftState, relay: HeldBatch): boolean {
+  if (relay.holders.size <= s.quorums.f || !hasRoomForWanted(s, relay.owner)) return false;
+  enterLane(s, relay, 'reports');
+  tell(s, relay);
+  return true;
 }
 
 // ---- reports --------------------------------------------------------------------------------------------------------
@@ -176,6 +204,8 @@ export function onReport(s: PbftState, peer: ReplicaId, { held, passed, wanted }
     if (isMissing) spread.at = now;
     spread.holders.add(peer);
     lane.wanted.delete(name);
+    const relay = lanes.held.get(name);
+    if (relay?.confirmedBy === null) maybeConfirm(s, relay);
     // [LANE-4] The batch is probably on its way.
     if (isMissing && spread.holders.size > s.quorums.f) want(s, name, now + s.parameters.viewTimeoutMs / 4 + busyMs(s));
   }
@@ -222,7 +252,12 @@ export function forgetPeer(s: PbftState, peer: ReplicaId): void {
 // ---- passes and relays ----------------------------------------------------------------------------------------------
 
 /** [LANE-4] Queues a relay, unless a copy is on its way. */
-function owe(s: PbftState, { name, flight, relayedAt }: HeldBatch, peer: ReplicaId): void {
+function owe(s: PbftState, batch: HeldBatch, peer: ReplicaId): void {
+  const { name, flight, relayedAt } = batch;
+  // The peer takes the owner's copy as a new batch. Other members can relay a settled batch, and a replay (LANE-11).
+  const mayBeOld = batch.confirmedBy === null || isSettled(s, batch);
+  if (batch.owner === s.self && mayBeOld) return;
+
   const isSent = pathTo(s, peer).unacknowledged.some((each) => each.flight === flight);
   if (!isSent && isOlder(s, relayedAt.get(peer) ?? Number.NEGATIVE_INFINITY, 1)) laneOf(s, peer).wanted.add(name);
 }

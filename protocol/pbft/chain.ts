@@ -27,7 +27,7 @@ import type { Extension } from '../engine/chain-state.ts';
 import { deliver, endEpoch } from '../engine/deliver.ts';
 import { encodeStoredBlock } from '../wire/codec.ts';
 import { compareVotes, keepProposals } from './accuse.ts';
-import { allBatches, closeDecided, endOrder } from './lanes.ts';
+import { closeDecided, endAllOrders } from './lanes.ts';
 import { noticeOwnVote } from './own-signatures.ts';
 import { hexOf, isWaiting, type PbftState } from './state.ts';
 import { noteProgress } from './suspicion.ts';
@@ -162,7 +162,7 @@ export function decideFetched(s: PbftState, block: Block, certificate: Certifica
 /** Discards the accepted chain; its blocks stay known. Their bundles are still in the lanes, for a later block. */
 export function giveUpChain(s: PbftState): void {
   s.view.taken.clear();
-  for (const batch of allBatches(s)) endOrder(s, batch);
+  endAllOrders(s);
   s.chain = [];
   s.mayPropose = true;
 }

@@ -22,7 +22,7 @@ import { hasBudget, repeat } from '../engine/budget.ts';
 import { busyMs } from '../engine/paths.ts';
 import { blockOf, encodePayload, isRefusal } from '../wire/codec.ts';
 import { asVerified, type CompactBlock, type PrePrepare, type Verified } from '../wire/replica-messages.ts';
-import { batchesOf, creditOf, type HeldBatch, isOlder, noteOrdered } from './lanes.ts';
+import { batchesOf, creditOf, type HeldBatch, isOlder, noteOrdered, unconfirmedOf } from './lanes.ts';
 import { AHEAD_BLOCKS, type PbftState, tip } from './state.ts';
 
 /** [LANE-7] After this many T without the batches, the whole block is fetched. */
@@ -44,7 +44,7 @@ export function rebuildCompactBlocks(s: PbftState): Verified<PrePrepare>[] {
       copies.set(from, null);
       const all = batches.flatMap((batch) => batch.bundles.map((bundle) => ({ batch, bundle })));
       const picked = message.picks.flatMap((index) => all[index] ?? []);
-      // A needless name could bring back an old batch of an honest lane.
+      // A needless name would charge a lane's credit for a batch that is in no block.
       const isExact = new Set(picked.map(({ batch }) => batch)).size === batches.length;
       const block = blockOf(message.headerBytes, isExact ? picked.map(({ bundle }) => bundle) : [], s, 'compact-block');
       if (isRefusal(block)) continue;
@@ -66,7 +66,9 @@ export function rebuildCompactBlocks(s: PbftState): Verified<PrePrepare>[] {
 function isWithinCredit(s: PbftState, named: readonly HeldBatch[]): boolean {
   const needsCredit = ({ passers }: HeldBatch) => !passers.has(s.self) && passers.size <= s.quorums.f;
   return [...new Set(named.filter(needsCredit).map(({ owner }) => owner))].every((owner) => {
-    const lent = batchesOf(s, owner).filter((batch) => needsCredit(batch) && (batch.isLent || named.includes(batch)));
+    const lent = [...batchesOf(s, owner), ...unconfirmedOf(s, owner)].filter(
+      (batch) => needsCredit(batch) && (batch.isLent || named.includes(batch)),
+    );
     return lent.reduce((sum, { bytes }) => sum + bytes, 0) <= 2 * creditOf(s);
   });
 }

@@ -1,4 +1,4 @@
-// Lanes: how bundles reach all members before they are ordered, and when the primary owes them (LANE-1 to LANE-9). A
+// Lanes: how bundles reach all members before they are ordered, and when the primary owes them (LANE-1 to LANE-11). A
 // bundle is a client's signed list of transactions. T is the view timeout, and U the least uplink of an honest member.
 //
 // Each member sends its users' bundles to all members, in *batches*. Its batches are its *lane*. A proposal only names
@@ -20,9 +20,16 @@
 // sees a batch settled, f+1 honest members have passed it, and so the primary soon sees it settled too. So a censored
 // member need not complain, and a liar cannot make an honest primary late.
 //
+// A signature shows who made a batch, but not when. A faulty primary can name an old batch in a proposal, and relay it.
+// In a lane that batch would take room, and would settle ahead of the due batches. So a relay is *unconfirmed* until its
+// owner sends it directly, or f+1 members report it. Until then the relay stays outside the lane, is in no report, and
+// only serves to rebuild blocks. No timer could replace this rule: it cannot tell a faulty primary from a slow lane.
+//
 // Invariants:
 //   - Agreement does not depend on lanes, because a backup votes only for a block whose bundles it has.
-//   - A batch bears its owner's signature, also as a relay. So a member can fill only its own lane.
+//   - A batch bears its owner's signature, also as a relay. Only the batches that the owner has sent directly take the
+//     owner's room. So a member can fill only its own lane.
+//   - If all honest members have dropped a batch, only its owner can bring that batch back into a lane.
 //   - Lanes do not depend on the view, and are in memory only. After a restart the peers report their batches again.
 //   - Lateness sends no batch. A batch travels again only to a member that lacks it.
 //
@@ -58,6 +65,8 @@ const DUE_TIMEOUTS_MAX = 60;
 const KEPT_TIMEOUTS = { done: 2, decided: 8, unsettled: 20 } as const;
 /** [LANE-2] All lanes together have at most this many unsettled batches, because each batch costs reports. */
 const UNSETTLED_MAX = 1024;
+/** [LANE-11] The unconfirmed relays of each lane may fill this many shares. */
+const UNCONFIRMED_SHARES = 2;
 /** [LANE-6] A lane that has held up a block has no credit for this many times f times the block's wait, up to 120 T. */
 const NO_CREDIT = { factor: 12, timeoutsMax: 120 } as const;
 
@@ -75,6 +84,8 @@ export interface HeldBatch extends Spread, Pick<BundleBatch, 'number' | 'flight'
   readonly owner: ReplicaId;
   /** The owner's message, for relays. Null in this replica's own lane. */
   readonly signed: Verified<BundleBatch> | null;
+  /** [LANE-11] Who says that the batch is current: its owner, f+1 members, or nobody, as of an unconfirmed relay. */
+  confirmedBy: 'owner' | 'reports' | null;
   /** The size on the uplink, in memory, and as a share of a block. */
   readonly bytes: number;
   readonly cost: number;
@@ -100,6 +111,8 @@ export interface HeldBatch extends Spread, Pick<BundleBatch, 'number' | 'flight'
 interface Lane {
   /** The batches that are undecided or unsettled, by their numbers. */
   names: BatchName[];
+  /** [LANE-11] The unconfirmed relays of the member's batches, oldest first. They are not in the lane. */
+  readonly unconfirmed: Set<BatchName>;
   /** [LANE-6] The lane has no credit until then. */
   creditAt: number;
   /** [PACE-6] The pace of the lane's batches: of sending them in the own lane, and otherwise of passing them. */
@@ -143,6 +156,7 @@ export class Lanes {
   constructor(members: number) {
     this.all = Array.from({ length: members }, () => ({
       names: [],
+      unconfirmed: new Set(),
       creditAt: 0,
       pacedAt: 0,
       wanted: new Set(),
@@ -159,6 +173,10 @@ export const laneOf = (s: PbftState, member: ReplicaId): Lane => s.lanes.all[mem
 /** Returns the member's batches that are undecided or unsettled, in their order. */
 export const batchesOf = (s: PbftState, member: ReplicaId): HeldBatch[] =>
   laneOf(s, member).names.map((name) => s.lanes.held.get(name)!); // a lane names only held batches
+
+/** [LANE-11] Returns the unconfirmed relays of the member's batches, oldest first. */
+export const unconfirmedOf = (s: PbftState, member: ReplicaId): HeldBatch[] =>
+  [...laneOf(s, member).unconfirmed].map((name) => s.lanes.held.get(name)!); // as in the lane
 
 export const allBatches = (s: PbftState): HeldBatch[] => s.members.flatMap(({ id }) => batchesOf(s, id));
 
@@ -192,10 +210,14 @@ export function nameOf(
   return toHex(sha256(layout.done()).subarray(0, NAME_BYTES));
 }
 
-/** [LANE-2] Returns the part of its share that a lane fills, and the blocks that its orderable batches fill. */
-export function sizeOf(s: PbftState, owner: ReplicaId): { filled: number; blocks: number } {
+/** [LANE-2] Returns the batches that take their owner's room in its lane. */
+export const directBatchesOf = (s: PbftState, owner: ReplicaId): HeldBatch[] =>
+  batchesOf(s, owner).filter(({ confirmedBy }) => confirmedBy === 'owner');
+
+/** [LANE-2] Returns the part of a lane's share that these batches fill, and the blocks that the orderable ones fill. */
+export function sizeOf(s: PbftState, batches: readonly HeldBatch[]): { filled: number; blocks: number } {
   const used = { bundles: 0, cost: 0, unsettled: 0, blocks: 0 };
-  for (const batch of batchesOf(s, owner)) {
+  for (const batch of batches) {
     used.bundles += batch.bundles.length;
     used.cost += batch.cost;
     if (!isSettled(s, batch)) used.unsettled += 1;
@@ -208,11 +230,15 @@ export function sizeOf(s: PbftState, owner: ReplicaId): { filled: number; blocks
 export const blocksIn = (s: PbftState, bundles: readonly SignedBundle[]): number =>
   bundles.reduce((sum, bundle) => sum + blockShareOf(s, bundle), 0);
 
-/** [LANE-1] Puts a batch into its owner's lane. The owner counts as having passed it. */
-export function store(
-  s: PbftState,
-  fields: Pick<HeldBatch, 'name' | 'owner' | 'signed' | 'number' | 'flight' | 'bundles'>,
-): HeldBatch {
+type BatchFields = Pick<HeldBatch, 'name' | 'owner' | 'signed' | 'number' | 'flight' | 'bundles'>;
+
+/** [LANE-1] Stores a batch that comes from its owner, and puts it into the owner's lane. */
+export function store(s: PbftState, fields: BatchFields): void {
+  enterLane(s, hold(s, fields), 'owner');
+}
+
+/** Stores a batch outside its lane, with the reports that came before it. */
+export function hold(s: PbftState, fields: BatchFields): HeldBatch {
   const { lanes, now } = s;
   const { name, owner, signed, number, flight, bundles } = fields;
   const known = lanes.missing.get(name);
@@ -223,8 +249,9 @@ export function store(
     number,
     flight,
     bundles,
-    holders: new Set(known?.holders).add(owner).add(s.self),
-    passers: new Set(known?.passers).add(owner),
+    confirmedBy: null,
+    holders: new Set(known?.holders),
+    passers: new Set(known?.passers),
     wanters: new Set(known?.wanters),
     at: now,
     bytes: batchBytes(bundles),
@@ -240,17 +267,48 @@ export function store(
     stuckAt: null,
     isLent: false,
   };
-  const isLater = (other: HeldBatch) => other.number > number || (other.number === number && other.name > name);
-  const later = batchesOf(s, owner).filter(isLater);
-  const { names } = laneOf(s, owner);
-  names.splice(names.length - later.length, 0, name);
   if (known !== undefined) forgetMissing(s, name);
   lanes.held.set(name, batch);
+  lanes.reviewAt = 0;
+  return batch;
+}
+
+/** [LANE-1] Puts a stored batch into its owner's lane. The owner counts as having passed it. */
+export function enterLane(s: PbftState, batch: HeldBatch, confirmedBy: 'owner' | 'reports'): void {
+  const { lanes } = s;
+  const { name, owner, number } = batch;
+  batch.confirmedBy = confirmedBy;
+  batch.holders.add(owner).add(s.self);
+  batch.passers.add(owner);
+  batch.at = s.now;
+  batch.toldAt = s.now;
+
+  const isLater = (other: HeldBatch) => other.number > number || (other.number === number && other.name > name);
+  const later = batchesOf(s, owner).filter(isLater);
+  const { names, unconfirmed } = laneOf(s, owner);
+  names.splice(names.length - later.length, 0, name);
+  unconfirmed.delete(name);
+
   closeRuledOut(s, batch);
   for (const lane of lanes.all) lane.reportsDue = Math.min(UNSETTLED_MAX / 4, lane.reportsDue + 2);
   lanes.reviewAt = 0;
   s.mayPropose = true;
-  return batch;
+}
+
+/**
+ * [LANE-11] Keeps a stored relay as unconfirmed. Older ones make room, so that replays cannot keep out the relay that
+ * an honest proposal needs. Relays that a block has used go last, because they record the lane's credit.
+ */
+export function keepUnconfirmed(s: PbftState, batch: HeldBatch): void {
+  const older = unconfirmedOf(s, batch.owner).sort((a, b) => Number(a.isLent) - Number(b.isLent));
+  laneOf(s, batch.owner).unconfirmed.add(batch.name);
+
+  const used = { bundles: 0, cost: 0 };
+  for (const each of older.toReversed()) {
+    used.bundles += each.bundles.length;
+    used.cost += each.cost;
+    if (partOfShare(s, used) > UNCONFIRMED_SHARES) drop(s, each);
+  }
 }
 
 export function forgetMissing({ lanes }: PbftState, name: BatchName): void {
@@ -275,12 +333,29 @@ export function endOrder(s: PbftState, batch: HeldBatch): void {
   batch.orderedAt = null;
 }
 
+/**
+ * [LANE-11] Notes that the accepted blocks are discarded. Unconfirmed relays give their credit back, so that the
+ * replays of one primary cost the next primary nothing.
+ */
+export function endAllOrders(s: PbftState): void {
+  for (const batch of allBatches(s)) endOrder(s, batch);
+  for (const { id } of s.members)
+    for (const relay of unconfirmedOf(s, id)) {
+      relay.orderedAt = null;
+      relay.isLent = false;
+    }
+}
+
 /** Closes the bundles of a decided block in every batch. */
 export function closeDecided(s: PbftState, bundles: readonly SignedBundle[]): void {
   const decided = new Set(bundles.map(({ digest }) => hexOf(digest)));
   for (const digest of decided) s.view.taken.delete(digest);
   for (const batch of allBatches(s))
     for (const digest of batch.open.keys()) if (decided.has(digest) && batch.open.delete(digest)) endOrder(s, batch);
+  for (const { id } of s.members)
+    for (const relay of unconfirmedOf(s, id))
+      for (const digest of relay.open.keys())
+        if (decided.has(digest) && relay.open.delete(digest)) relay.orderedAt = null;
   timeLanes(s);
 }
 
@@ -421,8 +496,9 @@ export function dropOutdatedBatches(s: PbftState, previous: EpochDocument): void
 }
 
 function drop(s: PbftState, batch: HeldBatch): void {
-  if (batch.stuckAt === null) giveUp(s, batch);
+  if (batch.stuckAt === null && batch.confirmedBy !== null) giveUp(s, batch);
   leaveLane(s, batch);
+  laneOf(s, batch.owner).unconfirmed.delete(batch.name);
   s.lanes.held.delete(batch.name);
   s.lanes.news.held.delete(batch.name);
   s.lanes.news.passed.delete(batch.name);
