@@ -451,6 +451,8 @@ if __name__ == '__main__':
         if options.epochs:
             chain.add_epochs_file(options.epochs.read_bytes())
         print(json.dumps(chain.verify(options.proof.read_bytes())))
+        if len(chain.epochs) > 1:
+            print("warning: no operator's authority for a change was checked; `synod verify` does that", file=sys.stderr)
     except (NotProved, OSError, *MALFORMED) as error:
         print(f'not proved: {error}', file=sys.stderr)
         sys.exit(3)

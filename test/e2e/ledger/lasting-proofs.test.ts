@@ -70,6 +70,9 @@ t.test('[PRF-2] [PRF-3] proofs outlast an upgrade, and are renewed', { skip: wit
     const { status, stdout, stderr } = python([VERIFY_PY, 'net/genesis.json', name, '--epochs', 'net.epochs'], {
       cwd: net.dir,
     });
+    const hasEpochs = ledger.epochs.last.epoch > 0;
+    if (status === 0)
+      t.equal(/no operator's authority.*`synod verify`/.test(stderr), hasEpochs, `the warning for ${name}`);
     return status === 0 ? JSON.parse(stdout) : { status, stderr };
   };
   const inSdk = (name: string) =>
