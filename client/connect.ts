@@ -69,6 +69,8 @@ export interface ConnectRequest {
   /** Default: the fastest on this platform. */
   readonly crypto?: Crypto;
   readonly options?: ClientOptions;
+  /** @internal Closes the client, also while it connects. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 /**
@@ -107,6 +109,7 @@ export async function connect(request: ConnectRequest): Promise<Client> {
     passphrase: true,
     crypto: true,
     options: true,
+    signal: true,
   });
   const key = await keyOf(request);
   const { replicas, sources = [], crypto = remembering, options = {} } = request;
@@ -120,9 +123,12 @@ export async function connect(request: ConnectRequest): Promise<Client> {
   const settings = settingsOf(options, epochs.last.parameters);
   const given = epochs.last.epoch;
   if (replicas.length > 0 || sources.length === 0) await knowMembers({ epochs, replicas, settings, crypto });
+  request.signal?.throwIfAborted();
   const client = new Client({ genesis, epochs, settings, crypto, key, replicas, sources });
+  request.signal?.addEventListener('abort', () => void client.close());
   try {
     const unready = await client.ready().catch((error: unknown) => error);
+    request.signal?.throwIfAborted();
     const known = { epochs, replicas: [...replicas, ...sources], settings, crypto };
     if (epochs.beyond !== null) throw new ClientError('rules-unknown');
     // A fork of the epochs may be the reason that too few replicas answered.

@@ -9,12 +9,11 @@
 //      copies that were signed in parallel.
 //   3. Join: each new replica key signs too, with `change member promote`, to confirm that its replica has nearly
 //      caught up.
-//   4. Submit: anybody runs `change submit`, which posts the change until an epoch proof shows the result.
+//   4. Submit: anybody runs `change submit`, which gives the change to all members (submit-change.ts).
 //
 // These commands are safe because:
 //   - The replicas check every change themselves. The plan calls the same rules, only to report a refusal earlier.
-//   - The signed payload names the chain and the epoch, and a change runs at most once (EPO-34). So `submit` may post
-//     it again and again, to every replica.
+//   - The signed payload names the chain and the epoch, and a change runs at most once (EPO-34).
 //   - `sign` refuses a change that would be invalid even with all signatures.
 //   - `submit` reports success only from a verified epoch proof, and never from a replica's answer.
 //
@@ -28,27 +27,15 @@
 import type { CommandUnknownOpts } from 'commander';
 import { Command } from 'commander';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
-import { native } from '../../crypto/native.ts';
-import { describeChange } from '../../daemon/inspect/change.ts';
 import { Authority } from '../../keys/authority.ts';
-import { SecretKey } from '../../keys/keypair.ts';
-import { assert } from '../../protocol/base/assert.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { patchFrom } from '../../protocol/epoch/control.ts';
 import { epochMismatch } from '../../protocol/epoch/successor.ts';
-import {
-  type Change,
-  type Control,
-  decodeControl,
-  decodeEpochProof,
-  type EpochChain,
-  type EpochDocument,
-  encodeControl,
-} from '../../protocol/verify/verify.ts';
+import type { Change, Control, EpochDocument } from '../../protocol/verify/verify.ts';
 import { checkNetworkHealth } from '../shared/check-health.ts';
-import { nodeReaderKey, withClient } from '../shared/clients.ts';
+import { nodeReaderKey } from '../shared/clients.ts';
 import {
   type ControlFile,
   combineControls,
@@ -65,25 +52,16 @@ import {
   announceDefault,
   type Endpoint,
   findGenesis,
-  findNetwork,
   type Network,
   networkCommand,
   readNetwork,
 } from '../shared/network.ts';
 import { type OptionsOf, passphraseFileOption, timeoutOption, wholeNumber } from '../shared/options.ts';
 import { note, writeLine } from '../shared/output.ts';
-import {
-  askEpochs,
-  describeAccess,
-  fetchEpochs,
-  fetchGrants,
-  fetchStatus,
-  type GrantLists,
-  longestOf,
-  postTransaction,
-} from '../shared/replica-http.ts';
+import { askEpochs, fetchGrants, fetchStatus, type GrantLists, longestOf } from '../shared/replica-http.ts';
 import { patchProblem } from './app-plan.ts';
 import { describePlan, type Later, nextHeight, planOf, type ReportedHeight } from './epoch-plan.ts';
+import { submitChange } from './submit-change.ts';
 
 export interface EpochAtHand {
   readonly genesis: Genesis;
@@ -99,8 +77,6 @@ export interface EpochAtHand {
 }
 
 const askMs = 2_000;
-/** The pause before `submit` asks and posts again. */
-const RETRY_MS = 200;
 
 /** Returns a new command that checks a change against the current epoch. */
 export const epochCommand = (name: string) =>
@@ -297,96 +273,27 @@ const defineSubmit = () =>
   networkCommand('submit')
     .summary('submit a signed change, and wait until it takes effect')
     .description(
-      'Send a fully signed change to the replicas, and wait until it takes effect. This needs no key, so anybody ' +
-        'can do it.',
+      'Send a fully signed change to every member that this host can reach, and wait until it takes effect. This ' +
+        'needs no key, so anybody can do it.',
     )
     .argument('<file>', 'the file with the signed change')
     .addOption(timeoutOption('how long to wait for the change to take effect', '30s'));
 
-/**
- * Posts the change until an epoch proof shows its result. Needs no client key: a replica signs the bundle, and the
- * change carries the operators' signatures.
- */
 async function submit(file: string, options: OptionsOf<typeof defineSubmit>): Promise<void> {
   const control = readControlFile(file);
   announceDefault(options);
-  const { genesis, endpoints: known } = readNetwork(options);
-  const endpoints = known.flatMap(({ http }) => http ?? []);
+  const found = readNetwork(options);
   if (control.body.changes.some((change) => change.change === 'set-app' || patchFrom(change) !== null))
     await checkSwitch(await epochAtHand(options), control);
-  if (endpoints.length === 0) return submitAsStranger(control, options);
-  const deadline = performance.now() + options.timeout;
-  let last = 'no replica answers';
-  const refusing = new Set<string>();
-  for (;;) {
-    for (const endpoint of endpoints) {
-      const epochs = await fetchEpochs(endpoint, genesis, askMs);
-      const began = epochs === null ? undefined : outcomeOf(epochs, control);
-      if (began !== undefined) return writeLine(describeNewEpoch(began));
-      const answer = await postTransaction(endpoint, encodeControl(control), askMs);
-      if (answer === null) continue;
-      const refusal = describeAccess.get(answer.code ?? '');
-      if (refusal !== undefined && refusing.add(endpoint).size === new Set(endpoints).size)
-        throw usageError(`${endpoint}: ${refusal}`, 'A change needs the role submit at one member.');
-      last = answer.code === null ? 'accepted, but not decided yet' : `${answer.message} [${answer.code}]`;
-      if (answer.code !== 'control-refused') continue;
-      // Trust a refusal only if the replica was in one epoch both before and after the request.
-      const after = await fetchEpochs(endpoint, genesis, askMs);
-      const epoch = epochs?.last.epoch ?? -1;
-      if (epoch >= control.body.epoch && after?.last.epoch === epoch) throw notTaken(last);
-    }
-    if (performance.now() > deadline) throw notTaken(last);
-    await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
-  }
-}
 
-/** Submits through the client API, which takes a change from anybody. So an operator needs no host and no token. */
-function submitAsStranger(control: Control, options: OptionsOf<typeof defineSubmit>): Promise<void> {
-  const found = findNetwork(options);
-  // One given address is too few for a client, which needs f + 1 members.
+  // A given address adds to those of the other members.
   const replicas = [...found.replicas, ...readNetwork({ ...options, replica: [] }).replicas];
-  return withClient({ network: { ...found, replicas }, key: SecretKey.generate() }, async (client) => {
-    const deadline = performance.now() + options.timeout;
-    let last = 'not decided yet';
-    client.submit(encodeControl(control)).catch(({ message }) => (last = message));
-    while (performance.now() < deadline) {
-      const began = outcomeOf(client.epochs, control);
-      if (began !== undefined) return writeLine(describeNewEpoch(began));
-      await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
-    }
-    throw notTaken(last);
-  });
-}
-
-/**
- * Returns the epoch that this change began, or undefined if the change is still open.
- * Throws if another change has voided it.
- */
-function outcomeOf(epochs: EpochChain, control: Control): EpochDocument | undefined {
-  for (const next of epochs.documents.slice(control.body.epoch + 1)) {
-    const proof = decodeEpochProof(native.sha256, epochs.proofs[next.epoch - 1]!); // every later epoch has its proof
-    const end = 'refused' in proof ? proof : decodeControl(native.sha256, proof.control);
-    assert(!('refused' in end), 'a proof that was checked holds');
-    if (equalBytes(end.digest, control.digest)) return next;
-    if (epochMismatch(next, control, null) === null) continue; // EPO-34
-    throw new Complaint({
-      code: 'control-overtaken',
-      sentence: `another change ended epoch ${next.epoch - 1}, at height ${next.start.height}: ${end.body.changes.map(describeChange).join('; ')}`,
-      remedy: `This change is obsolete: create it again for epoch ${epochs.last.epoch}, the present one, and have it signed again.`,
-    });
-  }
-  return undefined;
+  const began = await submitChange(control, { ...found, replicas }, options.timeout);
+  await writeLine(describeNewEpoch(began));
 }
 
 const describeNewEpoch = ({ epoch, start, members }: EpochDocument): string =>
   `epoch ${epoch} began at height ${start.height}: ${members.map(({ name }) => name).join(', ')}`;
-
-const notTaken = (last: string): Complaint =>
-  new Complaint({
-    code: 'control-not-decided',
-    sentence: `the epoch has not ended: ${last}`,
-    remedy: '`synod change show` says what would be refused; it may still be decided until its last height.',
-  });
 
 /** The time between the two samples. */
 const APART_MS = 1_000;

@@ -32,14 +32,17 @@ export interface ClientUse {
   readonly options?: ClientOptions;
   /** The addresses of observers. If given, the client dials these instead of the members. */
   readonly observers?: readonly string[] | undefined;
+  /** Closes the client, also while it connects. */
+  readonly signal?: AbortSignal;
 }
 
-export async function openClient({ network, key, options, observers }: ClientUse): Promise<Client> {
+export async function openClient({ network, key, options, observers, signal }: ClientUse): Promise<Client> {
   const epochs = await latestEpochs(network);
   const members = observers ? [] : epochs.last.members;
   return connect({
     genesis: network.genesis,
     epochs,
+    signal,
     sources: observers?.map((url) => ({ name: url, url })) ?? [],
     replicas: members.flatMap((member) => {
       const url = urlOf(member, network.replicas, epochs);

@@ -226,6 +226,7 @@ export class Pipeline {
       // [LINK-40] Members refuse the early bundles of a session that has not begun.
       if (this.#session.begun) bundle.carrier = this.#carriers.pick(carriers, batch.bytes, queuedAt) ?? null;
       for (const connection of bundle.carrier === null ? targets : [bundle.carrier]) this.#send(connection, bundle);
+      this.#broadcastChange(bundle);
     }
   }
 
@@ -343,6 +344,16 @@ export class Pipeline {
     }
   }
 
+  /**
+   * If the bundle opens its session with a change of the network, sends it to every connected member that lacks it.
+   * The change may remove the very member that would otherwise be the only one to get it.
+   */
+  #broadcastChange(bundle: InFlight): void {
+    if (bundle.sequence !== 1 || !bundle.batch.transactions.some(isControl)) return;
+    for (const connection of this.#world.connections)
+      if (connection.open && !bundle.sentOn.includes(connection.serial)) this.#send(connection, bundle);
+  }
+
   /** Restarts the retry timer after progress. */
   #progress(now: number): void {
     this.#retries = 0;
@@ -374,6 +385,8 @@ export class Pipeline {
   retarget(): void {
     if (this.#closed) return;
     if (this.#pauseTimer === undefined) this.#catchUp(this.#targets());
+    const oldest = this.#oldest();
+    if (oldest !== undefined) this.#broadcastChange(oldest);
     this.schedule();
   }
 

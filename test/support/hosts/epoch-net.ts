@@ -138,8 +138,13 @@ export class EpochNet {
   };
 
   /** Submits the change to this replica. Resolves when the next epoch has begun there. */
-  submit = (by: string, file: string): Promise<Run> =>
-    this.ok('change', 'submit', file, ...GENESIS, '--replica', this.api(by), '--timeout', '180s');
+  submit = async (by: string, file: string): Promise<Run> => {
+    const run = await this.ok('change', 'submit', file, ...GENESIS, '--replica', this.api(by), '--timeout', '180s');
+    // Another member may have proved the epoch first. If the change removes this replica, it gives no status.
+    const epoch = Number(/^epoch (\d+)/.exec(run.stdout)?.[1]);
+    await eventually(`epoch ${epoch} at ${by}`, async () => ((await this.status(by))?.epoch ?? epoch) >= epoch);
+    return run;
+  };
 
   /** Starts an observer with its own key. Returns its address. */
   observer = async (name: string, more: object): Promise<string> => {

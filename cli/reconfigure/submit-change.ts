@@ -1,0 +1,166 @@
+// `synod change submit`: gives a signed change to every member that this host can reach, and waits for its result.
+//
+// One member is not enough. A faulty member may drop the change, for example its own removal, and a busy member's lane
+// may be slow. If every honest member has the change, every lane offers it, and a primary that leaves it out is
+// replaced. So the command uses both APIs at the same time:
+//   - The client API of all members. That API takes a change from anybody, so the operator needs no key and no token.
+//   - The known HTTP APIs, such as that of the folder's node. They also work if this host cannot reach the members.
+//
+// A change runs at most once (EPO-34), so its copies are harmless. The command reports success only from a verified
+// epoch proof. It gives up early only if f+1 nodes refuse the change, or all nodes whose HTTP API is known.
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import { type Client, ClientError } from '../../client/index.ts';
+import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { describeChange } from '../../daemon/inspect/change.ts';
+import { SecretKey } from '../../keys/keypair.ts';
+import { assert } from '../../protocol/base/assert.ts';
+import { quorumsOf } from '../../protocol/base/modes.ts';
+import { epochMismatch } from '../../protocol/epoch/successor.ts';
+import {
+  type Control,
+  decodeControl,
+  decodeEpochProof,
+  type EpochChain,
+  type EpochDocument,
+  encodeControl,
+} from '../../protocol/verify/verify.ts';
+import { openClient } from '../shared/clients.ts';
+import { Complaint, usageError } from '../shared/errors.ts';
+import type { Network } from '../shared/network.ts';
+import { describeAccess, fetchEpochs, postTransaction } from '../shared/replica-http.ts';
+
+const HTTP_TIMEOUT_MS = 2_000;
+/** The pause before the command asks and posts again. */
+const RETRY_MS = 200;
+
+/**
+ * Returns the epoch that the change has begun.
+ * @throws Complaint control-overtaken, control-not-decided, or usage if no API takes a change from this host
+ * @throws ClientError if no HTTP API is known, and too few members answer
+ */
+export async function submitChange(control: Control, network: Network, timeoutMs: number): Promise<EpochDocument> {
+  const urls = [...new Set(network.endpoints.flatMap(({ http }) => http ?? []))];
+  const members = new MemberSubmission(encodeControl(control), network);
+  try {
+    if (urls.length === 0) await members.connected;
+    const deadline = performance.now() + timeoutMs;
+
+    for (;;) {
+      const provedByMembers = members.epochs && outcomeOf(members.epochs, control);
+      const answers = await Promise.all(urls.map((url) => postChange(url, control, network)));
+      const began = answers.find((answer) => answer.began !== undefined)?.began ?? provedByMembers;
+      if (began !== undefined) return began;
+
+      const refusals = answers.filter(({ kind }) => kind === 'refused');
+      const refusalsNeeded = Math.min(urls.length, quorumsOf(network.epochs.last).oneHonest);
+      if (refusals[0] !== undefined && refusals.length >= refusalsNeeded) throw notDecided(refusals[0].message);
+
+      const isLockedOut = members.isUnreachable && answers.every(({ kind }) => kind === 'denied');
+      if (isLockedOut) throw usageError(answers[0]!.message, 'A change needs the role submit at one member.'); // a URL is known
+
+      if (performance.now() > deadline)
+        throw notDecided(answers.find(({ kind }) => kind !== 'silent')?.message ?? members.status);
+      await sleep(RETRY_MS);
+    }
+  } finally {
+    members.close();
+  }
+}
+
+/** Keeps a change submitted at the members' client API. The SDK sends a change to every connected member. */
+class MemberSubmission {
+  /** Rejects if too few members answer. */
+  readonly connected: Promise<void>;
+  /** Words for the operator, if the time runs out. */
+  status = 'no replica answers';
+  isUnreachable = false;
+  readonly #closing = new AbortController();
+  #client: Client | null = null;
+
+  constructor(transaction: Bytes, network: Network) {
+    const { signal } = this.#closing;
+    this.connected = openClient({ network, key: SecretKey.generate(), signal }).then((client) => {
+      this.#client = client;
+      this.#submit(client, transaction);
+    });
+    this.connected.catch(() => {
+      this.isUnreachable = true;
+    });
+  }
+
+  /** The epochs that the members have proved. Undefined before the connection. */
+  get epochs(): EpochChain | undefined {
+    return this.#client?.epochs;
+  }
+
+  close(): void {
+    this.#closing.abort();
+  }
+
+  #submit(client: Client, transaction: Bytes): void {
+    this.status = 'not decided yet';
+    client.submit(transaction).catch((error: Error) => {
+      this.status = error.message;
+      // The bundle is valid for only a few blocks, and the change may be valid for more.
+      if (error instanceof ClientError && error.code === 'expired') this.#submit(client, transaction);
+    });
+  }
+}
+
+interface HttpAnswer {
+  /** `refused`: the node says that the change cannot end its epoch. `denied`: this host may not submit there. */
+  readonly kind: 'decided' | 'open' | 'refused' | 'denied' | 'silent';
+  readonly message: string;
+  readonly began?: EpochDocument;
+}
+
+/** Posts the change to one HTTP API, unless the node's epochs already show its result. */
+async function postChange(url: string, control: Control, { genesis }: Network): Promise<HttpAnswer> {
+  const before = await fetchEpochs(url, genesis, HTTP_TIMEOUT_MS);
+  const began = before === null ? undefined : outcomeOf(before, control);
+  if (began !== undefined) return { kind: 'decided', message: '', began };
+
+  const answer = await postTransaction(url, encodeControl(control), HTTP_TIMEOUT_MS);
+  if (answer === null) return { kind: 'silent', message: '' };
+  if (answer.code === null) return { kind: 'open', message: 'accepted, but not decided yet' };
+  const denial = describeAccess.get(answer.code);
+  if (denial !== undefined) return { kind: 'denied', message: `${url}: ${denial}` };
+
+  const message = `${answer.message} [${answer.code}]`;
+  if (answer.code !== 'control-refused') return { kind: 'open', message };
+
+  // A refusal counts only if the node was in one epoch both before and after the request.
+  const epoch = before?.last.epoch ?? -1;
+  const after = await fetchEpochs(url, genesis, HTTP_TIMEOUT_MS);
+  const isFinal = epoch >= control.body.epoch && after?.last.epoch === epoch;
+  return { kind: isFinal ? 'refused' : 'open', message };
+}
+
+/**
+ * Returns the epoch that this change began, or undefined if the change is still open.
+ * Throws if another change has voided it.
+ */
+function outcomeOf(epochs: EpochChain, control: Control): EpochDocument | undefined {
+  for (const next of epochs.documents.slice(control.body.epoch + 1)) {
+    const proof = decodeEpochProof(native.sha256, epochs.proofs[next.epoch - 1]!); // every later epoch has its proof
+    const end = 'refused' in proof ? proof : decodeControl(native.sha256, proof.control);
+    assert(!('refused' in end), 'a proof that was checked holds');
+    if (equalBytes(end.digest, control.digest)) return next;
+    if (epochMismatch(next, control, null) === null) continue; // EPO-34
+    throw new Complaint({
+      code: 'control-overtaken',
+      sentence: `another change ended epoch ${next.epoch - 1}, at height ${next.start.height}: ${end.body.changes.map(describeChange).join('; ')}`,
+      remedy: `This change is obsolete: create it again for epoch ${epochs.last.epoch}, the present one, and have it signed again.`,
+    });
+  }
+  return undefined;
+}
+
+const notDecided = (reason: string): Complaint =>
+  new Complaint({
+    code: 'control-not-decided',
+    sentence: `the epoch has not ended: ${reason}`,
+    remedy: '`synod change show` says what would be refused; it may still be decided until its last height.',
+  });
