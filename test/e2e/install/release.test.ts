@@ -1,14 +1,16 @@
 // Builds the last release from its commit, and rolls a loaded network from it to the working tree, and back.
 // The working tree plays a made-up next release, which knows one more wire format, and later rules.
-// Suite: release, 90 s.
+// A second network goes through every recorded release, and changes its members while two builds run in it.
+// Suite: release, 240 s.
 
 import { execFileSync } from 'node:child_process';
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { projectPath } from '../../../daemon/own-files.ts';
 import { thisBuild } from '../../../protocol/base/versions.ts';
 import { fixtureOf, releases } from '../../frozen/releases.ts';
+import { eventually } from '../../support/eventually.ts';
 import { constant, MixedNet, patchedBuild } from '../../support/hosts/builds.ts';
 import { SteadyLoad } from '../../support/hosts/steady-load.ts';
 import { synod } from '../../support/program.ts';
@@ -16,19 +18,25 @@ import { testdir } from '../../support/testdir.ts';
 
 t.setTimeout(0);
 
-/** Returns the main module. The release installs the packages of its own lockfile. */
-async function buildRelease(folder: string): Promise<string> {
-  const commit = readFileSync(fixtureOf(releases().at(-1)!, 'commit'), 'utf8').trim();
+const builds = testdir(t);
+
+/** Returns the main module, and builds the release if need be. The release installs the packages of its own lockfile. */
+async function buildRelease(release: string): Promise<string> {
+  const folder = join(builds, release);
+  const main = join(folder, 'dist/cli/main.js');
+  if (existsSync(main)) return main;
+
+  const commit = readFileSync(fixtureOf(release, 'commit'), 'utf8').trim();
   execFileSync('git', ['clone', '--quiet', '--no-checkout', projectPath('.'), folder]);
   execFileSync('git', ['checkout', '--quiet', commit], { cwd: folder });
   const { code, stdout, stderr } = await synod([], { main: join(folder, 'tools/setup.mjs') });
   if (code !== 0) throw new Error(`${commit} does not build: ${stdout}${stderr}`);
-  return join(folder, 'dist/cli/main.js');
+  return main;
 }
 
 t.test('VER-1: four replicas roll forward to the next release and back', async (t) => {
   const net = new MixedNet(t, testdir(t));
-  const released = await buildRelease(join(net.dir, 'released'));
+  const released = await buildRelease(releases().at(-1)!);
   const next = patchedBuild(join(net.dir, 'next'), '50.0.0', [
     constant('WIRE_MAX', thisBuild.wireMax + 1),
     constant('RULES_MAX', thisBuild.rules + 1),
@@ -57,4 +65,53 @@ t.test('VER-1: four replicas roll forward to the next release and back', async (
   await net.together(load.height);
   t.strictSame(await load.wrongs(client), [], `${load.receipts.size} transactions, each once and in its place`);
   t.strictSame(net.penalties, []);
+});
+
+t.test('VER-1: a loaded network goes through every release, and changes its members on the way', async (t) => {
+  const net = new MixedNet(t, testdir(t));
+  const mains: string[] = [];
+  for (const release of releases()) mains.push(await buildRelease(release));
+  const [first, ...later] = [...mains, projectPath('dist/cli/main.js')];
+  await net.command(first!, 'init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000');
+  for (const name of net.names) await net.run(name, first!);
+  await net.together(0);
+
+  const client = await net.client();
+  t.teardown(() => client.close());
+  const load = new SteadyLoad([client]);
+  const operators = net.names.map((name) => `net/operators/${name}.key`);
+
+  const addMember = async () => {
+    await net.ok('keys', 'generate', 'node-4.key', '--unencrypted');
+    const peers = Object.fromEntries(net.names.map((name) => [name, `ws://127.0.0.1:${net.config(name).listen.port}`]));
+    const url = await net.observer('node-4', { peers });
+    await net.isClose('node-4', 'node-3');
+
+    const key = ['--key', 'net/node-4/replica.key'];
+    const add = ['change', 'member', 'add', 'node-4', ...key, '--operator', 'node-4.key', '--address', url];
+    const { height } = await eventually('node-4 answers', () => net.status('node-4'));
+    await net.submit('node-3', await net.change('node-3', operators, add, [...key, '--at', String(height)]));
+    await net.inEpoch(1, [...net.names, 'node-4']);
+  };
+  const removeMember = async () => {
+    await net.submit('node-3', await net.change('node-3', operators, ['change', 'member', 'remove', 'node-4']));
+    await net.inEpoch(2, net.names);
+  };
+  // During the first upgrade, these changes follow the second and the third member.
+  const changes = [null, addMember, removeMember];
+
+  for (const main of later)
+    for (const name of net.names) {
+      await net.stop(name);
+      const { height } = await client.submit(Buffer.from(`without ${name}`));
+      await net.run(name, main);
+      await net.together(height);
+      await changes.shift()?.();
+    }
+
+  await load.end();
+  await net.together(load.height);
+  t.strictSame(await load.wrongs(client), [], `${load.receipts.size} transactions, each once and in its place`);
+  t.strictSame(net.penalties, []);
+  t.match(await net.synod('doctor', 'net/node-0', '--timeout', '60s'), { stdout: /^epoch +ok +epoch 2 is proved/m });
 });
