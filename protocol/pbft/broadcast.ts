@@ -36,6 +36,7 @@ import {
   enterLane,
   forgetMissing,
   type HeldBatch,
+  hasFreshReports,
   hold,
   holdsUpChain,
   isOlder,
@@ -104,6 +105,9 @@ export function sendOwn(s: PbftState): void {
   }
 }
 
+/** [LANE-11] True if the batch has had its turn. Any copy of it then counts as a relay, and nothing confirms it. */
+const isRetired = (s: PbftState, owner: ReplicaId, name: BatchName): boolean => laneOf(s, owner).retired.has(name);
+
 const hasRoomForWanted = (s: PbftState, owner: ReplicaId): boolean =>
   sizeOf(s, batchesOf(s, owner)).filled < WANTED_SHARES;
 
@@ -111,7 +115,8 @@ const hasRoomForWanted = (s: PbftState, owner: ReplicaId): boolean =>
  * [LANE-2] True if the lane has room for this copy of a batch. A relay must be wanted.
  * If the batch is already here, only the owner's copy of an unconfirmed relay is of use.
  */
-export function hasRoomFor(s: PbftState, owner: ReplicaId, name: BatchName, isRelay: boolean): boolean {
+export function hasRoomFor(s: PbftState, owner: ReplicaId, name: BatchName, isRelayed: boolean): boolean {
+  const isRelay = isRelayed || isRetired(s, owner, name);
   const held = s.lanes.held.get(name);
   if (held !== undefined && (isRelay || held.confirmedBy !== null)) return false;
   if (!isRelay && sizeOf(s, directBatchesOf(s, owner)).filled < 1) return true;
@@ -129,7 +134,7 @@ export function onBatch(s: PbftState, signed: Verified<BundleBatch>, isRelay: bo
   if (!hasRoomFor(s, owner, name, isRelay)) return;
 
   const batch = s.lanes.held.get(name) ?? hold(s, { name, owner, signed, number, flight: 0, bundles });
-  if (isRelay) {
+  if (isRelay || isRetired(s, owner, name)) {
     if (!maybeConfirm(s, batch)) keepUnconfirmed(s, batch);
   } else {
     enterLane(s, batch, 'owner');
@@ -141,9 +146,11 @@ export function onBatch(s: PbftState, signed: Verified<BundleBatch>, isRelay: bo
   for (const peer of batch.wanters) if (!batch.holders.has(peer) && peer !== owner) owe(s, batch, peer);
 }
 
-/** [LANE-11] If f+1 members have reported the relay, puts it into its lane, reports it, and returns true. */
+/** [LANE-11] If f+1 members have lately reported the relay, puts it into its lane, reports it, and returns true. */
 function maybeConfirm(s: PbftState, relay: HeldBatch): boolean {
-  if (relay.holders.size <= s.quorums.f || !hasRoomForWanted(s, relay.owner)) return false;
+  const { owner, name } = relay;
+  if (!hasFreshReports(s, relay) || isRetired(s, owner, name) || !hasRoomForWanted(s, owner)) return false;
+
   enterLane(s, relay, 'reports');
   tell(s, relay);
   return true;
@@ -204,8 +211,11 @@ export function onReport(s: PbftState, peer: ReplicaId, { held, passed, wanted }
     if (isMissing) spread.at = now;
     spread.holders.add(peer);
     lane.wanted.delete(name);
-    const relay = lanes.held.get(name);
-    if (relay?.confirmedBy === null) maybeConfirm(s, relay);
+
+    const batch = lanes.held.get(name);
+    if (isMissing || batch?.confirmedBy === null) spread.reportedAt.set(peer, now);
+    if (batch?.confirmedBy === null) maybeConfirm(s, batch);
+
     // [LANE-4] The batch is probably on its way.
     if (isMissing && spread.holders.size > s.quorums.f) want(s, name, now + s.parameters.viewTimeoutMs / 4 + busyMs(s));
   }
@@ -230,7 +240,13 @@ export function spreadOf(s: PbftState, name: BatchName, peer: ReplicaId): Spread
   const [oldest = name] = named;
   if (named.add(name).size > NAMES_MAX && named.delete(oldest) && !all.some((each) => each.named.has(oldest)))
     forgetMissing(s, oldest);
-  const spread = missing.get(name) ?? { holders: new Set(), passers: new Set(), wanters: new Set(), at: s.now };
+  const spread = missing.get(name) ?? {
+    holders: new Set(),
+    passers: new Set(),
+    wanters: new Set(),
+    reportedAt: new Map(),
+    at: s.now,
+  };
   missing.set(name, spread);
   return spread;
 }

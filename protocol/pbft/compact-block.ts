@@ -22,11 +22,14 @@ import { hasBudget, repeat } from '../engine/budget.ts';
 import { busyMs } from '../engine/paths.ts';
 import { blockOf, encodePayload, isRefusal } from '../wire/codec.ts';
 import { asVerified, type CompactBlock, type PrePrepare, type Verified } from '../wire/replica-messages.ts';
+import { spreadOf, want } from './broadcast.ts';
 import { batchesOf, creditOf, type HeldBatch, isOlder, noteOrdered, unconfirmedOf } from './lanes.ts';
-import { AHEAD_BLOCKS, type PbftState, tip } from './state.ts';
+import { AHEAD_BLOCKS, type PbftState, primaryOf, tip } from './state.ts';
 
 /** [LANE-7] After this many T without the batches, the whole block is fetched. */
 const AWAITED_TIMEOUTS = 2;
+/** [LANE-4] The primary's own copy of a compact block may arrive this many T after a relayed one. */
+const PRIMARY_COPY_TIMEOUTS = 3 / 4;
 /** [LANE-10] A backup asks for relayed compact blocks for this many T. */
 const LACKING_TIMEOUTS = 20;
 
@@ -121,6 +124,27 @@ export function noticeLacking(s: PbftState): void {
   if (view.lackingSince === null || !s.out.hasCome(view.lackingSince + waitMs, now)) return;
   if (now >= view.lackingUntil) s.heartbeatAt = now;
   view.lackingUntil = now + LACKING_TIMEOUTS * viewTimeoutMs;
+}
+
+/**
+ * [LANE-4] At each heartbeat: if the primary's own copy of a compact block stays away, wants the batches that the
+ * relayed copies name. Those batches may be unconfirmed at all honest members, and then no report names them.
+ * A liar can alter its copy, so the names do not count while an honest primary's copy could still come.
+ */
+export function wantRelayedNames(s: PbftState): void {
+  const primary = primaryOf(s, s.view.number);
+  for (const { since, copies, wantedFrom } of s.view.compactBlocks.values()) {
+    if (copies.has(primary) || !isOlder(s, since, PRIMARY_COPY_TIMEOUTS)) continue;
+
+    for (const [from, signed] of copies) {
+      if (signed?.message.view !== s.view.number || wantedFrom.has(from)) continue;
+      wantedFrom.add(from);
+      for (const name of signed.message.batches.filter((each) => !s.lanes.held.has(each))) {
+        spreadOf(s, name, from);
+        want(s, name, s.now);
+      }
+    }
+  }
 }
 
 /** [LANE-10] Relays each compact block once to the peers that ask for compact blocks, within the budget. */

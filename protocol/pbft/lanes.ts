@@ -21,15 +21,17 @@
 // member need not complain, and a liar cannot make an honest primary late.
 //
 // A signature shows who made a batch, but not when. A faulty primary can name an old batch in a proposal, and relay it.
-// In a lane that batch would take room, and would settle ahead of the due batches. So a relay is *unconfirmed* until its
-// owner sends it directly, or f+1 members report it. Until then the relay stays outside the lane, is in no report, and
-// only serves to rebuild blocks. No timer could replace this rule: it cannot tell a faulty primary from a slow lane.
+// In a lane that batch would take room, and would settle ahead of the due batches. So a relay is *unconfirmed* until
+// its owner sends it directly, or f+1 members have lately reported it. Until then the relay stays outside the lane, is
+// in no report, and only serves to rebuild blocks. The liars and one late honest report are f+1 too, so a lane also
+// remembers the batches that it has *retired*. No timer could replace these rules, because a timer cannot tell a faulty
+// primary from a slow lane.
 //
 // Invariants:
 //   - Agreement does not depend on lanes, because a backup votes only for a block whose bundles it has.
 //   - A batch bears its owner's signature, also as a relay. Only the batches that the owner has sent directly take the
 //     owner's room. So a member can fill only its own lane.
-//   - If all honest members have dropped a batch, only its owner can bring that batch back into a lane.
+//   - A batch is due at a replica only once, unless that replica restarts or has since retired thousands of others.
 //   - Lanes do not depend on the view, and are in memory only. After a restart the peers report their batches again.
 //   - Lateness sends no batch. A batch travels again only to a member that lacks it.
 //
@@ -48,7 +50,7 @@ import { batchBytes, leastRate } from '../engine/paths.ts';
 import { blockShareOf, enqueue, partOfShare } from '../engine/send-queue.ts';
 import { decodeControl } from '../epoch/control.ts';
 import type { EpochDocument } from '../epoch/document.ts';
-import { judgeControl } from '../epoch/successor.ts';
+import { judgeAuthority, judgeControl } from '../epoch/successor.ts';
 import { controlIn } from '../verify/epoch-chain.ts';
 import { NAME_BYTES } from '../wire/limits.ts';
 import type { BatchName, BundleBatch, Verified } from '../wire/replica-messages.ts';
@@ -67,6 +69,13 @@ const KEPT_TIMEOUTS = { done: 2, decided: 8, unsettled: 20 } as const;
 const UNSETTLED_MAX = 1024;
 /** [LANE-11] The unconfirmed relays of each lane may fill this many shares. */
 const UNCONFIRMED_SHARES = 2;
+/**
+ * [LANE-11] Each lane remembers this many retired batches. To push them out, a client needs longer than it takes the
+ * honest members to pass a replay around, each within the time for which a report is fresh.
+ */
+const RETIRED_MAX = 8_192;
+/** [LANE-11] A report helps to confirm a relay for this many T. */
+const FRESH_TIMEOUTS = 20;
 /** [LANE-6] A lane that has held up a block has no credit for this many times f times the block's wait, up to 120 T. */
 const NO_CREDIT = { factor: 12, timeoutsMax: 120 } as const;
 
@@ -75,6 +84,8 @@ export interface Spread {
   readonly holders: Set<ReplicaId>;
   readonly passers: Set<ReplicaId>;
   readonly wanters: Set<ReplicaId>;
+  /** [LANE-11] When each holder last reported the batch. Kept only until the batch is in its lane. */
+  readonly reportedAt: Map<ReplicaId, number>;
   /** The time of the last news. */
   at: number;
 }
@@ -113,6 +124,8 @@ interface Lane {
   names: BatchName[];
   /** [LANE-11] The unconfirmed relays of the member's batches, oldest first. They are not in the lane. */
   readonly unconfirmed: Set<BatchName>;
+  /** [LANE-11] The member's batches that were settled, and then dropped undecided, oldest first. */
+  readonly retired: Set<BatchName>;
   /** [LANE-6] The lane has no credit until then. */
   creditAt: number;
   /** [PACE-6] The pace of the lane's batches: of sending them in the own lane, and otherwise of passing them. */
@@ -157,6 +170,7 @@ export class Lanes {
     this.all = Array.from({ length: members }, () => ({
       names: [],
       unconfirmed: new Set(),
+      retired: new Set(),
       creditAt: 0,
       pacedAt: 0,
       wanted: new Set(),
@@ -185,6 +199,10 @@ export const isSettled = (s: PbftState, { passers }: Spread): boolean => passers
 /** True if more than this many T have passed since the time. False for null. */
 export const isOlder = (s: PbftState, at: number | null, timeouts: number): boolean =>
   at !== null && s.now - at > timeouts * s.parameters.viewTimeoutMs;
+
+/** [LANE-11] True if an honest member has lately reported the batch. */
+export const hasFreshReports = (s: PbftState, { reportedAt }: Spread): boolean =>
+  [...reportedAt.values()].filter((at) => !isOlder(s, at, FRESH_TIMEOUTS)).length > s.quorums.f;
 
 /** [LANE-6] Returns the credit K in bytes: a quarter of U relays K bytes of f lanes to f members in T. */
 export const creditOf = (s: PbftState): number => (leastRate(s) * s.parameters.viewTimeoutMs) / 4 / s.quorums.f ** 2;
@@ -253,6 +271,7 @@ export function hold(s: PbftState, fields: BatchFields): HeldBatch {
     holders: new Set(known?.holders),
     passers: new Set(known?.passers),
     wanters: new Set(known?.wanters),
+    reportedAt: new Map(known?.reportedAt),
     at: now,
     bytes: batchBytes(bundles),
     cost: bundles.reduce((sum, bundle) => sum + costOf(bundle), 0),
@@ -280,7 +299,6 @@ export function enterLane(s: PbftState, batch: HeldBatch, confirmedBy: 'owner' |
   batch.confirmedBy = confirmedBy;
   batch.holders.add(owner).add(s.self);
   batch.passers.add(owner);
-  batch.at = s.now;
   batch.toldAt = s.now;
 
   const isLater = (other: HeldBatch) => other.number > number || (other.number === number && other.name > name);
@@ -331,6 +349,8 @@ export function endOrder(s: PbftState, batch: HeldBatch): void {
   if (batch.isLent && batch.wanters.size > 0 && holdsUpChain(s, batch))
     lane.creditAt = Math.max(lane.creditAt, s.now + Math.min(ms, NO_CREDIT.timeoutsMax * s.parameters.viewTimeoutMs));
   batch.orderedAt = null;
+  // A dropped batch gives its credit back. The primary must not drop it before the backups, which got it later.
+  if (batch.isLent) batch.at = s.now;
 }
 
 /**
@@ -401,10 +421,19 @@ export function sweepLanes(s: PbftState): void {
   for (const [name, { at }] of lanes.missing) if (isOlder(s, at, KEPT_TIMEOUTS.unsettled)) forgetMissing(s, name);
   for (const batch of lanes.held.values()) {
     if (isOlder(s, batch.toldAt, 1)) closeRuledOut(s, batch);
-    if (isNeedless(s, batch)) drop(s, batch);
+    if (!isNeedless(s, batch)) continue;
+    if (batch.stuckAt !== null && batch.open.size > 0 && isSettled(s, batch)) retire(s, batch);
+    drop(s, batch);
   }
   unpark(s);
   timeLanes(s);
+}
+
+/** [LANE-11] Remembers that the batch has had its turn. Every honest member sees it settled, and so retires it too. */
+function retire(s: PbftState, { owner, name }: HeldBatch): void {
+  const { retired } = laneOf(s, owner);
+  const [oldest = name] = retired;
+  if (retired.add(name).size > RETIRED_MAX) retired.delete(oldest);
 }
 
 /** Returns the number of undecided bundles before this one in its session. */
@@ -460,7 +489,8 @@ function isNeedless(s: PbftState, batch: HeldBatch): boolean {
     s.paths.awaited.has(flight) ||
     (batch.quorumAt !== null && !batch.passers.has(s.self)) ||
     s.members.some(({ id }) => laneOf(s, id).wanted.has(name) && !batch.relayedAt.has(id));
-  if (isTravelling) batch.at = s.now;
+  // No peer's want may keep an unconfirmed relay, which uses its lane's credit.
+  if (isTravelling && batch.confirmedBy !== null) batch.at = s.now;
   return isOlder(s, batch.at, KEPT_TIMEOUTS[open.size === 0 ? 'decided' : 'unsettled']);
 }
 
@@ -476,22 +506,22 @@ function giveUp(s: PbftState, batch: HeldBatch): void {
 /**
  * [EPO-15] After an own change, drops the batches that this epoch would not have taken as they are:
  * - A batch under a replaced key cannot be relayed, so its owner sends the bundles again.
- * - A change that did not fit the previous epoch has arrived unchecked. Drafts would now verify its signatures, again
- *   and again and at nobody's cost. If other members hold the batch, it returns through the check of a frame.
+ * - A change that did not fit the previous epoch may have arrived unchecked. If it is forged, drafts would verify it
+ *   again and again, and peers would refuse the batch. A valid batch returns as a relay, if other members hold it.
  */
 export function dropOutdatedBatches(s: PbftState, previous: EpochDocument): void {
   const { document } = s.chainState;
-  const beginsToFit = (bundle: SignedBundle) => {
+  const needsCheck = (bundle: SignedBundle) => {
     const transaction = controlIn([bundle]);
     const control = transaction && decodeControl(s.sha256, transaction);
     if (control === null || 'refused' in control) return false;
-    return 'refused' in judgeControl(previous, control, null) && !('refused' in judgeControl(document, control, null));
+    return judgeAuthority(document, control, null) === null && 'refused' in judgeControl(previous, control, null);
   };
 
   for (const batch of s.lanes.held.values()) {
     // An own change keeps the members and their numbers.
     const hasNewKey = !equalBytes(document.members[batch.owner]!.publicKey, previous.members[batch.owner]!.publicKey);
-    if (hasNewKey || batch.bundles.some(beginsToFit)) drop(s, batch);
+    if (hasNewKey || batch.bundles.some(needsCheck)) drop(s, batch);
   }
 }
 

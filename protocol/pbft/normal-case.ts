@@ -99,18 +99,19 @@ export function onCompactBlock(s: PbftState, signed: Verified<CompactBlock>, fro
     if (height > horizonOf(s)) return keepAhead(s, height, signed, from);
     onVote(s, voteOfProposal(signed));
   }
-  const pending = s.view.compactBlocks.get(height) ?? { hash: message.hash, since: s.now, copies: new Map() };
+  const pending = s.view.compactBlocks.get(height) ?? {
+    hash: message.hash,
+    since: s.now,
+    copies: new Map(),
+    wantedFrom: new Set(),
+  };
   if (s.view.proposed.has(height) || pending.copies.has(from)) return;
   if (!isWaiting(s)) s.movedAt = s.now;
   pending.copies.set(from, signed);
   s.view.compactBlocks.set(height, pending);
-
-  // A relayed copy may be altered, so its names count only in place of the primary's. The batches may be unconfirmed
-  // relays at all honest members, and then no report names them (LANE-11).
-  const isSubstitute = !isEarlier && s.now < s.view.lackingUntil && !pending.copies.has(sender);
-  for (const name of from === sender || isSubstitute ? message.batches : []) {
+  for (const name of from === sender ? message.batches : []) {
     if (s.lanes.held.has(name)) continue;
-    spreadOf(s, name, from);
+    spreadOf(s, name, sender);
     // [LANE-4] A batch usually travels beside its proposal.
     want(s, name, s.now + s.parameters.viewTimeoutMs / 8 + busyMs(s) + roundTrips(s).quorumMs / 2);
   }

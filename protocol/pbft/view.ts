@@ -22,6 +22,8 @@ interface PendingCompactBlock {
   readonly since: Millis;
   /** By the peer that has sent it. Null once that copy was tried. */
   readonly copies: Map<ReplicaId, Verified<CompactBlock> | null>;
+  /** [LANE-4] The peers whose relayed copies have had their batches wanted. */
+  readonly wantedFrom: Set<ReplicaId>;
 }
 
 /** A rule may read every field in both modes. To write a field of one mode, the rule must first check the mode. */

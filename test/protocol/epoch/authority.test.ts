@@ -169,15 +169,18 @@ t.test('[REQ-3] a recording with a refused, oversized bundle can be read', async
   t.has(decodeStep(Buffer.concat(encodeStep(step)), context), { inputs: [{ type: 'bundle' }] });
 });
 
-t.test('[EPO-15] an own change drops the batches whose change begins to fit, unchecked as it is', async (t) => {
+t.test('[EPO-15] an own change drops the batches with a change that has arrived unchecked', async (t) => {
   const { genesis, epoch: first } = new EpochWorld();
   const move = controlFor(first, { changes: [{ change: 'change-address', name: 'b', address: null }], by: ['b'] });
   const solo = near({ genesis });
   const ending = solo.block({ bundles: [newSession(solo).bundle([move])] });
   const next = solo.chain[0]!.next!;
-  const names = [first, next].map((named) =>
-    receive(solo, 2, [newSession(solo).bundle([controlFor(named, { changes: lowerPolicy, by: quorum })])]),
-  );
+  // The last change never fits, but a peer checks its signatures from the next epoch on, and would refuse a relay.
+  const names = [
+    controlFor(first, { changes: lowerPolicy, by: quorum }),
+    controlFor(next, { changes: lowerPolicy, by: quorum }),
+    withoutSignatures(controlFor(next, { changes: [{ change: 'remove-member', name: 'nobody' }], by: quorum })),
+  ].map((control) => receive(solo, 2, [newSession(solo).bundle([control])]));
   solo.decide(ending);
 
   const inherited = { chainState: solo.core.successor!, lowest: asHeight(1) };

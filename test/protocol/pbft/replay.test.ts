@@ -138,19 +138,48 @@ t.test("[LANE-8] [LANE-11] a replay does not settle ahead of a due batch on a li
   t.strictSame([namesIn(join(out, solo.wait(100))), solo.core.explain().pace!.owedSince], [[], began]);
 });
 
-t.test(
-  '[LANE-4] [LANE-10] a backup without the compact block wants the batches that a relayed copy names',
-  async (t) => {
-    for (const hasOwnCopy of [false, true]) {
-      const solo = near();
-      const block = solo.block();
-      const [named, own] = [1, 2].map((number) => batchName(0, batch(block.bundles, { number })));
-      if (hasOwnCopy) solo.hear(0, compactBlock(block, [own!]));
-      solo.all(...votes('prepare', block, 0, [1, 2]));
-      solo.wait(T + 100);
+t.test('[LANE-11] a report confirms a relay only while it is fresh', async (t) => {
+  for (const timeouts of [18, 22]) {
+    const solo = near();
+    const [message] = oldBatches(solo, 1) as [BundleBatch];
+    const name = batchName(1, message);
+    solo.all(...solo.reports([2], { passed: [name] }));
 
-      solo.all(relayed(1, 0, compactBlock(block, [named!])));
-      t.equal(reported(solo.wait(T / 2), 'wanted').includes(named!), !hasOwnCopy);
+    // The liar is the second of f+1. Its own reports must not keep the honest one alive.
+    const liarsReport = () => solo.reports([0], { passed: [name] });
+    for (let i = 0; i < timeouts / 2; i++) {
+      solo.all(...liarsReport());
+      solo.wait(2 * T);
     }
-  },
-);
+    const out = join(solo.all(...liarsReport(), relayed(0, 1, message)), solo.wait(100));
+    t.strictSame(namesIn(out), timeouts < 20 ? [name] : [], `after ${timeouts} T`);
+  }
+});
+
+t.test('[LANE-9] [LANE-11] a batch that was settled and stuck never enters its lane again', async (t) => {
+  const solo = near();
+  const stuck = batch([newSession(solo).bundle([text('x')], { sequence: 3 })]);
+  const name = batchName(1, stuck);
+  solo.all(...settled(solo, 1, stuck));
+  solo.wait(8 * T);
+
+  for (const copy of [relayed(0, 1, stuck), heard(1, stuck)]) {
+    const out = join(solo.all(...solo.reports([0, 2], { passed: [name] }), copy), solo.wait(50));
+    t.strictSame([namesIn(out), solo.core.explain().pace!.owedSince], [[], null]);
+  }
+});
+
+t.test('[LANE-4] [LANE-10] the names in a relayed compact block count only if the primary sends none', async (t) => {
+  for (const hasOwnCopy of [false, true]) {
+    const solo = near();
+    const block = solo.block();
+    const [named, own] = [1, 2].map((number) => batchName(0, batch(block.bundles, { number })));
+    solo.all(...votes('prepare', block, 0, [1, 2]));
+    solo.wait(T / 2);
+
+    // A liar's altered copy may overtake the primary's.
+    const early = join(solo.all(relayed(1, 0, compactBlock(block, [named!]))), solo.wait(T / 2));
+    if (hasOwnCopy) solo.hear(0, compactBlock(block, [own!]));
+    t.equal(reported(join(early, solo.wait(T)), 'wanted').includes(named!), !hasOwnCopy);
+  }
+});

@@ -14,7 +14,8 @@ import { accept } from '../../../protocol/pbft/chain.ts';
 import { nameOf } from '../../../protocol/pbft/lanes.ts';
 import type { PbftState } from '../../../protocol/pbft/state.ts';
 import type { BundleBatch, Verified } from '../../../protocol/wire/replica-messages.ts';
-import { between, everywhere, msUntil } from '../../support/core/cluster-world.ts';
+import { batch, CREDIT, sized } from '../../support/core/batches.ts';
+import { begin, between, everywhere, msUntil, started } from '../../support/core/cluster-world.ts';
 import { T } from '../../support/core/solo.ts';
 
 t.setTimeout(0);
@@ -144,3 +145,23 @@ for (const n of [5, 7])
     }
     t.not(world.waitUnderAttack({ everyMs: 0.7 * T, pick: inTurns(stuck(), 2), receivers: world.honest }), null);
   });
+
+t.test('[LANE-6] [LANE-11] a backup that gives its batches only to the primary does not depose it', async (t) => {
+  const { cluster } = begin({ checksMessages: false });
+  const liar = 3;
+  cluster.byzantine.add(liar);
+  cluster.tamper = (from, _, message) => (from === liar && message.kind !== 'status' ? null : message);
+  cluster.run(T);
+
+  // Each batch nearly fills the lane's credit, and is an unconfirmed relay at the backups.
+  for (let round = 0; round < 4; round++) {
+    for (let i = 0; i < 6; i++)
+      cluster.inject(liar, 0, batch([sized(cluster, 0.95 * CREDIT)], { number: 6 * round + i }));
+    cluster.run(12 * T);
+  }
+  t.ok(cluster.chain.size >= 4);
+  t.strictSame(
+    started(cluster).filter(({ at }) => at !== liar),
+    [],
+  );
+});
