@@ -51,14 +51,14 @@ export function decodeEpochsFile(
   if (!equalBytes(bytes.subarray(16, PREFIX_BYTES), genesis.chainId))
     return { refused: 'epochs-file-other-chain', problem: 'of another chain than the genesis document' };
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  for (let at = PREFIX_BYTES, index = 0; at < bytes.length; ) {
+  for (let at = PREFIX_BYTES, epoch = 1; at < bytes.length; epoch++) {
     if (at + 4 > bytes.length) return malformed('it ends in the middle of a record');
     const length = view.getUint32(at);
     at += 4;
     if (length > EPOCH_PROOF_BYTES_MAX || at + length > bytes.length)
       return malformed('it ends in the middle of a record');
     const proof = bytes.subarray(at, at + length);
-    const known = equalBytes(proof, chain.proofs[index++] ?? tag) ? chain.last : chain.add(proof);
+    const known = equalBytes(proof, chain.proofs[epoch - 1] ?? tag) ? chain.documents[epoch]! : chain.add(proof); // it has a proof
     const { beyond } = chain;
     if (beyond !== null)
       return {
@@ -66,7 +66,9 @@ export function decodeEpochsFile(
         problem: `epoch ${beyond.epoch} has rules ${beyond.rules}: install a later version`,
         beyond,
       };
-    if ('refused' in known) return problemOf(proof, known, chain.last.epoch + 1);
+    if ('refused' in known) return problemOf(proof, known, epoch);
+    // Otherwise a source could have one valid proof verified thousands of times.
+    if (known.epoch !== epoch) return malformed(`record ${epoch} proves epoch ${known.epoch}`);
     at += length;
   }
   return chain;
