@@ -7,7 +7,7 @@
 //   - The known HTTP APIs, such as that of the folder's node. They also work if this host cannot reach the members.
 //
 // A change runs at most once (EPO-34), so its copies are harmless. The command reports success only from a verified
-// epoch proof. It gives up early only if f+1 nodes refuse the change, or all nodes whose HTTP API is known.
+// epoch proof. One node's refusal may be a lie, so the command gives up early only if it has a second reason.
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, ClientError } from '../../client/index.ts';
@@ -25,15 +25,18 @@ import {
   type EpochChain,
   type EpochDocument,
   encodeControl,
+  isControlValid,
 } from '../../protocol/verify/verify.ts';
 import { openClient } from '../shared/clients.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import type { Network } from '../shared/network.ts';
+import { note } from '../shared/output.ts';
 import { describeAccess, fetchEpochs, postTransaction } from '../shared/replica-http.ts';
 
 const HTTP_TIMEOUT_MS = 2_000;
 /** The pause before the command asks and posts again. */
 const RETRY_MS = 200;
+const RECONNECT_MS = 2_000;
 
 /**
  * Returns the epoch that the change has begun.
@@ -45,6 +48,7 @@ export async function submitChange(control: Control, network: Network, timeoutMs
   const members = new MemberSubmission(encodeControl(control), network);
   try {
     if (urls.length === 0) await members.connected;
+    else members.keepConnecting();
     const deadline = performance.now() + timeoutMs;
 
     for (;;) {
@@ -53,9 +57,13 @@ export async function submitChange(control: Control, network: Network, timeoutMs
       const began = answers.find((answer) => answer.began !== undefined)?.began ?? provedByMembers;
       if (began !== undefined) return began;
 
-      const refusals = answers.filter(({ kind }) => kind === 'refused');
-      const refusalsNeeded = Math.min(urls.length, quorumsOf(network.epochs.last).oneHonest);
-      if (refusals[0] !== undefined && refusals.length >= refusalsNeeded) throw notDecided(refusals[0].message);
+      const refusals = answers.filter(({ kind }) => kind === 'refused' || kind === 'invalid');
+      const isRefusalConfirmed =
+        refusals.some(({ kind }) => kind === 'invalid') ||
+        refusals.length >= quorumsOf(network.epochs.last).oneHonest ||
+        members.hasRefused ||
+        (members.isUnreachable && refusals.length === urls.length);
+      if (refusals[0] !== undefined && isRefusalConfirmed) throw notDecided(refusals[0].message);
 
       const isLockedOut = members.isUnreachable && answers.every(({ kind }) => kind === 'denied');
       if (isLockedOut) throw usageError(answers[0]!.message, 'A change needs the role submit at one member.'); // a URL is known
@@ -76,18 +84,31 @@ class MemberSubmission {
   /** Words for the operator, if the time runs out. */
   status = 'no replica answers';
   isUnreachable = false;
+  /** True if the SDK has found the change invalid, at the members' certified height. */
+  hasRefused = false;
+  readonly #transaction: Bytes;
+  readonly #network: Network;
   readonly #closing = new AbortController();
   #client: Client | null = null;
 
   constructor(transaction: Bytes, network: Network) {
+    this.#transaction = transaction;
+    this.#network = network;
+    this.connected = this.#connect();
+  }
+
+  /** If the first connection fails, says so, and tries again until `close`. */
+  keepConnecting(): void {
     const { signal } = this.#closing;
-    this.connected = openClient({ network, key: SecretKey.generate(), signal }).then((client) => {
-      this.#client = client;
-      this.#submit(client, transaction);
-    });
-    this.connected.catch(() => {
+    const retry = async () => {
+      if (signal.aborted) return;
+      if (!this.isUnreachable) note('too few members answer at their own ports, so only the HTTP APIs get the change');
       this.isUnreachable = true;
-    });
+      await sleep(RECONNECT_MS, undefined, { signal })
+        .then(() => this.#connect())
+        .catch(retry);
+    };
+    this.connected.catch(retry);
   }
 
   /** The epochs that the members have proved. Undefined before the connection. */
@@ -99,19 +120,31 @@ class MemberSubmission {
     this.#closing.abort();
   }
 
-  #submit(client: Client, transaction: Bytes): void {
+  async #connect(): Promise<void> {
+    const { signal } = this.#closing;
+    this.#client = await openClient({ network: this.#network, key: SecretKey.generate(), signal });
+    this.isUnreachable = false;
+    this.#submit(this.#client);
+  }
+
+  #submit(client: Client): void {
     this.status = 'not decided yet';
-    client.submit(transaction).catch((error: Error) => {
+    client.submit(this.#transaction).catch((error: Error) => {
+      const code = error instanceof ClientError ? error.code : null;
       this.status = error.message;
+      this.hasRefused = code === 'control-refused';
       // The bundle is valid for only a few blocks, and the change may be valid for more.
-      if (error instanceof ClientError && error.code === 'expired') this.#submit(client, transaction);
+      if (code === 'expired') this.#submit(client);
     });
   }
 }
 
 interface HttpAnswer {
-  /** `refused`: the node says that the change cannot end its epoch. `denied`: this host may not submit there. */
-  readonly kind: 'decided' | 'open' | 'refused' | 'denied' | 'silent';
+  /**
+   * `refused`: the node says that the change cannot end its epoch. `invalid`: this host has checked that too.
+   * `denied`: this host may not submit there.
+   */
+  readonly kind: 'decided' | 'open' | 'refused' | 'invalid' | 'denied' | 'silent';
   readonly message: string;
   readonly began?: EpochDocument;
 }
@@ -122,7 +155,8 @@ async function postChange(url: string, control: Control, { genesis }: Network): 
   const began = before === null ? undefined : outcomeOf(before, control);
   if (began !== undefined) return { kind: 'decided', message: '', began };
 
-  const answer = await postTransaction(url, encodeControl(control), HTTP_TIMEOUT_MS);
+  const transaction = encodeControl(control);
+  const answer = await postTransaction(url, transaction, HTTP_TIMEOUT_MS);
   if (answer === null) return { kind: 'silent', message: '' };
   if (answer.code === null) return { kind: 'open', message: 'accepted, but not decided yet' };
   const denial = describeAccess.get(answer.code);
@@ -132,10 +166,12 @@ async function postChange(url: string, control: Control, { genesis }: Network): 
   if (answer.code !== 'control-refused') return { kind: 'open', message };
 
   // A refusal counts only if the node was in one epoch both before and after the request.
-  const epoch = before?.last.epoch ?? -1;
   const after = await fetchEpochs(url, genesis, HTTP_TIMEOUT_MS);
-  const isFinal = epoch >= control.body.epoch && after?.last.epoch === epoch;
-  return { kind: isFinal ? 'refused' : 'open', message };
+  const isSameEpoch = after !== null && after.last.epoch === before?.last.epoch;
+  if (!isSameEpoch || after.last.epoch < control.body.epoch) return { kind: 'open', message };
+
+  const isValid = isControlValid({ transactions: [transaction] }, native, after.last);
+  return { kind: isValid ? 'refused' : 'invalid', message };
 }
 
 /**

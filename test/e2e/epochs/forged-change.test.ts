@@ -1,12 +1,15 @@
 // A faulty member's forged change on real processes, and the way of a signed change to all members.
 // Suite: long, 30 s.
 
+import { readFileSync } from 'node:fs';
+import { createServer } from 'node:http';
 import { join } from 'node:path';
 import t from 'tap';
 import { modulePath } from '../../../daemon/own-files.ts';
 import { eventually } from '../../support/eventually.ts';
-import { EpochNet } from '../../support/hosts/epoch-net.ts';
+import { EpochNet, freePort, GENESIS } from '../../support/hosts/epoch-net.ts';
 import { Program } from '../../support/program.ts';
+import { step } from '../../support/step.ts';
 import { testdir } from '../../support/testdir.ts';
 
 t.setTimeout(0);
@@ -59,4 +62,17 @@ t.test('`change submit` in the folder of one node gives the change to every memb
 
   net.start('node-0');
   t.match(await submitting, { code: 0, stdout: /^epoch 1 began/ });
+
+  step(t, 'the only known HTTP API falsely refuses the next change');
+  await net.inEpoch(1, names);
+  const second = await net.change('node-1', operators, ['change', 'param', 'set', 'window=2']);
+  const liar = createServer(({ method }, response) => {
+    if (method === 'GET') return void response.end(readFileSync(join(net.dir, 'net.epochs')));
+    response.writeHead(422).end(JSON.stringify({ error: { code: 'control-refused', message: 'a lie' } }));
+  });
+  const port = await freePort();
+  t.teardown(() => void liar.close());
+  liar.listen(port, '127.0.0.1');
+  const where = [...GENESIS, '--replica', `http://127.0.0.1:${port}`, '--timeout', '300s'];
+  t.match(await net.synod('change', 'submit', second, ...where), { code: 0, stdout: /^epoch 2 began/ });
 });
