@@ -25,6 +25,7 @@ import {
   checkPorts,
   checkSpace,
   checkSync,
+  isPortTaken,
   measureSync,
 } from './doctor/host.ts';
 import { askMembers, checkClock, checkPeers, checkService, checkVersions } from './doctor/peers.ts';
@@ -87,8 +88,8 @@ async function doctor(node: string | undefined, { timeout, key, json }: Options)
   if (tried) checks.push({ check: 'worst-block', result: tried.remedy === null ? 'ok' : 'warn', ...tried });
 
   // This check comes last, because it may give up root's rights.
-  const checkEpoch = () =>
-    isRunning ? checkRunningEpoch(config, genesis, timeout) : checkStoredEpoch(config, genesis);
+  const mayRun = isRunning || (await isPortTaken(config));
+  const checkEpoch = () => (mayRun ? checkRunningEpoch(config, genesis, timeout) : checkStoredEpoch(config, genesis));
   checks.push(await attempt('epoch', checkEpoch));
   return print({ member, running: isRunning, checks }, json);
 }

@@ -74,8 +74,7 @@ export async function addEpochsFromLog(chain: EpochChain, log: LogStore, own: Ep
   }
 
   await checkHistory(log, chain);
-  const proved = chain.at(own.epoch);
-  if (proved !== undefined && !equalBytes(proved.hash, own.hash)) throw forkedHistory(own.epoch - 1, own.start.height);
+  if (chain.rulesOutEpoch(own)) throw forkedHistory(own.epoch - 1, own.start.height);
 }
 
 /** [EPO-30] Throws if the log and a known epoch proof disagree about the last block of an epoch. */

@@ -94,6 +94,7 @@ export class EpochScout {
     const { isLonely, own, epochs, head, behind, forked, logger } = this.#parts;
     const { height, hash } = head();
     if (epochs.rulesOut({ epoch: own.epoch, height, hash })) return forked(height);
+    if (epochs.rulesOutEpoch(own)) return forked(own.start.height);
     if (epochs.beyond !== null) return this.#parts.outgrown(epochs.beyond);
     if (!isLonely()) {
       this.#pauseMs = pauseMsMin;

@@ -185,6 +185,12 @@ export class EpochChain {
     return height > end.height || !equalBytes(hash, end.hash);
   }
 
+  /** [EPO-38] True if another epoch of this number is proved. */
+  rulesOutEpoch({ epoch, hash }: EpochDocument): boolean {
+    const proved = this.#documents[epoch];
+    return proved !== undefined && !equalBytes(proved.hash, hash);
+  }
+
   /**
    * [EPO-11] Verifies an epoch proof and returns the proved epoch. A proof of a known epoch is still checked, but
    * changes nothing.

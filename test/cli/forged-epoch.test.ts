@@ -2,9 +2,10 @@
 // Suite: long, 20 s.
 
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:net';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { encodeEpochsFile } from '../../client/proofs/epochs-file.ts';
+import { decodeEpochsFile, encodeEpochsFile } from '../../client/proofs/epochs-file.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { addEpoch, addEpochsFromLog, readEpochs } from '../../daemon/node/epoch-files.ts';
@@ -13,9 +14,10 @@ import { type Change, decodeEpochProof, EpochChain } from '../../protocol/verify
 import { openLogStore } from '../../storage/log-store.ts';
 import { openStore } from '../../storage/open.ts';
 import { acceptsAll, controlFor, EpochWorld, sha256, withoutSignatures } from '../support/core/epoch-world.ts';
+import { eventually } from '../support/eventually.ts';
 import { freePort } from '../support/hosts/epoch-net.ts';
 import { MemoryDisk } from '../support/memory-disk.ts';
-import { synod } from '../support/program.ts';
+import { Program, synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
 import { must } from '../support/wire/fixtures.ts';
 
@@ -44,7 +46,8 @@ async function folderOf(t: Test, world: EpochWorld, proofs: readonly Bytes[], { 
   writeFileSync(join(dir, 'genesis.json'), world.document);
   await synod(['keys', 'generate', 'replica.key', '--unencrypted', '--sign-state', 'genesis.json'], { cwd: dir });
   const listen = { host: '127.0.0.1', port: await freePort() };
-  const config = { genesis: 'genesis.json', member: 'a', key: 'replica.key', dataDir: 'data', listen, peers: {} };
+  const http = { host: '127.0.0.1', port: await freePort() };
+  const config = { genesis: 'genesis.json', member: 'a', key: 'replica.key', dataDir: 'data', listen, http, peers: {} };
   writeFileSync(join(dir, 'config.json'), JSON.stringify(config));
 
   mkdirSync(join(dir, 'data'), { mode: 0o700 });
@@ -59,11 +62,11 @@ async function folderOf(t: Test, world: EpochWorld, proofs: readonly Bytes[], { 
   await log.close();
   await kv.close();
 
-  const doctor = async () => {
-    const { stdout } = await synod(['doctor', '--json', '--timeout', '100ms'], { cwd: dir });
+  const doctor = async (timeout = '100ms') => {
+    const { stdout } = await synod(['doctor', '--json', '--timeout', timeout], { cwd: dir });
     return JSON.parse(stdout).checks.find(({ check }: { check: string }) => check === 'epoch');
   };
-  return { epochsFile, doctor, run: (...args: string[]) => synod(args, { cwd: dir }) };
+  return { dir, listen, http, epochsFile, doctor, run: (...args: string[]) => synod(args, { cwd: dir }) };
 }
 
 for (const [what, proofs] of [
@@ -92,6 +95,34 @@ t.test('[EPO-38] the doctor completes the proofs from the log, and fails if none
   const forged = history({ isForged: true });
   const pruned = await folderOf(t, forged, forged.links.slice(0, 1), { isPruned: true });
   t.match(await pruned.doctor(), { result: 'fail', found: /^epoch 2 is not proved.*end at epoch 1$/ });
+});
+
+t.test('[EPO-38] the doctor compares a running node with the proved epoch, and leaves its log alone', async (t) => {
+  const valid = history({ isForged: false });
+  const world = history({ isForged: true });
+  world.decide(world.bundle(controlFor(world.epoch, { changes: windowOf(2), by })));
+  valid.end({ changes: windowOf(2), by });
+  const { dir, listen, http, epochsFile, doctor } = await folderOf(t, world, world.links.slice(0, 1), {
+    isPruned: true,
+  });
+
+  const node = new Program(['start', '--observe'], { cwd: dir });
+  t.teardown(() => node.end());
+  await eventually('the node answers', () => fetch(`http://${http.host}:${http.port}/v1/status`).catch(() => null));
+  t.match(await doctor('60s'), { result: 'fail', found: /^epoch 3 is not proved/ });
+  writeFileSync(epochsFile, encodeEpochsFile(valid.genesis.chainId, valid.links));
+  t.match(await doctor('60s'), { result: 'fail', found: /history-fork/ }, 'the proofs of another epoch 3');
+  await node.end();
+
+  const silent = createServer((socket) => socket.destroy()).listen(listen);
+  t.teardown(() => void silent.close());
+  t.match(await doctor(), { result: 'warn', remedy: /^stop the node/ }, 'a node that does not answer');
+});
+
+t.test('[EPO-11] a file that repeats a proof is malformed', async (t) => {
+  const { genesis, links } = history({ isForged: false });
+  const repeated = encodeEpochsFile(genesis.chainId, [links[0]!, links[0]!]);
+  t.has(decodeEpochsFile(repeated, genesis), { refused: 'epochs-file-malformed' });
 });
 
 t.test('[EPO-38] no flipped bit makes a valid proof look forged', async (t) => {

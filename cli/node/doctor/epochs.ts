@@ -2,25 +2,31 @@
 //
 // A valid file of epoch proofs is not enough, because the file may end before the node's epoch. For example, a restart
 // of release 0.4.0 cuts a forged proof off. So the check compares the node's own proofs with the node's epoch:
-//   - A running node states its epoch. The check can then only tell whether the proofs reach that epoch.
+//   - A running node states its epoch. The check can then only tell whether the proofs lead to that epoch.
 //   - The log of a stopped node gives its epoch, and usually holds the missing proofs. The check verifies those proofs
 //     as a start would, and so can tell a forged epoch from a lost proof. It writes no proof.
 
 import { existsSync } from 'node:fs';
+import { z } from 'zod';
+import { toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import type { NodeConfig } from '../../../daemon/config.ts';
 import { addEpochsFromLog, readEpochs } from '../../../daemon/node/epoch-files.ts';
-import { HistoryError } from '../../../daemon/node/history-error.ts';
+import { forkedHistory, HistoryError } from '../../../daemon/node/history-error.ts';
+import { asEpoch } from '../../../protocol/base/types.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
 import { epochOf } from '../../../protocol/engine/begin-epoch.ts';
+import type { EpochChain, EpochDocument } from '../../../protocol/verify/verify.ts';
 import { loadEpochs, ownEpochsFile } from '../../shared/epochs-file.ts';
 import { httpOf } from '../../shared/network.ts';
 import { withOwnLog } from '../../shared/own-keys.ts';
 import { becomeUserOf } from '../../shared/owner.ts';
-import { fetchEpochs, fetchStatus, longestOf } from '../../shared/replica-http.ts';
+import { fetchEpochs, fetchJson, fetchStatus, longestOf, type NodeStatus } from '../../shared/replica-http.ts';
 import { type DoctorFinding, fail, ok, warn } from './finding.ts';
 
 const STOP_AND_ASK_AGAIN = 'stop the node, and run `synod doctor` again, which then reads its log';
+
+const headerSchema = z.object({ header: z.object({ memberSetHash: z.string() }) });
 
 /** Returns a failure if the node's file of epoch proofs holds a forged epoch. Otherwise null. */
 export function findForgedProof({ epochsFile }: NodeConfig, genesis: Genesis): Promise<DoctorFinding | null> {
@@ -36,7 +42,22 @@ export async function checkRunningEpoch(config: NodeConfig, genesis: Genesis, ti
   // The node serves a new proof before it has written that proof to the file.
   const served = await fetchEpochs(http, genesis, timeoutMs);
   const proved = longestOf(loadEpochs(genesis, ownEpochsFile(config)), [served]);
-  return compareEpochs(status.epoch, proved.last.epoch, STOP_AND_ASK_AGAIN);
+  const document = proved.at(asEpoch(status.epoch));
+  if (document === undefined) return notProved(status.epoch, proved, STOP_AND_ASK_AGAIN);
+
+  // The node may have got these proofs from others, for another epoch of the same number.
+  const isSame = await isHeadIn(document, status, http, timeoutMs);
+  if (isSame === null) return warn('the node does not show its last block', STOP_AND_ASK_AGAIN);
+  return isSame ? isProved(status.epoch) : failureOf(forkedHistory(status.epoch - 1, document.start.height));
+}
+
+/** True if the node's last block begins this epoch, or names it. Null if the node does not serve that block. */
+async function isHeadIn({ epoch, start, hash }: EpochDocument, head: NodeStatus, http: string, timeoutMs: number) {
+  if (epoch === 0) return true;
+  if (head.height <= start.height) return head.hash === toHex(start.hash);
+
+  const block = headerSchema.safeParse(await fetchJson(`${http}/v1/blocks/${head.height}`, timeoutMs));
+  return block.success ? block.data.header.memberSetHash === toHex(hash) : null;
 }
 
 /** [EPO-38] Verifies the epoch of a stopped node's log. If this process is root, it becomes the node's user. */
@@ -49,14 +70,14 @@ export async function checkStoredEpoch(config: NodeConfig, genesis: Genesis): Pr
   return withOwnLog({ config: { ...config, retainBlocks: 'all' }, genesis }, null, async ({ log, recovered }) => {
     const own = epochOf(native.sha256, genesis, recovered);
     await addEpochsFromLog(proved, log, own);
-    return compareEpochs(own.epoch, proved.last.epoch, remedy);
+    return own.epoch <= proved.last.epoch ? isProved(own.epoch) : notProved(own.epoch, proved, remedy);
   }).catch(failureOf);
 }
 
-function compareEpochs(own: number, proved: number, remedy: string): DoctorFinding {
-  if (own <= proved) return ok(`epoch ${own} is proved from the genesis document`);
-  return fail(`epoch ${own} is not proved from the genesis document: the proofs end at epoch ${proved}`, remedy);
-}
+const isProved = (epoch: number): DoctorFinding => ok(`epoch ${epoch} is proved from the genesis document`);
+
+const notProved = (epoch: number, { last }: EpochChain, remedy: string): DoctorFinding =>
+  fail(`epoch ${epoch} is not proved from the genesis document: the proofs end at epoch ${last.epoch}`, remedy);
 
 function failureOf(error: unknown): DoctorFinding {
   if (error instanceof HistoryError) return fail(`${error.message} [${error.code}]`, error.remedy);

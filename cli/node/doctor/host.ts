@@ -111,6 +111,10 @@ export async function checkPorts({ listen, http }: NodeConfig, isRunning: boolea
   return ok(`${isRunning ? 'the replica runs' : 'free'}: ${all}`);
 }
 
+/** True if some process listens on the node's port. It may be the node itself, which does not answer. */
+export const isPortTaken = async ({ listen }: NodeConfig): Promise<boolean> =>
+  (await listenProblem(listen)) === 'EADDRINUSE';
+
 /** Fails if the replica listens only on IPv4, and the others dial it on IPv6. Otherwise returns null. */
 export async function checkFamily({ listen }: NodeConfig, address: string | undefined): Promise<DoctorFinding | null> {
   if (listen.host !== '0.0.0.0' || address === undefined || !address.startsWith('ws:')) return null;
