@@ -1,41 +1,26 @@
 // Real nodes whose clocks are wrong by an hour: first all of them, and then one member and an observer.
-// A preload shifts `Date.now` in each process by the offset in a file. No assertion depends on timing.
+// No assertion depends on timing.
 // Suite: long, 30 s.
 
-import { readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { pathToFileURL } from 'node:url';
 import t from 'tap';
 import { freePortRange } from '../../cli/shared/ports.ts';
 import { LedgerClient, UserKey } from '../../client/index.ts';
 import { eventually } from '../support/eventually.ts';
 import { EpochNet } from '../support/hosts/epoch-net.ts';
+import { ShiftedClock } from '../support/hosts/shifted-clock.ts';
 import { Program } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
 
 t.setTimeout(0);
 
-const PRELOAD = `
-import { readFileSync } from 'node:fs';
-const real = Date.now;
-let [aheadMs, readAt] = [0, Number.NEGATIVE_INFINITY];
-Date.now = () => {
-  if (performance.now() - readAt > 100) [aheadMs, readAt] = [Number(readFileSync(process.env.AHEAD_FILE, 'utf8')), performance.now()];
-  return real() + aheadMs;
-};
-`;
-
 t.test('[BLK-4] clocks that were an hour ahead are corrected, then a rolling restart', async (t) => {
-  const dir = testdir(t, { 'ahead.mjs': PRELOAD });
+  const dir = testdir(t);
   const net = new EpochNet(t, dir);
   const names = ['node-0', 'node-1', 'node-2', 'node-3'];
-  const file = join(dir, 'ahead');
-  const setClocks = (aheadMs: number) => {
-    // Never half written.
-    writeFileSync(`${file}.new`, String(aheadMs));
-    renameSync(`${file}.new`, file);
-  };
-  const env = { NODE_OPTIONS: `--import ${pathToFileURL(join(dir, 'ahead.mjs'))}`, AHEAD_FILE: file };
+  const clocks = new ShiftedClock(dir);
+  const { env } = clocks;
   const start = (name: string) =>
     net.nodes.set(name, new Program(['start', join('net', name, 'config.json')], { cwd: dir, env }));
   const allReady = () =>
@@ -45,13 +30,13 @@ t.test('[BLK-4] clocks that were an hour ahead are corrected, then a rolling res
     });
   const order = (what: string) => net.ok('submit', '--network', 'net', what);
 
-  setClocks(3_600_000);
+  clocks.setAhead(3_600_000);
   const port = await freePortRange('127.0.0.1', 8);
   await net.ok('init', 'net', '--unencrypted', '--base-port', String(port), '--param', 'viewTimeoutMs=5000');
   for (const name of names) start(name);
   await allReady();
   await order('an hour ahead');
-  setClocks(0);
+  clocks.setAhead(0);
   await order('put right');
   for (const name of names) {
     await net.stop(name);
@@ -83,7 +68,7 @@ export default class extends Ledger {
 }`;
 
 t.test('[BLK-9] [BLK-11] a wrong clock at a member or an observer fails no user, and makes no block', async (t) => {
-  const dir = testdir(t, { 'ahead.mjs': PRELOAD, 'alarms.mjs': ALARMS, fast: '3600000', slow: '-3600000' });
+  const dir = testdir(t, { 'alarms.mjs': ALARMS });
   const net = new EpochNet(t, dir);
   const names = ['node-0', 'node-1', 'node-2', 'node-3'];
   const app = ['--app', 'alarms.mjs'];
@@ -95,9 +80,11 @@ t.test('[BLK-9] [BLK-11] a wrong clock at a member or an observer fails no user,
   const wrong = { 'node-0': app, watcher: ['--observe', ...app] };
   const heightOf = async () => (await eventually('a status', () => net.status('node-1'))).height;
 
-  for (const clock of ['slow', 'fast']) {
+  const wrongClock = new ShiftedClock(dir);
+  const { env } = wrongClock;
+  for (const [clock, aheadMs] of Object.entries({ slow: -3_600_000, fast: 3_600_000 })) {
     await net.kill(Object.keys(wrong));
-    const env = { NODE_OPTIONS: `--import ${pathToFileURL(join(dir, 'ahead.mjs'))}`, AHEAD_FILE: join(dir, clock) };
+    wrongClock.setAhead(aheadMs);
     for (const [name, more] of Object.entries(wrong))
       net.nodes.set(name, new Program(['start', join('net', name, 'config.json'), ...more], { cwd: dir, env }));
     await net.inEpoch(0, names);

@@ -4,7 +4,7 @@
 
 import { execFile } from 'node:child_process';
 import { randomBytes, randomInt } from 'node:crypto';
-import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import t from 'tap';
@@ -18,9 +18,9 @@ import {
   UserKey,
   verifyValueProof,
 } from '../../../client/index.ts';
-import { projectPath } from '../../../daemon/own-files.ts';
 import { eventually } from '../../support/eventually.ts';
 import { EpochNet } from '../../support/hosts/epoch-net.ts';
+import { saveGuideFiles } from '../../support/ledgers/guide-files.ts';
 import { shortFolder } from '../../support/ledgers/programs.ts';
 
 t.setTimeout(0);
@@ -44,11 +44,7 @@ t.test('the ledger of the guide', async (t) => {
   const cwd = shortFolder(t, () => net.kill());
   const net: EpochNet = new EpochNet(t, cwd);
   const node = (...words: string[]) => promisify(execFile)(process.execPath, words, { cwd });
-  const guide = readFileSync(projectPath('docs/learn/ledger.md'), 'utf8');
-  for (const [, name, code] of guide.matchAll(/```js\n\/\/ (\S+)\n(.*?)```/gs)) writeFileSync(join(cwd, name!), code!);
-  writeFileSync(join(cwd, 'package.json'), '{"type":"module"}');
-  mkdirSync(join(cwd, 'node_modules'));
-  symlinkSync(projectPath('.'), join(cwd, 'node_modules/synod'));
+  saveGuideFiles(cwd);
   writeFileSync(join(cwd, 'watched.js'), WATCHED);
   const notes = () =>
     readFileSync(join(cwd, 'hashes'), 'utf8')
