@@ -8,7 +8,7 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { Command } from 'commander';
 import { type Fate, LedgerClient, type Signer, UserKey } from '../../client/index.ts';
 import { envelopeIn } from '../../client/ledger/user-transaction.ts';
-import { describeOutcome } from '../../client/proofs/words.ts';
+import { describeOutcome, describeUnusedId } from '../../client/proofs/words.ts';
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { InexactJson, parsePortable } from '../../crypto/exact-json.ts';
 import { visibleJson } from '../../crypto/exact-text.ts';
@@ -172,7 +172,7 @@ async function report(fate: Fate, options: Options): Promise<void> {
 }
 
 function describeFate(fate: Fate): string {
-  if (fate.status === 'never') return 'never applied: it has expired';
+  if (fate.status === 'never') return `never applied: it has expired; ${describeUnusedId(fate.unusedSince)}`;
   if (fate.status === 'conflict') return `conflict: another body has used this id, in block ${fate.first.height}`;
   if (fate.status === 'unknown') return `unknown; it expires at ${new Date(fate.until).toISOString()}`;
   if (fate.status === 'pruned') return 'pruned: ask a node that keeps more history';

@@ -17,10 +17,13 @@
 //   a bucket with that use, or incomplete since the start     pruned
 //   another bucket, in a block after the expiry               never
 //   another bucket, in an earlier block                       unknown
-// No later state contradicts a proved fate, so the proofs need not be fresh. A liar can choose only among the true
-// fate, `unknown` and `pruned`. It cannot pass off last month's use of the same id, which settles nothing today.
+// Each proof stays true, so it need not be fresh. A liar cannot pass off last month's use of the same id, which settles
+// nothing today.
 //
-// `never` is about one transaction. Another one with the same id may still be applied, so the user repeats that id.
+// But the status can change. `never` is about one transaction, and the other proved fates are about the use of its id.
+// A repeat has no effect of its own. So it has the fate of the first use while the id is kept, and `never` afterwards.
+// `never` therefore does not mean that an order is unpaid. It comes with the time since which the id was unused.
+//
 // `conflict` is a status of its own, so that nobody can pay 1, sign 1,000 under the same id, and show `applied`.
 //
 // Example: order-7 is paid on Monday at 12:00, and kept until Tuesday at 13:00. On Tuesday at 11:59 a worker sends it
@@ -29,7 +32,7 @@
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { ClientError } from '../errors.ts';
-import { findUse, type IdBucket, idName, settles } from './id-bucket.ts';
+import { findUse, type IdBucket, idName, settles, unusedSince } from './id-bucket.ts';
 import type { ProvedAt, ProvenOutcome } from './proven-outcome.ts';
 import { bodyHashOf, readSigned, type Signed, type TransactionReader } from './user-transaction.ts';
 
@@ -59,9 +62,17 @@ export interface ConflictFate extends Proved {
   readonly provedAt: ProvedAt;
 }
 
-/** The transaction has expired without an effect. Another one may still use its id, so send again with the same id. */
+/**
+ * These bytes have expired without an effect. Other bytes with the same id may have been applied before `unusedSince`,
+ * or may still be applied.
+ */
 export interface NeverFate extends Proved {
   readonly status: 'never';
+  /**
+   * No transaction has used the id from this block time up to the state `provedAt`, in milliseconds since 1970.
+   * The proof says nothing about earlier times. With 0, it covers the whole chain.
+   */
+  readonly unusedSince: number;
   readonly provedAt: ProvedAt;
 }
 
@@ -112,10 +123,11 @@ export function fateOf(
   const own = { transaction, bytes, id };
   const proved = (status: string) => ({ ...own, provedAt, proof: prove({ status, bytes: toHex(bytes) }) });
   if ('records' in found) {
-    const use = findUse(found, idName(sent));
+    const name = idName(sent);
+    const use = findUse(found, name);
     if (found.since > sent.start || (use && settles(use, expires))) return { status: 'pruned', ...own };
     return provedAt.time > expires
-      ? { status: 'never', ...proved('never') }
+      ? { status: 'never', ...proved('never'), unusedSince: unusedSince(found, name) }
       : { status: 'unknown', ...own, until: expires };
   }
   if (found.signer !== sent.signer || found.id !== id || !settles(found, expires))

@@ -51,6 +51,12 @@ export function findUse({ records }: IdBucket, name: string): IdUse | undefined 
   return record === undefined ? undefined : useIn(record);
 }
 
+/** [FATE-10] Returns the block time from which the bucket proves that no transaction has used the id of this name. */
+export function unusedSince(bucket: IdBucket, name: string): number {
+  const use = findUse(bucket, name);
+  return use === undefined ? bucket.since : Math.max(bucket.since, use.time + 1);
+}
+
 /** [FATE-4] True if this use of an id gives the fate of every transaction with that id and this expiry. */
 export const settles = ({ time, keptUntil = 0 }: { time: number; keptUntil?: number | undefined }, expires: number) =>
   time <= expires && expires <= keptUntil;

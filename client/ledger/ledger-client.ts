@@ -279,7 +279,7 @@ export class LedgerClient<L = unknown> {
   #awaitFate(sent: ReadTransaction, submit?: FateSource['submit']): Promise<Fate> {
     const ask: FateSource['ask'] = (node, height, ms) => {
       const signal = AbortSignal.timeout(ms);
-      // A proved fate never changes. Only `unknown` can be out of date, and a submission then asks again.
+      // An old proof of a fate is still true. Only `unknown` can be out of date, and a submission then asks again.
       const read = { height, consistency: submit ? 'stale' : 'linearizable' } as const;
       return this.#fateQuestions(async () => {
         if (signal.aborted) throw new NodeUnavailable('no answer in time', 'node-unreachable');

@@ -21,7 +21,7 @@ import { verifyValueProof } from '../ledger/proven-value.ts';
 import { bytesOf } from '../ledger/state-statement.ts';
 import { bodyIn, envelopeIn } from '../ledger/user-transaction.ts';
 import { notProved } from './not-proved.ts';
-import { describeOutcome } from './words.ts';
+import { describeOutcome, describeUnusedId } from './words.ts';
 
 interface Answer {
   readonly file: CertifiedAnswer;
@@ -82,13 +82,14 @@ function fateFacts({ text, document, known }: Answer) {
   const proven = verifyFateProof(text, document, undefined, known);
   const { bytes, proof, ...fate } = proven;
   const envelope = envelopeIn(bytes)!;
-  const { epoch, trust } = fate.provedAt;
+  const { height, epoch, trust } = fate.provedAt;
   // As text, because parsing could round a number.
   const body = decodeUtf8(bodyIn(bytes));
   return {
     lines: [
       `the transaction with SHA-256 ${fate.transaction} ${verdictOf(proven)},`,
       `with the body ${visibleJson(body)} and the id ${visibleJson(fate.id)} of the signer ${envelope.signer},`,
+      ...(proven.status === 'never' ? [`as of block ${height}, ${describeUnusedId(proven.unusedSince)},`] : []),
     ],
     fields: { kind: 'fate' as const, ...fate, ...envelope, body, epoch, trust },
   };

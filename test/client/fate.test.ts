@@ -64,6 +64,23 @@ t.test('[FATE-1] [FATE-2] the edges of a lifetime, and of the time in which a re
   t.throws(() => outcomesAt(paidAt, heldBack), /never goes back/);
 });
 
+t.test('[FATE-10] a repeat is `applied`, and later `never` for the time after the payment', async (t) => {
+  const chain = new TestChain(new Plain());
+  const paidAt = chain.time;
+  const expired = alice.sign(chain.chainId, {}, { id: 'a', expires: paidAt - 1 });
+  t.has(chain.submit(expired), { status: 'never', unusedSince: 0 });
+
+  chain.as(alice).send({}, { id: 'a' });
+  t.has(chain.fate(expired), { status: 'never', unusedSince: paidAt + 1 }, 'by the record of the id');
+  chain.time += 60_000;
+  const repeat = chain.as(alice).send({}, { id: 'a' });
+  t.has(repeat, { status: 'applied' });
+
+  chain.time += 2 * DAY_MS;
+  chain.block();
+  t.has(chain.fate(repeat.bytes), { status: 'never', unusedSince: paidAt + 1 }, "by the bucket's `since`");
+});
+
 t.test('[FATE-2] ids leave in bounded steps, unless they were promised for ever', async (t) => {
   const ledger = new Lenient();
   const chain = new TestChain(ledger);
@@ -118,7 +135,7 @@ t.test('[FATE-1] [FATE-8] two encodings count once, and an own `read` needs a wh
 });
 
 t.test(
-  '[FATE-2] [FATE-4] a simulation: a liar holds repeats back, orders old bytes, and shows old answers',
+  '[FATE-2] [FATE-4] [FATE-10] a simulation: a liar holds repeats back, orders old bytes, and shows old answers',
   async (t) => {
     const seed = process.env.SYNOD_SEED ?? '1';
     t.comment(`SYNOD_SEED=${seed}`);
@@ -130,7 +147,7 @@ t.test(
     let height = 0;
     ledger.open({ chainId, name: 'test', directory: testdir(t), node: { lowest: () => height - 20 } as never });
     const signed: ReadTransaction[] = [];
-    const paid: { sent: ReadTransaction; time: number }[] = [];
+    const paid: { sent: ReadTransaction; time: number; height: number }[] = [];
     const answers: { id: string; state: CertifiedState }[] = [];
     // All times lie within a millisecond of a half hour, so that they meet at the edges.
     for (let time = DAY_MS; height < 150; time += pick([0, 0, 1, HOUR_MS / 2 - (time % (HOUR_MS / 2))])) {
@@ -153,7 +170,7 @@ t.test(
           paid.every((each) => each.sent.id !== sent.id || sent.start > each.time + SAFE_MS),
           `${sent.id} is paid twice`,
         );
-        paid.push({ sent, time });
+        paid.push({ sent, time, height });
       }
       for (const sent of ordered.slice(0, 4)) {
         const unverified = (await ledger.query('synod/fate', fateQuestion(sent))) as Required<Answer>;
@@ -168,6 +185,8 @@ t.test(
         const fate = await (async () => fateIn(sent, state, {}))().catch((error: ClientError) => error.code);
         seen.add(typeof fate === 'string' ? fate : fate.status);
         if (typeof fate === 'string' || !('proof' in fate)) continue;
+        const uses = paid.filter((each) => each.sent.id === sent.id && each.height <= state.height);
+        if (fate.status === 'never') assert.ok(uses.every(({ time }) => time < fate.unusedSince));
         const isOwn = fate.status === 'applied' && fate.transaction === sent.transaction;
         assert.equal(
           paid.some((each) => each.sent === sent),

@@ -336,6 +336,7 @@ async function vectors(): Promise<ProofVectors> {
       kind: 'fate',
       transaction: hashOf(sent[name]),
       ...shown,
+      ...(shown === never && { unusedSince: 0 }),
     });
   const repeat = (expires: number) =>
     user.sign(world.genesis.chainId, { text: 'first', key: 'note/Müller' }, { id: '0', expires });
@@ -344,7 +345,17 @@ async function vectors(): Promise<ProofVectors> {
     transaction: hashOf(sent.applied),
     time: start + 1,
   });
-  valid('never, although the id was used after the expiry', await plain.fate(repeat(start), 5, never), never);
+  valid('never, although the id was used after the expiry', await plain.fate(repeat(start), 5, never), {
+    ...never,
+    unusedSince: start + 2,
+  });
+  const later = new History();
+  later.world.pausedMs = 48 * 3_600_000;
+  later.decide('noise');
+  valid('never, for that repeat two days later', await later.fate(repeat(keptUntil), 0, never, { height: 4 }), {
+    ...never,
+    unusedSince: start + 3,
+  });
   valid('applied in another encoding', await plain.fate(sent.late, 4, applied), applied);
   for (const [name, bytes, id, shown] of [
     ['never, at the very time of the expiry', sent.open, 5, never],

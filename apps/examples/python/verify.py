@@ -406,7 +406,7 @@ def fate(chain_id, file, root, value, proof):
         uses = [[int(each, 36) for each in record.split()[1:3]] for record in records if record[:32] == name[:32]]
         need(not any(time <= expires <= time + kept for time, kept in uses), 'the id is used')
         need(int(since) <= start and file['time'] > expires, 'the state shows no fate of this transaction')
-        return dict(facts, status='never')
+        return dict(facts, status='never', unusedSince=max([int(since)] + [time + 1 for time, _ in uses]))
     outcome = outcomes(root, value, proof)[0]
     need([outcome.get('signer'), outcome.get('id')] == pair, 'the outcome is of another id')
     need(outcome['time'] <= expires <= outcome['keptUntil'], 'the outcome is of another use of the id')

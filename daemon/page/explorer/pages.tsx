@@ -13,6 +13,7 @@ import type { ProvenOutcome } from '../../../client/ledger/proven-outcome.ts';
 import { bodyIn, readSigned } from '../../../client/ledger/user-transaction.ts';
 import { encodeEpochsFile } from '../../../client/proofs/epochs-file.ts';
 import { describeOffence } from '../../../client/proofs/offences.ts';
+import { describeUnusedId } from '../../../client/proofs/words.ts';
 import { type Bytes, equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { visible, visibleBytes, visibleJson } from '../../../crypto/exact-text.ts';
 import { native } from '../../../crypto/native.ts';
@@ -298,6 +299,7 @@ async function fateSheet(chain: ExploredChain, block: ProvedBlock, index: number
       <Proved title="Outcome" trust={fate.provedAt.trust}>
         <p class="value">Never applied</p>
         <p>{NEVER[fate.status]} It has had no effect, and never will.</p>
+        {fate.status === 'never' && <p>{capital(describeUnusedId(fate.unusedSince))}.</p>}
         {save(fate.proof)}
       </Proved>
     );

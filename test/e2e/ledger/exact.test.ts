@@ -153,7 +153,7 @@ t.test('exact input and output', async (t) => {
         [2, /Applied.*second/],
         [3, /A copy, which had no effect.*as number 2/],
         [4, /Never applied.*has used its id/],
-        [5, /Never applied.*has expired/],
+        [5, /Never applied.*has expired.*Its id is unused since the chain began/],
       ] as const) {
         await visit(`transaction/${height}/${index}`);
         t.equal(/Applied/.test(await sheet('Outcome', words)), index === 2);

@@ -165,6 +165,8 @@ export class EpochWorld {
   chainState: ChainState;
   /** The proposer of the next blocks. */
   proposer = asReplicaId(0);
+  /** Added to the time of the next blocks. */
+  pausedMs = 0;
   #session = 0;
 
   constructor(
@@ -208,7 +210,7 @@ export class EpochWorld {
   decide(...bundles: readonly SignedBundle[]): Block {
     const extension = this.chainState.build([], {
       bundles,
-      time: asWallTime(start + this.height + 1),
+      time: asWallTime(start + this.pausedMs + this.height + 1),
       proposer: this.proposer,
     });
     if (extension === null) throw new Error('none of these bundles may stand there');
