@@ -13,7 +13,9 @@ export const clientErrors = {
     'connect-timeout': 'not enough replicas could be reached in time; `details.replicas` says why for each',
     'client-queue-full': 'too many transactions wait in this client, and nothing was sent; await drained()',
     'no-outcome':
-      'no node has proved an outcome, and `details.because` has only their claims; the transaction may have one later, so ask `ledger.fate` before you sign it again',
+      'no node has proved an outcome, and `details.because` has only their claims; the transaction may have one later, so ask `ledger.fate`, and sign it again only with the same `id` and `firstAttemptAt`',
+    'first-attempt-ahead':
+      "`firstAttemptAt` is over half an hour ahead of the chain's time, and this call has sent nothing; if your clock is right, use another node; if it is ahead, store `details.chainTime` as the order's first attempt",
     expired: 'the bundle was not ordered by its last valid height; it can never be ordered, so submit again',
     'session-ended':
       'an earlier bundle of the same session was refused permanently, so this one can never be ordered; submit again',
@@ -87,6 +89,8 @@ export const clientErrors = {
     pruned:
       'no reachable node has the next block or outcome any more; ask one that keeps more, or begin at the oldest one, which `details` names',
     'outcome-unknown': 'the replicas no longer keep the blocks that could contain the bundle; look into an archive',
+    'repeat-unsafe':
+      "the order may be paid already, and the ledger no longer protects its id, so this call has sent nothing; do not send it again, but look for the id in `ledger.outcomes` of a node that keeps the history since the order's first attempt",
   },
   distrust: {
     'state-uncertified':

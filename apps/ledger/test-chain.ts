@@ -7,10 +7,11 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type ExecutedFate, type Fate, fateOf, readTransaction } from '../../client/ledger/fate.ts';
-import { bitsOf, bucketIn, findUse, IDS, idName, settles } from '../../client/ledger/id-bucket.ts';
+import { bitsOf, bucketIn, findUse, IDS, type IdBucket, idName, settles } from '../../client/ledger/id-bucket.ts';
 import type { BodyOf, Typed } from '../../client/ledger/ledger-types.ts';
 import { type LedgerOutcome, provenOutcome } from '../../client/ledger/outcome-log.ts';
 import type { ProvenOutcome } from '../../client/ledger/proven-outcome.ts';
+import { demandSafeAttempt } from '../../client/ledger/safe-repeat.ts';
 import { paymentOf, type SendOptions } from '../../client/ledger/sender.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { stringifyPortable } from '../../crypto/exact-json.ts';
@@ -79,11 +80,17 @@ export class TestChain<L extends Tested = Ledger> {
   /**
    * Returns an object whose `send` signs a body, executes it in a block of its own, and
    * returns its fate. `send` throws if a method of the ledger has thrown, or its `read` refuses the transaction.
+   * With `firstAttemptAt`, in the milliseconds of `time`, `send` refuses an unsafe repeat as a `LedgerClient` does.
    */
   as(user: Pick<UserKey, 'id' | 'sign'>) {
     const send = (given: BodyOf<L>, options?: SendOptions) => {
-      const { id, body, lifetimeMs } = paymentOf(given, options);
+      const { id, body, firstAttemptAt, lifetimeMs } = paymentOf(given, options);
       const envelope = { id, start: this.time, expires: this.time + lifetimeMs };
+      if (firstAttemptAt !== undefined) {
+        const attempt = { ...envelope, signer: user.id, firstAttemptAt };
+        demandSafeAttempt(attempt, this.#bucketOf(idName(attempt)));
+      }
+
       const fate = this.submit(user.sign(this.chainId, body, envelope)) as Fate;
       if ('number' in fate || options?.id !== undefined) return fate;
       throw new Error("the ledger's method `read` does not return the signer, the id and the times as signed");
@@ -109,13 +116,17 @@ export class TestChain<L extends Tested = Ledger> {
   fate(transaction: Bytes): Typed<Fate, L, 'apply'> {
     const sent = readTransaction(transaction, this.chainId, (bytes) => this.#ledger.read(bytes));
     const name = idName(sent);
-    let key = IDS;
-    while (this.#ledger.state.get(key) === undefined) key += bitsOf(name)[key.length - IDS.length];
-    const bucket = bucketIn(JSON.stringify(this.#ledger.state.get(key)));
+    const bucket = this.#bucketOf(name);
     const use = findUse(bucket, name);
     const own = this.#outcomes.findLastIndex((each) => each.transaction === sent.transaction);
     const number = use && settles(use, sent.expires) ? use.number : own;
     return fateOf(sent, number < 0 ? bucket : this.#proven(number), this.#provedAt, () => '') as never;
+  }
+
+  #bucketOf(name: string): IdBucket {
+    let key = IDS;
+    while (this.#ledger.state.get(key) === undefined) key += bitsOf(name)[key.length - IDS.length];
+    return bucketIn(JSON.stringify(this.#ledger.state.get(key)));
   }
 
   get #provedAt() {

@@ -23,6 +23,7 @@
 // But the status can change. `never` is about one transaction, and the other proved fates are about the use of its id.
 // A repeat has no effect of its own. So it has the fate of the first use while the id is kept, and `never` afterwards.
 // `never` therefore does not mean that an order is unpaid. It comes with the time since which the id was unused.
+// safe-repeat.ts decides whether the order may be sent again.
 //
 // `conflict` is a status of its own, so that nobody can pay 1, sign 1,000 under the same id, and show `applied`.
 //
@@ -64,7 +65,7 @@ export interface ConflictFate extends Proved {
 
 /**
  * These bytes have expired without an effect. Other bytes with the same id may have been applied before `unusedSince`,
- * or may still be applied.
+ * or may still be applied. So send again only with the same `id` and `firstAttemptAt`.
  */
 export interface NeverFate extends Proved {
   readonly status: 'never';
@@ -76,7 +77,7 @@ export interface NeverFate extends Proved {
   readonly provedAt: ProvedAt;
 }
 
-/** The transaction may have been applied, or may still be. Ask again, or send again with the same id. */
+/** The transaction may have been applied, or may still be. Ask again, or repeat its `id` and `firstAttemptAt`. */
 export interface UnknownFate extends OfTransaction {
   readonly status: 'unknown';
   /** The expiry, in milliseconds since 1970. After this time, an honest node with a quorum proves another fate. */
@@ -108,6 +109,9 @@ export function readTransaction(bytes: Bytes, chainId: Bytes, read: TransactionR
 /** Returns the data of the query `synod/fate`. */
 export const fateQuestion = (sent: ReadTransaction): Bytes =>
   new TextEncoder().encode(`${sent.expires} ${idName(sent)} ${sent.transaction}`);
+
+/** Returns data for `synod/fate` that gets an id's bucket: no use settles the expiry 0, and no hash is all zeros. */
+export const bucketQuestion = (name: string): Bytes => new TextEncoder().encode(`0 ${name} ${'0'.repeat(64)}`);
 
 /**
  * [FATE-4] Returns the fate that an outcome, or the bucket of the id, gives. `prove` makes the file of a proved fate.

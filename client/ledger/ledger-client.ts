@@ -5,23 +5,26 @@
 // reads, a user who has seen her payment applied never reads a balance from before it.
 
 import type { Bytes } from '../../crypto/bytes.ts';
+import type { UserEnvelope } from '../../keys/user-key.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { ClientError, refuseUnknown } from '../errors.ts';
 import { addProofs, HOLD_MS, type NodeAddress, NodeUnavailable } from './ask-node.ts';
 import { awaitFate, type FateSource } from './await-fate.ts';
 import { askCertified, verifyAnswer } from './certified-query.ts';
 import { chainOf, type KnownHistory } from './certified-state.ts';
-import { type Fate, fateQuestion, type ReadTransaction, readTransaction } from './fate.ts';
+import { bucketQuestion, type Fate, fateQuestion, type ReadTransaction, readTransaction } from './fate.ts';
 import { challengeFor, type ReadOptions } from './freshness.ts';
+import { type IdBucket, idName } from './id-bucket.ts';
 import type { StoredAt, Typed } from './ledger-types.ts';
 import type { ListRange } from './list-page.ts';
 import { NodeList } from './node-list.ts';
 import { OWN_PATHS } from './outcome-log.ts';
 import { type OutcomesRequest, streamOutcomes } from './outcome-stream.ts';
-import { fateIn } from './proven-fate.ts';
+import { fateIn, provedBucket } from './proven-fate.ts';
 import { listIn, listQuestion, type ProvenList } from './proven-list.ts';
 import { hashOfTransaction, outcomesIn, type ProvenOutcome, soleOutcomeIn } from './proven-outcome.ts';
 import { keyQuestion, type ProvenValue, valueIn } from './proven-value.ts';
+import { demandSafeAttempt, demandStartAllowed, earliestStart, expiresInFirstHour, type Order } from './safe-repeat.ts';
 import { ProvedTime, paymentOf, type SendOptions, type Signer, type UserSender } from './sender.ts';
 import { bytesOf } from './state-statement.ts';
 import { Submissions } from './submissions.ts';
@@ -246,9 +249,12 @@ export class LedgerClient<L = unknown> {
 
   /** [FATE-6] */
   async #send(user: Signer, given: unknown, options?: SendOptions): Promise<Fate> {
-    const { id, body, lifetimeMs } = paymentOf(given, options);
+    const { id, body, firstAttemptAt, lifetimeMs } = paymentOf(given, options);
     return await this.#payments(async () => {
-      const envelope = { id, ...(await this.#time.span(lifetimeMs)) };
+      const envelope =
+        firstAttemptAt === undefined
+          ? { id, ...(await this.#time.span(lifetimeMs)) }
+          : await this.#safeEnvelope({ signer: user.id, id, firstAttemptAt }, lifetimeMs);
       const sent = this.#check(await user.sign(this.chainId, body, envelope));
       if (!isSameEnvelope(sent, { signer: user.id, ...envelope }))
         throw new ClientError('transaction-invalid', { because: 'sign the given id, start and expiry' });
@@ -256,6 +262,43 @@ export class LedgerClient<L = unknown> {
       // The chain's time may have jumped.
       if (!('number' in fate)) this.#time.forget();
       return fate;
+    });
+  }
+
+  /** [FATE-11] Returns the envelope of an order's next attempt, or throws if that attempt is not safe. */
+  async #safeEnvelope(order: Order, lifetimeMs: number): Promise<UserEnvelope> {
+    let span = await this.#time.span(lifetimeMs);
+    if (span.start < earliestStart(order.firstAttemptAt)) {
+      await this.#seekLaterTime(order);
+      span = await this.#time.span(lifetimeMs);
+    }
+    demandStartAllowed(span.start, order.firstAttemptAt);
+
+    const attempt = { ...order, ...span };
+    if (!expiresInFirstHour(attempt)) demandSafeAttempt(attempt, await this.#fetchBucket(idName(order)));
+    return { id: order.id, ...span };
+  }
+
+  /**
+   * Asks each node once for the chain's time, until the order may start at that time.
+   * On a quiet chain a faulty node can prove an old time, so one answer does not show that the caller's clock is ahead.
+   */
+  async #seekLaterTime({ firstAttemptAt }: Order): Promise<void> {
+    const askTime = async (node: NodeAddress, signal: AbortSignal) => {
+      const { state } = await this.#ask(node, OWN_PATHS.time, NO_DATA, {}, signal);
+      this.#time.remember(state.time);
+      demandStartAllowed(state.time, firstAttemptAt);
+    };
+    await this.#nodes.round(askTime, () => this.#nodes.attemptMs);
+  }
+
+  /** A stale read is enough, because this client accepts no older state than the one that has proved the start. */
+  #fetchBucket(name: string): Promise<IdBucket> {
+    return this.#nodes.patiently(async (node, signal) => {
+      const { state } = await this.#askFate(node, bucketQuestion(name), { consistency: 'stale' }, signal);
+      const bucket = provedBucket(name, state);
+      if (bucket === null) throw new ClientError('value-unproven', { because: 'the answer is no bucket of this id' });
+      return bucket;
     });
   }
 
@@ -277,17 +320,20 @@ export class LedgerClient<L = unknown> {
   }
 
   #awaitFate(sent: ReadTransaction, submit?: FateSource['submit']): Promise<Fate> {
-    const ask: FateSource['ask'] = (node, height, ms) => {
-      const signal = AbortSignal.timeout(ms);
+    const ask: FateSource['ask'] = async (node, height, ms) => {
       // An old proof of a fate is still true. Only `unknown` can be out of date, and a submission then asks again.
       const read = { height, consistency: submit ? 'stale' : 'linearizable' } as const;
-      return this.#fateQuestions(async () => {
-        if (signal.aborted) throw new NodeUnavailable('no answer in time', 'node-unreachable');
-        const { state, file } = await this.#ask(node, OWN_PATHS.fate, fateQuestion(sent), read, signal);
-        return fateIn(sent, state, file);
-      });
+      const { state, file } = await this.#askFate(node, fateQuestion(sent), read, AbortSignal.timeout(ms));
+      return fateIn(sent, state, file);
     };
     return awaitFate(sent, { nodes: this.#nodes, submit, ask });
+  }
+
+  #askFate(node: NodeAddress, data: Bytes, read: ReadOptions, signal: AbortSignal): Promise<Verified> {
+    return this.#fateQuestions(async () => {
+      if (signal.aborted) throw new NodeUnavailable('no answer in time', 'node-unreachable');
+      return await this.#ask(node, OWN_PATHS.fate, data, read, signal);
+    });
   }
 
   /** Reads a transaction, and throws if no node could order it. */

@@ -22,15 +22,16 @@ import type { TransactionReader } from './user-transaction.ts';
 export function fateIn(sent: ReadTransaction, state: CertifiedState, file: object): Fate {
   const { height, time, epoch, trust, unverified } = state;
   // An outcome is a JSON object, and a bucket is a string.
-  const found = unverified.value?.[0] === 0x7b ? outcomesIn(state).proven[0]! : provedBucket(sent, state);
+  const found = unverified.value?.[0] === 0x7b ? outcomesIn(state).proven[0]! : provedBucket(idName(sent), state);
+  if (found === null) throw new ClientError('outcome-unproven', { transaction: sent.transaction });
   return fateOf(sent, found, { height, time, epoch, trust }, (fate) => JSON.stringify({ fate, ...file, kind: 'fate' }));
 }
 
-function provedBucket(sent: ReadTransaction, state: CertifiedState): IdBucket {
+/** Returns the bucket of the id with this name, or null if the certified answer proves no such bucket. */
+export function provedBucket(name: string, state: CertifiedState): IdBucket | null {
   const { value } = state.unverified;
   const bucket = value && bucketIn(decodeUtf8(value) ?? '');
-  if (bucket && bitsOf(idName(sent)).startsWith(bucket.prefix) && isProved(state, IDS + bucket.prefix)) return bucket;
-  throw new ClientError('outcome-unproven', { transaction: sent.transaction });
+  return bucket && bitsOf(name).startsWith(bucket.prefix) && isProved(state, IDS + bucket.prefix) ? bucket : null;
 }
 
 /**

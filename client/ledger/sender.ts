@@ -5,7 +5,7 @@
 // one proved time for half a minute. The user's clock only measures how old that time is.
 //
 // A call signs one transaction. It never signs again by itself: if the program has slept for days, the ledger may have
-// forgotten the id.
+// forgotten the id. Only the caller knows when it first tried, and with that time safe-repeat.ts checks each attempt.
 //
 // Example: a user clicks "Pay" with the id `order-7`, and her browser is killed. She clicks again in another browser.
 // The ledger ignores the second transaction, and the call returns the outcome of the first, with its proof.
@@ -28,9 +28,15 @@ export interface Signer {
 export interface SendOptions {
   /**
    * Names the payment, such as an order's number, in 1 to 128 bytes of UTF-8. The ledger applies one transaction with
-   * this signer and id. A repeat is safe for a day, unless the ledger says otherwise. Default: a random id.
+   * this signer and id, but forgets the id after a day, unless the ledger says otherwise. Default: a random id.
    */
   readonly id?: string | undefined;
+  /**
+   * The time of the first attempt with this `id`, in milliseconds since 1970. Store `Date.now()` before that attempt,
+   * and give the same value to every attempt, also to the first. At most one of them then has an effect, however late
+   * the others come. Default: no check, so a late repeat may pay again.
+   */
+  readonly firstAttemptAt?: number | undefined;
   /** The time from now to the expiry: 10 seconds to an hour. Default: 60,000. */
   readonly lifetimeMs?: number;
 }
@@ -39,30 +45,45 @@ export interface SendOptions {
 export interface UserSender<L = unknown> {
   /**
    * Signs the body, submits it, and returns its fate. Calls that are not awaited have no order.
-   * After `unknown`, `never` or an exception, call again with the same id. After `refused`, use a new id.
+   * After `unknown`, `never` or an exception, call again with the same `id` and `firstAttemptAt`. After `refused`, use
+   * a new id.
    *
-   * @throws {@link ClientError} only if this call has sent nothing: `option-invalid`, `option-unknown`,
-   *   `transaction-too-large`, `transaction-invalid`, or a code of {@link LedgerClient.value}.
+   * @throws {@link ClientError} `repeat-unsafe` if an earlier attempt may have paid, and this one could pay again.
+   *   This call has sent nothing. Do not repeat it.
+   * @throws {@link ClientError} `first-attempt-ahead` if `firstAttemptAt` is over half an hour after the chain's time.
+   *   This call has sent nothing.
+   * @throws {@link ClientError} otherwise only if this call has sent nothing: `option-invalid`, `option-unknown`,
+   *   `transaction-too-large`, `transaction-invalid`, `query-refused`, or a code of {@link LedgerClient.value}.
    * @throws whatever the signer throws, also before anything is sent.
    */
   send(body: BodyOf<L>, options?: SendOptions): Promise<Typed<Fate, L, 'apply'>>;
 }
 
 const TIME_KEPT_MS = 30_000;
+// biome-ignore lint/plugin: a monotonic clock stands still while a device sleeps
+const now = () => Date.now();
 
 /**
  * Returns the arguments of `send` with their defaults. The body is a copy, which the caller cannot change any more.
  * @throws ClientError `option-unknown` or `option-invalid`, also if JSON would change the body [EXACT-1]
  */
 export function paymentOf(body: unknown, options: SendOptions = {}) {
-  refuseUnknown(options, { id: true, lifetimeMs: true });
-  const { id = toHex(randomBytes(16)), lifetimeMs = LIFETIME_MS.usual } = options;
+  refuseUnknown(options, { id: true, firstAttemptAt: true, lifetimeMs: true });
+  const { id = toHex(randomBytes(16)), firstAttemptAt, lifetimeMs = LIFETIME_MS.usual } = options;
   const { min, max } = LIFETIME_MS;
   if (!isId(id)) throw new ClientError('option-invalid', { option: 'id', need: `1 to ${ID_BYTES_MAX} bytes of text` });
   if (!Number.isInteger(lifetimeMs) || lifetimeMs < min || lifetimeMs > max)
     throw new ClientError('option-invalid', { option: 'lifetimeMs', min, max });
+
+  if (firstAttemptAt !== undefined) {
+    const option = 'firstAttemptAt';
+    const isTime = Number.isSafeInteger(firstAttemptAt) && firstAttemptAt >= 0;
+    if (!isTime) throw new ClientError('option-invalid', { option, need: 'whole milliseconds since 1970' });
+    if (options.id === undefined) throw new ClientError('option-invalid', { option, need: "the order's `id` too" });
+  }
+
   try {
-    return { id, lifetimeMs, body: JSON.parse(stringifyPortable(body)) };
+    return { id, firstAttemptAt, lifetimeMs, body: JSON.parse(stringifyPortable(body)) };
   } catch (error) {
     throw new ClientError('option-invalid', { option: 'body', because: Object(error).message });
   }
@@ -80,8 +101,6 @@ export class ProvedTime {
 
   /** [FATE-6] Returns the start and the expiry of a transaction that is signed now. Rejects if `ask` does. */
   async span(lifetimeMs: number): Promise<Omit<UserEnvelope, 'id'>> {
-    // biome-ignore lint/plugin: a monotonic clock stands still while a device sleeps
-    const now = () => Date.now();
     if (this.#known === undefined || Math.abs(now() - this.#known.at) > TIME_KEPT_MS) {
       this.#asking ??= this.#ask()
         .then((time) => ({ time, at: now() }))
@@ -90,6 +109,11 @@ export class ProvedTime {
     }
     const { time, at } = this.#known;
     return { start: time, expires: time + Math.min(LIFETIME_MS.max, Math.abs(now() - at) + lifetimeMs) };
+  }
+
+  /** Replaces the shared time with one that has just been proved. */
+  remember(time: number): void {
+    this.#known = { time, at: now() };
   }
 
   forget(): void {

@@ -233,7 +233,8 @@ const replica = [
   route('getFate', 'read', '/v1/fates/{transaction}', {
     summary:
       "The proof that a ledger's transaction is applied, refused or never to be applied, as a file for `synod verify`.",
-    description: 'After 202 the transaction may still be applied, so sign the payment again only with the same id.',
+    description:
+      'After 202 the transaction may still be applied, and after `never` another one with its id may have been. Sign the payment again only with the same id, and only while the ledger keeps that id; the SDK checks this with `firstAttemptAt`.',
     parameters: [parameters.signed, parameters.atLeast, parameters.epoch],
     answer: schemas.fate,
     accepted: 'The fate is not known yet.',

@@ -4,17 +4,22 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import t, { type Test } from 'tap';
-import { fetchOutcomeProof, LedgerClient } from '../../client/index.ts';
+import { fetchOutcomeProof, LedgerClient, type Signer } from '../../client/index.ts';
 import { confirmationPayload, type FreshAnswer } from '../../client/ledger/freshness.ts';
 import { bytesOf } from '../../client/ledger/state-statement.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { leafHash } from '../../crypto/merkle.ts';
 import { frameSigningBytes } from '../../protocol/wire/codec.ts';
-import { History } from '../references/proof-vectors.ts';
-import { replicaKey, sha256 } from '../support/core/epoch-world.ts';
+import { History, user } from '../references/proof-vectors.ts';
+import { replicaKey, sha256, start } from '../support/core/epoch-world.ts';
+import { freePort } from '../support/hosts/epoch-net.ts';
 
 const history = new History();
 const genesis = history.world.document;
+/** Block 4 comes after two quiet days, and drops the ids of the first blocks. */
+const QUIET_MS = 48 * 3_600_000;
+history.world.pausedMs = QUIET_MS;
+history.decide('noise');
 
 /** Returns the proof that these members have confirmed the challenge at this height. */
 function confirmed(challenge: string, height: number, by = ['a', 'b', 'c']) {
@@ -96,4 +101,64 @@ t.test('[PRF-3] a node cannot give a proof that passes today, and fails after an
     await t.rejects(ledger.outcome(refused), { code });
     await t.rejects(fetchOutcomeProof({ genesis, urls: [url], transaction: refused }), { code });
   }
+});
+
+/** Returns the same question's true and fresh answer at block 4. */
+async function afterQuietDays({ path, data }: FreshAnswer, challenge: string): Promise<FreshAnswer> {
+  return { ...(await history.answer(path, bytesOf(data), { height: 4 })), fresh: confirmed(challenge, 4) };
+}
+
+/** Returns the envelope that `send` asks the user to sign, or the error that comes before that. Sends nothing. */
+function envelopeOrError(ledger: LedgerClient, id: string, firstAttemptAt: number): Promise<unknown> {
+  const signer: Signer = { id: user.id, sign: (_chainId, _body, envelope) => Promise.reject(envelope) };
+  return ledger
+    .as(signer)
+    .send({}, { id, firstAttemptAt })
+    .catch((found) => found);
+}
+
+t.test('[FATE-11] a node cannot make a late repeat look safe', async (t) => {
+  const repeatThrough = async (lie: Parameters<typeof nodeThat>[1]) => {
+    const { ledger } = await nodeThat(t, (old, challenge) =>
+      old.path === 'synod/time' ? afterQuietDays(old, challenge) : lie(old, challenge),
+    );
+    return await envelopeOrError(ledger, '4', start);
+  };
+  t.has(await repeatThrough(afterQuietDays), { code: 'repeat-unsafe' });
+  t.has(await repeatThrough((old) => old), { code: 'state-uncertified' }, 'a state from before the payment');
+
+  const unusedForEver = toHex(Buffer.from('",0"'));
+  const forged = await repeatThrough(async (...asked) => ({
+    ...(await afterQuietDays(...asked)),
+    value: unusedForEver,
+  }));
+  t.has(forged, { code: 'value-unproven' });
+
+  const { ledger } = await nodeThat(t, (old) => old);
+  t.has(
+    await envelopeOrError(ledger, '4', start),
+    { start: start + 1 },
+    'an old time gives an attempt that has expired',
+  );
+});
+
+t.test('[FATE-11] a node that proves an old time does not stop a first attempt', async (t) => {
+  const now = start + QUIET_MS;
+  const liar = await nodeThat(t, (old) => old);
+  const honest = await nodeThat(t, afterQuietDays);
+  const through = (...urls: string[]) => envelopeOrError(new LedgerClient({ genesis, urls }), 'new', now);
+  t.has(await through(liar.url, honest.url), { id: 'new', start: now + 4 });
+
+  const onlyTime = await nodeThat(t, (old, challenge) =>
+    old.path === 'synod/time' ? afterQuietDays(old, challenge) : {},
+  );
+  t.has(await through(onlyTime.url), { id: 'new' }, 'a first attempt needs no other read');
+
+  const refusal = { code: 'first-attempt-ahead', details: { chainTime: start + 1 } };
+  t.has(await through(liar.url), refusal);
+  t.has(
+    await through(liar.url, `http://127.0.0.1:${await freePort()}`),
+    refusal,
+    'a dead node does not hide the cause',
+  );
 });

@@ -174,7 +174,7 @@ export class History {
       ...questionFields({ path, data }),
       ...state,
       value,
-      proof: toHex(found.proof!),
+      proof: toHex(found.proof ?? new Uint8Array()),
       statements,
       epochs: [] as string[],
     };
