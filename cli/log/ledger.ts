@@ -3,9 +3,11 @@
 // Each subcommand is one call of the SDK's `LedgerClient`, through the nodes' HTTP API, so everything
 // printed is proved.
 // A script reads the fate from the exit code. Only the code 8 leaves open whether the transaction has had an effect.
+// A repeat that is no longer safe exits with 2, on which a script neither retries nor takes a new id.
 
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
-import { Command } from 'commander';
+import { Command, InvalidArgumentError } from 'commander';
+import * as z from 'zod';
 import { type Fate, LedgerClient, type Signer, UserKey } from '../../client/index.ts';
 import { envelopeIn } from '../../client/ledger/user-transaction.ts';
 import { describeOutcome, describeUnusedId } from '../../client/proofs/words.ts';
@@ -38,12 +40,25 @@ const subcommand = (name: string, summary: string) =>
     .addOption(timeoutOption('how long to wait for a proved answer', '90s'))
     .option('--json', 'print the answer as JSON');
 
+/** Returns milliseconds since 1970. The zone is required, so that all hosts read the same time. */
+function zonedTime(text: string): number {
+  const time = Date.parse(text);
+  if (z.iso.datetime({ offset: true }).safeParse(text).success && time >= 0) return time;
+  throw new InvalidArgumentError('a time with its zone, such as 2030-01-31T12:00:00Z from `date -u +%FT%TZ`.');
+}
+
 const defineSend = () =>
   subcommand('send', 'sign a body as a user, submit it, and print its proved fate')
     .argument('<body>', "the JSON object that the ledger's method `apply` gets")
     .requiredOption('--key <file>', "the user's key file, from `synod keys generate`")
     .addOption(passphraseFileOption())
     .option('--id <id>', 'name the payment, so that the ledger applies it once (default: a random id)')
+    .option(
+      '--first-attempt <time>',
+      'refuse a repeat that could pay twice; give every attempt with this --id the time of the first one, such as ' +
+        '2030-01-31T12:00:00Z (default: no check, so a repeat after a day may pay again)',
+      zonedTime,
+    )
     .option('--save <file>', 'save the signed transaction to this file before it is sent, for `synod ledger fate`');
 
 const defineList = () =>
@@ -73,11 +88,14 @@ export const ledgerCommand = () =>
       'after',
       `
 The exit code of \`send\` and \`fate\` is 0 for applied, 1 for refused or conflict, 7 for never, and otherwise 8.
-After 7 or 8, send again only with the same --id. The exit code of \`get\` is 1 if the key is proved to be absent.
+After 7 or 8, send again only with the same --id and --first-attempt. If that is no longer safe, \`send\` exits with 2.
+The exit code of \`get\` is 1 if the key is proved to be absent.
 
 Examples:
   $ synod keys generate alice.key --unencrypted
   $ synod ledger send '{"name":"bob","points":5}' --key alice.key --network net --save award.signed
+  $ began=$(date -u +%FT%TZ)    # once for each order
+  $ synod ledger send '{"name":"bob","points":5}' --key alice.key --network net --id order-7 --first-attempt "$began"
   $ synod ledger fate award.signed --network net --proof award.json
   $ synod ledger get score/bob --network net
   $ synod ledger list score/ --network net --json`,
@@ -112,6 +130,10 @@ async function clientOf(options: Options): Promise<LedgerClient> {
 }
 
 async function send(text: string, options: OptionsOf<typeof defineSend>): Promise<void> {
+  const { id, firstAttempt: firstAttemptAt } = options;
+  if (firstAttemptAt !== undefined && id === undefined)
+    throw usageError('--first-attempt needs --id', 'Give the same --id to every attempt of an order.');
+
   announceDefault(options);
   const ledger = await clientOf(options);
   const body = bodyOf(text);
@@ -125,10 +147,10 @@ async function send(text: string, options: OptionsOf<typeof defineSend>): Promis
   };
   for (const signal of ['SIGINT', 'SIGTERM'])
     process.once(signal, () => {
-      if (signed !== undefined) noteOpen(signed);
+      if (signed !== undefined) noteOpen(signed, firstAttemptAt);
       process.exit(EXIT.interrupted);
     });
-  await report(await ledger.as({ id: user.id, sign }).send(body, { id: options.id }), options);
+  await report(await ledger.as({ id: user.id, sign }).send(body, { id, firstAttemptAt }), options);
 }
 
 /** [EXACT-1] Parses a body. Refuses one that parsing would change, because the user would sign another one. */
@@ -149,20 +171,30 @@ async function fate(given: string, options: Options): Promise<void> {
   await report(await ledger.fate(bytes), options);
 }
 
-const noteOpen = (bytes: Bytes) =>
+/** Returns the flags with which the order of these bytes may be sent again, in a sentence. */
+function describeRepeat(bytes: Bytes, firstAttemptAt: number | undefined): string {
+  const { id, start } = envelopeIn(bytes)!;
+  const advice = `Send it again only with --id ${visibleJson(id)} and --first-attempt`;
+  if (firstAttemptAt !== undefined) return `${advice} ${new Date(firstAttemptAt).toISOString()}.`;
+  return `${advice}, the time of the first attempt with this id. If this was the first, that is ${new Date(start).toISOString()}.`;
+}
+
+const noteOpen = (bytes: Bytes, firstAttemptAt: number | undefined) =>
   note(
-    `The transaction may have an effect, so send it again only with --id ${visibleJson(envelopeIn(bytes)?.id)}. Ask later: synod ledger fate ${toHex(bytes)}`,
+    `The transaction may have an effect. ${describeRepeat(bytes, firstAttemptAt)} Ask later: synod ledger fate ${toHex(bytes)}`,
   );
 
 /** Prints a fate, and sets the exit code. The fate comes first, so that a failure to save its proof cannot hide it. */
-async function report(fate: Fate, options: Options): Promise<void> {
+async function report(fate: Fate, options: Options & { readonly firstAttempt?: number }): Promise<void> {
   const error = fate.status === 'unknown' ? fate.error : undefined;
   const facts = { ...fate, bytes: toHex(fate.bytes), proof: undefined };
   const json = { ...facts, error: error && { code: error.code, action: error.action, message: error.message } };
   process.exitCode = EXITS[fate.status];
   await writeLine(options.json ? visibleJson(json) : describeFate(fate));
   if (error !== undefined) note(error.message);
-  if (!('proof' in fate)) return noteOpen(fate.bytes);
+  if (!('proof' in fate)) return noteOpen(fate.bytes, options.firstAttempt);
+  if (fate.status === 'never')
+    note(`Another attempt may have paid the order. ${describeRepeat(fate.bytes, options.firstAttempt)}`);
   try {
     saveProof(fate, options);
   } catch (failure) {

@@ -308,6 +308,8 @@ const clientExits: Readonly<Partial<Record<ClientErrorCode, number>>> = {
 
 const clientAdvice: Readonly<Partial<Record<ClientErrorCode, string>>> = {
   'recovery-unknown': 'On this host: `synod recover accept HASH`, with the same --network.',
+  'repeat-unsafe': 'Do not get round this with a later --first-attempt or another --id: either could pay twice.',
+  'first-attempt-ahead': "Check this host's clock, and the zone of --first-attempt. An earlier time is always safe.",
 };
 
 /** Returns the text for standard error, and the exit code. */

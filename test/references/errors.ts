@@ -21,8 +21,9 @@ const exits: Record<keyof typeof EXIT, string> = {
   unreachable: 'no replica could be reached, or not in time',
   guilty: '`audit`: members are proved guilty; if chains fork, at least f+1',
   tooFew: '`audit`: chains fork, and these files name fewer than f+1 members',
-  never: '`ledger`: the transaction is proved to be never applied, so you may send it again',
-  open: '`ledger`: the fate is unknown or pruned; do not send the transaction again',
+  never:
+    '`ledger`: these bytes are proved to be never applied, but another attempt may have paid; send again only with the same `--id` and `--first-attempt`',
+  open: '`ledger`: the fate is unknown or pruned; send again only with the same `--id` and `--first-attempt`',
   interrupted: 'interrupted',
 };
 

@@ -140,12 +140,27 @@ t.test('a user of a ledger', async (t) => {
     t.match(JSON.parse(again.stdout), { status: 'applied', signer: id });
     t.match(refused, { code: 1, stdout: /^refused "not-yours"/ });
     t.match(rounded, { code: 2, stderr: /is too large or too precise; write it as a string/ });
-    t.match(never, { code: 7, stdout: /has expired/ });
-    t.match(unknown, { code: 8, stderr: /synod ledger fate [0-9a-f]+/ });
+    t.match(never, { code: 7, stdout: /has expired; its id is unused since/, stderr: /--id "a" and --first-attempt/ });
+    t.match(unknown, { code: 8, stderr: /--first-attempt.*synod ledger fate [0-9a-f]+/ });
     t.has(value, { code: 0, stdout: `"${id}"\n` });
     t.match(closed, { code: 2, stderr: /token-missing/ });
     t.has(absent, { code: 1, stdout: '' });
     t.has(list, { code: 0, stdout: `"seat/A001" "${id}"\n` });
+  });
+
+  await t.test('[FATE-11] the command checks a repeat against --first-attempt, if it can use that time', async (t) => {
+    const send = (time: string, ...more: string[]) =>
+      use('send', '{"op":"take","seat":"A001"}', '--key', 'user.key', '--first-attempt', time, ...more);
+    const [repeat, ahead, withoutZone, withoutId] = await Promise.all([
+      send('2020-01-31T12:00:00+01:00', '--id', 'seat'),
+      send('2999-01-31T12:00:00Z', '--id', 'other'),
+      send('2020-01-31T12:00:00', '--id', 'other'),
+      send('2020-01-31T12:00:00Z'),
+    ]);
+    t.match(repeat, { code: 0, stdout: /^applied, events/ });
+    t.match(ahead, { code: 2, stderr: /\[first-attempt-ahead\]\n.*--first-attempt/ });
+    t.match(withoutZone, { code: 2, stderr: /--first-attempt.*with its zone/ });
+    t.match(withoutId, { code: 2, stderr: /--first-attempt needs --id/ });
   });
 
   await t.test('fates count apart from values, whose failures they would hide', async (t) => {
