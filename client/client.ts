@@ -43,7 +43,7 @@ import { type ClientEventName, Emitter, type Listener } from './events.ts';
 import { type DeliveredTransaction, type DeliverRequest, deliver } from './follow/delivery.ts';
 import { type FollowRequest, FollowStream } from './follow/follow.ts';
 import { ChainView } from './net/chain-view.ts';
-import { closedError, EpochLearner, learnProofs, learnTimeoutMs } from './net/epochs.ts';
+import { closedError, EpochLearner, learnDeadline, learnProofs } from './net/epochs.ts';
 import {
   type ConnectionEvents,
   type ConnectionOptions,
@@ -177,7 +177,7 @@ export class Client {
       epochs,
       crypto,
       openSocket: settings.openSocket,
-      timeoutMs: learnTimeoutMs(settings),
+      deadline: learnDeadline(settings),
       pauseMs: settings.reconnectMsMax,
       grown: () => this.#learnt(),
       refused: (replica, code) => this.#emitter.emit('refused', { replica, code }),
@@ -422,6 +422,7 @@ export class Client {
         outdated: (connection) => this.#outdated(connection),
         overheard: (connection, message) => this.#overhear(connection, message),
         certified: () => this.#learnt(),
+        late: ({ name }, nextDeadlineMs) => this.#emitter.emit('late', { replica: name, nextDeadlineMs }),
         ended: (each) => this.#streams.delete(each),
       },
       request,

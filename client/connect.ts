@@ -19,7 +19,8 @@ import { EpochChain } from '../protocol/verify/verify.ts';
 import { Client } from './client.ts';
 import { ClientError, refuseUnknown } from './errors.ts';
 import { accepting, readGenesis } from './genesis.ts';
-import { isRecovered, learnEpochs, learnTimeoutMs } from './net/epochs.ts';
+import { askAll, Deadline } from './net/deadline.ts';
+import { isLate, isRecovered, learnDeadline, learnEpochs, learnEpochsInTurn } from './net/epochs.ts';
 import { type ClientOptions, type Settings, settingsOf } from './options.ts';
 
 const seen = new SeenSignatures(1_024);
@@ -171,7 +172,7 @@ interface Knowing {
  */
 async function knowMembers({ epochs, replicas, settings, crypto }: Knowing): Promise<void> {
   const { openSocket } = settings;
-  const timeoutMs = learnTimeoutMs(settings);
+  const deadline = learnDeadline(settings, settings.connectTimeoutMs);
   const problem = () => {
     const { members, protocol } = epochs.last;
     const stranger = replicas.find(({ name }) => !isKnown(epochs, name));
@@ -185,7 +186,7 @@ async function knowMembers({ epochs, replicas, settings, crypto }: Knowing): Pro
   };
   if (problem() === null) return;
   for (const { url } of replicas) {
-    await learnEpochs({ url, epochs, crypto, openSocket, timeoutMs });
+    await learnEpochsInTurn({ url, epochs, crypto, openSocket }, deadline);
     if (problem() === null) return;
   }
   const still = problem();
@@ -199,12 +200,13 @@ async function knowMembers({ epochs, replicas, settings, crypto }: Knowing): Pro
 async function compareEpochs({ epochs, replicas, settings, crypto }: Knowing, given: Epoch): Promise<void> {
   const { openSocket } = settings;
   // Nodes that are down must not hold up a new client for long.
-  const timeoutMs = settings.connectTimeoutMs / 8;
-  const ask = async ({ name, url }: ReplicaAddress) => {
-    const { fork } = await learnEpochs({ url, epochs, crypto, openSocket, timeoutMs });
+  const deadline = new Deadline(settings.connectTimeoutMs / 8, settings.connectTimeoutMs / 2);
+  const ask = async ({ name, url }: ReplicaAddress, timeoutMs: number) => {
+    const { fork, code } = await learnEpochs({ url, epochs, crypto, openSocket, timeoutMs });
     if (fork !== null && fork > given) throw new ClientError('epoch-fork', { epoch: fork, replica: name });
+    return { code };
   };
-  await Promise.all(replicas.map(ask));
+  await askAll(replicas, deadline, ask, isLate);
 }
 
 const isKnown = (epochs: EpochChain, name: string): boolean =>

@@ -14,6 +14,11 @@ export interface ClientEvents {
   refused: { readonly replica: string; readonly code: string };
   /** A replica sent what an honest one never sends, or withholds what others have; it is used last for a while. */
   suspected: { readonly replica: string; readonly code: string };
+  /**
+   * A stream's next blocks did not arrive in time: the link is slow, or the replica withholds them. The stream asks
+   * the next node, and waits for `nextDeadlineMs`.
+   */
+  late: { readonly replica: string; readonly nextDeadlineMs: number };
   /** A new view, confirmed by a certificate or by f+1 replicas. */
   view: { readonly view: View; readonly primary: string };
   /** A higher certified head is known. At most one for each frame received. */

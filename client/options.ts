@@ -17,7 +17,10 @@ export interface ClientOptions {
   readonly suspicionMs?: number;
   /** Interval between queries for a replica's head; eight times as long while receipts arrive. Default 1,000. */
   readonly headIntervalMs?: number;
-  /** The client closes a connection if a query for the head stays unanswered this long. Default 10,000. */
+  /**
+   * The client closes a connection if a query for the head stays unanswered this long, and no blocks arrive. For a
+   * stream's connection the time doubles with `withholdMs`. Default 10,000.
+   */
   readonly silenceMsMax?: number;
   /**
    * Without a receipt for so long, the oldest bundles go to more replicas: to f+1 others first, then to all, with
@@ -58,7 +61,7 @@ export interface ClientOptions {
   readonly followBlocksMax?: number;
   /**
    * A stream changes its replica if that one is silent this long while others have higher certified heads. Default:
-   * as retryMs. The time doubles, up to 65 times this value, if it ends while blocks wait for their certificate.
+   * as retryMs. Each miss doubles the time for the next replica, up to ten minutes.
    */
   readonly withholdMs?: number;
   /** The transport. Default: ws. */

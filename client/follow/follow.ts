@@ -12,8 +12,8 @@
 // If the source withholds, lies or disconnects, the stream chooses another one, and continues at the next height.
 // A source can also send true blocks just too often to count as silent. So while the consumer waits for blocks that are
 // certified already, the nodes that offer those blocks take turns.
-// Up to 65 blocks may share one certificate, and a change of source drops the unproved ones. So if a source runs out of
-// time amid such blocks, the next one gets twice as long. Otherwise a thin connection would never finish them.
+// A change of source drops a half-received frame, and the blocks that wait for their certificate. So if a source runs
+// out of time, the next one gets twice as long (net/deadline.ts).
 //
 // Invariants:
 //   - Only verified blocks move the position, so a change of source neither skips nor repeats a block.
@@ -26,11 +26,11 @@
 
 import { asHash, asHeight, type Height, type ReplicaId } from '../../protocol/base/types.ts';
 import { decodeHeader } from '../../protocol/chain/block.ts';
-import { SEGMENT_MAX } from '../../protocol/chain/provable.ts';
 import type { EpochChain, TrustedHead } from '../../protocol/verify/verify.ts';
 import type { FollowBlocks, FollowEnd, GatewayMessage } from '../../protocol/wire/client-messages.ts';
 import { ClientError } from '../errors.ts';
 import type { ChainView } from '../net/chain-view.ts';
+import { Deadline } from '../net/deadline.ts';
 import type { ConnectionEvents, ReplicaConnection } from '../net/replica-connection.ts';
 import type { Settings } from '../options.ts';
 import { FollowChain, type FollowedBlock } from './follow-chain.ts';
@@ -69,12 +69,14 @@ export interface FollowWorld {
   /** `overheard` passes on a message that is not for the stream. `certified` reports a verified certificate. */
   readonly overheard: (connection: ReplicaConnection, message: GatewayMessage) => void;
   readonly certified: () => void;
+  /** Reports that this node's blocks have missed their deadline, and the next deadline in ms. */
+  readonly late: (connection: ReplicaConnection, nextDeadlineMs: number) => void;
   readonly ended: (stream: FollowStream) => void;
 }
 
 /** How often one replica may move its oldest block upwards before the stream has begun. */
 const prunedAnswersMax = 8;
-/** A source's turn ends when it has kept the consumer waiting for this many times `withholdMs`. */
+/** A source's turn ends when it has kept the consumer waiting for this many deadlines. */
 const TURN_FACTOR = 4;
 
 type Result = IteratorResult<FollowedBlock, undefined>;
@@ -129,10 +131,10 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
   #inclusionFailures = 0;
   #prunedRounds = 0;
   #behindSince: number | null = null;
-  /** The time for the next certificate, as a multiple of `withholdMs`. It is 1 again when the stream is at the head. */
-  #patience = 1;
-  /** The dials since one has opened. If every node is too slow for `withholdMs`, the next round waits longer. */
-  #dials = 0;
+  /** [NET-8] The time for a dial, and for the next certificate. */
+  readonly #deadline: Deadline;
+  /** The period that the deadline will count as a turn. A stream at the head has no real turns: it keeps its source. */
+  #period = { beganAt: performance.now(), longestWaitMs: 0 };
   /** How long the consumer has waited for this source, since the stream was last at the head. */
   #waitedMs = 0;
   #tickedAt = 0;
@@ -151,6 +153,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
   ) {
     this.#onStatus = onStatus;
     this.#world = world;
+    this.#deadline = new Deadline(world.settings.withholdMs);
     const first = firstHeight(from, world.chain.height);
     const last = to ?? Number.MAX_SAFE_INTEGER;
     if (!Number.isSafeInteger(first) || first < 1) throw new ClientError('option-invalid', { option: 'from' });
@@ -232,8 +235,8 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
    */
   tick(now: number): void {
     if (this.#end !== null) return;
-    const { chain, settings, connections, sources } = this.#world;
-    if (chain.height < this.#chain.next) [this.#waitedMs, this.#patience] = [0, 1];
+    const { chain, settings } = this.#world;
+    if (chain.height < this.#chain.next) this.#waitedMs = 0;
     else if (this.#asked && this.#waiting.length > 0) this.#waitedMs += now - this.#tickedAt;
     this.#tickedAt = now;
     this.#noteStatus();
@@ -243,27 +246,58 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
       return;
     }
     const source = this.#source;
-    source.tick(now);
+    source.tick(now, settings.headIntervalMs, settings.silenceMsMax * this.#deadline.factor);
     // The tick has ended a silent connection.
     if (source !== this.#source) return;
+
     // The replica accepts only the client's main connection, or went down before this one opened.
-    // No event would report that.
-    if (source.state === 'open') this.#dials = 0;
-    else if (
-      now - this.#dialledAt >
-      Math.ceil(this.#dials / (connections.length + sources.length)) * settings.withholdMs
-    ) {
+    // No event would report that. More time helps only a dial that has not failed.
+    const hasFailed = source.lastCode !== null;
+    const dialMsMax = hasFailed ? settings.withholdMs : this.#deadline.ms;
+    if (source.state !== 'open' && now - this.#dialledAt > dialMsMax) {
+      if (!hasFailed) this.#noteMiss();
       this.#leave('unreachable', 'keep');
       return;
     }
+
     // The source has credit and the next block is certified, but the source does not send it.
     const behind = this.#asked && this.#credit > 0 && chain.height >= this.#chain.next && this.#chain.next <= this.#to;
     if (!behind) this.#behindSince = null;
     else if (this.#behindSince === null) this.#behindSince = now;
-    else if (now - this.#behindSince > this.#patience * settings.withholdMs) {
-      if (this.#chain.unproved > 0) this.#patience = Math.min(2 * this.#patience, SEGMENT_MAX);
-      this.#leave('withholding', 'distrust');
-    }
+    else if (now - this.#behindSince > this.#deadline.ms) this.#leaveLate('withholding', 'distrust');
+  }
+
+  /** Doubles the deadline, and begins a new period. */
+  #noteMiss(): void {
+    const { connections, sources } = this.#world;
+    this.#deadline.noteMiss(connections.length + sources.length);
+    this.#period = { beganAt: performance.now(), longestWaitMs: 0 };
+  }
+
+  /** Ends the wait for a certificate. After the length of a turn, tells the deadline the longest of these waits. */
+  #endWait(): void {
+    const now = performance.now();
+    const period = this.#period;
+    period.longestWaitMs = Math.max(period.longestWaitMs, now - (this.#behindSince ?? now));
+    this.#behindSince = null;
+    if (now - period.beganAt <= TURN_FACTOR * this.#deadline.ms) return;
+
+    this.#deadline.noteTurn(period.longestWaitMs);
+    this.#period = { beganAt: now, longestWaitMs: 0 };
+  }
+
+  /** Leaves a source whose blocks have not come in time. The next source gets more time. */
+  #leaveLate(code: string, judgement: 'keep' | 'distrust'): void {
+    const connection = this.#sourceConnection;
+    this.#noteMiss();
+    this.#leave(code, judgement);
+    if (connection !== null) this.#world.late(connection, this.#deadline.ms);
+  }
+
+  /** Handles the end of the source's connection. Silence is a missed deadline if blocks were due. */
+  #sourceDisconnected(code: string): void {
+    if (code === 'silent' && this.#behindSince !== null) this.#leaveLate(code, 'keep');
+    else this.#leave(code, 'keep');
   }
 
   /** An open connection has a signed head from a moment ago, because a silent one is closed. */
@@ -312,13 +346,12 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     if (this.#oldest && connection.claim !== null) this.#chain.skipTo(asHeight(Math.max(1, connection.claim.lowest)));
     this.#sourceConnection = connection;
     this.#dialledAt = now;
-    this.#dials += 1;
     this.#waitedMs = 0;
     this.#behindSince = null;
     this.#prunedAnswers = 0;
     this.#source = this.#world.dial(connection, {
       opened: () => this.#ask(),
-      ended: (_, code) => this.#leave(code, 'keep'),
+      ended: (_, code) => this.#sourceDisconnected(code),
       refused: (_, code) => this.#leave(code, 'keep'),
       suspected: (_, code) => this.#leave(code, 'suspect'),
       message: (_, message) => this.#message(message),
@@ -327,15 +360,18 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     this.#source.start();
   }
 
-  /** True if the stream has begun, and this node claims to have its next block. */
-  #offersNext({ trusted, claim }: ReplicaConnection): boolean {
+  /**
+   * True if the stream has begun, and this node claims to have its next block. A distrusted node counts too: on a thin
+   * link all honest nodes may have been late, and a slow liar would then keep the stream.
+   */
+  #offersNext({ open, claim }: ReplicaConnection): boolean {
     const { began, next } = this.#chain;
-    return began && trusted && claim !== null && claim.lowest <= next && next <= claim.height;
+    return began && open && claim !== null && claim.lowest <= next && next <= claim.height;
   }
 
   get #isTurnOver(): boolean {
-    const { connections, sources, settings } = this.#world;
-    if (this.#waitedMs <= TURN_FACTOR * this.#patience * settings.withholdMs) return false;
+    const { connections, sources } = this.#world;
+    if (this.#waitedMs <= TURN_FACTOR * this.#deadline.ms) return false;
     return [...connections, ...sources].some((each) => each !== this.#sourceConnection && this.#offersNext(each));
   }
 
@@ -427,6 +463,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
       return;
     }
     if (!this.#asked) return;
+    const firstUnproved = this.#chain.next;
     for (const block of message.blocks) {
       const taken = this.#chain.take(block);
       if ('refused' in taken) {
@@ -448,7 +485,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
         this.#prunedRounds = 0;
         this.#refusals.clear();
         this.#inclusionFailures = 0;
-        this.#behindSince = null;
+        this.#endWait();
       }
       this.#deliver(taken);
       if (this.#end !== null) return;
@@ -461,7 +498,9 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
       return;
     }
     this.#world.certified();
-    if (this.#isTurnOver) this.#leave('slow', 'keep');
+    // A turn ends at a certificate, so that no segment is fetched twice.
+    const hasProved = this.#chain.next > firstUnproved;
+    if (hasProved && this.#isTurnOver) this.#leave('slow', 'keep');
     else this.#grant();
   }
 

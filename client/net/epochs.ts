@@ -12,6 +12,7 @@ import { EPOCH_PROOFS_BYTES_MAX, EPOCH_PROOFS_MAX } from '../../protocol/wire/li
 import { ClientError } from '../errors.ts';
 import type { Settings } from '../options.ts';
 import { Conversation, type ConversationRequest } from './conversation.ts';
+import { ANSWER_MS_MAX, Deadline } from './deadline.ts';
 
 /** The first and the last answers are short, and so is the news of an epoch that begins meanwhile. */
 const SHORT_ANSWERS_MAX = 6;
@@ -62,6 +63,19 @@ export async function learnEpochs(request: LearnRequest): Promise<Learnt> {
   return end('withholding');
 }
 
+/** True if the node's handshake or answer has missed its deadline. */
+export const isLate = ({ code }: Pick<Learnt, 'code'>): boolean => code === 'silent';
+
+/** [NET-8] Works like `learnEpochs`, for a caller that asks one node after another under one deadline. */
+export async function learnEpochsInTurn(request: Omit<LearnRequest, 'timeoutMs'>, deadline: Deadline): Promise<Learnt> {
+  const beganAt = performance.now();
+  const learnt = await learnEpochs({ ...request, timeoutMs: deadline.ms });
+
+  if (isLate(learnt)) deadline.noteMiss();
+  else if (learnt.code === null) deadline.noteTurn(performance.now() - beganAt);
+  return learnt;
+}
+
 /**
  * Returns how many answers an honest node needs at most for the known proofs. Any two of its answers together exceed
  * the limits of one. A node that gives true proofs one by one could otherwise hold its caller for a timeout each.
@@ -99,15 +113,17 @@ export function learnProofs(epochs: EpochChain, proofs: readonly Bytes[]): Refus
   return null;
 }
 
-/** The timeout of each step, within the time for a whole `connect`. */
-export const learnTimeoutMs = ({ connectTimeoutMs }: Settings): number => Math.min(5_000, connectTimeoutMs);
+/** Returns a new deadline for each step of an exchange. It begins within the time for a whole `connect`. */
+export const learnDeadline = ({ connectTimeoutMs }: Settings, maxMs = ANSWER_MS_MAX): Deadline =>
+  new Deadline(Math.min(5_000, connectTimeoutMs), maxMs);
 
 /** Addresses whose last query time is kept: enough for a few epochs of the largest network. */
 const addressesMax = 1_024;
 
 type Target = Pick<LearnRequest, 'url' | 'signer' | 'expected'>;
 
-export interface LearnerWorld extends Omit<LearnRequest, keyof Target> {
+export interface LearnerWorld extends Omit<LearnRequest, keyof Target | 'timeoutMs'> {
+  readonly deadline: Deadline;
   /** The pause between two queries to one address. */
   readonly pauseMs: number;
   /** More epochs are known, or one with unknown rules. */
@@ -150,7 +166,7 @@ export class EpochLearner {
     this.#busy = true;
     for (const [url, { name, target }] of this.#waiting) {
       this.#waiting.delete(url);
-      const { epochs, code } = await learnEpochs({ ...this.#world, ...target });
+      const { epochs, code } = await learnEpochsInTurn({ ...this.#world, ...target }, this.#world.deadline);
       if (this.#closed) return;
       if (epochs > 0 || code === 'rules-unknown') this.#world.grown();
       if (code !== null && isLie(code)) this.#world.refused(name, code);

@@ -132,6 +132,8 @@ export class ReplicaConnection {
   #claimedAt = 0;
   #askedAt: number | null = null;
   #lastAskedAt = Number.NEGATIVE_INFINITY;
+  /** When blocks last arrived. The head waits behind them, so they show that the replica lives. */
+  #streamedAt = Number.NEGATIVE_INFINITY;
   #roundTripMs: number | null = null;
   /** The round trips on the current connection. */
   #trips = { count: 0, shortestMs: Number.POSITIVE_INFINITY };
@@ -280,10 +282,10 @@ export class ReplicaConnection {
   }
 
   /** Called every few milliseconds. Polls the head, and ends a silent connection. */
-  tick(now: number, headIntervalMs = this.#options.settings.headIntervalMs): void {
+  tick(now: number, headIntervalMs: number, silenceMsMax = this.#options.settings.silenceMsMax): void {
     if (this.#unprovedSince !== null && now - this.#unprovedSince > rekeyMsMax) return this.end('rekey-missing');
     if (!this.open) return;
-    if (this.#askedAt !== null && now - this.#askedAt > this.#options.settings.silenceMsMax) {
+    if (this.#askedAt !== null && now - Math.max(this.#askedAt, this.#streamedAt) > silenceMsMax) {
       this.end('silent');
       return;
     }
@@ -369,6 +371,7 @@ export class ReplicaConnection {
       this.end('frame-signature');
       return;
     }
+    if (message.kind === 'follow-blocks') this.#streamedAt = performance.now();
     if (message.kind === 'head') {
       if (this.#askedAt !== null) this.#noteTrip(performance.now() - this.#askedAt);
       this.#askedAt = null;
