@@ -22,8 +22,9 @@ import { parseGenesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { ClientError } from '../errors.ts';
 import { Conversation, type ConversationRequest } from '../net/conversation.ts';
+import { DOWNLOAD_MS_MAX } from '../net/deadline.ts';
 import { learnEpochs, learnProofs } from '../net/epochs.ts';
-import { fetchBounded } from '../net/fetch-bounded.ts';
+import { fetchBounded, UnfinishedAnswer } from '../net/fetch-bounded.ts';
 import { setupFaultOf } from '../net/setup-fault.ts';
 import { openWebSocket } from '../net/socket.ts';
 import { refuseEpochs } from './certified-state.ts';
@@ -57,6 +58,13 @@ export const HOLD_MS = 5_000;
 export class NodeUnavailable extends ClientError {
   constructor(because: string, code: 'node-unavailable' | 'node-unreachable' | 'no-quorum' = 'node-unavailable') {
     super(code, { because });
+  }
+}
+
+/** The node was reached, but its answer was not complete in time. A retry with more time may help. */
+export class SlowAnswer extends NodeUnavailable {
+  constructor() {
+    super('the answer arrives too slowly', 'node-unreachable');
   }
 }
 
@@ -103,7 +111,7 @@ export async function askNode(node: NodeAddress, question: Question, epochs: Epo
 
 /** Adds the epochs that this node can prove. @throws NodeUnavailable, ClientError */
 export async function askEpochs(node: NodeAddress, epochs: EpochChain, signal: AbortSignal): Promise<void> {
-  if (isSocket(node)) return refuseEpochs((await learnEpochs(talkTo(node, epochs))).code);
+  if (isSocket(node)) return refuseEpochs((await learnEpochs(talkTo(node, epochs, signal))).code);
   const text = await callHttp(node, '/v1/statements/latest', signal);
   addProofs(epochs, parseAs(z.object({ epochs: z.array(hexSchema) }), String(text))?.epochs.map(bytesOf) ?? []);
 }
@@ -124,6 +132,7 @@ export async function callHttp({ url, token }: NodeAddress, route: string, signa
   };
   const request = { headers, signal, ...(body && { method: 'POST' as const, body }) };
   const answer = await fetchBounded(url.replace(/\/$/, '') + route, request, ANSWER_BYTES_MAX).catch(async (error) => {
+    if (error instanceof UnfinishedAnswer) throw new SlowAnswer();
     const because = plain(signal.aborted ? 'no answer in time' : error.message || error.code);
     if (OTHER_SERVER.test(`${error.code} ${because}`)) throw new ClientError('not-a-node', { url, because });
     // A browser's `fetch` rejects with a TypeError, whatever the cause.
@@ -167,11 +176,21 @@ export async function blame(error: unknown, node: NodeAddress, chainId: Bytes, s
   throw new ClientError('genesis-mismatch', { url: node.url, yours: toHex(chainId) });
 }
 
-function talkTo({ url, key }: NodeAddress, epochs: EpochChain): ConversationRequest {
+/** The caller's signal is the deadline. A shorter timeout of the conversation would cut off every slow answer. */
+function talkTo({ url, key }: NodeAddress, epochs: EpochChain, signal: AbortSignal): ConversationRequest {
   const { chainId, members } = epochs.last;
   const signer = key && clientSigner(key instanceof SecretKey ? key : SecretKey.fromSeed(key), chainId);
   const expected = members.find(({ address }) => address === url)?.publicKey;
-  return { url, epochs, crypto: native, signer, expected, openSocket: openWebSocket, timeoutMs: 10_000 };
+  return {
+    url,
+    epochs,
+    crypto: native,
+    signer,
+    expected,
+    openSocket: openWebSocket,
+    timeoutMs: DOWNLOAD_MS_MAX,
+    signal,
+  };
 }
 
 /** Returns the text of a member's answer, over its WebSocket address. */
@@ -179,19 +198,19 @@ async function askMember(node: NodeAddress, question: Question, epochs: EpochCha
   const { data, challenge = null } = question;
   const path = new TextEncoder().encode(question.path);
   const query = { kind: 'query-proof', path, data, height: asHeight(question.height), challenge } as const;
-  const talk = new Conversation(talkTo(node, epochs));
-  const abort = () => talk.end('timeout');
-  signal.addEventListener('abort', abort);
+  const talk = new Conversation(talkTo(node, epochs, signal));
   // A member waits for a height, and has no answer if that height does not come.
   const held =
     question.seen === undefined
       ? undefined
       : await talk.ask({ ...query, height: asHeight(Math.max(query.height, question.seen + 1)) }, 'app-here');
   const answer = held === null || held?.message.found ? held : await talk.ask(query, 'app-here');
-  signal.removeEventListener('abort', abort);
   talk.end();
   if (answer?.message.found) return new TextDecoder().decode(answer.message.found);
   if (answer !== null) throw new NodeUnavailable('app-unavailable');
+  // A socket shows no half answer, so the handshake is the sign that the node was reached.
+  if (signal.aborted && talk.build !== null) throw new SlowAnswer();
+  if (signal.aborted) throw new NodeUnavailable('timeout', 'node-unreachable');
   const code = talk.code === 'read-refused' ? talk.code : setupFaultOf(talk.code);
   throw code ? new ClientError(code, { url: node.url }) : new NodeUnavailable(plain(talk.code), 'node-unreachable');
 }

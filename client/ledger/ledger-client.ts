@@ -175,15 +175,17 @@ export class LedgerClient<L = unknown> {
     const ask = (from: number, isHeartbeat: boolean, seen?: number) => {
       const read = { seen, consistency: isHeartbeat ? 'linearizable' : 'stale' } as const;
       const attempt = async (node: NodeAddress, signal: AbortSignal) => {
+        const askedAt = performance.now();
         const { state, file } = await this.#ask(node, OWN_PATHS.outcomes, encoder.encode(`${from}`), read, signal);
         const { first, size, outcomes, proven } = outcomesIn(state);
         // An empty page before the end would let a node stall the stream with true answers.
         if (first !== from || (proven.length === 0 && from < size))
           throw new ClientError('outcome-unproven', { number: from });
+        if (from + proven.length < size) nodes.noteBacklog(node, performance.now() - askedAt);
         const proof = JSON.stringify({ outcomes, ...file });
         return { size, height: state.height, outcomes: proven.map((each) => ({ ...each, proof })) };
       };
-      return nodes.round(attempt, () => nodes.attemptMs + (seen === undefined ? 0 : HOLD_MS), request.signal);
+      return nodes.round(attempt, () => nodes.readDeadline.ms + (seen === undefined ? 0 : HOLD_MS), request.signal);
     };
     return streamOutcomes(ask, request, nodes.timeoutMs) as never;
   }

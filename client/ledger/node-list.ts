@@ -1,7 +1,9 @@
 // The nodes of one `LedgerClient`. All calls use the same node until it fails or lies, and then the next one.
+// While a stream is behind, the nodes also take turns, because a liar could send each page just in time.
 
 import { ClientError } from '../errors.ts';
-import { checkAddress, type NodeAddress, NodeUnavailable } from './ask-node.ts';
+import { Deadline } from '../net/deadline.ts';
+import { checkAddress, type NodeAddress, NodeUnavailable, SlowAnswer } from './ask-node.ts';
 import { ANSWER_MS, endsQuery } from './certified-query.ts';
 
 const RETRY_MS = 500;
@@ -14,7 +16,11 @@ export class NodeList {
   readonly timeoutMs: number;
   /** The time for one request. A silent node must leave time for the others. */
   readonly attemptMs: number;
+  /** [NET-8] The time for one read. It begins at `attemptMs`, and only an answer that arrives too slowly doubles it. */
+  readonly readDeadline: Deadline;
   #at = 0;
+  /** How long streams have waited for pages of a backlog from the current node, in ms. */
+  #backlogMs = 0;
 
   /** @throws ClientError `option-invalid` */
   constructor(all: readonly NodeAddress[], timeoutMs: number) {
@@ -23,6 +29,7 @@ export class NodeList {
     this.all = all;
     this.timeoutMs = timeoutMs;
     this.attemptMs = Math.ceil(Math.min(ANSWER_MS, timeoutMs / all.length));
+    this.readDeadline = new Deadline(this.attemptMs, timeoutMs);
   }
 
   get current(): NodeAddress {
@@ -31,14 +38,22 @@ export class NodeList {
 
   /** Moves on from this node, unless another call has already done so. */
   leave(node: NodeAddress): void {
-    if (node === this.current) this.#at = (this.#at + 1) % this.all.length;
+    if (node !== this.current) return;
+    this.#at = (this.#at + 1) % this.all.length;
+    this.#backlogMs = 0;
+  }
+
+  /** Notes the wait for a page that was not the last one. The node's turn ends when such waits exceed a deadline. */
+  noteBacklog(node: NodeAddress, waitedMs: number): void {
+    this.#backlogMs += waitedMs;
+    if (this.#backlogMs > this.readDeadline.ms) this.leave(node);
   }
 
   /** Repeats `round` while a node is unavailable. After the timeout, throws the last failure. */
   async patiently<Value>(attempt: Attempt<Value>): Promise<Value> {
     const deadline = performance.now() + this.timeoutMs;
     for (let last: Error | undefined; ; ) {
-      const found = await this.round(attempt, () => Math.min(this.attemptMs, deadline - performance.now()));
+      const found = await this.round(attempt, () => Math.min(this.readDeadline.ms, deadline - performance.now()));
       if (!(found instanceof Error)) return found;
       // The attempt that the deadline has cut off says least.
       if (performance.now() >= deadline) throw last ?? found;
@@ -54,16 +69,25 @@ export class NodeList {
   async round<Value>(attempt: Attempt<Value>, ms: () => number, signal?: AbortSignal): Promise<Value | ClientError> {
     const failures: unknown[] = [];
     for (const node of [...this.all.slice(this.#at), ...this.all.slice(0, this.#at)]) {
+      // Without time left, the next call begins at this node. So a slow liar cannot take the time of every call.
+      if (failures.length > 0 && ms() <= 0) break;
+
+      const beganAt = performance.now();
+      const grantedMs = this.readDeadline.ms;
       const ending = new AbortController();
       const end = () => ending.abort();
       const timer = setTimeout(end, Math.max(0, ms()));
       signal?.addEventListener('abort', end);
       try {
-        return await attempt(node, ending.signal);
+        const value = await attempt(node, ending.signal);
+        this.readDeadline.noteTurn(performance.now() - beganAt);
+        return value;
       } catch (error) {
         if (endsQuery(error)) throw error;
         failures.push(error);
         if (signal?.aborted) break;
+        // Calls that run side by side miss the same deadline, and double it once.
+        if (error instanceof SlowAnswer && this.readDeadline.ms === grantedMs) this.readDeadline.noteMiss();
         this.leave(node);
       } finally {
         clearTimeout(timer);

@@ -11,9 +11,21 @@ export interface BoundedAnswer {
   readonly body: Bytes | null;
 }
 
-/** Returns the node's answer, whatever its status. Rejects if the connection fails, or if the signal aborts. */
+/** The signal has aborted while the body was arriving. Unlike a dead node, this one may succeed with more time. */
+export class UnfinishedAnswer extends Error {}
+
+/**
+ * Returns the node's answer, whatever its status. Rejects if the connection fails, or if the signal aborts.
+ * @throws UnfinishedAnswer
+ */
 export async function fetchBounded(url: string, request: NodeRequest, bytesMax: number): Promise<BoundedAnswer> {
-  const { status, body } = await fetchFromNode(url, request);
+  const response = await fetchFromNode(url, request);
+  return await readBounded(response, bytesMax).catch((error: unknown) => {
+    throw request.signal.aborted ? new UnfinishedAnswer('the answer arrives too slowly') : error;
+  });
+}
+
+async function readBounded({ status, body }: Response, bytesMax: number): Promise<BoundedAnswer> {
   const reader = body?.getReader();
   const chunks: Bytes[] = [];
   let size = 0;

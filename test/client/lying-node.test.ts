@@ -3,15 +3,18 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { setTimeout as pause } from 'node:timers/promises';
 import t, { type Test } from 'tap';
 import { fetchOutcomeProof, LedgerClient, type Signer } from '../../client/index.ts';
 import { confirmationPayload, type FreshAnswer } from '../../client/ledger/freshness.ts';
+import { NodeList } from '../../client/ledger/node-list.ts';
 import { bytesOf } from '../../client/ledger/state-statement.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { leafHash } from '../../crypto/merkle.ts';
 import { frameSigningBytes } from '../../protocol/wire/codec.ts';
 import { History, user } from '../references/proof-vectors.ts';
 import { replicaKey, sha256, start } from '../support/core/epoch-world.ts';
+import { eventually } from '../support/eventually.ts';
 import { freePort } from '../support/hosts/epoch-net.ts';
 
 const history = new History();
@@ -83,6 +86,29 @@ for (const [name, freshen] of Object.entries(replays))
     await t.rejects(ledger.value('note/a'), { code: 'state-not-fresh' });
     await t.rejects(ledger.list({ prefix: 'note/' }), { code: 'state-not-fresh' });
   });
+
+t.test(
+  '[NET-8] a node that holds back the body of its answer doubles the deadline, and the next node gets it',
+  async (t) => {
+    const dripping = createServer((_, response) => response.flushHeaders()).listen(0, '127.0.0.1');
+    t.teardown(() => dripping.close().closeAllConnections());
+    await once(dripping, 'listening');
+    const liar = `http://127.0.0.1:${(dripping.address() as AddressInfo).port}`;
+    // Each of four nodes has 300 ms at first.
+    const slow = await Promise.all([1, 2, 3].map(() => nodeThat(t, (honest) => pause(350, honest))));
+    const ledger = new LedgerClient({ genesis, urls: [liar, ...slow.map(({ url }) => url)], timeoutMs: 1_200 });
+    t.ok(await eventually('a call succeeds', () => ledger.value('note/a').catch(() => null)));
+  },
+);
+
+t.test('[NET-8] while a stream is behind, the nodes take turns', async (t) => {
+  const nodes = new NodeList([{ url: 'http://liar' }, { url: 'http://honest' }], 60_000);
+  const after = (waitedMs: number) => {
+    nodes.noteBacklog(nodes.current, waitedMs);
+    return nodes.current.url;
+  };
+  t.same([19_000, 19_000, 19_000].map(after), ['http://liar', 'http://honest', 'http://honest']);
+});
 
 t.test('[PRF-3] a node cannot give a proof that passes today, and fails after an upgrade', async (t) => {
   const { refused } = history.sent;
