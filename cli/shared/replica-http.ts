@@ -8,7 +8,8 @@
 import { accessSync, constants, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
-import { fetchBounded } from '../../client/net/fetch-bounded.ts';
+import { ANSWER_MS_MAX, askAll, Deadline, LATE_MESSAGE } from '../../client/net/deadline.ts';
+import { fetchBounded, UnfinishedAnswer } from '../../client/net/fetch-bounded.ts';
 import { decodeEpochsFile } from '../../client/proofs/epochs-file.ts';
 import { TOKEN } from '../../daemon/access/tokens.ts';
 import { grants, named, status } from '../../daemon/http/schemas.ts';
@@ -76,20 +77,44 @@ export async function fetchEvidenceFiles(base: string, timeoutMs: number): Promi
  * @throws HistoryError rules-unknown
  */
 export async function fetchEpochs(base: string, genesis: Genesis, timeoutMs: number): Promise<EpochChain | null> {
-  const bytes = await fetchBytes(`${base}/v1/epochs`, timeoutMs);
-  if (bytes === null) return null;
-  const epochs = decodeEpochsFile(bytes, genesis);
+  const [epochs = null] = await askEpochs([{ http: base }], genesis, timeoutMs);
+  return epochs;
+}
+
+/** Returns null if the file is invalid. @throws HistoryError rules-unknown */
+function epochsIn(file: Uint8Array, genesis: Genesis): EpochChain | null {
+  const epochs = decodeEpochsFile(file, genesis);
   if (epochs instanceof EpochChain) return epochs;
   if (epochs.beyond !== undefined) throw unknownRules(epochs.beyond);
   return null;
 }
 
-/** Returns the epochs that each replica proves; null for a missing or invalid answer. */
-export const askEpochs = (
+/**
+ * Returns the epochs that each replica proves; null for a missing or invalid answer.
+ * [NET-8] If most answers are still arriving after `timeoutMs`, asks for those again with more time.
+ */
+export async function askEpochs(
   endpoints: readonly { readonly http: string | null }[],
   genesis: Genesis,
   timeoutMs = 2_000,
-) => Promise.all(endpoints.map(({ http }) => (http === null ? null : fetchEpochs(http, genesis, timeoutMs))));
+): Promise<(EpochChain | null)[]> {
+  const ask = async (base: string, deadlineMs: number) => {
+    const url = `${base}/v1/epochs`;
+    if (deadlineMs > timeoutMs) note(`${url}: ${LATE_MESSAGE} (${deadlineMs} ms)`);
+    const answer = await fetchBounded(url, requestTo(url, deadlineMs), fileBytesMax).catch((error: unknown) =>
+      error instanceof UnfinishedAnswer ? ('late' as const) : null,
+    );
+    if (answer === null || answer === 'late') return answer;
+    return answer.status < 400 && answer.body !== null ? epochsIn(answer.body, genesis) : null;
+  };
+
+  const bases = endpoints.flatMap(({ http }) => http ?? []);
+  const answers = await askAll(bases, new Deadline(timeoutMs, ANSWER_MS_MAX), ask, (answer) => answer === 'late');
+  return endpoints.map(({ http }) => {
+    const answer = http === null ? null : answers[bases.indexOf(http)];
+    return answer instanceof EpochChain ? answer : null;
+  });
+}
 
 /** Returns the longest epoch chain. Every proof is verified, so the source does not matter. */
 export const longestOf = (known: EpochChain, told: readonly (EpochChain | null)[]): EpochChain =>

@@ -51,9 +51,7 @@ export class Peers {
    * Returns the state that so many members confirm that no other one can get a quorum. At least one of them is honest.
    */
   async stateAt(height: number): Promise<StateAtHeight | null> {
-    const answers = await Promise.all(
-      this.nodes.all.map((node) => this.nodes.visit(node, (line) => line.askApp('statement', height))),
-    );
+    const answers = await this.nodes.visitAll((line) => line.askApp('statement', height));
     const { last } = this.nodes.epochs;
     const { n, quorum, oneHonest } = quorumsOf(last);
     const statements = answers.flatMap((bytes) => decodeAs(statementSchema, bytes) ?? []);

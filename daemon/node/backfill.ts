@@ -42,8 +42,6 @@ const WRITE_BLOCKS = 128;
 const REST_FACTOR = 3;
 /** With this many gaps none is split any more, so a node cannot break the log into pieces. */
 const SPLIT_GAPS_MAX = 64;
-/** Enough for a segment of 65 full blocks at 1 Mbit/s. */
-const TURN_MS_MAX = 600_000;
 
 export interface BackfillParts {
   readonly log: Pick<LogStore, 'gaps' | 'fill'>;
@@ -85,11 +83,7 @@ export class Backfill {
         // A stream adds the epochs that it proves. The node must not learn them from one source (EPO-30).
         const epochs = new EpochChain({ genesis, crypto: native });
         for (const proof of nodes.epochs.proofs) epochs.add(proof);
-        const began = performance.now();
         await transfer.round((turn) => this.#ask(turn, epochs).then(() => !this.#isWanted));
-        // [LOG-22] Only whole segments are kept, and one may take longer than a turn.
-        if (transfer.futileRounds > 0 && performance.now() - began > transfer.turnMs)
-          transfer.turnMs = Math.min(2 * transfer.turnMs, TURN_MS_MAX);
       }
       if (transfer === undefined || log.gaps.length > 0) continue;
       transfer = undefined;

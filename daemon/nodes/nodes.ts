@@ -13,7 +13,8 @@
 
 import { randomBytes } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
-import { type Learnt, learnEpochs } from '../../client/net/epochs.ts';
+import { ANSWER_MS_MAX, askAll, Deadline } from '../../client/net/deadline.ts';
+import { isLate, type Learnt, learnEpochs, learnEpochsInTurn } from '../../client/net/epochs.ts';
 import { keyHintFor } from '../../client/net/key-hint.ts';
 import { type OpenSocket, openWebSocket } from '../../client/net/socket.ts';
 import { type Bytes, fromHex } from '../../crypto/bytes.ts';
@@ -76,11 +77,15 @@ export class Nodes {
   readonly #parts: NodesParts;
   /** By address: the last line, the epoch and the time of its dial, and the time until the next dial. */
   readonly #lines = new Map<string, { line: Line; epoch: number; at: number; restMs: number }>();
+  /** [NET-8] By the name of the work, of which the code has a few. A deadline outlasts a transfer that gives up. */
+  readonly #transferDeadlines = new Map<string, Deadline>();
+  readonly #epochDeadline: Deadline;
 
   constructor(parts: NodesParts) {
     this.#parts = parts;
     this.epochs = parts.epochs;
     this.signal = parts.signal;
+    this.#epochDeadline = this.#newDeadline();
     // Each connection listens.
     if (parts.signal) setMaxListeners(0, parts.signal);
   }
@@ -145,23 +150,47 @@ export class Nodes {
     return await use(line).finally(() => line.end());
   }
 
-  /** Begins long work that any node can serve. Keep the result while the work lasts: it remembers each node's speed. */
-  transfer(options: TransferOptions): Transfer {
-    return new Transfer(this, options);
+  /** [NET-8] Visits all nodes at once, and returns their results. If most are late, visits those with more time. */
+  async visitAll<Result>(use: (line: Line) => Promise<Result>): Promise<Result[]> {
+    const visit = (node: KnownNode, answerMs: number) =>
+      this.visit(node, async (line) => ({ result: await use(line), code: line.code }), answerMs);
+    const visits = await askAll(this.all, this.#newDeadline(), visit, isLate);
+    return visits.map(({ result }) => result);
   }
 
-  /** Adds the epochs that this node proves. Uses no known key, because a later epoch may have replaced either one. */
-  learnEpochs({ url }: KnownNode): Promise<Learnt> {
-    const { epochs, signal, answerMs = ANSWER_MS, openSocket = openWebSocket } = this.#parts;
-    return learnEpochs({ url, epochs, crypto: native, openSocket, timeoutMs: answerMs, signal });
+  /** Begins long work that any node can serve. Keep the result while the work lasts: it remembers each node's speed. */
+  transfer(options: TransferOptions): Transfer {
+    const transfer = new Transfer(this, options, this.#transferDeadlines.get(options.what));
+    this.#transferDeadlines.set(options.what, transfer.deadline);
+    return transfer;
+  }
+
+  /** Adds the epochs that this node proves. If the node is late, the next call gets more time. */
+  learnEpochs(node: KnownNode): Promise<Learnt> {
+    return learnEpochsInTurn(this.#epochRequest(node), this.#epochDeadline);
   }
 
   /** Asks all nodes for their epochs at once, and then the nodes that those epochs name. Returns a map by address. */
   async learnFromAll(): Promise<Map<string, Learnt>> {
     const answers = new Map<string, Learnt>();
+    const ask = async (node: KnownNode, timeoutMs: number) => {
+      const answer = await learnEpochs({ ...this.#epochRequest(node), timeoutMs });
+      answers.set(node.url, answer);
+      return answer;
+    };
     for (let left = this.all; left.length > 0; left = this.all.filter(({ url }) => !answers.has(url)))
-      await Promise.all(left.map(async (node) => answers.set(node.url, await this.learnEpochs(node))));
+      await askAll(left, this.#newDeadline(), ask, isLate);
     return answers;
+  }
+
+  /** Uses no known key, because a later epoch may have replaced either one. */
+  #epochRequest({ url }: KnownNode) {
+    const { epochs, signal, openSocket = openWebSocket } = this.#parts;
+    return { url, epochs, crypto: native, openSocket, signal };
+  }
+
+  #newDeadline(): Deadline {
+    return new Deadline(this.#parts.answerMs ?? ANSWER_MS, ANSWER_MS_MAX);
   }
 
   /** [NET-3] Like the SDK, sends a key hint only when it dials again. */

@@ -10,6 +10,7 @@
 //   - In a round, each node has one turn. So f slow nodes delay the work by a bounded factor, and cannot stop it.
 //   - A turn ends between two pieces, so no piece is fetched twice. Only if the node takes another `answerMs` is its
 //     connection cut.
+//   - After a missed deadline, the answers and the turns of all nodes get twice the time (client/net/deadline.ts).
 //   - The pause between rounds doubles while they bring nothing, so trouble makes no traffic.
 //
 //   await nodes.transfer({ what: 'the snapshot', logger }).untilDone(async (turn) => {
@@ -20,6 +21,7 @@
 
 import { randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { Deadline, LATE_MESSAGE } from '../../client/net/deadline.ts';
 import type { Logger } from '../ports.ts';
 import type { Line } from './line.ts';
 import type { KnownNode, Nodes } from './nodes.ts';
@@ -36,9 +38,9 @@ export interface TransferOptions {
   readonly logger: Pick<Logger, 'info' | 'debug' | 'warn'>;
   /** Returns how far the work is. It is logged after each turn that has brought something. */
   readonly progress?: () => Record<string, unknown>;
-  /** The length of a turn. Default: 10 s. */
+  /** The length of a turn, until a deadline is missed. Default: 10 s. */
   readonly turnMs?: number;
-  /** The time for each answer. Default: 10 s. */
+  /** The time for each answer, until a deadline is missed. Default: 10 s. */
   readonly answerMs?: number;
   readonly signal?: AbortSignal | undefined;
 }
@@ -65,16 +67,19 @@ export type Attempt = (turn: Turn) => Promise<boolean>;
 export class Transfer {
   /** The number of rounds in a row that have brought nothing. */
   futileRounds = 0;
-  /** The length of the next turns. */
+  /** The length of the next turns, before the deadline's factor. */
   turnMs: number;
+  /** [NET-8] The time for each answer. */
+  readonly deadline: Deadline;
   readonly #nodes: Pick<Nodes, 'all' | 'visit' | 'signal'>;
   readonly #options: TransferOptions;
   /** By address: the gain for each millisecond of the node's last turn. */
   readonly #speeds = new Map<string, number>();
   #endedAt = 0;
 
-  constructor(nodes: Pick<Nodes, 'all' | 'visit' | 'signal'>, options: TransferOptions) {
+  constructor(nodes: Pick<Nodes, 'all' | 'visit' | 'signal'>, options: TransferOptions, deadline?: Deadline) {
     this.#nodes = nodes;
+    this.deadline = deadline ?? new Deadline(options.answerMs ?? ANSWER_MS);
     this.turnMs = options.turnMs ?? TURN_MS;
     this.#options = { ...options, signal: options.signal ?? nodes.signal };
   }
@@ -101,7 +106,7 @@ export class Transfer {
 
   /** Gives each node one turn, the fastest first. Returns true as soon as the work is done. Never rejects. */
   async round(attempt: Attempt): Promise<boolean> {
-    const { what, logger, answerMs = ANSWER_MS } = this.#options;
+    const { what, logger } = this.#options;
     const left = [...this.#nodes.all];
     for (const url of this.#speeds.keys()) if (!left.some((node) => node.url === url)) this.#speeds.delete(url);
     this.futileRounds += 1;
@@ -112,7 +117,8 @@ export class Transfer {
     for (const node of left) {
       if (this.#isStopped) break;
       try {
-        if (!(await this.#nodes.visit(node, (line) => this.#turn(node, line, attempt), answerMs))) continue;
+        if (!(await this.#nodes.visit(node, (line) => this.#turn(node, line, attempt), this.deadline.ms))) continue;
+        this.deadline.reset();
         this.futileRounds = 0;
         return true;
       } catch (error) {
@@ -126,8 +132,9 @@ export class Transfer {
   }
 
   async #turn(node: KnownNode, line: Line, attempt: Attempt): Promise<boolean> {
-    const { what, logger, progress, signal, answerMs = ANSWER_MS } = this.#options;
-    const { turnMs } = this;
+    const { what, logger, progress, signal } = this.#options;
+    const { deadline } = this;
+    const turnMs = this.turnMs * deadline.factor;
     this.#speeds.delete(node.url);
     const fastest = Math.max(0, ...this.#speeds.values());
     const began = performance.now();
@@ -135,11 +142,20 @@ export class Transfer {
     const elapsedMs = () => Math.max(1, performance.now() - began);
     const isSlow = () => SLOW_FACTOR * (gain / elapsedMs()) < fastest;
     const isOver = () => !line.isOpen || elapsedMs() > (isSlow() ? turnMs / SLOW_FACTOR : turnMs);
+
+    let gainedAt = began;
+    let longestWaitMs = 0;
+    const gained = (amount: number) => {
+      gain += amount;
+      longestWaitMs = Math.max(longestWaitMs, performance.now() - gainedAt);
+      gainedAt = performance.now();
+    };
+
     const cut = () => line.end();
-    const timer = setTimeout(cut, turnMs + answerMs);
+    const timer = setTimeout(() => line.end('silent'), turnMs + deadline.ms);
     signal?.addEventListener('abort', cut);
     try {
-      return await attempt({ node, line, isOver, gained: (amount) => (gain += amount) });
+      return await attempt({ node, line, isOver, gained });
     } finally {
       clearTimeout(timer);
       signal?.removeEventListener('abort', cut);
@@ -148,6 +164,11 @@ export class Transfer {
         this.futileRounds = 0;
         logger.info({ what, name: node.name, ...progress?.() }, 'fetching from other nodes');
       }
+
+      if (line.code === 'silent') {
+        deadline.noteMiss(this.#nodes.all.length);
+        logger.warn({ what, name: node.name, nextDeadlineMs: deadline.ms }, LATE_MESSAGE);
+      } else if (gain > 0) deadline.noteTurn(longestWaitMs);
     }
   }
 }
