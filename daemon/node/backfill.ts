@@ -28,7 +28,6 @@ import { bodyOf, encodeCertificate } from '../../protocol/wire/codec.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import type { FilledBlock } from '../../storage/port.ts';
 import type { DamageRecord } from '../damage.ts';
-import type { Line } from '../nodes/line.ts';
 import type { Nodes } from '../nodes/nodes.ts';
 import { SourceFault, type Transfer, type Turn } from '../nodes/transfer.ts';
 import type { Logger } from '../ports.ts';
@@ -99,7 +98,7 @@ export class Backfill {
       if (gap === undefined) return;
       from = Math.max(from, gap.from);
       try {
-        if ((await this.#take(turn, segmentsOf(turn.line, epochs, from, gap.to))) < gap.to) return;
+        if ((await this.#take(turn, segmentsOf(turn, epochs, from, gap.to))) < gap.to) return;
         [from, isChasing] = [gap.to + 1, false];
       } catch (error) {
         if (!(error instanceof ClientError) || error.code !== 'pruned') throw error;
@@ -111,7 +110,7 @@ export class Backfill {
     }
   }
 
-  /** Stores the stream's blocks while they are wanted, and the turn lasts. Returns the last height. */
+  /** Stores the stream's blocks while they are wanted. Returns the last height. */
   async #take(turn: Turn, stream: AsyncIterable<FollowedBlock>): Promise<number> {
     const unwritten: FollowedBlock[] = [];
     let last = 0;
@@ -125,8 +124,6 @@ export class Backfill {
         if (block.certificate === null) continue;
         // The gap ends here, or retention has passed this height meanwhile.
         if (!this.#isWanted || gapAt(this.#parts.log.gaps, last + 1) === undefined) break;
-        // The blocks that came before the end of a connection still count.
-        if (turn.line.isOpen && turn.isOver()) break;
         if (bytes < WRITE_BYTES && unwritten.length < WRITE_BLOCKS) continue;
         await this.#store(turn, unwritten.splice(0));
         const restMs = Math.min(REST_FACTOR * (performance.now() - began), LOOK_MS);
@@ -161,13 +158,16 @@ export class Backfill {
 }
 
 /** [LOG-22] Yields the verified blocks from `from` to `to`, and those above up to the certificate that proves them. */
-async function* segmentsOf(line: Line, epochs: EpochChain, from: number, to: number): AsyncGenerator<FollowedBlock> {
-  const certified = yield* blocksOf(line, epochs, asHeight(from), asHeight(to));
-  if (certified > to) yield* blocksOf(line, epochs, asHeight(to + 1), asHeight(certified));
+async function* segmentsOf(turn: Turn, epochs: EpochChain, from: number, to: number): AsyncGenerator<FollowedBlock> {
+  const certified = yield* blocksOf(turn, epochs, asHeight(from), asHeight(to));
+  if (certified > to) yield* blocksOf(turn, epochs, asHeight(to + 1), asHeight(certified));
 }
 
-/** Yields verified blocks, and returns the height of the last certificate. Throws `pruned`, or the node's fault. */
-async function* blocksOf(line: Line, epochs: EpochChain, from: Height, to: Height) {
+/**
+ * Yields verified blocks while the turn lasts, and returns the height of the last certificate.
+ * Throws `pruned`, or the node's fault.
+ */
+async function* blocksOf({ line, isOver }: Turn, epochs: EpochChain, from: Height, to: Height) {
   const chain = new FollowChain({ epochs, from, to, headersOnly: false });
   for await (const message of line.follow(from, to)) {
     if (message.kind === 'follow-end') {
@@ -176,12 +176,18 @@ async function* blocksOf(line: Line, epochs: EpochChain, from: Height, to: Heigh
       if (message.code === 'reached' && chain.next + chain.unproved === from) continue;
       throw new SourceFault(message.code);
     }
+    const firstUnproved = chain.next;
     for (const block of message.blocks) {
       const proved = chain.take(block);
       if ('refused' in proved) throw new SourceFault(proved.refused);
       yield* proved;
       if (chain.next > to) return chain.next - 1;
     }
+
+    // A turn ends only after a whole frame with a certificate: on a thin link, that frame may be all of the turn.
+    // The frames that came before the end of a connection still count.
+    const hasProved = chain.next > firstUnproved;
+    if (hasProved && line.isOpen && isOver()) return chain.next - 1;
   }
   throw new SourceFault(line.code);
 }

@@ -5,7 +5,7 @@ import t, { type Test } from 'tap';
 import { native } from '../../../crypto/native.ts';
 import { Backfill } from '../../../daemon/node/backfill.ts';
 import { Nodes } from '../../../daemon/nodes/nodes.ts';
-import { Transfer } from '../../../daemon/nodes/transfer.ts';
+import { type Attempt, Transfer } from '../../../daemon/nodes/transfer.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
 import { Observer } from '../../../protocol/engine/observer.ts';
 import { isIncluded } from '../../../protocol/verify/inclusion.ts';
@@ -152,4 +152,27 @@ t.test('LOG-22: a segment that takes longer than a turn still arrives', async (t
   t.teardown(() => backfill.close());
   await eventually('the gap is filled', () => log.gaps.length === 0);
   t.equal(log.lowest, 1);
+});
+
+t.test('LOG-18: a turn that ends during a frame keeps all blocks of that frame', async (t) => {
+  const { world, log, epochs, genesis } = await logWithGap();
+  const blocks = world.blocks
+    .slice(3, 9)
+    .map(({ block, certificate }) => ({ ...block, certificate, inclusion: world.inclusionAt(block.header.height) }));
+  let isOver = false;
+  async function* follow() {
+    isOver = true;
+    yield { kind: 'follow-blocks', blocks };
+  }
+  let hasEnded = false;
+  const round = async (attempt: Attempt) => {
+    await attempt({ line: { isOpen: true, follow }, isOver: () => isOver, gained() {} } as never);
+    hasEnded = true;
+  };
+  const nodes = { epochs, transfer: () => ({ round, pauseMs: 0 }) } as never;
+  const logger = { info() {}, warn() {}, debug() {} };
+  const backfill = new Backfill({ log, genesis, nodes, logger, disk: { isShort: false, filled() {} } });
+  t.teardown(() => backfill.close());
+  await eventually('the turn has ended', () => hasEnded);
+  t.same(log.gaps, [{ from: 10, to: 80 }]);
 });
