@@ -5,6 +5,7 @@
 // client, also on Ctrl-C, so that no open socket keeps the command alive.
 
 import { type Client, type ClientOptions, connect } from '../../client/index.ts';
+import { LATE_MESSAGE } from '../../client/net/deadline.ts';
 import { hasIssuers } from '../../daemon/access/access.ts';
 import { ownReaderKey } from '../../daemon/access/own-reader.ts';
 import { passphraseSource } from '../../daemon/config.ts';
@@ -21,6 +22,7 @@ import type { Network } from './network.ts';
 import { networkCommand } from './network.ts';
 import type { OptionsOf } from './options.ts';
 import { passphraseFileOption } from './options.ts';
+import { note } from './output.ts';
 import { askEpochs, longestOf } from './replica-http.ts';
 
 type Reachable = Pick<Network, 'genesis' | 'epochs' | 'replicas'> & Partial<Pick<Network, 'endpoints'>>;
@@ -81,6 +83,7 @@ export async function latestEpochs({
 /** Runs `work` with a connected client, and closes the client afterwards. SIGINT and SIGTERM give exit code 130. */
 export async function withClient<T>(use: ClientUse, work: (client: Client) => Promise<T>): Promise<T> {
   const client = await openClient(use);
+  client.on('late', ({ replica, nextDeadlineMs }) => note(`${replica}: ${LATE_MESSAGE} (${nextDeadlineMs} ms)`));
   const { promise: interrupted, reject: interrupt } = deferred<never>();
   const onSignal = () => interrupt(new Complaint({ code: 'interrupted', sentence: 'interrupted' }));
   process.once('SIGINT', onSignal);

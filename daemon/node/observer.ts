@@ -26,6 +26,7 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, ClientError, connect } from '../../client/index.ts';
+import { LATE_MESSAGE } from '../../client/net/deadline.ts';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { clientSigner } from '../../keys/client-key.ts';
@@ -305,6 +306,9 @@ async function follow(following: Following): Promise<boolean> {
   client.on('suspected', ({ replica, code }) => {
     if (code === 'epoch-fork') warnOfFork(logger, replica);
   });
+  client.on('late', ({ replica, nextDeadlineMs }) =>
+    logger.warn({ what: 'blocks', name: replica, nextDeadlineMs }, LATE_MESSAGE),
+  );
   client.on('head', ({ height }) => port.saw(height));
   port.relay.use(client);
   const end = () => void client.close();

@@ -499,6 +499,17 @@ t.test('each action in words', async (t) => {
   for (const [code, who, count, words] of cases) t.equal(describeAction({ code, who, count }, formatter), words);
 });
 
+t.test('[NET-8] an observer that is behind does not say that the members are silent', async (t) => {
+  const observer = formatterOf(report({ self: asReplicaId(4), peers: [] }).explanation, names);
+  t.equal(
+    describeCause(
+      { code: 'behind', who: ids(4), from: [], since: null, height: h(0), to: h(60), chunks: null },
+      observer,
+    ),
+    'this node is behind: at height 0 of 60, and nothing has come; its link is too slow for the next blocks, or its source withholds them',
+  );
+});
+
 t.test('headlines, waits, peers, ages', async (t) => {
   const { explanation } = report({ height: h(9), view: asView(2), primary: asReplicaId(2) });
   const mine = formatterOf(explanation, names);

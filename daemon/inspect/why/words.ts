@@ -21,6 +21,8 @@ export interface Formatter {
   readonly at: Millis;
   /** Returns when the last message from this replica arrived; null if none has. */
   heardAt(replica: ReplicaId): Millis | null;
+  /** True if the causes are those of an observer. */
+  readonly isObserver?: boolean;
 }
 
 export const nameIn =
@@ -30,11 +32,12 @@ export const nameIn =
 
 export function formatterOf(explanation: Explanation, names: readonly string[]): Formatter {
   const { at, self, peers } = explanation;
+  // An observer has no place among the members.
+  const isObserver = peers.length === 0 && self >= names.length;
   return {
     at,
-    // An observer has no place among the members.
-    nameOf: (replica) =>
-      replica === self && peers.length === 0 && self >= names.length ? 'this node' : nameIn(names)(replica),
+    isObserver,
+    nameOf: (replica) => (isObserver && replica === self ? 'this node' : nameIn(names)(replica)),
     heardAt: (replica) => (replica === self ? at : (peers.find((peer) => peer.replica === replica)?.heardAt ?? null)),
   };
 }
@@ -180,6 +183,9 @@ function describeWithoutReasons(cause: Cause, formatter: Formatter): string {
     }
     case 'behind': {
       const stuck = `${who()} is behind: at height ${cause.height} of ${cause.to}${chunksOf(cause)}, and nothing has come${lasting}`;
+      // An observer has no peers to name. If too few members answered it, the cause would be `observer-cut-off`.
+      if (formatter.isObserver)
+        return `${stuck}; its link is too slow for the next blocks, or its source withholds them`;
       const ahead = `${answer(cause.from)} and ${cause.from.length === 1 ? 'is' : 'are'} ahead`;
       return cause.from.length === 0
         ? `${stuck}; no replica that is ahead answers`
