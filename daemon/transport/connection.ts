@@ -14,6 +14,8 @@
 //   - The other end is never blamed for this side's delay. If this process stalls or pauses reading, the deadlines
 //     move.
 //   - A ping has an unpredictable payload, so its pong proves that the other end has read all earlier data.
+//   - [NET-9] A client's pong gets time for the data ahead of its ping. Kernels and proxies hide megabytes from this
+//     process, and a client on a thin link needs minutes to read those.
 //   - Reading can be paused for several reasons at once, and resumes when the last reason is gone.
 //   - `onClose` is called exactly once, and no frame is delivered after this side has closed.
 //
@@ -54,6 +56,8 @@ const SCRAP_BYTES_MAX = 1024;
 const SCRAPS_PER_SECOND_MAX = 4096;
 /** What is still read after this side has closed. A frame or a piece counts as a scrap at least. */
 const LATE_BYTES_MAX = 4 << 20;
+/** [NET-9] The data ahead of a ping adds at most this many times `silenceMsMax`, so a dead client still goes. */
+const EXTRA_SILENCES_MAX = 16;
 
 export interface ConnectionParts {
   readonly ws: WebSocket;
@@ -123,6 +127,9 @@ export class Connection {
   /** The payload of the unanswered ping, or empty. */
   #pinged = '';
   #pingedAt: number;
+  /** The value of #sentBytes at the last ping, and at the last ping that was answered. */
+  #pingedBytes = 0;
+  #provenBytes = 0;
   #fastestPingMs = Number.POSITIVE_INFINITY;
   #aliveAt: number;
   #sweptAt: number;
@@ -254,12 +261,19 @@ export class Connection {
       this.terminate('probe-unanswered');
       return;
     }
-    if (now - this.#aliveAt > this.#limits.silenceMsMax) {
+    if (now - this.#aliveAt > this.#pongMsMax) {
       this.terminate('silent');
       return;
     }
     const { ingressBytesPerSecondMin, ingressGraceMs } = this.#options;
     if (this.#meter.tooSlow(now, ingressBytesPerSecondMin, ingressGraceMs)) this.terminate('ingress-too-slow');
+  }
+
+  /** [NET-9] The time for a pong, which comes only after the other end has read the data ahead of the ping. */
+  get #pongMsMax(): number {
+    const { silenceMsMax, bytesPerSilence = Number.POSITIVE_INFINITY } = this.#limits;
+    const aheadBytes = this.#pingedBytes - this.#provenBytes;
+    return silenceMsMax * (1 + Math.min(aheadBytes / bytesPerSilence, EXTRA_SILENCES_MAX));
   }
 
   #message(data: unknown, isBinary: boolean): void {
@@ -327,6 +341,7 @@ export class Connection {
 
   #ping(now: number): void {
     this.#pingedAt = now;
+    this.#pingedBytes = this.#sentBytes;
     // The payload is unpredictable, so a pong proves that the peer has read all earlier data.
     this.#pinged = Math.floor(this.#random() * 2 ** 48).toString(36);
     this.#ws.ping(this.#pinged);
@@ -336,6 +351,7 @@ export class Connection {
     if (this.#pinged === '' || data.length > 16 || data.toString('latin1') !== this.#pinged) return;
     this.#pinged = '';
     this.provenAt = this.#pingedAt;
+    this.#provenBytes = this.#pingedBytes;
     this.#aliveAt = this.#now();
     this.#fastestPingMs = Math.min(this.#fastestPingMs, this.#aliveAt - this.#pingedAt);
     this.queueMs = this.#aliveAt - this.#pingedAt - this.#fastestPingMs;

@@ -12,6 +12,8 @@ import type { Channel } from '../ports.ts';
 export interface ConnectionLimits {
   /** A connection is closed if the other end neither reads nor answers pings for this long. */
   readonly silenceMsMax: number;
+  /** [NET-9] For so many bytes ahead of a ping, its pong gets `silenceMsMax` once more. Default: no extra time. */
+  readonly bytesPerSilence?: number;
   /** Beyond these the connection is not read until the second is over: a flood waits in its sender's own buffers. */
   readonly ingressFramesPerSecondMax: number;
   readonly ingressBytesPerSecondMax: number;
@@ -144,6 +146,7 @@ export const defaultOptions: TransportOptions = {
   },
   client: {
     silenceMsMax: 15_000,
+    bytesPerSilence: 256 << 10,
     ingressFramesPerSecondMax: 20_000,
     ingressBytesPerSecondMax: 64 << 20,
     socketBytesMax: 32 << 20,
