@@ -7,6 +7,8 @@
 // An overdue request may go to another peer, but the first peer's late answer still counts. Otherwise a timeout that is
 // too short for a slow link would discard every answer. The deadline also follows the measured answers, as TCP's does
 // (RFC 6298). Otherwise a replica whose answers are all slow would repeat its requests, and so make them slower still.
+// On a thin link of its own, a replica may have no answer to measure yet. So misses also double the deadline, as
+// TCP's backoff does. catch-up.ts keeps that factor, because blocks and chunks share the link.
 
 import { SendWindow, transferMs } from './send-window.ts';
 import type { Millis, ReplicaId } from './types.ts';
@@ -19,8 +21,8 @@ const PEER_REQUESTS_MAX = 24;
 const SHARED_FACTOR = 4;
 /** [LINK-21] [PBFT-CU-10] A request is slow if it has taken this many times as long as a measured answer. */
 export const SLOW_FACTOR = 2;
-/** [LINK-21] Slow answers raise a deadline to at most this many timeouts, because an outage also looks like one. */
-const SLOW_TIMEOUTS_MAX = 16;
+/** [LINK-21] Slow answers and misses raise a deadline by at most this factor, because an outage looks like them. */
+export const RAISE_FACTOR_MAX = 16;
 
 interface Source {
   readonly window: SendWindow;
@@ -78,7 +80,8 @@ export class Requests {
     source.window.sent(key, bytes, now);
   }
 
-  answered(peer: ReplicaId, key: number, now: Millis): void {
+  /** Returns how long the answer took, in ms. Infinity if the request is unknown. */
+  answered(peer: ReplicaId, key: number, now: Millis): number {
     const source = this.#source(peer);
     const { window } = source;
     const [oldest] = window.flights.keys();
@@ -87,22 +90,24 @@ export class Requests {
     if (request !== undefined) source.answerMs = now - request.sentAt;
     source.late = source.late.filter((each) => each.key !== key);
     window.delivered(key, now);
+    return now - (request?.sentAt ?? Number.NEGATIVE_INFINITY);
   }
 
   /**
    * [LINK-21] Returns the peers whose oldest answer had `timeoutMs`, and the time for its bytes, or for `bytesMin`. All
    * their requests become overdue. If `oneHonest` peers have answered slowly, every peer gets more time.
+   * @param backoff the factor by which earlier misses have raised the deadline
    */
-  expire(now: Millis, timeoutMs: number, oneHonest: number, bytesMin = 0): ReplicaId[] {
+  expire(now: Millis, timeoutMs: number, oneHonest: number, bytesMin = 0, backoff = 1): ReplicaId[] {
     const overdue: ReplicaId[] = [];
     const measured = [...this.#sources.values()].map(({ answerMs }) => answerMs ?? 0).sort((a, b) => b - a);
-    const slowMs = Math.min(SLOW_FACTOR * (measured[oneHonest - 1] ?? 0), SLOW_TIMEOUTS_MAX * timeoutMs);
+    const slowMs = SLOW_FACTOR * (measured[oneHonest - 1] ?? 0);
     for (const [peer, { window, movedAt, late }] of this.#sources) {
       const [oldest] = window.flights.values();
       if (oldest === undefined) continue;
       const waitedMs = now - Math.max(oldest.sentAt, movedAt);
       const dueMs = timeoutMs + SHARED_FACTOR * transferMs(Math.max(oldest.bytes, bytesMin));
-      if (waitedMs < Math.max(dueMs, slowMs)) continue;
+      if (waitedMs < Math.max(backoff * dueMs, Math.min(slowMs, RAISE_FACTOR_MAX * dueMs))) continue;
       const all = [...late, ...[...window.flights].map(([key, { sentAt }]) => ({ key, sentAt }))];
       this.#sources.set(peer, {
         window: new SendWindow(),

@@ -21,6 +21,8 @@
 //   - A checkpoint leaves a gap in the log, so it is the last resort. The replica takes one only if an honest peer has
 //     pruned the next block, or if nobody delivers that block in time (PBFT-CU-7).
 //   - A peer that lies or stays silent is skipped for 4 T, and the request goes to another peer.
+//   - If an honest peer is among the late ones, each missed deadline doubles, until an answer is fast. Otherwise
+//     repeated requests would choke a thin link. Liars alone cannot raise a deadline.
 //   - Blocks are decided in order, so one slow range holds up all others. A peer that is idle is therefore asked for
 //     that range too: a hedged request (Dean and Barroso, The Tail at Scale, CACM 2013; PBFT-CU-10).
 //   - The ranges and chunks in flight are limited for each peer (base/requests.ts), so that the answers do not delay
@@ -40,7 +42,7 @@ import type { Sha256 } from '../../crypto/provider.ts';
 import { horizonAbove } from '../base/bounds.ts';
 import type { Certificate } from '../base/certificate.ts';
 import type { Quorums } from '../base/quorum.ts';
-import { Requests, SLOW_FACTOR } from '../base/requests.ts';
+import { RAISE_FACTOR_MAX, Requests, SLOW_FACTOR } from '../base/requests.ts';
 import { transferMs } from '../base/send-window.ts';
 import { asHeight, type Hash, type Height, type Hex, type Millis, plus, type ReplicaId } from '../base/types.ts';
 import { type Block, type BlockHeader, blockHash, decodeHeader } from '../chain/block.ts';
@@ -188,10 +190,14 @@ export class CatchUp {
   #segment: (Pick<Answer, 'later'> & { readonly block: Block })[] = [];
   #blockRequests = new Requests();
   #chunkRequests = new Requests();
-  /** The mean size of the blocks in the last answer. Null if this catch-up has had none. */
+  /** The mean size of the blocks in the last answer. Null before the first answer, and after the deadline has doubled. */
   #blockBytes: number | null = null;
   /** [LINK-21] The largest block that this catch-up has fetched. Any request may meet such a block. */
   #largestBytes = 0;
+  /** [LINK-21] The factor by which missed deadlines have raised the next ones. */
+  #backoff = 1;
+  /** The peers that have missed a deadline since the last fast answer. */
+  #latePeers: Set<ReplicaId> = new Set();
   /** The head of this replica and of the chain, after a transfer in this catch-up. */
   #installed: { readonly height: Height; readonly believed: Height } | null = null;
   /** [PBFT-CU-6] The requests for pruned blocks that no answers have made up for. */
@@ -263,9 +269,8 @@ export class CatchUp {
    */
   tick(host: CatchUpHost, awaitsBodies = false): void {
     this.#askForWants(host);
-    const { now, parameters, quorums } = host;
-    for (const peer of this.#blockRequests.expire(now, parameters.viewTimeoutMs, quorums.oneHonest, this.#largestBytes))
-      this.#skipPeer(host, peer);
+    if (this.#latePeers.size > 0 && this.believed(host) <= host.chainState.height) this.#endBackoff();
+    this.#expire(host, this.#blockRequests, this.#largestBytes);
     if (this.#ranges.size + this.#segment.length > 0) this.#decideRanges(host);
     if (host.chainState.ended !== null) return;
     if (this.#transfer !== null) return this.#askForChunks(host, this.#transfer);
@@ -283,11 +288,41 @@ export class CatchUp {
     this.#ask(host, goal);
   }
 
-  /** True while a request for a checkpoint is open. After a view timeout, ends the request and skips its peer. */
+  /** [LINK-21] Skips the peers whose answers are overdue, and returns them. */
+  #expire(host: CatchUpHost, requests: Requests, bytesMin = 0): ReplicaId[] {
+    const { now, parameters, quorums } = host;
+    const overdue = requests.expire(now, parameters.viewTimeoutMs, quorums.oneHonest, bytesMin, this.#backoff);
+    for (const peer of overdue) this.#noteMiss(host, peer);
+    return overdue;
+  }
+
+  /** [LINK-21] Skips the peer. If an honest peer is among the late ones, also doubles the deadlines. */
+  #noteMiss(host: CatchUpHost, peer: ReplicaId): void {
+    this.#skipPeer(host, peer);
+    this.#latePeers.add(peer);
+    if (this.#latePeers.size < host.quorums.oneHonest) return;
+
+    this.#backoff = Math.min(2 * this.#backoff, RAISE_FACTOR_MAX);
+    // The next blocks may be far larger than the last ones.
+    this.#blockBytes = null;
+  }
+
+  #endBackoff(): void {
+    this.#backoff = 1;
+    this.#latePeers.clear();
+  }
+
+  /** [LINK-21] Notes an answer. A fast one shows that the link is not thin, and ends the backoff. */
+  #noteAnswer(host: CatchUpHost, requests: Requests, peer: ReplicaId, key: number, bytes: number): void {
+    const tookMs = requests.answered(peer, key, host.now);
+    if (tookMs <= host.parameters.viewTimeoutMs + transferMs(bytes)) this.#endBackoff();
+  }
+
+  /** True while a request for a checkpoint is open. After its deadline, ends the request and skips its peer. */
   #awaitsCheckpoint(host: CatchUpHost): boolean {
     if (this.#request === null) return false;
-    if (host.now - this.#request.at < host.parameters.viewTimeoutMs) return true;
-    this.#skipPeer(host, this.#request.peer);
+    if (host.now - this.#request.at < this.#backoff * host.parameters.viewTimeoutMs) return true;
+    this.#noteMiss(host, this.#request.peer);
     this.#request = null;
     return false;
   }
@@ -318,7 +353,8 @@ export class CatchUp {
     if (this.#gainedAt !== null && this.believed(host) <= host.chainState.height) this.#gainedAt = null;
     this.#installed = null;
     // The sizes of blocks and the state of the links may differ at the next catch-up.
-    if (this.#gainedAt === null && this.#blockBytes !== null && this.#blockRequests.keys().length === 0) {
+    const hasMeasured = this.#blockBytes !== null || this.#largestBytes > 0;
+    if (this.#gainedAt === null && hasMeasured && this.#blockRequests.keys().length === 0) {
       this.#blockBytes = null;
       this.#largestBytes = 0;
       this.#blockRequests = new Requests();
@@ -411,17 +447,21 @@ export class CatchUp {
     const blockBytes = this.#expectedBlockBytes(host);
     const next: number = this.#next(host);
     const before = this.#ranges.size;
+    // [LINK-21] A miss may mean large blocks on a thin link. So until the next answer, a request is for one block.
+    const isProbing = this.#blockBytes === null && this.#latePeers.size > 0;
+    const hasDoubled = this.#backoff > 1;
     const isYoung = ({ at }: Range) => host.now - at < host.parameters.viewTimeoutMs;
     for (let from = next; from <= goal; from = this.#ranges.get(from)!.to + 1) {
       from = this.#rangeAt(from) ?? from;
       if (this.#ranges.has(from)) continue;
-      // The first answer tells the size of the blocks. Until then, one more peer is asked in each view timeout.
-      const awaitsFirst = this.#blockBytes === null && [...this.#ranges.values()].some(isYoung);
+      // The first answer tells the size of the blocks. Until then, one more peer is asked in each view timeout,
+      // unless the deadline has doubled.
+      const awaitsFirst = this.#blockBytes === null && (hasDoubled || [...this.#ranges.values()].some(isYoung));
       if (from > next && (awaitsFirst || this.#ranges.size >= RANGES_MAX)) break;
       const source = this.#blockRequests.withRoom(rotated(this.#serving(host, from), this.#rotation));
       if (source === undefined) break;
       const bytes = Math.min(source.bytesMax / 2, FRAME_PART * PAYLOAD_BYTES_MAX);
-      const count = Math.max(1, Math.min(BLOCKS_PER_REQUEST, Math.floor(bytes / blockBytes)));
+      const count = isProbing ? 1 : Math.max(1, Math.min(BLOCKS_PER_REQUEST, Math.floor(bytes / blockBytes)));
       // The newest few blocks come with the answer before them.
       if (from > next && goal - from + 1 < Math.min(count, host.parameters.window)) break;
       this.#rotation += 1;
@@ -488,7 +528,7 @@ export class CatchUp {
     // If they made this replica skip the peer, its open requests would bring more such answers, without an end.
     const from = blocks.length === 0 ? owed[0] : owed.find((first) => first === blocks[0]!.block.header.height);
     if (from === undefined) return;
-    this.#blockRequests.answered(peer, from, host.now);
+    this.#noteAnswer(host, this.#blockRequests, peer, from, payload.length);
     if (tail !== null) this.#actions.noteCertificate(tail.certificate);
     const count = (unprovableIn(message)[0]?.block.header.height ?? from + blocks.length) - from;
     if (count === 0) {
@@ -581,10 +621,7 @@ export class CatchUp {
 
   /** [PBFT-CU-3] Requests the missing chunks of the state, several at a time and spread over the peers. */
   #askForChunks(host: CatchUpHost, transfer: Transfer): void {
-    for (const peer of this.#chunkRequests.expire(host.now, host.parameters.viewTimeoutMs, host.quorums.oneHonest)) {
-      transfer.silent.add(peer);
-      this.#skipPeer(host, peer);
-    }
+    for (const peer of this.#expire(host, this.#chunkRequests)) transfer.silent.add(peer);
     const peers = [...host.peers]
       .filter(([replica, { connected }]) => connected && !this.#isSkipped(host, replica))
       .map(([replica]) => replica);
@@ -617,7 +654,7 @@ export class CatchUp {
     const { height, chunk, bytes, proof } = signed.message;
     if (transfer === null || height !== transfer.certificate.height) return;
     if (!this.awaitsChunk(chunk, signed.sender)) return;
-    this.#chunkRequests.answered(signed.sender, chunk, host.now);
+    this.#noteAnswer(host, this.#chunkRequests, signed.sender, chunk, bytes.length);
     const leaf = leafHash(host.sha256, bytes);
     const root = transfer.certificate.stateDigest;
     if (!verifyInclusion({ sha256: host.sha256, leaf, index: chunk, size: STATE_CHUNKS, proof, root })) {
@@ -722,6 +759,8 @@ export class CatchUp {
       chunkRequests: this.#chunkRequests.dump(),
       blockBytes: this.#blockBytes,
       largestBytes: this.#largestBytes,
+      backoff: this.#backoff,
+      latePeers: this.#latePeers,
       installed: this.#installed,
       shortfallAt: this.#shortfallAt,
       shortfall: this.#shortfall,
@@ -746,6 +785,8 @@ export class CatchUp {
     this.#chunkRequests.load(fields.chunkRequests);
     this.#blockBytes = fields.blockBytes;
     this.#largestBytes = fields.largestBytes;
+    this.#backoff = fields.backoff;
+    this.#latePeers = fields.latePeers;
     this.#installed = fields.installed;
     this.#shortfallAt = fields.shortfallAt;
     this.#shortfall = fields.shortfall;

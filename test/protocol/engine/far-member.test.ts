@@ -1,5 +1,5 @@
 // Catch-up over long and thin links, in virtual time.
-// Suite: long, background, 10 s.
+// Suite: long, background, 13 s.
 
 import t from 'tap';
 import { toHex } from '../../../crypto/bytes.ts';
@@ -122,6 +122,45 @@ t.test(
   },
 );
 
+/** Returns the bytes that member FAR fetches for blocks of these sizes, if all its peers share one link of 1 Mbit/s. */
+function fetchedOnThinLink(sizes: readonly number[]): number {
+  const cluster = new Cluster({ history: false, checksMessages: false, parameters: { uplinkMbit: 1_000 } });
+  cluster.faults = { ...calm, delayMs: [1, 1], writeMs: [1, 1], inOrder: true };
+  cluster.crash(FAR);
+  const client = new SimClient(cluster.genesis, 'alice', 1, standInKey('alice'));
+  for (const size of sizes) {
+    const bundle = () => client.bundle([new Uint8Array(size / 4), new Uint8Array(size / 4)], { validUntil: 3_000 });
+    for (const each of [bundle(), bundle()]) cluster.submit(0, each);
+    cluster.run(30);
+  }
+  cluster.run(T);
+
+  const send = cluster.network.send.bind(cluster.network);
+  let freeAt = 0;
+  let fetched = 0;
+  cluster.network.send = (from, to, signed) => {
+    let delayMs = from === FAR || to === FAR ? 175 : 0;
+    if (to === FAR && ['blocks', 'block-data'].includes(signed.message.kind)) {
+      fetched += signed.payload.length;
+      freeAt = Math.max(freeAt, cluster.now) + Math.ceil(signed.payload.length / 125);
+      delayMs += freeAt - cluster.now;
+    }
+    cluster.after(delayMs, () => send(from, to, signed));
+  };
+  cluster.boot(FAR);
+  const isLevel = cluster.until(() => cluster.height(FAR) >= cluster.height(0), 200_000);
+  return isLevel ? fetched : Infinity;
+}
+
+t.test('[LINK-21] at 1 Mbit/s and 350 ms, a member fetches at most twice a backlog of 10 MB', async (t) => {
+  const full = Array<number>(20).fill(520_000);
+  const mixed = Array.from({ length: 7 }, () => [...Array<number>(30).fill(2_000), ...full.slice(0, 3)]).flat();
+  for (const sizes of [full, mixed]) {
+    const ratio = fetchedOnThinLink(sizes) / sizes.reduce((sum, size) => sum + size);
+    t.ok(ratio <= 2, `${ratio.toFixed(2)} times ${sizes.length} blocks`);
+  }
+});
+
 const BYTES = 250_000;
 const half = new Uint8Array(BYTES / 2);
 const large = (solo: Solo) => solo.block({ bundles: [solo.client.bundle([half, half])] });
@@ -205,6 +244,35 @@ t.test('[LINK-21] slow answers raise the deadline only if f+1 peers gave them, a
     return timeouts;
   };
   t.same([deadline(), deadline(5), deadline(3, 5), deadline(2, 3, 50), deadline(50, 50)], [1, 1, 6, 6, 16]);
+});
+
+/** Returns the times between the requests for block 1, in T, while these peers claim 200 blocks and send none. */
+function retryGaps(solo: Solo, alive: number[], count: number): number[] {
+  const times: number[] = [];
+  while (times.length <= count) {
+    const ranges = rangesOf(solo.wait(50, { alive, ahead: { height: asHeight(200) } }));
+    if (ranges.some(({ from }) => from === 1)) times.push(solo.now);
+  }
+  return times.slice(1).map((time, index) => (time - times[index]!) / T);
+}
+
+t.test('[LINK-21] after f+1 late peers a deadline doubles, up to 16 times, until a fast answer', async (t) => {
+  const { solo, answer } = lagging();
+  const gaps = retryGaps(solo, solo.others, 8);
+  t.same(gaps.map(Math.floor), [1, 1, 3, 4, 8, 17, 17, 17], 'the third retry also waits for a skipped peer');
+
+  const ahead = { height: asHeight(200) };
+  let [probe] = rangesOf(solo.wait(50, { ahead }));
+  while (probe === undefined) [probe] = rangesOf(solo.wait(50, { ahead }));
+  t.match(probe, { from: 1, to: 1 }, 'only one block is requested');
+  solo.all(answer(probe));
+  solo.wait(3 * T, { ahead });
+  t.not(solo.core.explain().catchUp!.skipped.length, 0, 'the next deadline is short'); // it is behind
+});
+
+t.test("[LINK-21] one peer's false claim does not raise the deadline", async (t) => {
+  const solo = replica();
+  t.equal(new Set(retryGaps(solo, solo.others.slice(0, 1), 5)).size, 1);
 });
 
 t.test('[LINK-21] the last 24 overdue answers still count after the peer is asked again', async (t) => {
