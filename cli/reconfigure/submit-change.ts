@@ -34,6 +34,7 @@ import { note } from '../shared/output.ts';
 import { describeAccess, fetchEpochs, postTransaction } from '../shared/replica-http.ts';
 
 const HTTP_TIMEOUT_MS = 2_000;
+const POLL_MS = 20;
 /** The pause before the command asks and posts again. */
 const RETRY_MS = 200;
 const RECONNECT_MS = 2_000;
@@ -44,37 +45,64 @@ const RECONNECT_MS = 2_000;
  * @throws ClientError if no HTTP API is known, and too few members answer
  */
 export async function submitChange(control: Control, network: Network, timeoutMs: number): Promise<EpochDocument> {
-  const urls = [...new Set(network.endpoints.flatMap(({ http }) => http ?? []))];
-  const members = new MemberSubmission(encodeControl(control), network);
+  const closing = new AbortController();
+  const urls = new Set(network.endpoints.flatMap(({ http }) => http ?? []));
+  const apis = [...urls].map((url) => new HttpSubmission(url, control, network, closing.signal));
+  const members = new MemberSubmission(encodeControl(control), network, closing.signal);
+
   try {
-    if (urls.length === 0) await members.connected;
+    if (apis.length === 0) await members.connected;
     else members.keepConnecting();
-    const deadline = performance.now() + timeoutMs;
-
-    for (;;) {
-      const provedByMembers = members.epochs && outcomeOf(members.epochs, control);
-      const answers = await Promise.all(urls.map((url) => postChange(url, control, network)));
-      const began = answers.find((answer) => answer.began !== undefined)?.began ?? provedByMembers;
-      if (began !== undefined) return began;
-
-      const refusals = answers.filter(({ kind }) => kind === 'refused' || kind === 'invalid');
-      const isRefusalConfirmed =
-        refusals.some(({ kind }) => kind === 'invalid') ||
-        refusals.length >= quorumsOf(network.epochs.last).oneHonest ||
-        members.hasRefused ||
-        (members.isUnreachable && refusals.length === urls.length);
-      if (refusals[0] !== undefined && isRefusalConfirmed) throw notDecided(refusals[0].message);
-
-      const isLockedOut = members.isUnreachable && answers.every(({ kind }) => kind === 'denied');
-      if (isLockedOut) throw usageError(answers[0]!.message, 'A change needs the role submit at one member.'); // a URL is known
-
-      if (performance.now() > deadline)
-        throw notDecided(answers.find(({ kind }) => kind !== 'silent')?.message ?? members.status);
-      await sleep(RETRY_MS);
-    }
+    return await awaitResult(control, { apis, members, network }, performance.now() + timeoutMs);
   } finally {
-    members.close();
+    closing.abort();
   }
+}
+
+interface Submissions {
+  readonly apis: readonly HttpSubmission[];
+  readonly members: MemberSubmission;
+  readonly network: Network;
+}
+
+/** Watches the submissions, which run by themselves. So a slow node delays neither the others nor the deadline. */
+async function awaitResult(control: Control, submissions: Submissions, deadline: number): Promise<EpochDocument> {
+  const { apis, members } = submissions;
+  let provedAt: number | null = null;
+
+  for (; ; await sleep(POLL_MS)) {
+    const now = performance.now();
+    const answers = apis.map((api) => api.lastAnswer());
+    const shown = answers.find(({ began }) => began !== undefined)?.began;
+    if (shown !== undefined) return shown;
+
+    // The operator's next command may ask the same HTTP API, so that node gets a moment to enter the epoch too.
+    const proved = members.epochs && outcomeOf(members.epochs, control);
+    if (proved !== undefined) {
+      provedAt ??= now;
+      const isApiAlive = answers.some(({ kind }) => kind !== 'silent');
+      if (!isApiAlive || now > Math.min(deadline, provedAt + HTTP_TIMEOUT_MS)) return proved;
+      continue;
+    }
+
+    throwIfHopeless(answers, submissions);
+    if (now > deadline) throw notDecided(answers.find(({ kind }) => kind !== 'silent')?.message ?? members.status);
+  }
+}
+
+/** Throws if the change is refused on more than one node's word, or if no API takes a change from this host. */
+function throwIfHopeless(answers: readonly HttpAnswer[], { members, network }: Submissions): void {
+  const refusals = answers.filter(({ kind }) => kind === 'refused' || kind === 'invalid');
+  const isRefusalConfirmed =
+    refusals.some(({ kind }) => kind === 'invalid') ||
+    refusals.length >= quorumsOf(network.epochs.last).oneHonest ||
+    members.hasRefused ||
+    (members.isUnreachable && refusals.length === answers.length);
+  if (refusals[0] !== undefined && isRefusalConfirmed) throw notDecided(refusals[0].message);
+
+  const isLockedOut = members.isUnreachable && answers.every(({ kind }) => kind === 'denied');
+  if (answers[0] !== undefined && isLockedOut)
+    throw usageError(answers[0].message, 'A change needs the role submit at one member.');
 }
 
 /** Keeps a change submitted at the members' client API. The SDK sends a change to every connected member. */
@@ -88,18 +116,19 @@ class MemberSubmission {
   hasRefused = false;
   readonly #transaction: Bytes;
   readonly #network: Network;
-  readonly #closing = new AbortController();
+  readonly #signal: AbortSignal;
   #client: Client | null = null;
 
-  constructor(transaction: Bytes, network: Network) {
+  constructor(transaction: Bytes, network: Network, signal: AbortSignal) {
+    this.#signal = signal;
     this.#transaction = transaction;
     this.#network = network;
     this.connected = this.#connect();
   }
 
-  /** If the first connection fails, says so, and tries again until `close`. */
+  /** If the first connection fails, says so, and tries again until the signal aborts. */
   keepConnecting(): void {
-    const { signal } = this.#closing;
+    const signal = this.#signal;
     const retry = async () => {
       if (signal.aborted) return;
       if (!this.isUnreachable) note('too few members answer at their own ports, so only the HTTP APIs get the change');
@@ -116,13 +145,11 @@ class MemberSubmission {
     return this.#client?.epochs;
   }
 
-  close(): void {
-    this.#closing.abort();
-  }
-
   async #connect(): Promise<void> {
-    const { signal } = this.#closing;
-    this.#client = await openClient({ network: this.#network, key: SecretKey.generate(), signal });
+    const signal = this.#signal;
+    // A slow HTTP API must not delay the first attempt. A retry asks those APIs for members that have come or moved.
+    const network = this.isUnreachable ? this.#network : { ...this.#network, endpoints: [] };
+    this.#client = await openClient({ network, key: SecretKey.generate(), signal });
     this.isUnreachable = false;
     this.#submit(this.#client);
   }
@@ -149,14 +176,43 @@ interface HttpAnswer {
   readonly began?: EpochDocument;
 }
 
-/** Posts the change to one HTTP API, unless the node's epochs already show its result. */
-async function postChange(url: string, control: Control, { genesis }: Network): Promise<HttpAnswer> {
-  const before = await fetchEpochs(url, genesis, HTTP_TIMEOUT_MS);
+/** Posts a change to one HTTP API again and again, until that node shows its result or the signal aborts. */
+class HttpSubmission {
+  #answer: HttpAnswer = { kind: 'silent', message: '' };
+  #error: unknown = null;
+
+  constructor(url: string, control: Control, network: Network, signal: AbortSignal) {
+    const run = async () => {
+      while (this.#answer.kind !== 'decided') {
+        this.#answer = await postChange(url, control, network, signal);
+        await sleep(RETRY_MS, undefined, { signal });
+      }
+    };
+    run().catch((error: unknown) => {
+      this.#error = error;
+    });
+  }
+
+  /** @throws Complaint control-overtaken, or HistoryError rules-unknown, if the node's epoch proofs show that */
+  lastAnswer(): HttpAnswer {
+    if (this.#error !== null) throw this.#error;
+    return this.#answer;
+  }
+}
+
+/** Posts the change once, unless the node's epochs already show its result. */
+async function postChange(
+  url: string,
+  control: Control,
+  { genesis }: Network,
+  signal: AbortSignal,
+): Promise<HttpAnswer> {
+  const before = await fetchEpochs(url, genesis, HTTP_TIMEOUT_MS, signal);
   const began = before === null ? undefined : outcomeOf(before, control);
   if (began !== undefined) return { kind: 'decided', message: '', began };
 
   const transaction = encodeControl(control);
-  const answer = await postTransaction(url, transaction, HTTP_TIMEOUT_MS);
+  const answer = await postTransaction(url, transaction, HTTP_TIMEOUT_MS, signal);
   if (answer === null) return { kind: 'silent', message: '' };
   if (answer.code === null) return { kind: 'open', message: 'accepted, but not decided yet' };
   const denial = describeAccess.get(answer.code);
@@ -166,7 +222,7 @@ async function postChange(url: string, control: Control, { genesis }: Network): 
   if (answer.code !== 'control-refused') return { kind: 'open', message };
 
   // A refusal counts only if the node was in one epoch both before and after the request.
-  const after = await fetchEpochs(url, genesis, HTTP_TIMEOUT_MS);
+  const after = await fetchEpochs(url, genesis, HTTP_TIMEOUT_MS, signal);
   const isSameEpoch = after !== null && after.last.epoch === before?.last.epoch;
   if (!isSameEpoch || after.last.epoch < control.body.epoch) return { kind: 'open', message };
 

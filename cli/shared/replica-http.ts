@@ -76,8 +76,13 @@ export async function fetchEvidenceFiles(base: string, timeoutMs: number): Promi
  * Returns the epochs that a replica can prove. Null if the answer is missing or invalid.
  * @throws HistoryError rules-unknown
  */
-export async function fetchEpochs(base: string, genesis: Genesis, timeoutMs: number): Promise<EpochChain | null> {
-  const [epochs = null] = await askEpochs([{ http: base }], genesis, timeoutMs);
+export async function fetchEpochs(
+  base: string,
+  genesis: Genesis,
+  timeoutMs: number,
+  signal?: AbortSignal,
+): Promise<EpochChain | null> {
+  const [epochs = null] = await askEpochs([{ http: base }], genesis, timeoutMs, signal);
   return epochs;
 }
 
@@ -91,18 +96,19 @@ function epochsIn(file: Uint8Array, genesis: Genesis): EpochChain | null {
 
 /**
  * Returns the epochs that each replica proves; null for a missing or invalid answer.
- * [NET-8] If most answers are still arriving after `timeoutMs`, asks for those again with more time.
+ * [NET-8] If most answers are still arriving after `timeoutMs`, asks for those again with more time, until `signal` aborts.
  */
 export async function askEpochs(
   endpoints: readonly { readonly http: string | null }[],
   genesis: Genesis,
   timeoutMs = 2_000,
+  signal?: AbortSignal,
 ): Promise<(EpochChain | null)[]> {
   const ask = async (base: string, deadlineMs: number) => {
     const url = `${base}/v1/epochs`;
     if (deadlineMs > timeoutMs) note(`${url}: ${LATE_MESSAGE} (${deadlineMs} ms)`);
-    const answer = await fetchBounded(url, requestTo(url, deadlineMs), fileBytesMax).catch((error: unknown) =>
-      error instanceof UnfinishedAnswer ? ('late' as const) : null,
+    const answer = await fetchBounded(url, requestTo(url, deadlineMs, signal), fileBytesMax).catch((error: unknown) =>
+      error instanceof UnfinishedAnswer && !signal?.aborted ? ('late' as const) : null,
     );
     if (answer === null || answer === 'late') return answer;
     return answer.status < 400 && answer.body !== null ? epochsIn(answer.body, genesis) : null;
@@ -127,9 +133,10 @@ export async function postTransaction(
   base: string,
   transaction: Uint8Array,
   timeoutMs: number,
+  signal?: AbortSignal,
 ): Promise<{ readonly code: string | null; readonly message: string } | null> {
   const url = `${base}/v1/transactions?wait=accepted`;
-  const request = requestTo(url, timeoutMs);
+  const request = requestTo(url, timeoutMs, signal);
   const headers = { ...request.headers, 'content-type': 'application/octet-stream' };
   try {
     const post = { ...request, method: 'POST', headers, body: transaction } as const;
@@ -142,8 +149,10 @@ export async function postTransaction(
   }
 }
 
-const requestTo = (url: string, timeoutMs: number) =>
-  ({ headers: authorizationFor(url), signal: AbortSignal.timeout(timeoutMs) }) as const;
+function requestTo(url: string, timeoutMs: number, signal?: AbortSignal) {
+  const timeout = AbortSignal.timeout(timeoutMs);
+  return { headers: authorizationFor(url), signal: signal ? AbortSignal.any([timeout, signal]) : timeout } as const;
+}
 
 let defaultTokenFile: string | undefined;
 let ownTokenFor = (_url: string): string | null => null;

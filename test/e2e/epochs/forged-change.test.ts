@@ -66,7 +66,9 @@ t.test('`change submit` in the folder of one node gives the change to every memb
   step(t, 'the only known HTTP API falsely refuses the next change');
   await net.inEpoch(1, names);
   const second = await net.change('node-1', operators, ['change', 'param', 'set', 'window=2']);
+  let stalls = false;
   const liar = createServer(({ method }, response) => {
+    if (stalls) return void response.write('synod');
     if (method === 'GET') return void response.end(readFileSync(join(net.dir, 'net.epochs')));
     response.writeHead(422).end(JSON.stringify({ error: { code: 'control-refused', message: 'a lie' } }));
   });
@@ -75,4 +77,12 @@ t.test('`change submit` in the folder of one node gives the change to every memb
   liar.listen(port, '127.0.0.1');
   const where = [...GENESIS, '--replica', `http://127.0.0.1:${port}`, '--timeout', '300s'];
   t.match(await net.synod('change', 'submit', second, ...where), { code: 0, stdout: /^epoch 2 began/ });
+
+  step(t, 'that API never finishes an answer');
+  stalls = true;
+  await net.inEpoch(2, names);
+  const third = await net.change('node-1', operators, ['change', 'param', 'set', 'window=3']);
+  const { stdout, stderr } = await net.synod('change', 'submit', third, ...where);
+  t.match(stdout, /^epoch 3 began/);
+  t.notMatch(stderr, /30000 ms/, 'the command has not waited for the last deadline');
 });
