@@ -96,7 +96,8 @@ function epochsIn(file: Uint8Array, genesis: Genesis): EpochChain | null {
 
 /**
  * Returns the epochs that each replica proves; null for a missing or invalid answer.
- * [NET-8] If most answers are still arriving after `timeoutMs`, asks for those again with more time, until `signal` aborts.
+ * [NET-8] If most answers are still arriving after `timeoutMs`, asks for those again with more time.
+ * The retries end when `signal` aborts.
  */
 export async function askEpochs(
   endpoints: readonly { readonly http: string | null }[],

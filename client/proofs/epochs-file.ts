@@ -58,7 +58,8 @@ export function decodeEpochsFile(
     if (length > EPOCH_PROOF_BYTES_MAX || at + length > bytes.length)
       return malformed('it ends in the middle of a record');
     const proof = bytes.subarray(at, at + length);
-    const known = equalBytes(proof, chain.proofs[epoch - 1] ?? tag) ? chain.documents[epoch]! : chain.add(proof); // it has a proof
+    // An epoch with a known proof has a document.
+    const known = equalBytes(proof, chain.proofs[epoch - 1] ?? tag) ? chain.documents[epoch]! : chain.add(proof);
     const { beyond } = chain;
     if (beyond !== null)
       return {

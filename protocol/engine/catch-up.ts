@@ -190,7 +190,7 @@ export class CatchUp {
   #segment: (Pick<Answer, 'later'> & { readonly block: Block })[] = [];
   #blockRequests = new Requests();
   #chunkRequests = new Requests();
-  /** The mean size of the blocks in the last answer. Null before the first answer, and after the deadline has doubled. */
+  /** The mean size of the blocks in the last answer. Null before the first answer, and after a doubled deadline. */
   #blockBytes: number | null = null;
   /** [LINK-21] The largest block that this catch-up has fetched. Any request may meet such a block. */
   #largestBytes = 0;

@@ -7,8 +7,8 @@
 // The result has three values, because a transaction that does not fit this epoch may come from an honest replica in
 // another epoch. Only an invalid transaction proves that its sender is faulty.
 //
-// The verdict keeps junk out of the mempool and the lanes, and grants nothing. A bundle may wait until another epoch has
-// begun, so the chain state checks the transaction again when a block holds it (BLK-12).
+// The verdict keeps junk out of the mempool and the lanes, and grants nothing. A bundle may wait until another epoch
+// has begun, so the chain state checks the transaction again when a block holds it (BLK-12).
 
 import type { Crypto } from '../../crypto/provider.ts';
 import { SeenSignatures, verifyOnce } from '../base/seen.ts';

@@ -95,7 +95,7 @@ export interface HeldBatch extends Spread, Pick<BundleBatch, 'number' | 'flight'
   readonly owner: ReplicaId;
   /** The owner's message, for relays. Null in this replica's own lane. */
   readonly signed: Verified<BundleBatch> | null;
-  /** [LANE-11] Who says that the batch is current: its owner, f+1 members, or nobody, as of an unconfirmed relay. */
+  /** [LANE-11] Who says that the batch is current: its owner, or the reports of f+1 members. Null for a mere relay. */
   confirmedBy: 'owner' | 'reports' | null;
   /** The size on the uplink, in memory, and as a share of a block. */
   readonly bytes: number;

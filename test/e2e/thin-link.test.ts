@@ -1,5 +1,6 @@
 // Real readers catch up over a thin and far link, with the default parameters. Each reader has a link of its own, which
-// its connections to all members share. A landing uses a small backlog on a link that is just too thin for `withholdMs`.
+// its connections to all members share.
+// A landing uses a small backlog on a link that is just too thin for `withholdMs`.
 // Suite: split, 25 s.
 
 import { randomBytes } from 'node:crypto';

@@ -20,7 +20,7 @@ t.setTimeout(0);
 
 const builds = testdir(t);
 
-/** Returns the main module, and builds the release if need be. The release installs the packages of its own lockfile. */
+/** Returns the main module, and builds the release if need be. It installs the packages of its own lockfile. */
 async function buildRelease(release: string): Promise<string> {
   const folder = join(builds, release);
   const main = join(folder, 'dist/cli/main.js');

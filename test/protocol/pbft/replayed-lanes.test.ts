@@ -76,7 +76,7 @@ class ReplayWorld {
     return client.bundle([Uint8Array.of(1)], { sequence, validUntil: this.cluster.chain.size + 3_000 });
   }
 
-  /** Begins the attack. Returns the time until a payment and the liar's removal are decided, or null after the bound. */
+  /** Begins the attack. Returns the time until a payment and the liar's removal are decided, or null if too long. */
   waitUnderAttack(attack: Attack): number | null {
     const { cluster } = this;
     cluster.run(10 * T);
