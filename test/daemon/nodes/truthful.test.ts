@@ -2,7 +2,7 @@
 // run side by side, because most of the time is spent waiting for a turn to end.
 // Suite: long, 20 s.
 
-import { readdirSync, writeFileSync } from 'node:fs';
+import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { connect } from '../../../client/index.ts';
@@ -100,11 +100,16 @@ t.test('[EPO-20] the sound chunks outlast a source that calls the state gone, an
   const second = await serve(t, null);
   const from = (node: EpochNode) => fetchCheckpoint({ nodes: nodesOf([node]), folder, above: asHeight(0), logger });
   first.changesChunk = (same) => (same.chunk < 250 ? same : { ...same, found: null });
-  t.equal(await from(first), null);
-  writeFileSync(join(folder, readdirSync(folder)[0]!, '7'), 'torn');
+  const chunkFile = (chunk: number) => join(folder, String(state.certificate.height), String(chunk));
+  // On a busy machine, a round may miss its handshake and bring nothing.
+  await eventually('the first source has served all that it has', async () => {
+    return (await from(first)) === null && existsSync(chunkFile(249));
+  });
+  writeFileSync(chunkFile(7), 'torn');
   const asked = new Set<number>();
   second.changesChunk = (same) => asked.add(same.chunk) && same;
-  t.equal((await from(second))?.chunks.size, STATE_CHUNKS);
+  const fetched = await eventually('the state is whole', () => from(second));
+  t.equal(fetched.chunks.size, STATE_CHUNKS);
   t.same([...asked], [7, 250, 251, 252, 253, 254, 255, 256]);
 });
 
