@@ -25,7 +25,7 @@ import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { NodeConfig } from '../config.ts';
 import { Line } from './line.ts';
-import { Transfer, type TransferOptions } from './transfer.ts';
+import { type Lateness, Transfer, type TransferOptions } from './transfer.ts';
 
 const ANSWER_MS = 3_000;
 /**
@@ -77,8 +77,8 @@ export class Nodes {
   readonly #parts: NodesParts;
   /** By address: the last line, the epoch and the time of its dial, and the time until the next dial. */
   readonly #lines = new Map<string, { line: Line; epoch: number; at: number; restMs: number }>();
-  /** [NET-8] By the name of the work, of which the code has a few. A deadline outlasts a transfer that gives up. */
-  readonly #transferDeadlines = new Map<string, Deadline>();
+  /** [NET-8] By the name of the work, of which the code has a few. */
+  readonly #lateness = new Map<string, Lateness>();
   readonly #epochDeadline: Deadline;
 
   constructor(parts: NodesParts) {
@@ -160,8 +160,8 @@ export class Nodes {
 
   /** Begins long work that any node can serve. Keep the result while the work lasts: it remembers each node's speed. */
   transfer(options: TransferOptions): Transfer {
-    const transfer = new Transfer(this, options, this.#transferDeadlines.get(options.what));
-    this.#transferDeadlines.set(options.what, transfer.deadline);
+    const transfer = new Transfer(this, options, this.#lateness.get(options.what));
+    this.#lateness.set(options.what, transfer.lateness);
     return transfer;
   }
 

@@ -11,6 +11,7 @@
 //   - A turn ends between two pieces, so no piece is fetched twice. Only if the node takes another `answerMs` is its
 //     connection cut.
 //   - After a missed deadline, the answers and the turns of all nodes get twice the time (client/net/deadline.ts).
+//     The late node comes last, so that it cannot use that time before the others.
 //   - The pause between rounds doubles while they bring nothing, so trouble makes no traffic.
 //
 //   await nodes.transfer({ what: 'the snapshot', logger }).untilDone(async (turn) => {
@@ -64,22 +65,29 @@ export class SourceFault extends Error {}
  */
 export type Attempt = (turn: Turn) => Promise<boolean>;
 
+/** [NET-8] What a transfer that gives up leaves to the next one of the same work. */
+export interface Lateness {
+  /** The time for each answer. */
+  readonly deadline: Deadline;
+  /** The addresses of the nodes whose last turn has ended with a miss. */
+  readonly lateUrls: Set<string>;
+}
+
 export class Transfer {
   /** The number of rounds in a row that have brought nothing. */
   futileRounds = 0;
   /** The length of the next turns, before the deadline's factor. */
   turnMs: number;
-  /** [NET-8] The time for each answer. */
-  readonly deadline: Deadline;
+  readonly lateness: Lateness;
   readonly #nodes: Pick<Nodes, 'all' | 'visit' | 'signal'>;
   readonly #options: TransferOptions;
   /** By address: the gain for each millisecond of the node's last turn. */
   readonly #speeds = new Map<string, number>();
   #endedAt = 0;
 
-  constructor(nodes: Pick<Nodes, 'all' | 'visit' | 'signal'>, options: TransferOptions, deadline?: Deadline) {
+  constructor(nodes: Pick<Nodes, 'all' | 'visit' | 'signal'>, options: TransferOptions, lateness?: Lateness) {
     this.#nodes = nodes;
-    this.deadline = deadline ?? new Deadline(options.answerMs ?? ANSWER_MS);
+    this.lateness = lateness ?? { deadline: new Deadline(options.answerMs ?? ANSWER_MS), lateUrls: new Set() };
     this.turnMs = options.turnMs ?? TURN_MS;
     this.#options = { ...options, signal: options.signal ?? nodes.signal };
   }
@@ -107,18 +115,20 @@ export class Transfer {
   /** Gives each node one turn, the fastest first. Returns true as soon as the work is done. Never rejects. */
   async round(attempt: Attempt): Promise<boolean> {
     const { what, logger } = this.#options;
+    const { deadline, lateUrls } = this.lateness;
     const left = [...this.#nodes.all];
-    for (const url of this.#speeds.keys()) if (!left.some((node) => node.url === url)) this.#speeds.delete(url);
+    for (const known of [this.#speeds, lateUrls])
+      for (const url of known.keys()) if (!left.some((node) => node.url === url)) known.delete(url);
     this.futileRounds += 1;
     // Nodes that were not tried, or were fast, are likely to finish the work.
     const speedOf = ({ url }: KnownNode) => this.#speeds.get(url) ?? Number.MAX_VALUE;
     left.push(...left.splice(0, randomInt(left.length || 1)));
-    left.sort((a, b) => speedOf(b) - speedOf(a));
+    left.sort((a, b) => Number(lateUrls.has(a.url)) - Number(lateUrls.has(b.url)) || speedOf(b) - speedOf(a));
     for (const node of left) {
       if (this.#isStopped) break;
       try {
-        if (!(await this.#nodes.visit(node, (line) => this.#turn(node, line, attempt), this.deadline.ms))) continue;
-        this.deadline.reset();
+        if (!(await this.#nodes.visit(node, (line) => this.#turn(node, line, attempt), deadline.ms))) continue;
+        deadline.reset();
         this.futileRounds = 0;
         return true;
       } catch (error) {
@@ -133,9 +143,10 @@ export class Transfer {
 
   async #turn(node: KnownNode, line: Line, attempt: Attempt): Promise<boolean> {
     const { what, logger, progress, signal } = this.#options;
-    const { deadline } = this;
+    const { deadline, lateUrls } = this.lateness;
     const turnMs = this.turnMs * deadline.factor;
     this.#speeds.delete(node.url);
+    lateUrls.delete(node.url);
     const fastest = Math.max(0, ...this.#speeds.values());
     const began = performance.now();
     let gain = 0;
@@ -166,6 +177,7 @@ export class Transfer {
       }
 
       if (line.code === 'silent') {
+        lateUrls.add(node.url);
         deadline.noteMiss(this.#nodes.all.length);
         logger.warn({ what, name: node.name, nextDeadlineMs: deadline.ms }, LATE_MESSAGE);
       } else if (gain > 0) deadline.noteTurn(longestWaitMs);

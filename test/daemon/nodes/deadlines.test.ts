@@ -142,6 +142,23 @@ t.test('[NET-8] a silent liar gains no time in a transfer', async (t) => {
   t.same(deadlines.liar, Array(8).fill(10_000));
 });
 
+t.test(
+  '[NET-8] the node that has raised the deadline comes last, also in the next transfer of that work',
+  async (t) => {
+    const nodes = new Nodes({ list: () => names.map((name) => ({ name, url: name })), epochs: newEpochs() });
+    nodes.visit = (node, use) => use({ code: node.name === 'b' ? 'silent' : 'closed' } as never);
+
+    // No node has anything to give, so no fast turn restores the deadline.
+    const lastNodes: string[] = [];
+    for (let i = 0; i < 20; i++)
+      await nodes.transfer({ what: 'pieces', logger }).round(async ({ node }) => {
+        lastNodes[i] = node.name;
+        return false;
+      });
+    t.same([...new Set(lastNodes.slice(1))], ['b']);
+  },
+);
+
 t.test('[NET-8] a checkpoint arrives from one slow source, although each fetch gives up', async (t) => {
   const { addresses } = await serve(t, world, ['a']);
   const nodes = new Nodes({ list: () => addresses, epochs: newEpochs(), openSocket: slowSockets('state-here') });
