@@ -21,8 +21,8 @@
 //   - A checkpoint leaves a gap in the log, so it is the last resort. The replica takes one only if an honest peer has
 //     pruned the next block, or if nobody delivers that block in time (PBFT-CU-7).
 //   - A peer that lies or stays silent is skipped for 4 T, and the request goes to another peer.
-//   - If an honest peer is among the late ones, each missed deadline doubles, until an answer is fast. Otherwise
-//     repeated requests would choke a thin link. Liars alone cannot raise a deadline.
+//   - If an honest peer is among the late ones, each missed deadline doubles. Otherwise repeated requests would choke
+//     a thin link. Liars alone can neither raise a deadline nor lower it.
 //   - Blocks are decided in order, so one slow range holds up all others. A peer that is idle is therefore asked for
 //     that range too: a hedged request (Dean and Barroso, The Tail at Scale, CACM 2013; PBFT-CU-10).
 //   - The ranges and chunks in flight are limited for each peer (base/requests.ts), so that the answers do not delay
@@ -196,7 +196,7 @@ export class CatchUp {
   #largestBytes = 0;
   /** [LINK-21] The factor by which missed deadlines have raised the next ones. */
   #backoff = 1;
-  /** The peers that have missed a deadline since the last fast answer. */
+  /** The peers that have missed a deadline since their last fast answer. */
   #latePeers: Set<ReplicaId> = new Set();
   /** The head of this replica and of the chain, after a transfer in this catch-up. */
   #installed: { readonly height: Height; readonly believed: Height } | null = null;
@@ -312,10 +312,13 @@ export class CatchUp {
     this.#latePeers.clear();
   }
 
-  /** [LINK-21] Notes an answer. A fast one shows that the link is not thin, and ends the backoff. */
+  /** [LINK-21] Notes an answer. A fast one excuses only its own peer, because a liar can always send nothing. */
   #noteAnswer(host: CatchUpHost, requests: Requests, peer: ReplicaId, key: number, bytes: number): void {
     const tookMs = requests.answered(peer, key, host.now);
-    if (tookMs <= host.parameters.viewTimeoutMs + transferMs(bytes)) this.#endBackoff();
+    if (tookMs > host.parameters.viewTimeoutMs + transferMs(bytes)) return;
+
+    this.#latePeers.delete(peer);
+    if (this.#latePeers.size < host.quorums.oneHonest) this.#backoff = 1;
   }
 
   /** True while a request for a checkpoint is open. After its deadline, ends the request and skips its peer. */

@@ -122,8 +122,11 @@ t.test(
   },
 );
 
-/** Returns the bytes that member FAR fetches for blocks of these sizes, if all its peers share one link of 1 Mbit/s. */
-function fetchedOnThinLink(sizes: readonly number[]): number {
+/**
+ * Returns the bytes that member FAR fetches for blocks of these sizes, if all its peers share one link of 1 Mbit/s.
+ * The liar answers each request at once, with no blocks.
+ */
+function fetchedOnThinLink(sizes: readonly number[], liar?: number): number {
   const cluster = new Cluster({ history: false, checksMessages: false, parameters: { uplinkMbit: 1_000 } });
   cluster.faults = { ...calm, delayMs: [1, 1], writeMs: [1, 1], inOrder: true };
   cluster.crash(FAR);
@@ -134,13 +137,16 @@ function fetchedOnThinLink(sizes: readonly number[]): number {
     cluster.run(30);
   }
   cluster.run(T);
+  if (liar !== undefined) cluster.byzantine.add(liar);
+  cluster.tamper = (from, _, message) =>
+    from === liar && message.kind === 'blocks' ? { ...message, blocks: [], tail: null } : message;
 
   const send = cluster.network.send.bind(cluster.network);
   let freeAt = 0;
   let fetched = 0;
   cluster.network.send = (from, to, signed) => {
     let delayMs = from === FAR || to === FAR ? 175 : 0;
-    if (to === FAR && ['blocks', 'block-data'].includes(signed.message.kind)) {
+    if (to === FAR && from !== liar && ['blocks', 'block-data'].includes(signed.message.kind)) {
       fetched += signed.payload.length;
       freeAt = Math.max(freeAt, cluster.now) + Math.ceil(signed.payload.length / 125);
       delayMs += freeAt - cluster.now;
@@ -159,6 +165,11 @@ t.test('[LINK-21] at 1 Mbit/s and 350 ms, a member fetches at most twice a backl
     const ratio = fetchedOnThinLink(sizes) / sizes.reduce((sum, size) => sum + size);
     t.ok(ratio <= 2, `${ratio.toFixed(2)} times ${sizes.length} blocks`);
   }
+});
+
+t.test("[LINK-21] a liar's fast, empty answers do not undo the doubling", async (t) => {
+  const ratio = fetchedOnThinLink(Array<number>(20).fill(520_000), 2) / (20 * 520_000);
+  t.ok(ratio <= 2, `${ratio.toFixed(2)} times the blocks`);
 });
 
 const BYTES = 250_000;
@@ -256,7 +267,7 @@ function retryGaps(solo: Solo, alive: number[], count: number): number[] {
   return times.slice(1).map((time, index) => (time - times[index]!) / T);
 }
 
-t.test('[LINK-21] after f+1 late peers a deadline doubles, up to 16 times, until a fast answer', async (t) => {
+t.test('[LINK-21] after f+1 late peers a deadline doubles, up to 16 times, until they are fast', async (t) => {
   const { solo, answer } = lagging();
   const gaps = retryGaps(solo, solo.others, 8);
   t.same(gaps.map(Math.floor), [1, 1, 3, 4, 8, 17, 17, 17], 'the third retry also waits for a skipped peer');
