@@ -21,7 +21,13 @@ import { SEGMENT_MAX } from '../chain/provable.ts';
 import { hasBudget, repeat } from '../engine/budget.ts';
 import { busyMs } from '../engine/paths.ts';
 import { blockOf, encodePayload, isRefusal } from '../wire/codec.ts';
-import { asVerified, type CompactBlock, type PrePrepare, type Verified } from '../wire/replica-messages.ts';
+import {
+  asVerified,
+  type BatchName,
+  type CompactBlock,
+  type PrePrepare,
+  type Verified,
+} from '../wire/replica-messages.ts';
 import { spreadOf, want } from './broadcast.ts';
 import { batchesOf, creditOf, type HeldBatch, isOlder, noteOrdered, unconfirmedOf } from './lanes.ts';
 import { AHEAD_BLOCKS, type PbftState, primaryOf, tip } from './state.ts';
@@ -127,19 +133,25 @@ export function noticeLacking(s: PbftState): void {
 }
 
 /**
- * [LANE-4] At each heartbeat: if the primary's own copy of a compact block stays away, wants the batches that the
- * relayed copies name. Those batches may be unconfirmed at all honest members, and then no report names them.
- * A liar can alter its copy, so the names do not count while an honest primary's copy could still come.
+ * [LANE-4] At each heartbeat: wants the batches that relayed compact blocks name. Those batches may be unconfirmed at
+ * all honest members, and then no report names them. A liar can fill its copy with invented names. So a name counts
+ * only if f+1 copies have it, or if the primary's own copy stays away.
  */
 export function wantRelayedNames(s: PbftState): void {
   const primary = primaryOf(s, s.view.number);
   for (const { since, copies, wantedFrom } of s.view.compactBlocks.values()) {
-    if (copies.has(primary) || !isOlder(s, since, PRIMARY_COPY_TIMEOUTS)) continue;
+    const isWithheld = !copies.has(primary) && isOlder(s, since, PRIMARY_COPY_TIMEOUTS);
+    const copyCounts = new Map<BatchName, number>();
 
     for (const [from, signed] of copies) {
-      if (signed?.message.view !== s.view.number || wantedFrom.has(from)) continue;
-      wantedFrom.add(from);
-      for (const name of signed.message.batches.filter((each) => !s.lanes.held.has(each))) {
+      if (signed?.message.view !== s.view.number) continue;
+      const wantsAll = isWithheld && !wantedFrom.has(from);
+      if (wantsAll) wantedFrom.add(from);
+
+      for (const name of new Set(signed.message.batches.filter((each) => !s.lanes.held.has(each)))) {
+        const copyCount = (copyCounts.get(name) ?? 0) + 1;
+        copyCounts.set(name, copyCount);
+        if (!wantsAll && copyCount <= s.quorums.f) continue;
         spreadOf(s, name, from);
         want(s, name, s.now);
       }

@@ -74,8 +74,11 @@ const UNCONFIRMED_SHARES = 2;
  * honest members to pass a replay around, each within the time for which a report is fresh.
  */
 const RETIRED_MAX = 8_192;
-/** [LANE-11] A report helps to confirm a relay for this many T. */
-const FRESH_TIMEOUTS = 20;
+/**
+ * [LANE-11] In T: for how long a report of a missing batch helps to confirm it, and to settle it. The second time is
+ * shorter, so that the primary can still confirm a batch that has settled at a backup.
+ */
+const FRESH_TIMEOUTS = { confirms: 20, settles: 10 } as const;
 /** [LANE-6] A lane that has held up a block has no credit for this many times f times the block's wait, up to 120 T. */
 const NO_CREDIT = { factor: 12, timeoutsMax: 120 } as const;
 
@@ -202,7 +205,7 @@ export const isOlder = (s: PbftState, at: number | null, timeouts: number): bool
 
 /** [LANE-11] True if an honest member has lately reported the batch. */
 export const hasFreshReports = (s: PbftState, { reportedAt }: Spread): boolean =>
-  [...reportedAt.values()].filter((at) => !isOlder(s, at, FRESH_TIMEOUTS)).length > s.quorums.f;
+  [...reportedAt.values()].filter((at) => !isOlder(s, at, FRESH_TIMEOUTS.confirms)).length > s.quorums.f;
 
 /** [LANE-6] Returns the credit K in bytes: a quarter of U relays K bytes of f lanes to f members in T. */
 export const creditOf = (s: PbftState): number => (leastRate(s) * s.parameters.viewTimeoutMs) / 4 / s.quorums.f ** 2;
@@ -297,6 +300,8 @@ export function enterLane(s: PbftState, batch: HeldBatch, confirmedBy: 'owner' |
   const { lanes } = s;
   const { name, owner, number } = batch;
   batch.confirmedBy = confirmedBy;
+  // [LANE-11] A member whose pass is old may have dropped the batch, which would then be due here alone.
+  for (const [peer, at] of batch.reportedAt) if (isOlder(s, at, FRESH_TIMEOUTS.settles)) batch.passers.delete(peer);
   batch.holders.add(owner).add(s.self);
   batch.passers.add(owner);
   batch.toldAt = s.now;
@@ -488,8 +493,8 @@ function isNeedless(s: PbftState, batch: HeldBatch): boolean {
     (s.view.leading && batch.orderedAt !== null && open.size > 0) ||
     s.paths.awaited.has(flight) ||
     (batch.quorumAt !== null && !batch.passers.has(s.self)) ||
-    s.members.some(({ id }) => laneOf(s, id).wanted.has(name) && !batch.relayedAt.has(id));
-  // No peer's want may keep an unconfirmed relay, which uses its lane's credit.
+    // A liar's want must not keep a lane's credit here, while the primary gets that credit back.
+    (!batch.isLent && s.members.some(({ id }) => laneOf(s, id).wanted.has(name) && !batch.relayedAt.has(id)));
   if (isTravelling && batch.confirmedBy !== null) batch.at = s.now;
   return isOlder(s, batch.at, KEPT_TIMEOUTS[open.size === 0 ? 'decided' : 'unsettled']);
 }

@@ -183,3 +183,37 @@ t.test('[LANE-4] [LANE-10] the names in a relayed compact block count only if th
     t.equal(reported(join(early, solo.wait(T)), 'wanted').includes(named!), !hasOwnCopy);
   }
 });
+
+t.test('[LANE-4] [LANE-10] a name in f+1 relayed compact blocks counts, whatever the primary has sent', async (t) => {
+  for (const relayers of [[1], [1, 2]]) {
+    const solo = near();
+    const block = solo.block();
+    const [named, invented] = [1, 2].map((number) => batchName(0, batch(block.bundles, { number })));
+    solo.all(...votes('prepare', block, 0, [1, 2]), heard(0, compactBlock(block, [invented!])));
+    solo.wait(1.25 * T);
+
+    const out = join(
+      solo.all(...relayers.map((id) => relayed(id, 0, compactBlock(block, [named!])))),
+      solo.wait(T / 2),
+    );
+    t.equal(reported(out, 'wanted').includes(named!), relayers.length === 2, `${relayers.length} copies`);
+  }
+});
+
+t.test('[LANE-5] [LANE-11] an old pass does not settle a batch that its owner sends again', async (t) => {
+  for (const timeouts of [8, 12]) {
+    const solo = near();
+    const [message] = oldBatches(solo, 1) as [BundleBatch];
+    const name = batchName(1, message);
+    solo.all(...solo.reports([2], { passed: [name] }));
+
+    // The owner lies, and its reports keep the name known. By now, member 2 may have dropped the batch.
+    for (let i = 0; i < timeouts / 2; i++) {
+      solo.all(...solo.reports([1], { held: [name] }));
+      solo.wait(2 * T);
+    }
+    solo.hear(1, message);
+    solo.wait(100);
+    t.equal(solo.core.explain().pace!.owedSince !== null, timeouts < 10, `after ${timeouts} T`);
+  }
+});

@@ -11,8 +11,9 @@ import { asMillis, asReplicaId } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { blockClock } from '../../../protocol/engine/wall-clock.ts';
 import { accept } from '../../../protocol/pbft/chain.ts';
-import { nameOf } from '../../../protocol/pbft/lanes.ts';
+import { creditOf, nameOf } from '../../../protocol/pbft/lanes.ts';
 import type { PbftState } from '../../../protocol/pbft/state.ts';
+import { statusOf } from '../../../protocol/pbft/timers.ts';
 import type { BundleBatch, Verified } from '../../../protocol/wire/replica-messages.ts';
 import { batch, CREDIT, sized } from '../../support/core/batches.ts';
 import { begin, between, everywhere, msUntil, started } from '../../support/core/cluster-world.ts';
@@ -162,6 +163,33 @@ t.test('[LANE-6] [LANE-11] a backup that gives its batches only to the primary d
   t.ok(cluster.chain.size >= 4);
   t.strictSame(
     started(cluster).filter(({ at }) => at !== liar),
+    [],
+  );
+});
+
+t.test("[LANE-2] [LANE-7] a liar's want does not keep a lane's credit at one backup", async (t) => {
+  const { cluster } = begin({ n: 7, checksMessages: false });
+  const [backup, wanter, owner] = [4, 5, 6];
+  for (const liar of [wanter, owner]) cluster.byzantine.add(liar);
+  cluster.tamper = (from, _, message) => (cluster.byzantine.has(from) ? null : message);
+  cluster.run(T);
+
+  // The wanter is silent afterwards, so no relay leaves, and its wants stay open.
+  const s: PbftState = Reflect.get(cluster.nodes[wanter]!.core!, 's');
+  const batches = [1, 2, 3].map((number) => batch([sized(cluster, 0.95 * creditOf(s))], { number }));
+  const wanted = batches.map((each) => nameOf(s, asReplicaId(owner), each));
+  const report = { held: [], passed: [], wanted, wasFull: false, lacksCompactBlocks: false, newViewFrom: null };
+  cluster.inject(wanter, backup, { ...statusOf(s), report });
+  cluster.run(1.5 * T);
+
+  // No quorum holds these batches, so each one is ordered on the credit that the primary gets back after 8 T.
+  for (const each of batches) {
+    for (const to of [0, backup]) cluster.inject(owner, to, each);
+    cluster.run(8.8 * T);
+  }
+  t.equal(cluster.height(backup), 3);
+  t.strictSame(
+    started(cluster).filter(({ at }) => !cluster.byzantine.has(at)),
     [],
   );
 });
