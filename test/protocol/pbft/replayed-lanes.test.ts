@@ -169,7 +169,9 @@ t.test('[LANE-6] [LANE-11] a backup that gives its batches only to the primary d
 
 t.test("[LANE-2] [LANE-7] a liar's want does not keep a lane's credit at one backup", async (t) => {
   const { cluster } = begin({ n: 7, checksMessages: false });
-  const [backup, wanter, owner] = [4, 5, 6];
+  const backup = 4;
+  const wanter = 5;
+  const owner = 6;
   for (const liar of [wanter, owner]) cluster.byzantine.add(liar);
   cluster.tamper = (from, _, message) => (cluster.byzantine.has(from) ? null : message);
   cluster.run(T);
