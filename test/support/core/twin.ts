@@ -46,9 +46,9 @@ export function twinned(tally: TwinTally, { seed, every }: { readonly seed: numb
     protected override makeCore(recovery: CoreRecovery): Core {
       const core = super.makeCore(recovery);
       const { epoch: document } = this;
-      const { genesis } = this.world;
+      const { genesis, crypto } = this.world;
       // Only a member has a core.
-      const options = { genesis, document, self: this.member!, crypto: native };
+      const options = { genesis, document, self: this.member!, crypto };
       const context = { sha256: native.sha256, parameters: document.parameters };
       const restored = (): Core => {
         const keyframe = core.keyframe();
