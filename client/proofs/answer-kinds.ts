@@ -14,6 +14,7 @@ import { type CertifiedAnswer, NO_CLAIM } from '../ledger/answer-forms.ts';
 import { type KnownHistory, verifyState } from '../ledger/certified-state.ts';
 import type { ProvenFate } from '../ledger/fate.ts';
 import { rangeIn } from '../ledger/list-page.ts';
+import { verifyAccountProof } from '../ledger/proven-account.ts';
 import { verifyFateProof } from '../ledger/proven-fate.ts';
 import { verifyListProof } from '../ledger/proven-list.ts';
 import { type ProvenOutcome, verifyOutcomesProof } from '../ledger/proven-outcome.ts';
@@ -124,7 +125,6 @@ function listFacts({ file, text, document, known }: Answer) {
 
 /** [DRV-8] Verifies the proof of an EVM account and its storage slots, and describes them. */
 async function accountFacts({ text, document, known }: Answer) {
-  const { verifyAccountProof } = await import('../ledger/proven-account.ts');
   const proven = await verifyAccountProof(text, document, null, known);
   const { address, balance, nonce, blockNumber, timestamp, height, epoch, trust } = proven;
   const word = (value: bigint) => `0x${value.toString(16)}`;

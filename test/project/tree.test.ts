@@ -162,7 +162,7 @@ t.test('synod/verify imports nothing of networking or of the engine, not even a 
     [...reached].filter((path) => !(own.test(path) || foreign.test(path)) || connects(path)),
     [],
   );
-  t.ok(reached.has('client/ledger/proven-account.ts'), 'the search follows dynamic imports too');
+  t.ok(reached.has('@ethereumjs/mpt'), 'the search follows dynamic imports too');
 
   const loaded = new Set(['client/proofs/index.ts']);
   for (const path of loaded) {
