@@ -306,7 +306,8 @@ const NOT_DUMPED: Readonly<Record<string, readonly string[]>> = {
   VoteBox: ['epoch', 'quorums'],
   Checkpoints: ['quorums', 'interval', 'start'],
   CatchUp: ['actions'],
-  ChainState: ['sha256', 'genesis', 'mayBeEmpty', 'stateDigest', 'successor', 'forgottenAt'],
+  // The cache of `cachingCrypto` holds only facts about bytes, so it changes no result.
+  ChainState: ['crypto', 'cachingCrypto', 'sha256', 'genesis', 'mayBeEmpty', 'stateDigest', 'successor', 'forgottenAt'],
   Mempool: ['bytes', 'cost', 'sources', 'limits'],
   SessionTable: ['all', 'chunks', 'expiring'], // derived from its buckets
 };
