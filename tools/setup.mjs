@@ -4,6 +4,7 @@
 
 import { spawnSync } from 'node:child_process';
 import {
+  chmodSync,
   existsSync,
   lstatSync,
   mkdtempSync,
@@ -142,9 +143,19 @@ function build() {
   );
   run([process.execPath], [join(root, 'daemon/page/build.mjs')], 'the bundler');
   if (hasLab) run([process.execPath], [join(root, 'lab/build.mjs')], 'the bundler');
+  makeCommandsExecutable();
   // Date the stamp at the start of the build, so that files edited meanwhile count as newer.
   writeFileSync(builtStamp, `built by tools/setup.mjs with Node ${process.versions.node}\n`);
   utimesSync(builtStamp, startedAt, startedAt);
+}
+
+/**
+ * The compiler writes no executable files. npx sets the mode, but only when it first meets a folder's path, so a new
+ * clone or a new dist/ at a known path would end in "Permission denied".
+ */
+function makeCommandsExecutable() {
+  const { bin = {} } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
+  for (const command of Object.values(bin)) chmodSync(join(root, command), 0o755);
 }
 
 /** Writes the commit that `synod --version` names. It ends in `.changed` if files differ from that commit. */

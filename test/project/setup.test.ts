@@ -30,6 +30,23 @@ t.test('setup installs nothing through a linked node_modules, but builds with it
   t.match(setup().stdout, 'npm ran');
 });
 
+t.test('setup makes the command executable, without the help of npx', async (t) => {
+  const cwd = testdir(t, {
+    tools: { 'setup.mjs': readFileSync(projectPath('tools/setup.mjs')) },
+    'tsconfig.json': '{}',
+    'package.json': '{ "bin": { "synod": "dist/main" } }',
+    daemon: { page: { 'build.mjs': '' } },
+    dist: { main: '#!/bin/sh\necho ran' },
+    node_modules: { typescript: { bin: { tsc: '' } } },
+  });
+  const runCommand = () => spawnSync(join(cwd, 'dist/main'), { encoding: 'utf8' });
+  t.has(runCommand().error, { code: 'EACCES' }, 'as the compiler leaves it');
+
+  spawnSync(process.execPath, ['tools/setup.mjs', '--build-only'], { cwd });
+
+  t.has(runCommand(), { status: 0, stdout: 'ran\n' });
+});
+
 /** Returns a project with the real launcher, and with these texts as its setup and its program. */
 const launcherWith = (t: Test, setup: string, program: string): string =>
   testdir(t, {
