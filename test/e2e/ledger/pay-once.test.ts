@@ -70,6 +70,16 @@ t.test('[FATE-10] [FATE-11] nobody who follows the guide pays twice', async (t) 
         return time >= reached;
       });
   };
+  const height = async () => (await net.status('node-1'))?.height ?? 0;
+  /** Ends with a block that uses no id. A user's question does not always cause one (daemon/gateway/chain-time.ts). */
+  const passQuietly = async (ms: number) => {
+    await pass(ms);
+    const before = await height();
+    await eventually('a block has the new time', async () => {
+      await (await fetch(`${url}/v1/proofs/synod/time`)).text();
+      return (await height()) > before;
+    });
+  };
   const stranger = new UserKey(new Uint8Array(32).fill(9));
   const passBusily = async (ms: number) => {
     await pass(ms);
@@ -95,12 +105,16 @@ t.test('[FATE-10] [FATE-11] nobody who follows the guide pays twice', async (t) 
   for (const name of NAMES) net.nodes.set(name, new Program(['start', `net/${name}`, '--app', 'ledger.js'], options));
   await net.inEpoch(0, NAMES);
   t.match(await pay('quiet'), APPLIED);
-  await pass(MINUTE_MS);
+  await passQuietly(MINUTE_MS);
   t.match(await pay('quiet'), APPLIED);
   const paid = JSON.parse((await command('fate', 'quiet.signed', '--json')).stdout);
 
+  step(t, 'after its expiry, the repeat still has the fate of the payment');
+  await passQuietly(2 * HOUR_MS);
+  t.match(await command('fate', 'quiet.signed'), APPLIED[1]);
+
   step(t, 'two days later the repeat is proved `never`, but only for a time after the payment');
-  await pass(48 * HOUR_MS);
+  await passQuietly(46 * HOUR_MS);
   const never = await eventually('the ledger has forgotten the id', async () => {
     const run = await command('fate', 'quiet.signed', '--proof', 'never.json');
     return run.code === 7 && run;
