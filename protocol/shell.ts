@@ -37,7 +37,7 @@ import { resumeProposing } from './engine/pacing.ts';
 import { onAck, resetPath, tendPaths } from './engine/paths.ts';
 import { uplinkLoad } from './engine/send-queue.ts';
 import { stalledMs, withStall } from './engine/stalls.ts';
-import type { SharedPeer, SharedState } from './engine/state.ts';
+import type { EngineState, SharedPeer } from './engine/state.ts';
 import { quorumClock } from './engine/wall-clock.ts';
 import type { MempoolExplanation, UplinkLoad } from './explanation.ts';
 import type { KeyframeRefusal } from './recording/keyframe.ts';
@@ -52,7 +52,7 @@ export type ProtocolInput = Exclude<
 >;
 
 export abstract class Shell {
-  protected abstract readonly s: SharedState;
+  protected abstract readonly s: EngineState;
   #wakeAt: Millis;
 
   constructor(now: Millis) {

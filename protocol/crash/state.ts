@@ -9,12 +9,12 @@ import type { Hash, Height, Millis, ReplicaId } from '../base/types.ts';
 import type { CatchUp } from '../engine/catch-up.ts';
 import type { ChainState, Extension } from '../engine/chain-state.ts';
 import type { CoreOptions } from '../engine/start.ts';
-import { newPeer, newSharedState, type SharedPeer, type SharedState } from '../engine/state.ts';
+import { type EngineState, newPeer, newSharedState, type SharedPeer } from '../engine/state.ts';
 import { newFeed, type ProposerFeed } from './feed.ts';
 import type { LeadershipTransfer } from './leadership-transfer.ts';
 import { Reads } from './reads.ts';
 
-export interface CrashState extends SharedState {
+export interface CrashState extends EngineState {
   /** [LINK-2] The leader that has the sent bundles, and when they are checked next. Null sends them all again. */
   readonly forwarded: { to: ReplicaId | null; repeatAt: number };
   // ---- decided

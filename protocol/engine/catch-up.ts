@@ -65,27 +65,32 @@ import type {
   Status,
   Verified,
 } from '../wire/replica-messages.ts';
-import { type ChainState, STATE_CHUNKS } from './chain-state.ts';
+import { type ChainState, type ReadonlyChainState, STATE_CHUNKS } from './chain-state.ts';
 import type { Checkpoints } from './checkpoints.ts';
 import { BUCKET_SESSIONS_MAX, SESSION_BYTES } from './client-sessions.ts';
 
 type Request = FetchBlock | FetchBlocks | FetchCheckpoint | FetchState;
 
-/** The part of a core that catch-up uses. */
-export interface CatchUpHost {
+/** The part of a core that catch-up needs to ask for blocks. It gives no write access to the chain. */
+interface AskingHost {
   readonly now: Millis;
   readonly decidedAt: Millis;
   readonly self: ReplicaId;
-  readonly sha256: Sha256;
   readonly parameters: Parameters;
   readonly quorums: Quorums;
-  readonly chainState: ChainState;
-  readonly checkpoints: Checkpoints;
+  readonly chainState: ReadonlyChainState;
   readonly headCertificate: Certificate | null;
   readonly peers: ReadonlyMap<ReplicaId, { readonly connected: boolean; readonly status: Status | null }>;
+  readonly out: { readonly send: { push(message: Outgoing<Request>): unknown } };
+}
+
+/** The part of a core that catch-up uses. */
+export interface CatchUpHost extends AskingHost {
+  readonly sha256: Sha256;
+  readonly chainState: ChainState;
+  readonly checkpoints: Checkpoints;
   readonly known: Map<Hex, { readonly block: Block; stored: boolean }>;
-  readonly out: {
-    readonly send: { push(message: Outgoing<Request>): unknown };
+  readonly out: AskingHost['out'] & {
     readonly records: LogRecord[];
     readonly events: CoreEvent[];
     refuse(from: ReplicaId, kind: string, code: string): void;
@@ -224,7 +229,7 @@ export class CatchUp {
    * [PBFT-NV-4] Requests a block by its hash. `holders` are the replicas that voted for it.
    * [LINK-21] A proposal may be `inTransit`.
    */
-  want(host: CatchUpHost, height: Height, hash: Hash, holders: readonly ReplicaId[], inTransit = false): void {
+  want(host: AskingHost, height: Height, hash: Hash, holders: readonly ReplicaId[], inTransit = false): void {
     const key = toHex(hash) as Hex; // toHex of 32 bytes is what Hex means
     const known = this.#wants.get(key);
     if (known !== undefined) known.inTransit &&= inTransit;
@@ -342,7 +347,7 @@ export class CatchUp {
   }
 
   /** Returns the highest height that a certificate proves, or that at least one honest peer claims. */
-  believed(host: CatchUpHost): Height {
+  believed(host: AskingHost): Height {
     return asHeight(Math.max(host.headCertificate?.height ?? 0, honestClaim(host, 'height')));
   }
 
@@ -683,7 +688,7 @@ export class CatchUp {
   }
 
   /** Returns the open requests and the time of the last progress. Null unless this replica is behind. */
-  view(host: CatchUpHost): CatchUpView | null {
+  view(host: AskingHost): CatchUpView | null {
     if (this.#gainedAt === null) return null;
     const transfer = this.#transfer;
     const asked = [this.#request?.peer, ...(transfer === null ? this.#blockRequests : this.#chunkRequests).peers()];
@@ -707,7 +712,7 @@ export class CatchUp {
   }
 
   /** Requests each block that is wanted by hash, and asks another holder if the answer is late. */
-  #askForWants(host: CatchUpHost): void {
+  #askForWants(host: AskingHost): void {
     // [LINK-21] Ranges will bring these blocks, or the lower ones that they need.
     const isFetching = this.#ranges.size > 0 && honestClaim(host, 'height') > host.chainState.height;
     for (const [key, want] of this.#wants) {
@@ -744,7 +749,7 @@ export class CatchUp {
     this.#skippedUntil.set(peer, plus.millis(host.now, SKIP_TIMEOUTS * host.parameters.viewTimeoutMs));
   }
 
-  #isSkipped(host: CatchUpHost, peer: ReplicaId): boolean {
+  #isSkipped(host: AskingHost, peer: ReplicaId): boolean {
     return (this.#skippedUntil.get(peer) ?? 0) > host.now;
   }
 
@@ -805,7 +810,7 @@ export class CatchUp {
  * [LIVE-1] Returns a replica that is no known holder, a different one after each miss, and this replica first.
  * A damaged disk can take a block from all honest voters, and a rebuilt log stores blocks that its core does not know.
  */
-function otherSourceOf({ self, peers }: CatchUpHost, { holders, misses }: Want): ReplicaId {
+function otherSourceOf({ self, peers }: AskingHost, { holders, misses }: Want): ReplicaId {
   const others = [self, ...peers.keys()].filter((replica) => !holders.includes(replica));
   return others[(misses - holders.length) % others.length]!; // `holders` never has this replica
 }
@@ -823,7 +828,7 @@ const serves = ({ peers }: CatchUpHost, peer: ReplicaId, height: number): boolea
  * [LINK-21] Returns how long the copies of a block like the last one take on the thinnest uplink, in ms.
  * At most half a view timeout.
  */
-const transitMs = ({ peers, chainState, parameters }: CatchUpHost): number =>
+const transitMs = ({ peers, chainState, parameters }: AskingHost): number =>
   Math.floor(Math.min(parameters.viewTimeoutMs / 2, transferMs(peers.size * chainState.head.header.payloadBytes)));
 
 /** True if a peer that has the next block would have delivered it by now. */
@@ -831,7 +836,7 @@ const isOverdue = ({ now, quorums, parameters }: CatchUpHost, since: Millis): bo
   now - since >= (DELIVERY_TIMEOUTS + quorums.f) * parameters.viewTimeoutMs;
 
 /** Returns the highest value that the status of at least one honest, connected peer reaches. */
-function honestClaim({ peers, quorums }: CatchUpHost, field: 'height' | 'stable' | 'lowest'): number {
+function honestClaim({ peers, quorums }: AskingHost, field: 'height' | 'stable' | 'lowest'): number {
   const claims = [...peers.values()].map(({ status, connected }) => (connected && status !== null ? status[field] : 0));
   return claims.sort((a, b) => b - a)[quorums.oneHonest - 1] ?? 0;
 }

@@ -74,10 +74,13 @@ import {
 
 export { genesisBlock } from '../chain/genesis-block.ts';
 
+/** Several holders share one frontier, so only a clone may grow. */
+type ReadonlyFrontier = Pick<Frontier, 'clone' | 'root' | 'state'>;
+
 /** A valid block and its changes to the state. Undecided extensions form a chain above the chain state. */
 export interface Extension {
   readonly block: Block;
-  readonly frontier: Frontier;
+  readonly frontier: ReadonlyFrontier;
   readonly sessions: ReadonlyMap<SessionKey, BucketedSession>;
   /** New sessions per bucket. */
   readonly opened: ReadonlyMap<number, number>;
@@ -109,6 +112,22 @@ export type ControlProblem =
   | ControlRefusal
   | ControlFlaw
   | { readonly refused: 'control-malformed' | 'control-not-alone'; readonly field: string; readonly problem: string };
+
+/** The methods that leave the chain state unchanged. The mempool, the lanes and the proposer get only these. */
+export type ReadonlyChainState = Pick<
+  ChainState,
+  | 'document'
+  | 'head'
+  | 'height'
+  | 'ended'
+  | 'grants'
+  | 'accessProblem'
+  | 'controlProblem'
+  | 'nextSequence'
+  | 'isSessionTableFull'
+  | 'endsEpoch'
+  | 'draft'
+>;
 
 /** Chunk 0 of the state holds the log; chunk 1 + b holds session bucket b. */
 export const STATE_CHUNKS = 1 + SESSION_BUCKETS;
@@ -153,7 +172,7 @@ export class ChainState {
   readonly #cachingCrypto: Crypto;
   readonly document: EpochDocument;
   readonly genesisBlock: Block;
-  #frontier: Frontier;
+  #frontier: ReadonlyFrontier;
   #grants: Grants;
   #head: { header: BlockHeader; hash: Hash };
   #ended: { readonly next: EpochDocument; readonly control: Bytes } | null = null;
@@ -656,7 +675,7 @@ const FRONTIER_PREFIX_BYTES = 8 + 4;
 /** The mark, and the length of the grants. */
 const GRANTS_PREFIX_BYTES = 1 + 4;
 
-function encodeLogChunk(frontier: Frontier, grants: Grants, document: EpochDocument): Bytes {
+function encodeLogChunk(frontier: ReadonlyFrontier, grants: Grants, document: EpochDocument): Bytes {
   const { size, hashes } = frontier.state();
   const parts = [new LayoutWriter(FRONTIER_PREFIX_BYTES).u64(size).u32(hashes.length).done(), ...hashes];
   const lists = encodeGrants(grants); // GRANT-8

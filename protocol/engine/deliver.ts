@@ -19,7 +19,7 @@ import type { CheckpointCertificate } from '../wire/replica-messages.ts';
 import type { ChainState, Extension } from './chain-state.ts';
 import { type Checkpoints, checkpointOf, logTreeOf } from './checkpoints.ts';
 import { endsBetween } from './grants.ts';
-import type { Mempool } from './mempool.ts';
+import type { Mempool, MempoolHost } from './mempool.ts';
 import type { SendQueue } from './send-queue.ts';
 
 export interface DeliveryHost {
@@ -57,8 +57,14 @@ export function deliver(s: DeliveryHost, extension: Extension, certificate: Cert
   if (endsGrant || extension.grants !== null) s.out.admissions.push(...s.mempool.sweep(s.chainState, s.chain));
 }
 
+interface SweepHost {
+  readonly mempool: Mempool;
+  readonly out: { readonly admissions: Admission[] };
+  sweptAt: Millis;
+}
+
 /** [REQ-3] Periodically drops and reports the bundles that can no longer be ordered. */
-export function sweep(s: DeliveryHost & { sweptAt: Millis }): void {
+export function sweep(s: MempoolHost & SweepHost): void {
   if (s.now - s.sweptAt < s.parameters.viewTimeoutMs) return;
   s.sweptAt = s.now;
   s.out.admissions.push(...s.mempool.sweep(s.chainState, s.chain), ...s.mempool.sweepEarly(s));

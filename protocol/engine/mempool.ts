@@ -29,7 +29,7 @@ import { blockTransactionsMax, type Parameters } from '../chain/genesis.ts';
 import { grantIn } from '../chain/grant.ts';
 import { type MempoolExplanation, POOLED_CONTROLS_MAX } from '../explanation.ts';
 import { controlIn } from '../verify/epoch-chain.ts';
-import type { ChainState, Extension } from './chain-state.ts';
+import type { Extension, ReadonlyChainState } from './chain-state.ts';
 import { BLOCK_OPENINGS_MAX, type SessionKey, sessionKey, validBlocksMax } from './client-sessions.ts';
 import { isSelfAuthorised } from './grants.ts';
 import { costOf, MEMPOOL_LIMITS } from './mempool-limits.ts';
@@ -69,7 +69,7 @@ const hex = (digest: Hash): Hex => toHex(digest) as Hex; // toHex of 32 bytes is
  * backup may decide a grant before the primary does, so the primary must not refuse a client that its accepted blocks
  * allow.
  */
-const forbidden = (chainState: ChainState, chain: readonly Extension[], bundle: SignedBundle) =>
+const forbidden = (chainState: ReadonlyChainState, chain: readonly Extension[], bundle: SignedBundle) =>
   chainState.accessProblem([], bundle) && chainState.accessProblem(chain, bundle);
 
 /** [LINK-40] True if a bundle is missing between the session's `next` sequence and this one. */
@@ -78,9 +78,9 @@ const followsGap = (session: Queue, { sequence }: SignedBundle, next: number) =>
 
 type Dropped = { readonly digest: Hash; readonly code: AdmissionCode };
 
-interface MempoolHost {
+export interface MempoolHost {
   readonly now: Millis;
-  readonly chainState: ChainState;
+  readonly chainState: ReadonlyChainState;
   readonly chain: readonly Extension[];
   readonly parameters: Parameters;
 }
@@ -120,7 +120,7 @@ export class Mempool {
   }
 
   /** Takes linear time. */
-  explain(chainState: ChainState, now: Millis): MempoolExplanation {
+  explain(chainState: ReadonlyChainState, now: Millis): MempoolExplanation {
     const controls = [];
     for (const bundle of this.waiting()) {
       const control = controlIn([bundle]);
@@ -132,7 +132,7 @@ export class Mempool {
   }
 
   /** [REQ-2] Returns the oldest bundle that the next block could hold. */
-  #oldest(chainState: ChainState): MempoolEntry | undefined {
+  #oldest(chainState: ReadonlyChainState): MempoolEntry | undefined {
     for (const entry of this.#entries.values())
       if (!entry.isEarly && !this.isPaused(entry.bundle) && chainState.draft([])(entry.bundle) === null) return entry;
     return undefined;
@@ -244,7 +244,7 @@ export class Mempool {
    * [REQ-4] In crash-fault mode, returns bundles for the next block on top of `chain`: clients in rotation, each
    * session in order, within the block's limits.
    */
-  pick(chain: readonly Extension[], chainState: ChainState, parameters: Parameters): SignedBundle[] {
+  pick(chain: readonly Extension[], chainState: ReadonlyChainState, parameters: Parameters): SignedBundle[] {
     const height = plus.height(chainState.height, chain.length + 1);
     const picked: SignedBundle[] = [];
     const transactionsMax = blockTransactionsMax(parameters);
@@ -369,7 +369,7 @@ export class Mempool {
    * Drops bundles that have expired or whose sequence number is used.
    * Takes linear time, so it runs periodically and not for each block.
    */
-  sweep(chainState: ChainState, chain: readonly Extension[] = []): Dropped[] {
+  sweep(chainState: ReadonlyChainState, chain: readonly Extension[] = []): Dropped[] {
     const nextHeight = plus.height(chainState.height, 1);
     const dropped: Dropped[] = [];
     const drop = (entry: MempoolEntry, code: AdmissionCode) => {

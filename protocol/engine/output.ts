@@ -24,6 +24,22 @@ import type {
 } from '../core.ts';
 import type { ReplicaMessage, ReplicaPledge, Verified } from '../wire/replica-messages.ts';
 
+/** A message that binds its sender to nothing. A proposal counts as a prepare, and a `standing` shows the lock. */
+type NonBindingMessage = Exclude<
+  ReplicaMessage,
+  ReplicaPledge | { kind: 'pre-prepare' | 'compact-block' | 'standing' }
+>;
+
+/** The part of the output that can neither vote, nor write to the log, nor deliver a block. */
+export interface NonVotingOutput
+  extends Pick<
+    CoreOutput,
+    'resend' | 'serve' | 'admissions' | 'reads' | 'evidence' | 'events' | 'awaitedAt' | 'hasCome' | 'refuse'
+  > {
+  readonly send: { push(outgoing: Outgoing<NonBindingMessage>): unknown };
+  say(to: Audience, message: NonBindingMessage): void;
+}
+
 export class CoreOutput {
   readonly records: LogRecord[] = [];
   readonly pledges: Pledged[] = [];

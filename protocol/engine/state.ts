@@ -1,6 +1,9 @@
 // The part of its state that every core has. The functions in this folder take it as `s`, and pbft/state.ts and
 // crash/state.ts extend it.
 //
+// `SharedState` shows the decided chain as read-only, and its output cannot vote. That is the type for the mempool, the
+// budgets and the other optimisations. `EngineState` is the same object with write access, for the parts that decide.
+//
 // The state is in memory only. A change survives a crash only if a rule also puts a record or a pledge into `out`. A
 // keyframe includes the fields by their names (recording/state-keyframe.ts).
 
@@ -24,10 +27,10 @@ import type { StallsView } from '../explanation.ts';
 import type { Status } from '../wire/replica-messages.ts';
 import { UplinkBudget } from './budget.ts';
 import type { CatchUp } from './catch-up.ts';
-import type { ChainState, Extension } from './chain-state.ts';
+import type { ChainState, Extension, ReadonlyChainState } from './chain-state.ts';
 import { Checkpoints } from './checkpoints.ts';
 import { Mempool } from './mempool.ts';
-import { CoreOutput } from './output.ts';
+import { CoreOutput, type NonVotingOutput } from './output.ts';
 import { Pacing } from './pacing.ts';
 import { Paths } from './paths.ts';
 import { SendQueue } from './send-queue.ts';
@@ -57,18 +60,18 @@ export interface SharedState {
   heartbeatAt: Millis;
   sweptAt: Millis;
   /** How far the wall clock is ahead of `now` (engine/wall-clock.ts). */
-  wallAheadMs: number;
+  readonly wallAheadMs: number;
   stalls: StallsView;
-  out: CoreOutput;
-  readonly chainState: ChainState;
-  readonly checkpoints: Checkpoints;
-  readonly catchUp: CatchUp;
+  readonly out: NonVotingOutput;
+  readonly chainState: ReadonlyChainState;
+  readonly checkpoints: Pick<Checkpoints, 'stable' | 'stableHeight' | 'anchorHeight' | 'awaited' | 'ownVotes'>;
+  readonly catchUp: Pick<CatchUp, 'active' | 'believed' | 'view' | 'want' | 'wanted'>;
   /** The lowest height that the log still serves. */
   lowest: Height;
   /** True if this replica's disk is nearly full. */
   diskLow: boolean;
   /** Values and blocks above the decided head, by hash: proposed, accepted, fetched or recovered. */
-  readonly known: Map<Hex, { readonly block: Block; stored: boolean }>;
+  readonly known: ReadonlyMap<Hex, { readonly block: Block }>;
   readonly headCertificate: Certificate | null;
   readonly chain: readonly Extension[];
   readonly peers: ReadonlyMap<ReplicaId, SharedPeer>;
@@ -81,6 +84,16 @@ export interface SharedState {
   readonly uplink: SendWindow;
   /** True after a bundle arrived or the chain advanced. Proposals wait for this flag instead of a timer. */
   mayPropose: boolean;
+}
+
+/** The shared state with write access to the decided chain and to the whole output. */
+export interface EngineState extends SharedState {
+  wallAheadMs: number;
+  out: CoreOutput;
+  readonly chainState: ChainState;
+  readonly checkpoints: Checkpoints;
+  readonly catchUp: CatchUp;
+  readonly known: Map<Hex, { readonly block: Block; stored: boolean }>;
 }
 
 export const newPeer = (): SharedPeer => ({
@@ -127,7 +140,7 @@ export function newSharedState(options: CoreOptions, inherited: ChainState | nul
     pacing: new Pacing(),
     uplink: new SendWindow(),
     mayPropose: true,
-  } satisfies SharedState;
+  } satisfies EngineState;
 }
 
 /** Returns the heartbeat message, with the fields that only the protocol knows. */

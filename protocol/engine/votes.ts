@@ -151,6 +151,12 @@ export class VoteBox {
   }
 }
 
+/** The methods that leave the votes unchanged. */
+export type ReadonlyVoteBox = Omit<VoteBox, 'add' | 'forgetUpTo' | 'dump' | 'load'>;
+
+/** The methods that leave a tally unchanged. */
+export type ReadonlyTally<Value> = Pick<Tally<Value>, 'get' | 'entries' | 'withKey'>;
+
 /** One value per replica, counted by equality of a key: checkpoint votes, view-changes. */
 export class Tally<Value> {
   #byReplica: Map<ReplicaId, { readonly key: string; readonly value: Value }> = new Map();

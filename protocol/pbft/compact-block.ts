@@ -31,6 +31,7 @@ import {
 import { spreadOf, want } from './broadcast.ts';
 import { batchesOf, creditOf, type HeldBatch, isOlder, noteOrdered, unconfirmedOf } from './lanes.ts';
 import { AHEAD_BLOCKS, type PbftState, primaryOf, tip } from './state.ts';
+import { rememberBlock } from './voting.ts';
 
 /** [LANE-7] After this many T without the batches, the whole block is fetched. */
 const AWAITED_TIMEOUTS = 2;
@@ -58,7 +59,7 @@ export function rebuildCompactBlocks(s: PbftState): Verified<PrePrepare>[] {
       const block = blockOf(message.headerBytes, isExact ? picked.map(({ bundle }) => bundle) : [], s, 'compact-block');
       if (isRefusal(block)) continue;
       if (isEarlier) {
-        if (leadsToBase(s, message)) s.known.set(hexOf(block.hash), { block, stored: false });
+        if (leadsToBase(s, message)) rememberBlock(s, block);
         continue;
       }
       for (const batch of batches) noteOrdered(s, batch);

@@ -13,10 +13,9 @@ import { explainClock } from '../engine/wall-clock.ts';
 import type { ClockView, Explanation, PaceView, Wait } from '../explanation.ts';
 import { timeProblemOf } from './normal-case.ts';
 import { explainDistance } from './placement.ts';
-import { boundOf, type Quarantine } from './quarantine.ts';
-import { isPrimary, type PbftState, parentOf, primaryOf, tip } from './state.ts';
+import { boundOf, type Quarantine } from './quarantine-state.ts';
+import { askersOf, isPrimary, type PbftState, parentOf, primaryOf, tip } from './state.ts';
 import { lateMsMax, timeoutOf } from './suspicion.ts';
-import { askersOf } from './view-change.ts';
 
 /** After this many missed heartbeats, a wait for the primary is reported. */
 const HEARTBEATS_MISSED_MAX = 3;

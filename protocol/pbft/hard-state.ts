@@ -9,6 +9,7 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import { LayoutReader, LayoutWriter } from '../base/layout.ts';
 import { asEpoch, asReplicaId, asView, type Epoch, type ReplicaId, type View } from '../base/types.ts';
 import { encodePayload } from '../wire/codec.ts';
+import type { ViewChange } from '../wire/replica-messages.ts';
 import type { PbftState } from './state.ts';
 
 export interface PbftHardState {
@@ -64,25 +65,14 @@ export function decodeHardState(bytes: Bytes): PbftHardState | undefined {
   };
 }
 
-export function persistHardState(s: PbftState): void {
-  const viewChange =
-    s.view.mode === 'changing'
-      ? encodePayload({
-          kind: 'view-change',
-          epoch: s.epoch,
-          view: s.view.number,
-          commit: s.headCertificate,
-          prepared: s.prepared,
-        })
-      : null;
-  s.out.records.push({
-    type: 'hard-state',
-    bytes: encodeHardState({
-      epoch: s.epoch,
-      view: s.view.number,
-      mode: s.view.mode,
-      viewChange,
-      newView: s.view.newView,
-    }),
-  });
+/** Returns the hard state of the current view. */
+export function hardStateOf(s: PbftState): PbftHardState {
+  const { number, mode, newView } = s.view;
+  const viewChange = mode === 'changing' ? encodePayload(viewChangeOf(s)) : null;
+  return { epoch: s.epoch, view: number, mode, viewChange, newView };
+}
+
+/** [PBFT-VC-2] Returns this replica's request for the current view, with its highest certificates. */
+export function viewChangeOf(s: PbftState): ViewChange {
+  return { kind: 'view-change', epoch: s.epoch, view: s.view.number, commit: s.headCertificate, prepared: s.prepared };
 }

@@ -9,7 +9,7 @@
 //      lock, so every later view keeps the block.
 //
 // Messages arrive in any order. So `onPrePrepare`, `onCompactBlock` and `onVote` only check and record a message. The
-// functions under "moving on" then make all possible progress, and each step calls them.
+// functions under "moving on" then make all possible progress, and each step calls them. voting.ts casts the votes.
 //
 // Invariants:
 //   - Votes count only in the active view. Messages of a later view are kept, within a limit, until that view begins.
@@ -27,10 +27,8 @@
 import { equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
 import { ACCEPTED_INTERVALS, ACCEPTED_MAX } from '../base/bounds.ts';
-import { isLater } from '../base/certificate.ts';
 import { asHeight, type Height, next, plus, type ReplicaId, type View } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
-import { SEGMENT_MAX } from '../chain/provable.ts';
 import type { BlockProblem } from '../engine/chain-state.ts';
 import { noteVotingTime } from '../engine/pacing.ts';
 import { busyMs, roundTrips } from '../engine/paths.ts';
@@ -38,21 +36,11 @@ import { timeProblem } from '../engine/wall-clock.ts';
 import type { CompactBlock, PbftMessage, PrePrepare, Verified, Vote } from '../wire/replica-messages.ts';
 import { accuse, compareWithProposal, countedVote, voteOfProposal } from './accuse.ts';
 import { spreadOf, want } from './broadcast.ts';
-import { accept, decide, noteCommitCertificate } from './chain.ts';
 import { awaitsBodies, leadsToBase, takesWhole } from './compact-block.ts';
-import { baseOf } from './new-view.ts';
-import {
-  AHEAD_BLOCKS,
-  acceptedAt,
-  hexOf,
-  horizonOf,
-  isWaiting,
-  type PbftState,
-  parentOf,
-  primaryOf,
-  tip,
-} from './state.ts';
+import { AHEAD_BLOCKS, hexOf, horizonOf, isWaiting, type PbftState, parentOf, primaryOf, tip } from './state.ts';
+import { baseHeightOf } from './view.ts';
 import { startViewChange } from './view-change.ts';
+import { acceptBlock, noteCommitCertificate, recordProposal, recordVote } from './voting.ts';
 
 /**
  * Records a proposal of this view's primary, and counts it as that primary's prepare. `acceptProposals` validates the
@@ -79,8 +67,7 @@ export function onPrePrepare(s: PbftState, signed: Verified<PrePrepare>, isRebui
   // From now on this replica waits for something to be decided.
   if (!isWaiting(s)) s.movedAt = s.now;
   s.view.compactBlocks.delete(header.height);
-  s.view.proposed.set(header.height, signed);
-  s.view.proposals.set(header.height, signed);
+  recordProposal(s, signed);
   count(s, voteOfProposal(signed)); // PBFT-PP-5
 }
 
@@ -95,7 +82,8 @@ export function onCompactBlock(s: PbftState, signed: Verified<CompactBlock>, fro
   if (message.view > s.view.number || s.view.mode !== 'active')
     return from === sender ? keepForLater(s, signed) : undefined;
   if (!isEarlier) {
-    if (from !== sender && (s.view.lackingUntil === 0 || height <= baseHeight(s))) return;
+    // The primary's prepare for the base is not a proposal.
+    if (from !== sender && (s.view.lackingUntil === 0 || height <= baseHeightOf(s.view))) return;
     if (height > horizonOf(s)) return keepAhead(s, height, signed, from);
     onVote(s, voteOfProposal(signed));
   }
@@ -116,10 +104,6 @@ export function onCompactBlock(s: PbftState, signed: Verified<CompactBlock>, fro
     want(s, name, s.now + s.parameters.viewTimeoutMs / 8 + busyMs(s) + roundTrips(s).quorumMs / 2);
   }
 }
-
-/** Returns the height of the view's base. The primary's prepare for that block is no proposal. */
-const baseHeight = ({ view }: PbftState): number =>
-  (view.newView && baseOf(view.newView.message)?.certificate.height) ?? 0;
 
 /**
  * [LANE-10] Keeps a message from above the horizon. A replica that has waited for relays then needs no whole blocks.
@@ -155,11 +139,13 @@ export function onVote(s: PbftState, signed: Verified<Vote>): void {
 
 /** Counts a vote of this view, and compares it with the others at its position. */
 function count(s: PbftState, signed: Verified<Vote>): void {
-  const { message, sender, signature } = signed;
+  const { message, sender } = signed;
   const { kind: phase, height, hash } = message;
   const { votes, number } = s.view;
-  if (votes.add(phase, height, hash, sender, signature) === 'conflicting')
-    accuse(s, countedVote(s, phase, height, sender)!, signed); // one was counted
+
+  // A conflict means that another vote was counted.
+  if (recordVote(s, signed) === 'conflicting') accuse(s, countedVote(s, phase, height, sender)!, signed);
+
   // [ACC-5] The votes for another block may have come before the proposal.
   const isProposal = phase === 'prepare' && sender === primaryOf(s, number);
   for (const voter of isProposal ? votes.votersAgainst(height, hash) : [sender]) {
@@ -180,18 +166,12 @@ export function acceptProposals(s: PbftState): void {
     // [PBFT-PP-7] Allow one more interval, because the primary may see a stable checkpoint first.
     if (height > s.checkpoints.anchorHeight + ACCEPTED_INTERVALS * s.parameters.checkpointInterval) return;
     if (timeProblemOf(s, block) !== 0) return;
-    const extension = s.chainState.extend(s.chain, block);
-    if ('refused' in extension) {
-      s.view.proposals.delete(height);
-      if (isOffence(s, extension.refused)) s.out.refuse(primaryOf(s, s.view.number), 'pre-prepare', extension.refused);
-      return startViewChange(
-        s,
-        next.view(s.view.number),
-        `the primary proposed an invalid block: ${extension.refused}`,
-      );
-    }
-    s.view.proposals.delete(height);
-    accept(s, extension, { broadcast: true });
+
+    const problem = acceptBlock(s, block);
+    if (problem === null) continue;
+
+    if (isOffence(s, problem)) s.out.refuse(primaryOf(s, s.view.number), 'pre-prepare', problem);
+    return startViewChange(s, next.view(s.view.number), `the primary proposed an invalid block: ${problem}`);
   }
 }
 
@@ -251,30 +231,6 @@ export function fetchWithheld(s: PbftState): void {
   }
 }
 
-/**
- * [PBFT-P-2] [PBFT-C-1] Pledges a commit for each prepared block.
- * The certificate becomes durable with the commit's mark.
- */
-export function prepareAccepted(s: PbftState): void {
-  for (const { block } of s.chain) {
-    const { height } = block.header;
-    const isPast = s.view.commitPledged.has(height) || height <= (s.headCertificate?.height ?? 0); // PBFT-CU-4
-    if (isPast && s.quarantine === null) continue;
-    const certificate = s.view.votes.certificate('prepare', s.view.number, height, block.hash);
-    if (certificate === undefined) continue;
-    const phases = s.view.phases.get(height);
-    if (phases !== undefined) phases.preparedAt ??= s.now;
-    const isHighest = s.prepared === null || isLater(certificate, s.prepared);
-    if (isHighest) s.prepared = certificate;
-    // REC-1: the others' certificate (REC-4); no commit follows, and the guard keeps no lock
-    if (s.quarantine !== null) continue;
-    s.view.commitPledged.add(height);
-    if (isHighest) s.out.lock = certificate;
-    s.out.pledge({ kind: 'commit', epoch: s.epoch, view: s.view.number, height, hash: block.hash });
-    s.out.events.push({ type: 'prepared', view: s.view.number, height });
-  }
-}
-
 /** [PBFT-C-2] Finds the highest commit certificate among the votes, even if its block is missing. */
 export function noticeCommitQuorums(s: PbftState): void {
   for (const height of s.view.votes.heights().reverse()) {
@@ -286,25 +242,6 @@ export function noticeCommitQuorums(s: PbftState): void {
     if (acceptedAt !== undefined) noteVotingTime(s, s.now - acceptedAt);
     noteCommitCertificate(s, certificate);
     return;
-  }
-}
-
-/**
- * [PBFT-C-2] Decides everything that the highest commit certificate covers, if its blocks are here;
- * else catch-up will fetch them.
- */
-export function decideCovered(s: PbftState): void {
-  const certificate = s.headCertificate;
-  if (certificate === null || certificate.height <= s.chainState.height) return;
-  const last = acceptedAt(s, certificate.height);
-  if (last === undefined || !equalBytes(last.block.hash, certificate.hash)) return;
-  const count = certificate.height - s.chainState.height;
-  // [LOG-22] The path to a view's base can be longer. Catch-up then brings the certificates in between.
-  if (count > SEGMENT_MAX) return;
-  for (const [index, extension] of s.chain.slice(0, count).entries()) {
-    // [GRANT-7] The later blocks stay in the chain, because the mempool judges by their grants.
-    s.chain.shift();
-    decide(s, extension, index === count - 1 ? certificate : null);
   }
 }
 

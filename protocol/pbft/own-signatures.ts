@@ -2,7 +2,7 @@
 // back, or a second process has the key. After a rollback the log and the vote guard are old
 // but consistent, so only messages from peers can reveal it.
 //
-// The replica keeps upper bounds on the views and heights that it may have signed. chain.ts and new-view.ts compare
+// The replica keeps upper bounds on the views and heights that it may have signed. voting.ts compares
 // certificates and view-changes with those bounds. The check is no guarantee: a certificate holds only a quorum of the
 // signatures, and the replica may vote before it sees one.
 

@@ -39,7 +39,9 @@
 //
 // THE FILES
 //
-//   state.ts, view.ts, chain.ts     the state, and how blocks are accepted and decided
+//   state.ts, view.ts               the state
+//   voting.ts                       the only writer of the voting state, with the steps of the proof
+//   voting-effects.ts               how the lanes and timers follow those steps
 //   normal-case.ts, propose.ts      the three phases, and the primary's choice of a block
 //   view-change.ts, new-view.ts     leaving a view, and entering the next
 //   hard-state.ts, recover.ts       what survives a crash, and the restart
@@ -47,25 +49,23 @@
 //   accuse.ts                       evidence
 //   quarantine.ts                   non-voting recovery after amnesia; own-signatures.ts detects amnesia
 //   lanes.ts, broadcast.ts          how bundles reach all members, and when the primary owes them
-//   compact-block.ts                      proposals that only name their bundles
+//   compact-block.ts                proposals that only name their bundles
 //   placement.ts, geography.ts      moving the primary near the users
 //   reads.ts                        a member's part in a linearizable read
 //   wants.ts, explain.ts            which messages are worth verifying; what the replica waits for
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import { equalBytes } from '../../crypto/bytes.ts';
 import { InvariantViolation, unreachable } from '../base/assert.ts';
 import { ACCEPTED_MAX } from '../base/bounds.ts';
 import { asHeight, asMillis, asView, type Hash, type Height, type Millis, type ReplicaId } from '../base/types.ts';
 import type { Core } from '../core.ts';
 import { CatchUp } from '../engine/catch-up.ts';
 import type { ChainState } from '../engine/chain-state.ts';
-import { adoptState, type CheckpointState } from '../engine/deliver.ts';
 import { heedDisks } from '../engine/disk-low.ts';
 import { trailingBlocksMax } from '../engine/pacing.ts';
 import { probe } from '../engine/paths.ts';
 import type { CoreOptions, CoreRecovery } from '../engine/start.ts';
-import { newSharedState } from '../engine/state.ts';
+import { type EngineState, newSharedState } from '../engine/state.ts';
 import { Turnout } from '../engine/turnout.ts';
 import { Tally } from '../engine/votes.ts';
 import type { BundleExplanation, Explanation, HeightExplanation } from '../explanation.ts';
@@ -74,26 +74,23 @@ import { type ProtocolInput, Shell } from '../shell.ts';
 import type { ReplicaMessage, ReplicaPledge, Verified } from '../wire/replica-messages.ts';
 import { isOtherNewView, isOtherViewChange, onShownVotes, proofIn, show } from './accuse.ts';
 import { forgetPeer, hasRoomFor, onBatch, onReport, sendOwn } from './broadcast.ts';
-import { decideFetched, forgetUndecided, giveUpChain, noteCommitCertificate } from './chain.ts';
 import { awaitsBodies, noticeLacking, rebuildCompactBlocks, relayCompactBlocks } from './compact-block.ts';
 import { explain } from './explain.ts';
 import { explainHeight, explainUndecided } from './explain-subject.ts';
 import { dropOutdatedBatches, Lanes, nameOf } from './lanes.ts';
-import { enterView, onNewView, reachBase, reachDecided } from './new-view.ts';
+import { onNewView, reachBase, reachDecided } from './new-view.ts';
 import {
   acceptProposals,
   countTurnout,
-  decideCovered,
   noticeCommitQuorums,
   onCompactBlock,
   onPrePrepare,
   onVote,
-  prepareAccepted,
   takeAhead,
 } from './normal-case.ts';
 import { inheritPlacement, onDistance, Placement, remeasure, wantsDistance } from './placement.ts';
 import { propose } from './propose.ts';
-import { onFetchStanding, onReadmitted, onStanding } from './quarantine.ts';
+import { onFetchStanding, onStanding } from './quarantine.ts';
 import { answerReads, onRead } from './reads.ts';
 import { recover } from './recover.ts';
 import { isPrimary, type PbftPeer, type PbftState, peerOf, primaryOf } from './state.ts';
@@ -109,10 +106,14 @@ import {
   onRefusedPledge,
   onViewChange,
 } from './view-change.ts';
+import * as voting from './voting.ts';
 import { awaitsLanes, isNeeded, mayComplete, tellsNews, wantsProposal, wantsVote } from './wants.ts';
 
+/** The shell and catch-up write the decided chain, so the core holds the state with that access. */
+type CoreState = PbftState & EngineState;
+
 export class Pbft extends Shell implements Core {
-  protected readonly s: PbftState;
+  protected readonly s: CoreState;
 
   /** Starts from the recovered log and guard, which are empty for a new chain. Throws if they contradict each other. */
   constructor(options: CoreOptions, recovery: CoreRecovery, now: Millis) {
@@ -167,7 +168,7 @@ export class Pbft extends Shell implements Core {
   }
 
   protected endStep(): Millis {
-    this.s.out.muted = this.s.quarantine !== null;
+    voting.muteIfQuarantined(this.s);
     return wakeAt(this.s);
   }
 
@@ -198,10 +199,10 @@ export class Pbft extends Shell implements Core {
       case 'transfer-leadership':
         return onTransferRequest(s);
       case 'leading':
-        if (input.view === s.view.number && isPrimary(s)) s.view.leading = true; // PBFT-PP-6
+        if (input.view === s.view.number && isPrimary(s)) voting.beginLeading(s); // PBFT-PP-6
         return;
       case 'readmitted':
-        return onReadmitted(s, input);
+        return voting.endQuarantine(s, input);
       default:
         return unreachable(input);
     }
@@ -280,18 +281,14 @@ export class Pbft extends Shell implements Core {
       case 'prepare':
       case 'commit': {
         if (message.view !== s.view.number || s.view.mode !== 'active' || message.height <= s.chainState.height) return;
-        s.view.pledged.set(message.height, [...(s.view.pledged.get(message.height) ?? []), signed]);
-        s.view.votes.add(kind, message.height, message.hash, s.self, signed.signature);
-        return;
+        return voting.recordOwnVote(s, signed);
       }
       case 'view-change':
         if (message.view !== s.view.number || s.view.mode !== 'changing') return;
-        s.view.ownViewChange = signed;
-        s.viewChanges.set(s.self, String(message.view), s.view.ownViewChange);
-        return;
+        return voting.recordOwnViewChange(s, signed);
       case 'new-view':
         if (message.view !== s.view.number || s.view.mode !== 'changing') return;
-        enterView(s, signed);
+        voting.enterView(s, signed);
         return this.#replayEarly();
       default:
         throw new InvariantViolation('a message of another protocol passed verification (CFT-W-1)');
@@ -392,7 +389,7 @@ export class Pbft extends Shell implements Core {
   }
 }
 
-const tick = (s: PbftState): void =>
+const tick = (s: CoreState): void =>
   s.catchUp.tick(s, awaitsBodies(s, asHeight(s.chainState.height + s.chain.length + 1)));
 
 /** Reaches the base, accepts proposals, prepares and decides, as far as possible. */
@@ -402,11 +399,11 @@ function advance(s: PbftState): void {
   if (s.view.mode === 'active') {
     reachBase(s);
     if (s.view.base === null) acceptProposals(s);
-    prepareAccepted(s);
+    voting.commitPreparedBlocks(s);
     noticeCommitQuorums(s);
   }
   const wasFull = s.chain.length >= ACCEPTED_MAX;
-  decideCovered(s);
+  voting.decideCovered(s);
   if (s.chainState.ended !== null) return;
   reachDecided(s);
   if (s.chainState.ended !== null) return;
@@ -414,15 +411,15 @@ function advance(s: PbftState): void {
   if (wasFull && s.view.base === null) acceptProposals(s); // PBFT-B-2: there is room again
 }
 
-function newState(options: CoreOptions, inherited: ChainState | null, now: Millis): PbftState {
+function newState(options: CoreOptions, inherited: ChainState | null, now: Millis): CoreState {
   const catchUp = new CatchUp({
-    noteCertificate: (certificate) => noteCommitCertificate(s, certificate),
-    decideFetched: (block, certificate) => decideFetched(s, block, certificate),
-    install: (state) => installState(s, state),
+    noteCertificate: (certificate) => voting.noteCommitCertificate(s, certificate),
+    decideFetched: (block, certificate) => voting.decideFetched(s, block, certificate),
+    install: (state) => voting.installCheckpoint(s, state),
   });
   const shared = newSharedState(options, inherited, now, catchUp);
   const { members, self, chainState } = shared;
-  const s: PbftState = {
+  const s: CoreState = {
     ...shared,
     cutOff: null,
     view: activeView(shared, asView(0), null),
@@ -447,20 +444,4 @@ function newState(options: CoreOptions, inherited: ChainState | null, now: Milli
   };
   for (const member of members) if (member.id !== self) peerOf(s, member.id);
   return s;
-}
-
-/** [PBFT-CU-3] Restarts the chain state, the log and the window from the checkpoint. */
-function installState(s: PbftState, state: CheckpointState): void {
-  const { certificate } = state;
-  // [PBFT-PP-9] Unless the checkpoint is the last accepted block,
-  // this replica cannot tell whether it is on the accepted chain.
-  const last = s.chain.at(-1)?.block;
-  if (last !== undefined && s.quarantine === null && !equalBytes(last.hash, certificate.hash))
-    s.view.contradicted = true;
-  giveUpChain(s);
-  adoptState(s, state);
-  forgetUndecided(s, certificate.height);
-  s.decidedAt = s.now;
-  s.mayPropose = true;
-  s.out.admissions.push(...s.mempool.sweep(s.chainState));
 }

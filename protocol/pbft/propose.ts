@@ -9,6 +9,7 @@
 // batches, and unsettled ones within its credit. Each bundle is tried against the chain state, so the block is always
 // valid. The proposal travels as a compact block, which only names the bundles (compact-block.ts).
 
+import { assert } from '../base/assert.ts';
 import { PROPOSED_INTERVALS } from '../base/bounds.ts';
 import { asReplicaId, hexOf, plus, type ReplicaId } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
@@ -20,7 +21,6 @@ import { bareTripMs, wasFull } from '../engine/paths.ts';
 import { blockClock } from '../engine/wall-clock.ts';
 import type { CompactBlock } from '../wire/replica-messages.ts';
 import { isSomeoneFull, paced } from './broadcast.ts';
-import { accept, NEAR } from './chain.ts';
 import {
   batchesOf,
   creditOf,
@@ -32,6 +32,8 @@ import {
   STUCK_TIMEOUTS,
 } from './lanes.ts';
 import { type PbftState, tip } from './state.ts';
+import { proposeBlock, sendProposal } from './voting.ts';
+import { NEAR } from './voting-effects.ts';
 
 /** A round is three messages: the proposal, the prepares and the commits. */
 const TRIPS_PER_ROUND = 1.5;
@@ -58,18 +60,13 @@ export function propose(s: PbftState): void {
     const [first] = bundles.values();
     s.mayPropose = first !== undefined && (share >= 1 / 2 || maySendSmall(s));
     if (!s.mayPropose || first === undefined) return;
-    // All are valid.
-    const extension = s.chainState.build(s.chain, {
-      bundles: [...bundles.keys()],
-      time: blockClock(s),
-      proposer: s.self,
-    })!;
+    const block = proposeBlock(s, [...bundles.keys()], blockClock(s));
+    assert(block !== null, 'the chosen bundles are valid');
     s.lanes.first = first.owner + 1;
     s.pacing.proposedAt = s.now;
     view.pacedAt = paced(s, view.pacedAt, BLOCK_BYTES, wasFull(s, 1) ? 1 / 8 : 1 / 4);
-    accept(s, extension, { broadcast: false });
-    view.sent.set(height, compactBlockFor(s, extension.block, bundles));
-    sayProposal(s, extension.block, 'all');
+    view.sent.set(height, compactBlockFor(s, block, bundles));
+    sayProposal(s, block, 'all');
   }
 }
 
@@ -173,7 +170,6 @@ function choose(s: PbftState): Choice {
 /** Sends the compact block of a block, if this replica has proposed the block in this view. Returns true if it has. */
 export function sayProposal(s: PbftState, block: Block, to: 'all' | ReplicaId): boolean {
   const compactBlock = s.view.sent.get(block.header.height);
-  if (compactBlock !== undefined)
-    s.out.say(to, { kind: 'pre-prepare', epoch: s.epoch, view: s.view.number, block, compactBlock });
+  if (compactBlock !== undefined) sendProposal(s, to, block.header.height, compactBlock);
   return compactBlock !== undefined;
 }

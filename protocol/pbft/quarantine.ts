@@ -84,66 +84,16 @@
 // prepared P after t. So P's view is not lower, and its height is greater. The write that ends the quarantine makes P
 // the guard's lock, so neither a crash nor a lost log can remove P.
 
-import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
-import { assert } from '../base/assert.ts';
-import { horizonAbove } from '../base/bounds.ts';
-import type { Epoch, Height, Millis, ReplicaId, View } from '../base/types.ts';
-import { asHeight, asView, plus } from '../base/types.ts';
+import { equalBytes } from '../../crypto/bytes.ts';
+import { asHeight, asView, type Epoch, plus } from '../base/types.ts';
 import type { RecoveredLog } from '../chain/log-records.ts';
 import { hasBudget, spend } from '../engine/budget.ts';
-import type { QuarantineStart } from '../engine/start.ts';
 import { certificateBytesMax } from '../wire/certificate.ts';
 import type { FetchStanding, StandingMessage, Verified } from '../wire/replica-messages.ts';
-import { noteCommitCertificate } from './chain.ts';
 import { decodeHardState } from './hard-state.ts';
-import { pledgeAccepted } from './new-view.ts';
+import { boundOf, type Quarantine, type Readmission } from './quarantine-state.ts';
 import { isPrimary, type PbftState, peerOf } from './state.ts';
-
-export interface Quarantine {
-  readonly nonce: Bytes;
-  readonly answered: Set<ReplicaId>;
-  /**
-   * The highest height that an answer proves to be prepared, decided or stable,
-   * and at least the one that the epoch starts from.
-   */
-  proven: Height;
-  /** In this view and above, the key is not known to have signed anything, except a view-change for this view. */
-  viewFrom: number;
-  /** The highest height that this key is known to have signed. */
-  signedHeight: Height;
-  readonly since: Millis;
-  askAt: Millis;
-  /**
-   * The limits for future votes, set once a block above the bound is decided.
-   * Voting resumes when the others enter a higher view.
-   */
-  terms: Readmission | null;
-  /** True once the guard has been asked to record the terms. */
-  asked: boolean;
-}
-
-/** No vote is signed at or below this view or height, and no view-change for the next view. */
-export interface Readmission {
-  readonly view: View;
-  readonly height: Height;
-}
-
-/** [REC-1] Starts the quarantine. From now on the output drops every pledge. */
-export function beginQuarantine(s: PbftState, { nonce, abstained }: QuarantineStart): void {
-  s.quarantine = {
-    nonce,
-    answered: new Set(),
-    // [REC-10] Every voter of this epoch has decided its start block, and votes only above that block.
-    proven: s.chainState.document.start.height,
-    viewFrom: (abstained.view ?? -1) + 1,
-    signedHeight: abstained.height,
-    since: s.now,
-    askAt: s.now,
-    terms: null,
-    asked: false,
-  };
-  s.out.muted = true;
-}
+import { maybeSetTerms, noteCommitCertificate, recordAnswer, requestReadmission, showLock } from './voting.ts';
 
 /**
  * Returns the view and the highest accepted height in a surviving log.
@@ -154,12 +104,6 @@ export function tracesIn({ hardState, accepted }: RecoveredLog, epoch: Epoch): R
   // Views restart in each epoch.
   if (hard?.epoch !== epoch) return { view: asView(0), height: accepted.at(-1)?.height ?? asHeight(0) };
   return { view: hard.view, height: accepted.at(-1)?.height ?? asHeight(0) };
-}
-
-/** [REC-3] Returns a height above which no vote of this key exists anywhere. Null if too few peers have answered. */
-export function boundOf(s: PbftState, { answered, proven, signedHeight }: Quarantine): Height | null {
-  if (answered.size < s.quorums.quorum) return null;
-  return asHeight(Math.max(horizonAbove(proven, s.parameters), signedHeight));
 }
 
 /**
@@ -173,25 +117,12 @@ export function onQuarantineTime(s: PbftState, quarantine: Quarantine): void {
       if (connected && !quarantine.answered.has(replica))
         s.out.say(replica, { kind: 'fetch-standing', epoch: s.epoch, nonce: quarantine.nonce });
   }
-  quarantine.terms ??= termsOf(s, quarantine);
+
+  maybeSetTerms(s);
   const { terms } = quarantine;
   // [REC-5] Send no view-change: if nobody received it, another loss of memory would leave no trace of it.
   if (terms === null || quarantine.asked || s.view.number <= terms.view || isPrimary(s)) return;
-  assert(s.prepared !== null, 'the terms rest on a prepared certificate');
-  quarantine.asked = true;
-  s.out.readmit = { ...terms, prepared: s.prepared };
-}
-
-/** [REC-4] Returns the terms once the chain has passed every height that this key may have signed. Null until then. */
-function termsOf(s: PbftState, quarantine: Quarantine): Readmission | null {
-  const bound = boundOf(s, quarantine);
-  const { headCertificate: certificate, prepared } = s;
-  if (bound === null || certificate === null) return null;
-  if (certificate.height <= bound || s.chainState.height < certificate.height) return null;
-  // The certificate must be later than every commit of this key,
-  // so that view-changes with it deny none of them (ACC-3).
-  if (prepared === null || prepared.height <= bound) return null;
-  return { view: asView(Math.max(certificate.view, quarantine.viewFrom - 1)), height: bound };
+  requestReadmission(s);
 }
 
 /**
@@ -206,13 +137,8 @@ export function onStanding(s: PbftState, signed: Verified<StandingMessage>): voi
   if (quarantine.answered.has(sender)) return;
   // A liar could otherwise answer last, with the block that ends the epoch (REC-14).
   if (quarantine.answered.size >= s.quorums.quorum) return;
-  quarantine.answered.add(sender);
-  const { commit, prepared, stable, asked } = message;
-  for (const proof of [commit, prepared, stable])
-    if (proof !== null && proof.height > quarantine.proven) quarantine.proven = proof.height;
-  // This replica's own signature cannot be forged.
-  if (asked !== null && asked.sender === s.self)
-    quarantine.viewFrom = Math.max(quarantine.viewFrom, asked.message.view);
+
+  recordAnswer(s, signed);
   const bound = boundOf(s, quarantine);
   if (bound !== null) s.out.events.push({ type: 'quarantine-bounded', height: bound });
 }
@@ -229,28 +155,5 @@ export function onFetchStanding(s: PbftState, { message, sender }: Verified<Fetc
   if (!hasBudget(s, sender, 'repeat')) return;
   spend(s, sender, 'repeat', 3 * certificateBytesMax(s.quorums.quorum));
   peer.standingShownAt = s.now;
-  const asked = s.viewChanges.get(sender) ?? null;
-  s.out.say(sender, {
-    kind: 'standing',
-    epoch: s.epoch,
-    nonce: message.nonce,
-    commit: s.headCertificate,
-    prepared: s.prepared,
-    stable: s.checkpoints.stable,
-    asked,
-  });
-}
-
-/**
- * [REC-5] Ends the quarantine once the guard has recorded the terms.
- * The replica then votes normally in its current view.
- */
-export function onReadmitted(s: PbftState, { view, height }: Readmission): void {
-  s.quarantine = null;
-  s.ownSignatures.givenUp = Math.max(s.ownSignatures.givenUp, view);
-  s.ownSignatures.view = Math.max(s.ownSignatures.view, view + 1);
-  s.out.muted = false;
-  s.out.events.push({ type: 'readmitted', view, height });
-  s.out.lock = s.prepared; // it may have risen during the write
-  pledgeAccepted(s);
+  showLock(s, sender, message.nonce);
 }

@@ -12,8 +12,8 @@
 
 import { READ_TIMEOUTS_MAX, READS_PENDING_MAX } from '../base/bounds.ts';
 import { asHeight, type Height, type Millis } from '../base/types.ts';
-import { baseOf } from './new-view.ts';
 import type { PbftState } from './state.ts';
+import { baseHeightOf } from './view.ts';
 
 export interface PendingRead {
   readonly id: number;
@@ -30,7 +30,7 @@ export interface PendingRead {
 function coveredHeight({ prepared, view, chainState }: PbftState): Height {
   let height = prepared?.height ?? 0;
   if (prepared !== null && view.newView !== null && view.number > prepared.view)
-    height = Math.min(height, baseOf(view.newView.message)?.certificate.height ?? 0);
+    height = Math.min(height, baseHeightOf(view));
   return asHeight(Math.max(height, chainState.height));
 }
 

@@ -14,49 +14,56 @@
 // A proposal leaves before its write, and only the right to lead the view is durable. That is why a primary never
 // continues its view after a restart (PBFT-PP-6).
 
-import { equalBytes } from '../../crypto/bytes.ts';
+import type { Bytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
-import { next, plus, type ReplicaId } from '../base/types.ts';
+import { plus, type ReplicaId, type View } from '../base/types.ts';
 import type { RecoveredLog } from '../chain/log-records.ts';
-import type { Extension } from '../engine/chain-state.ts';
 import { decoded, hardStateIn, inherit, isOfOtherEpoch, known, recoverChainState } from '../engine/recover.ts';
 import type { CoreRecovery } from '../engine/start.ts';
-import { decodePayload, type WireContext } from '../wire/codec.ts';
-import { asVerified } from '../wire/replica-messages.ts';
-import { noteCommitCertificate } from './chain.ts';
+import type { EngineState } from '../engine/state.ts';
+import { decodePayload } from '../wire/codec.ts';
+import { asVerified, type NewView, type Verified, type ViewChange } from '../wire/replica-messages.ts';
 import { decodeHardState, type PbftHardState } from './hard-state.ts';
-import { baseOf } from './new-view.ts';
-import { beginQuarantine } from './quarantine.ts';
-import { hexOf, isPrimary, type PbftState, peerOf } from './state.ts';
-import { activeView, changingView } from './view.ts';
-import { startViewChange } from './view-change.ts';
+import type { OwnSignatures } from './own-signatures.ts';
+import { isPrimary, type PbftState, peerOf, primaryOf } from './state.ts';
+import * as voting from './voting.ts';
+
+type GuardMarks = CoreRecovery['guard'];
 
 /** Fills a new state from the log and the guard, and pledges again what this replica may have sent before. */
 export function recover(
-  s: PbftState,
+  s: PbftState & EngineState,
   { log, inherited = null, connected, guard, quarantine = null }: CoreRecovery,
 ): void {
-  const context: WireContext = { sha256: s.sha256, parameters: s.parameters };
   if (connected !== undefined) goOnWith(s, connected);
-  if (quarantine !== null) beginQuarantine(s, quarantine);
-  rememberOwnSignatures(s, log, guard);
+  if (quarantine !== null) voting.beginQuarantine(s, quarantine);
+
+  // This key's votes in the log are checked against these bounds (REC-9).
+  voting.restoreOwnSignatures(s, ownSignaturesIn(s, log, guard));
   if (inherited !== null) inherit(s, inherited);
-  if (log !== null) recoverChainState(s, log, (certificate) => noteCommitCertificate(s, certificate));
-  if (quarantine !== null) return; // REC-1: peers will send the view, and recovered blocks get no vote
-  s.prepared = guard.lock;
-  if (log !== null)
-    for (const { bytes } of log.accepted) {
-      if (isOfOtherEpoch(s, bytes)) continue;
-      const block = decoded(bytes, context);
-      s.known.set(hexOf(block.hash), { block, stored: true });
-    }
+  if (log !== null) recoverChainState(s, log, (certificate) => voting.noteCommitCertificate(s, certificate));
+
+  // In quarantine the peers send the view, and recovered blocks get no vote (REC-1).
+  if (quarantine !== null) return;
+
+  const accepted = (log?.accepted ?? [])
+    .filter(({ bytes }) => !isOfOtherEpoch(s, bytes))
+    .map(({ view, bytes }) => ({ view, block: decoded(bytes, s) }));
+  voting.restoreLock(s, guard.lock);
+  for (const { block } of accepted) voting.rememberBlock(s, block, { stored: true });
+
   const stored = log === null ? null : hardStateIn(log, s.epoch);
   const hard = stored === null ? null : decodeHardState(stored);
   assert(hard !== undefined, 'the hard state is of a version that this program knows');
-  recoverView(s, hard, guard, context);
-  if (s.view.mode === 'active') recoverChain(s, log, context);
-  // A new chain, or one whose first primary has not led yet: view 0 needs no new-view.
-  if (s.view.number === 0 && s.view.mode === 'active' && isPrimary(s)) s.out.lead = s.view.number; // PBFT-PP-6
+  if (hard !== null) recoverLoggedView(s, hard, guard);
+  recoverGuardedView(s, guard);
+  if (s.view.mode !== 'active') return;
+
+  const blocks = accepted.filter(({ view }) => view === s.view.number).map(({ block }) => block);
+  voting.restoreChain(s, blocks);
+
+  // The first primary of an epoch has not led yet, and view 0 needs no new-view (PBFT-PP-6).
+  if (s.view.number === 0 && isPrimary(s)) voting.requestLead(s);
 }
 
 /** Marks the peers whose connections have stayed open across an epoch change as connected. */
@@ -65,89 +72,59 @@ function goOnWith(s: PbftState, connected: readonly ReplicaId[]): void {
   s.heartbeatAt = plus.millis(s.now, s.parameters.heartbeatMs);
 }
 
-/** [REC-9] Must run first, because this key's votes in the log are checked against these bounds. */
-function rememberOwnSignatures(s: PbftState, log: RecoveredLog | null, guard: CoreRecovery['guard']): void {
-  s.ownSignatures.givenUp = Math.max(guard.led ?? -1, guard.abstained ?? -1);
-  s.ownSignatures.view = guard.view;
+/** [REC-9] Returns upper bounds on what this key has signed, by the log and the guard. */
+function ownSignaturesIn(s: PbftState, log: RecoveredLog | null, guard: GuardMarks): OwnSignatures {
   const accepted = log?.accepted.findLast(({ bytes }) => !isOfOtherEpoch(s, bytes));
   const heights = [log?.checkpoint, log?.decided.at(-1), accepted, guard.lock].map((at) => at?.height ?? 0);
-  s.ownSignatures.height = Math.max(s.chainState.height, ...heights, guard.height ?? 0);
-}
-/**
- * Recovers the highest view in the log or the guard.
- * A pledge that the log lacks was never signed, because signing waits for both writes.
- */
-function recoverView(
-  s: PbftState,
-  hard: PbftHardState | null,
-  guard: CoreRecovery['guard'],
-  context: WireContext,
-): void {
-  if (hard !== null) {
-    s.view = activeView(s, hard.view, null);
-    if (hard.newView !== null) {
-      const message = known(decodePayload('new-view', hard.newView.payload, context));
-      assert(message.kind === 'new-view', 'a stored new-view has that kind');
-      s.view = activeView(s, hard.view, asVerified({ ...hard.newView, message })); // verified before it was stored
-    }
-    if (hard.mode === 'changing') {
-      assert(hard.viewChange !== null, 'a view that is asked for has its view-change');
-      const message = known(decodePayload('view-change', hard.viewChange, context));
-      assert(message.kind === 'view-change', 'a stored view-change has that kind');
-      s.view = changingView(s, hard.view);
-      const ledAlready = isPrimary(s) && guard.led !== null && guard.led >= s.view.number;
-      if (guard.view <= s.view.number && !ledAlready) s.out.pledge(message); // the same bytes again
-    }
-  }
-  if (guard.view > s.view.number && guard.request) {
-    // [GRD-18] Only the guard knows of this view-change. Pledge the same bytes again, not a later view.
-    const message = known(decodePayload('view-change', guard.request, context));
-    assert(
-      message.kind === 'view-change' && message.view === guard.view,
-      'the guard holds a view-change for its own view',
-    );
-    s.view = changingView(s, guard.view);
-    s.out.pledge(message);
-  } else if (guard.view > s.view.number) {
-    // This replica entered or led the view, so a quorum had asked for it.
-    startViewChange(s, next.view(guard.view), 'restarted in the middle of a view change');
-  } else if (isPrimary(s) && guard.led !== null && guard.led >= s.view.number) {
-    // [PBFT-PP-6] The last proposals may not be on disk.
-    // This replica cannot lead the view again, even if it never opened it.
-    startViewChange(s, next.view(s.view.number), 'this replica led the view and has restarted');
-  }
+  return {
+    givenUp: Math.max(guard.led ?? -1, guard.abstained ?? -1),
+    view: guard.view,
+    height: Math.max(s.chainState.height, ...heights, guard.height ?? 0),
+  };
 }
 
 /**
- * [PBFT-PP-8] Recovers the blocks accepted in the current view, and pledges their votes again. They must form a chain
- * from the decided head, through the view's base if that is undecided. None may be left out: a vote also covers
- * ancestors, and a forgotten block would let this replica accept another chain in the same view (ADR 1).
+ * Returns to the view in the log.
+ * A pledge that the log lacks was never signed, because signing waits for both writes.
  */
-function recoverChain(s: PbftState, log: RecoveredLog | null, context: WireContext): void {
-  if (s.view.newView !== null) {
-    const base = baseOf(s.view.newView.message);
-    if (base !== null && base.certificate.height > s.chainState.height) s.view.base = base;
+function recoverLoggedView(s: PbftState, hard: PbftHardState, guard: GuardMarks): void {
+  const { view, mode, newView, viewChange } = hard;
+  if (mode === 'active') return voting.restoreActiveView(s, view, newView && storedNewView(s, newView));
+
+  assert(viewChange !== null, 'a view that is asked for has its view-change');
+  const isOutdated = guard.view > view || hasLed(s, guard, view);
+  voting.restoreRequestedView(s, view, isOutdated ? null : storedViewChange(s, viewChange));
+}
+
+/** Moves on if the guard knows a later view than the log, or if this replica has led the log's view. */
+function recoverGuardedView(s: PbftState, guard: GuardMarks): void {
+  const { number } = s.view;
+
+  if (guard.view > number && guard.request) {
+    // Only the guard knows of this view-change. Pledge the same bytes again, and not a later view (GRD-18).
+    voting.restoreRequestedView(s, guard.view, storedViewChange(s, guard.request));
+  } else if (guard.view > number) {
+    // This replica entered or led the view, so a quorum had asked for it.
+    voting.abandonRestoredView(s, 'restarted in the middle of a view change');
+  } else if (hasLed(s, guard, number)) {
+    // The last proposals may not be on disk. So this replica cannot lead the view again, even if it never opened the
+    // view (PBFT-PP-6).
+    voting.abandonRestoredView(s, 'this replica led the view and has restarted');
   }
-  if (log === null) return;
-  const chain: Extension[] = [];
-  for (const entry of log.accepted) {
-    if (entry.view !== s.view.number || isOfOtherEpoch(s, entry.bytes)) continue;
-    const extension = s.chainState.extend(chain, decoded(entry.bytes, context));
-    if ('refused' in extension) break;
-    chain.push(extension);
-  }
-  let votedFrom = 0;
-  if (s.view.base !== null) {
-    const { kind, certificate } = s.view.base;
-    const at = chain.findIndex(({ block }) => equalBytes(block.hash, certificate.hash));
-    if (at < 0) return; // the base was not reached: nothing above it was accepted
-    votedFrom = kind === 'prepared' ? at : at + 1;
-    s.view.base = null;
-  }
-  s.chain = chain;
-  for (const { block } of chain.slice(votedFrom)) {
-    const { height } = block.header;
-    s.view.phases.set(height, { acceptedAt: s.now, preparedAt: null });
-    s.out.pledge({ kind: 'prepare', epoch: s.epoch, view: s.view.number, height, hash: block.hash });
-  }
+}
+
+const hasLed = (s: PbftState, { led }: GuardMarks, view: View): boolean =>
+  primaryOf(s, view) === s.self && led !== null && led >= view;
+
+function storedViewChange(s: PbftState, payload: Bytes): ViewChange {
+  const message = known(decodePayload('view-change', payload, s));
+  assert(message.kind === 'view-change', 'a stored view-change has that kind');
+  return message;
+}
+
+/** Decodes the new-view of the hard state, which was verified before it was stored. */
+function storedNewView(s: PbftState, stored: NonNullable<PbftHardState['newView']>): Verified<NewView> {
+  const message = known(decodePayload('new-view', stored.payload, s));
+  assert(message.kind === 'new-view', 'a stored new-view has that kind');
+  return asVerified({ ...stored, message });
 }

@@ -1,26 +1,30 @@
 // The state of a PBFT replica: one object, which the rules of this folder take as `s`. It extends the state that all
 // protocols share (engine/state.ts). view.ts holds the fields that end with a view.
 //
+// The voting state is read-only in this type, and only voting.ts writes it. All other fields serve progress and speed,
+// and any rule may write them.
+//
 // The state is not durable. Only the log's records, among them the hard state (hard-state.ts), and the file of the vote
 // guard survive a crash.
 //
 // Three heights are easily confused. `chainState.height` is the last decided block, and `tip` is the last accepted one.
 // `headCertificate` is the highest block known to be decided anywhere, which may be missing here.
 
+import { equalBytes } from '../../crypto/bytes.ts';
 import { horizonAbove } from '../base/bounds.ts';
 import type { Certificate } from '../base/certificate.ts';
-import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
+import { asHeight, type Hash, type Height, hexOf, type Millis, type ReplicaId, type View } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { Extension } from '../engine/chain-state.ts';
 import { newPeer, type SharedPeer, type SharedState } from '../engine/state.ts';
 import type { Turnout } from '../engine/turnout.ts';
-import type { Tally } from '../engine/votes.ts';
+import type { ReadonlyTally } from '../engine/votes.ts';
 import { primaryIn } from '../epoch/document.ts';
 import type { CompactBlock, PbftMessage, ShownVotes, Verified, ViewChange } from '../wire/replica-messages.ts';
 import type { Lanes } from './lanes.ts';
 import type { OwnSignatures } from './own-signatures.ts';
 import type { Placement } from './placement.ts';
-import type { Quarantine } from './quarantine.ts';
+import type { Quarantine } from './quarantine-state.ts';
 import type { PendingRead } from './reads.ts';
 import type { Suspicion } from './suspicion.ts';
 import type { ViewState } from './view.ts';
@@ -41,18 +45,18 @@ export interface PbftState extends SharedState {
   /**
    * The highest commit certificate seen; may run ahead of the chain state while blocks are missing. Never goes back.
    */
-  headCertificate: Certificate | null;
+  readonly headCertificate: Certificate | null;
 
   // ---- the view
   /** Replaced as a whole when this replica asks for a view or enters one. */
-  view: ViewState;
+  readonly view: ViewState;
 
   // ---- undecided
   /**
    * Accepted in this view, by rising height from the decided head + 1, each extending the one before.
    * The mempool reads it here, in every protocol.
    */
-  chain: Extension[];
+  readonly chain: readonly Extension[];
   /**
    * [LANE-10] The latest correct compact blocks, by height. Those of earlier views lie at or below this view's base.
    */
@@ -60,19 +64,19 @@ export interface PbftState extends SharedState {
   /** [ACC-5] The primaries' prepares at the latest positions that were decided or left, oldest first. */
   proposedBefore: readonly ShownVotes[];
   /** The highest prepared certificate ever held, by view, then height. The guard's file holds it. Never goes back. */
-  prepared: Certificate | null;
+  readonly prepared: Certificate | null;
 
   /**
    * Set while this key's earlier votes are unknown.
    * The replica then pledges nothing and starts no view change. Afterwards always null.
    */
-  quarantine: Quarantine | null;
-  readonly ownSignatures: OwnSignatures;
+  readonly quarantine: Quarantine | null;
+  readonly ownSignatures: Readonly<OwnSignatures>;
   /** The reads that wait for a decision (reads.ts). */
   readonly reads: PendingRead[];
 
   // ---- view change
-  readonly viewChanges: Tally<Verified<ViewChange>>;
+  readonly viewChanges: ReadonlyTally<Verified<ViewChange>>;
   viewChangeCount: number;
   /** Members accused since the start. More evidence against them is not worth verifying a large message. */
   readonly accused: Set<ReplicaId>;
@@ -124,6 +128,34 @@ export function tip(s: PbftState): { readonly height: Height; readonly hash: Has
 /** The accepted block at a height above the decided head. */
 export const acceptedAt = (s: PbftState, height: Height): Extension | undefined =>
   s.chain[height - s.chainState.height - 1];
+
+/** The way from the decided head up to a certified block. It is `apart` if that block does not extend the head. */
+type PathFromHead =
+  | { readonly kind: 'complete'; readonly blocks: readonly Block[] }
+  | { readonly kind: 'missing'; readonly height: Height; readonly hash: Hash }
+  | { readonly kind: 'apart' };
+
+/** Walks through the known blocks, from the certified block down to the decided head or to the first missing block. */
+export function pathFromHead({ known, chainState }: PbftState, certificate: Certificate): PathFromHead {
+  const blocks: Block[] = [];
+  let { hash } = certificate;
+  for (let height: number = certificate.height; height > chainState.height; height--) {
+    const block = known.get(hexOf(hash))?.block;
+    if (block === undefined) return { kind: 'missing', height: asHeight(height), hash };
+
+    blocks.unshift(block);
+    hash = block.header.parent;
+  }
+
+  return equalBytes(hash, chainState.head.hash) ? { kind: 'complete', blocks } : { kind: 'apart' };
+}
+
+/** Returns the replicas that ask for this view or a later one. By default that is the view of this replica. */
+export const askersOf = (s: PbftState, view = s.view.number): ReplicaId[] =>
+  s.viewChanges
+    .entries()
+    .filter(([, { message }]) => message.view >= view)
+    .map(([replica]) => replica);
 
 /**
  * True if a block of this view waits for its commit certificate.

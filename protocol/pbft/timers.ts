@@ -23,6 +23,7 @@ import { onQuarantineTime } from './quarantine.ts';
 import { isPrimary, isWaiting, type PbftPeer, type PbftState, primaryOf, seesQuorum } from './state.ts';
 import { noteProgress, timeoutOf } from './suspicion.ts';
 import { askForNewView, startViewChange } from './view-change.ts';
+import { resumeCheckpointVote } from './voting.ts';
 
 /** The bytes of a status without its report, on the uplink, and about the payload of a compact block. */
 const SMALL_BYTES = 330;
@@ -96,7 +97,7 @@ function heartbeat(s: PbftState): void {
   s.view.refused.clear();
   s.mayPropose = true;
   fetchWithheld(s);
-  s.checkpoints.sayResumed(s);
+  resumeCheckpointVote(s);
   const better = tendPlacement(s);
   if (better !== null) transferLeadership(s, better, 'another member is nearer to the users');
 }

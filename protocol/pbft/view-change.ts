@@ -24,45 +24,18 @@
 // Example: of four replicas, the primary node-0 crashes. After a view timeout the other three suspect it, and each
 // sends a view-change for view 1. node-1, the primary of view 1, sends the three as its new-view.
 
-import { assert } from '../base/assert.ts';
 import { asView, next, type ReplicaId, type View } from '../base/types.ts';
 import type { Evidence } from '../core.ts';
 import { roundTrips } from '../engine/paths.ts';
-import type { NewView, ReplicaPledge, Verified, ViewChange } from '../wire/replica-messages.ts';
-import { compareViewChange, keepProposals } from './accuse.ts';
-import { giveUpChain } from './chain.ts';
-import { persistHardState } from './hard-state.ts';
-import { isMoving } from './placement.ts';
-import { isPrimary, type PbftState, primaryOf } from './state.ts';
-import { judgePrimary, newViewMs, noteViewEnds, suspecting } from './suspicion.ts';
-import { changingView, type ViewState } from './view.ts';
+import type { ReplicaPledge, Verified, ViewChange } from '../wire/replica-messages.ts';
+import { compareViewChange } from './accuse.ts';
+import { askersOf, isPrimary, type PbftState, primaryOf } from './state.ts';
+import { judgePrimary, newViewMs, suspecting } from './suspicion.ts';
+import { pledgeNewView, recordViewChange, requestViewChange } from './voting.ts';
 
-/**
- * [PBFT-VC-1] [PBFT-VC-2] Stops voting below `view` and asks for it; the request leaves when that promise is durable.
- */
+/** [PBFT-VC-1] Stops voting below `view` and asks for it. A replica in quarantine only follows (REC-1). */
 export function startViewChange(s: PbftState, view: View, reason: string): void {
-  assert(view > s.view.number, 'views never go back');
-  if (s.quarantine !== null) return; // REC-1: a replica in quarantine only follows
-  if (!isMoving(s)) s.viewChangeCount += 1; // a move is no reason for an alert
-  replaceView(s, changingView(s, view));
-  persistHardState(s);
-  s.out.pledge(viewChangeOf(s));
-  s.out.events.push({ type: 'view-change-started', view, reason });
-  for (const [replica, vote] of s.viewChanges.entries()) if (vote.message.view < view) s.viewChanges.delete(replica);
-}
-
-export function viewChangeOf(s: PbftState): ViewChange {
-  return { kind: 'view-change', epoch: s.epoch, view: s.view.number, commit: s.headCertificate, prepared: s.prepared };
-}
-
-/** Forgets all that belongs to the current view. The prepared certificate and the blocks are durable, and stay. */
-export function replaceView(s: PbftState, view: ViewState): void {
-  giveUpChain(s);
-  keepProposals(s, Number.POSITIVE_INFINITY);
-  if (view.number > s.view.number) noteViewEnds(s);
-  s.view = view;
-  s.movedAt = s.now;
-  s.turnout.beginView(s.now, s.parameters.viewTimeoutMs);
+  if (s.quarantine === null) requestViewChange(s, view, reason);
 }
 
 /**
@@ -106,12 +79,10 @@ export function onRefusedPledge(s: PbftState, pledge: ReplicaPledge): void {
 
 /** Keeps each sender's highest view-change for a view that has not begun. `followViewChanges` acts on them. */
 export function onViewChange(s: PbftState, signed: Verified<ViewChange>): void {
-  const { message, sender } = signed;
+  const { message } = signed;
   compareViewChange(s, signed);
   if (message.view < s.view.number || (message.view === s.view.number && s.view.mode === 'active')) return;
-  const before = s.viewChanges.get(sender);
-  if (before !== undefined && before.message.view >= message.view) return;
-  s.viewChanges.set(sender, String(message.view), signed);
+  recordViewChange(s, signed);
 }
 
 /**
@@ -133,15 +104,7 @@ export function followViewChanges(s: PbftState): void {
   const asking = s.viewChanges.withKey(String(s.view.number));
   if (asking.length < s.quorums.quorum) return;
   if (!isPrimary(s) || s.view.newViewPledged || s.view.ownViewChange === null) return;
-  s.view.newViewPledged = true;
-  const newView: NewView = {
-    kind: 'new-view',
-    epoch: s.epoch,
-    view: s.view.number,
-    viewChanges: asking.slice(0, s.quorums.quorum).map(([, vote]) => vote),
-  };
-  s.out.lead = s.view.number; // PBFT-PP-6
-  s.out.pledge(newView);
+  pledgeNewView(s);
 }
 
 /**
@@ -172,10 +135,3 @@ export function followPrimary(s: PbftState): void {
   if (asked !== undefined && asked.message.view > s.view.number)
     startViewChange(s, next.view(s.view.number), 'the primary gave its view up');
 }
-
-/** Returns the replicas that ask for the same view as this one, or for a later view. */
-export const askersOf = (s: PbftState): ReplicaId[] =>
-  s.viewChanges
-    .entries()
-    .filter(([, { message }]) => message.view >= s.view.number)
-    .map(([replica]) => replica);

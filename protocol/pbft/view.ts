@@ -1,13 +1,15 @@
 // All that a PBFT replica knows of one view. A view has one of two modes. In an `active` view the replica votes. In a
 // `changing` view it has asked for the view, and waits for the new-view.
 //
-// Each change of view or mode replaces the whole object (`replaceView` in view-change.ts). So no vote, proposal or flag
-// can survive into another view by mistake. Data that must outlive a view, such as the lock, is in state.ts.
+// Each change of view or mode replaces the whole object (`replaceView` in voting.ts). So no vote, proposal or flag can
+// survive into another view by mistake. Data that must outlive a view, such as the lock, is in state.ts.
+//
+// The fields on which agreement rests are read-only here, and only voting.ts writes them.
 
-import type { Certificate } from '../base/certificate.ts';
+import { type Certificate, isLater } from '../base/certificate.ts';
 import type { Quorums } from '../base/quorum.ts';
 import type { Epoch, Hash, Height, Hex, Millis, ReplicaId, View } from '../base/types.ts';
-import { VoteBox } from '../engine/votes.ts';
+import { type ReadonlyVoteBox, VoteBox } from '../engine/votes.ts';
 import type { CompactBlock, NewView, PrePrepare, Verified, ViewChange, Vote } from '../wire/replica-messages.ts';
 
 /** The certified block from which a view starts. */
@@ -36,16 +38,16 @@ interface AnyView {
   readonly since: Millis;
   resentAt: Millis;
   /** The guard remembers that this replica leads the view, and the replica has not restarted since. */
-  leading: boolean;
+  readonly leading: boolean;
   /**
    * True if this active view accepted a block other than the decided one.
    * The replica leaves the view before it votes again (PBFT-PP-9).
    */
-  contradicted: boolean;
+  readonly contradicted: boolean;
   /** Proposals of this view that are not yet accepted, by height: they came early, or wait for their time. */
-  readonly proposals: Map<Height, Verified<PrePrepare>>;
+  readonly proposals: ReadonlyMap<Height, Verified<PrePrepare>>;
   /** The primary's proposals in this view, by height, to detect a second one. */
-  readonly proposed: Map<Height, Verified<PrePrepare>>;
+  readonly proposed: ReadonlyMap<Height, Verified<PrePrepare>>;
   /** [LANE-7] Compact blocks that wait for batches, by height. */
   readonly compactBlocks: Map<Height, PendingCompactBlock>;
   /** [LANE-10] Messages that came from above the horizon, by height, and then by their kind and peer. */
@@ -75,22 +77,22 @@ interface AnyView {
   suspected: { readonly reason: string; readonly at: Millis } | null;
   /** [PBFT-VC-8] True if this replica had left this primary when the previous epoch ended. */
   isBarred: boolean;
-  readonly votes: VoteBox;
+  readonly votes: ReadonlyVoteBox;
   /** Heights of this view for which a commit was pledged. */
-  readonly commitPledged: Set<Height>;
+  readonly commitPledged: ReadonlySet<Height>;
   /** When the blocks of this view were accepted and prepared here: for explain.ts and propose.ts. */
   readonly phases: Map<Height, { readonly acceptedAt: Millis; preparedAt: Millis | null }>;
   /** This replica's signed votes in this view, by height, for retransmission. */
-  readonly pledged: Map<Height, Verified<Vote>[]>;
+  readonly pledged: ReadonlyMap<Height, readonly Verified<Vote>[]>;
 }
 
 /** The replica votes in this view. */
-export interface ActiveView extends AnyView {
+interface ActiveView extends AnyView {
   readonly mode: 'active';
   /** The new-view that opened the view; null in view 0. */
   readonly newView: Verified<NewView> | null;
   /** Where the view starts, until the chain reaches it; null afterwards. */
-  base: ViewBase | null;
+  readonly base: ViewBase | null;
   readonly ownViewChange: null;
   readonly quorumAskedAt: null;
   readonly newViewPledged: false;
@@ -101,10 +103,10 @@ interface ChangingView extends AnyView {
   readonly mode: 'changing';
   readonly newView: null;
   readonly base: null;
-  ownViewChange: Verified<ViewChange> | null;
+  readonly ownViewChange: Verified<ViewChange> | null;
   /** When a quorum had asked for the view: from then on the new primary is timed. */
   quorumAskedAt: Millis | null;
-  newViewPledged: boolean;
+  readonly newViewPledged: boolean;
 }
 
 interface Host {
@@ -154,3 +156,23 @@ function emptyView({ epoch, quorums, now }: Host, number: View): Omit<ActiveView
     newViewPledged: false,
   };
 }
+
+/**
+ * [PBFT-NV-2] Returns the latest certificate by view, then height. In a tie, a commit certificate wins.
+ * Null means the genesis block.
+ */
+export function baseOf(newView: NewView): ViewBase | null {
+  let base: ViewBase | null = null;
+  for (const { message } of newView.viewChanges) {
+    const { commit, prepared } = message;
+    if (commit !== null && (base === null || !isLater(base.certificate, commit)))
+      base = { kind: 'decided', certificate: commit };
+    if (prepared !== null && (base === null || isLater(prepared, base.certificate)))
+      base = { kind: 'prepared', certificate: prepared };
+  }
+  return base;
+}
+
+/** Returns the height of the block from which the view starts, or 0 if no certificate names one. */
+export const baseHeightOf = ({ newView }: ViewState): number =>
+  (newView && baseOf(newView.message)?.certificate.height) ?? 0;

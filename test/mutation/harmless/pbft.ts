@@ -1,33 +1,18 @@
 // Planted mistakes in PBFT that do no harm: each reason with the mistakes that it explains.
 
 export const pbft: Readonly<Record<string, readonly string[]>> = {
-  'Only view 0 is active without a new-view, and a core starts in that view.': [
-    'protocol/pbft/recover.ts recoverView: s.view = activeView(s, hard.view, null); => nothing',
-  ],
   '`isOtherNewView` makes the same check.': ['protocol/pbft/accuse.ts compareNewView: s.view.newView !== null => true'],
   '`denies` is false for a view-change that is not above the view of the commit.': [
     'protocol/pbft/accuse.ts compareViewChange: message.view > s.view.number => true',
     'protocol/pbft/accuse.ts compareViewChange: message.view > s.view.number => message.view >= s.view.number',
   ],
-  'The entry goes with the next decision, and every reader first checks that the height is undecided.': [
-    'protocol/pbft/chain.ts forgetUndecided: at <= height => at < height #2',
-  ],
-  '`giveUpChain` has just set the flag.': ['protocol/pbft/pbft.ts installState: s.mayPropose = true; => nothing'],
   '`reachBase` drops a base at or below the decided head in the same step.': [
-    'protocol/pbft/new-view.ts enterView: base.certificate.height > s.chainState.height => true',
-    'protocol/pbft/new-view.ts enterView: base !== null && base.certificate.height > s.chainState.height => true',
-    'protocol/pbft/new-view.ts enterView: base.certificate.height > s.chainState.height => base.certificate.height >= s.chainState.height',
-  ],
-  'Without a certificate the distance is 0, which returns as well.': [
-    'protocol/pbft/new-view.ts reachDecided: certificate === null => false #2',
+    'protocol/pbft/voting.ts awaitBase: base.certificate.height > s.chainState.height => true',
+    'protocol/pbft/voting.ts awaitBase: base.certificate.height > s.chainState.height => base.certificate.height >= s.chainState.height',
   ],
   'Between views there are no proposals and no counted votes.': [
     "protocol/pbft/normal-case.ts acceptProposals: s.view.mode !== 'active' => false",
     "protocol/pbft/normal-case.ts fetchWithheld: s.view.mode !== 'active' => false",
-  ],
-  '`acceptedAt` finds no block at or below the decided head.': [
-    'protocol/pbft/normal-case.ts decideCovered: certificate.height <= s.chainState.height => false',
-    'protocol/pbft/normal-case.ts decideCovered: certificate.height <= s.chainState.height => certificate.height < s.chainState.height',
   ],
   'If the view has changed, this message has opened it: the other half of the condition holds.': [
     'protocol/pbft/pbft.ts onMessage: s.view.number !== before => false',
@@ -39,19 +24,15 @@ export const pbft: Readonly<Record<string, readonly string[]>> = {
     'protocol/pbft/quarantine.ts onQuarantineTime: isPrimary(s) => false',
   ],
   'Both branches give the same value if the two sides are equal.': [
-    'protocol/pbft/quarantine.ts onStanding: proof.height > quarantine.proven => proof.height >= quarantine.proven',
+    'protocol/pbft/voting.ts recordAnswer: proof.height > quarantine.proven => proof.height >= quarantine.proven',
   ],
   'A view that is only asked for has no new-view and no accepted blocks.': [
-    "protocol/pbft/recover.ts recover: s.view.mode === 'active' => true",
+    "protocol/pbft/recover.ts recover: s.view.mode !== 'active' => false",
   ],
   'Here the marks are not above the view. So the key has led this very view, and is its primary.': [
-    'protocol/pbft/recover.ts recoverView: isPrimary(s) => true',
-    'protocol/pbft/recover.ts recoverView: isPrimary(s) => true #2',
+    'protocol/pbft/recover.ts hasLed: primaryOf(s, view) === s.self => true',
   ],
   'The chain is empty while the base is missing.': ['protocol/pbft/pbft.ts advance: s.view.base === null => true'],
-  'Between views no lower request is held: `startViewChange` deletes them, and `onViewChange` ignores them.': [
-    'protocol/pbft/view-change.ts askersOf: message.view >= s.view.number => true',
-  ],
   'The own request of a replica is never above its view.': [
     'protocol/pbft/view-change.ts followPrimary: isPrimary(s) => false',
   ],
@@ -70,7 +51,7 @@ export const pbft: Readonly<Record<string, readonly string[]>> = {
     'protocol/pbft/wants.ts tellsOfAnother: s.view.commitPledged.has(height) => true',
   ],
   '`enterView` has noted the certificate of a decided base, so the check against the head certificate skips that base.':
-    ["protocol/pbft/new-view.ts pledgeAccepted: base.kind === 'prepared' => true"],
+    ["protocol/pbft/voting.ts firstVotedHeight: base.kind === 'prepared' => true"],
   'The path to the decided head is empty. Another block there trips an assertion only if more than f replicas are faulty.':
     [
       'protocol/pbft/new-view.ts reachBase: certificate.height <= s.chainState.height => certificate.height < s.chainState.height',
@@ -90,9 +71,6 @@ export const pbft: Readonly<Record<string, readonly string[]>> = {
   ],
   'The two views differ here.': [
     'protocol/pbft/pbft.ts wantsMessage: message.view > s.view.number => message.view >= s.view.number',
-  ],
-  'A view that is asked for is at least 1, and `null >= 1` is false.': [
-    'protocol/pbft/recover.ts recoverView: guard.led !== null => true',
   ],
   '`newState` makes an entry for every other member.': [
     'protocol/pbft/wants.ts tellsNews: known === undefined => false',

@@ -5,9 +5,10 @@ import { equalBytes } from '../../../crypto/bytes.ts';
 import { LayoutWriter } from '../../../protocol/base/layout.ts';
 import { asEpoch, asHeight, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
 import { hardStateIn } from '../../../protocol/engine/recover.ts';
+import type { CoreRecovery } from '../../../protocol/engine/start.ts';
 import { decodeHardState, encodeHardState } from '../../../protocol/pbft/hard-state.ts';
 import { tracesIn } from '../../../protocol/pbft/quarantine.ts';
-import { asking, enter, proposals, replica, restart, statusOf } from '../../support/core/pbft-kit.ts';
+import { asking, enter, give, nonce, proposals, replica, restart, statusOf } from '../../support/core/pbft-kit.ts';
 import { altered, epoch, heard, history, proposal, Solo, small, text, vote } from '../../support/core/solo.ts';
 
 t.setTimeout(0);
@@ -161,3 +162,29 @@ t.test('GRD-12: a log shows the view of its own epoch and the highest accepted b
   t.strictSame(tracesIn(solo.disk.recover(), epoch), { view: 5, height: 2 });
   t.strictSame(tracesIn(solo.disk.recover(), asEpoch(1)), { view: 0, height: 2 });
 });
+
+t.test(
+  'REC-12: a replica starts with a chain above its horizon, even if the stored new-view has a lower base',
+  async (t) => {
+    const parameters = { window: 1 };
+    const restartWith = (before: Solo, recovery: Omit<CoreRecovery, 'log'>): Solo => {
+      const solo = replica({ parameters, recovery: { log: before.disk.recover(), ...recovery } });
+      solo.disk.become(before.disk);
+      return solo;
+    };
+
+    const lagging = replica({ parameters });
+    const blocks = history(lagging, 8);
+    enter(lagging, 1, { prepared: lagging.certificate('prepare', blocks[7]!) });
+    for (const block of blocks.toReversed()) lagging.all(give(block));
+
+    // In the quarantine, the faulty primary shows another new-view for the same view.
+    const marks = { view: asView(1), height: asHeight(8) };
+    const noMarks = { view: asView(0), led: null, lock: null };
+    const following = restartWith(lagging, { guard: noMarks, quarantine: { nonce, abstained: marks } });
+    enter(following, 1, { prepared: lagging.certificate('prepare', blocks[6]!) });
+
+    const undone = restartWith(following, { guard: { ...noMarks, ...marks, abstained: marks.view } });
+    t.strictSame(undone.prepares(), ['1/7', '1/8']);
+  },
+);

@@ -9,11 +9,12 @@ import { Cluster } from '../../../lab/sim/world/cluster.ts';
 import { standInKey } from '../../../lab/sim/world/signatures.ts';
 import { asMillis, asReplicaId } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
+import type { EngineState } from '../../../protocol/engine/state.ts';
 import { blockClock } from '../../../protocol/engine/wall-clock.ts';
-import { accept } from '../../../protocol/pbft/chain.ts';
 import { creditOf, nameOf } from '../../../protocol/pbft/lanes.ts';
 import type { PbftState } from '../../../protocol/pbft/state.ts';
 import { statusOf } from '../../../protocol/pbft/timers.ts';
+import { proposeBlock } from '../../../protocol/pbft/voting.ts';
 import type { BundleBatch, Verified } from '../../../protocol/wire/replica-messages.ts';
 import { batch, CREDIT, sized } from '../../support/core/batches.ts';
 import { begin, between, everywhere, msUntil, started } from '../../support/core/cluster-world.ts';
@@ -40,7 +41,7 @@ class ReplayWorld {
   readonly cluster: Cluster;
   readonly honest: number[];
   readonly recorded: OldBatch[] = [];
-  readonly #state: PbftState;
+  readonly #state: PbftState & EngineState;
   /** Messages that the liar sends later, so that they follow its compact block. */
   #delayed: { readonly at: number; readonly send: () => void }[] = [];
   #attack: Attack | null = null;
@@ -100,14 +101,13 @@ class ReplayWorld {
 
     const old = pick();
     const bundles = old.map(() => this.bundle());
-    const extension = s.chainState.build(s.chain, { bundles, time: blockClock(s), proposer: s.self })!;
-    accept(s, extension, { broadcast: false });
+    const block = proposeBlock(s, bundles, blockClock(s))!;
 
-    const whole = { kind: 'pre-prepare', epoch: s.epoch, view: s.view.number, block: extension.block } as const;
+    const whole = { kind: 'pre-prepare', epoch: s.epoch, view: s.view.number, block } as const;
     const batches = old.map(({ sender, message }) => nameOf(s, sender, message));
     s.out.say(receivers.map(asReplicaId), {
       ...whole,
-      compactBlock: { batches, picks: extension.block.bundles.map(() => 0) },
+      compactBlock: { batches, picks: block.bundles.map(() => 0) },
     });
     const send = () => {
       s.out.say('all', whole);

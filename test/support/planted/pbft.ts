@@ -24,10 +24,11 @@ import { CatchUp } from '../../../protocol/engine/catch-up.ts';
 import { Checkpoints } from '../../../protocol/engine/checkpoints.ts';
 import { SESSION_BUCKETS, SessionTable } from '../../../protocol/engine/client-sessions.ts';
 import type { CoreRecovery } from '../../../protocol/engine/start.ts';
+import type { EngineState } from '../../../protocol/engine/state.ts';
 import { Turnout } from '../../../protocol/engine/turnout.ts';
 import { VoteBox } from '../../../protocol/engine/votes.ts';
 import type { PbftState } from '../../../protocol/pbft/state.ts';
-import { startViewChange } from '../../../protocol/pbft/view-change.ts';
+import { abandonRestoredView } from '../../../protocol/pbft/voting.ts';
 import { firstSpan, openFrame } from '../../../protocol/verify/verify.ts';
 import { decodeFrame, encodePayload, isRefusal } from '../../../protocol/wire/codec.ts';
 import {
@@ -73,7 +74,7 @@ let spoilNow: ((s: PbftState) => void) | null = null;
 const { tick } = CatchUp.prototype;
 CatchUp.prototype.tick = function (host, ...rest) {
   // The core passes its whole state as the host.
-  spoilNow?.(host as PbftState);
+  spoilNow?.(host as PbftState & EngineState);
   tick.call(this, host, ...rest);
 };
 
@@ -138,7 +139,7 @@ class NewViewOfFewRequests extends Wrong {
     put(s, { quorums: { ...s.quorums, quorum: s.quorums.oneHonest } });
     // Votes still need a true quorum, also in the views to come.
     const votes = new VoteBox(s.epoch, byzantineQuorums(s.quorums.n));
-    votes.load(s.view.votes.dump());
+    votes.load((s.view.votes as VoteBox).dump());
     put(s, { view: { ...s.view, votes } });
   }
 }
@@ -287,7 +288,7 @@ class EquivocationAccepted extends Wrong {
     if (this.#second === null) return;
     const at = s.chain.findIndex(({ block }) => block.header.height === this.#second);
     this.#second = null;
-    s.view.proposed.clear();
+    Object.assign(s.view, { proposed: new Map() });
     if (at >= 0 && !s.view.leading) put(s, { chain: s.chain.slice(0, at) });
   }
   protected override persisterOf(parts: PersisterParts): Persister {
@@ -439,7 +440,7 @@ export class BoundFromNothing extends Wrong {
   protected override spoil({ quarantine }: PbftState): void {
     if (quarantine === null || this.#spoilt.has(quarantine)) return;
     this.#spoilt.add(quarantine);
-    if (quarantine.answered.size === 0) quarantine.proven = asHeight(0);
+    if (quarantine.answered.size === 0) Object.assign(quarantine, { proven: asHeight(0) });
   }
 }
 
@@ -448,8 +449,8 @@ class QuarantineTooShort extends Wrong {
   protected override spoil({ quarantine, prepared, quorums, chainState, view, out }: PbftState): void {
     if (quarantine === null || quarantine.asked || prepared === null) return;
     if (quarantine.answered.size < quorums.quorum) return;
-    quarantine.asked = true;
-    out.readmit = { view: view.number, height: chainState.height, prepared };
+    Object.assign(quarantine, { asked: true });
+    Object.assign(out, { readmit: { view: view.number, height: chainState.height, prepared } });
   }
 }
 
@@ -500,9 +501,9 @@ class NoStanding extends Wrong {
 /** Gives up on the next primary after T, without waiting for a quorum of requests (PBFT-VC-4). */
 class AsksTooEarly extends Wrong {
   protected override spoil(s: PbftState): void {
-    const { mode, since, number } = s.view;
-    if (mode === 'changing' && s.now - since > s.parameters.viewTimeoutMs)
-      startViewChange(s, asView(number + 1), 'too early');
+    const { mode, since } = s.view;
+    // The function for restarts does not assert the quorum, so the simulator's check must catch this bug.
+    if (mode === 'changing' && s.now - since > s.parameters.viewTimeoutMs) abandonRestoredView(s, 'too early');
   }
 }
 
