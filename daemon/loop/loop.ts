@@ -24,10 +24,11 @@
 //
 // The other files:
 //
-//   inbox.ts, kinds.ts         queue, filter and verify the frames of peers
+//   inbox.ts, kinds.ts         queue and filter the frames of peers; opener.ts decodes and verifies them
 //   shares.ts                  limits the time that one peer can take from this replica
 //   persister.ts, pending.ts   persist, then send; group commit
 //   server.ts, reading.ts      answer catch-up requests from the log, when the core's budget allows it
+//   next-epoch.ts              what goes on into the next epoch; carry-over-queue.ts takes the bundles there
 //   role.ts                    decides whether a node runs this loop as a member, or only observes
 
 import { asHeight, asMillis, type Height, type Millis, type ReplicaId } from '../../protocol/base/types.ts';

@@ -2,10 +2,9 @@
 // and the metrics (EPO-12, ADR 10). So connections and subscriptions survive an epoch change.
 //
 // Nearly every method only delegates. The work is in `enter`, which switches synchronously, and passes on the input
-// that the old replica has not used. Bundles go through carry-over-queue.ts. Frames are readdressed by their sender's
-// key, because members may have other numbers in the new epoch.
+// that the old replica has not used. daemon/loop/carry-over-queue.ts takes the bundles, and
+// daemon/loop/next-epoch.ts readdresses the frames.
 
-import { toHex } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import { isByzantine } from '../../protocol/base/modes.ts';
 import type { Hash, Height, ReplicaId } from '../../protocol/base/types.ts';
@@ -23,11 +22,12 @@ import type {
   UplinkLoad,
 } from '../../protocol/explanation.ts';
 import type { LogStore } from '../../storage/log-store.ts';
+import { CarryOverQueue } from '../loop/carry-over-queue.ts';
+import { readdressFrames } from '../loop/next-epoch.ts';
 import type { Channel, PeerEvents, PeerTransport, ReplicaEvents, ReplicaPort } from '../ports.ts';
 import { nextBlockTime, QuorumClock } from '../quorum-clock.ts';
 import type { EvidenceBook } from '../replica/evidence-book.ts';
 import type { Replica } from '../replica/replica.ts';
-import { CarryOverQueue } from './carry-over-queue.ts';
 
 export class CurrentReplica implements ReplicaPort, PeerEvents {
   readonly genesis: Genesis;
@@ -36,8 +36,12 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
   #now: Replica;
   readonly #subscribers = new Set<ReplicaEvents>();
   /** Bundles that are invalid in the next epoch are refused permanently, and their clients are told. */
-  readonly #carryOver = new CarryOverQueue((digest, code) => {
-    for (const each of this.#subscribers) each.admission?.(digest, code);
+  readonly #carryOver = new CarryOverQueue({
+    refuse: (digest, code) => {
+      for (const each of this.#subscribers) each.admission?.(digest, code);
+    },
+    now: () => performance.now(),
+    defer: (run) => setImmediate(run),
   });
 
   readonly #evidence: EvidenceBook | undefined;
@@ -56,23 +60,17 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
 
   /**
    * [EPO-15] [EPO-22] Switches to the next replica at once, with the connections, the pooled bundles, and all input
-   * since the epoch ended. A frame belongs to the member that has its key.
-   * [EPO-23] If that key is new, it must belong to the same member.
+   * since the epoch ended.
    */
   enter(next: Replica, transport: PeerTransport, waiting: readonly SignedBundle[]): void {
-    const { members, protocol } = this.#now.document;
+    const ended = this.#now.document;
     const { bundles, frames } = this.#now.leave();
-    const memberOf = new Map(next.document.members.map((member) => [toHex(member.publicKey), member]));
     this.#now = next;
     this.#listen(next);
     next.start(transport);
     const destination = { to: next.document, crypto: this.crypto, submit: next.submit.bind(next) };
-    this.#carryOver.begin([...waiting, ...bundles], protocol, destination);
-    for (const { from, frame, key } of frames) {
-      const sender = members[from]!; // the transport knows only members
-      const member = memberOf.get(toHex(key ?? sender.publicKey));
-      if (member !== undefined && (key === undefined || member.name === sender.name)) next.frame(member.id, frame);
-    }
+    this.#carryOver.begin([...waiting, ...bundles], ended.protocol, destination);
+    for (const { from, frame } of readdressFrames({ ended, next: next.document }, frames)) next.frame(from, frame);
   }
 
   #listen(replica: Replica): void {

@@ -14,7 +14,7 @@ import { certificateIn, recoveryOf } from '../../keys/guard/recovery.ts';
 import type { GuardState } from '../../keys/guard/rules.ts';
 import { isFrozen } from '../../keys/guard/sign-state.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
-import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
+import { isByzantine } from '../../protocol/base/modes.ts';
 import { asHash, type Hash, type Height, type ReplicaId } from '../../protocol/base/types.ts';
 import { blockHash } from '../../protocol/chain/block.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
@@ -23,8 +23,9 @@ import { makeCore } from '../../protocol/cores.ts';
 import { ChainState } from '../../protocol/engine/chain-state.ts';
 import type { CoreRecovery } from '../../protocol/engine/start.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
-import { SeenSignatures, type VerifyContext } from '../../protocol/verify/verify.ts';
+import { SeenSignatures } from '../../protocol/verify/verify.ts';
 import type { LogStore } from '../../storage/log-store.ts';
+import { verifyContextOf } from '../loop/opener.ts';
 import type { PeerTransport } from '../ports.ts';
 import { hostTime } from '../quorum-clock.ts';
 import type { Clock } from '../replica/clock.ts';
@@ -107,19 +108,7 @@ export function beginEpochRun(
   if (before !== undefined) core.takeOver(before);
   between.core?.(core, { genesis, self });
   recorder?.enter({ epoch: own, self }, core);
-  const verify: VerifyContext = {
-    crypto: native,
-    chainId: genesis.chainId,
-    epoch,
-    span: { start: own.start.height, end: null },
-    members: own.members,
-    quorum: quorumsOf(own).quorum,
-    protocol: own.protocol,
-    memberSetHash: own.hash,
-    document: own,
-    parameters: own.parameters,
-    seen: new SeenSignatures(SEEN_SIGNATURES_MAX),
-  };
+  const verify = verifyContextOf(own, native, new SeenSignatures(SEEN_SIGNATURES_MAX));
   log.retainAtLeast(own.parameters.retainBlocksMin);
   const replica = new Replica({
     core,

@@ -23,7 +23,7 @@
 // The other files:
 //   both roles  services.ts (APIs, metrics), own-log.ts, node-keys.ts, epoch-files.ts, disk.ts, backfill.ts,
 //               sockets.ts, app-submitter.ts, backup-note.ts, history-error.ts
-//   a member    epoch-run.ts, current-replica.ts, carry-over-queue.ts, transfer-leadership.ts
+//   a member    epoch-run.ts, current-replica.ts, transfer-leadership.ts
 //   an observer observer-port.ts
 //   damage      log-healer.ts, scrubber.ts, check-setup.ts, last-write.ts
 //   recovery    accepted-chain.ts, recovery-state.ts

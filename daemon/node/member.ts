@@ -30,7 +30,6 @@ import type { Guard } from '../../keys/guard/guard.ts';
 import { assert } from '../../protocol/base/assert.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import type { Epoch, ReplicaId } from '../../protocol/base/types.ts';
-import { contiguousFrom } from '../../protocol/chain/gaps.ts';
 import type { RecoveredLog } from '../../protocol/chain/log-records.ts';
 import type { EpochEnd } from '../../protocol/core.ts';
 import { epochOf } from '../../protocol/engine/begin-epoch.ts';
@@ -42,6 +41,7 @@ import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { isDamage } from '../../storage/errors.ts';
 import { keysBefore } from '../access/access.ts';
 import type { NodeConfig } from '../config.ts';
+import { startAfter } from '../loop/next-epoch.ts';
 import { type Course, type Goal, nextRole, type Role } from '../loop/role.ts';
 import type { Logger, PeerTransport, ReplicaPort } from '../ports.ts';
 import { Clock } from '../replica/clock.ts';
@@ -349,19 +349,12 @@ export class MemberNode {
 
   /** Makes the next core from the log if that was read, and otherwise from the state of the current core. */
   #prepareEpoch(own: EpochDocument, self: ReplicaId, guard: Guard, log: RecoveredLog | null): Prepared {
-    const chainState = this.#run.core.successor;
-    assert(
-      chainState !== null && equalBytes(chainState.document.hash, own.hash),
-      'the core before leaves the state of this epoch',
-    );
-    const connected = numbersIn(own, this.#run, this.#services.transport.connectedPeers());
-    const from =
-      log === null
-        ? { log, inherited: { chainState, lowest: contiguousFrom(this.#parts.log) }, connected }
-        : { log, connected };
+    const { core, own: ended } = this.#run;
+    const peers = this.#services.transport.connectedPeers();
+    const from = startAfter({ core, ended, next: own, peers }, this.#parts.log, log);
     const marks = marksIn(guard, own.epoch);
-    this.#newest = beginEpochRun(this.#parts, { own, from, guard, marks, self, before: this.#run.core });
-    return { run: this.#newest, guard, foreseen: connected };
+    this.#newest = beginEpochRun(this.#parts, { own, from, guard, marks, self, before: core });
+    return { run: this.#newest, guard, foreseen: from.connected };
   }
 
   /**
@@ -455,15 +448,6 @@ function transportEpoch({ config, genesis, guards, epochs, logger }: Parts, { ow
     },
     peers: addressesOf(config, epochs, own.members, self, logger),
   };
-}
-
-/**
- * Maps peers of the previous epoch run to their numbers in this epoch.
- * Omits peers whose keys are no longer members' keys.
- */
-function numbersIn({ members }: EpochDocument, { own }: EpochRun, peers: readonly ReplicaId[]): ReplicaId[] {
-  const keys = new Set(peers.map((peer) => toHex(own.members[peer]!.publicKey)));
-  return members.filter(({ publicKey }) => keys.has(toHex(publicKey))).map(({ id }) => id);
 }
 
 /** Resolves when this replica decides its next block, after one view timeout, or on abort. */

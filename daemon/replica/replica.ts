@@ -2,7 +2,7 @@
 // core. One `Replica` lives for one epoch; node/current-replica.ts hides that from the APIs.
 //
 // The core and the loop have no I/O, so that the simulator can run the same code. This folder supplies what they lack:
-//   frames.ts             decodes and verifies the frames of peers
+//   frames.ts             the inbox for the frames of peers, with its metrics
 //   persist-then-send.ts  writes the log and the vote guard, then signs and sends
 //   clock.ts              the time; loop-lag.ts measures stalls, and stopwatch.ts the work for a peer
 //   evidence-book.ts      stores evidence

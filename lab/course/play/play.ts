@@ -406,7 +406,7 @@ class Player {
     for (const { signed, lost, until } of this.#flights) {
       if (lost || until > this.#now || !('epoch' in signed.message) || !chain.at(signed.message.epoch)) continue;
       const verified = epochs.verify(signed.message.epoch, signed);
-      if (typeof verified !== 'string') audit.statement(verified);
+      if (!('refused' in verified)) audit.statement(verified);
     }
     return audit.report(null).culprits;
   }

@@ -232,9 +232,7 @@ export class Cluster {
       isReal: realSignatures,
       keys,
       nodeOf: (id) => this.nodes[id],
-      refused: (at, from, code, kind) => {
-        if (history) this.refusals.push({ at, from, code, kind });
-      },
+      refused: this.#refused,
     });
     const contextOf = (epoch: number) => this.epochs.contextOf(epoch);
     this.checks = new Checks(contextOf, n, (id) => {
@@ -273,6 +271,10 @@ export class Cluster {
     return this.#signers.keyOf(id);
   }
 
+  readonly #refused: Surroundings['refused'] = (at, from, code, kind) => {
+    if (this.#hasHistory) this.refusals.push({ at, from, code, kind });
+  };
+
   #surroundings(seed: number): Surroundings {
     const diskRandom = this.keys.map((_, id) => new Random(seedOf(seed, id)));
     return {
@@ -281,7 +283,7 @@ export class Cluster {
       crypto: this.crypto,
       writeMs: (id) => diskRandom[id]!.between(...this.faults.writeMs) + this.slowMs(id),
       ...this.#signers.surroundings,
-      heard: ({ epoch }, signed) => this.epochs.asHeardIn(epoch.epoch, signed),
+      refused: this.#refused,
       send: (from, to, signed) => this.#send(from, to, signed),
       answer: (from, to, signed) => this.#answer(from, to, signed),
       blocksFor: (replica, from) => {
@@ -302,7 +304,7 @@ export class Cluster {
       counted: ({ id }, signed) => !this.#isChecked(id) || this.rolledBack.has(id) || this.checks.counted(id, signed),
       observe: (replica, ready) => this.#observe(replica, this.#hasHistory ? ready : deserved(this, replica, ready)),
       followed: ({ id }, block) => this.byzantine.has(id) || this.checks.followed(id, block),
-      began: (replica, staysConnected) => (staysConnected ? this.#starts(replica) : this.#began(replica)),
+      began: (replica, kept) => this.#began(replica, kept),
       broke: (replica, error) => this.#broke(replica, error),
       strikes: (replica, point) => this.strikes(replica, point),
     };
@@ -402,13 +404,20 @@ export class Cluster {
     this.#say(id, () => `starts in epoch ${epoch.epoch} at height ${height}`);
   }
 
-  /** Reconnects the node, because its connections were bound to the previous epoch. */
-  #began(node: SimReplica): void {
+  /** [EPO-22] Connects a new core to its peers. The connections to the nodes of `kept` have stayed open. */
+  #began(node: SimReplica, kept: readonly number[] = []): void {
     this.#starts(node);
+    const foreseen = node.core?.explain().peers.filter(({ connected }) => connected) ?? [];
     for (const other of this.nodes) {
-      if (other === node || this.network.isSevered(node.id, other.id)) continue;
-      this.#tell('disconnected', other, node);
-      this.connect(node.id, other.id);
+      if (other === node) continue;
+      if (kept.includes(other.id)) {
+        // [EPO-23] A peer with a new key proves it on the old connection.
+        const isForeseen = foreseen.some(({ replica }) => nodeOf(node.epoch, replica) === other.id);
+        if (!isForeseen) this.#tell('connected', node, other);
+      } else if (!this.network.isSevered(node.id, other.id)) {
+        this.#tell('disconnected', other, node);
+        this.connect(node.id, other.id);
+      }
     }
   }
 

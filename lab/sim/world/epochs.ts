@@ -2,19 +2,17 @@
 // replicas of a cluster share one instance, so a message is verified once for each epoch, and not once for each
 // receiver.
 //
-// On a real connection a frame names its sender by key. A simulated message is an object with a member number, which
-// may mean another member in the receiver's epoch. `asHeardIn` translates that number through the key. This file also
-// fetches and verifies the blocks and checkpoints that a simulated observer takes from other nodes.
+// The contexts are the daemon's (daemon/loop/opener.ts). This file also fetches and verifies the blocks and checkpoints
+// that a simulated observer takes from other nodes.
 
-import { equalBytes, toHex } from '../../../crypto/bytes.ts';
+import { toHex } from '../../../crypto/bytes.ts';
 import type { Crypto } from '../../../crypto/provider.ts';
-import { isRequest } from '../../../daemon/loop/kinds.ts';
+import { verifyContextOf } from '../../../daemon/loop/opener.ts';
 import type { SimulationKey } from '../../../keys/simulation-key.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
 import { STATE_CHUNKS } from '../../../protocol/engine/chain-state.ts';
 import type { FetchedState } from '../../../protocol/engine/observer.ts';
 import type { EpochDocument } from '../../../protocol/epoch/document.ts';
-import { signersOf } from '../../../protocol/verify/epoch-chain.ts';
 import type { VerifyContext } from '../../../protocol/verify/verify.ts';
 import {
   type SeenSignatures,
@@ -22,22 +20,16 @@ import {
   verifyCheckpoint,
   verifyMessage,
 } from '../../../protocol/verify/verify.ts';
-import { isRefusal } from '../../../protocol/wire/codec.ts';
-import type {
-  CertifiedBlock,
-  ReplicaMessage,
-  SignedMessage,
-  Verified,
-} from '../../../protocol/wire/replica-messages.ts';
+import type { CertifiedBlock, ReplicaMessage, SignedMessage } from '../../../protocol/wire/replica-messages.ts';
 import { asVerified } from '../../../protocol/wire/replica-messages.ts';
-import { numberedIn, originOf, signingFactsOf } from '../signing-facts.ts';
+import { originOf, signingFactsOf } from '../signing-facts.ts';
 import type { SimReplica } from './replica.ts';
 
-type Verification = Verified<ReplicaMessage> | string;
+type Verification = ReturnType<typeof verifyMessage>;
 
 interface KnownEpoch {
   readonly context: VerifyContext;
-  /** Stand-in signatures are verified once per epoch, not once per receiver. */
+  /** A message that travels as an object is verified once per epoch, not once per receiver. */
   readonly results: WeakMap<SignedMessage<ReplicaMessage>, Verification>;
 }
 
@@ -46,10 +38,6 @@ export class KnownEpochs {
   /** All replicas share one cache of valid signatures. */
   readonly #seen: SeenSignatures | undefined;
   readonly #epochs = new Map<number, KnownEpoch>();
-  readonly #translations = new WeakMap<
-    SignedMessage<ReplicaMessage>,
-    Map<number, SignedMessage<ReplicaMessage> | null>
-  >();
   /** Replacement keys, by public key. */
   readonly #newKeys = new Map<string, SimulationKey>();
 
@@ -59,9 +47,9 @@ export class KnownEpochs {
   }
 
   know(document: EpochDocument): void {
-    const { epoch, parameters } = document;
+    const { epoch } = document;
     if (this.#epochs.has(epoch)) return;
-    const context = { ...signersOf(document, this.#crypto, this.#seen), parameters, document };
+    const context = verifyContextOf(document, this.#crypto, this.#seen);
     this.#epochs.set(epoch, { context, results: new WeakMap() });
   }
 
@@ -84,37 +72,15 @@ export class KnownEpochs {
     return this.contextOf(originOf(signed) ?? 0)?.members[signed.sender]?.publicKey;
   }
 
-  /** Returns the message with its sender's number in another epoch. Null if no member of that epoch has the key. */
-  asHeardIn(epoch: number, signed: SignedMessage<ReplicaMessage>): SignedMessage<ReplicaMessage> | null {
-    const origin = originOf(signed) ?? epoch;
-    if (origin === epoch) return signed;
-    const byEpoch = this.#translations.get(signed) ?? new Map<number, SignedMessage<ReplicaMessage> | null>();
-    this.#translations.set(signed, byEpoch);
-    let heard = byEpoch.get(epoch);
-    if (heard === undefined) {
-      const key = this.senderKey(signed);
-      const member = this.contextOf(epoch)?.members.find(
-        ({ publicKey }) => key !== undefined && equalBytes(publicKey, key),
-      );
-      if (member === undefined) heard = null;
-      else heard = member.id === signed.sender ? signed : numberedIn(epoch, { ...signed, sender: member.id });
-      byEpoch.set(epoch, heard);
-    }
-    return heard;
-  }
-
-  /** Returns the verified message, or the refusal code. */
+  /** Returns what `verifyMessage` returns in this epoch, which some replica must have reached. */
   verify(epoch: number, signed: SignedMessage<ReplicaMessage>): Verification {
     const facts = signingFactsOf(signed);
     if (facts?.trusted === true && facts.epoch === epoch) return asVerified(signed);
-    const { context, results } = this.#epochs.get(epoch)!; // the receiver has reached this epoch
-    let result = results.get(signed);
-    if (result === undefined) {
-      const verified = verifyMessage(signed, context);
-      result = isRefusal(verified) ? verified.refused : verified;
-      results.set(signed, result);
-    }
-    return typeof result === 'string' ? (this.#ofFormerMember(signed, epoch) ?? result) : result;
+
+    const { context, results } = this.#epochs.get(epoch)!; // as required
+    const result = results.get(signed) ?? verifyMessage(signed, context);
+    results.set(signed, result);
+    return result;
   }
 
   /** [EPO-17] Blocks from this height on; their last certificate is checked, as a client does. */
@@ -151,19 +117,5 @@ export class KnownEpochs {
       chunks.set(chunk, answer.bytes);
     }
     return { certificate, headerBytes, chunks };
-  }
-
-  /**
-   * [EPO-14] Accepts a request under a former member's key, because the sender is behind.
-   * The answers carry their own proofs.
-   */
-  #ofFormerMember(signed: SignedMessage<ReplicaMessage>, epoch: number): Verified<ReplicaMessage> | null {
-    if (!isRequest(signed.message)) return null;
-    for (let before = epoch - 1; before >= 0; before--) {
-      const context = this.contextOf(before);
-      const verified = context === undefined ? undefined : verifyMessage(signed, context);
-      if (verified !== undefined && !isRefusal(verified)) return verified;
-    }
-    return null;
   }
 }

@@ -22,10 +22,12 @@
 import { ascii, type Bytes, equalBytes } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import type { Crypto } from '../../../crypto/provider.ts';
-import { PeerInbox } from '../../../daemon/loop/inbox.ts';
-import { type FetchAnswer, type FetchRequest, isRequest } from '../../../daemon/loop/kinds.ts';
+import { CarryOverQueue } from '../../../daemon/loop/carry-over-queue.ts';
+import { type Arrived, type Opener, PeerInbox } from '../../../daemon/loop/inbox.ts';
+import { canBeCarried, type FetchAnswer, type FetchRequest, isRequest } from '../../../daemon/loop/kinds.ts';
 import { LOOP_LIMITS } from '../../../daemon/loop/limits.ts';
 import { Loop } from '../../../daemon/loop/loop.ts';
+import { type Predecessor, readdressFrames, startAfter } from '../../../daemon/loop/next-epoch.ts';
 import { LAZY_WRITE_MS_MAX } from '../../../daemon/loop/pending.ts';
 import { Persister, type PersisterParts, type StoredIn } from '../../../daemon/loop/persister.ts';
 import {
@@ -44,7 +46,6 @@ import { undecidedMax } from '../../../protocol/base/bounds.ts';
 import { isByzantine } from '../../../protocol/base/modes.ts';
 import { asReplicaId, type Epoch, type ReplicaId } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
-import { contiguousFrom } from '../../../protocol/chain/gaps.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
 import { storedParameters } from '../../../protocol/chain/genesis.ts';
 import type { LogRecord, RecoveredLog } from '../../../protocol/chain/log-records.ts';
@@ -55,11 +56,9 @@ import { epochOf } from '../../../protocol/engine/begin-epoch.ts';
 import type { BlockSigner } from '../../../protocol/engine/crash-proof.ts';
 import type { FetchedState } from '../../../protocol/engine/observer.ts';
 import { Observer } from '../../../protocol/engine/observer.ts';
-import type { Inheritance } from '../../../protocol/engine/recover.ts';
 import type { CoreRecovery, QuarantineStart } from '../../../protocol/engine/start.ts';
 import { type EpochDocument, genesisEpoch } from '../../../protocol/epoch/document.ts';
 import { tracesIn } from '../../../protocol/pbft/quarantine.ts';
-import { epochIn } from '../../../protocol/verify/verify.ts';
 import type {
   CertifiedBlock,
   ReplicaMessage,
@@ -97,14 +96,14 @@ export interface Surroundings {
   writeMs(replica: ReplicaId): number;
   /** `payload`: of the message, if it is encoded already. `bytes`: what the guard lets the replica sign. */
   sign<M extends ReplicaMessage>(replica: ReplicaId, message: M, payload?: Bytes, bytes?: Bytes): Verified<M>;
-  /**
-   * Returns the message with its sender's number in this replica's epoch. Null if no member of that epoch has the key.
-   */
-  heard(replica: SimReplica, signed: SignedMessage<ReplicaMessage>): SignedMessage<ReplicaMessage> | null;
-  /** Verifies with protocol/verify/verify.ts. On failure, records the refusal and returns null. */
-  verify(replica: ReplicaId, signed: SignedMessage<ReplicaMessage>): Verified<ReplicaMessage> | null;
-  /** Decodes and verifies. On failure, records the refusal and returns null. */
-  verifyBytes(replica: ReplicaId, bytes: Bytes): Verified<ReplicaMessage> | null;
+  /** Returns the daemon's opener for the replica's epoch. The opener reports its refusals to `refused`. */
+  openerOf(replica: SimReplica): Opener<SimFrame>;
+  /** Records that the replica has refused a frame of the node `from`. */
+  refused(replica: ReplicaId, from: ReplicaId, code: string, kind: string): void;
+  /** [EPO-23] Returns the key that the node `from` has proved on its connection, unless the replica's epoch has it. */
+  newKeyOf(replica: SimReplica, from: ReplicaId, signed: SignedMessage<ReplicaMessage>): Bytes | undefined;
+  /** [EPO-14] True if a key that is no longer a member's has signed the message. */
+  hasRetiredKey(replica: SimReplica, signed: SignedMessage<ReplicaMessage>): boolean;
   /** Returns the replica's signature that a block is decided. */
   signDecided(replica: ReplicaId, position: Parameters<BlockSigner['sign']>[0]): Bytes;
   /** `to` are members of the sender's epoch. */
@@ -119,8 +118,8 @@ export interface Surroundings {
   checkpointFor(replica: SimReplica, above: number): FetchedState | null;
   /** Returns the latest epoch that this replica or a reachable node can prove. */
   latestEpochFor(replica: SimReplica): EpochDocument;
-  /** Reports that the replica has begun a new epoch, with a new core, and with new connections unless they stay. */
-  began(replica: SimReplica, staysConnected?: boolean): void;
+  /** Reports that the replica has a new core. It needs new connections, except to the nodes of `kept`. */
+  began(replica: SimReplica, kept?: readonly number[]): void;
   /** Reports that the core now counts its own pledge. */
   counted(replica: SimReplica, signed: SignedMessage<ReplicaMessage>): void;
   /** Reports a Ready, after its messages were sent. */
@@ -140,11 +139,14 @@ export interface InterruptedWrites {
   readonly guard: 'lost' | 'kept';
 }
 
-/** A message, and the node that it came from. */
-interface Heard {
-  readonly signed: SignedMessage<ReplicaMessage>;
-  readonly from: ReplicaId;
-}
+/** A frame on its way: the signed message, or bytes if the network has corrupted it. */
+export type SimFrame = SignedMessage<ReplicaMessage> | Bytes;
+
+/** The member whose connection has brought a frame. */
+export type Sender = Omit<Arrived<SimFrame>, 'frame'>;
+
+/** The epoch that has just ended in this process. */
+type Ended = Predecessor & { readonly endsQuarantine: boolean };
 
 export class SimReplica {
   /** The permanent node number. In the first epoch it is also the member number. */
@@ -178,10 +180,12 @@ export class SimReplica {
   readonly reads: Input[] = [];
   protected readonly world: Surroundings;
   readonly #server: FetchServer;
-  /** This field and the next three belong to the running core. */
-  #inbox: PeerInbox<Heard> | null = null;
-  #loop: Loop<Heard> | null = null;
+  /** This field and the next five belong to the running core. */
+  #opener: Opener<SimFrame> | null = null;
+  #inbox: PeerInbox<SimFrame> | null = null;
+  #loop: Loop<SimFrame> | null = null;
   #persister: Persister | null = null;
+  #carryOver: CarryOverQueue | null = null;
   /** The writes in progress. */
   readonly #writing: { log: readonly LogRecord[] | null; guard: Content | null } = { log: null, guard: null };
   #lazy = false;
@@ -225,8 +229,7 @@ export class SimReplica {
 
   // ---- start and crash ----------------------------------------------------------------------------------------------
 
-  /** `connected`: the peers whose connections stay open from the previous epoch. */
-  boot(inherited: Inheritance | null = null, endsQuarantine = false, connected: readonly ReplicaId[] = []): void {
+  boot(before: Ended | null = null): void {
     this.life += 1;
     this.#stops();
     this.#woken = false;
@@ -246,17 +249,16 @@ export class SimReplica {
     if (goal !== null) return this.#observe(goal);
     assert(this.member !== null, 'a member is listed in its epoch');
     this.guard.open(this.epoch.epoch);
-    if (endsQuarantine) {
+    if (before?.endsQuarantine) {
       this.guard.rules.endQuarantine(); // REC-14
       this.guard.settle();
     }
     const quarantine = this.#quarantine(log);
     const guard = this.guard.recovery;
-    if (inherited === null || quarantine !== null) this.core = this.makeCore({ log, connected, quarantine, guard });
-    else {
-      this.core = this.makeCore({ log: null, inherited, connected, quarantine, guard });
-      this.#assertAlike(this.core, { log, connected, guard });
-    }
+    const start = before === null ? { log, connected: [] } : startAfter(before, this.disk, quarantine && log);
+    this.core = this.makeCore({ ...start, quarantine, guard });
+    if (start.log === null) this.#assertAlike(this.core, { log, connected: start.connected, guard });
+    if (before !== null) this.core.takeOver(before.core);
     this.#runs(this.core, this.member);
     this.wake();
     // Without operators no epoch ends.
@@ -302,17 +304,12 @@ export class SimReplica {
   #runs(core: Core, self: ReplicaId): void {
     const { world, disk, clock } = this;
     const { timeline } = world;
-    const inbox = new PeerInbox<Heard>({
+    const opener = world.openerOf(this);
+    const inbox = new PeerInbox<SimFrame>({
       core,
-      opener: {
-        epoch: this.epoch.epoch,
-        sizeOf: ({ signed }) => signed.payload.length,
-        kindOf: ({ signed }) => signed.message.kind,
-        open: ({ frame: { signed } }) => world.heard(this, signed) ?? { ofEpoch: epochIn(signed.message) },
-        check: (signed) => this.accepts(signed),
-      },
+      opener: { ...opener, check: (signed, sender) => this.accepts(signed, sender) },
       now: () => timeline.now,
-      refused: () => {},
+      refused: (from, code, kind) => world.refused(this.id, asReplicaId(nodeOf(this.epoch, from)), code, kind),
       dropped: () => {},
     });
     const persister = this.persisterOf({
@@ -363,6 +360,7 @@ export class SimReplica {
       askLog: (request, take) => take(this.answer(request)),
       wake: () => this.wake(),
     });
+    this.#opener = opener;
     this.#inbox = inbox;
     this.#persister = persister;
     this.#loop = loop;
@@ -375,6 +373,8 @@ export class SimReplica {
   /** Stops the core, and drops the writes in progress. */
   #stops(): void {
     this.core = null;
+    this.#opener = null;
+    this.#carryOver = null;
     this.#inbox = null;
     this.#loop = null;
     this.#persister = null;
@@ -475,20 +475,27 @@ export class SimReplica {
   // ---- inputs -------------------------------------------------------------------------------------------------------
 
   input(input: Input): void {
-    if (input.type === 'bundle') this.#loop?.submit(input.bundle);
-    else this.#loop?.input(input);
+    if (input.type !== 'bundle') this.#loop?.input(input);
+    else if (this.#carryOver?.isOpen) this.#carryOver.follow(input.bundle, this.epoch.protocol);
+    else this.#loop?.submit(input.bundle);
   }
 
-  /** Receives a message, which waits for a turn. A node that is no member here is answered at once, as a client is. */
+  /**
+   * Receives a message, which waits for a turn. This method stands for the transport: a retired key is only a client's,
+   * so its requests are answered at once, and its other messages never reach the inbox.
+   */
   arrive(from: ReplicaId, signed: SignedMessage<ReplicaMessage>): void {
     if (this.core === null) return;
     const { message } = signed;
-    const member = memberIn(this.epoch, from);
-    if (isRequest(message) && (member === null || this.world.heard(this, signed) === null)) {
-      if (this.accepts(signed) !== null) this.#serve(from, message);
-    }
-    // A sender that is a member only of another epoch retransmits in that epoch.
-    else if (member !== null) this.#loop?.frame({ from: member, frame: { signed, from } });
+    if (!canBeCarried(message.kind) && this.world.hasRetiredKey(this, signed)) {
+      if (isRequest(message)) this.#serve(from, message);
+    } else this.#enqueue(from, signed, this.world.newKeyOf(this, from, signed));
+  }
+
+  /** Ignores a node that is a member only of another epoch. It retransmits in that epoch. */
+  #enqueue(node: ReplicaId, frame: SimFrame, key?: Bytes): void {
+    const from = memberIn(this.epoch, node);
+    if (from !== null) this.#loop?.frame({ from, frame, key });
   }
 
   /** Sends a node the answer to its request, and returns the bytes of the answer. */
@@ -507,18 +514,16 @@ export class SimReplica {
     return answer;
   }
 
-  /** Receives corrupted bytes. If they still hold a valid message, it arrives like any other. */
+  /** Receives corrupted bytes, which wait for a turn like any other frame. */
   arriveBytes(from: ReplicaId, bytes: Bytes): void {
-    const signed = this.core === null ? null : this.acceptsBytes(bytes);
-    if (signed !== null) this.arrive(from, signed);
+    this.#enqueue(from, bytes);
   }
 
-  protected accepts(signed: SignedMessage<ReplicaMessage>): Verified<ReplicaMessage> | null {
-    return this.world.verify(this.id, signed);
-  }
-
-  protected acceptsBytes(bytes: Bytes): Verified<ReplicaMessage> | null {
-    return this.world.verifyBytes(this.id, bytes);
+  protected accepts(
+    signed: SignedMessage<ReplicaMessage>,
+    sender: Sender = { from: signed.sender },
+  ): Verified<ReplicaMessage> | null {
+    return this.#opener!.check(signed, sender); // only a running core has an inbox
   }
 
   // ---- a turn -------------------------------------------------------------------------------------------------------
@@ -631,22 +636,29 @@ export class SimReplica {
    */
   #nextEpoch({ next, waiting, endsQuarantine }: EpochEnd): void {
     if (this.world.strikes(this, 'epoch-ended')) return;
-    const before = this.core!; // as below
-    const chainState = before.successor;
-    const { bundles, frames } = this.#loop!.leave(); // it has ended, and did not crash
-    // [EPO-22] An own change leaves the members as they are, and so their connections.
-    const staysConnected = next.ownChanges !== undefined;
-    const connected = before.explain().peers.flatMap((peer) => (staysConnected && peer.connected ? peer.replica : []));
-    this.#goOn(
-      'epoch-ended',
-      chainState === null ? null : { chainState, lowest: contiguousFrom(this.disk) },
-      endsQuarantine,
-      connected,
+    const { epoch: ended, world } = this;
+    const core = this.core!; // it has ended, and did not crash
+    const { bundles, frames } = this.#loop!.leave(); // as above
+    const peers = core.explain().peers.flatMap(({ replica, connected }) => (connected ? replica : []));
+    const carryOver = this.#carryOver ?? this.#newCarryOver();
+
+    this.#goOn('epoch-ended', { core, ended, next, peers, endsQuarantine: endsQuarantine === true });
+    const loop = this.#loop;
+    if (loop === null) return world.began(this); // it observes
+
+    this.#carryOver = carryOver;
+    const destination = { to: next, crypto: world.crypto, submit: loop.submit.bind(loop) };
+    carryOver.begin([...waiting, ...bundles], ended.protocol, destination);
+    for (const arrived of readdressFrames({ ended, next }, frames)) loop.frame(arrived);
+    world.began(
+      this,
+      peers.map((peer) => nodeOf(ended, peer)),
     );
-    if (this.core !== null && this.core !== before) this.core.takeOver(before);
-    for (const bundle of [...waiting, ...bundles]) this.input({ type: 'bundle', bundle });
-    this.world.began(this, staysConnected);
-    for (const { frame } of frames) this.arrive(frame.from, frame.signed); // EPO-22
+  }
+
+  #newCarryOver(): CarryOverQueue {
+    // A simulated client retransmits, and needs no refusal.
+    return new CarryOverQueue({ refuse: () => {}, now: () => this.clock.now(), defer: (run) => this.#soon(1, run) });
   }
 
   /** Returns the bytes that the guard lets this replica sign. */

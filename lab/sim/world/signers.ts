@@ -1,26 +1,30 @@
-// Signs and verifies for each replica, with its key of its current epoch. cluster.ts gives these functions to the
-// replicas.
+// Signs for each replica with its key of its current epoch, and gives it the daemon's opener (daemon/loop/opener.ts)
+// for the messages that it receives. cluster.ts gives these functions to the replicas.
 //
-// With real signatures, every message is encoded as the daemon's frame, and each receiver decodes and verifies it. With
-// stand-in signatures (signatures.ts), messages are passed as objects and verified once for each epoch. Verification is
-// skipped only for an object that a member of the receiver's epoch signed here, and that contains no proofs. So a
-// liar's forged certificate still meets the real verifier.
+// With real signatures, every message is encoded as the daemon's frame, and each receiver's opener decodes and verifies
+// it. Stand-in signatures (signatures.ts) allow two shortcuts, but only within the epoch in which a message was signed:
+//   - The message is passed as an object, without decoding, and is verified once for all receivers.
+//   - Verification is skipped for an object that a member signed here, and that contains no proofs.
+// So a liar's forged certificate meets the real verifier, and a message of another epoch meets the real decoder too.
 
-import type { Bytes } from '../../../crypto/bytes.ts';
+import { type Bytes, equalBytes } from '../../../crypto/bytes.ts';
+import type { Opener } from '../../../daemon/loop/inbox.ts';
+import { frameOpener } from '../../../daemon/loop/opener.ts';
 import type { SimulationKey } from '../../../keys/simulation-key.ts';
 import { decidedSigningBytes } from '../../../protocol/base/certificate.ts';
-import type { Hash, ReplicaId } from '../../../protocol/base/types.ts';
-import { openFrame, signingBytes, type VerifyContext, verifyMessage } from '../../../protocol/verify/verify.ts';
-import { decodeFrame, encodeFrame, encodePayload, isRefusal } from '../../../protocol/wire/codec.ts';
+import { asReplicaId, type Hash, type ReplicaId } from '../../../protocol/base/types.ts';
+import { signingBytes, type VerifyContext, verifyMessage } from '../../../protocol/verify/verify.ts';
+import { encodeFrame, encodePayload, isRefusal } from '../../../protocol/wire/codec.ts';
 import {
   asVerified,
   type ReplicaMessage,
   type SignedMessage,
   type Verified,
 } from '../../../protocol/wire/replica-messages.ts';
-import { numberedIn, withSigningFacts } from '../signing-facts.ts';
+import { memberIn, nodeOf as nodeIn } from '../membership.ts';
+import { numberedIn, originOf, withSigningFacts } from '../signing-facts.ts';
 import type { KnownEpochs } from './epochs.ts';
-import type { SimReplica, Surroundings } from './replica.ts';
+import type { SimFrame, SimReplica, Surroundings } from './replica.ts';
 import { PLAIN_KINDS } from './signatures.ts';
 
 export interface SignersOptions {
@@ -46,11 +50,12 @@ export class Signers {
     return new Signers({ ...this.#options, nodeOf: (id) => hostOf(id) ?? this.#options.nodeOf(id) });
   }
 
-  get surroundings(): Pick<Surroundings, 'sign' | 'verify' | 'verifyBytes' | 'signDecided'> {
+  get surroundings(): Pick<Surroundings, 'sign' | 'openerOf' | 'newKeyOf' | 'hasRetiredKey' | 'signDecided'> {
     return {
       sign: (id, message, payload, bytes) => this.sign(id, message, payload, bytes),
-      verify: (id, signed) => this.verified(id, signed),
-      verifyBytes: (id, bytes) => this.verifiedBytes(id, bytes),
+      openerOf: (replica) => this.#openerOf(replica),
+      newKeyOf: (replica, from, signed) => this.#newKeyOf(replica, from, signed),
+      hasRetiredKey: (replica, signed) => this.#hasRetiredKey(replica, signed),
       signDecided: (id, position) => this.keyOf(id).sign(decidedSigningBytes(this.#options.chainId, position)),
     };
   }
@@ -84,25 +89,48 @@ export class Signers {
     return encodeFrame({ kind: message.kind, payload, sender: key, signature });
   }
 
-  verified(at: ReplicaId, signed: SignedMessage<ReplicaMessage>): Verified<ReplicaMessage> | null {
+  #openerOf({ id, epoch: document }: SimReplica): Opener<SimFrame> {
     const { epochs, isReal, refused } = this.#options;
-    if (isReal) return this.verifiedBytes(at, this.frameOf(signed));
-    const result = epochs.verify(this.#contextAt(at).epoch, signed);
-    if (typeof result !== 'string') return result;
-    refused(at, signed.sender, result, signed.message.kind);
-    return null;
+    const { epoch } = document;
+    epochs.know(document);
+    const opener = frameOpener({
+      verify: epochs.contextOf(epoch)!, // known now
+      refused: (from, code, kind) => refused(id, asReplicaId(nodeIn(document, from)), code, kind),
+      runVerification: (signed, context, key) =>
+        key === undefined ? epochs.verify(epoch, signed) : verifyMessage(signed, context, key),
+    });
+
+    return {
+      ...opener,
+      sizeOf: (frame) => ('message' in frame ? frame.payload.length : opener.sizeOf(frame)),
+      kindOf: (frame) => ('message' in frame ? frame.message.kind : opener.kindOf(frame)),
+      open: ({ frame, ...sender }) => {
+        const needsNoDecoding = !isReal && 'message' in frame && (originOf(frame) ?? epoch) === epoch;
+        if (needsNoDecoding) return frame;
+
+        const opened = opener.open({ ...sender, frame: 'message' in frame ? this.frameOf(frame) : frame });
+        return 'message' in opened ? numberedIn(epoch, opened) : opened;
+      },
+    };
   }
 
-  verifiedBytes(at: ReplicaId, bytes: Bytes): Verified<ReplicaMessage> | null {
-    const context = this.#contextAt(at);
-    const frame = decodeFrame(bytes);
-    const signed = isRefusal(frame) ? frame : openFrame(frame, context);
-    const verified = isRefusal(signed) ? signed : verifyMessage(signed, context);
-    if (!isRefusal(verified)) return numberedIn(context.epoch, verified);
-    const from = isRefusal(signed) ? at : signed.sender;
-    const kind = isRefusal(frame) ? 'frame' : frame.kind;
-    this.#options.refused(at, from, verified.refused, kind);
-    return null;
+  /** [EPO-23] Returns the key of a peer that is in a later epoch, if the receiver knows that peer by another key. */
+  #newKeyOf({ epoch: own }: SimReplica, from: ReplicaId, signed: SignedMessage<ReplicaMessage>): Bytes | undefined {
+    const origin = originOf(signed) ?? own.epoch;
+    if (origin <= own.epoch) return undefined;
+
+    const later = this.#options.epochs.contextOf(origin)!.document; // the signer has reached it
+    const [known, current] = [own, later].map((epoch) => epoch.members[memberIn(epoch, from) ?? -1]?.publicKey);
+    return known === undefined || current === undefined || equalBytes(known, current) ? undefined : current;
+  }
+
+  /** [EPO-14] True if the signer's key was a member's in an earlier epoch only, and the signature is valid. */
+  #hasRetiredKey({ epoch: own }: SimReplica, signed: SignedMessage<ReplicaMessage>): boolean {
+    const { epochs } = this.#options;
+    const origin = originOf(signed) ?? own.epoch;
+    const key = origin < own.epoch ? epochs.senderKey(signed) : undefined;
+    if (key === undefined || own.members.some(({ publicKey }) => equalBytes(publicKey, key))) return false;
+    return !isRefusal(epochs.verify(origin, signed));
   }
 
   /** Returns the verification context of this node's epoch. */

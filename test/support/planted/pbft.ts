@@ -2,7 +2,6 @@
 // outside: by a subclass, a changed input or Ready, or a replaced collaborator.
 // Production code has no hooks for these bugs.
 
-import { native } from '../../../crypto/native.ts';
 import {
   type EncodedPledge,
   Persister,
@@ -14,7 +13,7 @@ import { VoteGuard } from '../../../keys/guard/rules.ts';
 import { decodeSignState, encodeSignState, firstState } from '../../../keys/guard/sign-state.ts';
 import type { CheckName } from '../../../lab/sim/checks/checks.ts';
 import { type RunResult, type SimulationOptions, simulate } from '../../../lab/sim/run.ts';
-import { SimReplica } from '../../../lab/sim/world/replica.ts';
+import { type Sender, SimReplica } from '../../../lab/sim/world/replica.ts';
 import type { Protocol } from '../../../protocol/base/modes.ts';
 import { byzantineQuorums } from '../../../protocol/base/quorum.ts';
 import { asEpoch, asHeight, asMillis, asView } from '../../../protocol/base/types.ts';
@@ -29,8 +28,7 @@ import { Turnout } from '../../../protocol/engine/turnout.ts';
 import { VoteBox } from '../../../protocol/engine/votes.ts';
 import type { PbftState } from '../../../protocol/pbft/state.ts';
 import { abandonRestoredView } from '../../../protocol/pbft/voting.ts';
-import { firstSpan, openFrame } from '../../../protocol/verify/verify.ts';
-import { decodeFrame, encodePayload, isRefusal } from '../../../protocol/wire/codec.ts';
+import { encodePayload } from '../../../protocol/wire/codec.ts';
 import {
   asVerified,
   type ReplicaMessage,
@@ -337,17 +335,8 @@ class VotesOfOtherViews extends Wrong {
 const CATCH_UP_KINDS: readonly string[] = ['blocks', 'block-data', 'checkpoint-proof', 'state-chunk'];
 
 class CatchUpUnverified extends SimReplica {
-  protected override accepts(signed: SignedMessage<ReplicaMessage>): Verified<ReplicaMessage> | null {
-    return CATCH_UP_KINDS.includes(signed.message.kind) ? asVerified(signed) : super.accepts(signed);
-  }
-  protected override acceptsBytes(bytes: Uint8Array): Verified<ReplicaMessage> | null {
-    const frame = decodeFrame(bytes);
-    if (isRefusal(frame) || !CATCH_UP_KINDS.includes(frame.kind)) return super.acceptsBytes(bytes);
-    const { chainId } = this.world.genesis;
-    const { members, parameters } = this.world.genesis.initial;
-    const own = { crypto: native, chainId, epoch: asEpoch(0), span: firstSpan, members, parameters, quorum: 0 };
-    const signed = openFrame(frame, own);
-    return isRefusal(signed) ? null : asVerified(signed);
+  protected override accepts(signed: SignedMessage<ReplicaMessage>, sender: Sender): Verified<ReplicaMessage> | null {
+    return CATCH_UP_KINDS.includes(signed.message.kind) ? asVerified(signed) : super.accepts(signed, sender);
   }
 }
 

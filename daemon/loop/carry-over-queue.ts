@@ -6,12 +6,19 @@
 // new bundles line up behind it, so that no bundle overtakes an earlier one of its session.
 
 import type { Protocol } from '../../protocol/base/modes.ts';
+import type { Hash } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { type EpochTransition, goesOn } from '../../protocol/engine/begin-epoch.ts';
-import { LOOP_LIMITS } from '../loop/limits.ts';
-import type { ReplicaEvents } from '../ports.ts';
+import { LOOP_LIMITS } from './limits.ts';
 
-type Refuse = NonNullable<ReplicaEvents['admission']>;
+export interface CarryOverParts {
+  /** Tells the clients that wait for a bundle that it was dropped. */
+  readonly refuse: (digest: Hash, code: 'bundle-invalid' | 'mempool-full') => void;
+  /** Milliseconds of any clock. */
+  readonly now: () => number;
+  /** Calls `run` once, after the replica has had the chance to take a turn. */
+  readonly defer: (run: () => void) => void;
+}
 
 /** The next epoch and its replica. */
 export interface Destination extends Pick<EpochTransition, 'to' | 'crypto'> {
@@ -20,21 +27,21 @@ export interface Destination extends Pick<EpochTransition, 'to' | 'crypto'> {
 }
 
 export class CarryOverQueue {
-  /** Tells the clients that wait for a bundle that it was dropped. */
-  readonly #refuse: Refuse;
+  readonly #parts: CarryOverParts;
   /** `from` is the protocol under which the bundle was admitted. */
   #waiting: { readonly bundle: SignedBundle; readonly from: Protocol }[] = [];
   #bytes = 0;
-  #turn: NodeJS.Immediate | null = null;
+  /** The newest destination. A deferred turn for an earlier one does nothing. */
+  #destination: Destination | null = null;
 
-  constructor(refuse: Refuse) {
-    this.#refuse = refuse;
+  constructor(parts: CarryOverParts) {
+    this.#parts = parts;
   }
 
   /** Takes the first turn at once. Bundles that still wait from an earlier epoch also go to the new destination. */
   begin(bundles: readonly SignedBundle[], from: Protocol, destination: Destination): void {
     for (const bundle of bundles) this.#push(bundle, from);
-    if (this.#turn !== null) clearImmediate(this.#turn);
+    this.#destination = destination;
     this.#take(destination);
   }
 
@@ -59,20 +66,23 @@ export class CarryOverQueue {
   }
 
   #take(destination: Destination): void {
-    const began = performance.now();
+    if (destination !== this.#destination) return;
+
+    const { refuse, now, defer } = this.#parts;
+    const began = now();
     let taken = 0;
     let submitted = 0;
     for (const { bundle, from } of this.#waiting) {
-      if (taken > 0 && performance.now() - began > LOOP_LIMITS.turnMsMax) break;
-      if (!goesOn(bundle, { from, ...destination })) this.#refuse(bundle.digest, 'bundle-invalid');
+      if (taken > 0 && now() - began > LOOP_LIMITS.turnMsMax) break;
+      if (!goesOn(bundle, { from, ...destination })) refuse(bundle.digest, 'bundle-invalid');
       else if (destination.submit(bundle)) submitted += 1;
       // The replica makes room in its own turn. If it has made none, it is ending.
       else if (submitted > 0) break;
-      else this.#refuse(bundle.digest, 'mempool-full');
+      else refuse(bundle.digest, 'mempool-full');
       taken += 1;
       this.#bytes -= bundle.payload.length;
     }
     this.#waiting.splice(0, taken);
-    this.#turn = this.isOpen ? setImmediate(() => this.#take(destination)) : null;
+    if (this.isOpen) defer(() => this.#take(destination));
   }
 }

@@ -1,15 +1,15 @@
 // Bundles on their way from the mempool of one epoch into that of the next one.
 
 import t from 'tap';
-import { native } from '../../../crypto/native.ts';
-import { LOOP_LIMITS } from '../../../daemon/loop/limits.ts';
-import { CarryOverQueue } from '../../../daemon/node/carry-over-queue.ts';
-import { SimClient } from '../../../lab/sim/users/clients.ts';
-import { keyPair } from '../../../lab/sim/world/signatures.ts';
-import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
-import { text } from '../../support/core/cluster-world.ts';
-import { EpochWorld } from '../../support/core/epoch-world.ts';
-import { eventually } from '../../support/eventually.ts';
+import { native } from '../../crypto/native.ts';
+import { CarryOverQueue } from '../../daemon/loop/carry-over-queue.ts';
+import { LOOP_LIMITS } from '../../daemon/loop/limits.ts';
+import { SimClient } from '../../lab/sim/users/clients.ts';
+import { keyPair } from '../../lab/sim/world/signatures.ts';
+import type { SignedBundle } from '../../protocol/chain/bundle.ts';
+import { text } from '../support/core/cluster-world.ts';
+import { EpochWorld } from '../support/core/epoch-world.ts';
+import { eventually } from '../support/eventually.ts';
 
 const { epoch: to, genesis } = new EpochWorld();
 const clientOf = (name: string) => new SimClient(genesis, name, 1, keyPair(name));
@@ -33,7 +33,11 @@ t.test(
     bundles[2] = { ...forged, signature: new Uint8Array(64).fill(1) };
     const submitted: SignedBundle[] = [];
     const refused: string[] = [];
-    const carryOver = new CarryOverQueue((_, code) => refused.push(code));
+    const carryOver = new CarryOverQueue({
+      refuse: (_, code) => refused.push(code),
+      now: () => performance.now(),
+      defer: setImmediate,
+    });
     const submit = (bundle: SignedBundle) => submitted.push(bundle) > 0;
     carryOver.begin(bundles.slice(0, 5), 'raft', { to, crypto: slow, submit });
     t.equal(submitted.length, 1, 'the loop is free after one');
@@ -56,7 +60,11 @@ t.test('[EPO-15] more bundles than fit in one turn are carried over, unless the 
   const bundles = Array.from({ length: 5 }, (_, i) => client.bundle([text(`${i}`)]));
   let room = 2;
   const refused: string[] = [];
-  const carryOver = new CarryOverQueue((_, code) => refused.push(code));
+  const carryOver = new CarryOverQueue({
+    refuse: (_, code) => refused.push(code),
+    now: () => performance.now(),
+    defer: setImmediate,
+  });
   carryOver.begin(bundles, 'pbft', { to, crypto: native, submit: () => room-- > 0 });
   t.strictSame(refused, []);
   room = 2;
