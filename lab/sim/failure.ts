@@ -35,6 +35,7 @@ export const CHECKS = [
   'silence-is-known',
   'keeps-ordering',
   'old-keys-prove-nothing',
+  'logs-verify',
   'real-log-agrees',
   'damage-heals',
   'retention-is-kept',

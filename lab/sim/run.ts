@@ -48,6 +48,7 @@ import { drawPlan, FORGETFUL_WITH_CHANGES_MAX, MAINS_WELL_MS, type Plan, type Pl
 import { Random, STREAM, seedOf } from './random.ts';
 import { LedgerTrial } from './trials/ledger.ts';
 import { checkLostTails } from './trials/lost-tails.ts';
+import { checkStoredLogs } from './trials/offline.ts';
 import { checkProgress } from './trials/progress.ts';
 import { checkChange, checkRetention, checkReturn, eventually, LIVENESS_MS_MAX } from './trials/promises.ts';
 import { checkRights } from './trials/rights.ts';
@@ -184,6 +185,7 @@ class Simulation {
       this.#tryTruthfulLiar();
       checkServed(this.#cluster);
       this.#tryLedger();
+      checkStoredLogs(this.#cluster);
     } catch (error) {
       failure = this.#failureOf(error);
     }
@@ -239,7 +241,10 @@ class Simulation {
     const { seed, ms } = this.#options;
     const { base, retain, noticeMs, f, spare } = this.#plan;
     cluster.faults = base;
-    for (const { id, disk } of cluster.nodes) disk.retain = retain[id] ?? retain[0]!;
+    for (const { id, disk } of cluster.nodes) {
+      disk.retain = retain[id] ?? retain[0]!;
+      disk.archive = [];
+    }
     const changes = this.#changes;
     const issuers = this.#issuers;
     const forgetfulMax = spare > 0 ? Math.min(f, FORGETFUL_WITH_CHANGES_MAX) : f;

@@ -24,6 +24,7 @@
 //   ballot-checks.ts       the messages of Paxos and Raft
 //   model-checks.ts        each PBFT message is a step of the proved model
 //   linearizability.ts     the order of the clients' reads and writes
+//   stored-logs.ts         after a run, each log convinces an offline client
 //   bounds-of-progress.ts  the numbers that trials/ and search/ measure against
 
 import { type Bytes, equalBytes, toHex } from '../../../crypto/bytes.ts';

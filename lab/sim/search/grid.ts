@@ -14,6 +14,7 @@
 
 import { worstOf } from '../checks/bounds-of-progress.ts';
 import { Random } from '../random.ts';
+import { checkStoredLogs } from '../trials/offline.ts';
 import { bundleWireBytes, OpenLoad } from '../users/open-load.ts';
 import { standInKey } from '../world/signatures.ts';
 import { BYTES_PER_MS_OF_MBIT } from '../world/uplink.ts';
@@ -93,5 +94,6 @@ export function tryCell({ n, mbit, uplinkMbit, layout, bytes, crashPercent }: Gr
   let failure: string | null = null;
   for (const percent of LOAD_PERCENTS) if (percent <= crashPercent) failure ??= step(percent, 0);
   failure ??= crash();
+  checkStoredLogs(cluster);
   return { failure, lines: failure === null ? lines : [...lines, ...cluster.network.describeUplinks()] };
 }

@@ -25,6 +25,7 @@ import {
   worstOf,
 } from '../checks/bounds-of-progress.ts';
 import { Random } from '../random.ts';
+import { checkStoredLogs } from '../trials/offline.ts';
 import { watchStandstills } from '../trials/waits.ts';
 import { bundleWireBytes, OpenLoad } from '../users/open-load.ts';
 import type { Cluster } from '../world/cluster.ts';
@@ -189,18 +190,24 @@ export function tryAttack(attack: Attack, { isHasty = false, Replica }: TrialOpt
     return { attack, harm, uplinks: cluster.network.describeUplinks() };
   };
 
+  /** Returns the result of a trial whose logs verify. */
+  const finish = (result: AttackResult): AttackResult => {
+    checkStoredLogs(cluster);
+    return result;
+  };
+
   cluster.run(WARM_MS);
   new Liars(cluster, faulty, lies);
   const early = measure(GLANCE_MS);
   const isHarmless = BOUNDS.every((bound) => early.harm[bound].share < HARMLESS[bound]) && primaries.length === 1;
   // The verdicts on the other bounds depend on what follows.
   const isBroken = worstOf([early.harm.behind, early.harm.standstill, early.harm.deposed]).share > 1;
-  if (isBroken || (isHasty && isHarmless)) return early;
+  if (isBroken || (isHasty && isHarmless)) return finish(early);
   // Each faulty primary gets the time of the first bound.
   for (let led = 0; led < faulty.length && faulty.includes(primaries.at(-1)!); led++) {
     const count = primaries.length;
     const ms = led === 0 ? bounds.waitMs(1) - GLANCE_MS : bounds.waitMs(0);
     if (!cluster.until(() => primaries.length > count, ms)) break;
   }
-  return measure(MEASURED_TIMEOUTS * T);
+  return finish(measure(MEASURED_TIMEOUTS * T));
 }

@@ -55,6 +55,8 @@ export class SimDisk {
   readonly decided = new Map<number, { readonly hash: Hash; readonly certificate: Bytes | null }>();
   /** The heights of all decided blocks that were written, deleted ones too. */
   readonly everDecided: number[] = [];
+  /** The blocks that retention has deleted, oldest first, for checks/stored-logs.ts. Null keeps none. */
+  archive: StoredBlock[] | null = null;
   /** Versions by rising height. */
   readonly chunks = new Map<number, { readonly height: number; readonly bytes: Bytes }[]>();
   readonly checkpoints = new Map<number, StoredCheckpoint>();
@@ -83,6 +85,7 @@ export class SimDisk {
   /** Returns an independent copy, without the `retain` setting. */
   copy(): SimDisk {
     const copy = new SimDisk();
+    copy.archive = this.archive && [];
     copy.become(this);
     return copy;
   }
@@ -94,6 +97,7 @@ export class SimDisk {
     refill(this.accepted, other.accepted);
     refill(this.decided, other.decided);
     this.everDecided.splice(0, Infinity, ...other.everDecided);
+    this.archive &&= [...(other.archive ?? [])];
     refill(this.chunks, other.chunks, (versions) => [...versions]);
     refill(this.checkpoints, other.checkpoints);
     this.hardState = other.hardState;
@@ -239,10 +243,23 @@ export class SimDisk {
     this.pinnedFrom = Math.min(...this.pins.heights(this.#head));
     const below = Math.min(this.#stable, this.#head - this.retain + 1, this.pinnedFrom);
     for (; this.#trimmed < below; this.#trimmed++) {
+      if (this.decided.has(this.#trimmed)) this.archive?.push(this.#storedAt(this.#trimmed));
       this.decided.delete(this.#trimmed);
       this.#blocks.delete(this.#trimmed);
     }
     this.gaps = without(this.gaps, { from: 0, to: below - 1 });
+  }
+
+  /** Returns the archived and the kept decided blocks, by rising height. */
+  storedBlocks(): StoredBlock[] {
+    const kept = [...this.decided.keys()].sort((a, b) => a - b).map((height) => this.#storedAt(height));
+    return [...(this.archive ?? []), ...kept];
+  }
+
+  /** The height must be decided, and not deleted. */
+  #storedAt(height: number): StoredBlock {
+    const { hash, certificate } = this.decided.get(height)!;
+    return { height: asHeight(height), hash, certificate, bytes: this.block(height, hash)! };
   }
 
   block(height: number, hash: Hash): BlockBytes | undefined {
