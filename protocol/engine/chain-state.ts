@@ -320,15 +320,8 @@ export class ChainState {
     if (!equalBytes(header.memberSetHash, this.memberSetHash)) return refuse('block-wrong-members');
     if (this.endsEpoch(chain)) return refuse('block-after-epoch-end');
     if (header.time < parent.header.time) return refuse('block-time-runs-back');
-    const { parameters } = this.document;
     if (block.bundles.length === 0 && !this.#mayBeEmpty) return refuse('block-empty'); // BLK-6
-    const { bundleCount, payloadBytes, transactionCount } = header;
-    if (
-      bundleCount > parameters.blockBundlesMax ||
-      payloadBytes > parameters.blockBytesMax ||
-      transactionCount > blockTransactionsMax(parameters) // BLK-8
-    )
-      return refuse('block-too-large');
+    if (this.isTooLarge(header)) return refuse('block-too-large');
     if (header.transactionTotal !== parent.header.transactionTotal + header.transactionCount)
       return refuse('block-totals-wrong');
 
@@ -347,6 +340,16 @@ export class ChainState {
     if (!equalBytes(frontier.root(), header.logRoot)) return refuse('block-log-root-wrong'); // BLK-3
     const { sessions, opened, grants } = running;
     return { block, frontier, sessions, opened, grants, next: this.#nextAfter(successor, block) };
+  }
+
+  /** [BLK-8] True if a block has more bundles, bytes or transactions than this epoch allows. */
+  isTooLarge({ bundleCount, payloadBytes, transactionCount }: BlockHeader): boolean {
+    const { parameters } = this.document;
+    return (
+      bundleCount > parameters.blockBundlesMax ||
+      payloadBytes > parameters.blockBytesMax ||
+      transactionCount > blockTransactionsMax(parameters)
+    );
   }
 
   /** [EPO-9] [ACC-4] True if the last block of `chain` ends the epoch. If `chain` is empty, checks the head. */

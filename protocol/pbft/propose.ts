@@ -9,7 +9,6 @@
 // batches, and unsettled ones within its credit. Each bundle is tried against the chain state, so the block is always
 // valid. The proposal travels as a compact block, which only names the bundles (compact-block.ts).
 
-import { assert } from '../base/assert.ts';
 import { PROPOSED_INTERVALS } from '../base/bounds.ts';
 import { asReplicaId, hexOf, plus, type ReplicaId } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
@@ -61,7 +60,7 @@ export function propose(s: PbftState): void {
     s.mayPropose = first !== undefined && (share >= 1 / 2 || maySendSmall(s));
     if (!s.mayPropose || first === undefined) return;
     const block = proposeBlock(s, [...bundles.keys()], blockClock(s));
-    assert(block !== null, 'the chosen bundles are valid');
+    if (block === null) return;
     s.lanes.first = first.owner + 1;
     s.pacing.proposedAt = s.now;
     view.pacedAt = paced(s, view.pacedAt, BLOCK_BYTES, wasFull(s, 1) ? 1 / 8 : 1 / 4);

@@ -284,14 +284,15 @@ export function acceptBlock(state: PbftState, block: Block): BlockProblem | null
 
 /**
  * [PBFT-PP-6] At the leading primary: builds the next block from the valid candidates, and accepts it.
- * Returns null if no candidate is valid. The proposal is the primary's prepare, so the prepare is not broadcast.
+ * Returns null if no candidate is valid, or if the block would be too large.
+ * The proposal is the primary's prepare, so the prepare is not broadcast.
  */
 export function proposeBlock(state: PbftState, candidates: readonly SignedBundle[], time: WallTime): Block | null {
   const s = writable(state);
   assert(s.view.leading, 'the guard has recorded that this replica leads the view');
 
   const extension = s.chainState.build(s.chain, { bundles: candidates, time, proposer: s.self });
-  if (extension === null) return null;
+  if (extension === null || s.chainState.isTooLarge(extension.block.header)) return null; // BLK-12
 
   append(s, extension);
   prepare(s, extension.block.header.height, { broadcast: false });

@@ -7,6 +7,7 @@ import { native } from '../../../crypto/native.ts';
 import type { Crypto } from '../../../crypto/provider.ts';
 import { SimClient } from '../../../lab/sim/users/clients.ts';
 import { Operators } from '../../../lab/sim/users/operators.ts';
+import { Cluster } from '../../../lab/sim/world/cluster.ts';
 import { keyPair } from '../../../lab/sim/world/signatures.ts';
 import { asHeight, asMillis, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
@@ -14,6 +15,8 @@ import { encodeGrant, NO_END } from '../../../protocol/chain/grant.ts';
 import { makeCore } from '../../../protocol/cores.ts';
 import { ChainState } from '../../../protocol/engine/chain-state.ts';
 import { Observer } from '../../../protocol/engine/observer.ts';
+import type { PbftState } from '../../../protocol/pbft/state.ts';
+import { proposeBlock } from '../../../protocol/pbft/voting.ts';
 import { decodeStep, encodeStep } from '../../../protocol/recording/recording.ts';
 import { type Change, encodeControl } from '../../../protocol/verify/verify.ts';
 import { batch, newSession, receive, reported, settled, submitted } from '../../support/core/batches.ts';
@@ -232,3 +235,14 @@ for (const [n, liars] of [
       t.strictSame([cluster.latestEpoch.epoch, started(cluster)], [1, []]);
     },
   );
+
+t.test('[BLK-12] a primary accepts no own block above the limits, which it could not read after a restart', async (t) => {
+  const cluster = new Cluster({ parameters: { blockBundlesMax: 1 } });
+  cluster.run(T);
+  const s: PbftState = Reflect.get(cluster.nodes[0]!.core!, 's');
+  const bundles = [1, 2].map((byte) => bundleOf(cluster, Uint8Array.of(byte)));
+
+  t.equal(proposeBlock(s, bundles, byPrimary.time), null);
+  t.strictSame(s.chain, []);
+  t.equal(proposeBlock(s, bundles.slice(1), byPrimary.time)?.bundles.length, 1);
+});
