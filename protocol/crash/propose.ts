@@ -9,6 +9,7 @@ import { PROPOSED_INTERVALS } from '../base/bounds.ts';
 import { asHeight, type Height } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
+import { blockTransactionsMax } from '../chain/genesis.ts';
 import { isSmallBlockDue } from '../engine/pacing.ts';
 import { blockBytes, payloadBytes } from './feed.ts';
 import type { CrashState } from './state.ts';
@@ -43,8 +44,35 @@ export function bundlesFor(s: CrashState, slot: Height): readonly SignedBundle[]
 }
 
 /** [LINK-10] Returns the bundles for a block on top of `s.chain`, as many as suit the uplink. */
-export const pickBundles = (s: CrashState): SignedBundle[] =>
-  s.mempool.pick(s.chain, s.chainState, { ...s.parameters, blockBytesMax: blockBytes(s) });
+export function pickBundles(s: CrashState): SignedBundle[] {
+  const picked = s.mempool.pick(s.chain, s.chainState, { ...s.parameters, blockBytesMax: blockBytes(s) });
+  return keepAuthorised(s, picked);
+}
+
+/**
+ * [BLK-12] Returns the bundles that have authority, as far as they fit into a block. A chosen value cannot be refused,
+ * so this is the last check: a forged change in a value would stop every replica permanently (EPO-37).
+ */
+function keepAuthorised({ chainState, chain, parameters }: CrashState, bundles: readonly SignedBundle[]) {
+  const height = asHeight(chainState.height + chain.length + 1);
+  const transactionsMax = blockTransactionsMax(parameters);
+  const authorised: SignedBundle[] = [];
+  let bytes = 0;
+  let transactions = 0;
+
+  for (const bundle of bundles) {
+    if (!chainState.isAuthorised(bundle, height)) continue;
+    bytes += bundle.payload.length;
+    transactions += bundle.transactions.length;
+    const hasRoom =
+      authorised.length < parameters.blockBundlesMax &&
+      bytes <= parameters.blockBytesMax &&
+      transactions <= transactionsMax;
+    if (!hasRoom) break;
+    authorised.push(bundle);
+  }
+  return authorised;
+}
 
 /**
  * Extends `s.chain` with the blocks that the proposed values would become.

@@ -366,6 +366,16 @@ export class ChainState {
     return successor !== null && 'refused' in successor ? successor : null;
   }
 
+  /** [BLK-12] True if the bundle is within this epoch's limits, and its change or grant has authority at `height`. */
+  isAuthorised(bundle: SignedBundle, height: Height): boolean {
+    const { chainId, parameters } = this.document;
+    return (
+      isWithinLimits(bundle, parameters) &&
+      isGrantValid(bundle, this.#cachingCrypto, chainId) &&
+      this.controlProblem(bundle, height) === null
+    );
+  }
+
   /** [EPO-8] Returns the epoch that the bundle's control transaction begins. Null if the bundle has none. */
   #successorIn(
     bundle: Pick<SignedBundle, 'transactions'>,
