@@ -24,6 +24,7 @@ import {
   drawLongTrouble,
   drawWrongClocks,
 } from './faults/faults.ts';
+import { drawSabotage } from './faults/sabotage.ts';
 import { Random, STREAM, seedOf } from './random.ts';
 import type { Habits } from './users/clients.ts';
 import { ISSUER_NAMES } from './users/issuers.ts';
@@ -48,7 +49,7 @@ export interface PlanOptions {
   /** Whether the operators change the epoch. Default: in one run out of three. */
   readonly changes?: boolean | null;
   /**
-   * True leaves out permissioned chains and the faults of `drawAroundCore`.
+   * True leaves out permissioned chains, the faults of `drawAroundCore`, and sabotage.
    * For tests that pin a seed to one situation in a core.
    */
   readonly coreOnly?: boolean;
@@ -82,7 +83,7 @@ export interface Plan {
   /** Whether the run continues after recovery, to check that the chain does not stop again. */
   readonly watchesProgress: boolean;
   /**
-   * Ordinary faults, then epoch changes, leadership transfers, wrong clocks and those around the core.
+   * Ordinary faults, then epoch changes, leadership transfers, wrong clocks, those around the core, and sabotage.
    * A fault's number is its index here.
    */
   readonly faults: readonly Fault[];
@@ -131,6 +132,7 @@ export function drawPlan(options: PlanOptions): Plan {
   const granted = isClosed ? plan.habits.clients : 0;
   const swarm = { n: plan.n, f: plan.f, ms, liars: isByzantine(protocol), granted, hasOperators };
   const faults = drawAroundCore(random, swarm, plan.faults);
+  const sabotage = drawSabotage(new Random(seedOf(seed, STREAM.sabotage)), swarm);
   const isSmall = faults.some(({ kind }) => kind === 'small-table');
   return {
     ...plan,
@@ -140,7 +142,7 @@ export function drawPlan(options: PlanOptions): Plan {
     // [REQ-2] A primary owes no bundle that has expired, or that finds the table full (SES-5).
     // With a small table most bundles do.
     dawdling: isSmall ? null : plan.dawdling,
-    faults: [...plan.faults, ...faults],
+    faults: [...plan.faults, ...faults, ...sabotage],
   };
 }
 

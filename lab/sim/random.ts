@@ -30,6 +30,7 @@ export const STREAM = {
   aroundCore: 111,
   spread: 140,
   lifetimes: 144,
+  sabotage: 169,
   damage: 171,
   // Clients and trials.
   clients: 200,

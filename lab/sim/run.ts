@@ -14,6 +14,9 @@
 //      client is served, a stopped member returns, and a signed epoch change is decided.
 //      Every honest node must then serve all its blocks. Last, a small ledger tests which states the members sign.
 //
+// In a sabotaged run (faults/sabotage.ts) only safety is judged, so a short calm time replaces phases 2 and 3.
+// Every run ends with an offline client, which verifies each honest log from its bytes.
+//
 // Invariant: the options alone determine the run. Nothing reads a real clock or an unseeded random number. Each user of
 // randomness has its own stream (random.ts), and the faults are drawn before the run begins. So removing one fault
 // leaves the other faults as they were. Tests pin seeds, so never change the order of the draws within a stream.
@@ -86,6 +89,8 @@ export interface RunResult {
   readonly seed: number;
   readonly n: number;
   readonly realSignatures: boolean;
+  /** True if untrusted parts had bugs, so that only safety was judged. */
+  readonly sabotaged: boolean;
   /** Null if all checks passed. */
   readonly failure: Failure | null;
   /** Runs with the same digest are identical. */
@@ -110,6 +115,8 @@ export interface RunResult {
 
 /** Clients keep submitting for this long in the liveness phase, so that there is something to order. */
 const STILL_BUSY_MS = 1_000;
+/** A sabotaged run goes on for this long after its faults, so that the junk that still waits can be proposed. */
+const AFTER_SABOTAGE_MS = 10_000;
 /**
  * How long a healed replica may stay in quarantine. The limit is the same, because readmission needs decided blocks.
  */
@@ -178,13 +185,8 @@ class Simulation {
     const restoreTables = this.#hasSmallTable ? shrinkTables() : null;
     try {
       this.#live();
-      this.#tryPrimaryOrTurnout();
-      this.#tryPromises();
-      this.#tryDamage();
-      this.#checkExemptions();
-      this.#tryTruthfulLiar();
-      checkServed(this.#cluster);
-      this.#tryLedger();
+      if (this.#isSabotaged) this.#checkExemptions();
+      else this.#runTrials();
       checkStoredLogs(this.#cluster);
     } catch (error) {
       failure = this.#failureOf(error);
@@ -195,6 +197,7 @@ class Simulation {
       seed: this.#options.seed,
       n: this.#plan.n,
       realSignatures: this.#plan.realSignatures,
+      sabotaged: this.#isSabotaged,
       failure,
       digest: trace.digest(),
       simulatedMs: timeline.now - timeline.start,
@@ -210,6 +213,20 @@ class Simulation {
       readmissions,
       faults: this.#faults.length,
     };
+  }
+
+  #runTrials(): void {
+    this.#tryPrimaryOrTurnout();
+    this.#tryPromises();
+    this.#tryDamage();
+    this.#checkExemptions();
+    this.#tryTruthfulLiar();
+    checkServed(this.#cluster);
+    this.#tryLedger();
+  }
+
+  get #isSabotaged(): boolean {
+    return this.#faults.some(({ kind }) => kind === 'sabotage');
   }
 
   get #hasSmallTable(): boolean {
@@ -258,6 +275,7 @@ class Simulation {
     cluster.run(ms + this.#plan.troubleMs);
     const blockedMs = injector.heal();
     cluster.remark('the safety phase is over');
+    if (this.#isSabotaged) return cluster.run(AFTER_SABOTAGE_MS);
     this.#healedAt = cluster.now;
     watchWaits(cluster, this.#faulty);
     cluster.run(STILL_BUSY_MS + (this.#options.protocol === 'cheap-paxos' ? blockedMs + MAINS_WELL_MS : 0));

@@ -6,6 +6,7 @@ import type { RunResult } from './run.ts';
 /** The fields of a result that are added up. */
 const SUMS = {
   realSignatures: 0,
+  sabotaged: 0,
   simulatedMs: 0,
   events: 0,
   messages: 0,

@@ -140,6 +140,7 @@ t.test('the swarm draws all kinds, and never breaks more than f replicas for eve
     'reordering',
     'revocation',
     'rollback',
+    'sabotage',
     'shirker',
     'slow-dialling',
     'slow-disk',

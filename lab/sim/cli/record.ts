@@ -25,6 +25,7 @@ import type { CoreRecovery } from '../../../protocol/engine/start.ts';
 import { encodeEpoch } from '../../../protocol/epoch/document.ts';
 import { digestOf, encodeStep } from '../../../protocol/recording/recording.ts';
 import { contentOf } from '../../../storage/files.ts';
+import type { FaultKind } from '../faults/faults.ts';
 import { drawPlan } from '../plan.ts';
 import type { SimulationOptions } from '../run.ts';
 import { type InterruptedWrites, SimReplica } from '../world/replica.ts';
@@ -32,6 +33,12 @@ import { settingOf } from '../world/setting.ts';
 
 /** The size limit of a segment, which a replay reads into memory. */
 const SEGMENT_BYTES = 64 << 20;
+
+/** The faults that change a core by other means than its inputs. */
+const UNREPEATABLE: Partial<Record<FaultKind, string>> = {
+  'small-table': 'a small table of sessions',
+  sabotage: 'sabotage',
+};
 
 interface Recorded {
   readonly Replica: typeof SimReplica;
@@ -48,10 +55,10 @@ export function withReplayableSignatures(setup: SimulationOptions): SimulationOp
 /** Returns the fields that the heads of all segments share. @throws Complaint if no replay could repeat the run */
 function headOf(setup: SimulationOptions) {
   const { n, parameters, realSignatures, operators, issuers, faults } = drawPlan(setup);
-  const small = faults.findIndex(({ kind }) => kind === 'small-table');
-  if (small >= 0 && setup.only?.includes(small) !== false)
+  const number = faults.findIndex(({ kind }, at) => kind in UNREPEATABLE && setup.only?.includes(at) !== false);
+  if (number >= 0)
     throw usageError(
-      `--record: fault ${small} of this seed is a small table of sessions, which \`synod node replay\` cannot repeat`,
+      `--record: fault ${number} of this seed is ${UNREPEATABLE[faults[number]!.kind]}, which \`synod node replay\` cannot repeat`,
       'Name the other faults with --faults, or use --trace.',
     );
   const { protocol = 'pbft' } = setup;

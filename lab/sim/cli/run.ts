@@ -203,6 +203,7 @@ async function report(options: SimOptions, { totals, wallMs, found, digest }: Re
   const label = totals.failed === 0 ? green('PASS') : red('FAIL');
   const seeds = totals.seeds === 1 ? '1 seed' : `${totals.seeds} seeds`;
   await writeLine(`${label}  ${seeds}, ${totals.failed} failed, ${totals.realSignatures} with real signatures`);
+  if (totals.sabotaged > 0) await writeLine(`      ${totals.sabotaged} sabotaged, and judged only for safety`);
   await writeLine(
     `      ${(totals.simulatedMs / 3_600_000).toFixed(2)} simulated hours; ${round(hoursPerMinute)} in each minute, ${Math.round(totals.simulatedMs / wallMs)} times as fast as real`,
   );

@@ -174,6 +174,8 @@ export class Changes {
         const skip = { change: 'skip-transaction', transaction: 'dead'.repeat(16), isUndo: false } as const;
         return operators.bundle(from === null ? [change] : [change, { ...skip, from }], [], this.#signers(random));
       }
+      case 'bundle-limit':
+        return operators.bundle([this.#bundleLimit(random)], [], this.#signers(random));
       case 'operator-key': {
         const name = `node-${random.pick(members)}`;
         const { need, operators: count } = signaturesNeeded(epoch);
@@ -276,6 +278,16 @@ export class Changes {
     };
     const from = random.chance(0.5) ? asHeight(random.between(1, this.#cluster.chain.size + 8)) : null;
     return { change: 'set-app', app, from };
+  }
+
+  /** Returns another limit for bundles. Every value leaves room for the bundles of the simulated clients. */
+  #bundleLimit(random: Random): Change {
+    const [parameter, values] = random.pick([
+      ['bundleTransactionsMax', [32, 64, 256]],
+      ['transactionBytesMax', [64 << 10, 96 << 10]],
+    ] as const);
+    const current = this.#operators.epoch.parameters[parameter];
+    return { change: 'set-parameter', parameter, value: random.pick(values.filter((value) => value !== current)) };
   }
 
   #setting(pick: number): Change {

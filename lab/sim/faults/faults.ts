@@ -24,12 +24,14 @@
 //   falsifier.ts   a liar that changes random fields
 //   smuggler.ts    liars that misuse the bodies of bundles
 //   dawdler.ts     a slow primary, and a member that shirks its duties
+//   sabotage.ts    bugs in the untrusted parts of honest replicas, with bundles from junk.ts
 //   old-keys.ts    a thief of the keys of ended epochs
 
 import { unreachable } from '../../../protocol/base/assert.ts';
 import type { Random } from '../random.ts';
 import type { CrashPoint, InterruptedWrites } from '../world/replica.ts';
 import type { Dawdling } from './dawdler.ts';
+import type { Sabotage } from './sabotage.ts';
 import { SMUGGLINGS, type Smuggling } from './smuggler.ts';
 
 interface Timed {
@@ -87,6 +89,8 @@ export type Fault = Timed &
     | { readonly kind: 'falsifier'; readonly node: number; readonly seed: number }
     /** A liar that misuses separate bodies (smuggler.ts). */
     | { readonly kind: 'smuggler'; readonly node: number; readonly how: Smuggling }
+    /** A bug in one untrusted part of honest replicas. The run then judges only safety. */
+    | Sabotage
     /** The connections of a restarted replica come up one by one. */
     | { readonly kind: 'slow-dialling'; readonly meanMs: number }
     | { readonly kind: 'low-disks'; readonly side: readonly number[] }
@@ -104,7 +108,7 @@ export type Fault = Timed &
 
 export interface EpochChange {
   readonly kind: 'change';
-  readonly what: 'add' | 'remove' | 'rekey' | 'parameter' | 'operator-key' | 'policy' | 'address';
+  readonly what: 'add' | 'remove' | 'rekey' | 'parameter' | 'operator-key' | 'policy' | 'address' | 'bundle-limit';
   /** Selects one of the possible changes. */
   readonly pick: number;
 }
@@ -139,6 +143,7 @@ type Special =
   | 'shirker'
   | 'falsifier'
   | 'smuggler'
+  | 'sabotage'
   | 'thin-uplinks'
   | 'slow-dialling'
   | 'low-disks'
@@ -553,6 +558,8 @@ function what(fault: Fault): string {
       return `node-${fault.node} falsifies fields of its messages (${fault.seed})`;
     case 'smuggler':
       return `node-${fault.node} ${SMUGGLINGS[fault.how]}`;
+    case 'sabotage':
+      return `sabotage of ${fault.part} in ${fault.nodes ? names(fault.nodes) : 'all nodes'}, every ${fault.everyMs} ms (${fault.seed}),`;
     case 'thin-uplinks':
       return `uplinks of ${names(fault.side)} carry ${fault.bytesPerMs / 125} Mbit/s`;
     case 'slow-dialling':

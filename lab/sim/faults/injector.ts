@@ -25,7 +25,9 @@ import { Conspiracy } from './conspiracy.ts';
 import { Dawdler, shirk } from './dawdler.ts';
 import { falsifyIn } from './falsifier.ts';
 import { describeFault, type Fault, type ForgettingFault } from './faults.ts';
+import { JUNK_CLIENT, Junk } from './junk.ts';
 import { Memories } from './memories.ts';
+import { sabotage } from './sabotage.ts';
 import { smuggle } from './smuggler.ts';
 
 type Crash = Fault & { readonly kind: 'crash' };
@@ -61,6 +63,8 @@ export class Injector {
   readonly #unheard = new Set<ForgettingFault>();
   readonly #memories: Memories;
   #conspiracy: Conspiracy | null = null;
+  /** All saboteurs share their junk. Null until the first one begins. */
+  #junk: Junk | null = null;
   #blockedMs = 0;
 
   constructor(cluster: Cluster, { faults, f, seed, noticeMs, changes, issuers }: InjectorOptions) {
@@ -108,6 +112,9 @@ export class Injector {
         return falsifyIn(cluster, fault.node, fault.seed);
       case 'smuggler':
         return smuggle(cluster, fault.node, fault.how);
+      case 'sabotage':
+        this.#sabotage(fault);
+        break;
       case 'hostile-operator':
         return this.#changes?.makeHostile(fault.operator);
       case 'slow-dialling':
@@ -169,10 +176,18 @@ export class Injector {
     else if (
       fault.kind !== 'stall' &&
       fault.kind !== 'liar' &&
+      fault.kind !== 'sabotage' &&
       fault.kind !== 'change' &&
       fault.kind !== 'transfer-leadership'
     )
       this.#apply(fault);
+  }
+
+  #sabotage(fault: Fault & { readonly kind: 'sabotage' }): void {
+    if (this.#junk === null) this.#issuers?.set(JUNK_CLIENT, 1);
+    this.#junk ??= new Junk(this.#cluster);
+    this.#cluster.isSabotaged = true;
+    sabotage(this.#cluster, fault, this.#junk, () => this.#active.has(fault));
   }
 
   // ---- processes ----------------------------------------------------------------------------------------------------

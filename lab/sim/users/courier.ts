@@ -26,11 +26,11 @@ export class Courier {
     this.#key = key;
   }
 
-  /** Returns a bundle with this transaction, in a new session. */
-  wrap(transaction: Bytes): SignedBundle {
+  /** Returns a bundle with these transactions, in a new session. */
+  wrap(...transactions: Bytes[]): SignedBundle {
     const { genesis, chain } = this.#cluster;
     const client = new SimClient(genesis, '', ++this.#sessions, this.#key);
-    return client.bundle([transaction], { validUntil: chain.size + validForIn(genesis) });
+    return client.bundle(transactions, { validUntil: chain.size + validForIn(genesis) });
   }
 
   /** Calls `done` with the height of the transaction, or with null if the transaction has become void. */

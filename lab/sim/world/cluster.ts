@@ -163,6 +163,8 @@ export class Cluster {
   readonly rolledBack = new Set<number>();
   /** Replicas that were ever rolled back. Their messages from that time may arrive after the repair. */
   readonly wasRolledBack = new Set<number>();
+  /** True once untrusted parts have bugs (faults/sabotage.ts). Honest replicas may then refuse each other. */
+  isSabotaged = false;
   /** Called at each point of a write. True if the process crashes there. */
   strikes: (replica: SimReplica, point: CrashPoint) => boolean = () => false;
   /** Returns the extra time that a write of this replica takes. */
@@ -302,7 +304,8 @@ export class Cluster {
       },
       latestEpochFor: (replica) => latestOf([replica, ...this.#inReach(replica)]),
       counted: ({ id }, signed) => !this.#isChecked(id) || this.rolledBack.has(id) || this.checks.counted(id, signed),
-      observe: (replica, ready) => this.#observe(replica, this.#hasHistory ? ready : deserved(this, replica, ready)),
+      observe: (replica, ready) =>
+        this.#observe(replica, this.#hasHistory || this.isSabotaged ? ready : deserved(this, replica, ready)),
       followed: ({ id }, block) => this.byzantine.has(id) || this.checks.followed(id, block),
       began: (replica, kept) => this.#began(replica, kept),
       broke: (replica, error) => this.#broke(replica, error),
