@@ -143,7 +143,7 @@ export interface InterruptedWrites {
 export type SimFrame = SignedMessage<ReplicaMessage> | Bytes;
 
 /** The member whose connection has brought a frame. */
-export type Sender = Omit<Arrived<SimFrame>, 'frame'>;
+export type Carrier = Omit<Arrived<SimFrame>, 'frame'>;
 
 /** The epoch that has just ended in this process. */
 type Ended = Predecessor & { readonly endsQuarantine: boolean };
@@ -307,7 +307,7 @@ export class SimReplica {
     const opener = world.openerOf(this);
     const inbox = new PeerInbox<SimFrame>({
       core,
-      opener: { ...opener, check: (signed, sender) => this.accepts(signed, sender) },
+      opener: { ...opener, check: (signed, carrier) => this.accepts(signed, carrier) },
       now: () => timeline.now,
       refused: (from, code, kind) => world.refused(this.id, asReplicaId(nodeOf(this.epoch, from)), code, kind),
       dropped: () => {},
@@ -521,9 +521,9 @@ export class SimReplica {
 
   protected accepts(
     signed: SignedMessage<ReplicaMessage>,
-    sender: Sender = { from: signed.sender },
+    carrier: Carrier = { from: signed.sender },
   ): Verified<ReplicaMessage> | null {
-    return this.#opener!.check(signed, sender); // only a running core has an inbox
+    return this.#opener!.check(signed, carrier); // only a running core has an inbox
   }
 
   // ---- a turn -------------------------------------------------------------------------------------------------------

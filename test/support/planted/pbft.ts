@@ -13,7 +13,7 @@ import { VoteGuard } from '../../../keys/guard/rules.ts';
 import { decodeSignState, encodeSignState, firstState } from '../../../keys/guard/sign-state.ts';
 import type { CheckName } from '../../../lab/sim/checks/checks.ts';
 import { type RunResult, type SimulationOptions, simulate } from '../../../lab/sim/run.ts';
-import { type Sender, SimReplica } from '../../../lab/sim/world/replica.ts';
+import { type Carrier, SimReplica } from '../../../lab/sim/world/replica.ts';
 import type { Protocol } from '../../../protocol/base/modes.ts';
 import { byzantineQuorums } from '../../../protocol/base/quorum.ts';
 import { asEpoch, asHeight, asMillis, asView } from '../../../protocol/base/types.ts';
@@ -335,8 +335,8 @@ class VotesOfOtherViews extends Wrong {
 const CATCH_UP_KINDS: readonly string[] = ['blocks', 'block-data', 'checkpoint-proof', 'state-chunk'];
 
 class CatchUpUnverified extends SimReplica {
-  protected override accepts(signed: SignedMessage<ReplicaMessage>, sender: Sender): Verified<ReplicaMessage> | null {
-    return CATCH_UP_KINDS.includes(signed.message.kind) ? asVerified(signed) : super.accepts(signed, sender);
+  protected override accepts(signed: SignedMessage<ReplicaMessage>, carrier: Carrier): Verified<ReplicaMessage> | null {
+    return CATCH_UP_KINDS.includes(signed.message.kind) ? asVerified(signed) : super.accepts(signed, carrier);
   }
 }
 
