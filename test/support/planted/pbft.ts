@@ -634,7 +634,7 @@ export const PLANTED: readonly PlantedBug[] = [
   {
     name: 'catch-up verifies nothing',
     Replica: CatchUpUnverified,
-    seed: 6,
+    seed: 19,
     seedsMax: 40,
     by: ['certificates-verify', 'no-invariant-breaks', 'one-block-per-height', 'step-of-the-model'],
   },
