@@ -31,7 +31,11 @@ export async function runGrid({ grid, cell: name, jobs = availableParallelism(),
     done: (answer, cell) => {
       const result = answer as CellResult; // the worker answers a cell with its result
       results.push({ cell, ...result });
-      if (name === undefined) note(`cell ${nameOfCell(cell)}: ${result.failure ?? 'passes'}`);
+      if (name !== undefined) return;
+
+      // A long run may be stopped before its report, so a failure is printed at once.
+      const verdict = result.failure === null ? 'passes' : `${result.failure}\n      replay: ${replayOf(cell)}`;
+      note(`cell ${nameOfCell(cell)}: ${verdict}`);
     },
   });
   const failed = results.filter(({ failure }) => failure !== null);

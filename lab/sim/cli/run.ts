@@ -1,9 +1,10 @@
 // Runs the seeds of `npm run sim`, or one script of the playground, and prints the result. sim.ts has the options.
 //
-// A seed and the options determine a run completely. So each failure is printed with the command that repeats it. The
-// first failures are also shrunk: the seed is run again with fewer faults, to find a small set that still fails. The
-// printed digest covers the traces in the order of the seeds, so it does not depend on `--jobs`. The real clock is used
-// only for progress and speed.
+// A seed and the options determine a run completely. So each failure is printed with the command that repeats it: at
+// once on standard error, because a long run may be stopped, and again in the final report. The first failures are also
+// shrunk: the seed is run again with fewer faults, to find a small set that still fails. The printed digest covers the
+// traces in the order of the seeds, so it does not depend on `--jobs`. The real clock is used only for progress and
+// speed.
 
 import { createReadStream } from 'node:fs';
 import { availableParallelism } from 'node:os';
@@ -64,14 +65,18 @@ export async function runSim(options: SimOptions): Promise<number> {
   );
   await simulateAll(runs.values(), {
     jobs: Math.min(options.jobs ?? availableParallelism(), runs.length),
-    done: (result) => {
+    done: (result, setup) => {
       tally.add(result);
       digests.set(result.seed, result.digest);
-      if (result.failure !== null && failures.length < FAILURES_SHOWN_MAX) failures.push(result);
+      if (result.failure !== null) {
+        progress.clear();
+        noteFailure(setup, result.failure);
+        if (failures.length < FAILURES_SHOWN_MAX) failures.push(result);
+      }
       progress.show(tally.totals);
     },
   });
-  progress.end();
+  progress.clear();
   const wallMs = performance.now() - began;
   failures.sort((a, b) => a.seed - b.seed);
   const found: Finding[] = [];
@@ -105,6 +110,8 @@ async function runOne(setup: SimulationOptions, options: SimOptions): Promise<nu
   const tally = new RunTotals();
   tally.add(result);
   const mayShrink = options.shrink && options.faults === undefined && options.trace !== true;
+  // Shrinking may take many minutes.
+  if (mayShrink && result.failure !== null) noteFailure(setup, result.failure);
   const found = result.failure === null ? [] : [await findingOf(setup, result, mayShrink)];
   await report(options, { totals: tally.totals, wallMs, found, digest: result.digest });
   return found.length === 0 ? EXIT.ok : EXIT.failure;
@@ -130,11 +137,16 @@ interface Finding {
   readonly faults: readonly (Fault & { readonly number: number })[];
 }
 
+/** Writes a failure to standard error, with the command that repeats it. */
+function noteFailure(setup: SimulationOptions, { check, message }: Failure): void {
+  note(`seed ${setup.seed} fails ${check}: ${message}\n      replay: ${replayOf(setup)}`);
+}
+
 async function findingOf(setup: SimulationOptions, result: RunResult, mayShrink: boolean): Promise<Finding> {
   const failure = result.failure!; // asked for failures only
   let shrunk: Shrunk | null = null;
   if (mayShrink) {
-    note(`seed ${setup.seed} fails: looking for the faults that cause the failure`);
+    note(`seed ${setup.seed}: looking for the faults that cause the failure`);
     shrunk = await shrink(setup, failure, {
       runsMax: SHRINK_RUNS_MAX,
       onRun: (runs, faults) => {
@@ -241,7 +253,8 @@ class Progress {
     process.stderr.write(this.#onTerminal ? `\r\u001b[K${line}` : `${line}\n`);
   }
 
-  end(): void {
+  /** Erases the line on a terminal. */
+  clear(): void {
     if (this.#onTerminal) process.stderr.write('\r\u001b[K');
   }
 }

@@ -44,10 +44,8 @@ export async function runSearch(seconds: number, { seed, jobs, json }: SimOption
     nameOf: replayOf,
     done: (answer) => {
       const outcome = answer as AttackResult; // the worker answers an attack with its outcome
-      // A long search may be interrupted, so it does not keep a broken bound to itself.
-      for (const bound of BOUNDS)
-        if (outcome.harm[bound].share > Math.max(1, search.worst(bound)?.harm[bound].share ?? 0))
-          note(lineOn(bound, outcome));
+      // A long search may be stopped before its report. A milder attack may show another bug, so each is printed.
+      for (const bound of BOUNDS) if (outcome.harm[bound].share > 1) note(lineOn(bound, outcome));
       search.add(outcome);
       if (performance.now() - shownAt < PROGRESS_MS) return;
       shownAt = performance.now();
