@@ -120,14 +120,17 @@ function neededTripMs(s: PbftState): number {
   return Math.max(quorumMs, Math.min(farthestMs, s.pacing.votingMs));
 }
 
-/** [PACE-1] Returns how long a bundle or block may wait, in whole ms. */
-function allowanceOf(s: PbftState): number {
+/** [PACE-1] Returns the allowance that follows from the round trips and this replica's processor, in whole ms. */
+function measuredAllowanceOf(s: PbftState): number {
   const { viewTimeoutMs } = s.parameters;
   const ms =
     Math.max(ALLOWED.timeoutsMin * viewTimeoutMs, viewTimeoutMs / 4 + ALLOWED.roundTrips * neededTripMs(s)) + busyMs(s);
-  const msMax = ALLOWED.timeoutsMax * viewTimeoutMs;
-  return hasDeposedHonest(s) ? msMax : Math.min(msMax, Math.ceil(ms));
+  return Math.min(ALLOWED.timeoutsMax * viewTimeoutMs, Math.ceil(ms));
 }
+
+/** [PACE-1] Returns how long a bundle or block may wait, in whole ms. */
+const allowanceOf = (s: PbftState): number =>
+  hasDeposedHonest(s) ? ALLOWED.timeoutsMax * s.parameters.viewTimeoutMs : measuredAllowanceOf(s);
 
 /**
  * [PACE-2] Delay counters for the time since the last step.
@@ -182,14 +185,15 @@ function faultOf(s: PbftState): string | null {
   if (now - s.primaryHeardAt > timeout) return 'no heartbeat of the primary';
   if (suspicion.lateMs >= lateMsMax(s)) return 'the primary is too often late';
   const stillMs = now - Math.max(s.movedAt, suspicion.since ?? now);
-  const overMs = stillMs - timeout - suspicion.allowedMs;
-  if (overMs <= 0) return null;
+  if (stillMs <= timeout + suspicion.allowedMs) return null;
+
+  // An allowance that depositions have raised already covers the relays. Both together would take 7 T, and a standstill
+  // must end within 6 T for each primary (SECURITY.md).
+  const relayedMs = timeout + measuredAllowanceOf(s) + RELAY_TIMEOUTS * s.parameters.viewTimeoutMs;
   const awaitsRelays =
     [...view.compactBlocks.values()].some(({ copies }) => [...copies.values()].some((copy) => copy !== null)) ||
     allBatches(s).some(({ orderedAt, wanters }) => orderedAt !== null && wanters.size > 0);
-  return awaitsRelays && overMs <= RELAY_TIMEOUTS * s.parameters.viewTimeoutMs
-    ? null
-    : 'something waits and nothing is decided';
+  return awaitsRelays && stillMs <= relayedMs ? null : 'something waits and nothing is decided';
 }
 
 /** [PBFT-VC-6] True if a member has waited long enough for the later view in which it can vote again. */

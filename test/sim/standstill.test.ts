@@ -56,3 +56,28 @@ t.test(
     t.throws(() => cluster.run(15 * T), /the chain stays at height 3/);
   },
 );
+
+// Seed 61700075 of release 0.4.0 stood still for 7 T under one primary.
+t.test('PBFT-VC-1: the time for relays does not add to an allowance that depositions have raised', async (t) => {
+  const { cluster, submit } = working();
+  for (const silent of [0, 1, 2]) {
+    cluster.tamper = (from, _to, message) => (from === silent ? null : message);
+    cluster.until(submit(3), 20 * T);
+    cluster.tamper = null;
+    cluster.run(4 * T);
+  }
+  t.equal(cluster.primary, 3, 'more than f primaries were deposed');
+
+  // The primary proposes a batch that it gives to nobody.
+  cluster.byzantine.add(3);
+  cluster.tamper = (from, _to, message) => (from === 3 && message.kind === 'batch' ? null : message);
+  submit(3);
+  cluster.run(T / 10);
+  const bundle = new SimClient(cluster.genesis, 'bob').bundle([Uint8Array.of(1)]);
+  cluster.submit(1, bundle);
+  t.notOk(
+    cluster.until(() => cluster.has(1, bundle), 4 * T),
+    'the primary gets the raised allowance',
+  );
+  t.ok(cluster.until(() => cluster.has(1, bundle), 2 * T));
+});
