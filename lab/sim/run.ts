@@ -42,6 +42,7 @@ import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { BUCKET_SESSIONS_MAX, SessionTable } from '../../protocol/engine/client-sessions.ts';
 import { SETTLED_TIMEOUTS } from './checks/bounds-of-progress.ts';
 import { CheckFailure, type CheckName, fail } from './checks/checks.ts';
+import { type Coverage, emptyCoverage } from './checks/coverage.ts';
 import { Changes } from './faults/changes.ts';
 import { brokenForEver, type Fault } from './faults/faults.ts';
 import { Injector } from './faults/injector.ts';
@@ -98,6 +99,8 @@ export interface RunResult {
   readonly simulatedMs: number;
   /** From the beginning of the liveness phase until everything was ordered. */
   readonly recoveryMs: number;
+  /** For how long each bound of progress was checked. */
+  readonly coverage: Coverage;
   readonly events: number;
   readonly messages: number;
   readonly blocks: number;
@@ -150,6 +153,8 @@ class Simulation {
   readonly #broken: ReadonlySet<number>;
   /** The broken members, and the one that a trial makes faulty. */
   readonly #faulty: Set<number>;
+  readonly #coverage = emptyCoverage();
+  /** 0 until the safety phase is over. */
   #healedAt = 0;
   #recoveryMs = 0;
 
@@ -202,6 +207,7 @@ class Simulation {
       digest: trace.digest(),
       simulatedMs: timeline.now - timeline.start,
       recoveryMs: this.#recoveryMs,
+      coverage: { ...this.#coverage, healedMs: this.#healedAt === 0 ? 0 : timeline.now - this.#healedAt },
       events: timeline.happened,
       messages,
       blocks: checks.chain.size,
@@ -277,7 +283,7 @@ class Simulation {
     cluster.remark('the safety phase is over');
     if (this.#isSabotaged) return cluster.run(AFTER_SABOTAGE_MS);
     this.#healedAt = cluster.now;
-    watchWaits(cluster, this.#faulty);
+    watchWaits(cluster, this.#faulty, this.#coverage);
     cluster.run(STILL_BUSY_MS + (this.#options.protocol === 'cheap-paxos' ? blockedMs + MAINS_WELL_MS : 0));
     // A quarantine ends through client traffic, or else through no-ops (REC-13).
     if (this.#plan.endsQuietly) silence();
@@ -358,9 +364,7 @@ class Simulation {
     const random = new Random(seedOf(this.#options.seed, STREAM.damage));
     if (!isByzantine(cluster.latestEpoch.protocol) || !random.chance(DAMAGE_SHARE)) return;
     const healed = this.#healed;
-    // A replica that has lost writes counts among the f, so the bound on waits promises nothing now.
-    for (const id of healed) this.#faulty.add(id);
-    this.#withClients('victim', NEWCOMER, () => checkLostTails(cluster, healed, random));
+    this.#withClients('victim', NEWCOMER, () => checkLostTails(cluster, healed, random, this.#faulty));
   }
 
   /** Adds one more faulty member, if the network tolerates one: a slow primary, or a backup that does not vote. */
@@ -386,16 +390,14 @@ class Simulation {
       key: this.#keyOf('users'),
       random: new Random(seedOf(seed, STREAM.openLoad)),
     };
-    this.#withFaulty(cluster.primary, () => checkRate(cluster, dawdling, shape));
+    this.#withFaulty(cluster.primary, () => checkRate(cluster, dawdling, shape, this.#coverage));
   }
 
   #tryTruthfulLiar(): void {
     const random = new Random(seedOf(this.#options.seed, STREAM.truthfulLiar));
     if (!random.chance(TRUTHFUL_LIAR_SHARE)) return;
     const healed = this.#healed;
-    // The liar and its victim may be more than f, so the bound on waits promises nothing now.
-    for (const id of healed) this.#faulty.add(id);
-    this.#withClients('witness', NEWCOMER, () => checkTruthfulLiar(this.#cluster, healed, random));
+    this.#withClients('witness', NEWCOMER, () => checkTruthfulLiar(this.#cluster, healed, random, this.#faulty));
   }
 
   #tryLedger(): void {

@@ -6,6 +6,7 @@
 
 import { byzantineQuorums } from '../../../protocol/base/quorum.ts';
 import type { EpochDocument } from '../../../protocol/epoch/document.ts';
+import { isExcused } from './excuses.ts';
 
 /** The median and the rate are promised over this many T. */
 export const MEASURED_TIMEOUTS = 120;
@@ -26,14 +27,14 @@ export const allowanceMs = (T: number, tripMs: number): number => Math.max(0.6 *
 /**
  * Returns the bounds for bundles that take `bytes` on the wire. SECURITY.md adds the transfers of a bundle's whole
  * batch, but users cannot see a batch, so these bounds are a little stricter.
- * @param tripMs the longest round trip between two members, without queues
+ * @param tripMs the longest round trip between two honest members, without queues
  */
 export function boundsOf({ members, parameters }: EpochDocument, tripMs: number, bytes: number) {
   const { viewTimeoutMs: T, heartbeatMs, uplinkMbit, window, blockBytesMax, blockBundlesMax } = parameters;
   const n = members.length;
   const { f } = byzantineQuorums(n);
   const U = 125 * uplinkMbit; // bytes per ms
-  const R = Math.max(tripMs + QUEUE_MS, f > 1 ? IMITATED_TRIP_MS : 0);
+  const R = Math.max(tripMs + QUEUE_MS, isExcused('imitated-distance', f > 1) ? IMITATED_TRIP_MS : 0);
   const A = allowanceMs(T, R);
   const relayMs = bytes / (U / (16 * f * f));
   const transferMs = Math.ceil(((n - 1) * bytes) / U + relayMs);
@@ -49,8 +50,10 @@ export function boundsOf({ members, parameters }: EpochDocument, tripMs: number,
     /** Bound 4: the longest time from the first honest member's decision to the last one's. */
     behindMs: 6 * T + 2 * R + transferMs,
     /** Bound 5: the longest standstill in which this many primaries are tried, each with this timeout. */
-    standstillMs: (primaries: number, timeoutMs: number) =>
-      primaries * (6 * T + 2 * (Math.min(timeoutMs, 16 * T) - T) + newViewMs) + transferMs,
+    standstillMs: (primaries: number, timeoutMs: number) => {
+      const increaseMs = isExcused('doubled-timeout', timeoutMs > T) ? Math.min(timeoutMs, 16 * T) - T : 0;
+      return primaries * (6 * T + 2 * increaseMs + newViewMs) + transferMs;
+    },
   };
 }
 export type ProgressBounds = ReturnType<typeof boundsOf>;
@@ -83,12 +86,18 @@ export const harmOfTime = (what: string, ms: number, msMax: number): Harm => ({
   sentence: `${what} ${ms} ms, of ${Math.round(msMax)} allowed`,
 });
 
+/** True if a member's load is at most half of the promised rate, so that bound 3 holds for the member. */
+export const isMedianPromised = (bounds: ProgressBounds, { gapMs }: MemberService): boolean =>
+  !isExcused('high-load', bounds.bundlesPerMs * gapMs < 2);
+
 /** Judges a member by its rate, and also by its median if its load is at most half of the promised rate. */
 export function slowingOf(bounds: ProgressBounds, service: MemberService): Harm {
   const { member, ms, gapMs, decided, early, medianMs, behindMs } = service;
   const owed = Math.min(early, Math.floor(bounds.bundlesPerMs * ms));
   // One more bundle may be on its way.
   const rate = { share: owed / (decided + 1), sentence: `node-${member} decides ${decided} bundles, of ${owed} owed` };
-  if (rate.share > 1 || bounds.bundlesPerMs * gapMs < 2) return rate;
-  return harmOfTime(`the median wait at node-${member} is`, medianMs, bounds.medianMs(gapMs) + behindMs);
+  if (rate.share > 1 || !isMedianPromised(bounds, service)) return rate;
+
+  const excusedMs = isExcused('member-behind', behindMs > 0) ? behindMs : 0;
+  return harmOfTime(`the median wait at node-${member} is`, medianMs, bounds.medianMs(gapMs) + excusedMs);
 }

@@ -26,6 +26,8 @@
 //   linearizability.ts     the order of the clients' reads and writes
 //   stored-logs.ts         after a run, each log convinces an offline client
 //   bounds-of-progress.ts  the numbers that trials/ and search/ measure against
+//   excuses.ts             the cases in which a check rests, or allows more than usual
+//   coverage.ts            for how long a run has checked each bound of progress
 
 import { type Bytes, equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { heightsMax } from '../../../keys/guard/marks.ts';
@@ -57,6 +59,7 @@ import { fail } from '../failure.ts';
 import { originOf, signingFactsOf } from '../signing-facts.ts';
 import { BallotChecks, inEpoch } from './ballot-checks.ts';
 import { type Durable, isAbove, mustBeDurable, type ViewAndHeight } from './durable.ts';
+import { isExcused } from './excuses.ts';
 import { Linearizability } from './linearizability.ts';
 
 export { CHECKS, CheckFailure, type CheckName, fail } from '../failure.ts';
@@ -145,7 +148,7 @@ export class Checks {
   booted(replica: ReplicaId, height: number, epoch: number, forgets = false): void {
     const said = this.#said[replica]!;
     // [EPO-19] A replica with an older log may start, without voting, in an epoch that it had left.
-    if (epoch < said.epoch && !forgets)
+    if (epoch < said.epoch && !isExcused('older-log', forgets))
       fail('views-never-run-back', `node-${replica} starts in epoch ${epoch}, after ${said.epoch}`);
     // In a new epoch views restart, and the locked block is decided.
     if (epoch > said.epoch) {
@@ -217,6 +220,7 @@ export class Checks {
     const at = inEpoch({ epoch });
     const isOfNow = epoch === said.epoch;
     const note = (position: string, what: string) => {
+      if (!isExcused('older-disk')) return this.#mark(replica, position, what);
       const before = said.votes.get(position);
       // After two different values, any further signature at this position fails the check.
       said.votes.set(position, before === undefined || before === what ? what : 'two things');
@@ -352,7 +356,7 @@ export class Checks {
     const position = phase === 'prepare' ? `prepare ${inEpoch({ epoch })}${view} ${height}` : `decided ${height}`;
     const before = this.#certified.get(position);
     const name = toHex(hash);
-    if (this.mayFork) return;
+    if (isExcused('too-many-liars', this.mayFork)) return;
     if (before !== undefined && before !== name)
       fail('one-certificate-per-position', `two certificates for different blocks: ${position}`);
     this.#certified.set(position, name);
@@ -427,8 +431,9 @@ export class Checks {
   followed(replica: ReplicaId, block: Block): void {
     const { height } = block.header;
     const before = this.#blocks.get(height);
-    if (this.mayFork && before !== undefined && !equalBytes(before, block.hash)) this.forks.push({ replica, height });
-    else if (before !== undefined && !equalBytes(before, block.hash))
+    const isFork = before !== undefined && !equalBytes(before, block.hash);
+    if (isFork && isExcused('too-many-liars', this.mayFork)) this.forks.push({ replica, height });
+    else if (isFork)
       fail('one-block-per-height', `two blocks decided at height ${height}: node-${replica} has another one`);
     if (before !== undefined) return;
     if (height !== this.chain.size + 1)

@@ -18,6 +18,7 @@ import { textOf } from '../../../keys/text-file.ts';
 import { filmOf } from '../../course/film.ts';
 import { describeEnding, play } from '../../course/play/play.ts';
 import { momentIn, parseScript, SCRIPT_LIMITS, type Script, ScriptError } from '../../course/play/script.ts';
+import { describeCoverage } from '../checks/coverage.ts';
 import { describeFault, type Fault } from '../faults/faults.ts';
 import { drawPlan } from '../plan.ts';
 import type { Failure, RunResult, SimulationOptions } from '../run.ts';
@@ -226,6 +227,7 @@ async function report(options: SimOptions, { totals, wallMs, found, digest }: Re
     `      ${totals.faults} faults, ${totals.crashes} crashes, ${totals.readmissions} readmissions, ${totals.viewChanges} view changes, ${totals.epochs} changes of the epoch`,
   );
   await writeLine(`      a healed quorum ordered everything within ${(totals.recoveryMsMax / 1000).toFixed(1)} s`);
+  for (const line of describeCoverage(totals.coverage, totals.simulatedMs)) await writeLine(`      ${line}`);
   await writeLine(`      ${totals.seeds === 1 ? 'trace' : 'traces'} ${digest}`);
 }
 

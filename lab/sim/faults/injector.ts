@@ -15,6 +15,7 @@
 // Example: a partition separates node-0 from 1 s to 5 s, and its link to node-1 is also cut from 2 s to 3 s. At 3 s the
 // link stays cut, because the partition is still active.
 
+import { isExcused } from '../checks/excuses.ts';
 import { Random, STREAM, seedOf } from '../random.ts';
 import type { Issuers } from '../users/issuers.ts';
 import type { Cluster } from '../world/cluster.ts';
@@ -92,7 +93,8 @@ export class Injector {
    * because it is meant for a healthy network.
    */
   heal(): number {
-    this.#blockedMs = Math.max(0, this.#cluster.network.blockedUntil - this.#cluster.now);
+    const blockedMs = this.#cluster.network.blockedUntil - this.#cluster.now;
+    this.#blockedMs = isExcused('blocked-main', blockedMs > 0) ? blockedMs : 0;
     this.#armed.clear();
     for (const fault of [...this.#active]) if (fault.lasts !== null) this.#end(fault);
     if (this.#conspiracy !== null) this.#conspiracy.cutsPower = false;

@@ -13,6 +13,7 @@
 // transactions of 2,000 bytes. Its primary crashes at a load of 40 %.
 
 import { worstOf } from '../checks/bounds-of-progress.ts';
+import { isExcused } from '../checks/excuses.ts';
 import { Random } from '../random.ts';
 import { checkStoredLogs } from '../trials/offline.ts';
 import { bundleWireBytes, OpenLoad } from '../users/open-load.ts';
@@ -75,7 +76,8 @@ export function tryCell({ n, mbit, uplinkMbit, layout, bytes, crashPercent }: Gr
     const { rate, offered, medianMs } = load.measure(measuredMs);
     const served = Math.round((100 * rate) / limit);
     lines.push(`load ${percent} %${crashes > 0 ? ', after the crash' : ''}: ${served} % served, median ${medianMs} ms`);
-    const needless = load.viewChanges.find(({ view }) => view > crashes);
+    const viewMax = isExcused('crashed-primary', crashes > 0) ? crashes : 0;
+    const needless = load.viewChanges.find(({ view }) => view > viewMax);
     if (needless) return `node-${needless.member} asks for view ${needless.view}: ${needless.reason}`;
     // Users arrive at random, so the measure is what they have really offered. Each member may have a bundle under way.
     const owed = Math.min(offered, (Math.max(best, MODERATE_PERCENT) / 100) * limit) - (1_000 * n) / measuredMs;

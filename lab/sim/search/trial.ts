@@ -24,6 +24,7 @@ import {
   slowingOf,
   worstOf,
 } from '../checks/bounds-of-progress.ts';
+import { isExcused } from '../checks/excuses.ts';
 import { Random } from '../random.ts';
 import { checkStoredLogs } from '../trials/offline.ts';
 import { watchStandstills } from '../trials/waits.ts';
@@ -87,7 +88,7 @@ function watchMoves(cluster: Cluster, { layout }: AttackSetting, users: readonly
     for (const event of ready.events) {
       if (event.type === 'view-entered' && event.primary === target) target = null;
       if (event.type !== 'transferring-leadership') continue;
-      if (!cluster.byzantine.has(id) && isBetter(event.to, id)) target = event.to;
+      if (!cluster.byzantine.has(id) && isExcused('better-placed', isBetter(event.to, id))) target = event.to;
       if (event.to === target) movers.push(id);
     }
   };
@@ -117,7 +118,8 @@ function watchReadmissions(cluster: Cluster, { lies }: Attack): () => number {
     cluster.after(T, look);
   };
   look();
-  return () => Math.min(asked, Math.ceil((cluster.now - began) / (READMISSION_TIMEOUTS * T)));
+  const countPeriods = () => Math.ceil((cluster.now - began) / (READMISSION_TIMEOUTS * T));
+  return () => (isExcused('readmission', asked > 0) ? Math.min(asked, countPeriods()) : 0);
 }
 
 /** Returns a function that judges the changes of the primary so far. */
@@ -127,7 +129,8 @@ function watchDepositions(cluster: Cluster, attack: Attack, load: OpenLoad, user
   const allowedReadmissions = watchReadmissions(cluster, attack);
   const { primaries, viewChanges } = load;
   const movers = watchMoves(cluster, setting, users);
-  const mayFall = (id: number) => faulty.has(id) || isFar(setting, id);
+  const mayFall = (id: number) =>
+    isExcused('faulty-primary', faulty.has(id)) || isExcused('far-primary', isFar(setting, id));
   /** How near an honest backup has come to suspecting a primary that must stay. That shows the search a direction. */
   let suspicion = 0;
   const look = () => {

@@ -9,6 +9,7 @@
 import { toHex } from '../../../crypto/bytes.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
 import type { LogRecord } from '../../../protocol/chain/log-records.ts';
+import { isExcused } from '../checks/excuses.ts';
 import { fail } from '../failure.ts';
 import type { Random } from '../random.ts';
 import type { Cluster } from '../world/cluster.ts';
@@ -28,8 +29,16 @@ function drawKeepers(cluster: Cluster, healed: readonly number[], random: Random
   return new Map([...holders].map(([hash, ids]) => [hash, random.pick(ids)]));
 }
 
-/** Clients must keep submitting. */
-export function checkLostTails(cluster: Cluster, healed: readonly number[], random: Random): void {
+/** Adds the damaged replicas to `faulty`. Clients must keep submitting. */
+export function checkLostTails(
+  cluster: Cluster,
+  healed: readonly number[],
+  random: Random,
+  faulty = new Set<number>(),
+): void {
+  // A replica that has lost writes counts among the f, so the bounds on waits promise nothing from now on.
+  if (isExcused('damaged-logs')) for (const id of healed) faulty.add(id);
+
   const copies = healed.map((id) => {
     const copy = cluster.nodes[id]!.disk.copy();
     cluster.run(random.next() * APART_MS_MAX);

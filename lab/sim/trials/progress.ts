@@ -4,6 +4,7 @@
 // Timeouts grow while views fail. If they never shrank again, the chain would still pass the other checks, but every
 // later view change would take minutes. So the first ten blocks may be slow, and each of the next 40 has a tight limit.
 
+import { isExcused } from '../checks/excuses.ts';
 import { fail } from '../failure.ts';
 import type { Cluster } from '../world/cluster.ts';
 
@@ -24,8 +25,11 @@ export function checkProgress(cluster: Cluster, healed: readonly number[]): void
     if (!cluster.until(() => cluster.chain.size > height, ms))
       fail('keeps-ordering', `the chain stops at height ${height} for ${ms} ms, ${when}`);
   };
-  for (let i = 0; i < RECOVERY_BLOCKS; i++) next(RECOVERY_TIMEOUTS_MAX, 'though all faults have ended');
+  const recoveryBlocks = isExcused('recovering') ? RECOVERY_BLOCKS : 0;
+  for (let i = 0; i < recoveryBlocks; i++) next(RECOVERY_TIMEOUTS_MAX, 'though all faults have ended');
+
   // A primary with pending work gets two timeouts, and each failed view doubles them at most.
-  const viewChanges = 2 * (2 ** (members.length - healed.length + 1) - 1);
+  const faultyCount = isExcused('faulty-members', members.length > healed.length) ? members.length - healed.length : 0;
+  const viewChanges = 2 * (2 ** (faultyCount + 1) - 1);
   for (let i = 0; i < WATCHED_BLOCKS; i++) next(viewChanges + CLIENT_TIMEOUTS, 'after it had recovered');
 }

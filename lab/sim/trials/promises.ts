@@ -4,6 +4,7 @@
 // These trials run on the cluster that the faults have left behind, with its permanent faults still active. So they
 // find damage that a fresh cluster would not show. `healed` are the members without a permanent fault.
 
+import { isExcused } from '../checks/excuses.ts';
 import { fail } from '../failure.ts';
 import type { Changes } from '../faults/changes.ts';
 import type { Random } from '../random.ts';
@@ -47,8 +48,8 @@ export function checkReturn(
   const missed = chain.size;
   if (!eventually(cluster, () => chain.size > missed))
     fail('member-returns', `the chain stays at height ${missed} after node-${away} has returned`);
-  const { window } = cluster.latestEpoch.parameters;
-  if (cluster.until(() => cluster.height(away) > Math.max(missed, chain.size - window - 1), RETURN_MS_MAX)) return;
+  const lagMax = isExcused('within-window') ? cluster.latestEpoch.parameters.window : 0;
+  if (cluster.until(() => cluster.height(away) > Math.max(missed, chain.size - lagMax - 1), RETURN_MS_MAX)) return;
   fail('member-returns', `node-${away} is at height ${cluster.height(away)} of ${chain.size} while clients go on`);
 }
 
@@ -71,8 +72,11 @@ export function checkChange(cluster: Cluster, changes: Changes, courier: Courier
   if (!eventually(cluster, () => height !== undefined))
     fail('signed-is-ordered', `a change of epoch ${epoch} is not decided in epoch ${cluster.latestEpoch.epoch}`);
   for (const node of cluster.nodes) node.isDiskLow = false;
+  if (height !== null) return;
+
   // A change from the safety phase came first.
-  if (height === null) checkChange(cluster, changes, courier, random);
+  if (!isExcused('voided-change')) fail('signed-is-ordered', `a change of epoch ${epoch} is void`);
+  checkChange(cluster, changes, courier, random);
 }
 
 /** [LOG-8] Fails if an honest node has deleted a decided block that its retention covers. */

@@ -3,6 +3,7 @@
 
 import { asHeight } from '../../../protocol/base/types.ts';
 import { encodePayload, PAYLOAD_BYTES_MAX } from '../../../protocol/wire/codec.ts';
+import { isExcused } from '../checks/excuses.ts';
 import { fail } from '../failure.ts';
 import { reshapeIn, SHAPES } from '../faults/truthful-liar.ts';
 import type { Random } from '../random.ts';
@@ -12,16 +13,25 @@ import { checkReturn } from './promises.ts';
 /** More than two segments, so that the liar's answers can join. */
 const ABSENCE = { blocks: [140], msMax: 10_000 };
 
-/** Fails unless a member returns although a peer reshapes its answers. Clients must keep submitting. */
-export function checkTruthfulLiar(cluster: Cluster, healed: readonly number[], random: Random): void {
+/**
+ * Fails unless a member returns although a peer reshapes its answers. Adds that peer to `faulty`.
+ * Clients must keep submitting.
+ */
+export function checkTruthfulLiar(
+  cluster: Cluster,
+  healed: readonly number[],
+  random: Random,
+  faulty: Set<number>,
+): void {
   // The liar needs the missed blocks. If the others have pruned them, the liar is the only source.
   const liar = healed.find((id) => cluster.nodes[id]!.disk.retain === Infinity);
   const others = healed.filter((id) => id !== liar);
   if (liar === undefined || others.length === 0) return;
   // If the liar is the only other node with a log, nothing can make up for answers that are slower than the chain.
-  const fair = others.length > 1 ? SHAPES : SHAPES.filter((shape) => shape !== 'slow');
+  const fair = isExcused('only-source', others.length === 1) ? SHAPES.filter((shape) => shape !== 'slow') : SHAPES;
   const shapes = random.chance(0.3) ? fair : [random.pick(fair)];
   cluster.remark(`node-${liar} answers with true blocks: ${shapes.join(', ')}`);
+  faulty.add(liar);
   reshapeIn(cluster, liar, shapes, random);
   checkReturn(cluster, others, random, ABSENCE);
 }

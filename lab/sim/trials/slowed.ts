@@ -5,7 +5,9 @@
 // The cluster first gets the time of the first bound to replace the primary. The primary may stay if it keeps the
 // bounds. The trial does not ask why the primary stays or goes.
 
-import { MEASURED_TIMEOUTS, slowingOf, worstOf } from '../checks/bounds-of-progress.ts';
+import { isMedianPromised, MEASURED_TIMEOUTS, slowingOf, worstOf } from '../checks/bounds-of-progress.ts';
+import { emptyCoverage } from '../checks/coverage.ts';
+import { isExcused } from '../checks/excuses.ts';
 import { Dawdler, type Dawdling } from '../faults/dawdler.ts';
 import { type LoadShape, OpenLoad } from '../users/open-load.ts';
 import type { Cluster } from '../world/cluster.ts';
@@ -16,10 +18,12 @@ const BUNDLES_PER_SECOND = 4;
 /** The time for which the users are measured after the primary has been replaced, in T. */
 const SHORT_TIMEOUTS = 24;
 
+/** Fails if a bound is broken, and adds the checked time to `coverage`. */
 export function checkRate(
   cluster: Cluster,
   dawdling: Dawdling,
   shape: Pick<LoadShape, 'members' | 'key' | 'random'>,
+  coverage = emptyCoverage(),
 ): void {
   const { members, parameters } = cluster.latestEpoch;
   const { viewTimeoutMs: timeoutMs } = parameters;
@@ -28,12 +32,20 @@ export function checkRate(
   const load = new OpenLoad(cluster, { ...shape, members: honest, bundlesPerSecond: BUNDLES_PER_SECOND, bytes: 64 });
   cluster.remark(`node-${slow} holds bundles back, ${dawdling.how}, for ever`);
   const dawdler = new Dawdler(cluster, slow, dawdling);
+  const began = cluster.now;
+
   const faultyPrimaries = members.length - honest.length;
-  const isReplaced = cluster.until(
-    () => honest.includes(load.primaries.at(-1)!), // it is never empty
-    load.bounds.waitMs(faultyPrimaries),
-  );
-  const served = load.measure((isReplaced ? SHORT_TIMEOUTS : MEASURED_TIMEOUTS) * timeoutMs);
+  const isReplaced = () => honest.includes(load.primaries.at(-1)!); // it is never empty
+  const hasStayed =
+    isExcused('slow-primary-replaced') && !cluster.until(isReplaced, load.bounds.waitMs(faultyPrimaries));
+
+  const measuredMs = (hasStayed ? MEASURED_TIMEOUTS : SHORT_TIMEOUTS) * timeoutMs;
+  const served = load.measure(measuredMs);
+  coverage.checkedMs.behind += cluster.now - began;
+  coverage.checkedMs.rate += measuredMs;
+  if (served.members.every((service) => isMedianPromised(load.bounds, service)))
+    coverage.checkedMs.median += measuredMs;
+
   const harms = served.members.map((service) => slowingOf(load.bounds, service));
   failIfBroken('nobody-is-slowed', worstOf([...harms, load.behindHarm()]));
   load.stop();

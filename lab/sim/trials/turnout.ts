@@ -6,6 +6,7 @@
 // away. run.ts runs the trial under PBFT if the network tolerates one more fault.
 
 import type { Explanation } from '../../../protocol/explanation.ts';
+import { isExcused } from '../checks/excuses.ts';
 import { fail } from '../failure.ts';
 import { memberIn } from '../membership.ts';
 import type { Cluster } from '../world/cluster.ts';
@@ -30,7 +31,7 @@ export function checkTurnout(cluster: Cluster, healed: readonly number[], mute: 
   /** Returns the wrong reports. A replica in a view change gets no votes to count (PBFT-VC-6). */
   const silent = (expected: number | null) =>
     explained().flatMap(({ id, epoch, explanation }) =>
-      explanation.phase === 'view-change'
+      isExcused('changing-view', explanation.phase === 'view-change')
         ? []
         : healed
             .filter((other) => other !== id && isSilent(explanation, memberIn(epoch, other)) !== (other === expected))

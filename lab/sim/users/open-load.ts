@@ -166,7 +166,9 @@ export class OpenLoad {
 
   /** The bounds that these users are promised. */
   get bounds(): ProgressBounds {
-    return boundsOf(this.#cluster.latestEpoch, this.#cluster.network.longestTripMs, bundleWireBytes(this.#shape.bytes));
+    const { latestEpoch, network, nodes, byzantine } = this.#cluster;
+    const honest = nodes.map(({ id }) => id).filter((id) => !byzantine.has(id));
+    return boundsOf(latestEpoch, network.longestTripMsAmong(honest), bundleWireBytes(this.#shape.bytes));
   }
 
   /** Judges the longest time for which a bundle was its member's oldest, or has been so far. */

@@ -72,7 +72,9 @@ interface SimConnection {
   count: number;
   /** The arrival time of the last message. If the link keeps its order, the next one arrives no earlier. */
   lastAt: number;
-  /** The same for each channel. Behind a limited uplink, a channel keeps its order. */
+  /** Until this time a message that a fault has delayed holds up all later ones. */
+  blockedUntil: number;
+  /** Like `lastAt`, for each channel. Behind a limited uplink, a channel keeps its order. */
   readonly channels: Record<Channel, { lastAt: number }>;
 }
 
@@ -93,8 +95,6 @@ export class SimNetwork {
   messages = 0;
   /** Lost because a link was full. */
   overflowed = 0;
-  /** Until this time a message that a fault has delayed holds up all later ones on its link. */
-  blockedUntil = 0;
   /** If set, receives each departing message with its delay. */
   watch: ((from: ReplicaId, to: ReplicaId, signed: SignedMessage<ReplicaMessage>, ms: number) => void) | null = null;
   /** By node number. */
@@ -118,6 +118,7 @@ export class SimNetwork {
         held: [],
         count: 0,
         lastAt: 0,
+        blockedUntil: 0,
         channels: { vote: { lastAt: 0 }, bulk: { lastAt: 0 } },
       })),
     );
@@ -125,8 +126,33 @@ export class SimNetwork {
 
   /** The longest round trip between two nodes, without queues and weather. */
   get longestTripMs(): number {
-    const delays = this.#connections.flat().map(({ from, to }) => (from === to ? 0 : this.distanceMs(from, to)));
-    return 2 * (Math.max(...delays) + this.faults.delayMs[1]);
+    return this.longestTripMsAmong([...this.#connections.keys()]);
+  }
+
+  /** Returns the longest round trip between two of these nodes, without queues and weather. */
+  longestTripMsAmong(nodes: readonly number[]): number {
+    const delays = this.#linksAmong(nodes).map(({ from, to }) => this.distanceMs(from, to));
+    return 2 * (Math.max(0, ...delays) + this.faults.delayMs[1]);
+  }
+
+  /** Returns the largest mean delay that the weather adds to a link between two of these nodes; 0 if it adds none. */
+  slowestDelayMs(nodes: readonly number[]): number {
+    return Math.max(0, ...this.#linksAmong(nodes).map(({ weather }) => weather.delayMs));
+  }
+
+  /** True if a link between two of these nodes is no longer slow, but a delayed message still holds it up. */
+  isDraining(nodes: readonly number[]): boolean {
+    const { now } = this.#timeline;
+    return this.#linksAmong(nodes).some(({ weather, blockedUntil }) => weather.delayMs === 0 && now < blockedUntil);
+  }
+
+  /** Until this time a message that a fault has delayed holds up some link. */
+  get blockedUntil(): number {
+    return Math.max(...this.#connections.flat().map(({ blockedUntil }) => blockedUntil));
+  }
+
+  #linksAmong(nodes: readonly number[]): SimConnection[] {
+    return nodes.flatMap((from) => nodes.filter((to) => to !== from).map((to) => this.#connections[from]![to]!));
   }
 
   /** Returns a line for each uplink, with its meter. */
@@ -218,7 +244,7 @@ export class SimNetwork {
     if (line !== null && !weather.reorder) {
       at = Math.max(at, line.lastAt);
       line.lastAt = at;
-      if (weather.delayMs > 0) this.blockedUntil = Math.max(this.blockedUntil, at);
+      if (weather.delayMs > 0) connection.blockedUntil = Math.max(connection.blockedUntil, at);
     }
     this.watch?.(connection.from, connection.to, signed, at - this.#timeline.now);
     const flip = weather.corrupt > 0 && random.chance(weather.corrupt) ? random.next() : null;
