@@ -7,7 +7,10 @@
 /** An immutable-by-convention byte string. Buffers are accepted, since a Buffer is a Uint8Array. */
 export type Bytes = Uint8Array;
 
-export function concat(...parts: readonly Bytes[]): Bytes {
+export const concat = (...parts: readonly Bytes[]): Bytes => concatAll(parts);
+
+/** Like `concat`, for more parts than a call can have arguments. */
+export function concatAll(parts: readonly Bytes[]): Bytes {
   let length = 0;
   for (const part of parts) length += part.length;
   const out = new Uint8Array(length);

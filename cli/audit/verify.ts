@@ -18,7 +18,7 @@ import { renewProof } from '../../client/proofs/renew-proof.ts';
 import { verifyProof } from '../../client/proofs/verify-proof.ts';
 import { visibleJson } from '../../crypto/exact-text.ts';
 import { readTextFile } from '../../keys/text-file.ts';
-import { RECEIPT_CHARS_MAX } from '../../protocol/verify/verify-receipt.ts';
+import { isProofTooLarge, JSON_CHARS_MAX } from '../../protocol/verify/proof-size.ts';
 import { replaceText } from '../../storage/files.ts';
 import { chunksOf } from '../shared/chain-file.ts';
 import { readerCommand, readerKey, urlOf, withClient } from '../shared/clients.ts';
@@ -101,9 +101,12 @@ async function verify(file: string, options: Options): Promise<void> {
 
 /** Returns the text of a file that may be JSON. */
 function jsonOf(file: string): string {
-  if (statSync(file).size > RECEIPT_CHARS_MAX || /^synod[-/]/.test(Buffer.from(firstBytes(file)).toString()))
+  const mayBeJson =
+    statSync(file).size <= JSON_CHARS_MAX && !/^synod[-/]/.test(Buffer.from(firstBytes(file)).toString());
+  const text = mayBeJson ? readTextFile(file) : null;
+  if (text === null || isProofTooLarge(text))
     throw usageError('--renew and --extract are for receipts and answers', 'Export or fetch this file again.');
-  return readTextFile(file);
+  return text;
 }
 
 /** Returns the proof in a node's answer, without the claims that nothing proves. Returns any other text unchanged. */

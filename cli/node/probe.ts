@@ -11,14 +11,12 @@ import { fetchBounded } from '../../client/net/fetch-bounded.ts';
 import { verifyProof } from '../../client/proofs/verify-proof.ts';
 import { printableUpTo } from '../../protocol/base/printable.ts';
 import { noOpTransaction } from '../../protocol/engine/no-op.ts';
+import { isProofTooLarge, JSON_CHARS_MAX } from '../../protocol/verify/proof-size.ts';
 import { reasonOf } from '../../storage/errors.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import { httpOf, nodeArgument, readNetwork, readNode } from '../shared/network.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { fetchAnswer } from '../shared/replica-http.ts';
-
-/** A receipt carries the proofs of all epochs. */
-const ANSWER_BYTES_MAX = 32 << 20;
 
 const define = () =>
   new Command('probe')
@@ -74,8 +72,9 @@ async function probeRoad(network: string | undefined, { url = '', tokenFile, tim
   const signal = AbortSignal.timeout(timeout);
   const ask = async (route: string, post?: { method: 'POST'; body: Uint8Array }) => {
     const address = `${url.replace(/\/+$/, '')}/v1/${route}`;
-    const { status, body } = await fetchBounded(address, { headers, signal, ...post }, ANSWER_BYTES_MAX);
+    const { status, body } = await fetchBounded(address, { headers, signal, ...post }, JSON_CHARS_MAX);
     const text = Buffer.from(body ?? []).toString();
+    if (body === null || isProofTooLarge(text)) throw new Error(`the answer of /v1/${route} is too large`);
     if (status !== 200) throw new Error(`/v1/${route} answers ${status} ${text}`);
     return JSON.parse(text);
   };

@@ -16,9 +16,10 @@ import { asHeight } from '../../protocol/base/types.ts';
 import { blockHash } from '../../protocol/chain/block.ts';
 import { NAME_PATTERN } from '../../protocol/chain/genesis.ts';
 import type { RecoveredLog } from '../../protocol/chain/log-records.ts';
+import { JSON_CHARS_MAX } from '../../protocol/verify/proof-size.ts';
 import { decodeCertificate, encodeCertificate, isRefusal } from '../../protocol/wire/codec.ts';
 import type { LogStore } from '../../storage/log-store.ts';
-import { FILE_BYTES_MAX, hexBytes as hex } from '../shared/control-file.ts';
+import { hexBytes as hex } from '../shared/control-file.ts';
 import { Complaint } from '../shared/errors.ts';
 import { bytesOf, readJsonFile } from '../shared/input-files.ts';
 
@@ -116,7 +117,7 @@ export function readMemory(file: string): Memory {
       sentence: `${file}: ${problem}`,
       remedy: 'Give files that `synod recover freeze` wrote, unchanged.',
     });
-  const { found, links, state, ...memory } = readJsonFile(file, schema, FILE_BYTES_MAX, malformed);
+  const { found, links, state, ...memory } = readJsonFile(file, schema, JSON_CHARS_MAX, malformed);
   return {
     ...memory,
     state: state === null ? null : bytesOf(state),

@@ -8,18 +8,14 @@
 
 import { writeFile } from 'node:fs/promises';
 import { z } from 'zod';
-import { EPOCHS_FILE_BYTES_MAX } from '../../client/proofs/epochs-file.ts';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { describeChange } from '../../daemon/inspect/change.ts';
-import { STATE_BYTES_MAX } from '../../daemon/node/recovery-state.ts';
+import { JSON_CHARS_MAX } from '../../protocol/verify/proof-size.ts';
 import { type Control, decodeControl, encodeControl } from '../../protocol/verify/verify.ts';
 import { replaceText } from '../../storage/files.ts';
 import { Complaint } from './errors.ts';
 import { bytesOf, readJsonFile } from './input-files.ts';
-
-/** More than the largest control transaction and its annex in hex, with what surrounds them. */
-export const FILE_BYTES_MAX = (256 << 10) + 2 * (STATE_BYTES_MAX + EPOCHS_FILE_BYTES_MAX);
 
 export const hexBytes = z
   .string()
@@ -51,8 +47,9 @@ const schema = z.strictObject({
   annex: annex.optional(),
 });
 
+/** [WIRE-54] The annex of a recovery holds all epoch proofs, so the file may be as large as its writer can make it. */
 export function readControlFile(file: string): ControlFile {
-  const { payload, signatures, joins, chainId, epoch, annex } = readJsonFile(file, schema, FILE_BYTES_MAX, (problem) =>
+  const { payload, signatures, joins, chainId, epoch, annex } = readJsonFile(file, schema, JSON_CHARS_MAX, (problem) =>
     malformed(file, problem),
   );
   const control = decodeControl(

@@ -6,7 +6,7 @@
 // that recovery's hash.
 
 import { existsSync, readFileSync, statSync } from 'node:fs';
-import { decodeEpochsFile, EPOCHS_FILE_BYTES_MAX } from '../../client/proofs/epochs-file.ts';
+import { decodeEpochsFile, isEpochsFile } from '../../client/proofs/epochs-file.ts';
 import { LeadingProofs } from '../../client/proofs/file-proofs.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -15,6 +15,7 @@ import { forgedEpoch, unknownRules } from '../../daemon/node/history-error.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import { Complaint } from './errors.ts';
+import { firstBytes } from './input-files.ts';
 
 /** Returns a node's file of epoch proofs, or undefined if it has none yet. */
 export const ownEpochsFile = ({ epochsFile }: NodeConfig): string | undefined =>
@@ -23,11 +24,9 @@ export const ownEpochsFile = ({ epochsFile }: NodeConfig): string | undefined =>
 /** Returns the epochs that the file proves, or only the genesis epoch if there is no file. */
 export function loadEpochs(genesis: Genesis, file: string | undefined): EpochChain {
   if (file === undefined) return new EpochChain({ genesis, crypto: native });
-  const { size } = statSync(file);
-  const chain =
-    size > EPOCHS_FILE_BYTES_MAX
-      ? { refused: 'epochs-file-malformed', problem: `${size} bytes` }
-      : decodeEpochsFile(readFileSync(file), genesis);
+  // A file of epoch proofs has no size limit (WIRE-54), so a file of another kind must not be read whole.
+  const isOtherFile = statSync(file).isFile() && !isEpochsFile(firstBytes(file));
+  const chain = decodeEpochsFile(isOtherFile ? new Uint8Array(0) : readFileSync(file), genesis);
   if (chain instanceof EpochChain) return chain;
   if ('beyond' in chain) throw unknownRules(chain.beyond);
   if (chain.refused === 'recovery-unknown') throw notProved(file, chain.refused);

@@ -19,7 +19,7 @@ export function leaveError(beside: string, error: unknown): void {
     if (error === null) return;
     const file = openSync(fileOf(beside), 'wx');
     fchmodSync(file, 0o640);
-    writeFileSync(file, explainError(error).text);
+    writeFileSync(file, Buffer.from(explainError(error).text).subarray(0, FILE_BYTES_MAX));
     closeSync(file);
   } catch {
     // Standard error has the text too.

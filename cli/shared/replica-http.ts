@@ -10,7 +10,9 @@ import { join } from 'node:path';
 import { z } from 'zod';
 import { ANSWER_MS_MAX, askAll, Deadline, LATE_MESSAGE } from '../../client/net/deadline.ts';
 import { fetchBounded, UnfinishedAnswer } from '../../client/net/fetch-bounded.ts';
-import { decodeEpochsFile } from '../../client/proofs/epochs-file.ts';
+import { decodeEpochsFile, epochsFileLimit } from '../../client/proofs/epochs-file.ts';
+import { EVIDENCE_FILE_BYTES_MAX } from '../../client/proofs/evidence-file.ts';
+import { native } from '../../crypto/native.ts';
 import { TOKEN } from '../../daemon/access/tokens.ts';
 import { grants, named, status } from '../../daemon/http/schemas.ts';
 import { unknownRules } from '../../daemon/node/history-error.ts';
@@ -19,9 +21,6 @@ import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import { usageError } from './errors.ts';
 import { note } from './output.ts';
-
-/** More than the largest piece of evidence, and than the proofs of 10,000 epochs. */
-const fileBytesMax = 16 << 20;
 
 const { node, chain, peers } = status.shape;
 
@@ -87,8 +86,8 @@ export async function fetchEpochs(
 }
 
 /** Returns null if the file is invalid. @throws HistoryError rules-unknown */
-function epochsIn(file: Uint8Array, genesis: Genesis): EpochChain | null {
-  const epochs = decodeEpochsFile(file, genesis);
+function epochsIn(file: Uint8Array, genesis: Genesis, proved: EpochChain): EpochChain | null {
+  const epochs = decodeEpochsFile(file, genesis, proved);
   if (epochs instanceof EpochChain) return epochs;
   if (epochs.beyond !== undefined) throw unknownRules(epochs.beyond);
   return null;
@@ -105,14 +104,20 @@ export async function askEpochs(
   timeoutMs = 2_000,
   signal?: AbortSignal,
 ): Promise<(EpochChain | null)[]> {
+  // A long file is verified while it arrives, and a retry must not repeat that work.
+  const provedBy = new Map<string, EpochChain>();
   const ask = async (base: string, deadlineMs: number) => {
+    const proved = provedBy.get(base) ?? new EpochChain({ genesis, crypto: native });
+    provedBy.set(base, proved);
+
     const url = `${base}/v1/epochs`;
+    const limit = epochsFileLimit(genesis, proved);
     if (deadlineMs > timeoutMs) note(`${url}: ${LATE_MESSAGE} (${deadlineMs} ms)`);
-    const answer = await fetchBounded(url, requestTo(url, deadlineMs, signal), fileBytesMax).catch((error: unknown) =>
+    const answer = await fetchBounded(url, requestTo(url, deadlineMs, signal), limit).catch((error: unknown) =>
       error instanceof UnfinishedAnswer && !signal?.aborted ? ('late' as const) : null,
     );
     if (answer === null || answer === 'late') return answer;
-    return answer.status < 400 && answer.body !== null ? epochsIn(answer.body, genesis) : null;
+    return answer.status < 400 && answer.body !== null ? epochsIn(answer.body, genesis, proved) : null;
   };
 
   const bases = endpoints.flatMap(({ http }) => http ?? []);
@@ -232,11 +237,11 @@ async function fetchBytes(url: string, timeoutMs: number): Promise<Uint8Array | 
   return answer !== null && answer.status < 400 ? answer.body : null;
 }
 
-/** Returns null if the answer is missing or too large. */
+/** Returns null if the answer is missing, or larger than any evidence file that a node serves (WIRE-54). */
 export async function fetchRaw(url: string, timeoutMs: number) {
   const request = requestTo(url, timeoutMs);
   try {
-    const { status, body } = await fetchBounded(url, request, fileBytesMax);
+    const { status, body } = await fetchBounded(url, request, EVIDENCE_FILE_BYTES_MAX);
     return body && { status, body };
   } catch {
     return null; // unreachable

@@ -4,6 +4,7 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { fetchFromNode, type NodeRequest } from './http.ts';
+import { readWhole, type SizeLimit } from '../read-whole.ts';
 
 export interface BoundedAnswer {
   readonly status: number;
@@ -18,31 +19,21 @@ export class UnfinishedAnswer extends Error {}
  * Returns the node's answer, whatever its status. Rejects if the connection fails, or if the signal aborts.
  * @throws UnfinishedAnswer
  */
-export async function fetchBounded(url: string, request: NodeRequest, bytesMax: number): Promise<BoundedAnswer> {
+export async function fetchBounded(url: string, request: NodeRequest, limit: SizeLimit): Promise<BoundedAnswer> {
   const response = await fetchFromNode(url, request);
-  return await readBounded(response, bytesMax).catch((error: unknown) => {
+  return await readBounded(response, limit).catch((error: unknown) => {
     throw request.signal.aborted ? new UnfinishedAnswer('the answer arrives too slowly') : error;
   });
 }
 
-async function readBounded({ status, body }: Response, bytesMax: number): Promise<BoundedAnswer> {
+async function readBounded({ status, body }: Response, limit: SizeLimit): Promise<BoundedAnswer> {
   const reader = body?.getReader();
-  const chunks: Bytes[] = [];
-  let size = 0;
-  for (let part = await reader?.read(); part?.done === false; part = await reader?.read()) {
-    size += part.value.length;
-    if (size > bytesMax) {
-      await reader?.cancel();
-      return { status, body: null };
-    }
-    chunks.push(part.value);
+  // Not every browser can iterate over a body.
+  async function* readChunks() {
+    for (let part = await reader?.read(); part?.done === false; part = await reader?.read()) yield part.value;
   }
-  // A node chooses the number of chunks, so they must not become the arguments of one call.
-  const whole = new Uint8Array(size);
-  let at = 0;
-  for (const chunk of chunks) {
-    whole.set(chunk, at);
-    at += chunk.length;
-  }
+
+  const whole = await readWhole(readChunks(), limit);
+  if (whole === null) await reader?.cancel();
   return { status, body: whole };
 }

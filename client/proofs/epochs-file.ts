@@ -7,25 +7,30 @@
 //
 // The file is not trusted: each proof is verified against the previous epoch, unless the same bytes were verified
 // before. A file can still be out of date, because nothing in it proves that its last epoch is the latest.
+//
+// The file has no size limit, because a history has none (WIRE-54). A reader of a stream bounds only the bytes that it
+// has not verified: see `epochsFileLimit`.
 
-import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
+import { type Bytes, concatAll, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { domainTag, LayoutWriter } from '../../protocol/base/layout.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { isForgedEnd } from '../../protocol/verify/epoch-chain.ts';
 import { decodeEpochProof, EpochChain, type EpochDocument, type VerifyRefusal } from '../../protocol/verify/verify.ts';
 import { EPOCH_PROOF_BYTES_MAX } from '../../protocol/wire/limits.ts';
+import type { SizeLimit } from '../read-whole.ts';
 
 const tag = domainTag('synod-v1:epochs');
 const PREFIX_BYTES = 16 + 32;
-/** Enough for a few thousand epochs of a large network. */
-export const EPOCHS_FILE_BYTES_MAX = 64 << 20;
+/** A reader takes this much of a stream before it verifies anything. */
+const UNVERIFIED_BYTES_MAX = 16 << 20;
 
 /** True if these bytes start with the tag of a file of epoch proofs. */
 export const isEpochsFile = (start: Bytes): boolean => equalBytes(start.subarray(0, tag.length), tag);
 
 export function encodeEpochsFile(chainId: Bytes, proofs: readonly Bytes[]): Bytes {
-  return concat(tag, chainId, ...proofs.flatMap((proof) => [new LayoutWriter(4).u32(proof.length).done(), proof]));
+  const records = proofs.flatMap((proof) => [new LayoutWriter(4).u32(proof.length).done(), proof]);
+  return concatAll([tag, chainId, ...records]);
 }
 
 export interface EpochsFileProblem {
@@ -73,6 +78,19 @@ export function decodeEpochsFile(
     at += length;
   }
   return chain;
+}
+
+/**
+ * [WIRE-54] Returns the size limit for a stream with a file of epoch proofs. Each time the stream exceeds the limit,
+ * its proofs are verified into `chain`, and the limit becomes twice their size. Only a true history can keep that up.
+ */
+export function epochsFileLimit(genesis: Genesis, chain: EpochChain): SizeLimit {
+  return (received) => {
+    // The bytes usually end inside a record, so the result is a problem. The proofs before that record still count.
+    decodeEpochsFile(received, genesis, chain);
+    const provedBytes = chain.proofs.reduce((sum, proof) => sum + proof.length, 0);
+    return Math.max(UNVERIFIED_BYTES_MAX, 2 * provedBytes);
+  };
 }
 
 function problemOf(bytes: Bytes, refusal: VerifyRefusal, epoch: number): EpochsFileProblem {

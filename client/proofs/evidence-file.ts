@@ -14,7 +14,7 @@
 // 2, and then one piece with both prepares. The reader goes from the genesis document to the members of epoch 2, and
 // then checks the two signatures.
 
-import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
+import { type Bytes, concatAll, equalBytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import { domainTag, LayoutReader, LayoutWriter } from '../../protocol/base/layout.ts';
 import { asEpoch, type Epoch, type Hash } from '../../protocol/base/types.ts';
@@ -69,7 +69,7 @@ export function encodeEvidenceFile(chainId: Hash, records: readonly EvidenceReco
     new LayoutWriter(HEAD_BYTES).u8(SORTS[sort]).u32(bytes.length).done(),
     bytes,
   ]);
-  return concat(tag, chainId, ...parts);
+  return concatAll([tag, chainId, ...parts]);
 }
 
 /** [EVD-4] Returns the records of a file. Checks only the format and the chain id. */
@@ -113,7 +113,10 @@ export function epochOfRecord({ sort, bytes }: EvidenceRecord, { sha256 }: Crypt
   return !isRefusal(message) && 'epoch' in message ? message.epoch : null;
 }
 
-/** [WIRE-37] Encodes the records together with the epoch proofs that they need, as far as those are known. */
+/**
+ * [WIRE-37] Encodes the records together with the epoch proofs that they need, as far as those are known.
+ * [WIRE-54] If the proofs would make the file too large for a reader, they are left out.
+ */
 export function encodeProvenEvidenceFile(
   { chainId }: Genesis,
   records: readonly EvidenceRecord[],
@@ -122,7 +125,9 @@ export function encodeProvenEvidenceFile(
   const others = records.filter(({ sort }) => sort !== 'proof');
   const last = Math.max(0, ...others.map((record) => epochOfRecord(record, crypto) ?? 0));
   const proofs = epochs.proofs.slice(0, last).map((proof): EvidenceRecord => ({ sort: 'proof', bytes: proof }));
-  return encodeEvidenceFile(chainId, [...proofs, ...others]);
+  const all = [...proofs, ...others];
+  const size = all.reduce((sum, { bytes }) => sum + HEAD_BYTES + bytes.length, PREFIX_BYTES);
+  return encodeEvidenceFile(chainId, size > EVIDENCE_FILE_BYTES_MAX ? others : all);
 }
 
 /**

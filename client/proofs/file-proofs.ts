@@ -2,13 +2,12 @@
 // verify the file's signatures (docs/reference/wire.md, "Chain files").
 //
 // A file must have the proofs from epoch 1 on, in order and without a gap, even if this reader already knows some of
-// those epochs. So a file cannot depend on what one reader happens to know. The total size of the proofs is limited,
-// because the file is untrusted.
+// those epochs. So a file cannot depend on what one reader happens to know. Their total size needs no limit,
+// because a reader stops at the first invalid proof (WIRE-54).
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Epoch } from '../../protocol/base/types.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
-import { EPOCHS_FILE_BYTES_MAX } from './epochs-file.ts';
 
 /** [EPO-11] Returns the epoch proofs from the genesis document to this epoch. Null if they are not known. */
 export const proofsTo = (epochs: EpochChain, epoch: Epoch): readonly Bytes[] | null =>
@@ -18,7 +17,6 @@ export const proofsTo = (epochs: EpochChain, epoch: Epoch): readonly Bytes[] | n
 export class LeadingProofs {
   readonly #epochs: EpochChain;
   #count = 0;
-  #bytes = 0;
 
   /** @param epochs receives the proven epochs */
   constructor(epochs: EpochChain) {
@@ -30,12 +28,9 @@ export class LeadingProofs {
     return this.#count;
   }
 
-  /** [WIRE-37] Returns null if the proof is accepted. Otherwise returns its refusal, or `epochs-too-large`. */
+  /** [WIRE-37] Returns null if the proof is accepted. Otherwise returns its refusal. */
   take(proof: Bytes): { readonly refused: string; readonly problem: string } | null {
     const epoch = this.#count + 1;
-    this.#bytes += proof.length;
-    if (this.#bytes > EPOCHS_FILE_BYTES_MAX)
-      return { refused: 'epochs-too-large', problem: `more than ${EPOCHS_FILE_BYTES_MAX} bytes of epoch proofs` };
     const known = this.#epochs.add(proof);
     if ('refused' in known) return { refused: known.refused, problem: `the proof of epoch ${epoch}: ${known.field}` };
     if (known.epoch !== epoch)

@@ -23,16 +23,18 @@ import { type Bytes, concat, toHex } from '../../crypto/bytes.ts';
 import { parseExact } from '../../crypto/exact-json.ts';
 import { decodeUtf8, visibleJson } from '../../crypto/exact-text.ts';
 import { native } from '../../crypto/native.ts';
-import { RECEIPT_CHARS_MAX, receiptSchema } from '../../protocol/verify/verify-receipt.ts';
+import { isProofTooLarge, JSON_CHARS_MAX } from '../../protocol/verify/proof-size.ts';
+import { receiptSchema } from '../../protocol/verify/verify-receipt.ts';
 import { ClientError, refuseUnknown } from '../errors.ts';
 import { addInOrder, readGenesis } from '../genesis.ts';
 import { answerForms, savedAnswerSchema } from '../ledger/answer-forms.ts';
 import { chainOf, type KnownHistory, refuseEpochs } from '../ledger/certified-state.ts';
 import { hashOfTransaction } from '../ledger/proven-outcome.ts';
 import { bytesOf } from '../ledger/state-statement.ts';
+import { readWhole, type SizeLimit } from '../read-whole.ts';
 import { answerFacts } from './answer-kinds.ts';
 import { type Chunks, isChainFile } from './chain-file.ts';
-import { isEpochsFile } from './epochs-file.ts';
+import { epochsFileLimit, isEpochsFile } from './epochs-file.ts';
 import { EVIDENCE_FILE_BYTES_MAX, isEvidenceFile } from './evidence-file.ts';
 import {
   blockFacts,
@@ -56,6 +58,7 @@ type Fields = Awaited<ReturnType<typeof factsOf>>['fields'];
 const TAG_BYTES = 16;
 /** An error quotes this much of a field's name. */
 const FIELD_CHARS_MAX = 80;
+const TOO_LARGE = 'larger than any proof of this kind';
 export const submissionSchema = z.strictObject({
   kind: z.literal('submission'),
   receipts: z.array(receiptSchema),
@@ -131,9 +134,14 @@ async function factsOf(file: Chunks, verifier: FileVerifier) {
   if (isChainFile(start)) return chainFacts(chunks, verifier);
   if (isEvidenceFile(start))
     return evidenceFacts(await whole(chunks, EVIDENCE_FILE_BYTES_MAX, 'witness-file-malformed'), verifier);
-  const bytes = await whole(chunks, RECEIPT_CHARS_MAX, 'proof-malformed');
-  if (isEpochsFile(start)) return epochsFacts(bytes, verifier);
+  if (isEpochsFile(start)) {
+    const limit = epochsFileLimit(verifier.genesis, verifier.epochs);
+    return epochsFacts(await whole(chunks, limit, 'epochs-file-malformed'), verifier);
+  }
+
+  const bytes = await whole(chunks, JSON_CHARS_MAX, 'proof-malformed');
   const text = decodeUtf8(bytes)?.replace(/^\ufeff/, '') ?? '';
+  if (isProofTooLarge(text)) throw notProved('proof-malformed', TOO_LARGE);
   if (text.startsWith('synod/')) return checkpointFacts(text, verifier);
   const proof = proofIn(text);
   if (proof.kind === 'block') return blockFacts(proof, verifier);
@@ -197,13 +205,8 @@ async function* joined(...files: readonly Chunks[]): AsyncGenerator<Bytes> {
 }
 
 /** Returns all bytes of a file. Refuses with this code as soon as they exceed the limit. */
-async function whole(chunks: Chunks, bytesMax: number, code: string): Promise<Bytes> {
-  const held: Bytes[] = [];
-  let size = 0;
-  for await (const chunk of chunks) {
-    size += chunk.length;
-    if (size > bytesMax) throw notProved(code, 'larger than any proof of this kind');
-    held.push(chunk);
-  }
-  return concat(...held);
+async function whole(chunks: Chunks, limit: SizeLimit, code: string): Promise<Bytes> {
+  const bytes = await readWhole(chunks, limit);
+  if (bytes === null) throw notProved(code, TOO_LARGE);
+  return bytes;
 }

@@ -57,6 +57,7 @@ import { LINKS_MAX, PROOF_HASHES_MAX } from '../wire/limits.ts';
 import type { EpochChain } from './epoch-chain.ts';
 import { certificateLasts } from './in-force.ts';
 import { isIncluded } from './inclusion.ts';
+import { isProofTooLarge } from './proof-size.ts';
 import {
   canDecide,
   firstSpan,
@@ -367,16 +368,13 @@ export const receiptSchema = z.strictObject({
   inclusion: inclusionSchema.optional(),
 });
 
-/** Enough for the proofs of 30,000 epochs of four members. */
-export const RECEIPT_CHARS_MAX = 64 << 20;
-
 /**
  * Parses a JSON receipt and checks only its form.
  *
  * Never throws. A refusal has the code `receipt-malformed`.
  */
 export function parseReceipt(text: string): TransactionReceipt | VerifyRefusal {
-  if (text.length > RECEIPT_CHARS_MAX) return refuseVerify('receipt-malformed', 'receipt', '(size)');
+  if (isProofTooLarge(text)) return refuseVerify('receipt-malformed', 'receipt', '(size)');
   let json: unknown;
   try {
     json = parseExact(text);

@@ -10,8 +10,8 @@ import { verifyProof } from '../../../client/proofs/verify-proof.ts';
 import { toHex } from '../../../crypto/bytes.ts';
 import { native as crypto } from '../../../crypto/native.ts';
 import { parseGenesis } from '../../../protocol/chain/genesis.ts';
+import { JSON_CHARS_MAX, RECEIPT_CHARS_MAX } from '../../../protocol/verify/proof-size.ts';
 import { EpochChain } from '../../../protocol/verify/verify.ts';
-import { RECEIPT_CHARS_MAX } from '../../../protocol/verify/verify-receipt.ts';
 import type { Tone } from '../model.ts';
 import { ask } from './source.ts';
 
@@ -29,7 +29,7 @@ const served = (path: string) =>
 const unchecked = (...lines: string[]): VerifierResult => ({ tone: 'warn', title: 'Not checked.', lines });
 
 export async function check(proof: File, ownGenesis: File | undefined): Promise<VerifierResult> {
-  if (Math.max(proof.size, ownGenesis?.size ?? 0) > RECEIPT_CHARS_MAX)
+  if (proof.size > JSON_CHARS_MAX || (ownGenesis?.size ?? 0) > RECEIPT_CHARS_MAX)
     return unchecked('The file is too large for this page. Choose another file, or use "synod verify".');
   const [bytes, proofs] = await Promise.all([
     ownGenesis ? bytesOf(ownGenesis) : served('v1/genesis'),

@@ -8,6 +8,7 @@ import { portable } from '../../../crypto/portable.ts';
 import { type Certificate, decidedSigningBytes } from '../../../protocol/base/certificate.ts';
 import { asHeight, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
+import { RECEIPT_CHARS_MAX } from '../../../protocol/verify/proof-size.ts';
 import {
   parseReceipt,
   type TransactionReceipt,
@@ -16,7 +17,7 @@ import {
   verifyDecided,
   verifyTransactionReceipt,
 } from '../../../protocol/verify/verify.ts';
-import { inclusionForm, inclusionFromRange, RECEIPT_CHARS_MAX } from '../../../protocol/verify/verify-receipt.ts';
+import { inclusionForm, inclusionFromRange } from '../../../protocol/verify/verify-receipt.ts';
 import type { WireReceipt } from '../../../protocol/wire/client-messages.ts';
 import {
   altered,
