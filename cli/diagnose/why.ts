@@ -6,7 +6,8 @@
 // reports. This file only prints the result, in this order:
 //   1. The headline, further causes and the remedy. Each cause has a stable code (docs/reference/causes.md).
 //   2. If the network is not healthy: the members that gave no report, and what the user's own node waits for.
-//   3. With `--since`: the incidents that the members remember. An incident that too few members confirm is printed
+//   3. Warnings that leave the network healthy, such as an operator that enlarges everybody's proofs.
+//   4. With `--since`: the incidents that the members remember. An incident that too few members confirm is printed
 //      with the names of its sources.
 //
 // If the reports could not be fetched and one node's HTTP API supplied the result, the output says that it was not
@@ -18,7 +19,7 @@
 // The other files: status.ts prints the same reports as a table, console.ts shows them in a browser, and explain.ts
 // follows one block or transaction.
 
-import type { NetworkOverview } from '../../daemon/inspect/reports/feed.ts';
+import type { Finding, NetworkOverview } from '../../daemon/inspect/reports/feed.ts';
 import { type IncidentList, incidentListSchema, tellIncidents } from '../../daemon/inspect/reports/incidents.ts';
 import type { SelfReport } from '../../daemon/inspect/reports/self-report.ts';
 import { diagnosisForm } from '../../daemon/inspect/why/form.ts';
@@ -99,7 +100,7 @@ async function why(subject: string | undefined, options: OptionsOf<typeof define
     ...healthStatusLines(checked.overview),
     ...hostLines(checked),
     ...memberLines(checked),
-    ...checked.overview.warnings.flatMap(({ code, words }) => (code === 'healed' ? `  earlier: ${words}` : [])),
+    ...checked.overview.warnings.flatMap(warningLines),
     ...(past ? pastLines(past) : []),
   ])
     await writeLine(line);
@@ -149,6 +150,14 @@ export function healthStatusLines({ level, headline, causes, action, source }: N
   ];
 }
 
+/** Returns the line for a warning that never becomes a cause. The console shows the other warnings. */
+function warningLines({ code, words }: Finding): string[] {
+  if (code === 'healed') return [`  earlier: ${words}`];
+
+  const isOfLoneOperator = code === 'proofs-swell' || code === 'own-changes-limit';
+  return isOfLoneOperator ? [paletteFor(process.stdout).yellow(`  warning: ${words} [${code}]`)] : [];
+}
+
 /** Returns the command for the first action that concerns the node of this host's unit. */
 function hostLines({ overview, localNode = '', reader }: HealthCheck): string[] {
   const own = overview.causes.flatMap(
@@ -182,7 +191,7 @@ function memberLines({ overview: { level, members }, answers, localNode }: Healt
 
 /** Returns the output of `--json`. Scripts depend on this form, which docs/reference/causes.md describes. */
 function whyForm({ overview, answers }: HealthCheck) {
-  const { level, service, state, phase, headline, causes, members, mayFail, source } = overview;
+  const { level, service, state, phase, headline, causes, members, mayFail, source, warnings } = overview;
   const names = members.map(({ name }) => name);
   const ownForm = (report: SelfReport) => diagnosisForm(report, names, (id) => names[id]);
   return {
@@ -200,6 +209,7 @@ function whyForm({ overview, answers }: HealthCheck) {
       mayFail,
     },
     source,
+    warnings,
     replicas: members.map(({ name, words, problem }) => {
       const report = answers.get(name)?.report;
       return { replica: name, reached: problem === null, problem, words, ...(report && ownForm(report)) };

@@ -21,8 +21,10 @@
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { describeChange } from '../../daemon/inspect/change.ts';
+import { LONE_LIMIT_REMEDY } from '../../daemon/inspect/reports/lone-operators.ts';
 import { isByzantine, type Protocol, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHeight, type Height, type Member } from '../../protocol/base/types.ts';
+import { countOwnEpochs, hasReachedLoneLimit } from '../../protocol/epoch/lone-changes.ts';
 import { ownerOf } from '../../protocol/epoch/successor.ts';
 import {
   type Change,
@@ -133,6 +135,7 @@ export function planOf(
   const stale = problem === null ? [] : [{ code: 'app-patch-refused', field: 'changes', problem }];
   const after = successor && sizesOf(successor);
   const live = successor === null || reported === null ? null : liveOf(successor.members, reported);
+  const loneLimit = describeLoneLimit(epoch, control);
   return {
     epoch: epoch.epoch,
     isRecovery,
@@ -153,6 +156,7 @@ export function planOf(
         ? refusedWarnings(refusals)
         : [
             ...warningsOf(epoch, successor, f, live),
+            ...(loneLimit === null ? [] : [loneLimit]),
             ...control.body.changes.flatMap((change) => rulesWarnings(change, f)),
             ...control.body.changes.flatMap((change) => appWarnings(epoch, change, reported)),
           ],
@@ -244,6 +248,19 @@ function soleSignerOf(epoch: EpochDocument, control: Control, height: Height): s
   const signatures = operatorKey ? [{ operatorKey, signature: new Uint8Array(64) }] : [];
   const alone = judgeAny(epoch, { ...complete(epoch, control, height), signatures }, height);
   return 'refused' in alone ? null : owner;
+}
+
+/** [EPO-39] Returns the reason and the remedy if this is an own change whose operator has reached the limit. */
+export function describeLoneLimit(epoch: EpochDocument, { body, signatures }: Control): string | null {
+  const owner = epoch.members.find(({ name }) => name === ownerOf(body.changes));
+  const { need } = signaturesNeeded(epoch);
+  const lacksSignatures = need > 1 && signatures.length < need;
+  if (owner === undefined || !lacksSignatures || !hasReachedLoneLimit(epoch, owner)) return null;
+
+  return (
+    `the operator of ${owner.name} may no longer sign alone, because the last ${countOwnEpochs(epoch)} epochs began ` +
+    `with own changes, so this change needs a quorum of ${need} operators: ${LONE_LIMIT_REMEDY}`
+  );
 }
 
 function joinsOf(epoch: EpochDocument, successor: Successor, { joins }: Control, height: Height): EpochPlan['joins'] {

@@ -33,7 +33,7 @@ import { note, writeLine } from '../shared/output.ts';
 import { fetchStatus } from '../shared/replica-http.ts';
 import { appWarnings } from './app-plan.ts';
 import { checkSwitch, epochAtHand, epochCommand, heightOf, refused, showPlan } from './control.ts';
-import { planOf } from './epoch-plan.ts';
+import { describeLoneLimit, planOf } from './epoch-plan.ts';
 
 /**
  * The default validity of a change, in blocks:
@@ -142,7 +142,8 @@ Examples:
     .summary("draft a change that ends a member's stolen replica key")
     .description(
       "Draft a change that replaces a member's replica key by one that nobody holds. The signature of the member's " +
-        'own operator is enough. The member then counts as failed, until `synod change member rotate` gives it a new key.',
+        'own operator is enough, unless `synod why` warns of the limit on own changes. The member then counts as ' +
+        'failed, until `synod change member rotate` gives it a new key.',
     )
     .argument('<name>', 'the name of the member')
     .action((name, options) => {
@@ -317,6 +318,8 @@ export async function write(options: ChangeOptions, changes: readonly Change[], 
   await checkSwitch(atHand, draft);
   for (const warning of changes.flatMap((change) => appWarnings(epoch, change, atHand.reported)))
     note(`beware: ${warning}`);
+  const loneLimit = describeLoneLimit(epoch, draft);
+  if (loneLimit !== null) note(`beware: ${loneLimit}`);
   if (epoch.issuers !== undefined) for (const line of kept) note(line);
   if (out === undefined) return;
   await writeControlFile(out, draft, false);

@@ -32,6 +32,7 @@ import { Complaint, usageError } from '../shared/errors.ts';
 import type { Network } from '../shared/network.ts';
 import { note } from '../shared/output.ts';
 import { describeAccess, fetchEpochs, postTransaction } from '../shared/replica-http.ts';
+import { describeLoneLimit } from './epoch-plan.ts';
 
 const HTTP_TIMEOUT_MS = 2_000;
 const POLL_MS = 20;
@@ -41,7 +42,7 @@ const RECONNECT_MS = 2_000;
 
 /**
  * Returns the epoch that the change has begun.
- * @throws Complaint control-overtaken, control-not-decided, or usage if no API takes a change from this host
+ * @throws Complaint control-overtaken, control-unauthorised or control-not-decided; usage if no API takes the change
  * @throws ClientError if no HTTP API is known, and too few members answer
  */
 export async function submitChange(control: Control, network: Network, timeoutMs: number): Promise<EpochDocument> {
@@ -232,7 +233,7 @@ async function postChange(
 
 /**
  * Returns the epoch that this change began, or undefined if the change is still open.
- * Throws if another change has voided it.
+ * Throws if another change has voided it, or if its operator may no longer sign it alone.
  */
 function outcomeOf(epochs: EpochChain, control: Control): EpochDocument | undefined {
   for (const next of epochs.documents.slice(control.body.epoch + 1)) {
@@ -247,6 +248,16 @@ function outcomeOf(epochs: EpochChain, control: Control): EpochDocument | undefi
       remedy: `This change is obsolete: create it again for epoch ${epochs.last.epoch}, the present one, and have it signed again.`,
     });
   }
+
+  // The limit lasts until the next agreed epoch, which voids the change. So waiting cannot help (EPO-39).
+  const isOpen = epochMismatch(epochs.last, control, null) === null;
+  const loneLimit = isOpen ? describeLoneLimit(epochs.last, control) : null;
+  if (loneLimit !== null)
+    throw new Complaint({
+      refused: 'control-unauthorised',
+      sentence: loneLimit,
+      remedy: 'Give the file to the other operators for `synod change sign`, and submit it again.',
+    });
   return undefined;
 }
 

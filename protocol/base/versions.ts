@@ -8,7 +8,7 @@ const WIRE_MIN = 5;
 const WIRE_MAX = 5;
 /** A genesis document with earlier rules is refused. The rules of later epochs only rise. */
 export const RULES_MIN = 5;
-const RULES_MAX = 5;
+const RULES_MAX = 6;
 
 /** The description that a program gives of itself in its hello. */
 export interface Build {

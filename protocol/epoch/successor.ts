@@ -19,6 +19,7 @@
 // There are two special cases:
 //   own change  One operator alone may change its own member's replica key or address. Such a change does not void the
 //               signatures that others are collecting, or one operator could block every change (EPO-34).
+//               lone-changes.ts limits how often an operator may do so.
 //   recovery    If too many members are lost to order anything, a quorum of operators ends the epoch outside the log
 //               (`judgeRecovery`). Check 5 is relaxed, and every node must be told to accept the result.
 //
@@ -59,6 +60,7 @@ import {
   stillCounts,
 } from './document.ts';
 import { encodeHandover } from './handover.ts';
+import { checkLoneChange } from './lone-changes.ts';
 
 /** Stable codes, explained in docs/reference/wire.md. */
 export type ControlCode =
@@ -284,7 +286,7 @@ function ownChangesAfter(epoch: EpochDocument, { changes }: Pick<ControlBody, 'c
 
 /**
  * [EPO-3] Requires as many operators as the policy demands.
- * A member's own operator is enough to change its replica key or address.
+ * A member's own operator is enough to change its replica key or address, within the limits of lone-changes.ts.
  */
 function unauthorised(epoch: EpochDocument, control: Control, height: Height | null): ControlRefusal | null {
   const { body } = control;
@@ -298,12 +300,7 @@ function unauthorised(epoch: EpochDocument, control: Control, height: Height | n
   const own = signers.find(({ name }) => name === ownerOf(body.changes));
   if (own === undefined)
     return refuse('control-unauthorised', 'signatures', `${signers.length} of ${need} (${operators} operators)`);
-  // A stolen key must end at once. Further changes wait, or one operator could end epoch after epoch.
-  if ((epoch.ownChanges?.changedIn[own.id] ?? 0) <= agreedOf(epoch).epoch) return null;
-  const from = epoch.start.height + epoch.parameters.checkpointInterval;
-  if (height !== null && height < from)
-    return refuse('control-too-soon', 'signatures', `needs ${need} signatures before height ${from}`);
-  return null;
+  return checkLoneChange(epoch, own, body, height);
 }
 
 /** The members whose operators have signed. */

@@ -44,8 +44,10 @@ const changes: Record<(ControlProblem | ControlFlaw)['refused'], string> = {
   'control-epoch': 'for another epoch; make the change again',
   'control-expired': 'past its last height',
   'control-signer-unknown': 'a signer is no operator',
-  'control-unauthorised': 'too few operators have signed',
-  'control-too-soon': 'one operator has signed a further own change, before the epoch was one checkpoint interval old',
+  'control-unauthorised':
+    'too few operators have signed; under rules 6, also for an own change beyond [the limits](../how-to/change-members.md#changes-by-one-operator)',
+  'control-too-soon':
+    'under rules 5, one operator has signed a further own change, before the epoch was one checkpoint interval old',
   'control-name-unknown': 'no such member',
   'control-name-taken': 'the name is in use',
   'control-key-taken': 'the key is in use',

@@ -32,6 +32,7 @@ import {
   EpochWorld,
   encodeEnd,
   opened,
+  raisingRules,
   recovering,
   rekey,
   replicaKey,
@@ -78,8 +79,8 @@ export class History {
   epochs: string[] = [];
   recoveries: string[] = [];
 
-  constructor(protocol: Protocol = 'pbft') {
-    this.world = new EpochWorld(NAMES, { app, protocol });
+  constructor(protocol: Protocol = 'pbft', rules = 5) {
+    this.world = new EpochWorld(NAMES, { app, protocol, rules });
     const sign = (id: number, body: Record<string, unknown>, expires = start + 60_000) =>
       user.sign(this.world.genesis.chainId, body, { id: `${id}`, expires });
     this.sent = {
@@ -500,6 +501,17 @@ async function vectors(): Promise<ProofVectors> {
   knowing('from Raft to PBFT', raft.change({ change: 'set-protocol', protocol: 'pbft' }));
   invalid('one signature after a switch to PBFT', raft.receipt(1, 2), 'inclusion-unproven');
   valid('a quorum of statements after a switch to PBFT', await raft.value(), { ...first, ...trusting });
+
+  const adopted = new History();
+  knowing('from rules 5 to rules 6', adopted.change(raisingRules(adopted.world.epoch, 6)));
+  adopted.decide('under rules 6');
+  valid('a receipt of rules 5, after a change of the rules', receipt, ordered);
+  valid('a receipt after a change of the rules', adopted.receipt(5, 0), { height: 5 });
+  const founded = knowing('rules 6', new History('pbft', 6));
+  valid('a value of a chain that began with rules 6', await founded.value(), first);
+  const unknown = new History('pbft', 6);
+  unknown.change(raisingRules(unknown.world.epoch, 99)).decide('under unknown rules');
+  invalid('a receipt under unknown rules', unknown.receipt(5, 0, { epochs: unknown.epochs }), 'rules-unknown');
   return all;
 }
 

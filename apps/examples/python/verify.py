@@ -13,7 +13,7 @@ from nacl.bindings import crypto_core_ed25519_is_valid_point
 from nacl.exceptions import CryptoError
 from nacl.signing import VerifyKey
 
-RULES = 5  # The highest rules that this file knows. Later ones may change what a proof means.
+RULES = 6  # The highest rules that this file knows. Later ones may change what a proof means.
 PREPARE, COMMIT, DECIDED = 1, 2, 3
 MALFORMED = ValueError, LookupError, TypeError, AttributeError, ArithmeticError, RecursionError, struct.error
 # The fields of each kind. `bytes` stands for hex, and `object` for one that is compared later. `_` means optional.

@@ -126,7 +126,7 @@ export const networkOverviewSchema = z.object({
   head: z.object({ height: int, hash: text }),
   waiting: z.object({ bundles: int, oldestMs: int.nullable() }).describe('The bundles in the mempool.'),
   accusations: findings.describe('Codes: proven-faulty, accused, false-report, disputed-report, fork.'),
-  warnings: findings.describe('Future trouble. Codes: disk, clock, versions, keys.'),
+  warnings: findings.describe('Future trouble. Codes: disk, clock, versions, keys, proofs-swell, own-changes-limit.'),
   changes: z.array(change),
 });
 

@@ -30,6 +30,7 @@ import type { Margin } from '../why/margin.ts';
 import { median } from '../why/service.ts';
 import { age, counted, formatterOf, headline } from '../why/words.ts';
 import type { ChangeUnderWay, FeedEntry, Finding, MemberStatus } from './feed.ts';
+import { warnOfLoneOperators } from './lone-operators.ts';
 import type { Ring } from './ring.ts';
 import type { SelfReport } from './self-report.ts';
 
@@ -79,7 +80,7 @@ export function factsOf(known: Known) {
       oldestMs: median(reports, ({ oldestMs }) => oldestMs ?? -1)?.oldestMs ?? null,
     },
     state: state ? { certified: state.certified, waitingMs } : null,
-    warnings: [...warningsOf(members, known)],
+    warnings: [...warningsOf(members, known), ...warnOfLoneOperators(known.epochs, document)],
     changes: [...controls.values()]
       .map((bytes) => decodeControl(native.sha256, bytes))
       .flatMap((control) => ('refused' in control ? [] : (changeOf('mempool', control, document) ?? [])))

@@ -58,10 +58,6 @@ t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new on
   );
   t.match((await submit('node-2', alone)).stdout, /^epoch 1 began at height \d+: /);
   await inEpoch(1, four);
-  const again = await change('node-2', [operatorOf(2)], ['change', 'member', 'address', 'node-2', 'none']);
-  const soon = await synod('change', 'submit', again, ...GENESIS, '--replica', api('node-2'));
-  t.equal(soon.code, 1, 'too soon');
-  t.match(soon.stderr, /control-refused/);
   // The old key is destroyed, and the config still names it.
   await net.kill(['node-2']);
   rmSync(join(dir, 'net/node-2/replica.key'));

@@ -149,9 +149,11 @@ t.test('[EPO-3] the policy of the current epoch decides who may end it', async (
   };
   t.equal(verdict(epoch, own, 1), 'ok', 'a stolen key ends at once');
   t.equal(verdict(after('a'), own, 1), 'ok', 'and no other operator can delay that');
-  t.equal(verdict(after('b'), own, soon - 1), 'control-too-soon');
-  t.equal(verdict(after('b'), own, soon), 'ok');
-  t.equal(verdict(after('b'), { ...own, by: abc }, 1), 'ok', 'with the others it need not wait');
+  t.equal(verdict(after('b'), own, 1), 'ok', 'rules 6 have a limit instead of a wait (lone-changes.test.ts)');
+  const underRules5 = { ...after('b'), rules: 5 };
+  t.equal(verdict(underRules5, own, soon - 1), 'control-too-soon');
+  t.equal(verdict(underRules5, own, soon), 'ok');
+  t.equal(verdict(underRules5, { ...own, by: abc }, 1), 'ok', 'with the others it need not wait');
   t.equal(verdict(epoch, { ...own, by: ['a'] }, soon), 'control-unauthorised', "not with somebody else's signature");
   t.equal(verdict(epoch, { ...own, changes: [rekey('b', 'b2'), rekey('a', 'a2')] }, soon), 'control-unauthorised');
   const address: Change = { change: 'change-address', name: 'b', address: 'wss://b.example.org:443/synod' };

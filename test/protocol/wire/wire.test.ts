@@ -11,7 +11,7 @@ import { projectPath } from '../../../daemon/own-files.ts';
 import { voteSigningBytes } from '../../../protocol/base/certificate.ts';
 import { decodeMsgpack, encodeMsgpack, scanMsgpack, type WireValue } from '../../../protocol/base/msgpack.ts';
 import { asEpoch, asHash, asHeight, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
-import { thisBuild } from '../../../protocol/base/versions.ts';
+import { RULES_MIN } from '../../../protocol/base/versions.ts';
 import {
   type Block,
   blockHash,
@@ -1245,7 +1245,7 @@ const exampleGenesis = JSON.stringify({
   synod: 1,
   name: 'example',
   protocol: 'pbft',
-  rules: thisBuild.rules,
+  rules: RULES_MIN,
   createdAt: 1_700_000_000_000,
   members: fx.members.map(({ name, publicKey }) => ({ name, publicKey: toHex(publicKey) })),
 });

@@ -18,6 +18,7 @@ import { type Genesis, type GenesisDocument, parseGenesis } from '../../../proto
 import { ChainState, STATE_CHUNKS } from '../../../protocol/engine/chain-state.ts';
 import type { FetchedState } from '../../../protocol/engine/observer.ts';
 import { encodeHandover } from '../../../protocol/epoch/handover.ts';
+import { rulesPayload } from '../../../protocol/epoch/rules.ts';
 import {
   type Change,
   type Control,
@@ -39,7 +40,7 @@ import {
 } from '../../../protocol/verify/verify.ts';
 import { encodeCertificate } from '../../../protocol/wire/certificate.ts';
 import type { StateHere } from '../../../protocol/wire/client-messages.ts';
-import { decodeBundle, encodeBundlePayload } from '../../../protocol/wire/codec.ts';
+import { decodeBundle, encodeBundlePayload, frameSigningBytes } from '../../../protocol/wire/codec.ts';
 
 export const { sha256 } = native;
 export const start = 1_700_000_000_000;
@@ -151,6 +152,17 @@ export const rekey = (name: string, to: string): Change => ({
   name,
   publicKey: replicaKey(to).publicKey,
 });
+
+/** Returns a change to these rules, with a statement of every member for this agreed epoch. */
+export function raisingRules({ chainId, epoch, members }: EpochDocument, rules: number): Change {
+  const message = frameSigningBytes(chainId, 'hello', rulesPayload(epoch, rules));
+  const statements = members.map(({ publicKey }) => ({
+    publicKey,
+    known: rules,
+    signature: signerOf(publicKey).sign(message),
+  }));
+  return { change: 'set-rules', rules, statements, behind: [] };
+}
 
 /** One history, decided by the members of each epoch. Every block has its own certificate. */
 export class EpochWorld {

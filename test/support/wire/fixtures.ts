@@ -19,7 +19,7 @@ import {
   type Millis,
   type ReplicaId,
 } from '../../../protocol/base/types.ts';
-import { thisBuild } from '../../../protocol/base/versions.ts';
+import { RULES_MIN } from '../../../protocol/base/versions.ts';
 import {
   type Block,
   type BlockHeader,
@@ -118,7 +118,7 @@ export const genesisWith = (changes: Partial<EpochSettings> = {}): Genesis => ({
   name: 'fixtures',
   createdAt: asMillis(0),
   initial: {
-    rules: thisBuild.rules,
+    rules: RULES_MIN,
     protocol: 'pbft',
     members,
     parameters,
