@@ -12,6 +12,7 @@
 import { toHex } from '../../crypto/bytes.ts';
 import { WINDOW_MAX } from '../../protocol/base/bounds.ts';
 import { hasLeader, isByzantine, type Protocol, quorumsAmong } from '../../protocol/base/modes.ts';
+import { RULES_MIN, thisBuild } from '../../protocol/base/versions.ts';
 import type { GenesisDocument } from '../../protocol/chain/genesis.ts';
 import { drawChanges, SPARE_NODES, withChanges } from './faults/changes.ts';
 import type { Dawdling } from './faults/dawdler.ts';
@@ -60,6 +61,8 @@ export interface Plan {
   readonly n: number;
   readonly f: number;
   readonly realSignatures: boolean;
+  /** The rules of the genesis document. */
+  readonly rules: number;
   /** Whether the members have operators. */
   readonly operators: boolean;
   /** Additional nodes, if the operators make random changes. */
@@ -134,8 +137,12 @@ export function drawPlan(options: PlanOptions): Plan {
   const faults = drawAroundCore(random, swarm, plan.faults);
   const sabotage = drawSabotage(new Random(seedOf(seed, STREAM.sabotage)), swarm);
   const isSmall = faults.some(({ kind }) => kind === 'small-table');
+  // The versions of the rules differ only in what one operator may do alone (EPO-39).
+  const hasHostileOperator = faults.some(({ kind }) => kind === 'hostile-operator');
+  const hasNewRules = hasHostileOperator && new Random(seedOf(seed, STREAM.rules)).chance(0.5);
   return {
     ...plan,
+    rules: hasNewRules ? thisBuild.rules : plan.rules,
     operators: hasOperators,
     issuers: isClosed ? ISSUER_NAMES.map((name) => toHex(keyPair(name).publicKey)) : undefined,
     parameters: { ...plan.parameters, ...(isSmall ? { validUntilHorizon: SHORT_HORIZON } : {}) },
@@ -187,6 +194,7 @@ function drawCorePlan({
   return {
     n: size,
     f,
+    rules: RULES_MIN,
     realSignatures: realSignatures ?? seed % REAL_SIGNATURES_ONE_IN === 0,
     parameters: {
       checkpointInterval: random.pick([16, 32, 64]),

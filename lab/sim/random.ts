@@ -31,6 +31,7 @@ export const STREAM = {
   spread: 140,
   lifetimes: 144,
   sabotage: 169,
+  rules: 156,
   damage: 171,
   // Clients and trials.
   clients: 200,

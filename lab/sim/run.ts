@@ -173,6 +173,7 @@ class Simulation {
       protocol,
       parameters,
       realSignatures,
+      rules: this.#plan.rules,
       history: false,
       diskOf: options.diskOf,
       ...(Replica === undefined ? {} : { Replica }),

@@ -54,7 +54,7 @@ export function withReplayableSignatures(setup: SimulationOptions): SimulationOp
 
 /** Returns the fields that the heads of all segments share. @throws Complaint if no replay could repeat the run */
 function headOf(setup: SimulationOptions) {
-  const { n, parameters, realSignatures, operators, issuers, faults } = drawPlan(setup);
+  const { n, parameters, realSignatures, operators, issuers, rules, faults } = drawPlan(setup);
   const number = faults.findIndex(({ kind }, at) => kind in UNREPEATABLE && setup.only?.includes(at) !== false);
   if (number >= 0)
     throw usageError(
@@ -62,7 +62,7 @@ function headOf(setup: SimulationOptions) {
       'Name the other faults with --faults, or use --trace.',
     );
   const { protocol = 'pbft' } = setup;
-  const { genesis, document } = settingOf(n, parameters, { realSignatures, operators, protocol, issuers });
+  const { genesis, document } = settingOf(n, parameters, { realSignatures, operators, protocol, issuers, rules });
   return { chainId: genesis.chainId, genesis: document, software: version(), gap: 'none', missed: 0 } as const;
 }
 

@@ -11,6 +11,7 @@ import { isByzantine, mainsOf, membersMin, protocols, quorumsAmong, quorumsOf } 
 import { asHeight } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { parameterNames } from '../../../protocol/chain/genesis.ts';
+import { LONE_LIMITS_RULES } from '../../../protocol/epoch/lone-changes.ts';
 import { type Change, signaturesNeeded } from '../../../protocol/verify/verify.ts';
 import { nodeOf } from '../membership.ts';
 import { Random } from '../random.ts';
@@ -143,10 +144,10 @@ export class Changes {
     look();
   }
 
-  /** [EPO-3] True if one operator may end the epoch. */
+  /** [EPO-3] True if one operator need not wait. Beyond the limit of rules 6, the replicas must refuse its change. */
   get #isOld(): boolean {
-    const { start, parameters } = this.#operators.epoch;
-    return this.#cluster.chain.size >= start.height + parameters.checkpointInterval;
+    const { start, parameters, rules } = this.#operators.epoch;
+    return rules >= LONE_LIMITS_RULES || this.#cluster.chain.size >= start.height + parameters.checkpointInterval;
   }
 
   #bundle(what: EpochChange['what'], pick: number) {

@@ -89,6 +89,8 @@ export interface ClusterOptions extends Pick<Surroundings, 'diskOf'> {
    * stand-in signatures, and messages are passed as objects.
    */
   readonly realSignatures?: boolean;
+  /** The rules of the genesis document. By default the oldest. */
+  readonly rules?: number;
   /** Whether each member has an operator, who may end the epoch. Default: no. */
   readonly operators?: boolean;
   /**
@@ -206,12 +208,14 @@ export class Cluster {
     Replica = SimReplica,
     diskOf,
     issuers,
+    rules,
   }: ClusterOptions = {}) {
     const setting = settingOf(memberCount, parameters, {
       realSignatures,
       protocol,
       operators: withOperators,
       issuers,
+      rules,
     });
     const { genesis } = setting;
     const n = memberCount + spare;

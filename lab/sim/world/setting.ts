@@ -8,7 +8,7 @@ import { toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import type { SimulationKey } from '../../../keys/simulation-key.ts';
 import type { Protocol } from '../../../protocol/base/modes.ts';
-import { thisBuild } from '../../../protocol/base/versions.ts';
+import { RULES_MIN } from '../../../protocol/base/versions.ts';
 import { type Genesis, type GenesisDocument, parseGenesis } from '../../../protocol/chain/genesis.ts';
 import { keyPair, standInKey } from './signatures.ts';
 
@@ -30,11 +30,14 @@ export function settingOf(
     protocol = 'pbft',
     operators: withOperators = false,
     issuers,
+    rules = RULES_MIN,
   }: {
     readonly realSignatures?: boolean;
     readonly protocol?: Protocol;
     readonly operators?: boolean;
     readonly issuers?: string[] | undefined;
+    /** The chain id covers the rules, so a fixed default keeps the runs of all seeds when a build learns new rules. */
+    readonly rules?: number | undefined;
   } = {},
 ): Setting {
   const keyOf = realSignatures ? keyPair : standInKey;
@@ -44,7 +47,7 @@ export function settingOf(
     synod: 1,
     name: 'simulation',
     protocol,
-    rules: thisBuild.rules,
+    rules,
     createdAt: 1_700_000_000_000,
     members: keys.map((key, i) => ({
       name: `node-${i}`,
