@@ -3,40 +3,23 @@
 // A second network goes through every recorded release, and changes its members while two builds run in it.
 // Suite: release, 240 s.
 
-import { execFileSync } from 'node:child_process';
-import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { projectPath } from '../../../daemon/own-files.ts';
 import { thisBuild } from '../../../protocol/base/versions.ts';
-import { fixtureOf, releases } from '../../frozen/releases.ts';
+import { releases } from '../../frozen/releases.ts';
 import { eventually } from '../../support/eventually.ts';
-import { constant, MixedNet, patchedBuild } from '../../support/hosts/builds.ts';
+import { buildRelease, constant, MixedNet, patchedBuild } from '../../support/hosts/builds.ts';
 import { SteadyLoad } from '../../support/hosts/steady-load.ts';
-import { synod } from '../../support/program.ts';
 import { testdir } from '../../support/testdir.ts';
 
 t.setTimeout(0);
 
 const builds = testdir(t);
 
-/** Returns the main module, and builds the release if need be. It installs the packages of its own lockfile. */
-async function buildRelease(release: string): Promise<string> {
-  const folder = join(builds, release);
-  const main = join(folder, 'dist/cli/main.js');
-  if (existsSync(main)) return main;
-
-  const commit = readFileSync(fixtureOf(release, 'commit'), 'utf8').trim();
-  execFileSync('git', ['clone', '--quiet', '--no-checkout', projectPath('.'), folder]);
-  execFileSync('git', ['checkout', '--quiet', commit], { cwd: folder });
-  const { code, stdout, stderr } = await synod([], { main: join(folder, 'tools/setup.mjs') });
-  if (code !== 0) throw new Error(`${commit} does not build: ${stdout}${stderr}`);
-  return main;
-}
-
 t.test('VER-1: four replicas roll forward to the next release and back', async (t) => {
   const net = new MixedNet(t, testdir(t));
-  const released = await buildRelease(releases().at(-1)!);
+  const released = await buildRelease(builds, releases().at(-1)!);
   const next = patchedBuild(join(net.dir, 'next'), '50.0.0', [
     constant('WIRE_MAX', thisBuild.wireMax + 1),
     constant('RULES_MAX', thisBuild.rules + 1),
@@ -70,7 +53,7 @@ t.test('VER-1: four replicas roll forward to the next release and back', async (
 t.test('VER-1: a loaded network goes through every release, and changes its members on the way', async (t) => {
   const net = new MixedNet(t, testdir(t));
   const mains: string[] = [];
-  for (const release of releases()) mains.push(await buildRelease(release));
+  for (const release of releases()) mains.push(await buildRelease(builds, release));
   const [first, ...later] = [...mains, projectPath('dist/cli/main.js')];
   await net.command(first!, 'init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000');
   for (const name of net.names) await net.run(name, first!);

@@ -1,10 +1,12 @@
 // Other builds of synod, and a network whose members run different ones.
 
-import { cpSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { execFileSync } from 'node:child_process';
+import { cpSync, existsSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type Client, connect } from '../../../client/index.ts';
 import { projectPath } from '../../../daemon/own-files.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
+import { fixtureOf } from '../../frozen/releases.ts';
 import { eventually } from '../eventually.ts';
 import { Program, synod } from '../program.ts';
 import { EpochNet } from './epoch-net.ts';
@@ -35,6 +37,20 @@ export function patchedBuild(
     writeFileSync(path, text.replace(from, to));
   }
   return join(directory, 'dist/cli/main.js');
+}
+
+/** Returns the main module, and builds the release below `builds` if need be. Installs the packages of its own lockfile. */
+export async function buildRelease(builds: string, release: string): Promise<string> {
+  const folder = join(builds, release);
+  const main = join(folder, 'dist/cli/main.js');
+  if (existsSync(main)) return main;
+
+  const commit = readFileSync(fixtureOf(release, 'commit'), 'utf8').trim();
+  execFileSync('git', ['clone', '--quiet', '--no-checkout', projectPath('.'), folder]);
+  execFileSync('git', ['checkout', '--quiet', commit], { cwd: folder });
+  const { code, stdout, stderr } = await synod([], { main: join(folder, 'tools/setup.mjs') });
+  if (code !== 0) throw new Error(`${commit} does not build: ${stdout}${stderr}`);
+  return main;
 }
 
 export class MixedNet extends EpochNet {
