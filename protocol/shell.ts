@@ -43,7 +43,7 @@ import type { MempoolExplanation, UplinkLoad } from './explanation.ts';
 import type { KeyframeRefusal } from './recording/keyframe.ts';
 import { type KeyframePart, keyframeOf, loadKeyframe } from './recording/state-keyframe.ts';
 import { countsIn } from './verify/verify-message.ts';
-import type { ReplicaMessage, ReplicaPledge, Verified } from './wire/replica-messages.ts';
+import type { FetchRequest, ReplicaMessage, ReplicaPledge, Verified } from './wire/replica-messages.ts';
 
 /** The inputs that each protocol handles in its own way. */
 export type ProtocolInput = Exclude<
@@ -80,6 +80,11 @@ export abstract class Shell {
 
   /** Accounts for the time since the last step, before any input. */
   protected beginStep(): void {}
+
+  /** True if the log cannot answer a peer's request yet, but soon will. */
+  protected mustWait(_request: FetchRequest): boolean {
+    return false;
+  }
 
   /** True if this replica keeps decided blocks and admits bundles. An auxiliary does neither (CHP-6). */
   protected get keepsLog(): boolean {
@@ -143,7 +148,7 @@ export abstract class Shell {
     resumeProposing(s);
     tendPaths(s);
     this.runRules();
-    if (!this.isOver) serveRequests(s);
+    if (!this.isOver) serveRequests(s, (request) => this.mustWait(request));
     const { out } = s;
     s.out = new CoreOutput();
     this.#wakeAt = asMillis(Math.min(this.endStep(), s.pacing.proposeAt, out.awaitedAt));

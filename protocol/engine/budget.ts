@@ -143,10 +143,11 @@ export function onRequest({ budget, now }: SharedState, peer: ReplicaId, request
 }
 
 /** [BUDGET-3] Lets the caller answer each peer's oldest request, when the previous answer is paid. */
-export function serveRequests(s: SharedState): void {
+export function serveRequests(s: SharedState, mustWait: (request: FetchRequest) => boolean): void {
   const { requests, reading } = s.budget;
   for (const [to, waiting] of requests) {
     for (const [key, { request, at }] of waiting) {
+      if (mustWait(request)) continue;
       if (reading.has(to) || !hasBudget(s, to, 'answer')) break;
       waiting.delete(key);
       // The peer has long since asked another member.

@@ -22,7 +22,7 @@ import type { SharedState } from './state.ts';
 /** A batch of this many bytes is worth its frames and reports. */
 export const WORTHWHILE_BYTES = 8 << 10;
 /** However small a bundle is, it counts as at least this share of a block. Its signature costs more than its bytes. */
-const BLOCK_SHARE_MIN = 1 / 128;
+export const BLOCK_SHARE_MIN = 1 / 128;
 /** [LINK-1] This many flights may be open, so that the uplink works while an acknowledgement travels. */
 const FLIGHTS_MIN = 2;
 /** [LANE-2] The room for the bundles of all peers together. Each peer has an equal share. */

@@ -13,13 +13,20 @@
 //
 // The signature covers only the header, so a compact block can be altered on its way. A wrong compact block is dropped
 // without blame, and does not keep out that of another peer.
+//
+// Even an honest primary's own copy can fail to match, because a faulty member can give two batches one name. The
+// backup then fetches the whole block from the primary (LANE-12). A faulty primary can cause that too, so it gets
+// nothing from it: one small request goes to that primary alone, and the answer is limited like any proposal. Beyond
+// the credit, a view has room only for the bundles of one batch, which is all that one collision can hide.
 
-import { equalBytes } from '../../crypto/bytes.ts';
-import { type Height, hexOf, plus } from '../base/types.ts';
+import { equalBytes, toHex } from '../../crypto/bytes.ts';
+import { type Height, hexOf, plus, type ReplicaId } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
+import type { SignedBundle } from '../chain/bundle.ts';
 import { SEGMENT_MAX } from '../chain/provable.ts';
 import { hasBudget, repeat } from '../engine/budget.ts';
 import { busyMs } from '../engine/paths.ts';
+import { BLOCK_SHARE_MIN } from '../engine/send-queue.ts';
 import { blockOf, encodePayload, isRefusal } from '../wire/codec.ts';
 import {
   asVerified,
@@ -29,7 +36,16 @@ import {
   type Verified,
 } from '../wire/replica-messages.ts';
 import { spreadOf, want } from './broadcast.ts';
-import { batchesOf, creditOf, type HeldBatch, isOlder, noteOrdered, unconfirmedOf } from './lanes.ts';
+import {
+  batchBlocksMax,
+  batchesOf,
+  blocksIn,
+  creditOf,
+  type HeldBatch,
+  isOlder,
+  noteOrdered,
+  unconfirmedOf,
+} from './lanes.ts';
 import { AHEAD_BLOCKS, type PbftState, primaryOf, tip } from './state.ts';
 import { rememberBlock } from './voting.ts';
 
@@ -46,7 +62,7 @@ export function rebuildCompactBlocks(s: PbftState): Verified<PrePrepare>[] {
   for (const [height, { copies }] of s.view.compactBlocks)
     for (const [from, signed] of copies) {
       if (signed === null || !signed.message.batches.every((name) => s.lanes.held.has(name))) continue;
-      const { message, sender, signature } = signed;
+      const { message, sender } = signed;
       const batches = message.batches.map((name) => s.lanes.held.get(name)!); // as just checked
       const isEarlier = message.view < s.view.number;
       if (!isEarlier && !isWithinCredit(s, batches) && s.view.votes.quorumHash('prepare', height) === undefined)
@@ -57,20 +73,67 @@ export function rebuildCompactBlocks(s: PbftState): Verified<PrePrepare>[] {
       // A needless name would charge a lane's credit for a batch that is in no block.
       const isExact = new Set(picked.map(({ batch }) => batch)).size === batches.length;
       const block = blockOf(message.headerBytes, isExact ? picked.map(({ bundle }) => bundle) : [], s, 'compact-block');
-      if (isRefusal(block)) continue;
+      if (isRefusal(block)) {
+        if (from === sender && !isEarlier) requestWholeBlock(s, signed);
+        continue;
+      }
       if (isEarlier) {
         if (leadsToBase(s, message)) rememberBlock(s, block);
         continue;
       }
       for (const batch of batches) noteOrdered(s, batch);
       keepForRelays(s, signed);
-      const whole = { kind: 'pre-prepare', epoch: message.epoch, view: message.view, block } as const;
-      // The signature covers the header, the header covers the bundles, and each bundle was verified when it arrived.
-      rebuilt.push(asVerified<PrePrepare>({ sender, message: whole, payload: encodePayload(whole), signature }));
+      rebuilt.push(proposalOf(signed, block));
       break;
     }
   return rebuilt;
 }
+
+/** Returns the pre-prepare for a compact block and the block that has its header. */
+function proposalOf({ message, sender, signature }: Verified<CompactBlock>, block: Block): Verified<PrePrepare> {
+  const whole = { kind: 'pre-prepare', epoch: message.epoch, view: message.view, block } as const;
+  // The signature covers the header, the header covers the bundles, and each bundle was verified when it arrived.
+  return asVerified<PrePrepare>({ sender, message: whole, payload: encodePayload(whole), signature });
+}
+
+/** [LANE-12] Asks the primary for the block. A height has one copy from the primary, and so one request. */
+function requestWholeBlock(s: PbftState, signed: Verified<CompactBlock>): void {
+  const { header, hash } = signed.message;
+  s.view.compactBlocks.get(header.height)!.fetching = signed; // the copy came from this entry
+  s.out.say(signed.sender, { kind: 'fetch-block', height: header.height, hash });
+}
+
+/** [LANE-12] True if this replica has requested the block from this peer, and has no answer yet. */
+export function isFetchingFrom(s: PbftState, peer: ReplicaId, { header, hash }: Block): boolean {
+  const fetching = s.view.compactBlocks.get(header.height)?.fetching;
+  return fetching?.sender === peer && equalBytes(fetching.message.hash, hash);
+}
+
+/** [LANE-12] Charges a block that this replica is fetching, and returns it as a proposal. Null if no credit covers it. */
+export function tryChargeFetchedBlock(s: PbftState, block: Block): Verified<PrePrepare> | null {
+  const pending = s.view.compactBlocks.get(block.header.height)!; // see `isFetchingFrom`
+  const signed = pending.fetching!;
+  pending.fetching = null;
+
+  // A client can sign one bundle twice, and only the block's signature rebuilds the block.
+  const keyOf = ({ digest, signature }: SignedBundle) => hexOf(digest) + toHex(signature);
+  const inBlock = new Set(block.bundles.map(keyOf));
+  const named = [...new Set(signed.message.batches)].flatMap((name) => s.lanes.held.get(name) ?? []);
+  const used = named.filter(({ bundles }) => bundles.some((bundle) => inBlock.has(keyOf(bundle))));
+  const credited = isWithinCredit(s, used) ? used : [];
+
+  const inBatches = new Set(credited.flatMap(({ bundles }) => bundles.map(keyOf)));
+  const others = block.bundles.filter((bundle) => !inBatches.has(keyOf(bundle)));
+  s.view.fetchedBlocks += Math.max(BLOCK_SHARE_MIN, blocksIn(s, others));
+  if (s.view.fetchedBlocks > batchBlocksMax(s) && !takesWhole(s, block)) return null;
+
+  for (const batch of credited) noteOrdered(s, batch);
+  return proposalOf(signed, block);
+}
+
+/** [LANE-12] True if this primary has proposed a block at the height, and its log does not have that block yet. */
+export const isBeingWritten = ({ view }: PbftState, height: Height): boolean =>
+  view.sent.has(height) && !view.pledged.has(height);
 
 /** [LANE-7] True if each lane stays within twice its credit. A batch that an honest member has passed needs none. */
 function isWithinCredit(s: PbftState, named: readonly HeldBatch[]): boolean {

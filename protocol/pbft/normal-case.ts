@@ -33,10 +33,10 @@ import type { BlockProblem } from '../engine/chain-state.ts';
 import { noteVotingTime } from '../engine/pacing.ts';
 import { busyMs, roundTrips } from '../engine/paths.ts';
 import { timeProblem } from '../engine/wall-clock.ts';
-import type { CompactBlock, PbftMessage, PrePrepare, Verified, Vote } from '../wire/replica-messages.ts';
+import type { BlockData, CompactBlock, PbftMessage, PrePrepare, Verified, Vote } from '../wire/replica-messages.ts';
 import { accuse, compareWithProposal, countedVote, voteOfProposal } from './accuse.ts';
 import { spreadOf, want } from './broadcast.ts';
-import { awaitsBodies, leadsToBase, takesWhole } from './compact-block.ts';
+import { awaitsBodies, isFetchingFrom, leadsToBase, takesWhole, tryChargeFetchedBlock } from './compact-block.ts';
 import { AHEAD_BLOCKS, hexOf, horizonOf, isWaiting, type PbftState, parentOf, primaryOf, tip } from './state.ts';
 import { baseHeightOf } from './view.ts';
 import { startViewChange } from './view-change.ts';
@@ -92,6 +92,7 @@ export function onCompactBlock(s: PbftState, signed: Verified<CompactBlock>, fro
     since: s.now,
     copies: new Map(),
     wantedFrom: new Set(),
+    fetching: null,
   };
   if (s.view.proposed.has(height) || pending.copies.has(from)) return;
   if (!isWaiting(s)) s.movedAt = s.now;
@@ -103,6 +104,12 @@ export function onCompactBlock(s: PbftState, signed: Verified<CompactBlock>, fro
     // [LANE-4] A batch usually travels beside its proposal.
     want(s, name, s.now + s.parameters.viewTimeoutMs / 8 + busyMs(s) + roundTrips(s).quorumMs / 2);
   }
+}
+
+/** [LANE-12] Takes the block as the primary's proposal, if this replica has requested it for a compact block. */
+export function onFetchedProposal(s: PbftState, { message: { block }, sender }: Verified<BlockData>): void {
+  const proposal = isFetchingFrom(s, sender, block) ? tryChargeFetchedBlock(s, block) : null;
+  if (proposal !== null) onPrePrepare(s, proposal, true);
 }
 
 /**

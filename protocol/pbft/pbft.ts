@@ -71,10 +71,17 @@ import { Tally } from '../engine/votes.ts';
 import type { BundleExplanation, Explanation, HeightExplanation } from '../explanation.ts';
 import type { KeyframeRefusal } from '../recording/keyframe.ts';
 import { type ProtocolInput, Shell } from '../shell.ts';
-import type { ReplicaMessage, ReplicaPledge, Verified } from '../wire/replica-messages.ts';
+import type { FetchRequest, ReplicaMessage, ReplicaPledge, Verified } from '../wire/replica-messages.ts';
 import { isOtherNewView, isOtherViewChange, onShownVotes, proofIn, show } from './accuse.ts';
 import { forgetPeer, hasRoomFor, onBatch, onReport, sendOwn } from './broadcast.ts';
-import { awaitsBodies, noticeLacking, rebuildCompactBlocks, relayCompactBlocks } from './compact-block.ts';
+import {
+  awaitsBodies,
+  isBeingWritten,
+  isFetchingFrom,
+  noticeLacking,
+  rebuildCompactBlocks,
+  relayCompactBlocks,
+} from './compact-block.ts';
 import { explain } from './explain.ts';
 import { explainHeight, explainUndecided } from './explain-subject.ts';
 import { dropOutdatedBatches, Lanes, nameOf } from './lanes.ts';
@@ -84,6 +91,7 @@ import {
   countTurnout,
   noticeCommitQuorums,
   onCompactBlock,
+  onFetchedProposal,
   onPrePrepare,
   onVote,
   takeAhead,
@@ -180,7 +188,12 @@ export class Pbft extends Shell implements Core {
     // [EPO-13] Lanes outlast an own change, so a report counts in any epoch.
     if (signed.kind === 'status' && signed.message.report !== undefined && signed.sender !== this.s.self)
       onReport(this.s, signed.sender, signed.message.report);
+    if (signed.kind === 'block-data') onFetchedProposal(this.s, signed);
     super.receive(signed, via);
+  }
+
+  protected override mustWait(request: FetchRequest): boolean {
+    return request.kind === 'fetch-block' && isBeingWritten(this.s, request.height);
   }
 
   protected onInput(input: ProtocolInput): void {
@@ -304,6 +317,7 @@ export class Pbft extends Shell implements Core {
   }
 
   override wants(message: ReplicaMessage, sender: ReplicaId, others?: ReadonlySet<ReplicaId>): boolean {
+    if (message.kind === 'block-data' && !this.isOver && isFetchingFrom(this.s, sender, message.block)) return true;
     // [LANE-4] After a restart, a member needs its own batches back.
     return (sender !== this.s.self || message.kind === 'batch') && super.wants(message, sender, others);
   }
@@ -357,6 +371,8 @@ export class Pbft extends Shell implements Core {
     switch (message.kind) {
       case 'prepare':
       case 'commit':
+        // [LANE-12] An own vote says that its block is in the log, for which a request may wait.
+        if (sender === s.self && s.budget.requests.size > 0) return true;
         return s.view.mode !== 'active' || message.view !== s.view.number || mayComplete(s, message, sender, others);
       case 'status':
         return tellsNews(s, message, sender);

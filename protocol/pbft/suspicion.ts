@@ -191,7 +191,7 @@ function faultOf(s: PbftState): string | null {
   // must end within 6 T for each primary (SECURITY.md).
   const relayedMs = timeout + measuredAllowanceOf(s) + RELAY_TIMEOUTS * s.parameters.viewTimeoutMs;
   const awaitsRelays =
-    [...view.compactBlocks.values()].some(({ copies }) => [...copies.values()].some((copy) => copy !== null)) ||
+    [...view.compactBlocks.values()].some(({ copies, fetching }) => [fetching, ...copies.values()].some(Boolean)) ||
     allBatches(s).some(({ orderedAt, wanters }) => orderedAt !== null && wanters.size > 0);
   return awaitsRelays && stillMs <= relayedMs ? null : 'something waits and nothing is decided';
 }

@@ -26,6 +26,8 @@ interface PendingCompactBlock {
   readonly copies: Map<ReplicaId, Verified<CompactBlock> | null>;
   /** [LANE-4] The peers whose relayed copies have had their batches wanted. */
   readonly wantedFrom: Set<ReplicaId>;
+  /** [LANE-12] The primary's copy, while the whole block is requested because that copy did not match. */
+  fetching: Verified<CompactBlock> | null;
 }
 
 /** A rule may read every field in both modes. To write a field of one mode, the rule must first check the mode. */
@@ -57,6 +59,8 @@ interface AnyView {
   >;
   /** [LANE-7] The time at which the proposals that came with their bundles are paid. */
   wholeAt: number;
+  /** [LANE-12] The share of a block that fetched proposals have brought beside their batches. */
+  fetchedBlocks: number;
   /** [LANE-10] Since when the next proposal is missing, and until when this replica asks for relayed compact blocks. */
   lackingSince: Millis | null;
   lackingUntil: number;
@@ -135,6 +139,7 @@ function emptyView({ epoch, quorums, now }: Host, number: View): Omit<ActiveView
     compactBlocks: new Map(),
     ahead: new Map(),
     wholeAt: 0,
+    fetchedBlocks: 0,
     lackingSince: null,
     lackingUntil: 0,
     relayedTo: new Map(),

@@ -77,7 +77,7 @@ t.test(
       const block = blockOf(solo, 1, 1);
       const out = solo.hear(0, { ...compactBlock(block, [receive(solo, 1, [...block.bundles, sized(solo)])]), picks });
       t.strictSame([solo.prepares(), codes(out).length], [[], 0], `${picks}`);
-      t.not(suspectedAfter(solo, 2 * T), null);
+      t.not(suspectedAfter(solo, 4 * T), null, 'the request for the block (LANE-12) gets the time of a relay');
     }
     const solo = near();
     const block = blockOf(solo, 1, 1);
