@@ -104,6 +104,8 @@ export interface HeldBatch extends Spread, Pick<BundleBatch, 'number' | 'flight'
   readonly bytes: number;
   readonly cost: number;
   readonly blocks: number;
+  /** [LANE-2] The count and the memory of the bundles that have not been decided through this batch. */
+  readonly surplus: { bundles: number; cost: number };
   /** The index of each bundle that a block may still hold, by its digest. */
   readonly open: Map<Hex, number>;
   /** [LANE-9] The bundles that have been orderable at each check since the batch is due. Null before the first. */
@@ -127,6 +129,9 @@ interface Lane {
   names: BatchName[];
   /** [LANE-11] The unconfirmed relays of the member's batches, oldest first. They are not in the lane. */
   readonly unconfirmed: Set<BatchName>;
+  /** [LANE-2] The stored batches that have left the lane with a surplus, oldest first, and the sum of their surplus. */
+  readonly finished: Set<BatchName>;
+  readonly surplus: { bundles: number; cost: number };
   /** [LANE-11] The member's batches that were settled, and then dropped undecided, oldest first. */
   readonly retired: Set<BatchName>;
   /** [LANE-6] The lane has no credit until then. */
@@ -173,6 +178,8 @@ export class Lanes {
     this.all = Array.from({ length: members }, () => ({
       names: [],
       unconfirmed: new Set(),
+      finished: new Set(),
+      surplus: { bundles: 0, cost: 0 },
       retired: new Set(),
       creditAt: 0,
       pacedAt: 0,
@@ -263,6 +270,7 @@ export function hold(s: PbftState, fields: BatchFields): HeldBatch {
   const { lanes, now } = s;
   const { name, owner, signed, number, flight, bundles } = fields;
   const known = lanes.missing.get(name);
+  const cost = bundles.reduce((sum, bundle) => sum + costOf(bundle), 0);
   const batch: HeldBatch = {
     name,
     owner,
@@ -277,7 +285,8 @@ export function hold(s: PbftState, fields: BatchFields): HeldBatch {
     reportedAt: new Map(known?.reportedAt),
     at: now,
     bytes: batchBytes(bundles),
-    cost: bundles.reduce((sum, bundle) => sum + costOf(bundle), 0),
+    cost,
+    surplus: { bundles: bundles.length, cost },
     blocks: blocksIn(s, bundles),
     open: new Map(bundles.map(({ digest }, index) => [hexOf(digest), index])),
     owed: null,
@@ -375,8 +384,19 @@ export function endAllOrders(s: PbftState): void {
 export function closeDecided(s: PbftState, bundles: readonly SignedBundle[]): void {
   const decided = new Set(bundles.map(({ digest }) => hexOf(digest)));
   for (const digest of decided) s.view.taken.delete(digest);
+
+  // Many batches can hold one bundle, and its decision counts for only one of them.
+  const uncounted = new Set(decided);
   for (const batch of allBatches(s))
-    for (const digest of batch.open.keys()) if (decided.has(digest) && batch.open.delete(digest)) endOrder(s, batch);
+    for (const [digest, index] of batch.open) {
+      if (!decided.has(digest)) continue;
+      batch.open.delete(digest);
+      endOrder(s, batch);
+      if (!uncounted.delete(digest)) continue;
+      batch.surplus.bundles -= 1;
+      batch.surplus.cost -= costOf(batch.bundles[index]!); // an index of the batch
+    }
+
   for (const { id } of s.members)
     for (const relay of unconfirmedOf(s, id))
       for (const digest of relay.open.keys())
@@ -404,7 +424,7 @@ export function timeLanes(s: PbftState): void {
   for (const { id } of s.members) {
     let blocks = 0;
     for (const batch of batchesOf(s, id)) {
-      if (isSettled(s, batch) && batch.open.size === 0) leaveLane(s, batch);
+      if (isSettled(s, batch) && batch.open.size === 0) finishBatch(s, batch);
       const isWaiting = isSettled(s, batch) && batch.open.size > 0 && batch.stuckAt === null;
       const isDue = isWaiting && (blocks === 0 || blocks + batch.blocks <= dueBlocks(s));
       if (isWaiting) blocks += batch.blocks;
@@ -414,6 +434,24 @@ export function timeLanes(s: PbftState): void {
       if (batch.dueAt !== null) lanes.dueSince = Math.min(lanes.dueSince ?? now, batch.dueAt);
     }
   }
+}
+
+/**
+ * [LANE-2] Takes a settled batch with nothing left to order out of its lane. Expired or repeated bundles get here as
+ * fast as their owner can send them, so the store keeps only one share of such surplus.
+ */
+function finishBatch(s: PbftState, batch: HeldBatch): void {
+  leaveLane(s, batch);
+  if (batch.surplus.bundles === 0) return;
+
+  const { finished, surplus } = laneOf(s, batch.owner);
+  surplus.bundles += batch.surplus.bundles;
+  surplus.cost += batch.surplus.cost;
+  for (const oldest of finished) {
+    if (partOfShare(s, surplus) <= 1) break;
+    drop(s, s.lanes.held.get(oldest)!); // `drop` removes the name
+  }
+  finished.add(batch.name);
 }
 
 /** [LANE-2] [LANE-9] At each heartbeat: finds the stuck batches, and forgets those that nobody needs. */
@@ -533,7 +571,14 @@ export function dropOutdatedBatches(s: PbftState, previous: EpochDocument): void
 function drop(s: PbftState, batch: HeldBatch): void {
   if (batch.stuckAt === null && batch.confirmedBy !== null) giveUp(s, batch);
   leaveLane(s, batch);
-  laneOf(s, batch.owner).unconfirmed.delete(batch.name);
+
+  const { unconfirmed, finished, surplus } = laneOf(s, batch.owner);
+  unconfirmed.delete(batch.name);
+  if (finished.delete(batch.name)) {
+    surplus.bundles -= batch.surplus.bundles;
+    surplus.cost -= batch.surplus.cost;
+  }
+
   s.lanes.held.delete(batch.name);
   s.lanes.news.held.delete(batch.name);
   s.lanes.news.passed.delete(batch.name);

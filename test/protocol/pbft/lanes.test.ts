@@ -5,6 +5,7 @@ import { native } from '../../../crypto/native.ts';
 import { asHeight, asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { Pbft } from '../../../protocol/pbft/pbft.ts';
+import type { BundleBatch } from '../../../protocol/wire/replica-messages.ts';
 import {
   batch,
   batchesIn,
@@ -170,3 +171,21 @@ t.test(
     }
   },
 );
+
+t.test('[LANE-2] settled batches that bring no decision take one share, and decided ones stay', async (t) => {
+  const solo = near();
+  const isHeld = (message: BundleBatch) => !solo.core.wants(message, asReplicaId(1));
+  const manyTransactions = () => newSession(solo).bundle(Array(1_000).fill(Uint8Array.of(0)));
+  let number = 0;
+  const send = (bundles: SignedBundle[]) => {
+    const message = batch(bundles, { number: ++number });
+    solo.all(...settled(solo, 1, message));
+    return message;
+  };
+
+  const useful = send([manyTransactions()]);
+  solo.decide(solo.block({ bundles: [...useful.bundles] }));
+  // Each repeat takes 0.4 MB of memory, and a share has 32 MiB.
+  const repeats = Array.from({ length: 100 }, () => send([...useful.bundles]));
+  t.strictSame([useful, repeats[0]!, repeats[20]!, repeats[99]!].map(isHeld), [true, false, true, true]);
+});
