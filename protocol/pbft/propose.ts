@@ -10,10 +10,11 @@
 // valid. The proposal travels as a compact block, which only names the bundles (compact-block.ts).
 
 import { PROPOSED_INTERVALS } from '../base/bounds.ts';
-import { asReplicaId, hexOf, plus, type ReplicaId } from '../base/types.ts';
+import { asReplicaId, type Hex, hexOf, plus, type ReplicaId } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import { blockTransactionsMax } from '../chain/genesis.ts';
+import type { BlockProblem } from '../engine/chain-state.ts';
 import { BLOCK_OPENINGS_MAX, sessionKey } from '../engine/client-sessions.ts';
 import { isSmallBlockDue } from '../engine/pacing.ts';
 import { bareTripMs, wasFull } from '../engine/paths.ts';
@@ -38,6 +39,11 @@ import { NEAR } from './voting-effects.ts';
 const TRIPS_PER_ROUND = 1.5;
 /** [PACE-6] The bytes of a compact block and a commit on the uplink. */
 const BLOCK_BYTES = 830;
+/**
+ * [LANE-13] So many invalid bundles of each lane are tried again for every block. A member can fill its lane with
+ * thousands of them, and no peer pays for the work of a proposal.
+ */
+const RETRIES_MAX = 32;
 
 /** The bundles of the next block. */
 interface Choice {
@@ -110,7 +116,32 @@ function readyIn(s: PbftState, owner: ReplicaId): HeldBatch[] {
     if (!batch.isLent && batch.open.size > 0) credit -= batch.bytes;
     if (batch.isLent || credit >= 0) ready.push(batch);
   }
-  return ready.filter(({ open }) => [...open.keys()].some((digest) => !s.view.taken.has(digest)));
+  return ready;
+}
+
+/** True if the bundle is in no undecided block, and does not wait for the next heartbeat. */
+const isCandidate = ({ view }: PbftState, digest: Hex): boolean => !view.taken.has(digest) && !view.refused.has(digest);
+
+function hasCandidate(s: PbftState, { open }: HeldBatch): boolean {
+  for (const digest of open.keys()) if (isCandidate(s, digest)) return true;
+  return false;
+}
+
+/** [LANE-13] Ends the wait of the refused bundle with this key. Returns it, if its batch is ready. */
+function releaseRefused(
+  s: PbftState,
+  key: string,
+  ready: readonly HeldBatch[][],
+): [HeldBatch, SignedBundle] | undefined {
+  const waiting = s.view.refusedEarly.get(key);
+  if (waiting === undefined) return undefined;
+  s.view.refusedEarly.delete(key);
+  s.view.refused.delete(waiting.digest);
+
+  const batch = s.lanes.held.get(waiting.name);
+  const index = batch?.open.get(waiting.digest);
+  if (batch === undefined || index === undefined || !ready[batch.owner]?.includes(batch)) return undefined;
+  return [batch, batch.bundles[index]!]; // an index of the batch
 }
 
 /** [LANE-6] Fills a block from the lanes. The lane with the smallest share so far gives the next batch. */
@@ -121,6 +152,34 @@ function choose(s: PbftState): Choice {
   let used = { bytes: 0, transactions: 0, openings: 0 };
   /** Bundles that came before their predecessors. A client may spread its session over the members. */
   const early = new Map<string, Parameters<typeof take>>();
+  const readyByOwner = members.map(({ id }) => readyIn(s, id));
+  const chosen = new Set<Hex>();
+  const invalidCounts = new Map<ReplicaId, number>();
+
+  /** Notes when to try an invalid bundle again. */
+  function noteInvalid(batch: HeldBatch, bundle: SignedBundle, problem: BlockProblem | 'disk-low'): void {
+    const count = (invalidCounts.get(batch.owner) ?? 0) + 1;
+    invalidCounts.set(batch.owner, count);
+
+    // The check of a control transaction is expensive, so even the first one waits. A copy of a chosen bundle must not
+    // hold that bundle up, because this block may not leave yet.
+    const digest = hexOf(bundle.digest);
+    const mustWait = problem === 'block-control' || (count > RETRIES_MAX && !chosen.has(digest));
+    if (mustWait) s.view.refused.add(digest);
+    if (problem !== 'block-bundle-out-of-sequence') return;
+
+    const key = `${sessionKey(bundle)}:${bundle.sequence}`;
+    early.set(key, [batch, bundle]);
+    if (mustWait) s.view.refusedEarly.set(key, { name: batch.name, digest });
+  }
+
+  /** Returns the next bundle of the session, if it was tried too early, and ends its wait. */
+  function releaseSuccessor(bundle: SignedBundle): Parameters<typeof take> | undefined {
+    if (early.size + s.view.refusedEarly.size === 0) return undefined;
+    const key = `${sessionKey(bundle)}:${bundle.sequence + 1}`;
+    const released = releaseRefused(s, key, readyByOwner);
+    return early.get(key) ?? released;
+  }
 
   /** Adds the bundle if it is valid. Returns false if the block has no room for it. */
   function take(batch: HeldBatch, bundle: SignedBundle): boolean {
@@ -138,27 +197,27 @@ function choose(s: PbftState): Choice {
       return false;
     }
     const problem = s.mempool.isPaused(bundle) ? 'disk-low' : tryNext(bundle);
-    // Its check is expensive, so it is not repeated before the next heartbeat.
-    if (problem === 'block-control') s.view.refused.add(hexOf(bundle.digest));
-    if (problem === 'block-bundle-out-of-sequence')
-      early.set(`${sessionKey(bundle)}:${bundle.sequence}`, [batch, bundle]);
-    if (problem !== null) return true;
+    if (problem !== null) {
+      noteInvalid(batch, bundle, problem);
+      return true;
+    }
     choice.bundles.set(bundle, batch);
+    chosen.add(hexOf(bundle.digest));
     choice.share = Math.max(choice.share, share);
     used = { bytes, transactions, openings };
-    const successor = early.size === 0 ? undefined : early.get(`${sessionKey(bundle)}:${bundle.sequence + 1}`);
+    const successor = releaseSuccessor(bundle);
     return successor === undefined || take(...successor);
   }
 
   const owners = members.map(({ id }) => asReplicaId((id + s.lanes.first) % members.length));
   const lanes = owners
-    .map((owner) => ({ ready: readyIn(s, owner), blocks: 0 }))
+    .map((owner) => ({ ready: readyByOwner[owner]!.filter((batch) => hasCandidate(s, batch)), blocks: 0 }))
     .filter(({ ready }) => ready.length > 0);
   while (lanes.length > 0) {
     const lane = lanes.reduce((a, b) => (b.blocks < a.blocks ? b : a));
     const batch = lane.ready.shift()!; // an empty lane is removed
     const before = choice.bundles.size;
-    const open = [...batch.open].filter(([digest]) => !s.view.taken.has(digest) && !s.view.refused.has(digest));
+    const open = [...batch.open].filter(([digest]) => isCandidate(s, digest));
     const fits = open.every(([, index]) => take(batch, batch.bundles[index]!)); // an index of the batch
     if (choice.bundles.size > before) lane.blocks += batch.blocks;
     if (!fits || lane.ready.length === 0) lanes.splice(lanes.indexOf(lane), 1);

@@ -95,6 +95,7 @@ function heartbeat(s: PbftState): void {
     s.out.say(primary, { kind: 'fetch-standing', epoch: s.epoch, nonce: new Uint8Array(32) });
   // Time alone can make bundles ready.
   s.view.refused.clear();
+  s.view.refusedEarly.clear();
   s.mayPropose = true;
   fetchWithheld(s);
   resumeCheckpointVote(s);

@@ -10,7 +10,15 @@ import { type Certificate, isLater } from '../base/certificate.ts';
 import type { Quorums } from '../base/quorum.ts';
 import type { Epoch, Hash, Height, Hex, Millis, ReplicaId, View } from '../base/types.ts';
 import { type ReadonlyVoteBox, VoteBox } from '../engine/votes.ts';
-import type { CompactBlock, NewView, PrePrepare, Verified, ViewChange, Vote } from '../wire/replica-messages.ts';
+import type {
+  BatchName,
+  CompactBlock,
+  NewView,
+  PrePrepare,
+  Verified,
+  ViewChange,
+  Vote,
+} from '../wire/replica-messages.ts';
 
 /** The certified block from which a view starts. */
 export interface ViewBase {
@@ -71,8 +79,10 @@ interface AnyView {
   /** At the primary: the compact blocks of the undecided blocks, and the digests of their bundles. */
   readonly sent: Map<Height, Pick<CompactBlock, 'batches' | 'picks'>>;
   readonly taken: Set<Hex>;
-  /** At the primary: the control transactions that no block could hold since the last heartbeat. */
+  /** [LANE-13] At the primary: the bundles that no block could hold, and that wait for the next heartbeat. */
   readonly refused: Set<Hex>;
+  /** Those of them that came before their predecessors, by session and sequence number. */
+  readonly refusedEarly: Map<string, { readonly name: BatchName; readonly digest: Hex }>;
   /** [PACE-6] At the primary: the pace of small blocks. */
   pacedAt: number;
   /** [PACE-3] At the primary: the short rounds, less the others. */
@@ -147,6 +157,7 @@ function emptyView({ epoch, quorums, now }: Host, number: View): Omit<ActiveView
     sent: new Map(),
     taken: new Set(),
     refused: new Set(),
+    refusedEarly: new Map(),
     pacedAt: 0,
     nearRounds: 0,
     suspected: null,

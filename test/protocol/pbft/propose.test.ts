@@ -1,6 +1,8 @@
 // Which bundles a PBFT primary proposes, and when it does so.
 
 import t from 'tap';
+import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
+import type { PbftState } from '../../../protocol/pbft/state.ts';
 import { batch, CREDIT, newSession, settled, several, sized } from '../../support/core/batches.ts';
 import { near, proposed, replica, submit } from '../../support/core/pbft-kit.ts';
 import { batchName, heard, type Out, T, text } from '../../support/core/solo.ts';
@@ -131,4 +133,34 @@ t.test('PACE-3: a block that is half full waits for no other block', async (t) =
     [1, 2].map(() => sizes(solo.all(...settled(solo, 1, batch(several(solo, 3, LARGE)))))),
     [[], [6]],
   );
+});
+
+t.test('[LANE-13] bundles that no block can hold are tried once in a heartbeat, and not for each block', async (t) => {
+  const solo = near({ self: 0 });
+  const { chainState } = Reflect.get(solo.core, 's') as PbftState;
+  const draft = chainState.draft.bind(chainState);
+  let tries = 0;
+  chainState.draft = (...parts) => {
+    const tryNext = draft(...parts);
+    return (bundle) => {
+      tries += 1;
+      return tryNext(bundle);
+    };
+  };
+
+  // One session has a gap at its start, and is spread backwards over a lane.
+  const session = newSession(solo);
+  const [first, ...waiting] = Array.from({ length: 301 }, () => session.bundle([Uint8Array.of(1)]));
+  for (let i = 0; i < 10; i++)
+    solo.all(...settled(solo, 3, batch(waiting.toReversed().slice(30 * i, 30 * i + 30), { number: i + 1 })));
+
+  const order = (bundle: SignedBundle) => {
+    const blocks = proposed(solo.all(...settled(solo, 1, batch([bundle]))));
+    for (const block of blocks) blocks.push(...proposed(solo.decide(block)));
+    return blocks.flatMap(({ bundles }) => bundles).length;
+  };
+  tries = 0;
+  t.equal(order(sized(solo)), 1);
+  t.ok(tries < waiting.length / 2, `${tries} tries`);
+  t.equal(order(first!), 301, 'when the gap closes, nothing waits for a heartbeat');
 });
