@@ -63,12 +63,19 @@ import type {
 import type { EpochProof } from './verify/epoch-proof.ts';
 import type { FetchRequest, ReplicaMessage, ReplicaPledge, Verified } from './wire/replica-messages.ts';
 
+/**
+ * [SHARE-1] Called before a step takes a message. The returned function is called afterwards, so the caller can time
+ * each message. `isRequested` is true if the message brings data that the core has asked for and still lacks.
+ * The observer must not call the core, and has no effect on the step.
+ */
+export type StepObserver = (signed: Verified<ReplicaMessage>, isRequested: boolean) => () => void;
+
 export interface Core {
   /**
    * Processes the inputs in order, and returns what the caller must do. `now` must never decrease between calls.
    * Throws InvariantViolation on a bug. Reports invalid messages from peers in `Ready.refusals`.
    */
-  step(inputs: readonly Input[], now: Millis): Ready;
+  step(inputs: readonly Input[], now: Millis, observer?: StepObserver): Ready;
   /** If the last step threw, the evidence that it had found and could not return. Otherwise empty. */
   readonly found: readonly Evidence[];
   /**
@@ -102,11 +109,9 @@ export interface Core {
    */
   presses?(message: ReplicaMessage, sender: ReplicaId, others: ReadonlySet<ReplicaId>): boolean;
   /**
-   * [SHARE-1] True if ordering needs this wanted message, so that its sender is not charged for it
-   * (daemon/loop/shares.ts). This method and the next member are absent in crash-fault mode, which trusts every peer.
+   * The primary of the last view that this replica has entered or asked for.
+   * Absent in crash-fault mode, which trusts every peer and so has no shares (daemon/loop/shares.ts).
    */
-  needs?(message: ReplicaMessage, sender: ReplicaId): boolean;
-  /** The primary of the last view that this replica has entered or asked for. */
   readonly primary?: ReplicaId;
   /** Returns the bundle if it waits in the mempool. */
   pooled(digest: Hash): SignedBundle | undefined;

@@ -28,7 +28,7 @@ import { type Bytes, toHex } from '../crypto/bytes.ts';
 import { assert } from './base/assert.ts';
 import { asHeight, asMillis, asView, type Hash, type Height, type Millis, type ReplicaId } from './base/types.ts';
 import type { SignedBundle } from './chain/bundle.ts';
-import type { Core, Evidence, Input, Ready, Stall } from './core.ts';
+import type { Core, Evidence, Input, Ready, Stall, StepObserver } from './core.ts';
 import { onRequest, payDebts, serveRequests, spend } from './engine/budget.ts';
 import type { ChainState } from './engine/chain-state.ts';
 import type { Grants } from './engine/grants.ts';
@@ -133,7 +133,7 @@ export abstract class Shell {
     return this.s.mempool.explain(this.s.chainState, this.s.now);
   }
 
-  step(inputs: readonly Input[], now: Millis): Ready {
+  step(inputs: readonly Input[], now: Millis, observer?: StepObserver): Ready {
     const { s } = this;
     assert(now >= s.now, 'time never runs back');
     // [STALL-1] If the step is late, this replica stalled, and no peer is to blame (docs/explain/adversary.md, A32).
@@ -144,7 +144,7 @@ export abstract class Shell {
     const loopMs = stalledMs(inputs, 'loop');
     this.#noteStall('loop', late > s.parameters.heartbeatMs ? Math.max(late, loopMs) : loopMs);
     this.#noteStall('disk', stalledMs(inputs, 'disk'));
-    for (const input of inputs) if (!this.isOver) this.#take(input);
+    for (const input of inputs) if (!this.isOver) this.#take(input, observer);
     resumeProposing(s);
     tendPaths(s);
     this.runRules();
@@ -182,11 +182,14 @@ export abstract class Shell {
     budget.reading.clear();
   }
 
-  #take(input: Input): void {
+  #take(input: Input, observer?: StepObserver): void {
     const { s } = this;
     switch (input.type) {
-      case 'message':
-        return this.receive(input.signed, input.via);
+      case 'message': {
+        const onTaken = observer?.(input.signed, this.isRequested(input.signed, input.via));
+        this.receive(input.signed, input.via);
+        return onTaken?.();
+      }
       case 'answered':
         s.budget.reading.delete(input.peer);
         return void spend(s, input.peer, 'answer', input.bytes);
@@ -228,6 +231,14 @@ export abstract class Shell {
       default:
         return this.onInput(input);
     }
+  }
+
+  /**
+   * [SHARE-1] True if the message brings data that this replica has asked for and still lacks.
+   * Taking such a message ends the request, so a copy is not requested.
+   */
+  protected isRequested({ message, sender }: Verified<ReplicaMessage>, _via?: ReplicaId): boolean {
+    return this.s.catchUp.isMissingAnswer(this.s, message, sender);
   }
 
   /** Notes that the sender is alive, and passes its message to the part that handles the kind. */

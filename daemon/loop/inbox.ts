@@ -21,7 +21,7 @@
 // prepares arrive before the next turn. The first is verified and completes the quorum, and the second is dropped
 // without a check. Only at a few sampled heights does the core want all votes (engine/turnout.ts).
 
-import { equalBytes, toHex } from '../../crypto/bytes.ts';
+import { equalBytes } from '../../crypto/bytes.ts';
 import type { Epoch, Hash, ReplicaId } from '../../protocol/base/types.ts';
 import type { Core, Input } from '../../protocol/core.ts';
 import { countsIn, epochIn } from '../../protocol/verify/verify.ts';
@@ -33,6 +33,7 @@ import type {
   Verified,
   Vote,
 } from '../../protocol/wire/replica-messages.ts';
+import { TurnBill } from './bill.ts';
 import { type Channel, canBeCarried, channelOf, isAnswer, isRequestKind, isVote } from './kinds.ts';
 import { LOOP_LIMITS } from './limits.ts';
 import type { PeerShares } from './shares.ts';
@@ -63,7 +64,7 @@ export interface Opener<Frame> {
 }
 
 export interface InboxParts<Frame> {
-  readonly core: Pick<Core, 'wants' | 'presses' | 'needs'>;
+  readonly core: Pick<Core, 'wants' | 'presses'>;
   /** Absent if members are trusted, or if work takes no time, as in the simulator. */
   readonly shares?: PeerShares | undefined;
   readonly opener: Opener<Frame>;
@@ -90,6 +91,8 @@ interface Queued<Frame> extends Arrived<Frame> {
   readonly number: number;
   /** Set if the frame was decoded on arrival. */
   readonly signed: SignedMessage<ReplicaMessage> | null;
+  /** [SHARE-1] What the frame has cost on arrival. */
+  readonly costMs: number;
 }
 
 /**
@@ -128,8 +131,6 @@ export class PeerInbox<Frame> {
   /** The votes in the queue, and the votes that the current turn has verified. */
   readonly #waiting = new CastVotes();
   readonly #votes = new CastVotes();
-  /** The signatures of the batches that the current turn has verified. */
-  readonly #batches = new Set<string>();
   /** [EPO-22] Frames from peers that have already begun the next epoch. */
   readonly #early = new Map<ReplicaId, { readonly frames: Arrived<Frame>[]; bytes: number }>();
 
@@ -180,7 +181,7 @@ export class PeerInbox<Frame> {
     const { from, frame, key } = arrived;
     const kind = opener.kindOf(frame);
     const queue = this.#queue(from, queueOf(kind));
-    const cost = shares?.meter(opener.sizeOf(frame));
+    const cost = shares?.meterFrame(opener.sizeOf(frame));
     const isFull = queue.frames.length >= LOOP_LIMITS.framesPerPeerMax;
     if (isFull) dropped();
     const signed = isFull ? 'unwanted' : this.#glance(arrived, kind);
@@ -188,7 +189,7 @@ export class PeerInbox<Frame> {
       shares?.charge(from, 'vote', cost?.() ?? 0);
       return false;
     }
-    queue.frames.push({ from, frame, key, at: now(), number: this.#pushed++, signed });
+    queue.frames.push({ from, frame, key, at: now(), number: this.#pushed++, signed, costMs: cost?.() ?? 0 });
     queue.bytes += opener.sizeOf(frame);
     this.#filled.add(queue);
     if (shares?.isThrottled(from, queue.channel)) return false;
@@ -234,13 +235,16 @@ export class PeerInbox<Frame> {
     return core.wants(message, sender) ? signed : 'unwanted';
   }
 
-  /** Turns as many frames into inputs as one turn has time for. */
-  take(inputs: Input[]): void {
+  /**
+   * Turns as many frames into inputs as one turn has time for.
+   * If peers have shares, returns the bill of these inputs, with which the caller must run the step.
+   */
+  take(inputs: Input[]): TurnBill | undefined {
     const { opener, now, shares } = this.#parts;
+    const bill = shares && new TurnBill(shares);
     const began = now();
     this.#waiting.clear();
     this.#votes.clear();
-    this.#batches.clear();
     for (const input of inputs) {
       if (input.type !== 'own' || !isVote(input.signed.message)) continue;
       this.#votes.add(input.signed.message, input.signed.sender);
@@ -251,21 +255,26 @@ export class PeerInbox<Frame> {
     for (const queue of this.#filled) this.#rank(queue, ranks);
     while (ranks.size > 0) {
       const [queue] = [...ranks].reduce((first, other) => (other[1] < first[1] ? other : first));
-      const { from, frame, key, signed } = queue.frames.shift()!; // a ranked queue is not empty
+      const { from, frame, key, signed, costMs } = queue.frames.shift()!; // a ranked queue is not empty
       queue.bytes -= opener.sizeOf(frame);
       queue.servedAt = ++this.#taken;
       if (queue.frames.length === 0) this.#filled.delete(queue);
       const arrived = { from, frame, key };
-      const cost = shares?.meter(opener.sizeOf(frame));
+      const cost = shares?.meterWork();
       const checked = signed === null ? this.#open(arrived) : this.#check(arrived, signed);
-      const isFirst = checked !== null && this.#note(checked);
-      shares?.charge(from, queue.channel, this.#dueFor(from, isFirst ? checked : null, cost?.() ?? 0));
-      if (checked !== null)
+      const ms = costMs + (cost?.() ?? 0);
+      if (checked === null) {
+        shares?.charge(from, queue.channel, ms);
+      } else {
+        this.#noteVote(checked);
+        bill?.add(checked, from, queue.channel, ms);
         inputs.push({ type: 'message', signed: checked, ...(checked.sender !== from && { via: from }) });
+      }
       this.#rank(queue, ranks);
       if (now() - began > LOOP_LIMITS.turnMsMax) break;
     }
     this.#isBehind = ranks.size > 0;
+    return bill;
   }
 
   /**
@@ -287,28 +296,10 @@ export class PeerInbox<Frame> {
     return this.#isBehind && queue.channel === 'bulk' ? PRIORITY.afterVotes : PRIORITY.usual;
   }
 
-  /**
-   * Notes a verified vote, proposal or batch. Returns false if this turn already has one from that sender at the same
-   * position.
-   */
-  #note({ message, sender, signature }: SignedMessage<ReplicaMessage>): boolean {
-    if (message.kind === 'batch') return this.#batches.size < this.#batches.add(toHex(signature)).size;
-    if (isVote(message)) return this.#votes.add(message, sender);
-    return (
-      (message.kind !== 'pre-prepare' && message.kind !== 'compact-block') || this.#votes.proposed(message, sender)
-    );
-  }
-
-  /** [SHARE-1] Returns what the peer owes for a frame that cost `ms`. `signed` is null if the frame was of no use. */
-  #dueFor(from: ReplicaId, signed: SignedMessage<ReplicaMessage> | null, ms: number): number {
-    const { core, shares } = this.#parts;
-    if (signed === null || shares === undefined) return ms;
-    const { message, sender } = signed;
-    if (message.kind === 'batch' && sender === from) return shares.bodies(sender, message.bundles, ms);
-    if (core.needs?.(message, sender) !== true) return ms;
-    // [SHARE-4] The owner of a batch pays for it, and not the peer that relays it.
-    if (message.kind === 'batch') shares.charge(sender, 'bulk', shares.bodies(sender, message.bundles, ms));
-    return 0;
+  /** [LOOP-2] Notes a verified message of this turn, if it is a vote or a proposal. */
+  #noteVote({ message, sender }: SignedMessage<ReplicaMessage>): void {
+    if (isVote(message)) this.#votes.add(message, sender);
+    if (message.kind === 'pre-prepare' || message.kind === 'compact-block') this.#votes.proposed(message, sender);
   }
 
   /** Returns all waiting frames for the next epoch, starting with those that were kept for it. */
@@ -391,23 +382,21 @@ class CastVotes {
     return voters;
   }
 
-  /** Returns true for the sender's first vote at this place. */
-  add({ kind, view, height, hash }: Omit<Vote, 'epoch' | 'hash'> & { hash: Hash | null }, sender: ReplicaId): boolean {
+  /** Notes the vote, unless the sender already has one at this place. */
+  add({ kind, view, height, hash }: Omit<Vote, 'epoch' | 'hash'> & { hash: Hash | null }, sender: ReplicaId): void {
     const views = this.#positions.get(height) ?? new Map<number, VotesAtPosition>();
     const position = views.get(view) ?? { prepare: new Map(), commit: new Map() };
     this.#positions.set(height, views.set(view, position));
-    if (position[kind].has(sender)) return false;
-    position[kind].set(sender, hash);
-    return true;
+    if (!position[kind].has(sender)) position[kind].set(sender, hash);
   }
 
   /**
-   * Notes a proposal, and returns true if it is the first at its position. The core may count the proposal as its
-   * sender's prepare (PBFT-PP-5), or refuse it. So no prepare of that sender is sure to count.
+   * Notes a proposal. The core may count the proposal as its sender's prepare (PBFT-PP-5), or refuse it.
+   * So no prepare of that sender is sure to count.
    */
-  proposed(proposal: PrePrepare | CompactBlock, sender: ReplicaId): boolean {
+  proposed(proposal: PrePrepare | CompactBlock, sender: ReplicaId): void {
     const { height } = (proposal.kind === 'compact-block' ? proposal : proposal.block).header;
-    return this.add({ kind: 'prepare', view: proposal.view, height, hash: null }, sender);
+    this.add({ kind: 'prepare', view: proposal.view, height, hash: null }, sender);
   }
 
   clear(): void {

@@ -25,7 +25,7 @@
 // The other files:
 //
 //   inbox.ts, kinds.ts         queue and filter the frames of peers; opener.ts decodes and verifies them
-//   shares.ts                  limits the time that one peer can take from this replica
+//   shares.ts, bill.ts         limit the time that one peer can take from this replica
 //   persister.ts, pending.ts   persist, then send; group commit
 //   server.ts, reading.ts      answer catch-up requests from the log, when the core's budget allows it
 //   next-epoch.ts              what goes on into the next epoch; carry-over-queue.ts takes the bundles there
@@ -149,7 +149,7 @@ export class Loop<Frame> {
     this.#inputs = [];
     this.#bundles = 0;
     this.#bundleBytes = 0;
-    inbox.take(inputs);
+    const bill = inbox.take(inputs);
     if (contiguousFrom(log) !== this.#lowest) {
       this.#lowest = contiguousFrom(log);
       inputs.push({ type: 'retained', lowest: this.#lowest });
@@ -160,7 +160,8 @@ export class Loop<Frame> {
     }
     // No frame was wanted, and no timer is due.
     if (inputs.length === 0 && now < this.#wakeAt) return null;
-    const asked = step([...this.#ownStalls(now), ...inputs], now);
+    const all = [...this.#ownStalls(now), ...inputs];
+    const asked = bill?.chargeStep(inputs, (observer) => step(all, now, observer)) ?? step(all, now);
     const ready = withProofs(asked, blockSigner);
     this.#wakeAt = ready.wakeAt;
     this.#hasEnded = ready.ended !== null;

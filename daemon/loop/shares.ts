@@ -1,9 +1,8 @@
-// Gives each peer a fair share of this replica's event loop, disk and uplink (SHARE-1 to SHARE-4). A faulty member
+// Gives each peer a fair share of this replica's event loop, disk and uplink (SHARE-1 to SHARE-5). A faulty member
 // could otherwise slow the chain with valid messages that nobody needs. Crash-fault mode has no shares.
 //
-// Each peer has two time accounts, one for votes and one for bulk data. Work that ordering needs is free, and the
-// protocol limits how much of it a peer can cause. All other work is timed, and charged to the peer that caused it.
-// Passing time pays the debts, at the rate of the peer's share.
+// Each peer has two time accounts, one for votes and one for bulk data. All work that the peer's frames cause is timed
+// and charged to the peer, whatever their kind (bill.ts). Passing time pays the debts, at the rate of the peer's share.
 //
 //   debt up to half of the credit   the peer's frames are taken as usual
 //   debt above half of the credit   the peer is in debt: its frames come last in each turn of the loop
@@ -11,6 +10,13 @@
 //
 // A peer is throttled only while there is contention, mainly for a second after each vote of this replica. So an idle
 // replica serves a peer's catch-up at full speed. A debt of one peer never throttles another.
+//
+// No message counts as needed by its kind, because a liar would find a way to earn each such exemption. Instead, the
+// honest peers show what ordering costs. Of the f+1 most expensive peers one is honest, so the (f+1)th highest cost is
+// the *honest level*, and every peer earns twice that much. Liars cannot raise the level above an honest peer's cost,
+// and an honest peer needs no more: a block needs two votes from each of 2f peers, so if f peers have given two, the
+// other 2f have given one on average. The level follows the load, the machine and the peers' versions without a table.
+// Only data that this replica has requested is free, because a single peer may have to bring all of it.
 //
 // The bodies of bundles are paid in advance, because nobody knows yet whether they will be
 // ordered. A body is refunded when it is decided, unless another sender competes. All members judge alike, because a
@@ -23,8 +29,9 @@
 // the queues but no time accounts, because work takes no time there.
 //
 // Example: with f = 1, a backup floods this busy replica with useless requests. The backup spends its credit of 250 ms,
-// and is throttled. From then on its bulk time account earns 150 ms in a second, and a part of the price of the bundles
-// that others want ordered. Its votes use the other time account, so they still count.
+// and is throttled. From then on its bulk time account earns 150 ms in a second, twice what an honest peer's bulk data
+// costs beyond its price, and a part of the price of the bundles that others want ordered. Its votes use the other time
+// account, so they still count.
 
 import { toHex } from '../../crypto/bytes.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
@@ -38,6 +45,16 @@ export const SHARE_LIMITS = {
   share: { vote: 0.05, bulk: 0.15 },
   shareMin: 0.01,
   primaryFactor: 2,
+  /**
+   * If a busy host gives this replica less than this part of a processor, the share shrinks in proportion. The bulk
+   * share begins to shrink later, because honest members can fill it with their clients' bundles.
+   */
+  processorPart: { vote: 1, bulk: 1 / 2 },
+  slowdownMax: 8,
+  /** [SHARE-5] Every peer earns this multiple of the honest level. */
+  levelFactor: 2,
+  /** [SHARE-5] How far a peer counts as above and below the level, so that old work neither raises nor holds it. */
+  levelDistanceMs: { above: 250, below: 50 },
   /** A time account that owes more waits. */
   creditMs: 250,
   /** The most for one piece of work, because a garbage collection may fall into the measurement. */
@@ -52,8 +69,8 @@ export const SHARE_LIMITS = {
 
 /** Prices in milliseconds, for work that no stopwatch here can see. */
 export const SHARE_PRICES = {
-  /** Measured time counts twice, for the core's step, the flight recorder and the garbage. */
-  measured: 2,
+  /** Measured time counts half as much again, for the connection, the replies and the garbage. */
+  measured: 1.5,
   frame: 0.01,
   byteIn: 2 / 2 ** 20,
   /** To read a byte from the log or to write it, and to send it. */
@@ -65,8 +82,6 @@ export const SHARE_PRICES = {
   bundle: 0.2,
   transaction: 0.002,
   session: 0.5,
-  /** Each vote of this replica pays for a peer's vote that comes too late to be needed. */
-  lateVote: 0.25,
 } as const;
 
 interface TimeAccount {
@@ -83,6 +98,39 @@ export interface SharesParts {
   readonly now: () => number;
   /** Returns a function that tells how much work this replica has done since the call, in milliseconds. */
   readonly stopwatch: () => () => number;
+  /** Returns the part of a processor that the host gives this replica. Default: a whole one. */
+  readonly processorPart?: () => number;
+}
+
+/** [SHARE-5] The (f+1)th highest of the peers' charges on one channel, since the start. It never falls. */
+class HonestLevel {
+  readonly #faultyMax: number;
+  #levelMs = 0;
+  readonly #chargedMs = new Map<ReplicaId, number>();
+  /** The peers above the level: at most f. */
+  readonly #above = new Set<ReplicaId>();
+
+  constructor(faultyMax: number) {
+    this.#faultyMax = faultyMax;
+  }
+
+  /** Adds a charge of the peer, and returns by how much the level has risen. */
+  add(peer: ReplicaId, ms: number): number {
+    const { above, below } = SHARE_LIMITS.levelDistanceMs;
+    const beforeMs = this.#levelMs;
+    const chargedMs = Math.min(beforeMs + above, Math.max(beforeMs - below, this.#chargedOf(peer)) + ms);
+    this.#chargedMs.set(peer, chargedMs);
+    if (chargedMs > beforeMs) this.#above.add(peer);
+    if (this.#above.size <= this.#faultyMax) return 0;
+
+    this.#levelMs = Math.min(...[...this.#above].map((each) => this.#chargedOf(each)));
+    for (const each of this.#above) if (this.#chargedOf(each) <= this.#levelMs) this.#above.delete(each);
+    return this.#levelMs - beforeMs;
+  }
+
+  #chargedOf(peer: ReplicaId): number {
+    return this.#chargedMs.get(peer) ?? 0;
+  }
 }
 
 export class PeerShares {
@@ -91,6 +139,7 @@ export class PeerShares {
   readonly #accounts = { vote: new Map<ReplicaId, TimeAccount>(), bulk: new Map<ReplicaId, TimeAccount>() };
   /** The income of each time account since the start, besides time. */
   readonly #incomeMs = { vote: 0, bulk: 0 };
+  readonly #levels: Record<Channel, HonestLevel>;
   /** When each peer, and this replica's own clients, last brought a bundle. */
   readonly #sources = new Map<ReplicaId, number>();
   /**
@@ -105,18 +154,31 @@ export class PeerShares {
   constructor(parts: SharesParts) {
     this.#parts = parts;
     this.#faulty = Math.max(1, parts.faultyMax);
+    this.#levels = { vote: new HonestLevel(parts.faultyMax), bulk: new HonestLevel(parts.faultyMax) };
     this.#primary = parts.core.primary;
   }
 
-  /** Call this before a frame is handled. Returns a function that tells what the frame has cost. */
-  meter(bytes: number): () => number {
-    const { measured, frame, byteIn } = SHARE_PRICES;
+  /** Call this before some work. Returns a function that tells what the work has cost, in ms. */
+  meterWork(): () => number {
     const elapsed = this.#parts.stopwatch();
-    return () => measured * elapsed() + frame + byteIn * bytes;
+    return () => SHARE_PRICES.measured * elapsed();
   }
 
-  /** Adds `ms` to the debt of the peer's time account for this channel. A negative charge is a refund. */
+  /** Like `meterWork`, for the arrival of a frame. The cost includes the price of the frame's bytes. */
+  meterFrame(bytes: number): () => number {
+    const cost = this.meterWork();
+    return () => cost() + SHARE_PRICES.frame + SHARE_PRICES.byteIn * bytes;
+  }
+
+  /** [SHARE-1] [SHARE-5] Charges the peer's time account of this channel for work that has cost `ms`. */
   charge(peer: ReplicaId, channel: Channel, ms: number): void {
+    const { chargeMsMax, levelFactor } = SHARE_LIMITS;
+    this.#addDebt(peer, channel, ms);
+    this.#incomeMs[channel] += levelFactor * this.#levels[channel].add(peer, Math.min(ms, chargeMsMax[channel]));
+  }
+
+  /** Adds `ms` to the debt of the time account. A negative amount is a refund. */
+  #addDebt(peer: ReplicaId, channel: Channel, ms: number): void {
     const { chargeMsMax, creditMs } = SHARE_LIMITS;
     const account = this.#account(peer, channel);
     account.debtMs += Math.min(ms, chargeMsMax[channel]);
@@ -151,7 +213,6 @@ export class PeerShares {
   /** Notes a vote of this replica. */
   voted(): void {
     this.#contendedAt = this.#parts.now();
-    this.#incomeMs.vote += SHARE_PRICES.lateVote;
   }
 
   /**
@@ -166,10 +227,8 @@ export class PeerShares {
     this.#sources.set(source, this.#parts.now());
   }
 
-  /**
-   * [SHARE-4] Notes the verified bodies of a batch that took `ms`, and returns what their sender owes.
-   */
-  bodies(from: ReplicaId, bundles: readonly SignedBundle[], ms: number): number {
+  /** [SHARE-4] Charges the owner of a verified batch that has cost `ms`, and notes what a decision will refund. */
+  chargeBatch(from: ReplicaId, bundles: readonly SignedBundle[], ms: number): void {
     const { core, now } = this.#parts;
     const priceMs = priceOf(bundles);
     const dueMs = Math.max(ms, priceMs);
@@ -182,22 +241,38 @@ export class PeerShares {
       // Each body has its own price. Otherwise small bodies that are decided would pay for a large one that is not.
       this.#paid.set(key, (this.#paid.get(key) ?? new Map()).set(from, (dueMs * priceOf([bundle])) / priceMs));
     }
-    return dueMs;
+
+    // The price has already given the other peers their income, so only the rest counts for the level.
+    this.#addDebt(from, 'bulk', priceMs);
+    this.charge(from, 'bulk', dueMs - priceMs);
   }
 
   /** [SHARE-4] Refunds what peers have paid for these decided bundles. */
   decided(bundles: readonly SignedBundle[]): void {
     for (const { digest } of bundles)
-      for (const [peer, ms] of this.#paid.get(toHex(digest)) ?? []) this.charge(peer, 'bulk', -ms);
+      for (const [peer, ms] of this.#paid.get(toHex(digest)) ?? []) this.#addDebt(peer, 'bulk', -ms);
   }
 
   #isContended(now: number): boolean {
-    return now - this.#contendedAt < SHARE_LIMITS.contentionMs;
+    // On a busy host votes are rarer, and a flood that slows them further must not lift the shares.
+    return now - this.#contendedAt < SHARE_LIMITS.contentionMs * this.#slowdownOf('bulk');
+  }
+
+  /** [SHARE-1] Returns the part of the clock's time that pays the debts of this time account. */
+  #shareOf(peer: ReplicaId, channel: Channel): number {
+    const { share, shareMin, primaryFactor } = SHARE_LIMITS;
+    const usual = Math.max(shareMin, share[channel] / this.#faulty) * (peer === this.#primary ? primaryFactor : 1);
+    return usual / this.#slowdownOf(channel);
+  }
+
+  /** Returns the factor by which a busy host shrinks the shares of this channel. */
+  #slowdownOf(channel: Channel): number {
+    const { processorPart, slowdownMax } = SHARE_LIMITS;
+    return Math.min(slowdownMax, Math.max(1, processorPart[channel] / (this.#parts.processorPart?.() ?? 1)));
   }
 
   /** [SHARE-1] Returns the time account, after paying with the time and the income since the last call. */
   #account(peer: ReplicaId, channel: Channel): TimeAccount {
-    const { share, shareMin, primaryFactor } = SHARE_LIMITS;
     const { primary } = this.#parts.core;
     // A new primary's proposals must not wait for what it sent during the view change.
     if (primary !== undefined && primary !== this.#primary) this.#accounts.bulk.delete(primary);
@@ -206,7 +281,7 @@ export class PeerShares {
     const incomeMs = this.#incomeMs[channel];
     const account = this.#accounts[channel].get(peer) ?? { debtMs: 0, paidAt: now, incomeMs };
     this.#accounts[channel].set(peer, account);
-    const rate = Math.max(shareMin, share[channel] / this.#faulty) * (peer === primary ? primaryFactor : 1);
+    const rate = this.#shareOf(peer, channel);
     account.debtMs = Math.max(0, account.debtMs - rate * (now - account.paidAt) - (incomeMs - account.incomeMs));
     account.paidAt = now;
     account.incomeMs = incomeMs;

@@ -33,7 +33,17 @@ import { quorumsOf } from '../../protocol/base/modes.ts';
 import { asMillis, type Hash, type Height, type Millis, type ReplicaId } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
-import type { Admission, Core, EpochEnd, Input, ReadAnswer, Ready, Serving, Stall } from '../../protocol/core.ts';
+import type {
+  Admission,
+  Core,
+  EpochEnd,
+  Input,
+  ReadAnswer,
+  Ready,
+  Serving,
+  Stall,
+  StepObserver,
+} from '../../protocol/core.ts';
 import type { BlockSigner, Proven } from '../../protocol/engine/crash-proof.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { VerifyContext } from '../../protocol/verify/verify.ts';
@@ -53,7 +63,7 @@ import { type FrameInbox, frameInbox } from './frames.ts';
 import { LoopLag } from './loop-lag.ts';
 import { Speaker } from './persist-then-send.ts';
 import type { StepRecorder } from './recorder.ts';
-import { stopwatch } from './stopwatch.ts';
+import { processorPart, stopwatch } from './stopwatch.ts';
 import { UplinkWatch } from './uplink-watch.ts';
 
 /** How often a drain or a transfer of leadership checks whether it has finished. */
@@ -142,7 +152,8 @@ export class Replica implements PeerEvents {
     const { core, verify, meter, self, log, blockSigner, clock } = parts;
     const faultyMax = quorumsOf(verify.document).f;
     const now = () => performance.now();
-    this.#shares = core.needs && new PeerShares({ core, faultyMax, now, stopwatch });
+    const hasShares = core.primary !== undefined;
+    this.#shares = hasShares ? new PeerShares({ core, faultyMax, now, stopwatch, processorPart }) : undefined;
     this.#uplinks = new UplinkWatch(core);
     this.#inbox = frameInbox({
       core,
@@ -160,7 +171,7 @@ export class Replica implements PeerEvents {
       isDiskLow: parts.isDiskLow,
       wallAheadMs: () => clock.wallAheadMs(),
       stalls: (lateMs) => this.#stalls(lateMs),
-      step: (inputs, now) => this.#step(inputs, now),
+      step: (inputs, now, observer) => this.#step(inputs, now, observer),
       deliver: (blocks) => this.#deliver(blocks),
       speak: (ready) => this.#speaker.speak(ready),
       serve: (serving, done) => void this.#serve(serving).then(done),
@@ -241,12 +252,12 @@ export class Replica implements PeerEvents {
     }
   }
 
-  #step(inputs: readonly Input[], now: Millis): Ready {
+  #step(inputs: readonly Input[], now: Millis, observer?: StepObserver): Ready {
     const { core, meter, recorder } = this.#parts;
     for (const input of inputs) if (input.type === 'message') this.#sawProposed(input.signed.message);
     recorder?.before(core, inputs, now);
     const started = performance.now();
-    const ready = this.#stepped(inputs, now);
+    const ready = this.#stepped(inputs, now, observer);
     // Record the core's unchanged output, which a replay can reproduce without a key.
     recorder?.after(ready);
     this.#uplinks.note(now);
@@ -265,10 +276,10 @@ export class Replica implements PeerEvents {
    * Steps the core, and stores its evidence even if it throws.
    * The evidence may be the reason for the throw (REC-9, PBFT-C-3).
    */
-  #stepped(inputs: readonly Input[], now: Millis): Ready {
+  #stepped(inputs: readonly Input[], now: Millis, observer?: StepObserver): Ready {
     const { core, evidence, recorder } = this.#parts;
     try {
-      return core.step(inputs, now);
+      return core.step(inputs, now, observer);
     } catch (error) {
       recorder?.threw(error);
       for (const piece of core.found) evidence.found(piece);

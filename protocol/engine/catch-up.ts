@@ -61,6 +61,7 @@ import type {
   FetchBlocks,
   FetchCheckpoint,
   FetchState,
+  ReplicaMessage,
   StateChunk,
   Status,
   Verified,
@@ -258,6 +259,23 @@ export class CatchUp {
 
   awaitsBlock(hash: Hash): boolean {
     return this.#wants.has(toHex(hash) as Hex); // as above
+  }
+
+  /** [SHARE-1] True if the message ends an open request, and has blocks or state that this replica lacks. */
+  isMissingAnswer({ chainState }: CatchUpHost, message: ReplicaMessage, sender: ReplicaId): boolean {
+    switch (message.kind) {
+      case 'block-data':
+        return this.awaitsBlock(message.block.hash);
+      case 'state-chunk':
+        return message.height === this.#transfer?.certificate.height && this.awaitsChunk(message.chunk, sender);
+      case 'blocks': {
+        // A liar can claim to be ahead, and then answer with blocks that this replica has decided meanwhile.
+        const from = message.blocks[0]?.block.header.height ?? 0;
+        return from > chainState.height && this.#blockRequests.owed(sender).includes(from);
+      }
+      default:
+        return false;
+    }
   }
 
   onBlockData(host: CatchUpHost, signed: Verified<BlockData>): void {

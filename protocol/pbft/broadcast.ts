@@ -125,6 +125,13 @@ export function hasRoomFor(s: PbftState, owner: ReplicaId, name: BatchName, isRe
   return isWanted && hasRoomForWanted(s, owner);
 }
 
+/** [SHARE-1] True if an honest member holds this relayed batch, and this replica lacks it and has room for it. */
+export function isMissingRelay(s: PbftState, { sender: owner, message }: Verified<BundleBatch>): boolean {
+  const name = nameOf(s, owner, message);
+  const hasHonestHolder = (s.lanes.missing.get(name)?.holders.size ?? 0) > s.quorums.f;
+  return hasHonestHolder && hasRoomFor(s, owner, name, true);
+}
+
 /** [LANE-1] [LANE-11] Stores a peer's batch. Reports it too, unless it is an unconfirmed relay. */
 export function onBatch(s: PbftState, signed: Verified<BundleBatch>, isRelay: boolean): void {
   const { sender: owner, message } = signed;
@@ -204,7 +211,6 @@ export function repeatNews(s: PbftState): void {
 export function onReport(s: PbftState, peer: ReplicaId, { held, passed, wanted }: LaneReport): void {
   const { lanes, now } = s;
   const lane = laneOf(s, peer);
-  lane.reportsDue = Math.max(-NAMES_MAX, lane.reportsDue - 1);
   for (const name of [...held, ...passed]) {
     const spread = spreadOf(s, name, peer);
     const isMissing = lanes.missing.has(name);

@@ -145,8 +145,6 @@ interface Lane {
   readonly named: Set<BatchName>;
   /** [LANE-5] Until then, no pass waits for the member's report. */
   silentUntil: number;
-  /** [SHARE-1] How many more of the member's statuses are free. */
-  reportsDue: number;
 }
 
 export class Lanes {
@@ -187,7 +185,6 @@ export class Lanes {
       served: new Set(),
       named: new Set(),
       silentUntil: 0,
-      reportsDue: 0,
     }));
   }
 }
@@ -322,7 +319,6 @@ export function enterLane(s: PbftState, batch: HeldBatch, confirmedBy: 'owner' |
   unconfirmed.delete(name);
 
   closeRuledOut(s, batch);
-  for (const lane of lanes.all) lane.reportsDue = Math.min(UNSETTLED_MAX / 4, lane.reportsDue + 2);
   lanes.reviewAt = 0;
   s.mayPropose = true;
 }

@@ -73,7 +73,7 @@ import type { KeyframeRefusal } from '../recording/keyframe.ts';
 import { type ProtocolInput, Shell } from '../shell.ts';
 import type { FetchRequest, ReplicaMessage, ReplicaPledge, Verified } from '../wire/replica-messages.ts';
 import { isOtherNewView, isOtherViewChange, onShownVotes, proofIn, show } from './accuse.ts';
-import { forgetPeer, hasRoomFor, onBatch, onReport, sendOwn } from './broadcast.ts';
+import { forgetPeer, hasRoomFor, isMissingRelay, onBatch, onReport, sendOwn } from './broadcast.ts';
 import {
   awaitsBodies,
   isBeingWritten,
@@ -115,7 +115,7 @@ import {
   onViewChange,
 } from './view-change.ts';
 import * as voting from './voting.ts';
-import { awaitsLanes, isNeeded, mayComplete, tellsNews, wantsProposal, wantsVote } from './wants.ts';
+import { awaitsLanes, mayComplete, tellsNews, wantsProposal, wantsVote } from './wants.ts';
 
 /** The shell and catch-up write the decided chain, so the core holds the state with that access. */
 type CoreState = PbftState & EngineState;
@@ -354,8 +354,9 @@ export class Pbft extends Shell implements Core {
     }
   }
 
-  needs(message: ReplicaMessage, sender: ReplicaId): boolean {
-    return isNeeded(this.s, message, sender);
+  protected override isRequested(signed: Verified<ReplicaMessage>, via?: ReplicaId): boolean {
+    if (signed.kind !== 'batch') return super.isRequested(signed, via);
+    return via !== undefined && isMissingRelay(this.s, signed);
   }
 
   get primary(): ReplicaId {

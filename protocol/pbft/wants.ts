@@ -1,19 +1,17 @@
-// Answers three questions of the loop about a PBFT message, and changes nothing (LOOP-1, LOOP-2):
+// Answers two questions of the loop about a PBFT message, and changes nothing (LOOP-1, LOOP-2):
 //   - Is the message worth verifying? If not, daemon/loop/inbox.ts drops it (`wantsVote`, `wantsProposal`).
 //   - Does it need a step now? If not, it waits for the next step (`mayComplete`, `tellsNews`).
-//   - Does ordering need it? If not, daemon/loop/shares.ts charges its sender for the time (`isNeeded`).
 //
-// The first two are asked before any signature is checked. A wrong answer can cost time, but never agreement, because
+// Both are asked before any signature is checked. A wrong answer can cost time, but never agreement, because
 // the protocol tolerates late and lost messages. A vote that contradicts a counted vote is always wanted, because it is
 // evidence.
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import type { ReplicaId } from '../base/types.ts';
-import type { CompactBlock, PrePrepare, ReplicaMessage, Status, Vote } from '../wire/replica-messages.ts';
+import type { CompactBlock, PrePrepare, Status, Vote } from '../wire/replica-messages.ts';
 import { proposalAgainst } from './accuse.ts';
 import { leadsToBase } from './compact-block.ts';
-import { laneOf, nameOf } from './lanes.ts';
-import { AHEAD_BLOCKS, horizonOf, type PbftState, primaryOf, tip } from './state.ts';
+import { AHEAD_BLOCKS, horizonOf, type PbftState } from './state.ts';
 
 /**
  * [LOOP-2] True if the vote is still needed for a quorum,
@@ -96,46 +94,4 @@ export function wantsProposal(s: PbftState, proposal: PrePrepare | CompactBlock)
   const known = s.view.proposed.get(height);
   const heightMax = proposal.kind === 'compact-block' ? s.chainState.height + AHEAD_BLOCKS : horizonOf(s);
   return height <= heightMax && (known === undefined || !equalBytes(known.message.block.hash, block.hash));
-}
-
-/**
- * [SHARE-1] True if ordering needs this wanted message.
- * A peer can send only a few such messages for each block, view or request.
- */
-export function isNeeded(s: PbftState, message: ReplicaMessage, sender: ReplicaId): boolean {
-  const isCurrent = 'view' in message && message.view === s.view.number && s.view.mode === 'active';
-  switch (message.kind) {
-    case 'prepare':
-    case 'commit': {
-      const { kind, height } = message;
-      const isOpen = height > s.chainState.height && height <= horizonOf(s);
-      return isCurrent && isOpen && s.view.votes.of(kind, height, sender) === undefined;
-    }
-    case 'pre-prepare': {
-      const isNear = message.block.header.height <= tip(s).height + 2 * s.parameters.window;
-      return isCurrent && isNear && sender === primaryOf(s, message.view);
-    }
-    case 'compact-block': {
-      const { height } = message.header;
-      const isNew = height <= tip(s).height + 2 * s.parameters.window && !s.view.compactBlocks.has(height);
-      return isCurrent && isNew && sender === primaryOf(s, message.view);
-    }
-    case 'status':
-      return message.report !== undefined && laneOf(s, sender).reportsDue > 0;
-    case 'ack':
-      return s.paths.byPeer.get(sender)?.unacknowledged.some(({ flight }) => flight === message.flight) === true;
-    case 'batch':
-      return (s.lanes.missing.get(nameOf(s, sender, message))?.holders.size ?? 0) > s.quorums.f;
-    case 'view-change':
-      return !isCurrent && (message.view === s.view.number || message.view === s.view.number + 1);
-    case 'new-view':
-    case 'standing':
-    case 'blocks':
-    case 'block-data':
-    case 'checkpoint-proof':
-    case 'state-chunk':
-      return true;
-    default:
-      return false;
-  }
 }

@@ -1,6 +1,6 @@
 // No kind of message lets a member take more than its share of the loop, and needed work never waits. The core, the
 // inbox and the signatures are real.
-// The clock moves only when the test says so, and by a fixed time for each signature check.
+// The clock moves only when the test says so: by a fixed time for each signature check, and for work in the core.
 // Suite: long, background, 7 s.
 
 import { EventEmitter } from 'node:events';
@@ -9,6 +9,7 @@ import t from 'tap';
 import type { WebSocket } from 'ws';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import type { TurnBill } from '../../daemon/loop/bill.ts';
 import { LOOP_LIMITS } from '../../daemon/loop/limits.ts';
 import { PeerShares, SHARE_LIMITS } from '../../daemon/loop/shares.ts';
 import { frameInbox } from '../../daemon/replica/frames.ts';
@@ -17,24 +18,26 @@ import { Context } from '../../daemon/transport/context.ts';
 import { defaultOptions } from '../../daemon/transport/options.ts';
 import { SimClient } from '../../lab/sim/users/clients.ts';
 import { settingOf } from '../../lab/sim/world/setting.ts';
-import { asHeight, asReplicaId, asView } from '../../protocol/base/types.ts';
+import { asHeight, asMillis, asReplicaId, asView } from '../../protocol/base/types.ts';
+import type { Block } from '../../protocol/chain/block.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
-import type { Input } from '../../protocol/core.ts';
+import type { Input, StepObserver } from '../../protocol/core.ts';
 import { firstSpan, genesisEpoch, signingBytes } from '../../protocol/verify/verify.ts';
 import { encodeFrame, encodePayload } from '../../protocol/wire/codec.ts';
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
-import { batch, sized } from '../support/core/batches.ts';
+import { batch, compactBlock, receive, sized } from '../support/core/batches.ts';
 import {
   altered,
   batchName,
   epoch,
+  heard,
   other,
   proposal,
+  report,
   Solo,
   said,
   T,
   text,
-  viewChange,
   vote,
 } from '../support/core/solo.ts';
 
@@ -55,6 +58,9 @@ class World {
   readonly refusals: string[] = [];
   now = 0;
   checks = 0;
+  /** The time that the core needs for each message, and for the rules of each step. */
+  coreMs = { message: 0, rules: 0 };
+  #bill: TurnBill | undefined;
 
   constructor(self: number) {
     this.solo = new Solo({ self }).connect();
@@ -74,6 +80,22 @@ class World {
     this.shares = new PeerShares({ core, faultyMax: 1, now, stopwatch });
     const refused = (_: number, code: string) => this.refusals.push(code);
     this.inbox = frameInbox({ core, shares: this.shares, verify: this.verify, meter, now, refused });
+
+    const step = core.step.bind(core);
+    core.step = (inputs, at) => {
+      const bill = this.#bill;
+      this.#bill = undefined;
+      const slowStep = (observer?: StepObserver) => {
+        const ready = step(inputs, at, (signed, isRequested) => {
+          const onTaken = observer?.(signed, isRequested);
+          this.now += this.coreMs.message;
+          return () => onTaken?.();
+        });
+        this.now += inputs.length > 0 ? this.coreMs.rules : 0;
+        return ready;
+      };
+      return bill?.chargeStep(inputs, slowStep) ?? slowStep();
+    };
   }
 
   frame(sender: number, message: ReplicaMessage): Bytes {
@@ -97,7 +119,7 @@ class World {
       hash: other(1),
     } as const);
     const inputs: Input[] = votes ? [{ type: 'own', signed: own }] : [];
-    this.inbox.take(inputs);
+    this.#bill = this.inbox.take(inputs);
     const messages = inputs.filter((input) => input.type === 'message');
     this.solo.all(...messages);
     return messages.map(({ signed }) => signed);
@@ -138,13 +160,15 @@ t.test('[SHARE-1] [SHARE-2] a member that floods gets its share, whatever it sen
     'votes for a later view': ({ solo }) => vote('prepare', solo.block(), 5),
     'votes beyond the horizon': ({ solo }) => vote('commit', altered(solo.block(), { height: asHeight(1e7) })),
     statuses: ({ solo }) => solo.status(),
+    'relayed compact blocks that nobody has asked for': ({ solo }) => compactBlock(solo.block(), []),
     requests: () => ({ kind: 'fetch-checkpoint' }),
     'questions of a quarantine': () => ({ kind: 'fetch-standing', epoch, nonce }),
   };
   for (const [name, make] of Object.entries(floods)) {
     const busy = new World(3);
     const quiet = new World(3);
-    const frame = busy.frame(1, make(busy));
+    const message = make(busy);
+    const frame = busy.frame(message.kind === 'compact-block' ? 0 : 1, message);
     const part = busy.flood(1, () => frame);
     t.ok(part > 0 && part <= SHARE_LIMITS.share.bulk, `${name}: ${part}`);
     t.strictSame([busy.shares.throttled(), busy.refusals], [[one], []]);
@@ -170,29 +194,134 @@ t.test('[SHARE-1] the primary has the larger share, and a new primary owes nothi
   t.notOk(shares.isThrottled(one, 'bulk'));
 });
 
-t.test(
-  '[SHARE-1] proposals and votes that fill the whole loop are never throttled, but their copies are',
-  async (t) => {
+t.test('[SHARE-1] a peer pays for the core’s work, and its batches make no report free', async (t) => {
+  for (const coreMs of [
+    { message: 10, rules: 0 },
+    { message: 0, rules: 10 },
+  ]) {
     const world = new World(3);
-    const { solo, inbox } = world;
-    const drain = () => {
-      do world.turn();
-      while (inbox.isBehind);
-    };
-    for (let i = 0; i < 200; i++) {
-      const block = solo.block({ bundles: world.bundles(`client ${i}`, 3) });
-      world.push(0, proposal(block));
-      world.push(1, vote('prepare', block));
-      for (const id of [0, 1]) world.push(id, vote('commit', block));
-      drain();
+    const [bundle] = world.bundles('tiny', 1);
+    const status = world.frame(1, world.solo.status({ report: report({ held: ['ff'.repeat(16)] }) }));
+    let workMs = 0;
+    for (let number = 1; world.now < 8_000; number++) {
+      world.solo.hear(1, batch([bundle!], { number }));
+      world.coreMs = coreMs;
+      const began = world.now;
+      if (!world.inbox.isBlocked(one, 'vote')) world.inbox.push({ from: one, frame: status });
+      world.turn();
+      workMs += world.now - began;
+      world.coreMs = { message: 0, rules: 0 };
+      world.now += 40;
     }
-    t.strictSame([solo.core.explain().height, inbox.size], [200, 0]);
-    const frame = world.frame(0, proposal(solo.block({ bundles: world.bundles('last', 3) })));
-    world.shares.charge(asReplicaId(0), 'bulk', SHARE_LIMITS.creditMs);
-    for (let i = 0; i < 4; i++) inbox.push({ from: asReplicaId(0), frame });
-    t.equal(world.turn().length, 2, 'the second copy in one turn is charged');
-  },
-);
+    t.ok(workMs <= SHARE_LIMITS.creditMs + SHARE_LIMITS.share.vote * world.now, `${workMs} of ${world.now} ms`);
+  }
+});
+
+t.test('[SHARE-1] on a busy host, a share is a part of what the replica gets', async (t) => {
+  const msUntilServed = (part: number) => {
+    let now = 0;
+    const parts = { core: {}, faultyMax: 1, now: () => now, stopwatch: () => () => 0, processorPart: () => part };
+    const shares = new PeerShares(parts);
+    shares.voted();
+    shares.charge(one, 'bulk', SHARE_LIMITS.creditMs + 14.9);
+    while (shares.isThrottled(one, 'bulk')) now += 50;
+    return now;
+  };
+  t.strictSame([1, 1 / 2, 1 / 8, 0].map(msUntilServed), [100, 100, 400, 800]);
+});
+
+t.test('[SHARE-1] a primary pays for the proposals that the core drops', async (t) => {
+  const world = new World(3);
+  const { solo } = world;
+  // These use up the credit of proposals that carry their bundles.
+  for (let i = 0; i < 3; i++) solo.hear(0, proposal(solo.block({ bundles: [sized(solo, 120_000)] })));
+  const frame = world.frame(0, proposal(solo.block({ bundles: world.bundles('dropped', 20) })));
+  t.ok(world.flood(0, () => frame) <= SHARE_LIMITS.primaryFactor * SHARE_LIMITS.share.bulk);
+});
+
+t.test('[SHARE-5] ordering that fills the whole loop is never throttled', async (t) => {
+  // The primary and one backup give all votes; or the third peer's commits halve what the primary costs.
+  for (const committers of [
+    [0, 1],
+    [1, 2],
+  ]) {
+    const world = new World(3);
+    const { solo, inbox, shares } = world;
+    world.coreMs = { message: 0.1, rules: 1 };
+    let isAnyInDebt = false;
+    for (let i = 0; i < 120; i++) {
+      const block = solo.block({ bundles: [sized(solo)] });
+      const name = receive(solo, 0, block.bundles);
+      solo.all(...solo.reports(solo.others, { passed: [name] }));
+      world.push(0, compactBlock(block, [name]));
+      world.turn();
+      world.push(1, vote('prepare', block));
+      world.turn();
+      for (const id of committers) world.push(id, vote('commit', block));
+      world.turn();
+      isAnyInDebt ||= solo.others.some((id) => shares.isInDebt(asReplicaId(id), 'vote'));
+    }
+    t.strictSame([solo.core.explain().height, inbox.size, isAnyInDebt], [120, 0, false]);
+  }
+});
+
+t.test('[SHARE-5] f liars get twice what an honest peer costs, however much anybody has cost before', async (t) => {
+  for (const f of [1, 3]) {
+    const shares = new PeerShares({ core: {}, faultyMax: f, now: () => 0, stopwatch: () => () => 0 });
+    const peers = Array.from({ length: 3 * f }, (_, id) => asReplicaId(id));
+    const liars = peers.slice(0, f);
+    const honest = peers.slice(f);
+    /** Returns what one liar gets, while each honest peer costs `honestMs` in each round. Time pays nothing. */
+    const floodMs = (rounds: number, honestMs: number) => {
+      let ms = 0;
+      for (let round = 0; round < rounds; round++) {
+        for (const peer of honest) shares.charge(peer, 'vote', honestMs);
+        for (const liar of liars)
+          for (let i = 0; i < 10 && !shares.isThrottled(liar, 'vote'); i++, ms++) shares.charge(liar, 'vote', 1);
+      }
+      return ms / f;
+    };
+
+    // One honest peer has been very expensive, while nobody else wanted the time.
+    for (let i = 0; i < 1_000; i++) shares.charge(honest[0]!, 'vote', 100);
+    shares.voted();
+    const { creditMs, levelFactor, levelDistanceMs } = SHARE_LIMITS;
+    t.ok(floodMs(1_000, 0) <= creditMs + levelFactor * levelDistanceMs.above + 1, 'beside idle peers');
+    t.ok(Math.abs(floodMs(2_000, 1) - 2_000 * levelFactor) <= levelFactor, 'beside working peers');
+    t.notOk(honest.some((peer) => shares.isInDebt(peer, 'vote')));
+  }
+});
+
+t.test('[SHARE-1] a requested block is free, but not a copy or an answer to no request', async (t) => {
+  const isInDebtAfter = (copies: number) => {
+    const world = new World(3);
+    const { solo } = world;
+    const block = solo.block();
+    for (const id of [0, 1, 2]) solo.hear(id, vote('prepare', block));
+    solo.wait(T / 2);
+    world.coreMs = { message: SHARE_LIMITS.creditMs, rules: 0 };
+    for (let i = 0; i < copies; i++) world.push(one, { kind: 'block-data', block });
+    t.equal(world.turn().length, copies);
+    return world.shares.isInDebt(one, 'bulk');
+  };
+  t.strictSame([1, 2].map(isInDebtAfter), [false, true]);
+
+  // A liar claims to be ahead, so that the replica asks it for blocks.
+  const solo = new Solo().connect();
+  const blocks = [solo.block(), solo.block()];
+  solo.hear(1, solo.status({ height: asHeight(1e6) }));
+  const isRequested = (block: Block) => {
+    const certified = [{ block, certificate: solo.certificate('commit', block) }];
+    let result: boolean | undefined;
+    solo.core.step([heard(1, { kind: 'blocks', blocks: certified, tail: null })], asMillis(solo.now), (_, is) => () => {
+      result = is;
+    });
+    return result;
+  };
+  t.strictSame([isRequested(blocks[1]!), isRequested(blocks[0]!)], [false, true], 'other blocks; the requested ones');
+  solo.decide(blocks[1]!);
+  t.equal(isRequested(blocks[1]!), false, 'blocks that were decided meanwhile');
+});
 
 t.test(
   '[SHARE-3] votes pass the frames that their sender must wait for, and a backlog delays nobody else',
@@ -266,9 +395,9 @@ t.test('[SHARE-4] decided bundles take all the time that no other source wants',
 
 t.test('[SHARE-4] a copy takes nobody’s refund, and a small body refunds only its own price', async (t) => {
   const world = new World(3);
-  const { shares } = world;
-  const pay = (peer: typeof one, bundles: SignedBundle[]) =>
-    shares.charge(peer, 'bulk', shares.bodies(peer, bundles, SHARE_LIMITS.creditMs));
+  // With f = 2, the two payers do not raise the honest level.
+  const shares = new PeerShares({ core: world.solo.core, faultyMax: 2, now: () => 0, stopwatch: () => () => 0 });
+  const pay = (peer: typeof one, bundles: SignedBundle[]) => shares.chargeBatch(peer, bundles, SHARE_LIMITS.creditMs);
   const primary = asReplicaId(0);
   const owing = () => [one, primary].map((peer) => shares.isInDebt(peer, 'bulk'));
   const small = world.bundles('small', 3);
@@ -290,14 +419,6 @@ t.test('[SHARE-4] the owner of a batch pays for a needed relay, and the relaying
     return [one, two].filter((peer) => world.shares.isInDebt(peer, 'bulk'));
   };
   t.strictSame([owing([0, 2]), owing([2])], [[one], [two]]);
-});
-
-t.test('[SHARE-1] only the view-change for the next view is free', async (t) => {
-  const { core } = new World(3).solo;
-  t.strictSame(
-    [0, 1, 2].map((view) => core.needs(viewChange(view), one)),
-    [false, true, false],
-  );
 });
 
 t.test('[SHARE-2] bytes that make no frame are bounded too', async (t) => {

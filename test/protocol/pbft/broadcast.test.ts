@@ -1,7 +1,6 @@
 // How batches spread: sending, reports, wants, relays and passes. lanes.test.ts has their clocks. T is 500 ms.
 
 import t from 'tap';
-import { asReplicaId } from '../../../protocol/base/types.ts';
 import { NAMES_MAX } from '../../../protocol/wire/limits.ts';
 import {
   batch,
@@ -18,7 +17,7 @@ import {
   unanswered,
 } from '../../support/core/batches.ts';
 import { connected, disconnected, enter, near, replica, wants } from '../../support/core/pbft-kit.ts';
-import { batchName, heard, join, type Out, report, type Solo, sentKinds, T } from '../../support/core/solo.ts';
+import { batchName, heard, join, type Out, type Solo, sentKinds, T } from '../../support/core/solo.ts';
 
 t.setTimeout(0);
 
@@ -122,14 +121,6 @@ t.test('[PACE-6] small bundles that come in a stream share batches', async (t) =
   const batches = [...outs, solo.wait(100)].flatMap(batchesIn);
   t.ok(batches.length < 25, `${batches.length} batches`);
   t.equal(batches.flatMap(({ bundles }) => bundles).length, 50);
-});
-
-t.test('[SHARE-1] only the reports that batches explain are needed', async (t) => {
-  const solo = near();
-  const status = solo.status({ report: report({ held: [receive(solo, 1)] }) });
-  t.ok(solo.core.needs(status, asReplicaId(2)));
-  for (let i = 0; i < 10; i++) solo.hear(2, status);
-  t.notOk(solo.core.needs(status, asReplicaId(2)));
 });
 
 t.test('[LANE-4] a batch is wanted a while after f + 1 hold it, and then ever more rarely', async (t) => {

@@ -1,0 +1,67 @@
+// Adds up what each frame of one turn costs, and charges the frame's sender after the core's step (SHARE-1). shares.ts
+// explains the time accounts.
+//
+// A frame causes work in three places:
+//   1. The inbox decodes and verifies the frame.
+//   2. The core takes the message. The core tells an observer when it does, because it has no clock.
+//   3. The core runs its rules, once for all inputs. If the step writes or decides something, the rules did the work of
+//      ordering, and nobody pays for them. Otherwise each input has an equal part of their time.
+//
+// Example: a turn has a status with thousands of names, and a vote that completes no quorum. The core needs 9 ms for
+// the status, 0.01 ms for the vote, and 0.2 ms for its rules. Beside its checks, the status costs 9.1 ms, and the vote
+// 0.11 ms.
+
+import type { ReplicaId } from '../../protocol/base/types.ts';
+import type { Input, Ready, StepObserver } from '../../protocol/core.ts';
+import type { ReplicaMessage, Verified } from '../../protocol/wire/replica-messages.ts';
+import type { Channel } from './kinds.ts';
+import type { PeerShares } from './shares.ts';
+
+interface FrameCost {
+  readonly from: ReplicaId;
+  readonly channel: Channel;
+  ms: number;
+  isRequested: boolean;
+}
+
+export class TurnBill {
+  readonly #shares: PeerShares;
+  readonly #costs = new Map<Verified<ReplicaMessage>, FrameCost>();
+
+  constructor(shares: PeerShares) {
+    this.#shares = shares;
+  }
+
+  /** Notes a verified message, with the peer that brought it and what the frame has cost so far. */
+  add(signed: Verified<ReplicaMessage>, from: ReplicaId, channel: Channel, ms: number): void {
+    this.#costs.set(signed, { from, channel, ms, isRequested: false });
+  }
+
+  /** Runs the step with these inputs, charges every noted frame, and returns the step's Ready. */
+  chargeStep(inputs: readonly Input[], step: (observer?: StepObserver) => Ready): Ready {
+    if (this.#costs.size === 0) return step();
+
+    let rulesCost = () => 0;
+    const ready = step((signed, isRequested) => {
+      const messageCost = this.#shares.meterWork();
+      return () => {
+        const cost = this.#costs.get(signed);
+        if (cost !== undefined) Object.assign(cost, { ms: cost.ms + messageCost(), isRequested });
+        // The rules run after the last message.
+        rulesCost = this.#shares.meterWork();
+      };
+    });
+
+    const hasProgress = ready.records.length + ready.pledges.length + ready.deliver.length > 0;
+    const rulesMs = hasProgress ? 0 : rulesCost();
+    for (const [signed, cost] of this.#costs) this.#charge(signed, cost, cost.ms + rulesMs / inputs.length);
+    return ready;
+  }
+
+  #charge({ message, sender }: Verified<ReplicaMessage>, { from, channel, isRequested }: FrameCost, ms: number): void {
+    // [SHARE-4] The owner of a batch pays for a requested relay too, or withholding would be free.
+    if (message.kind === 'batch' && (sender === from || isRequested))
+      this.#shares.chargeBatch(sender, message.bundles, ms);
+    else if (!isRequested) this.#shares.charge(from, channel, ms);
+  }
+}
