@@ -27,7 +27,7 @@ import { Pbft } from '../../../protocol/pbft/pbft.ts';
 import { decodeKeyframe, encodeKeyframe } from '../../../protocol/recording/keyframe.ts';
 import { KEYFRAME_VERSION } from '../../../protocol/recording/keyframe-writer.ts';
 import { decodeStep, digestOf, encodeStep } from '../../../protocol/recording/recording.ts';
-import { batch, relayed, sized } from '../../support/core/batches.ts';
+import { batch, compactBlock, newSession, relayed, sized } from '../../support/core/batches.ts';
 import { epoch, heard, Solo, said, text } from '../../support/core/solo.ts';
 import { newTally, twinned } from '../../support/core/twin.ts';
 import { LIES, lieIn } from '../../support/liars.ts';
@@ -211,6 +211,19 @@ t.test('also while bodies travel apart, and a compact block waits for them', asy
   cluster.run(50);
   t.ok(isOrdered([...offered, submit(3, 1)]));
   t.ok(isOrdered([submit(2, 120_000), submit(2, 120_000)]), 'bodies larger than the window');
+});
+
+t.test('also while a backup fetches a proposal, and while invalid bundles wait', async (t) => {
+  const cluster = new Cluster({ Replica: twinned(tally, { seed: 1, every: 1 }) });
+  cluster.run(20);
+  cluster.tamper = (_, to, message) =>
+    to === 3 && message.kind === 'pre-prepare' ? compactBlock(message.block, []) : message;
+  cluster.submit(0, sized(cluster));
+  t.ok(cluster.until(() => tally.moved.has('view.fetchedBlocks'), 500));
+
+  const early = Array.from({ length: 40 }, () => newSession(cluster).bundle([text('x')], { sequence: 2 }));
+  cluster.inject(1, 0, batch(early));
+  t.ok(cluster.until(() => tally.moved.has('view.refusedEarly'), 500));
 });
 
 t.test('also while a primary is convicted', async (t) => {
