@@ -55,6 +55,8 @@ const AWAITED_TIMEOUTS = 2;
 const PRIMARY_COPY_TIMEOUTS = 3 / 4;
 /** [LANE-10] A backup asks for relayed compact blocks for this many T. */
 const LACKING_TIMEOUTS = 20;
+/** [LANE-12] The room for fetched blocks returns within this many T. */
+const FETCH_REFILL_TIMEOUTS = 60;
 
 /** [LANE-7] Returns the proposals whose batches are all here, and within the credit. */
 export function rebuildCompactBlocks(s: PbftState): Verified<PrePrepare>[] {
@@ -124,11 +126,19 @@ export function tryChargeFetchedBlock(s: PbftState, block: Block): Verified<PreP
 
   const inBatches = new Set(credited.flatMap(({ bundles }) => bundles.map(keyOf)));
   const others = block.bundles.filter((bundle) => !inBatches.has(keyOf(bundle)));
-  s.view.fetchedBlocks += Math.max(BLOCK_SHARE_MIN, blocksIn(s, others));
-  if (s.view.fetchedBlocks > batchBlocksMax(s) && !takesWhole(s, block)) return null;
+  const fetchedBlocks = s.view.fetchedBlocks + Math.max(BLOCK_SHARE_MIN, blocksIn(s, others));
+  if (fetchedBlocks <= batchBlocksMax(s)) s.view.fetchedBlocks = fetchedBlocks;
+  else if (!takesWhole(s, block)) return null;
 
   for (const batch of credited) noteOrdered(s, batch);
   return proposalOf(signed, block);
+}
+
+/** [LANE-12] At each heartbeat: gives back a part of the room for fetched blocks, because a view may last for years. */
+export function refillFetchRoom(s: PbftState): void {
+  const { heartbeatMs, viewTimeoutMs } = s.parameters;
+  const refilled = (batchBlocksMax(s) * heartbeatMs) / (FETCH_REFILL_TIMEOUTS * viewTimeoutMs);
+  s.view.fetchedBlocks = Math.max(0, s.view.fetchedBlocks - refilled);
 }
 
 /** [LANE-12] True if this primary has proposed a block at the height, and its log does not have that block yet. */

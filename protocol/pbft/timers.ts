@@ -14,7 +14,7 @@ import { statusWith } from '../engine/state.ts';
 import { encodePayload } from '../wire/codec.ts';
 import type { Status } from '../wire/replica-messages.ts';
 import { allNews, paced, type ReportedNames, repeatNews, spreadBatches, takeNews } from './broadcast.ts';
-import { wantRelayedNames } from './compact-block.ts';
+import { refillFetchRoom, wantRelayedNames } from './compact-block.ts';
 import { sweepLanes } from './lanes.ts';
 import { fetchWithheld } from './normal-case.ts';
 import { declineLead, tendPlacement } from './placement.ts';
@@ -85,6 +85,7 @@ function heartbeat(s: PbftState): void {
   sweepLanes(s);
   repeatNews(s);
   wantRelayedNames(s);
+  refillFetchRoom(s);
   s.out.say('all', withReport(s, takeNews(s), askForNewView(s)));
   if (s.suspicion.since === null && isViewWorking(s)) noteProgress(s);
   measurePaths(s);

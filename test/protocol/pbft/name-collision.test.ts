@@ -98,6 +98,24 @@ t.test('[LANE-12] a primary cannot avoid the credit by having its blocks fetched
   t.ok(inSettledBatches >= 64 && inSettledBatches < 72, `as many as a batch has bundles: ${inSettledBatches}`);
 });
 
+t.test('[LANE-12] the room for fetched blocks returns within a view', async (t) => {
+  const solo = near();
+  const acceptsFetched = (): boolean => {
+    const block = solo.block({ bundles: [sized(solo, CREDIT)] });
+    solo.hear(0, mismatching(solo, block));
+    solo.hear(0, { kind: 'block-data', block });
+    const isAccepted = solo.prepares().includes(`0/${block.header.height}`);
+    solo.all(...votes('prepare', block), ...votes('commit', block));
+    return isAccepted;
+  };
+
+  // Five blocks take all the room and all the credit of whole blocks.
+  for (const round of [1, 2]) {
+    t.strictSame(Array.from({ length: 5 }, acceptsFetched), Array(5).fill(true), `round ${round}`);
+    solo.wait(60 * T);
+  }
+});
+
 t.test('[LANE-12] the primary answers as soon as its block is in the log, and not before', async (t) => {
   const solo = near({ self: 0 });
   const out = solo.step(...submitted(sized(solo)));
