@@ -113,6 +113,11 @@ export interface Core {
    * Absent in crash-fault mode, which trusts every peer and so has no shares (daemon/loop/shares.ts).
    */
   readonly primary?: ReplicaId;
+  /**
+   * [SHARE-1] Returns, for each peer, how many of its batches have waited here for longer than the view timeout.
+   * Every step visits those batches. Absent in crash-fault mode.
+   */
+  countOldBatches?(): ReadonlyMap<ReplicaId, number>;
   /** Returns the bundle if it waits in the mempool. */
   pooled(digest: Hash): SignedBundle | undefined;
   /**

@@ -5,7 +5,8 @@
 //   1. The inbox decodes and verifies the frame.
 //   2. The core takes the message. The core tells an observer when it does, because it has no clock.
 //   3. The core runs its rules, once for all inputs. If the step writes or decides something, the rules did the work of
-//      ordering, and nobody pays for them. Otherwise each input has an equal part of their time.
+//      ordering, and nobody pays for them. Otherwise the inputs share their time with the owners of the batches
+//      that have waited long. A liar's full lane slows every step, and the honest senders must not pay for that.
 //
 // Example: a turn has a status with thousands of names, and a vote that completes no quorum. The core needs 9 ms for
 // the status, 0.01 ms for the vote, and 0.2 ms for its rules. Beside its checks, the status costs 9.1 ms, and the vote
@@ -53,8 +54,8 @@ export class TurnBill {
     });
 
     const hasProgress = ready.records.length + ready.pledges.length + ready.deliver.length > 0;
-    const rulesMs = hasProgress ? 0 : rulesCost();
-    for (const [signed, cost] of this.#costs) this.#charge(signed, cost, cost.ms + rulesMs / inputs.length);
+    const rulesMs = hasProgress ? 0 : this.#shares.divideRules(rulesCost(), inputs.length);
+    for (const [signed, cost] of this.#costs) this.#charge(signed, cost, cost.ms + rulesMs);
     return ready;
   }
 

@@ -78,6 +78,8 @@ export const SHARE_PRICES = {
   /** To ask the disk for an answer, whatever its size. */
   read: 0.2,
   connection: 10,
+  /** In the time of the core's rules, this many old batches weigh as much as one input. */
+  batchesPerInput: 64,
   /** To order a bundle, one of its transactions, and a new session. */
   bundle: 0.2,
   transaction: 0.002,
@@ -92,7 +94,7 @@ interface TimeAccount {
 }
 
 export interface SharesParts {
-  readonly core: Pick<Core, 'primary'>;
+  readonly core: Pick<Core, 'primary' | 'countOldBatches'>;
   readonly faultyMax: number;
   /** Milliseconds of any clock. */
   readonly now: () => number;
@@ -175,6 +177,21 @@ export class PeerShares {
     const { chargeMsMax, levelFactor } = SHARE_LIMITS;
     this.#addDebt(peer, channel, ms);
     this.#incomeMs[channel] += levelFactor * this.#levels[channel].add(peer, Math.min(ms, chargeMsMax[channel]));
+  }
+
+  /**
+   * [SHARE-1] Divides the time of the core's rules among the inputs and the old batches, which the rules must visit.
+   * Charges the owners of those batches, and returns the part of one input.
+   */
+  divideRules(ms: number, inputCount: number): number {
+    const oldBatches = [...(this.#parts.core.countOldBatches?.() ?? [])];
+    const oldCount = oldBatches.reduce((sum, [, count]) => sum + count, 0);
+    const partMs = ms / (inputCount + oldCount / SHARE_PRICES.batchesPerInput);
+
+    // Ordering does not need this work, so it does not raise the honest level.
+    for (const [owner, count] of oldBatches)
+      if (count > 0) this.#addDebt(owner, 'bulk', (partMs * count) / SHARE_PRICES.batchesPerInput);
+    return partMs;
   }
 
   /** Adds `ms` to the debt of the time account. A negative amount is a refund. */

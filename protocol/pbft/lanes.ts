@@ -220,6 +220,10 @@ const dueBlocks = (s: PbftState): number => s.parameters.window / s.members.leng
 /** [LANE-1] Returns the largest share of a block that a batch of several bundles may take. */
 export const batchBlocksMax = (s: PbftState): number => Math.min(1 / 2, dueBlocks(s));
 
+/** [SHARE-1] Returns how many batches have been in the member's lane for longer than T. */
+export const countOldBatches = (s: PbftState, owner: ReplicaId): number =>
+  batchesOf(s, owner).filter(({ at }) => isOlder(s, at, 1)).length;
+
 /** True if a proposal has named the batch, and has been undecided for half the allowance. */
 export const holdsUpChain = (s: PbftState, { orderedAt }: HeldBatch): boolean =>
   orderedAt !== null && s.now - orderedAt > s.suspicion.allowedMs / 2;

@@ -84,7 +84,7 @@ import {
 } from './compact-block.ts';
 import { explain } from './explain.ts';
 import { explainHeight, explainUndecided } from './explain-subject.ts';
-import { dropOutdatedBatches, Lanes, nameOf } from './lanes.ts';
+import { countOldBatches, dropOutdatedBatches, Lanes, nameOf } from './lanes.ts';
 import { onNewView, reachBase, reachDecided } from './new-view.ts';
 import {
   acceptProposals,
@@ -357,6 +357,10 @@ export class Pbft extends Shell implements Core {
   protected override isRequested(signed: Verified<ReplicaMessage>, via?: ReplicaId): boolean {
     if (signed.kind !== 'batch') return super.isRequested(signed, via);
     return via !== undefined && isMissingRelay(this.s, signed);
+  }
+
+  countOldBatches(): ReadonlyMap<ReplicaId, number> {
+    return new Map([...this.s.peers.keys()].map((peer) => [peer, countOldBatches(this.s, peer)]));
   }
 
   get primary(): ReplicaId {

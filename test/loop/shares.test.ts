@@ -217,6 +217,30 @@ t.test('[SHARE-1] a peer pays for the core’s work, and its batches make no rep
   }
 });
 
+t.test('[SHARE-1] [SHARE-5] the owner of old batches pays for the slow rules, and not an honest sender', async (t) => {
+  const world = new World(3);
+  const client = new SimClient(world.solo.genesis, 'behind a gap');
+  const { solo } = world;
+  for (let first = 1; first <= 1_000; first += 200) {
+    // A lane takes only 256 unsettled batches, so the peers pass each part before the next one comes.
+    const numbers = Array.from({ length: 200 }, (_, at) => first + at);
+    const batches = numbers.map((number) => batch([client.bundle([text('x')], { sequence: number + 1 })], { number }));
+    solo.all(...batches.map((each) => heard(2, each)));
+    solo.all(...solo.reports(solo.others, { passed: batches.map((each) => batchName(2, each)) }));
+  }
+  solo.wait(2 * T);
+  t.equal(solo.core.countOldBatches().get(two), 1_000);
+
+  const status = world.frame(1, world.solo.status());
+  world.coreMs = { message: 0, rules: 20 };
+  while (world.now < 3_000) {
+    world.inbox.push({ from: one, frame: status });
+    world.turn();
+    world.now += 60;
+  }
+  t.strictSame([world.shares.isInDebt(one, 'vote'), world.shares.isInDebt(two, 'bulk')], [false, true]);
+});
+
 t.test('[SHARE-1] on a busy host, a share is a part of what the replica gets', async (t) => {
   const msUntilServed = (part: number) => {
     let now = 0;
