@@ -46,6 +46,8 @@ export const CHECKS = [
   'only-granted-write',
   'one-certified-history',
   'certified-again',
+  'blocks-are-authorised',
+  'replay-changes-nothing',
 ] as const;
 export type CheckName = (typeof CHECKS)[number];
 

@@ -50,6 +50,7 @@ import { tryOldKeys } from './faults/old-keys.ts';
 import { memberIn } from './membership.ts';
 import { drawPlan, FORGETFUL_WITH_CHANGES_MAX, MAINS_WELL_MS, type Plan, type PlanOptions } from './plan.ts';
 import { Random, STREAM, seedOf } from './random.ts';
+import { watchAuthority, watchLanes } from './trials/authority-and-lanes.ts';
 import { LedgerTrial } from './trials/ledger.ts';
 import { checkLostTails } from './trials/lost-tails.ts';
 import { checkStoredLogs } from './trials/offline.ts';
@@ -179,6 +180,7 @@ class Simulation {
       ...(Replica === undefined ? {} : { Replica }),
     });
     if (onLine !== undefined) this.#cluster.trace.sink = onLine;
+    if (options.coreOnly !== true) for (const watch of [watchAuthority, watchLanes]) watch(this.#cluster);
     this.#keyOf = realSignatures ? keyPair : standInKey;
     this.#issuers = issuers === undefined ? undefined : new Issuers(this.#cluster, this.#keyOf);
     this.#broken = brokenForEver(this.#faults, n);

@@ -157,6 +157,8 @@ export class Cluster {
   tamper: Tamper | null = null;
   /** If set, receives each step's output, that of liars too. */
   watch: ((id: number, ready: Ready) => void) | null = null;
+  /** The same for listeners that stay for the whole run. */
+  readonly stepTaps: ((replica: SimReplica, ready: Ready) => void)[] = [];
   /**
    * Replicas that the adversary controls. Their output is not checked. If such a core throws, its process just ends.
    */
@@ -597,6 +599,7 @@ export class Cluster {
   #observe(replica: SimReplica, ready: Ready): void {
     const { id } = replica;
     this.watch?.(id, ready);
+    for (const tap of this.stepTaps) tap(replica, ready);
     if (this.#isChecked(id)) this.checks.kept(id, ready);
     this.#modelOf(replica)?.stepped(id, ready);
     if (this.#hasHistory) {

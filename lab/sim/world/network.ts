@@ -85,6 +85,14 @@ export interface Receiver {
   isUp(id: ReplicaId): boolean;
 }
 
+/** Sees frames, and changes none. */
+export interface NetworkTap {
+  /** A replica has sent the frame. Injected frames do not count. */
+  sent?(from: ReplicaId, to: ReplicaId, signed: SignedMessage<ReplicaMessage>): void;
+  /** The frame is about to arrive, possibly with a flipped bit. */
+  arrived?(from: ReplicaId, to: ReplicaId, signed: SignedMessage<ReplicaMessage>, isIntact: boolean): void;
+}
+
 export class SimNetwork {
   faults: Faults = calm;
   /** The time from one node to another, in whole ms. `faults.delayMs` adds to it. */
@@ -97,6 +105,7 @@ export class SimNetwork {
   overflowed = 0;
   /** If set, receives each departing message with its delay. */
   watch: ((from: ReplicaId, to: ReplicaId, signed: SignedMessage<ReplicaMessage>, ms: number) => void) | null = null;
+  readonly taps: NetworkTap[] = [];
   /** By node number. */
   readonly uplinks: readonly Uplink[];
   readonly #timeline: EventQueue;
@@ -193,6 +202,7 @@ export class SimNetwork {
     const connection = this.#connections[from]![to]!;
     const { random, weather } = connection;
     const { loss, repeat } = this.faults;
+    for (const tap of this.taps) tap.sent?.(from, to, signed);
     if (weather.narrow && signed.payload.length > NARROW_BYTES_MAX) return;
     if ((loss > 0 && random.chance(loss)) || (weather.loss > 0 && random.chance(weather.loss))) return;
     this.#carry(connection, signed);
@@ -251,6 +261,7 @@ export class SimNetwork {
     this.#timeline.after(at - this.#timeline.now, () => {
       connection.count -= 1;
       if (this.isCut(connection.from, connection.to)) return;
+      for (const tap of this.taps) tap.arrived?.(connection.from, connection.to, signed, flip === null);
       if (flip === null) this.#receiver.arrive(connection.from, connection.to, signed);
       else this.#receiver.arriveBytes(connection.from, connection.to, oneBitOff(this.#receiver.frameOf(signed), flip));
     });
