@@ -18,6 +18,7 @@ import { drawChanges, SPARE_NODES, withChanges } from './faults/changes.ts';
 import type { Dawdling } from './faults/dawdler.ts';
 import type { Fault, Swarm } from './faults/faults.ts';
 import {
+  brokenForEver,
   drawAroundCore,
   drawFaults,
   drawForgetting,
@@ -26,6 +27,7 @@ import {
   drawWrongClocks,
 } from './faults/faults.ts';
 import { drawSabotage } from './faults/sabotage.ts';
+import { drawInsiderFaults } from './faults/insider/occasions.ts';
 import { Random, STREAM, seedOf } from './random.ts';
 import type { Habits } from './users/clients.ts';
 import { ISSUER_NAMES } from './users/issuers.ts';
@@ -86,7 +88,8 @@ export interface Plan {
   /** Whether the run continues after recovery, to check that the chain does not stop again. */
   readonly watchesProgress: boolean;
   /**
-   * Ordinary faults, then epoch changes, leadership transfers, wrong clocks, those around the core, and sabotage.
+   * Ordinary faults, then epoch changes, leadership transfers, wrong clocks, those around the core, insiders and
+   * sabotage.
    * A fault's number is its index here.
    */
   readonly faults: readonly Fault[];
@@ -119,6 +122,8 @@ const FILLS_WINDOWS: Partial<Habits> = {
 };
 /** One seed in so many has trouble that lasts minutes. */
 const LONG_TROUBLE_ONE_IN = 20;
+/** This share of the PBFT seeds has insiders, if the network tolerates a faulty member. */
+const INSIDER_SHARE = 1 / 3;
 /** One seed in so many has real signatures. */
 const REAL_SIGNATURES_ONE_IN = 16;
 /** The longest validity of a bundle in a run with a small table, in blocks. A full table then soon has room again. */
@@ -136,6 +141,7 @@ export function drawPlan(options: PlanOptions): Plan {
   const swarm = { n: plan.n, f: plan.f, ms, liars: isByzantine(protocol), granted, hasOperators };
   const faults = drawAroundCore(random, swarm, plan.faults);
   const sabotage = drawSabotage(new Random(seedOf(seed, STREAM.sabotage)), swarm);
+  if (isByzantine(protocol)) faults.push(...drawInsiders(seed, swarm, [...plan.faults, ...faults]));
   const isSmall = faults.some(({ kind }) => kind === 'small-table');
   // The versions of the rules differ only in what one operator may do alone (EPO-39).
   const hasHostileOperator = faults.some(({ kind }) => kind === 'hostile-operator');
@@ -151,6 +157,19 @@ export function drawPlan(options: PlanOptions): Plan {
     dawdling: isSmall ? null : plan.dawdling,
     faults: [...plan.faults, ...faults, ...sabotage],
   };
+}
+
+/** Draws insiders among the broken members, or among the others while fewer than f are broken. */
+function drawInsiders(seed: number, swarm: Swarm & { hasOperators: boolean }, others: readonly Fault[]): Fault[] {
+  const random = new Random(seedOf(seed, STREAM.insider));
+  const { n, f } = swarm;
+  if (!random.chance(INSIDER_SHARE) || f === 0) return [];
+
+  // Member 0 leads first, and a primary can lie more than a backup.
+  const shuffled = random.shuffled(Array.from({ length: n }, (_, id) => id));
+  const candidates = new Set([...brokenForEver(others, n), ...(random.chance(0.5) ? [0] : []), ...shuffled]);
+  const insiders = [...candidates].slice(0, f).slice(-random.between(1, f));
+  return drawInsiderFaults(random, { ...swarm, insiders });
 }
 
 function drawCorePlan({

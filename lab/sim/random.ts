@@ -28,6 +28,7 @@ export const STREAM = {
   wideWindow: 109,
   longTrouble: 110,
   aroundCore: 111,
+  insider: 130,
   spread: 140,
   lifetimes: 144,
   sabotage: 169,

@@ -180,7 +180,9 @@ class Simulation {
       ...(Replica === undefined ? {} : { Replica }),
     });
     if (onLine !== undefined) this.#cluster.trace.sink = onLine;
-    if (options.coreOnly !== true) for (const watch of [watchAuthority, watchLanes]) watch(this.#cluster);
+    // A saboteur breaks the lanes on purpose, and `logs-verify` judges the blocks of its runs.
+    if (options.coreOnly !== true && !this.#isSabotaged)
+      for (const watch of [watchAuthority, watchLanes]) watch(this.#cluster);
     this.#keyOf = realSignatures ? keyPair : standInKey;
     this.#issuers = issuers === undefined ? undefined : new Issuers(this.#cluster, this.#keyOf);
     this.#broken = brokenForEver(this.#faults, n);

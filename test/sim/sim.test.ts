@@ -95,7 +95,7 @@ t.test('real signatures and stand-ins', async (t) => {
 // ---- faults ---------------------------------------------------------------------------------------------------------
 
 t.test('the swarm draws all kinds, and never breaks more than f replicas for ever', async (t) => {
-  const forEver = ['twin', 'liar', 'falsifier', 'amnesia', 'lost-log', 'rollback'];
+  const forEver = ['twin', 'liar', 'falsifier', 'insider', 'amnesia', 'lost-log', 'rollback'];
   for (let seed = 1; seed <= 50; seed++) {
     const { faults } = drawPlan(life(seed, { n: 7, f: 0, ms: 60_000 }));
     if (brokenForEver(faults, 7).size > 0 || faults.some(({ kind }) => forEver.includes(kind)))
@@ -128,6 +128,7 @@ t.test('the swarm draws all kinds, and never breaks more than f replicas for eve
     'duplication',
     'falsifier',
     'hostile-operator',
+    'insider',
     'isolation',
     'liar',
     'loss',

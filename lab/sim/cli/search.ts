@@ -1,5 +1,5 @@
-// `npm run sim -- --search` and `npm run sim -- --attack`: looks for Byzantine behaviour that breaks PBFT's bounds of
-// progress, and replays one such attack.
+// `npm run sim -- --search` and `npm run sim -- --attack`: looks for Byzantine behaviour that breaks PBFT's safety or
+// its bounds of progress, and replays one such attack.
 //
 // The search proposes attacks, worker processes simulate them, and the most harmful ones are varied further. Harm is
 // measured as a share of the bound, so a value above 1 means that the bound is broken. A search depends on the timing
@@ -10,15 +10,16 @@ import { availableParallelism } from 'node:os';
 import { EXIT, usageError } from '../../../cli/shared/errors.ts';
 import { note, writeLine } from '../../../cli/shared/output.ts';
 import { moduleUrl } from '../../../daemon/own-files.ts';
-import { type Attack, attackIn } from '../search/attack.ts';
+import { type Attack, attackIn, type Upheaval } from '../search/attack.ts';
+import { playTask, type SafetyResult } from '../search/safety.ts';
 import { AttackSearch } from '../search/search.ts';
-import { type AttackResult, BOUNDS, type ProgressBound, tryAttack } from '../search/trial.ts';
+import { type AttackResult, BOUNDS, type ProgressBound } from '../search/trial.ts';
 import type { SimOptions } from './sim.ts';
 import { askAll } from './workers.ts';
 
 const PROGRESS_MS = 60_000;
 
-const replayOf = (attack: Attack): string => `npm run sim -- --attack '${JSON.stringify(attack)}'`;
+const replayOf = (attack: Attack | Upheaval): string => `npm run sim -- --attack '${JSON.stringify(attack)}'`;
 
 function sentenceOn(bound: ProgressBound, { harm }: AttackResult): string {
   const { share, sentence } = harm[bound];
@@ -28,22 +29,42 @@ function sentenceOn(bound: ProgressBound, { harm }: AttackResult): string {
 const lineOn = (bound: ProgressBound, outcome: AttackResult): string =>
   `${sentenceOn(bound, outcome)}\n        ${replayOf(outcome.attack)}`;
 
-/** Searches for `seconds`, and prints the worst attack on each bound. Returns the exit code. */
+const sentenceOnSafety = ({ failure }: SafetyResult): string =>
+  failure === null ? 'held    safety: no check has failed' : `BROKEN  ${failure.check}: ${failure.message}`;
+
+const lineOnSafety = (outcome: SafetyResult): string =>
+  `${sentenceOnSafety(outcome)}\n        ${replayOf(outcome.attack)}`;
+
+/**
+ * Searches for `seconds`, and prints the worst attack on each bound, and the first attack that has failed each check.
+ * Returns the exit code.
+ */
 export async function runSearch(seconds: number, { seed, jobs, json }: SimOptions): Promise<number> {
   const usedSeed = seed ?? Math.floor(Math.random() * 2 ** 32);
   const search = new AttackSearch(usedSeed);
   const began = performance.now();
   let shownAt = began;
+  let upheavals = 0;
+  const unsafe: SafetyResult[] = [];
+  const hasTime = () => performance.now() - began < 1_000 * seconds;
   function* attacks() {
-    do yield search.next();
-    while (performance.now() - began < 1_000 * seconds);
+    // Even the shortest search plays one attack.
+    do for (const task of search.nextRound()) if ('lies' in task || hasTime()) yield task;
+    while (hasTime());
   }
   note(`searching for ${seconds} s, from seed ${usedSeed}`);
   await askAll(moduleUrl('lab/sim/cli/worker.ts'), attacks(), {
     jobs: jobs ?? availableParallelism(),
     nameOf: replayOf,
     done: (answer) => {
-      const outcome = answer as AttackResult; // the worker answers an attack with its outcome
+      const outcome = answer as AttackResult | SafetyResult; // the worker answers a task with its outcome
+      if ('failure' in outcome) {
+        if ('upheaval' in outcome.attack) upheavals += 1;
+        if (outcome.failure === null || unsafe.some(({ failure }) => failure?.check === outcome.failure?.check)) return;
+        unsafe.push(outcome);
+        return note(lineOnSafety(outcome));
+      }
+
       // A long search may be stopped before its report. A milder attack may show another bug, so each is printed.
       for (const bound of BOUNDS) if (outcome.harm[bound].share > 1) note(lineOn(bound, outcome));
       search.add(outcome);
@@ -55,11 +76,13 @@ export async function runSearch(seconds: number, { seed, jobs, json }: SimOption
       );
     },
   });
-  const worst = BOUNDS.map((bound) => ({ bound, ...search.worst(bound)! })); // at least one attack was tried
-  const lines = worst.map((outcome) => lineOn(outcome.bound, outcome));
-  const report = { seed: usedSeed, attacks: search.trials, worst };
-  await writeLine(json ? JSON.stringify(report) : [`${search.trials} attacks. The worst:`, ...lines].join('\n'));
-  return worst.some(({ bound, harm }) => harm[bound].share > 1) ? EXIT.failure : EXIT.ok;
+  // An attack that fails a check has no harm.
+  const worst = search.trials === 0 ? [] : BOUNDS.map((bound) => ({ bound, ...search.worst(bound)! }));
+  const lines = [...worst.map((outcome) => lineOn(outcome.bound, outcome)), ...unsafe.map(lineOnSafety)];
+  const heading = `${search.trials} attacks and ${upheavals} upheavals. The worst:`;
+  const report = { seed: usedSeed, attacks: search.trials, upheavals, worst, unsafe };
+  await writeLine(json ? JSON.stringify(report) : [heading, ...lines].join('\n'));
+  return unsafe.length > 0 || worst.some(({ bound, harm }) => harm[bound].share > 1) ? EXIT.failure : EXIT.ok;
 }
 
 /** Replays the attack in `script`, which is JSON or the name of a file. Returns the exit code. */
@@ -67,7 +90,12 @@ export async function runAttack(script: string, { json }: SimOptions): Promise<n
   const text = script.startsWith('{') ? Promise.resolve(script) : readFile(script, 'utf8');
   const attack = await text.then(JSON.parse).then(attackIn, (error: Error) => error.message);
   if (typeof attack === 'string') throw usageError(`--attack: ${attack}`, 'Give a script that --search has printed.');
-  const outcome = tryAttack(attack);
+  const outcome = playTask(attack);
+  if ('failure' in outcome) {
+    await writeLine(json ? JSON.stringify(outcome) : sentenceOnSafety(outcome));
+    return outcome.failure === null ? EXIT.ok : EXIT.failure;
+  }
+
   const isBroken = BOUNDS.some((bound) => outcome.harm[bound].share > 1);
   const lines = [...BOUNDS.map((bound) => sentenceOn(bound, outcome)), ...(isBroken ? outcome.uplinks : [])];
   await writeLine(json ? JSON.stringify(outcome) : lines.join('\n'));

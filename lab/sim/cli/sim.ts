@@ -6,7 +6,7 @@
 // defines the options, rejects combinations that make no sense, and selects a mode:
 //   seeds (the default)   Run each seed and check safety and progress (run.ts). `--record` adds record.ts.
 //   --script              Run one scenario of the playground (run.ts). `--svg` draws it (film.ts).
-//   --search              Look for the attacks that slow honest users most (search.ts).
+//   --search              Look for attacks that break safety, or slow honest users most (search.ts).
 //   --attack              Replay one attack that a search has printed (search.ts).
 //   --grid, --cell        Load honest networks of many shapes, or one of them (grid.ts).
 // workers.ts spreads the work over several processes.
@@ -96,7 +96,7 @@ const define = () =>
       new Option(
         '--search <seconds>',
         "instead of seeds, search for this many seconds for an attack in which Byzantine members break pbft's " +
-          'promised limits on waiting time, throughput or leader changes (SECURITY.md states the limits)',
+          'safety, or its promised limits on waiting time, throughput or leader changes (see SECURITY.md)',
       )
         .argParser(wholeNumber(1, 604_800))
         .conflicts([...RUN_OPTIONS, 'script', 'attack']),
@@ -131,8 +131,11 @@ everything that was submitted.
 For a seed that fails, the command prints the failed check, the command that repeats the run, and the few faults
 that cause the failure. docs/explain/simulator.md says what is checked, and what is not modelled.
 --search combines Byzantine behaviours, keeps the combinations that hurt honest users most, and varies them. It
-prints the worst attack on each bound, with the command that repeats it.
-The exit code is 1 if a seed or cell fails, or if an attack breaks a bound. Progress goes to standard error.
+prints the worst attack on each bound, with the command that repeats it. Between attacks it plays upheavals: epochs
+change and members restart, while a faulty member replays old frames and forges those of the next view or epoch.
+A third of the pbft seeds have such a member too.
+The exit code is 1 if a seed or cell fails, or if an attack breaks a bound or fails a check.
+Progress goes to standard error.
 
 Examples:
   $ npm run sim

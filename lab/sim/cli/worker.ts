@@ -6,14 +6,14 @@
 
 import { takeSignals } from '../../../daemon/signals.ts';
 import type { SimulationOptions } from '../run.ts';
-import type { Attack } from '../search/attack.ts';
+import type { Attack, Upheaval } from '../search/attack.ts';
 import { type GridCell, tryCell } from '../search/grid.ts';
-import { tryAttack } from '../search/trial.ts';
+import { playTask } from '../search/safety.ts';
 import { simulateWithLog } from '../trials/real-log.ts';
 
 takeSignals({ hold: false });
-process.on('message', async (task: SimulationOptions | Attack | GridCell) => {
-  if ('lies' in task) process.send?.(tryAttack(task, { isHasty: true }));
+process.on('message', async (task: SimulationOptions | Attack | Upheaval | GridCell) => {
+  if ('setting' in task) process.send?.(playTask(task, { isHasty: true }));
   else process.send?.('layout' in task ? tryCell(task) : await simulateWithLog(task));
 });
 // A worker has nothing to save, and `process.exit` can hang in a busy process (see daemon/exit.ts).

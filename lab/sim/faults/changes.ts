@@ -27,6 +27,11 @@ export const CHANGE_KINDS = [
   ...(['add', 'add', 'remove', 'rekey', 'rekey', 'parameter'] as const),
   ...(['operator-key', 'policy', 'address'] as const),
 ];
+/** Limits of a bundle. Every bundle of the honest users meets all of them. */
+const BUNDLE_LIMITS = [
+  ...[8, 32, 128].map((value) => ({ parameter: 'bundleTransactionsMax', value }) as const),
+  ...[52 << 10, 60 << 10].map((value) => ({ parameter: 'transactionBytesMax', value }) as const),
+];
 /** Probability that an operator or an address is removed without a replacement. */
 const GONE = 0.2;
 /** The interval at which a hostile operator looks for its chance. */
@@ -175,14 +180,16 @@ export class Changes {
         const skip = { change: 'skip-transaction', transaction: 'dead'.repeat(16), isUndo: false } as const;
         return operators.bundle(from === null ? [change] : [change, { ...skip, from }], [], this.#signers(random));
       }
-      case 'bundle-limit':
-        return operators.bundle([this.#bundleLimit(random)], [], this.#signers(random));
       case 'operator-key': {
         const name = `node-${random.pick(members)}`;
         const { need, operators: count } = signaturesNeeded(epoch);
         const gone = count > need && random.chance(GONE);
         const operatorKey = gone ? null : operators.newOperatorKey(name);
         return operators.bundle([{ change: 'replace-operator-key', name, operatorKey }], [], this.#signers(random));
+      }
+      case 'bundle-limit': {
+        const change = { change: 'set-parameter', ...random.pick(BUNDLE_LIMITS) } as const;
+        return operators.bundle([change], [], this.#signers(random));
       }
       case 'policy':
         return operators.bundle([{ change: 'set-policy', policy: this.#policy(random) }], [], this.#signers(random));
@@ -279,16 +286,6 @@ export class Changes {
     };
     const from = random.chance(0.5) ? asHeight(random.between(1, this.#cluster.chain.size + 8)) : null;
     return { change: 'set-app', app, from };
-  }
-
-  /** Returns another limit for bundles. Every value leaves room for the bundles of the simulated clients. */
-  #bundleLimit(random: Random): Change {
-    const [parameter, values] = random.pick([
-      ['bundleTransactionsMax', [32, 64, 256]],
-      ['transactionBytesMax', [64 << 10, 96 << 10]],
-    ] as const);
-    const current = this.#operators.epoch.parameters[parameter];
-    return { change: 'set-parameter', parameter, value: random.pick(values.filter((value) => value !== current)) };
   }
 
   #setting(pick: number): Change {

@@ -69,7 +69,8 @@ function withFalseEntry(list: readonly WireValue[], random: Random): WireValue[]
   return list.map((value, i) => (i === chosen ? falseValue(value, random) : value));
 }
 
-function falseValue(value: WireValue, random: Random): WireValue {
+/** Returns a value of the same type that is a little or very wrong. A list may also become null. */
+export function falseValue(value: WireValue, random: Random): WireValue {
   if (typeof value === 'boolean') return !value;
   if (typeof value === 'number') {
     const lie = random.pick([0, value - 1, value + 1, value + random.between(2, 200), value + 1e9, Infinity]);

@@ -22,6 +22,7 @@
 //   changes.ts     random epoch changes
 //   conspiracy.ts  liars that try to fork the chain, with blocks from rivals.ts
 //   falsifier.ts   a liar that changes random fields
+//   insider/       a liar with a memory and with foresight
 //   smuggler.ts    liars that misuse the bodies of bundles
 //   dawdler.ts     a slow primary, and a member that shirks its duties
 //   sabotage.ts    bugs in the untrusted parts of honest replicas, with bundles from junk.ts
@@ -87,6 +88,8 @@ export type Fault = Timed &
     | { readonly kind: 'shirker'; readonly node: number }
     /** A liar that changes single fields of its messages (falsifier.ts). */
     | { readonly kind: 'falsifier'; readonly node: number; readonly seed: number }
+    /** A liar that replays, imitates and forges (insider/insider.ts). */
+    | { readonly kind: 'insider'; readonly node: number; readonly seed: number }
     /** A liar that misuses separate bodies (smuggler.ts). */
     | { readonly kind: 'smuggler'; readonly node: number; readonly how: Smuggling }
     /** A bug in one untrusted part of honest replicas. The run then judges only safety. */
@@ -142,6 +145,7 @@ type Special =
   | 'liar'
   | 'shirker'
   | 'falsifier'
+  | 'insider'
   | 'smuggler'
   | 'sabotage'
   | 'thin-uplinks'
@@ -556,6 +560,8 @@ function what(fault: Fault): string {
       return `node-${fault.node} lies`;
     case 'falsifier':
       return `node-${fault.node} falsifies fields of its messages (${fault.seed})`;
+    case 'insider':
+      return `node-${fault.node} replays, imitates and forges (${fault.seed})`;
     case 'smuggler':
       return `node-${fault.node} ${SMUGGLINGS[fault.how]}`;
     case 'sabotage':

@@ -27,6 +27,7 @@ import { Dawdler, shirk } from './dawdler.ts';
 import { falsifyIn } from './falsifier.ts';
 import { describeFault, type Fault, type ForgettingFault } from './faults.ts';
 import { JUNK_CLIENT, Junk } from './junk.ts';
+import { Insider } from './insider/insider.ts';
 import { Memories } from './memories.ts';
 import { sabotage } from './sabotage.ts';
 import { smuggle } from './smuggler.ts';
@@ -63,6 +64,7 @@ export class Injector {
   /** Faults whose replica is cut off and about to lose state. */
   readonly #unheard = new Set<ForgettingFault>();
   readonly #memories: Memories;
+  readonly #insiders: Insider[] = [];
   #conspiracy: Conspiracy | null = null;
   /** All saboteurs share their junk. Null until the first one begins. */
   #junk: Junk | null = null;
@@ -98,6 +100,7 @@ export class Injector {
     this.#armed.clear();
     for (const fault of [...this.#active]) if (fault.lasts !== null) this.#end(fault);
     if (this.#conspiracy !== null) this.#conspiracy.cutsPower = false;
+    for (const insider of this.#insiders) insider.calmDown();
     for (const { id, isUp } of this.#cluster.nodes) if (!isUp && !this.#keepsDown(id)) this.#cluster.boot(id);
     return this.#blockedMs;
   }
@@ -112,6 +115,8 @@ export class Injector {
         return; // from the start, and for ever
       case 'falsifier':
         return falsifyIn(cluster, fault.node, fault.seed);
+      case 'insider':
+        return void this.#insiders.push(new Insider(cluster, fault.node, fault.seed));
       case 'smuggler':
         return smuggle(cluster, fault.node, fault.how);
       case 'sabotage':

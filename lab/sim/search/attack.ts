@@ -96,9 +96,19 @@ export type AttackSetting = Drawn<typeof SETTING_VALUES>;
 export interface Attack {
   readonly setting: AttackSetting;
   readonly lies: readonly Lie[];
+  /** If set, each faulty member is also an insider (faults/insider/), and this is their seed. */
+  readonly insider?: number;
+}
+
+/** Insiders, while epochs change and members restart (upheaval.ts). Only safety is judged. */
+export interface Upheaval {
+  readonly setting: AttackSetting;
+  /** The seed of the insiders, the changes and the restarts. */
+  readonly upheaval: number;
 }
 
 const LIES_MAX = 6;
+const SEED_MAX = 0xffff_ffff;
 
 function draw<Values extends Record<string, readonly unknown[]>>(random: Random, values: Values): Drawn<Values> {
   // The cast: each field gets one of its own values.
@@ -117,6 +127,15 @@ const drawLie = (random: Random): Lie => ({
 export function drawAttack(random: Random): Attack {
   const lies = Array.from({ length: random.between(0, LIES_MAX - 2) }, () => drawLie(random));
   return { setting: draw(random, SETTING_VALUES), lies };
+}
+
+/** Draws the seed of an insider or of an upheaval. */
+export const drawSeed = (random: Random): number => random.between(0, SEED_MAX);
+
+/** Draws an upheaval in a small network, which is cheap to simulate. */
+export function drawUpheaval(random: Random): Upheaval {
+  const setting = { ...draw(random, SETTING_VALUES), n: random.pick([4, 4, 4, 4, 4, 4, 5, 7]), loadPercent: 1 };
+  return { setting, upheaval: drawSeed(random) };
 }
 
 /** Returns the attack with one change: a field is drawn again, or a lie is dropped, added, or taken from `other`. */
@@ -140,11 +159,18 @@ export function vary(random: Random, { setting, lies }: Attack, other: Attack): 
  * Returns the attack in a parsed script, or a sentence that names the wrong field.
  * A number may be any in the range of its list.
  */
-export function attackIn(script: unknown): Attack | string {
-  const { setting, lies } = (script ?? {}) as Partial<Attack>; // checked below
+export function attackIn(script: unknown): Attack | Upheaval | string {
+  const { setting, lies, insider, upheaval } = (script ?? {}) as Partial<Attack & Upheaval>; // checked below
+  if (upheaval !== undefined) {
+    const problem = problemIn({ upheaval }, { upheaval: [0, SEED_MAX] }) ?? problemIn(setting, SETTING_VALUES);
+    return problem ?? { setting: setting!, upheaval }; // it has no problem
+  }
+
   if (!Array.isArray(lies) || lies.length > LIES_MAX) return `lies: a list of at most ${LIES_MAX} lies`;
   const problems = [problemIn(setting, SETTING_VALUES), ...lies.map((lie) => problemIn(lie, LIE_VALUES))];
-  return problems.find((problem) => problem !== null) ?? { setting: setting!, lies }; // it has no problem
+  if (insider !== undefined) problems.push(problemIn({ insider }, { insider: [0, SEED_MAX] }));
+  const attack = { setting: setting!, lies, ...(insider !== undefined && { insider }) }; // used only without a problem
+  return problems.find((problem) => problem !== null) ?? attack;
 }
 
 function problemIn(fields: object | undefined, values: Record<string, readonly (string | number)[]>): string | null {

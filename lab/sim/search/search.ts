@@ -9,22 +9,27 @@
 // cannot take all trials. A third of the new attacks are drawn afresh. The others are variations of kept attacks, and
 // mostly of the more harmful ones.
 //
-// The caller asks for an attack with `next`, plays it, and gives the result to `add`. Several trials may run at once.
-// With one trial at a time, the seed determines the whole search. An attack is plain data, so a finding can be replayed
-// without the search.
+// Safety gives the search no direction, because a check holds or fails. So some attacks get an insider, which a
+// variation inherits. And before each attack come a few upheavals (upheaval.ts), which are always drawn afresh.
+//
+// The caller asks for tasks with `nextRound`, plays them, and gives each attack's harm to `add`. Several trials may run
+// at once. With one trial at a time, the seed determines the whole search. A task is plain data, so a finding can be
+// replayed without the search.
 //
 // Example: a primary that delays its proposals does a harm of 0.4, and is kept. A variation adds a backup that
 // withholds its votes. If the harm rises to 0.6, the variation replaces its parent, and is varied further.
 //
 // The other files of this folder:
-//   attack.ts  what an attack is, and how it is drawn, varied and parsed
-//   liars.ts   carries out the lies in a cluster, with false-reports.ts
-//   trial.ts   plays one attack, and measures its harm
-//   grid.ts    loads networks that have no faulty member
-//   stage.ts   the network of both
+//   attack.ts    what an attack is, and how it is drawn, varied and parsed
+//   liars.ts     carries out the lies in a cluster, with false-reports.ts
+//   trial.ts     plays one attack, and measures its harm
+//   upheaval.ts  plays insiders while epochs change and members restart
+//   safety.ts    plays an attack or an upheaval, and returns a failed check
+//   grid.ts      loads networks that have no faulty member
+//   stage.ts     the network of all these
 
-import { Random } from '../random.ts';
-import { type Attack, drawAttack, vary } from './attack.ts';
+import { Random, STREAM, seedOf } from '../random.ts';
+import { type Attack, drawAttack, drawSeed, drawUpheaval, type Upheaval, vary } from './attack.ts';
 import { type AttackResult, BOUNDS, type ProgressBound } from './trial.ts';
 
 /**
@@ -34,26 +39,48 @@ const KEPT_MAX = 8;
 /** The share of attacks that are drawn anew. */
 const FRESH_SHARE = 1 / 3;
 
+/** The share of attacks that get a new insider. */
+const INSIDER_SHARE = 1 / 5;
+/** The most upheavals before one attack. A search begins with so many, because safety matters most. */
+const UPHEAVALS_MAX = 12;
+
 export class AttackSearch {
   trials = 0;
   readonly #random: Random;
+  readonly #insiderRandom: Random;
   /** The most harmful first. */
   readonly #kept = new Map<ProgressBound, AttackResult[]>();
 
   constructor(seed: number) {
     this.#random = new Random(seed);
+    this.#insiderRandom = new Random(seedOf(seed, STREAM.insider));
+  }
+
+  /** Yields upheavals, and then the next attack. An attack on many members takes long, so more upheavals precede it. */
+  *nextRound(): Generator<Attack | Upheaval> {
+    const attack = this.next();
+    const count = this.trials === 0 ? UPHEAVALS_MAX : Math.min(UPHEAVALS_MAX, attack.setting.n ** 2 / 8);
+    for (let i = 0; i < count; i++) yield drawUpheaval(this.#insiderRandom);
+    yield attack;
   }
 
   next(): Attack {
+    const attack = this.#drawOrVary();
+    const random = this.#insiderRandom;
+    return random.chance(INSIDER_SHARE) ? { ...attack, insider: drawSeed(random) } : attack;
+  }
+
+  #drawOrVary(): Attack {
     const random = this.#random;
     if (this.trials < KEPT_MAX || random.chance(FRESH_SHARE)) return drawAttack(random);
     const good = () => {
       const kept = this.#kept.get(random.pick(BOUNDS)) ?? [];
       return kept[Math.floor(random.next() * random.next() * kept.length)]!.attack; // a trial has filled each list
     };
-    let attack = vary(random, good(), good());
+    const parent = good();
+    let attack = vary(random, parent, good());
     while (random.chance(1 / 2)) attack = vary(random, attack, good());
-    return attack;
+    return { ...parent, ...attack };
   }
 
   add(result: AttackResult): void {

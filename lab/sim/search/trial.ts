@@ -25,8 +25,10 @@ import {
   worstOf,
 } from '../checks/bounds-of-progress.ts';
 import { isExcused } from '../checks/excuses.ts';
-import { Random } from '../random.ts';
 import { checkStoredLogs } from '../trials/offline.ts';
+import { Insider } from '../faults/insider/insider.ts';
+import { Random, seedOf } from '../random.ts';
+import { watchAuthority, watchLanes } from '../trials/authority-and-lanes.ts';
 import { watchStandstills } from '../trials/waits.ts';
 import { bundleWireBytes, OpenLoad } from '../users/open-load.ts';
 import type { Cluster } from '../world/cluster.ts';
@@ -106,11 +108,12 @@ function isFar({ n, layout }: AttackSetting, member: number): boolean {
  * They ask by a lie, or by really waiting in a later view: a liar that fills its own uplink falls behind (PBFT-PP-9).
  * The readmission of an honest member is never excused.
  */
-function watchReadmissions(cluster: Cluster, { lies }: Attack): () => number {
+function watchReadmissions(cluster: Cluster, { lies, insider }: Attack): () => number {
   const { byzantine: faulty, now: began } = cluster;
   const viewOf = (isFaulty: boolean) =>
     Math.max(...cluster.nodes.map(({ id, core }) => (core && faulty.has(id) === isFaulty ? core.explain().view : 0)));
-  let asked = lies.some(({ how }) => how === 'claim-quarantine') ? Number.POSITIVE_INFINITY : 0;
+  const mayClaim = insider !== undefined || lies.some(({ how }) => how === 'claim-quarantine');
+  let asked = mayClaim ? Number.POSITIVE_INFINITY : 0;
   let waited = 0;
   const look = () => {
     waited = viewOf(true) > viewOf(false) ? waited + 1 : 0;
@@ -166,14 +169,15 @@ export interface TrialOptions {
 
 /** Plays the attack, and returns its harm. Throws CheckFailure if a safety check fails, such as that of agreement. */
 export function tryAttack(attack: Attack, { isHasty = false, Replica }: TrialOptions = {}): AttackResult {
-  const { setting, lies } = attack;
+  const { setting, lies, insider } = attack;
   const { n, layout, mbit, faultyMbit, firstFaulty } = setting;
   const group = Array.from({ length: byzantineQuorums(n).f }, (_, i) => (firstFaulty + i) % n);
   // Without a lie, the group differs from the other members only in its uplinks.
-  const faulty = lies.length > 0 ? group : [];
+  const faulty = lies.length > 0 || insider !== undefined ? group : [];
   const options = { n, operators: true, checksMessages: n <= CHECKED_MEMBERS_MAX, ...(Replica && { Replica }) };
   const cluster = stageOf(layout, (id) => (group.includes(id) ? faultyMbit : mbit), options);
   for (const id of faulty) cluster.byzantine.add(id);
+  if (options.checksMessages) for (const watch of [watchAuthority, watchLanes]) watch(cluster);
   const honest = cluster.live().filter((id) => !faulty.includes(id));
   const users = setting.users === 'together' ? honest.slice(-1) : honest;
   const load = loadOf(cluster, setting, users);
@@ -201,6 +205,7 @@ export function tryAttack(attack: Attack, { isHasty = false, Replica }: TrialOpt
 
   cluster.run(WARM_MS);
   new Liars(cluster, faulty, lies);
+  if (insider !== undefined) for (const id of faulty) new Insider(cluster, id, seedOf(insider, id));
   const early = measure(GLANCE_MS);
   const isHarmless = BOUNDS.every((bound) => early.harm[bound].share < HARMLESS[bound]) && primaries.length === 1;
   // The verdicts on the other bounds depend on what follows.

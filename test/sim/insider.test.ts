@@ -1,0 +1,79 @@
+// The insider finds planted bugs of authority and of replays by itself, in the search and in the seeds.
+// Suite: long, split, background, 20 s.
+
+import t from 'tap';
+import { drawPlan } from '../../lab/sim/plan.ts';
+import { simulate } from '../../lab/sim/run.ts';
+import { attackIn, type Upheaval } from '../../lab/sim/search/attack.ts';
+import { playTask } from '../../lab/sim/search/safety.ts';
+import { AttackSearch } from '../../lab/sim/search/search.ts';
+import { INSIDER_BUGS } from '../support/planted/authority-and-replay.ts';
+import { npmRunSim } from '../support/program.ts';
+import { casesOf, runsIn } from '../support/suite.ts';
+
+t.setTimeout(0);
+
+/** A bug must be found within this many runs with an insider. So no test depends on one seed. */
+const RUNS_MAX = 30;
+const SEARCH_SEED = 1;
+const HOLES_OF_0_4_0 = INSIDER_BUGS.slice(0, 2);
+
+/** Returns the first upheavals that a search plays. */
+function drawUpheavals(count: number): Upheaval[] {
+  const search = new AttackSearch(SEARCH_SEED);
+  const tasks = Array.from({ length: count }, () => [...search.nextRound()]).flat();
+  return tasks.filter((task) => 'upheaval' in task).slice(0, count);
+}
+
+/** Yields the runs of the first seeds that have an insider. */
+function* runsWithInsider() {
+  for (let seed = 1, runs = 0; runs < RUNS_MAX; seed++) {
+    const run = { seed, n: null, ms: 15_000, realSignatures: false };
+    if (!drawPlan(run).faults.some(({ kind }) => kind === 'insider')) continue;
+    runs += 1;
+    yield run;
+  }
+}
+
+for (const { name, Replica, by } of casesOf(INSIDER_BUGS, HOLES_OF_0_4_0))
+  t.test(`[BLK-12] [LANE-11] the search finds that ${name}`, async (t) => {
+    for (const upheaval of drawUpheavals(RUNS_MAX)) {
+      const result = playTask(upheaval, { Replica });
+      if (!('failure' in result) || result.failure === null) continue;
+      t.equal(result.failure.check, by, `${JSON.stringify(upheaval)}: ${result.failure.message}`);
+      return;
+    }
+    t.fail(`not found in ${RUNS_MAX} upheavals`);
+  });
+
+for (const { name, Replica, by } of casesOf(HOLES_OF_0_4_0, []))
+  t.test(`[BLK-12] [LANE-11] the seeds find that ${name}`, async (t) => {
+    for (const run of runsWithInsider()) {
+      const { failure } = simulate({ ...run, Replica });
+      if (failure?.check !== by) continue;
+      t.equal(simulate(run).failure, null, `seed ${run.seed} passes without the bug, and with it: ${failure.message}`);
+      return;
+    }
+    t.fail(`not found in ${RUNS_MAX} seeds`);
+  });
+
+const upheavals = drawUpheavals(6);
+for (const upheaval of casesOf(upheavals, upheavals.slice(0, 1)))
+  t.test(`without a bug, upheaval ${upheaval.upheaval} passes`, async (t) => {
+    t.same(playTask(upheaval), { attack: upheaval, failure: null });
+  });
+
+if (runsIn('long'))
+  t.test('a script keeps its insider or upheaval, and a wrong seed names its field', async (t) => {
+    const upheaval = upheavals[0]!; // six were drawn
+    const attack = { setting: upheaval.setting, lies: [], insider: 7 };
+    t.same(attackIn(upheaval), upheaval);
+    t.same(attackIn(attack), attack);
+    t.match(attackIn({ ...upheaval, upheaval: -1 }), /^upheaval: a whole number/);
+    t.match(attackIn({ ...attack, insider: 'yes' }), /^insider: a whole number/);
+  });
+
+if (runsIn('release'))
+  t.test('npm run sim -- --attack replays an upheaval', async (t) => {
+    t.match(await npmRunSim(['--attack', JSON.stringify(upheavals[0])]), { code: 0, stdout: /^held +safety/ });
+  });
