@@ -3,8 +3,8 @@
 // or its connection would stay open. http.ts sends the request, or http-web.ts in a browser.
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import { fetchFromNode, type NodeRequest } from './http.ts';
 import { readWhole, type SizeLimit } from '../read-whole.ts';
+import { fetchFromNode, type NodeRequest } from './http.ts';
 
 export interface BoundedAnswer {
   readonly status: number;

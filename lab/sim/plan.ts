@@ -26,8 +26,8 @@ import {
   drawLongTrouble,
   drawWrongClocks,
 } from './faults/faults.ts';
-import { drawSabotage } from './faults/sabotage.ts';
 import { drawInsiderFaults } from './faults/insider/occasions.ts';
+import { drawSabotage } from './faults/sabotage.ts';
 import { Random, STREAM, seedOf } from './random.ts';
 import type { Habits } from './users/clients.ts';
 import { ISSUER_NAMES } from './users/issuers.ts';

@@ -25,10 +25,10 @@ import {
   worstOf,
 } from '../checks/bounds-of-progress.ts';
 import { isExcused } from '../checks/excuses.ts';
-import { checkStoredLogs } from '../trials/offline.ts';
 import { Insider } from '../faults/insider/insider.ts';
 import { Random, seedOf } from '../random.ts';
 import { watchAuthority, watchLanes } from '../trials/authority-and-lanes.ts';
+import { checkStoredLogs } from '../trials/offline.ts';
 import { watchStandstills } from '../trials/waits.ts';
 import { bundleWireBytes, OpenLoad } from '../users/open-load.ts';
 import type { Cluster } from '../world/cluster.ts';

@@ -97,7 +97,10 @@ t.test('EPO-39 VER-7 VER-8 WHY-25: a network of 0.4.1 adopts rules 6 under load'
     await net.run(name, program);
     await net.together(load.height);
   }
-  t.match(await warningOf('proofs-swell'), new RegExp(`node-3 has ended ${OLD_EPOCHS + 3} epochs alone.*param rules 6`));
+  t.match(
+    await warningOf('proofs-swell'),
+    new RegExp(`node-3 has ended ${OLD_EPOCHS + 3} epochs alone.*param rules 6`),
+  );
 
   step(t, 'the operators activate rules 6, while the lone operator goes on');
   for (const [index, file] of ['east.json', 'south.json', 'west.json'].entries())

@@ -236,13 +236,16 @@ for (const [n, liars] of [
     },
   );
 
-t.test('[BLK-12] a primary accepts no own block above the limits, which it could not read after a restart', async (t) => {
-  const cluster = new Cluster({ parameters: { blockBundlesMax: 1 } });
-  cluster.run(T);
-  const s: PbftState = Reflect.get(cluster.nodes[0]!.core!, 's');
-  const bundles = [1, 2].map((byte) => bundleOf(cluster, Uint8Array.of(byte)));
+t.test(
+  '[BLK-12] a primary accepts no own block above the limits, which it could not read after a restart',
+  async (t) => {
+    const cluster = new Cluster({ parameters: { blockBundlesMax: 1 } });
+    cluster.run(T);
+    const s: PbftState = Reflect.get(cluster.nodes[0]!.core!, 's');
+    const bundles = [1, 2].map((byte) => bundleOf(cluster, Uint8Array.of(byte)));
 
-  t.equal(proposeBlock(s, bundles, byPrimary.time), null);
-  t.strictSame(s.chain, []);
-  t.equal(proposeBlock(s, bundles.slice(1), byPrimary.time)?.bundles.length, 1);
-});
+    t.equal(proposeBlock(s, bundles, byPrimary.time), null);
+    t.strictSame(s.chain, []);
+    t.equal(proposeBlock(s, bundles.slice(1), byPrimary.time)?.bundles.length, 1);
+  },
+);
