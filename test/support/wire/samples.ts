@@ -1,7 +1,7 @@
 // A message of every kind, with real signatures: for tests that must leave none out.
 
 import { asEpoch, asHeight, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
-import { thisBuild } from '../../../protocol/base/versions.ts';
+import { RULES_MIN, thisBuild } from '../../../protocol/base/versions.ts';
 import { admissionCodes, type Message } from '../../../protocol/wire/codec.ts';
 import * as fx from './fixtures.ts';
 
@@ -232,7 +232,14 @@ export const samples: readonly Message[] = [
   },
   { kind: 'epochs', from: asEpoch(2 ** 40), proofs: [] },
   { kind: 'epochs', from: asEpoch(1), proofs: [fx.filled(1, 900), fx.filled(2, 1)] },
-  { kind: 'hello', build: thisBuild, chainId: fx.chainId, epoch: asEpoch(0), role: 'client', nonce: fx.filled(9) },
+  {
+    kind: 'hello',
+    build: { ...thisBuild, rules: RULES_MIN },
+    chainId: fx.chainId,
+    epoch: asEpoch(0),
+    role: 'client',
+    nonce: fx.filled(9),
+  },
   { kind: 'auth', transcript: fx.hashOf(4) },
   { kind: 'rekey', epoch: asEpoch(7), transcript: fx.hashOf(5) },
 ];
