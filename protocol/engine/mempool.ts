@@ -262,6 +262,8 @@ export class Mempool {
     const mayStand = ({ bundle, client }: MempoolEntry): boolean => {
       if (hasExpired(bundle, (chain.at(-1)?.block ?? chainState.head).header) || this.isPaused(bundle)) return false;
       if (chainState.accessProblem(chain, bundle) !== null) return false;
+      // A change may have expired since its admission. Until the next sweep, it must not take the room of others.
+      if (chainState.controlProblem(bundle, height) !== null) return false;
       const change = grantIn(bundle);
       if (change !== null && change.serial <= (serials.get(toHex(change.issuer)) ?? 0)) return false;
       if (bundle.sequence > 1) return true;

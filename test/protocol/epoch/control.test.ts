@@ -416,6 +416,22 @@ t.test(
   },
 );
 
+t.test('[REQ-4] a change that has expired in the mempool takes no room in a small block', async (t) => {
+  const world = new EpochWorld();
+  const { chainState } = world;
+  const { parameters } = chainState.document;
+  const body = { validUntil: asHeight(2) };
+  const change = world.bundle(controlFor(world.epoch, { changes: [set('blockBytesMax', 400_000)], by: abc, body }));
+  const plain = world.bundle('plain');
+  const mempool = new Mempool();
+  for (const bundle of [change, plain])
+    t.equal(mempool.admit(bundle, { now: asMillis(1), chainState, chain: [], parameters }), 'pooled');
+
+  // On a thin uplink a block has room for one bundle. The proposer would remove the change, and then stop proposing.
+  world.idle(2);
+  t.strictSame(mempool.pick([], chainState, { ...parameters, blockBytesMax: 1 }), [plain]);
+});
+
 t.test('[EPO-8] a control transaction is alone in its block, and goes before other waiting bundles', async (t) => {
   const world = new EpochWorld();
   const { chainState } = world;
