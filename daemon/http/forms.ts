@@ -62,13 +62,13 @@ export interface BundleSlice {
   readonly known?: number;
 }
 
-/** The limit for all epoch proofs in one answer. Every receipt repeats them. */
+/** The limit for the repeated epoch proofs in one answer. Every receipt after the first repeats them. */
 const epochsCharsMax = 16 << 20;
 
-/** True if `count` receipts of this epoch fit into one answer. */
+/** True if `count` receipts of this epoch fit into one answer. [WIRE-54] One receipt always fits. */
 export function receiptsFit(epoch: Epoch, count: number, epochs: Pick<EpochChain, 'proofs'>, known = 0): boolean {
   const proofs = epochs.proofs.slice(known, epoch + 1); // with the epoch's end, if that is known
-  return 2 * count * proofs.reduce((bytes, proof) => bytes + proof.length, 0) <= epochsCharsMax;
+  return 2 * (count - 1) * proofs.reduce((bytes, proof) => bytes + proof.length, 0) <= epochsCharsMax;
 }
 
 /**

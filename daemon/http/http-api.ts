@@ -52,6 +52,7 @@ import type { Reporter } from '../telemetry/reporter.ts';
 import { ANONYMOUS, HUNG_UP, kindOfQuery, resultOfApp, SERVED, WITHDRAWN } from '../telemetry/service-meter.ts';
 import { ACCEPTORS, Acceptors } from '../transport/acceptors.ts';
 import { addressGroup } from '../transport/admission.ts';
+import { AnswerRoom } from './answer-room.ts';
 import { Deliveries } from './deliver.ts';
 import { Events } from './events.ts';
 import { type Exchange, isFault, problemReply, type Reply, type Route, sizeOf, writeReply } from './exchange.ts';
@@ -152,7 +153,7 @@ export class HttpApi {
    * The memory of unsent answers.
    * Strangers may reach the first three, which must not take the room of the chain's users.
    */
-  readonly #answersBytes = { public: 0, probe: 0, metrics: 0, chain: 0 };
+  readonly #answerRooms: Readonly<Record<'public' | 'probe' | 'metrics' | 'chain', AnswerRoom>>;
   /** Open requests, without the first two of each connection. */
   #pipelined = 0;
   #draining = false;
@@ -181,6 +182,8 @@ export class HttpApi {
     this.#names = new HostNames(host, names);
     this.#options = options;
     this.#limits = limits;
+    const newRoom = () => new AnswerRoom(this.#limits.answersBytesMax);
+    this.#answerRooms = { public: newRoom(), probe: newRoom(), metrics: newRoom(), chain: newRoom() };
     const { tracker, refusals, reader, uplink, now } = gateway;
     const shares = new MempoolShares(limits.queuedBytesMax, SHARE_FACTOR);
     this.#submitters = new Submitters({ replica, tracker, uplink, signer, shares, now, expirySeconds });
@@ -514,17 +517,13 @@ export class HttpApi {
   ): number {
     if (response.destroyed) return full.status;
     this.#answered.add(response.req.socket);
-    const room = role === 'read' || role === 'submit' ? 'chain' : role;
+    const room = this.#answerRooms[role === 'read' || role === 'submit' ? 'chain' : role];
     let reply = full;
-    if (this.#answersBytes[room] + sizeOf(reply) > this.#limits.answersBytesMax) {
+    if (!room.hasRoom(sizeOf(reply))) {
       const busy = problem('busy', 'too many answers are being read', { retryAfterSeconds: 1, mayBeOrdered: true });
       reply = reply.lean?.() ?? problemReply(busy, response.req.method);
     }
-    const bytes = sizeOf(reply);
-    this.#answersBytes[room] += bytes;
-    void gone.then(() => {
-      this.#answersBytes[room] -= bytes;
-    });
+    void gone.then(room.reserve(sizeOf(reply)));
     const write = () =>
       this.#contain(response, () => {
         if (this.#closing !== null) response.setHeader('connection', 'close');

@@ -33,7 +33,7 @@ export interface HttpLimits {
   readonly bodiesBytesMax: number;
   /** Memory of the requests that wait for a bundle. */
   readonly queuedBytesMax: number;
-  /** Memory of the answers that are being sent, for each group of routes. */
+  /** Memory of the answers that are being sent, for each group of routes, besides one larger answer (HTTP-5). */
   readonly answersBytesMax: number;
   /**
    * Answers to submissions that are written in one turn of the event loop.

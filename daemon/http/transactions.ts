@@ -131,10 +131,7 @@ export class Transactions {
     if (isFault(submission)) return inVain(submission);
     const { epochs } = this.#options;
     const count = query.get('wait') === 'outcome' ? submission.transactions.length : 0;
-    if (
-      count > OUTCOMES_PER_REQUEST ||
-      !receiptsFit(epochs.last.epoch, count - 1, epochs, Number(query.get('epoch') ?? 0))
-    )
+    if (count > OUTCOMES_PER_REQUEST || !receiptsFit(epochs.last.epoch, count, epochs, Number(query.get('epoch') ?? 0)))
       return inVain(
         problem('transactions-too-many', `wait=outcome takes ${OUTCOMES_PER_REQUEST}, or fewer with an old epoch`, {
           field: 'wait',

@@ -2,7 +2,7 @@
 // Suite: long, split, 10 s.
 
 import { once } from 'node:events';
-import { writeFileSync } from 'node:fs';
+import { copyFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
@@ -19,7 +19,9 @@ import type { Change } from '../../protocol/epoch/control.ts';
 import { isProofTooLarge, RECEIPT_CHARS_MAX } from '../../protocol/verify/proof-size.ts';
 import { History } from '../references/proof-vectors.ts';
 import { controlFor, EpochWorld, opened, set } from '../support/core/epoch-world.ts';
-import { synod } from '../support/program.ts';
+import { eventually, PATIENCE_MS } from '../support/eventually.ts';
+import { freePort } from '../support/hosts/epoch-net.ts';
+import { Program, synod } from '../support/program.ts';
 import { runsIn } from '../support/suite.ts';
 import { testdir } from '../support/testdir.ts';
 
@@ -34,6 +36,28 @@ async function serve(test: Test, chunks: () => Iterable<Bytes>): Promise<string>
   test.teardown(() => void server.close().closeAllConnections());
   await once(server, 'listening');
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+}
+
+/** Starts an observer with the files `genesis.json` and `epochs` of this folder. Returns the URL of its HTTP API. */
+async function startObserver(test: Test, cwd: string): Promise<string> {
+  const port = await freePort();
+  const start = async () => {
+    const node = new Program(['observe', 'genesis.json', 'observer', '--port', `${port}`], { cwd });
+    test.teardown(() => node.end());
+    // A node verifies all epochs before it starts, which takes minutes on a busy machine.
+    const hasStarted = () => (node.stdout + node.stderr).includes('observing') || !node.isRunning;
+    await eventually('the observer starts', hasStarted, 5 * PATIENCE_MS);
+    return node;
+  };
+
+  // The first run makes the node's folder.
+  await (await start()).end('SIGTERM');
+  copyFileSync(join(cwd, 'epochs'), join(cwd, 'observer/data/epochs'));
+  await start();
+
+  const url = `http://127.0.0.1:${port}`;
+  await eventually('the HTTP API answers', () => fetch(`${url}/v1/genesis`, { method: 'HEAD' }).catch(() => null));
+  return url;
 }
 
 if (runsIn('long')) {
@@ -68,11 +92,15 @@ if (runsIn('long')) {
 
 if (runsIn('release'))
   t.test('WIRE-54: the commands read the files of 4,300 large epochs', async (t) => {
-    const history = new History();
+    // A node dials the members of the genesis document or of the last epoch, so those addresses are on loopback.
+    const members = JSON.parse(Buffer.from(new EpochWorld().document).toString()).members.map(
+      (member: object, index: number) => ({ ...member, address: `ws://127.0.0.1:${1 + index}` }),
+    );
+    const history = new History('pbft', 5, { members });
     const { world } = history;
     const { chainId } = world.genesis;
-    for (let epoch = 0; epoch < 4_300; epoch++) {
-      const address = `ws://${'h'.repeat(253)}:${1 + epoch}/${'p'.repeat(200)}`;
+    for (let epoch = 1; epoch <= 4_300; epoch++) {
+      const address = epoch < 4_300 ? `ws://${'h'.repeat(253)}:${epoch}/${'p'.repeat(200)}` : members[3].address;
       world.end({ changes: Array<Change>(32).fill({ change: 'change-address', name: 'd', address }), by });
     }
     const proofs = world.idle(1).links;
@@ -94,7 +122,8 @@ if (runsIn('release'))
     }
 
     t.equal(loadEpochs(world.genesis, join(cwd, 'epochs')).last.epoch, 4_300);
-    t.equal((await fetchEpochs(await serve(t, () => [epochs]), world.genesis, 600_000))?.last.epoch, 4_300);
+    const url = await startObserver(t, cwd);
+    t.equal((await fetchEpochs(url, world.genesis, 600_000))?.last.epoch, 4_300, 'HTTP-5: a node serves them');
 
     // The annex of a recovery holds the largest state beside the proofs.
     const annex = { links: proofs.map(toHex), state: '00'.repeat(80 * MIB) };

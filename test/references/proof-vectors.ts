@@ -79,8 +79,8 @@ export class History {
   epochs: string[] = [];
   recoveries: string[] = [];
 
-  constructor(protocol: Protocol = 'pbft', rules = 5) {
-    this.world = new EpochWorld(NAMES, { app, protocol, rules });
+  constructor(protocol: Protocol = 'pbft', rules = 5, more: ConstructorParameters<typeof EpochWorld>[1] = {}) {
+    this.world = new EpochWorld(NAMES, { app, protocol, rules, ...more });
     const sign = (id: number, body: Record<string, unknown>, expires = start + 60_000) =>
       user.sign(this.world.genesis.chainId, body, { id: `${id}`, expires });
     this.sent = {

@@ -5,7 +5,7 @@
 import { once } from 'node:events';
 import { request, ServerResponse } from 'node:http';
 import { connect, Server, Socket } from 'node:net';
-import t from 'tap';
+import t, { type Test } from 'tap';
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { TimeAccount } from '../../../daemon/access/budget.ts';
 import { receiptsFit } from '../../../daemon/http/forms.ts';
@@ -27,6 +27,7 @@ import {
   Gate,
   genesisDocument,
   turn,
+  type World,
   world,
 } from '../../support/sockets/gateway-world.ts';
 import { chainId, text } from '../../support/wire/fixtures.ts';
@@ -55,6 +56,18 @@ const post = (url: string, body: string | Uint8Array, headers: Record<string, st
   ask(url, { method: 'POST', body, headers });
 const codeOf = ({ body }: Answer) => (body as { error?: { code?: string } }).error?.code;
 const fieldOf = ({ body }: Answer) => (body as { error?: { field?: string } }).error?.field;
+
+const getting = (...paths: string[]) => paths.map((path) => `GET ${path} HTTP/1.1\r\nhost: localhost\r\n\r\n`).join('');
+
+/** Keeps the node's first answer for this path in its memory, until the returned connection closes. */
+async function holdAnswer(test: Test, { http, metrics }: World, path: string): Promise<Socket> {
+  const socket = connect(http.port, '127.0.0.1').resume();
+  test.teardown(() => void socket.on('error', () => {}).destroy());
+  // The first answer never ends, so the second is never sent.
+  socket.write(getting('/v1/events', path));
+  await eventually('the second request is handled', async () => (await metrics.scrape()).includes(`route="${path}"`));
+  return socket;
+}
 
 /** Sends raw bytes, and returns all that arrives until the server closes. */
 function rawHttp(port: number, bytes: string, then: (socket: Socket) => void = () => {}): Promise<string> {
@@ -121,10 +134,16 @@ t.test('HTTP: each submitted transaction gets a verifiable receipt', async (t) =
 
 t.test('A14, WIRE-26: receipts that each prove many epochs share one answer only if it is not too large', async (t) => {
   const epochs = { proofs: Array.from({ length: 3 }, () => new Uint8Array(2048)) };
-  t.ok(receiptsFit(asEpoch(1), 2048, epochs));
-  t.notOk(receiptsFit(asEpoch(1), 2049, epochs));
+  t.ok(receiptsFit(asEpoch(1), 2049, epochs));
+  t.notOk(receiptsFit(asEpoch(1), 2050, epochs));
   t.notOk(receiptsFit(asEpoch(2), 2048, epochs));
   t.ok(receiptsFit(asEpoch(0), 1 << 20, { proofs: [] }));
+});
+
+t.test('WIRE-54: one receipt fits into an answer, however long the history is', async (t) => {
+  const epochs = { proofs: Array<Uint8Array>(5_000).fill(new Uint8Array(16_384)) };
+  t.ok(receiptsFit(asEpoch(5_000), 1, epochs));
+  t.notOk(receiptsFit(asEpoch(5_000), 2, epochs));
 });
 
 t.test('HTTP: concurrent requests share bundles; accepted, pending, refused, withdrawn', async (t) => {
@@ -195,6 +214,7 @@ t.test('HTTP: each error of a submission says whether it may be ordered, and whe
   t.has(await errorOf(hex('b')), { code: 'app-refused', mayBeOrdered: true, retryable: false });
 
   const full = await world(t, { http: { answersBytesMax: 1 } });
+  await holdAnswer(t, full, '/v1/status');
   t.has(await errorOf(hex('c'), full.url), { code: 'busy', mayBeOrdered: true, retryable: true });
   t.equal(full.replica.submitted.length, 1, 'only the answer has found no room');
 });
@@ -789,24 +809,27 @@ t.test('HTTP: a flooding address leaves room for another', twoAddresses, async (
   }
 });
 
-t.test('HTTP: unread answers are bounded', async (t) => {
-  const { url } = await world(t, { http: { answersBytesMax: 3000 } });
-  const full = await ask(`${url}/v1/openapi.json`);
-  t.strictSame([full.status, codeOf(full)], [503, 'busy']);
-});
+t.test('[HTTP-5] HTTP: one answer at a time may be larger than the room, and others pass it', async (t) => {
+  const node = await world(t, { http: { answersBytesMax: 3000 } });
+  const askLarge = () => ask(`${node.url}/v1/openapi.json`);
+  await holdAnswer(t, node, '/v1/genesis');
+  const socket = await holdAnswer(t, node, '/v1/openapi.json');
 
-const getting = (...paths: string[]) => paths.map((path) => `GET ${path} HTTP/1.1\r\nhost: localhost\r\n\r\n`).join('');
+  const full = await askLarge();
+  t.strictSame([full.status, codeOf(full)], [503, 'busy']);
+  t.equal((await ask(`${node.url}/v1/genesis`)).status, 200);
+
+  await once(socket.end(), 'close');
+  await turn();
+  t.equal((await askLarge()).status, 200, 'a small unread answer is no obstacle');
+});
 
 t.test('[HTTP-4] HTTP: a pipelined public answer holds only public memory, until its connection closes', async (t) => {
   const answersBytesMax = Buffer.byteLength(openapiText());
-  const { url, http, metrics } = await world(t, { http: { answersBytesMax } });
+  const node = await world(t, { http: { answersBytesMax } });
+  const { url } = node;
   const statusOf = async (path: string) => (await ask(url + path)).status;
-  const socket = connect(http.port, '127.0.0.1').resume();
-  // The first answer never ends, so the second is never sent.
-  socket.write(getting('/v1/events', '/v1/openapi.json'));
-  await eventually('the second request is handled', async () =>
-    (await metrics.scrape()).includes('route="/v1/openapi.json"'),
-  );
+  const socket = await holdAnswer(t, node, '/v1/openapi.json');
   t.same([await statusOf('/v1/genesis'), await statusOf('/v1/status')], [503, 200]);
   t.not(codeOf(await ask(`${url}/healthz`)), 'busy');
   await once(socket.end(), 'close');

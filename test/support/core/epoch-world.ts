@@ -51,7 +51,7 @@ export const operatorKey = (name: string): SimulationKey => simulationKey(`opera
 /** A genesis document of these members, each with an operator. */
 export function genesisWith(
   names: readonly string[],
-  more: Partial<Pick<GenesisDocument, 'app' | 'protocol' | 'parameters' | 'policy' | 'issuers' | 'rules'>> = {},
+  more: Partial<Omit<GenesisDocument, 'synod' | 'name' | 'createdAt'>> = {},
 ): { readonly genesis: Genesis; readonly document: Uint8Array } {
   const text = JSON.stringify({
     synod: 1,
