@@ -4,21 +4,27 @@
 // No replica is trusted. Each record is verified here against the genesis document and the epoch proofs, and an invalid
 // record is reported and skipped. So a replica can withhold evidence, but cannot accuse an honest member. `--out` also
 // saves the new-view messages that replicas keep, which `synod audit forks` needs for a fork across views.
+//
+// A replica also cannot fill this process's memory. Each file is verified before the next one is fetched, and the
+// command stops asking a replica that has sent more than an honest one can keep.
 
 import { writeFileSync } from 'node:fs';
 import {
   decodeEvidenceFile,
+  EVIDENCE_FILE_BYTES_MAX,
   type EvidenceFile,
   type EvidenceRecord,
   encodeEvidenceFile,
   encodeProvenEvidenceFile,
+  proofRecordsBytes,
   readEvidenceFile,
 } from '../../client/proofs/evidence-file.ts';
 import { LeadingProofs } from '../../client/proofs/file-proofs.ts';
 import { describeOffence } from '../../client/proofs/offences.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { collectEvidenceFile } from '../../daemon/replica/evidence-book.ts';
+import { REPORTED_EVIDENCE_BYTES_MAX } from '../../daemon/inspect/reports/self-report.ts';
+import { collectEvidenceFile, EVIDENCE_LIMITS } from '../../daemon/replica/evidence-book.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain, ProvenEvidence } from '../../protocol/verify/verify.ts';
 import { latestEpochs } from '../shared/clients.ts';
@@ -27,7 +33,7 @@ import { refuseExisting } from '../shared/input-files.ts';
 import { findNetwork, networkCommand, readNetwork, readNode } from '../shared/network.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { note, paletteFor, table, writeLine } from '../shared/output.ts';
-import { fetchEvidenceFiles, fetchStatus } from '../shared/replica-http.ts';
+import { evidenceBytesMax, fetchEvidenceIds, fetchRaw, fetchStatus } from '../shared/replica-http.ts';
 
 const define = () =>
   networkCommand('evidence')
@@ -123,11 +129,14 @@ interface Source {
   readonly given: Given[];
 }
 
+type History = Omit<Source, 'given'>;
+
 async function ofNode(options: Options): Promise<Source> {
   const config = readNode(options);
   const { genesis, epochs } = readNetwork(options);
   const bytes = await collectEvidenceFile(config.evidenceDir, genesis, epochs);
-  return { genesis, epochs, given: [checked(config.member, { genesis, epochs }, bytes === null ? [] : [bytes])] };
+  const records = bytes === null ? [] : verifyFile(config.member, { genesis, epochs }, bytes).records;
+  return { genesis, epochs, given: [{ from: config.member, records }] };
 }
 
 async function ofNetwork(options: Options): Promise<Source> {
@@ -143,10 +152,10 @@ async function ofNetwork(options: Options): Promise<Source> {
       note(`${name}: another replica answers at ${http}; run this with --offline on its host`);
       continue;
     }
-    const files = http === null ? null : await fetchEvidenceFiles(http, options.timeout);
+    const theirs = http === null ? null : await fetchEvidence(name, http, { genesis, epochs }, options.timeout);
     if (http === null) note(`${name}: its HTTP API is not known; run this with --offline on its host`);
-    else if (files === null) note(`${name}: no answer from ${http}`);
-    if (files !== null) given.push(checked(name, { genesis, epochs }, files));
+    else if (theirs === null) note(`${name}: no answer from ${http}`);
+    if (theirs !== null) given.push(theirs);
   }
   if (given.length > 0) return { genesis, epochs, given };
   throw new Complaint({
@@ -156,29 +165,80 @@ async function ofNetwork(options: Options): Promise<Source> {
   });
 }
 
-/** Reports and skips invalid records: a replica may lie, and a file may be damaged. */
-function checked(from: string, { genesis, epochs }: Omit<Source, 'given'>, files: readonly Bytes[]): Given {
+/** Returns the verified records of one replica. Null if its list of files is missing, late or malformed. */
+async function fetchEvidence(from: string, http: string, history: History, timeoutMs: number): Promise<Given | null> {
+  const ids = await fetchEvidenceIds(http, timeoutMs);
+  if (ids === null) return null;
+
   const records: Given['records'][number][] = [];
-  for (const file of files) {
-    const inside = decodeEvidenceFile(file, genesis.chainId);
-    if ('refused' in inside) {
-      note(`${from}: left out a file: ${inside.problem} [${inside.refused}]`);
+  let bytes = 0;
+  for (const [index, id] of ids.entries()) {
+    const { filesMax, bytesMax } = limitsOfReplica(history.epochs);
+    if (index >= filesMax || bytes > bytesMax) {
+      note(`${from}: left out ${ids.length - index} files: it sends more than a replica keeps`);
+      break;
+    }
+
+    const fileBytesMax = evidenceBytesMax(history.epochs);
+    const answer = await fetchRaw(`${http}/v1/evidence/${encodeURIComponent(id)}`, timeoutMs, fileBytesMax);
+    if (answer === null) {
+      note(`${from}: left out a file: it is late or too large`);
       continue;
     }
-    const proofs = new LeadingProofs(epochs);
-    for (const record of inside) {
-      if (record.sort === 'proof') {
-        const problem = proofs.take(record.bytes);
-        if (problem === null) continue;
+    // A new-view that was dropped since the list was made is no reason to lose the rest.
+    if (answer.status >= 400) continue;
+
+    const file = verifyFile(from, history, answer.body);
+    for (const record of file.records) records.push(record);
+    bytes += answer.body.length - file.proofBytes;
+  }
+  return { from, records };
+}
+
+/** [ACC-2] Returns the most files that an honest replica keeps, and their bytes without epoch proofs. */
+function limitsOfReplica({ documents }: EpochChain) {
+  const { piecesPerMemberMax, bytesPerMemberMax, newViewsMax, newViewBytesMax } = EVIDENCE_LIMITS;
+  const everMembers = documents.flatMap(({ members }) => members.map(({ name, publicKey }) => name + toHex(publicKey)));
+  const members = new Set(everMembers).size;
+
+  // Beyond a member's room, a replica keeps one small piece for each key.
+  const filesMax = newViewsMax + members * (piecesPerMemberMax + 1);
+  const bytesMax = newViewBytesMax + members * (bytesPerMemberMax + REPORTED_EVIDENCE_BYTES_MAX);
+  return { filesMax, bytesMax: Math.min(bytesMax, EVIDENCE_FILE_BYTES_MAX) };
+}
+
+/**
+ * Returns the valid records of a file, and the bytes that its valid epoch proofs take.
+ * Reports and skips invalid records: a replica may lie, and a file may be damaged.
+ */
+function verifyFile(from: string, { genesis, epochs }: History, file: Bytes) {
+  const records: Given['records'][number][] = [];
+  const inside = decodeEvidenceFile(file, genesis.chainId);
+  if ('refused' in inside) {
+    note(`${from}: left out a file: ${inside.problem} [${inside.refused}]`);
+    return { records, proofBytes: 0 };
+  }
+
+  const proofs = new LeadingProofs(epochs);
+  let proofBytes = 0;
+  for (const { sort, bytes } of inside) {
+    // A view would keep the whole file in memory, and every file repeats the epoch proofs.
+    const record = { sort, bytes: new Uint8Array(bytes) };
+    if (sort === 'proof') {
+      const problem = proofs.take(record.bytes);
+      if (problem !== null) {
         note(`${from}: left out a file: ${problem.problem} [${problem.refused}]`);
         break;
       }
-      const evidence = readEvidenceFile(encodeEvidenceFile(genesis.chainId, [record]), genesis, native, epochs);
-      if ('refused' in evidence) note(`${from}: skipped an invalid record: ${evidence.problem} [${evidence.refused}]`);
-      else records.push({ record, evidence });
+      proofBytes += proofRecordsBytes([bytes]);
+      continue;
     }
+
+    const evidence = readEvidenceFile(encodeEvidenceFile(genesis.chainId, [record]), genesis, native, epochs);
+    if ('refused' in evidence) note(`${from}: skipped an invalid record: ${evidence.problem} [${evidence.refused}]`);
+    else records.push({ record, evidence });
   }
-  return { from, records };
+  return { records, proofBytes };
 }
 
 /** Merges the pieces and new-views of all sources, without duplicates. */

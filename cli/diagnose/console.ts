@@ -25,7 +25,7 @@ import { usageError } from '../shared/errors.ts';
 import { findNetwork, type Network } from '../shared/network.ts';
 import { note, writeLine } from '../shared/output.ts';
 import { portOption, servePage } from '../shared/page-server.ts';
-import { fetchRaw } from '../shared/replica-http.ts';
+import { evidenceBytesMax, fetchRaw } from '../shared/replica-http.ts';
 import { agreedProgress, askMembers, progressSchema } from './details.ts';
 
 const RELAY_MS = 5_000;
@@ -90,15 +90,18 @@ const EXPLORED = ['blocks', 'blocks/{height}', 'results/{height}', 'proofs/{path
 );
 
 /** Returns the first success of the nodes' HTTP APIs, or else the last refusal. */
-async function relay(path: string, { endpoints }: Network) {
+async function relay(path: string, { endpoints, epochs }: Network) {
   let last: Reply | Problem = problem(
     'not-found',
     "no node's HTTP API answers: see --replica, and `synod node token --help`",
   );
   // A path with dots could lead the operator's token to another route.
   if (/(^|\/)(\.|%2e){1,2}([/?#]|$)|\\/i.test(path)) return problem('path-invalid');
+
+  // The explorer asks for other proofs with its last epoch, so only an evidence file carries the whole history.
+  const bytesMax = path.startsWith('/v1/evidence/') ? evidenceBytesMax(epochs) : undefined;
   for (const { http } of endpoints) {
-    const answer = http === null ? null : await fetchRaw(http + path, RELAY_MS);
+    const answer = http === null ? null : await fetchRaw(http + path, RELAY_MS, bytesMax);
     if (answer !== null && answer.status !== 401) last = { ...answer, contentType: 'application/octet-stream' };
     if (answer?.status === 200) break;
   }

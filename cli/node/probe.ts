@@ -7,16 +7,23 @@
 
 import { readFileSync } from 'node:fs';
 import { Command } from 'commander';
+import { addEpochsFile, epochsFileLimit } from '../../client/epochs-reader.ts';
 import { fetchBounded } from '../../client/net/fetch-bounded.ts';
-import { verifyProof } from '../../client/proofs/verify-proof.ts';
+import { receiptFacts } from '../../client/proofs/log-kinds.ts';
+import { notProved } from '../../client/proofs/not-proved.ts';
+import { toHex } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
 import { printableUpTo } from '../../protocol/base/printable.ts';
 import { noOpTransaction } from '../../protocol/engine/no-op.ts';
-import { isProofTooLarge, JSON_CHARS_MAX } from '../../protocol/verify/proof-size.ts';
+import { EPOCH_PROOF_BYTES_MAX } from '../../protocol/wire/limits.ts';
 import { reasonOf } from '../../storage/errors.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import { httpOf, nodeArgument, readNetwork, readNode } from '../shared/network.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
-import { fetchAnswer } from '../shared/replica-http.ts';
+import { answerBytesMax, fetchAnswer } from '../shared/replica-http.ts';
+
+/** The proofs of this many epochs, in hex, fill at most half of an answer. */
+const EPOCHS_IN_RECEIPT_MAX = Math.floor(answerBytesMax / 2 / (2 * EPOCH_PROOF_BYTES_MAX));
 
 const define = () =>
   new Command('probe')
@@ -64,28 +71,40 @@ async function probeNode(node: string | undefined, { ready, timeout, tokenFile }
 
 async function probeRoad(network: string | undefined, { url = '', tokenFile, timeout }: Options): Promise<void> {
   if (!/^https?:/.test(url) || !URL.canParse(url)) throw usageError('--url: a URL such as https://node.example');
-  const { document, genesis, epochs } = readNetwork({ network });
+  const { genesis, epochs } = readNetwork({ network });
   const token = tokenFile && /synod_\S+_[0-9a-f]{64}/.exec(readFileSync(tokenFile, 'utf8'))?.[0];
   if (tokenFile && !token)
     throw usageError(`${tokenFile} holds no token`, 'Save the output of `synod node token create`.');
   const headers = { 'content-type': 'application/octet-stream', ...(token && { authorization: `Bearer ${token}` }) };
   const signal = AbortSignal.timeout(timeout);
+  const addressOf = (route: string) => `${url.replace(/\/+$/, '')}/v1/${route}`;
   const ask = async (route: string, post?: { method: 'POST'; body: Uint8Array }) => {
-    const address = `${url.replace(/\/+$/, '')}/v1/${route}`;
-    const { status, body } = await fetchBounded(address, { headers, signal, ...post }, JSON_CHARS_MAX);
-    const text = Buffer.from(body ?? []).toString();
-    if (body === null || isProofTooLarge(text)) throw new Error(`the answer of /v1/${route} is too large`);
+    const { status, body } = await fetchBounded(addressOf(route), { headers, signal, ...post }, answerBytesMax);
+    if (body === null) throw new Error(`the answer of /v1/${route} is too large`);
+    const text = Buffer.from(body).toString();
     if (status !== 200) throw new Error(`/v1/${route} answers ${status} ${text}`);
     return JSON.parse(text);
   };
+
   try {
-    const { height, ready, reason } = await ask('status');
+    const { height, epoch, ready, reason } = await ask('status');
     if (ready !== true) throw new Error(`the node behind it is not ready: ${reason?.message}`);
+
+    // A long history does not fit into the receipt, so it comes as a file that is verified while it arrives (WIRE-54).
+    // If that file is missing or invalid, the receipt may still prove its epoch.
+    if (epoch > epochs.last.epoch + EPOCHS_IN_RECEIPT_MAX) {
+      const { body } = await fetchBounded(addressOf('epochs'), { headers, signal }, epochsFileLimit(epochs));
+      if (body !== null) addEpochsFile(epochs, body);
+    }
+
     const transaction = noOpTransaction();
-    const { proof } = await ask('transactions?wait=committed&receipts=each', { method: 'POST', body: transaction });
-    const known = { transaction, epochs: epochs.proofs, recoveries: genesis.recoveries ?? [] };
-    const facts = await verifyProof(JSON.stringify(proof?.receipts?.[0] ?? {}), document, known);
-    if (facts.kind !== 'receipt' || !(facts.height > height)) throw new Error('the receipt is an old one');
+    const route = `transactions?wait=committed&receipts=each&epoch=${epochs.last.epoch}`;
+    const { proof } = await ask(route, { method: 'POST', body: transaction });
+
+    const expected = toHex(native.sha256(transaction));
+    const { fields } = receiptFacts(JSON.stringify(proof?.receipts?.[0] ?? {}), { genesis, epochs, expected });
+    if (fields.transactionSha256 !== expected) throw notProved('transaction-other');
+    if (!(fields.height > height)) throw new Error('the receipt is an old one');
   } catch (error) {
     throw new Complaint({
       code: 'probe-failed',

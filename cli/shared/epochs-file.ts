@@ -6,7 +6,8 @@
 // that recovery's hash.
 
 import { existsSync, readFileSync, statSync } from 'node:fs';
-import { decodeEpochsFile, isEpochsFile } from '../../client/proofs/epochs-file.ts';
+import { isEpochsFile } from '../../client/epochs-reader.ts';
+import { decodeEpochsFile } from '../../client/proofs/epochs-file.ts';
 import { LeadingProofs } from '../../client/proofs/file-proofs.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

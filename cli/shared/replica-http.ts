@@ -8,10 +8,11 @@
 import { accessSync, constants, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
+import { epochsFileLimit } from '../../client/epochs-reader.ts';
 import { ANSWER_MS_MAX, askAll, Deadline, LATE_MESSAGE } from '../../client/net/deadline.ts';
 import { fetchBounded, UnfinishedAnswer } from '../../client/net/fetch-bounded.ts';
-import { decodeEpochsFile, epochsFileLimit } from '../../client/proofs/epochs-file.ts';
-import { EVIDENCE_FILE_BYTES_MAX } from '../../client/proofs/evidence-file.ts';
+import { decodeEpochsFile } from '../../client/proofs/epochs-file.ts';
+import { EVIDENCE_FILE_BYTES_MAX, proofRecordsBytes } from '../../client/proofs/evidence-file.ts';
 import { native } from '../../crypto/native.ts';
 import { TOKEN } from '../../daemon/access/tokens.ts';
 import { grants, named, status } from '../../daemon/http/schemas.ts';
@@ -21,6 +22,9 @@ import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import { usageError } from './errors.ts';
 import { note } from './output.ts';
+
+/** More than the largest block or piece of evidence, without epoch proofs. */
+const RAW_BYTES_MAX = 16 << 20;
 
 const { node, chain, peers } = status.shape;
 
@@ -58,18 +62,15 @@ const evidenceSchema = z.object({
   newViews: z.array(z.object({ id: z.string() })),
 });
 
-/** Returns the replica's evidence files. Null if the answer is missing, late or malformed. */
-export async function fetchEvidenceFiles(base: string, timeoutMs: number): Promise<readonly Uint8Array[] | null> {
+/** Returns the ids of the replica's evidence files. Null if the answer is missing, late or malformed. */
+export async function fetchEvidenceIds(base: string, timeoutMs: number): Promise<readonly string[] | null> {
   const parsed = evidenceSchema.safeParse(await fetchJson(`${base}/v1/evidence`, timeoutMs));
-  if (!parsed.success) return null;
-  const files: Uint8Array[] = [];
-  for (const { id } of [...parsed.data.evidence, ...parsed.data.newViews]) {
-    const file = await fetchBytes(`${base}/v1/evidence/${encodeURIComponent(id)}`, timeoutMs);
-    // A new-view that was dropped since the list was made is no reason to lose the rest.
-    if (file !== null) files.push(file);
-  }
-  return files;
+  return parsed.success ? [...parsed.data.evidence, ...parsed.data.newViews].map(({ id }) => id) : null;
 }
+
+/** [WIRE-54] Returns the size limit of a served evidence file. Only the verified epochs raise the limit. */
+export const evidenceBytesMax = ({ proofs }: EpochChain): number =>
+  Math.min(RAW_BYTES_MAX + proofRecordsBytes(proofs), EVIDENCE_FILE_BYTES_MAX);
 
 /**
  * Returns the epochs that a replica can prove. Null if the answer is missing or invalid.
@@ -111,7 +112,7 @@ export async function askEpochs(
     provedBy.set(base, proved);
 
     const url = `${base}/v1/epochs`;
-    const limit = epochsFileLimit(genesis, proved);
+    const limit = epochsFileLimit(proved);
     if (deadlineMs > timeoutMs) note(`${url}: ${LATE_MESSAGE} (${deadlineMs} ms)`);
     const answer = await fetchBounded(url, requestTo(url, deadlineMs, signal), limit).catch((error: unknown) =>
       error instanceof UnfinishedAnswer && !signal?.aborted ? ('late' as const) : null,
@@ -232,16 +233,11 @@ const problems: Readonly<Record<string, string>> = {
 export const describeProblem = (code: string): string =>
   problems[code] ?? describeAccess.get(code) ?? 'the connection failed';
 
-async function fetchBytes(url: string, timeoutMs: number): Promise<Uint8Array | null> {
-  const answer = await fetchRaw(url, timeoutMs);
-  return answer !== null && answer.status < 400 ? answer.body : null;
-}
-
-/** Returns null if the answer is missing, or larger than any evidence file that a node serves (WIRE-54). */
-export async function fetchRaw(url: string, timeoutMs: number) {
+/** Returns null if the answer is missing, or has more than `bytesMax` bytes. */
+export async function fetchRaw(url: string, timeoutMs: number, bytesMax = RAW_BYTES_MAX) {
   const request = requestTo(url, timeoutMs);
   try {
-    const { status, body } = await fetchBounded(url, request, EVIDENCE_FILE_BYTES_MAX);
+    const { status, body } = await fetchBounded(url, request, bytesMax);
     return body && { status, body };
   } catch {
     return null; // unreachable
@@ -257,7 +253,7 @@ export async function fetchJson(url: string, timeoutMs: number): Promise<unknown
 }
 
 /** Larger than any expected answer. Reading stops at this limit. */
-const answerBytesMax = 8 << 20;
+export const answerBytesMax = 8 << 20;
 
 /** `problem`: a code from Node or synod that explains the missing answer. */
 export type HttpAnswer = { readonly status: number; readonly json: unknown } | { readonly problem: string };

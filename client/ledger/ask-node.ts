@@ -20,6 +20,7 @@ import { SecretKey } from '../../keys/keypair.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import { parseGenesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
+import { addEpochsFile, epochsFileLimit } from '../epochs-reader.ts';
 import { ClientError } from '../errors.ts';
 import { Conversation, type ConversationRequest } from '../net/conversation.ts';
 import { DOWNLOAD_MS_MAX } from '../net/deadline.ts';
@@ -76,6 +77,8 @@ const SETUP_PROBLEMS = [
 /** Node's errors for a server that speaks another protocol, redirects, or has no valid certificate. */
 const OTHER_SERVER = /^(EPROTO|HPE_|ERR_TLS_|ERR_SSL_)|CERT|unexpected status/;
 const ANSWER_BYTES_MAX = 64 << 20;
+/** `callHttp` returns this text for an answer above the limit. */
+const TOO_LARGE = '';
 const refusalSchema = z.object({ refused: z.string() });
 const problemSchema = z.object({ error: z.object({ code: z.string(), message: z.string() }) });
 const isSocket = ({ url }: NodeAddress): boolean => /^wss?:/.test(url);
@@ -96,9 +99,13 @@ export async function askNode(node: NodeAddress, question: Question, epochs: Epo
   const wanted = challenge ? `challenge=${toHex(challenge)}` : 'consistency=stale';
   checkAddress(node);
   const route = `/v1/proofs/${path.split('/').map(encodeURIComponent).join('/')}?data=${toHex(data)}&height=${height}`;
-  const text = isSocket(node)
-    ? await askMember(node, question, epochs, signal)
-    : await callHttp(node, `${route}&${wanted}${held}&epoch=${epochs.last.epoch}`, signal);
+  const askHttp = () => callHttp(node, `${route}&${wanted}${held}&epoch=${epochs.last.epoch}`, signal);
+  let text = isSocket(node) ? await askMember(node, question, epochs, signal) : await askHttp();
+  if (text === TOO_LARGE && !isSocket(node)) {
+    await fetchEpochsFile(node, epochs, signal);
+    text = await askHttp();
+  }
+
   if (typeof text !== 'string') return { refused: text.code === 'app-refused' ? text.message : text.code };
   const answer: FreshAnswer | Refusal | null = parseAs(z.union([freshAnswerSchema, refusalSchema]), text);
   if (answer === null) throw new ClientError('state-uncertified', { because: 'malformed' });
@@ -113,7 +120,24 @@ export async function askNode(node: NodeAddress, question: Question, epochs: Epo
 export async function askEpochs(node: NodeAddress, epochs: EpochChain, signal: AbortSignal): Promise<void> {
   if (isSocket(node)) return refuseEpochs((await learnEpochs(talkTo(node, epochs, signal))).code);
   const text = await callHttp(node, '/v1/statements/latest', signal);
+  if (text === TOO_LARGE) return await fetchEpochsFile(node, epochs, signal);
   addProofs(epochs, parseAs(z.object({ epochs: z.array(hexSchema) }), String(text))?.epochs.map(bytesOf) ?? []);
+}
+
+/**
+ * [WIRE-54] Adds the epochs of the node's file, for a history that does not fit into an answer in JSON.
+ * The file is verified while it arrives, so junk costs little memory. Adds nothing if the node serves no such file.
+ * @throws NodeUnavailable, ClientError
+ */
+async function fetchEpochsFile({ url }: NodeAddress, epochs: EpochChain, signal: AbortSignal): Promise<void> {
+  const route = `${url.replace(/\/$/, '')}/v1/epochs`;
+  const { status, body } = await fetchBounded(route, { signal }, epochsFileLimit(epochs)).catch((error) => {
+    throw error instanceof UnfinishedAnswer ? new SlowAnswer() : new NodeUnavailable('no epochs', 'node-unreachable');
+  });
+  if (status >= 500) throw new NodeUnavailable(`status ${status}`);
+
+  const result = status === 200 && body !== null ? addEpochsFile(epochs, body) : epochs;
+  if ('refused' in result) refuseEpochs(result.refused);
 }
 
 /** @throws ClientError if a proof is invalid, or leads to an epoch that this client cannot follow */

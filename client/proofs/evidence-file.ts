@@ -72,6 +72,10 @@ export function encodeEvidenceFile(chainId: Hash, records: readonly EvidenceReco
   return concatAll([tag, chainId, ...parts]);
 }
 
+/** Returns the bytes that these epoch proofs take in a file. */
+export const proofRecordsBytes = (proofs: readonly Bytes[]): number =>
+  proofs.reduce((sum, { length }) => sum + HEAD_BYTES + length, 0);
+
 /** [EVD-4] Returns the records of a file. Checks only the format and the chain id. */
 export function decodeEvidenceFile(bytes: Bytes, chainId: Hash): readonly EvidenceRecord[] | EvidenceFileProblem {
   const malformed = (problem: string): EvidenceFileProblem => ({ refused: 'witness-file-malformed', problem });

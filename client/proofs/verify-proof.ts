@@ -25,6 +25,7 @@ import { decodeUtf8, visibleJson } from '../../crypto/exact-text.ts';
 import { native } from '../../crypto/native.ts';
 import { isProofTooLarge, JSON_CHARS_MAX } from '../../protocol/verify/proof-size.ts';
 import { receiptSchema } from '../../protocol/verify/verify-receipt.ts';
+import { epochsFileLimit, isEpochsFile } from '../epochs-reader.ts';
 import { ClientError, refuseUnknown } from '../errors.ts';
 import { addInOrder, readGenesis } from '../genesis.ts';
 import { answerForms, savedAnswerSchema } from '../ledger/answer-forms.ts';
@@ -34,7 +35,6 @@ import { bytesOf } from '../ledger/state-statement.ts';
 import { readWhole, type SizeLimit } from '../read-whole.ts';
 import { answerFacts } from './answer-kinds.ts';
 import { type Chunks, isChainFile } from './chain-file.ts';
-import { epochsFileLimit, isEpochsFile } from './epochs-file.ts';
 import { EVIDENCE_FILE_BYTES_MAX, isEvidenceFile } from './evidence-file.ts';
 import {
   blockFacts,
@@ -135,7 +135,7 @@ async function factsOf(file: Chunks, verifier: FileVerifier) {
   if (isEvidenceFile(start))
     return evidenceFacts(await whole(chunks, EVIDENCE_FILE_BYTES_MAX, 'witness-file-malformed'), verifier);
   if (isEpochsFile(start)) {
-    const limit = epochsFileLimit(verifier.genesis, verifier.epochs);
+    const limit = epochsFileLimit(verifier.epochs);
     return epochsFacts(await whole(chunks, limit, 'epochs-file-malformed'), verifier);
   }
 

@@ -5,7 +5,7 @@
 //
 // So epoch proofs count against no size limit (WIRE-54). That is safe, because a long string is cheap to parse, and a
 // verifier stops at the first invalid epoch proof. The only bound on them is the longest string of the JavaScript
-// engine, which also binds the writer. client/proofs/epochs-file.ts applies the same rule to binary files.
+// engine, which also binds the writer. client/epochs-reader.ts applies the same rule to binary files.
 
 import { HEADER_BYTES } from '../chain/block.ts';
 import { EPOCH_PROOF_BYTES_MAX } from '../wire/limits.ts';
