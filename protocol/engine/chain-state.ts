@@ -127,6 +127,9 @@ export type ReadonlyChainState = Pick<
   | 'isSessionTableFull'
   | 'endsEpoch'
   | 'draft'
+  | 'extend'
+  | 'build'
+  | 'isTooLarge'
 >;
 
 /** Chunk 0 of the state holds the log; chunk 1 + b holds session bucket b. */

@@ -36,11 +36,12 @@ import { timeProblem } from '../engine/wall-clock.ts';
 import type { BlockData, CompactBlock, PbftMessage, PrePrepare, Verified, Vote } from '../wire/replica-messages.ts';
 import { accuse, compareWithProposal, countedVote, voteOfProposal } from './accuse.ts';
 import { spreadOf, want } from './broadcast.ts';
+import { acceptBlock } from './chain.ts';
 import { awaitsBodies, isFetchingFrom, leadsToBase, takesWhole, tryChargeFetchedBlock } from './compact-block.ts';
 import { AHEAD_BLOCKS, hexOf, horizonOf, isWaiting, type PbftState, parentOf, primaryOf, tip } from './state.ts';
 import { baseHeightOf } from './view.ts';
 import { startViewChange } from './view-change.ts';
-import { acceptBlock, noteCommitCertificate, recordProposal, recordVote } from './voting.ts';
+import { noteCommitCertificate, recordProposal, recordVote } from './voting.ts';
 
 /**
  * Records a proposal of this view's primary, and counts it as that primary's prepare. `acceptProposals` validates the

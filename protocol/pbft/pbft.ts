@@ -42,6 +42,7 @@
 //   state.ts, view.ts               the state
 //   voting.ts                       the only writer of the voting state, with the steps of the proof
 //   voting-effects.ts               how the lanes and timers follow those steps
+//   chain.ts                        validates a block before it is accepted
 //   normal-case.ts, propose.ts      the three phases, and the primary's choice of a block
 //   view-change.ts, new-view.ts     leaving a view, and entering the next
 //   hard-state.ts, recover.ts       what survives a crash, and the restart

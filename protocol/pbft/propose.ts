@@ -21,6 +21,7 @@ import { bareTripMs, wasFull } from '../engine/paths.ts';
 import { blockClock } from '../engine/wall-clock.ts';
 import type { CompactBlock } from '../wire/replica-messages.ts';
 import { isSomeoneFull, paced } from './broadcast.ts';
+import { proposeBlock } from './chain.ts';
 import {
   batchesOf,
   creditOf,
@@ -32,7 +33,7 @@ import {
   STUCK_TIMEOUTS,
 } from './lanes.ts';
 import { type PbftState, tip } from './state.ts';
-import { proposeBlock, sendProposal } from './voting.ts';
+import { sendProposal } from './voting.ts';
 import { NEAR } from './voting-effects.ts';
 
 /** A round is three messages: the proposal, the prepares and the commits. */

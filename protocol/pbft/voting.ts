@@ -33,12 +33,11 @@
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
 import { type Certificate, isLater } from '../base/certificate.ts';
-import { asView, type Height, type Hex, hexOf, next, type ReplicaId, type View, type WallTime } from '../base/types.ts';
+import { asView, type Height, type Hex, hexOf, next, type ReplicaId, type View } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
-import type { SignedBundle } from '../chain/bundle.ts';
 import { SEGMENT_MAX } from '../chain/provable.ts';
 import type { Audience } from '../core.ts';
-import type { BlockProblem, Extension } from '../engine/chain-state.ts';
+import type { Extension } from '../engine/chain-state.ts';
 import { adoptState, type CheckpointState, deliver, endEpoch } from '../engine/deliver.ts';
 import type { QuarantineStart } from '../engine/start.ts';
 import type { EngineState } from '../engine/state.ts';
@@ -255,7 +254,7 @@ export function dropBase(state: PbftState): void {
 
 // ---- accepting blocks ---------------------------------------------------------------------------------------------
 
-/** Keeps the first proposal for a height of the active view, until `acceptBlock` takes it. */
+/** Keeps the first proposal for a height of the active view, until the chain has reached that height. */
 export function recordProposal(state: PbftState, signed: Verified<PrePrepare>): void {
   const { view } = writable(state);
   const { height } = signed.message.block.header;
@@ -265,38 +264,9 @@ export function recordProposal(state: PbftState, signed: Verified<PrePrepare>): 
   view.proposals.set(height, signed);
 }
 
-/**
- * [PBFT-PP-2] [PBFT-P-1] Validates a block, appends it at the tip, and pledges its prepare.
- * Returns the rule that the block breaks, or null if the block is accepted.
- */
-export function acceptBlock(state: PbftState, block: Block): BlockProblem | null {
-  const s = writable(state);
-  const { height } = block.header;
-  s.view.proposals.delete(height);
-
-  const extension = s.chainState.extend(s.chain, block);
-  if ('refused' in extension) return extension.refused;
-
-  append(s, extension);
-  prepare(s, height);
-  return null;
-}
-
-/**
- * [PBFT-PP-6] At the leading primary: builds the next block from the valid candidates, and accepts it.
- * Returns null if no candidate is valid, or if the block would be too large.
- * The proposal is the primary's prepare, so the prepare is not broadcast.
- */
-export function proposeBlock(state: PbftState, candidates: readonly SignedBundle[], time: WallTime): Block | null {
-  const s = writable(state);
-  assert(s.view.leading, 'the guard has recorded that this replica leads the view');
-
-  const extension = s.chainState.build(s.chain, { bundles: candidates, time, proposer: s.self });
-  if (extension === null || s.chainState.isTooLarge(extension.block.header)) return null; // BLK-12
-
-  append(s, extension);
-  prepare(s, extension.block.header.height, { broadcast: false });
-  return extension.block;
+/** Forgets the proposal at this height, which is now accepted or refused. */
+export function removeProposal(state: PbftState, height: Height): void {
+  writable(state).view.proposals.delete(height);
 }
 
 /** [PBFT-PP-5] Sends the proposal for an accepted block. Its signature is a prepare, which leaves without a write. */
@@ -314,9 +284,11 @@ export function sendProposal(
   s.out.say(to, { kind: 'pre-prepare', epoch: s.epoch, view: s.view.number, block, compactBlock });
 }
 
-/** Appends the block to the chain, and writes the block and its acceptance in this view to the log. */
-function append(s: VotingState, extension: Extension): void {
+/** Appends a validated block to the chain, and writes the block and its acceptance in this view to the log. */
+export function append(state: PbftState, extension: Extension): void {
+  const s = writable(state);
   const { block } = extension;
+  assert(equalBytes(block.header.parent, parentOf(s).hash), 'an accepted block extends the tip');
   effects.beforeBlockIsAccepted(s, block);
 
   s.chain.push(extension);
@@ -360,7 +332,8 @@ function forgetUnreachableBlocks(s: VotingState): void {
 // ---- voting -------------------------------------------------------------------------------------------------------
 
 /** The step `prepare`. [PBFT-P-1] Pledges a prepare for the accepted block at this height. */
-function prepare(s: VotingState, height: Height, { broadcast } = { broadcast: true }): void {
+export function prepare(state: PbftState, height: Height, { broadcast } = { broadcast: true }): void {
+  const s = writable(state);
   const block = acceptedAt(s, height)?.block;
   assert(block !== undefined, 'a prepare is for a block of the accepted chain');
   assertMayPrepare(s, height);

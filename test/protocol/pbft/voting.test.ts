@@ -11,6 +11,7 @@ import type { Block } from '../../../protocol/chain/block.ts';
 import type { hasBudget } from '../../../protocol/engine/budget.ts';
 import type { Extension } from '../../../protocol/engine/chain-state.ts';
 import type { MempoolHost } from '../../../protocol/engine/mempool.ts';
+import { accept, acceptBlock, proposeBlock } from '../../../protocol/pbft/chain.ts';
 import type { batchesOf } from '../../../protocol/pbft/lanes.ts';
 import type { PbftState } from '../../../protocol/pbft/state.ts';
 import * as voting from '../../../protocol/pbft/voting.ts';
@@ -150,7 +151,7 @@ const WRONG_CALLS: readonly [step: string, invariant: string, call: () => unknow
     'a view that it has left',
     () => {
       const solo = changing();
-      voting.acceptBlock(stateOf(solo), solo.block());
+      acceptBlock(stateOf(solo), solo.block());
     },
   ],
   [
@@ -158,7 +159,7 @@ const WRONG_CALLS: readonly [step: string, invariant: string, call: () => unknow
     'extends the base',
     () => {
       const { solo } = withoutBase();
-      voting.acceptBlock(stateOf(solo), rivals(solo, 1)[0]!);
+      acceptBlock(stateOf(solo), rivals(solo, 1)[0]!);
     },
   ],
   [
@@ -169,7 +170,7 @@ const WRONG_CALLS: readonly [step: string, invariant: string, call: () => unknow
       const [decided, next] = history(solo, 2);
       solo.hear(0, proposal(rivals(solo, 1)[0]!));
       voting.decideFetched(stateOf(solo), decided!, solo.certificate('commit', decided!, 1));
-      voting.acceptBlock(stateOf(solo), next!);
+      acceptBlock(stateOf(solo), next!);
     },
   ],
   [
@@ -177,10 +178,19 @@ const WRONG_CALLS: readonly [step: string, invariant: string, call: () => unknow
     'within the horizon',
     () => {
       const solo = replica({ parameters: { window: 1 } });
-      for (const block of history(solo, 5)) voting.acceptBlock(stateOf(solo), block);
+      for (const block of history(solo, 5)) acceptBlock(stateOf(solo), block);
     },
   ],
-  ['prepare', 'leads the view', () => voting.proposeBlock(stateOf(replica()), [], asWallTime(0))],
+  [
+    'prepare',
+    'extends the tip',
+    () => {
+      const solo = replica();
+      history(solo, 2);
+      accept(stateOf(solo), solo.chain[1]!, { broadcast: true });
+    },
+  ],
+  ['prepare', 'leads the view', () => proposeBlock(stateOf(replica()), [], asWallTime(0))],
   [
     'prepare',
     'proposes only',
@@ -267,7 +277,7 @@ function filesUnder(heading: string): string[] {
   return files;
 }
 
-/** These functions of voting.ts take nothing on trust from their callers. */
+/** These functions of voting.ts and chain.ts take nothing on trust from their callers. */
 const OPEN_TO_ALL = ['proposeBlock', 'sendProposal', 'resumeCheckpointVote'];
 /** These names give write access, or declare a message verified. */
 const PRIVILEGED = ['EngineState', 'ChainState', 'CoreOutput', 'asVerified', 'deliver', 'adoptState', 'endEpoch'];
@@ -280,7 +290,7 @@ const UNCHECKED_WRITE =
 function escapesIn({ imports, text }: Source): string[] {
   const privileged = imports.flatMap(({ target, names }) => {
     if (names.length === 0) return [`all of ${target}`];
-    const isVoting = target === 'protocol/pbft/voting.ts';
+    const isVoting = target === 'protocol/pbft/voting.ts' || target === 'protocol/pbft/chain.ts';
     return names.filter((name) => (isVoting ? !OPEN_TO_ALL.includes(name) : PRIVILEGED.includes(name)));
   });
   return [...privileged, ...(text.match(UNCHECKED_WRITE) ?? [])];
@@ -303,6 +313,7 @@ t.test('GEN-4: SECURITY.md puts each file of the core on one side, and no optimi
 
   const plantedEscapes = [
     "import { decideFetched } from './voting.ts';",
+    "import { accept } from './chain.ts';",
     "import * as voting from './voting.ts';",
     "import { asVerified } from '../wire/replica-messages.ts';",
     'Object.assign(s, { prepared: null });',
