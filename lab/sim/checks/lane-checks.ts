@@ -59,7 +59,7 @@ interface Arrival {
   readonly owedBy: Core | null;
 }
 
-/** What one member has received and done about one batch. Times are by the clock of the member's core. */
+/** The history of one batch at one member. Times are by the clock of the member's core. */
 class BatchHistory {
   directAt = Number.NEGATIVE_INFINITY;
   readonly reportedAt = new Map<number, number>();

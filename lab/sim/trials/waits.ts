@@ -37,7 +37,7 @@ interface Waiter {
   readonly bytes: number;
 }
 
-/** What the checks know of the cluster at one moment. */
+/** The state of the cluster at one moment, as the checks see it. */
 interface Sample {
   /** The latest epoch of any honest node. */
   readonly epoch: EpochDocument;
