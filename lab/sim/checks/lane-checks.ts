@@ -62,6 +62,8 @@ interface Arrival {
 /** The history of one batch at one member. Times are by the clock of the member's core. */
 class BatchHistory {
   directAt = Number.NEGATIVE_INFINITY;
+  /** True once the member has sent or received the batch's bundles. */
+  hasHadBundles = false;
   readonly reportedAt = new Map<number, number>();
   /** The member's copy for which there was a reason. A batch that is dropped and stored again is another object. */
   admitted: HeldBatch | undefined;
@@ -177,6 +179,7 @@ export class LaneChecks {
     if (message.bundles.length === 0) return;
 
     const name = this.#nameOf(owner, message);
+    member.of(name).hasHadBundles = true;
     if (signer === from) member.of(name).directAt = s.now;
     admitIfJustified(s, name, member.of(name));
 
@@ -189,8 +192,15 @@ export class LaneChecks {
   #checkOwnBatch(replica: Replica, s: PbftState, message: BundleBatch): void {
     if (message.bundles.length === 0) return;
     const name = this.#nameOf(s.self, message);
-    if (!this.#made.has(name)) this.#historyOf(replica.id).of(name).directAt = s.now;
+    const history = this.#historyOf(replica.id).of(name);
+
+    // A name has its owner's number, which another member may have had in an earlier epoch. If both pack the same
+    // bundles in the same millisecond, their batches have one name. A member cannot replay what it has never had.
+    const isNew = !this.#made.has(name) || !history.hasHadBundles;
+    if (isNew) history.directAt = s.now;
+    history.hasHadBundles = true;
     this.#made.add(name);
+
     this.#demandReason(replica, s, name, 'sends as its own');
   }
 

@@ -1,0 +1,64 @@
+// The simulator's check that a member sends as its own only a batch that it has just made, or has a reason for.
+
+import t from 'tap';
+import { LaneChecks } from '../../lab/sim/checks/lane-checks.ts';
+import { Pbft } from '../../protocol/pbft/pbft.ts';
+
+const VIEW_TIMEOUT_MS = 500;
+const OWNER = 1;
+
+const bundle = { digest: new Uint8Array(32), signature: new Uint8Array(64), payload: new Uint8Array(1) };
+const batch = { kind: 'batch', epoch: 0, number: 7, flight: 0, bundles: [bundle] };
+
+/** Returns an epoch whose members are these nodes, in this order. */
+const epochOf = (...nodes: number[]) => ({
+  epoch: 0,
+  members: nodes.map((node, id) => ({ id, name: `node-${node}` })),
+});
+
+// Casts: the checks read only these few fields of a replica, a frame and a step.
+function replicaAt(node: number, nodes: number[], now: number): never {
+  const lanes = { held: new Map(), all: [] };
+  const s = {
+    self: nodes.indexOf(node),
+    epoch: 0,
+    now,
+    lanes,
+    quorums: { f: 1 },
+    parameters: { viewTimeoutMs: VIEW_TIMEOUT_MS },
+  };
+  const core = Object.assign(Object.create(Pbft.prototype), { s });
+  return { id: node, core, epoch: epochOf(...nodes), inputFilter: null } as never;
+}
+const stepThatSends = (...messages: object[]) =>
+  ({ ended: null, send: messages.map((message) => ({ to: 'all', message })) }) as never;
+
+/** Returns the checks after node-1 has made the batch as member 1. */
+function afterFirstSend(): LaneChecks {
+  const epochs = { contextOf: () => ({ document: epochOf(0, 1, 2, 3) as never }) };
+  const checks = new LaneChecks({ byzantine: new Set(), epochs });
+  checks.checkStep(replicaAt(1, [0, 1, 2, 3], 0), stepThatSends(batch));
+  return checks;
+}
+
+/** Node-1 is removed, so node-2 has become member 1. */
+const successor = () => replicaAt(2, [0, 2, 3, 4], 0);
+
+// Seed 72020165 had such a pair of batches.
+t.test('LANE-11: the member that inherits a number may make a batch with the same name', async (t) => {
+  t.doesNotThrow(() => afterFirstSend().checkStep(successor(), stepThatSends(batch)));
+});
+
+t.test('LANE-11: that member is still caught if it sends a relayed copy as its own', async (t) => {
+  const checks = afterFirstSend();
+  const receiver = replicaAt(2, [0, 1, 2, 3], 0);
+  checks.recordArrival(3, receiver, { sender: OWNER, message: batch } as never, true);
+  checks.checkStep(receiver, stepThatSends());
+
+  t.throws(() => checks.checkStep(successor(), stepThatSends(batch)), /node-2 sends as its own/);
+});
+
+t.test('LANE-11: so is an owner that sends its old batch again', async (t) => {
+  const later = replicaAt(1, [0, 1, 2, 3], 30 * VIEW_TIMEOUT_MS);
+  t.throws(() => afterFirstSend().checkStep(later, stepThatSends(batch)), /node-1 sends as its own/);
+});
