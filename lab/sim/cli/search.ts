@@ -32,11 +32,18 @@ const lineOn = (bound: ProgressBound, outcome: AttackResult): string =>
 const sentenceOnSafety = ({ failure }: SafetyResult): string =>
   failure === null ? 'held    safety: no check has failed' : `BROKEN  ${failure.check}: ${failure.message}`;
 
+/**
+ * Returns a failure's sentence without its numbers and hashes.
+ * One check can fail for several bugs, and the most frequent one must not hide the others.
+ */
+export const kindOf = (outcome: SafetyResult): string =>
+  sentenceOnSafety(outcome).replace(/\b[0-9a-f]*\d[0-9a-f]*\b/g, '#');
+
 const lineOnSafety = (outcome: SafetyResult): string =>
   `${sentenceOnSafety(outcome)}\n        ${replayOf(outcome.attack)}`;
 
 /**
- * Searches for `seconds`, and prints the worst attack on each bound, and the first attack that has failed each check.
+ * Searches for `seconds`, and prints the worst attack on each bound, and the first attack with each kind of failure.
  * Returns the exit code.
  */
 export async function runSearch(seconds: number, { seed, jobs, json }: SimOptions): Promise<number> {
@@ -60,7 +67,7 @@ export async function runSearch(seconds: number, { seed, jobs, json }: SimOption
       const outcome = answer as AttackResult | SafetyResult; // the worker answers a task with its outcome
       if ('failure' in outcome) {
         if ('upheaval' in outcome.attack) upheavals += 1;
-        if (outcome.failure === null || unsafe.some(({ failure }) => failure?.check === outcome.failure?.check)) return;
+        if (outcome.failure === null || unsafe.some((earlier) => kindOf(earlier) === kindOf(outcome))) return;
         unsafe.push(outcome);
         return note(lineOnSafety(outcome));
       }
