@@ -25,7 +25,7 @@ import { asHeight } from '../protocol/base/types.ts';
 import { type BlockHeader, blockHash, decodeHeader } from '../protocol/chain/block.ts';
 import { type Gap, gapAt, lacks, withGap, without } from '../protocol/chain/gaps.ts';
 import type { LogRecord, StoredBlock } from '../protocol/chain/log-records.ts';
-import { SEGMENT_MAX, unprovable } from '../protocol/chain/provable.ts';
+import { CERTIFIED_RUN_MAX, unprovable } from '../protocol/chain/provable.ts';
 import { Batch } from './batch.ts';
 import { isDamage } from './errors.ts';
 import type { KeyValueStore } from './kv.ts';
@@ -115,7 +115,7 @@ class Run {
     }
   }
 
-  /** [LOG-22] Throws unless the blocks that this write batch has decided so far are whole segments. */
+  /** [LOG-22] Throws unless the blocks that this write batch has decided so far are whole certified runs. */
   #assertProvable(): void {
     const [first] = unprovable([...this.#decided.values()]);
     assert(first === undefined, () => `a decided block is written with its proof: ${first?.height}`);
@@ -281,7 +281,7 @@ export async function admit(context: ReaderContext, offered: readonly FilledBloc
   const first = blocks[0]?.height;
   if (first === undefined) return [];
   const next = first + blocks.length;
-  const above = await stored(next, next + SEGMENT_MAX);
+  const above = await stored(next, next + CERTIFIED_RUN_MAX);
   const chain = [...(await stored(first - 1, first - 1)), ...blocks, ...above];
   const isLinked = chain.slice(1).every(({ height, bytes }, i) => {
     const before = chain[i]!;

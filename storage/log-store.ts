@@ -65,7 +65,7 @@ import { asHeight, type Hash, type Height } from '../protocol/base/types.ts';
 import type { EpochInclusion } from '../protocol/chain/block.ts';
 import { type Gap, gapAt, lacks, nextHeld, withGap, without } from '../protocol/chain/gaps.ts';
 import type { BlockBytes, LogPosition, LogRecord, RecoveredLog, StoredBlock } from '../protocol/chain/log-records.ts';
-import { SEGMENT_MAX } from '../protocol/chain/provable.ts';
+import { CERTIFIED_RUN_MAX } from '../protocol/chain/provable.ts';
 import { type Applied, addFilled, admit, applyRecords } from './apply.ts';
 import { Batch } from './batch.ts';
 import { checkBlocks, checkRecords } from './damage/check-records.ts';
@@ -253,7 +253,7 @@ class Log implements LogStore {
     for (const { from, to } of repairs) await this.#endRepair(Math.max(from, heights.from), Math.min(to, heights.to));
     // The damaged blocks right below may have lacked only their proof. If not, the check finds them again.
     if (gapAt(this.#damaged, heights.from - 1) !== undefined) {
-      let next = heights.from - SEGMENT_MAX;
+      let next = heights.from - CERTIFIED_RUN_MAX;
       await this.#forgetDamage({ from: next, to: heights.from - 1 });
       while (next < heights.from) next = await this.#read((reader) => checkBlocks(reader, next));
     }

@@ -11,7 +11,7 @@ import { asHeight, type Hash, type Height } from '../protocol/base/types.ts';
 import { blockHash, decodeHeader } from '../protocol/chain/block.ts';
 import { type Extent, lacks } from '../protocol/chain/gaps.ts';
 import type { BlockBytes, StoredBlock } from '../protocol/chain/log-records.ts';
-import { SEGMENT_MAX, unprovable } from '../protocol/chain/provable.ts';
+import { CERTIFIED_RUN_MAX, unprovable } from '../protocol/chain/provable.ts';
 import type { KeyValueStore } from './kv.ts';
 import { bodyHashIn, checksum, damaged, decodeDecided, decodeHeaderRecord, type HeaderRecord, keys } from './layout.ts';
 import type { RecentBlocks } from './recent.ts';
@@ -127,7 +127,7 @@ async function findWithin(context: ReaderContext, query: DecidedRangeQuery, head
 }
 
 async function findProof(context: ReaderContext, after: Found): Promise<readonly Found[]> {
-  const to = Math.min(endFrom(context, after.height), after.height + SEGMENT_MAX - 1);
+  const to = Math.min(endFrom(context, after.height), after.height + CERTIFIED_RUN_MAX - 1);
   const headers = await find(context, after.height + 1, to);
   const end = headers.findIndex((found) => found.certificate !== null);
   if (end < 0) return [];

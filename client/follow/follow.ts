@@ -498,7 +498,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
       return;
     }
     this.#world.certified();
-    // A turn ends at a certificate, so that no segment is fetched twice.
+    // A turn ends at a certificate, so that no certified run is fetched twice.
     const hasProved = this.#chain.next > firstUnproved;
     if (hasProved && this.#isTurnOver) this.#leave('slow', 'keep');
     else this.#grant();

@@ -16,7 +16,7 @@
 //
 // A member's catch-up is part of the pure core, and doubles its deadlines there (protocol/engine/catch-up.ts).
 
-/** Enough for a segment of 65 of the largest blocks at 1 Mbit/s. */
+/** Enough for a certified run of 65 of the largest blocks at 1 Mbit/s. */
 export const DOWNLOAD_MS_MAX = 600_000;
 /** The cap for a single answer of at most one frame. */
 export const ANSWER_MS_MAX = 30_000;

@@ -338,7 +338,7 @@ export class ReceiptTracker {
 const runFor = <Result>(account: TimeAccount | undefined, job: () => Promise<Result>): Promise<Result> =>
   account === undefined ? job() : account.run(job);
 
-/** Returns each block of these whole segments with its proof (BLK-7). */
+/** Returns each block of these whole certified runs with its proof (BLK-7). */
 export function certify(blocks: readonly Decided[]): CertifiedChain[] {
   const chains: CertifiedChain[] = [];
   let open: Decided[] = [];

@@ -9,7 +9,7 @@ import { native } from '../../crypto/native.ts';
 import type { Block } from '../../protocol/chain/block.ts';
 import { storedParameters } from '../../protocol/chain/genesis.ts';
 import type { RecoveredLog } from '../../protocol/chain/log-records.ts';
-import { SEGMENT_MAX } from '../../protocol/chain/provable.ts';
+import { CERTIFIED_RUN_MAX } from '../../protocol/chain/provable.ts';
 import type { EndBlock } from '../../protocol/verify/inclusion.ts';
 import { decodeStoredBlock, isRefusal } from '../../protocol/wire/codec.ts';
 import type { LogStore } from '../../storage/log-store.ts';
@@ -27,7 +27,7 @@ export function blocksUpTo(
   let wanted = { height: end.height as number, hash: end.hash };
   while (wanted.height > log.head) {
     const accepted = recovered.accepted.find(({ hash }) => equalBytes(hash, wanted.hash));
-    if (accepted === undefined || blocks.length === SEGMENT_MAX) return null;
+    if (accepted === undefined || blocks.length === CERTIFIED_RUN_MAX) return null;
     const block = decodeStoredBlock(accepted.bytes, context);
     if (isRefusal(block)) return null;
     blocks.unshift(block);

@@ -98,7 +98,7 @@ export class Backfill {
       if (gap === undefined) return;
       from = Math.max(from, gap.from);
       try {
-        if ((await this.#take(turn, segmentsOf(turn, epochs, from, gap.to))) < gap.to) return;
+        if ((await this.#take(turn, certifiedRunsOf(turn, epochs, from, gap.to))) < gap.to) return;
         [from, isChasing] = [gap.to + 1, false];
       } catch (error) {
         if (!(error instanceof ClientError) || error.code !== 'pruned') throw error;
@@ -158,7 +158,12 @@ export class Backfill {
 }
 
 /** [LOG-22] Yields the verified blocks from `from` to `to`, and those above up to the certificate that proves them. */
-async function* segmentsOf(turn: Turn, epochs: EpochChain, from: number, to: number): AsyncGenerator<FollowedBlock> {
+async function* certifiedRunsOf(
+  turn: Turn,
+  epochs: EpochChain,
+  from: number,
+  to: number,
+): AsyncGenerator<FollowedBlock> {
   const certified = yield* blocksOf(turn, epochs, asHeight(from), asHeight(to));
   if (certified > to) yield* blocksOf(turn, epochs, asHeight(to + 1), asHeight(certified));
 }

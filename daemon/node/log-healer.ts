@@ -33,7 +33,7 @@ import { asEpoch, type Epoch } from '../../protocol/base/types.ts';
 import { without } from '../../protocol/chain/gaps.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogPosition } from '../../protocol/chain/log-records.ts';
-import { SEGMENT_MAX } from '../../protocol/chain/provable.ts';
+import { CERTIFIED_RUN_MAX } from '../../protocol/chain/provable.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import { asidesOf, keepFiles, releaseFiles, setLogAside } from '../../storage/damage/aside.ts';
@@ -115,7 +115,7 @@ export class LogHealer {
     const isStuck = log.head === this.#heads.seen && log.head > this.#heads.prepared;
     this.#heads.seen = log.head;
     const ends = this.#gapEnds;
-    this.#gapEnds = log.gaps.map(({ to }) => `${to} ${Math.min(log.head, to + SEGMENT_MAX)}`);
+    this.#gapEnds = log.gaps.map(({ to }) => `${to} ${Math.min(log.head, to + CERTIFIED_RUN_MAX)}`);
     const hasMoved = this.#gapEnds.some((end) => !ends.includes(end));
     let isComplete = this.#cause === null && this.awaited === null && log.damaged.length === 0;
     for (const [folder, salvage] of this.#salvages) {

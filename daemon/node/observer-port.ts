@@ -94,15 +94,15 @@ export class ObserverPort implements ReplicaPort {
     if (height > this.#head.height) this.#behindSince ??= this.#parts.now();
   }
 
-  /** Reports a followed segment (LOG-22), in the same order as the log gets it. */
-  took(segment: readonly Decided[]): void {
-    const { block, certificate } = segment.at(-1)!; // never empty
+  /** Reports a followed certified run (LOG-22), in the same order as the log gets it. */
+  took(certifiedRun: readonly Decided[]): void {
+    const { block, certificate } = certifiedRun.at(-1)!; // never empty
     const { height } = block.header;
     this.#head = { height, hash: block.hash, certificate };
-    for (const each of segment) this.relay.decided(each.block.bundles);
+    for (const each of certifiedRun) this.relay.decided(each.block.bundles);
     if (height > this.#seen) this.#seen = height;
     this.#behindSince = height < this.#seen ? this.#parts.now() : null;
-    for (const each of this.#subscribers) each.decided?.(segment as Proven[]); // the follower has verified the proof
+    for (const each of this.#subscribers) each.decided?.(certifiedRun as Proven[]); // verified by the follower
   }
 
   /** Reports that a checkpoint has replaced all earlier state. */

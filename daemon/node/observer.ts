@@ -363,12 +363,12 @@ async function awaitGrant({ config, logger, signal }: Following, client: Client)
 /**
  * [LOG-22] Yields each certified block with the uncertified ones below it, because the log takes only those together.
  */
-async function* segmentsAbove({ head }: Observer, client: Client): AsyncGenerator<Decided[]> {
-  const segment: Decided[] = [];
+async function* certifiedRunsAbove({ head }: Observer, client: Client): AsyncGenerator<Decided[]> {
+  const certifiedRun: Decided[] = [];
   for await (const { header, headerBytes, hash, bundles, certificate } of client.follow({ after: head })) {
     if (bundles === null) throw new Error('a stream of whole blocks has bodies');
-    segment.push({ block: { header, headerBytes, hash, bundles }, certificate });
-    if (certificate !== null) yield segment.splice(0);
+    certifiedRun.push({ block: { header, headerBytes, hash, bundles }, certificate });
+    if (certificate !== null) yield certifiedRun.splice(0);
   }
 }
 
@@ -390,18 +390,18 @@ async function takeBlocks(following: Following, client: Client): Promise<void> {
   /** Set when the goal is reached. */
   let leaving: NodeJS.Timeout | undefined;
   try {
-    for await (const segment of segmentsAbove(observer, client)) {
+    for await (const certifiedRun of certifiedRunsAbove(observer, client)) {
       const { epoch } = observer.document;
-      const records = segment.flatMap(({ block, certificate }) =>
+      const records = certifiedRun.flatMap(({ block, certificate }) =>
         observer.take(block, certificate, epochs.recoveredAt(epoch, { height: block.header.height, hash: block.hash })),
       );
       records.push(...observer.recover(epochs));
       port.saw(client.head().height);
-      port.took(segment);
-      const payloadBytes = segment.reduce((sum, { block }) => sum + block.header.payloadBytes, 0);
+      port.took(certifiedRun);
+      const payloadBytes = certifiedRun.reduce((sum, { block }) => sum + block.header.payloadBytes, 0);
       await writer.add(records, payloadBytes);
       const { height, document } = observer;
-      const hasCheckpoint = height % document.parameters.checkpointInterval < segment.length;
+      const hasCheckpoint = height % document.parameters.checkpointInterval < certifiedRun.length;
       if (hasCheckpoint && !isBehind() && performance.now() >= stableDueAt) void stabilise();
       if (performance.now() - saidAt > progressMs) {
         saidAt = performance.now();

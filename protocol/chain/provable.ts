@@ -4,8 +4,8 @@
 // a proof has room for only 64 such headers. So true blocks are not enough: a peer that leaves certificates out could
 // fill a log with blocks that nobody can be shown.
 //
-// A *segment* is a certified block, with the uncertified blocks right below it. Blocks enter a log in whole segments of
-// at most 65 blocks. Segments from different sources then join in any order, and a crash between two writes is safe.
+// A *certified run* is a certified block, with the uncertified blocks right below it. Blocks enter a log in whole runs
+// of at most 65 blocks. Runs from different sources then join in any order, and a crash between two writes is safe.
 //
 // The log enforces the rule for every writer (storage/apply.ts). The verifiers apply the rule to a peer's answer, so a
 // node refuses that peer before its chain state moves. If a stored block loses its proof, the log reports damage.
@@ -16,7 +16,7 @@
 import { ACCEPTED_MAX } from '../base/bounds.ts';
 
 /** The most blocks that one certificate proves: its own block, and one for each header of a proof. */
-export const SEGMENT_MAX = ACCEPTED_MAX + 1;
+export const CERTIFIED_RUN_MAX = ACCEPTED_MAX + 1;
 
 interface MaybeCertified {
   readonly certificate: object | null;
@@ -32,7 +32,7 @@ export function unprovable<Entry extends MaybeCertified>(
   for (let at = blocks.length + above.length - 1; at >= 0; at--) {
     const block = blocks[at];
     if ((block ?? above[at - blocks.length])?.certificate) certifiedAt = at;
-    if (block !== undefined && certifiedAt - at >= SEGMENT_MAX) found.push(block);
+    if (block !== undefined && certifiedAt - at >= CERTIFIED_RUN_MAX) found.push(block);
   }
   return found.reverse();
 }

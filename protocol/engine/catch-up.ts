@@ -16,7 +16,7 @@
 // Invariants:
 //   - A peer's claim can cause a request, but never a decision. A fetched block needs a certificate that covers it, and
 //     must extend the head. A chunk needs a Merkle proof against the digest in the checkpoint's certificate.
-//   - Blocks are decided in whole segments (chain/provable.ts). If an answer ends below its certificate, its last
+//   - Blocks are decided in whole certified runs (chain/provable.ts). If an answer ends below its certificate, its last
 //     blocks wait here with that certificate, because the next peer may have its certificates at other heights.
 //   - A checkpoint leaves a gap in the log, so it is the last resort. The replica takes one only if an honest peer has
 //     pruned the next block, or if nobody delivers that block in time (PBFT-CU-7).
@@ -192,8 +192,8 @@ export class CatchUp {
   #request: { readonly peer: ReplicaId; readonly at: Millis } | null = null;
   /** By the first height. */
   #ranges: Map<number, Range> = new Map();
-  /** [LOG-22] The fetched blocks right above the head that wait for the end of their segment. At most 64. */
-  #segment: (Pick<Answer, 'later'> & { readonly block: Block })[] = [];
+  /** [LOG-22] The fetched blocks right above the head that wait for the end of their certified run. At most 64. */
+  #certifiedRun: (Pick<Answer, 'later'> & { readonly block: Block })[] = [];
   #blockRequests = new Requests();
   #chunkRequests = new Requests();
   /** The mean size of the blocks in the last answer. Null before the first answer, and after a doubled deadline. */
@@ -294,7 +294,7 @@ export class CatchUp {
     this.#askForWants(host);
     if (this.#latePeers.size > 0 && this.believed(host) <= host.chainState.height) this.#endBackoff();
     this.#expire(host, this.#blockRequests, this.#largestBytes);
-    if (this.#ranges.size + this.#segment.length > 0) this.#decideRanges(host);
+    if (this.#ranges.size + this.#certifiedRun.length > 0) this.#decideRanges(host);
     if (host.chainState.ended !== null) return;
     if (this.#transfer !== null) return this.#askForChunks(host, this.#transfer);
     const height = host.chainState.height;
@@ -435,7 +435,7 @@ export class CatchUp {
 
   /** Returns the lowest height whose block is still to be fetched. */
   #next(host: CatchUpHost): Height {
-    return asHeight(Math.max(host.chainState.height, this.#segment.at(-1)?.block.header.height ?? 0) + 1);
+    return asHeight(Math.max(host.chainState.height, this.#certifiedRun.at(-1)?.block.header.height ?? 0) + 1);
   }
 
   /** Returns the first height of a range that holds this height. */
@@ -576,7 +576,7 @@ export class CatchUp {
   /** Decides the answers that follow the head, and forgets the ranges that are decided or no longer requested. */
   #decideRanges(host: CatchUpHost): void {
     const open = this.#blockRequests.keys();
-    this.#segment = this.#segment.filter(({ block }) => block.header.height > host.chainState.height);
+    this.#certifiedRun = this.#certifiedRun.filter(({ block }) => block.header.height > host.chainState.height);
     for (const [from, { to, answer }] of [...this.#ranges].sort(([a], [b]) => a - b)) {
       if (answer !== null && from <= this.#next(host)) this.#decide(host, answer);
       else if (to >= this.#next(host) && (answer !== null || open.includes(from))) continue;
@@ -588,7 +588,7 @@ export class CatchUp {
     for (const { block, certificate } of blocks) {
       const { height, parent } = block.header;
       if (height < this.#next(host)) continue;
-      if (!equalBytes(parent, (this.#segment.at(-1)?.block ?? host.chainState.head).hash)) {
+      if (!equalBytes(parent, (this.#certifiedRun.at(-1)?.block ?? host.chainState.head).hash)) {
         host.out.refuse(peer, 'blocks', 'blocks-not-linked');
         return this.#skipPeer(host, peer);
       }
@@ -597,11 +597,11 @@ export class CatchUp {
         this.#shortfall = Math.max(0, this.#shortfall - share * REQUESTS_PER_FULL_ANSWER);
       }
       this.#gainedAt = host.now;
-      this.#segment.push({ block, later });
+      this.#certifiedRun.push({ block, later });
       const own =
-        certificate ?? this.#segment.find((each) => each.later && equalBytes(each.later.hash, block.hash))?.later;
+        certificate ?? this.#certifiedRun.find((each) => each.later && equalBytes(each.later.hash, block.hash))?.later;
       if (!own) continue;
-      for (const each of this.#segment.splice(0))
+      for (const each of this.#certifiedRun.splice(0))
         this.#actions.decideFetched(each.block, each.block === block ? own : null);
     }
   }
@@ -780,7 +780,7 @@ export class CatchUp {
       gainedAt: this.#gainedAt,
       request: this.#request,
       ranges: this.#ranges,
-      segment: this.#segment,
+      certifiedRun: this.#certifiedRun,
       blockRequests: this.#blockRequests.dump(),
       chunkRequests: this.#chunkRequests.dump(),
       blockBytes: this.#blockBytes,
@@ -806,7 +806,7 @@ export class CatchUp {
     this.#gainedAt = fields.gainedAt;
     this.#request = fields.request;
     this.#ranges = fields.ranges;
-    this.#segment = fields.segment;
+    this.#certifiedRun = fields.certifiedRun;
     this.#blockRequests.load(fields.blockRequests);
     this.#chunkRequests.load(fields.chunkRequests);
     this.#blockBytes = fields.blockBytes;

@@ -101,7 +101,7 @@ export class Observer {
 
   /**
    * [EPO-17] Applies the next certified block (verify/verify-chain.ts), and returns its records.
-   * Write the records of a whole segment together (chain/provable.ts).
+   * Write the records of a whole certified run together (chain/provable.ts).
    * If the block ends its epoch, the records include the next epoch's state, and `document` moves to that epoch.
    * @param recovered [REC-24] the next epoch, if a recovery has ended this one at this block
    */

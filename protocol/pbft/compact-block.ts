@@ -23,7 +23,7 @@ import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { type Height, hexOf, plus, type ReplicaId } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
-import { SEGMENT_MAX } from '../chain/provable.ts';
+import { CERTIFIED_RUN_MAX } from '../chain/provable.ts';
 import { hasBudget, repeat } from '../engine/budget.ts';
 import { busyMs } from '../engine/paths.ts';
 import { BLOCK_SHARE_MIN } from '../engine/send-queue.ts';
@@ -187,7 +187,7 @@ function keepForRelays({ rebuilt }: PbftState, signed: Verified<CompactBlock>): 
 
 /** [LANE-10] True if this compact block of an earlier view may show a block that is missing on the path to the base. */
 export const leadsToBase = (s: PbftState, { header: { height }, hash }: CompactBlock): boolean =>
-  height <= Math.min(s.view.base?.certificate.height ?? 0, s.chainState.height + SEGMENT_MAX) &&
+  height <= Math.min(s.view.base?.certificate.height ?? 0, s.chainState.height + CERTIFIED_RUN_MAX) &&
   !s.known.has(hexOf(hash));
 
 /**

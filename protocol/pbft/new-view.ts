@@ -23,7 +23,7 @@
 import { assert } from '../base/assert.ts';
 import type { Certificate } from '../base/certificate.ts';
 import type { Hash, Height } from '../base/types.ts';
-import { SEGMENT_MAX } from '../chain/provable.ts';
+import { CERTIFIED_RUN_MAX } from '../chain/provable.ts';
 import type { NewView, Verified } from '../wire/replica-messages.ts';
 import { compareNewView } from './accuse.ts';
 import { awaitsBodies } from './compact-block.ts';
@@ -65,7 +65,7 @@ export function reachDecided(s: PbftState): void {
   if (certificate === null) return;
 
   const distance = certificate.height - s.chainState.height;
-  if (distance <= 0 || distance > Math.min(2 * s.parameters.window, SEGMENT_MAX)) return;
+  if (distance <= 0 || distance > Math.min(2 * s.parameters.window, CERTIFIED_RUN_MAX)) return;
 
   const path = pathFromHead(s, certificate);
   if (path.kind === 'missing') return fetchFromSigners(s, certificate, path, { inTransit: true }); // LINK-21

@@ -35,7 +35,7 @@ import { assert } from '../base/assert.ts';
 import { type Certificate, isLater } from '../base/certificate.ts';
 import { asView, type Height, type Hex, hexOf, next, type ReplicaId, type View } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
-import { SEGMENT_MAX } from '../chain/provable.ts';
+import { CERTIFIED_RUN_MAX } from '../chain/provable.ts';
 import type { Audience } from '../core.ts';
 import type { Extension } from '../engine/chain-state.ts';
 import { adoptState, type CheckpointState, deliver, endEpoch } from '../engine/deliver.ts';
@@ -483,7 +483,7 @@ export function decideCovered(state: PbftState): void {
   // The path to a view's base can be longer than the log allows. Catch-up then brings the certificates in between
   // (LOG-22).
   const count = certificate.height - s.chainState.height;
-  if (count > SEGMENT_MAX) return;
+  if (count > CERTIFIED_RUN_MAX) return;
 
   for (const extension of s.chain.slice(0, count)) {
     // The later blocks stay in the chain, because the mempool judges by their grants (GRANT-7).

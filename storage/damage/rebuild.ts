@@ -24,7 +24,7 @@ import { horizonAbove } from '../../protocol/base/bounds.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogPosition, LogRecord } from '../../protocol/chain/log-records.ts';
-import { SEGMENT_MAX } from '../../protocol/chain/provable.ts';
+import { CERTIFIED_RUN_MAX } from '../../protocol/chain/provable.ts';
 import { Observer } from '../../protocol/engine/observer.ts';
 import { known } from '../../protocol/engine/recover.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
@@ -59,11 +59,11 @@ export async function takeDecided(log: LogStore, salvage: Salvage, context: Rebu
   const observer = new Observer(context, await log.recover());
   for (;;) {
     await log.write(observer.recover(epochs));
-    const segment = await segmentFrom(salvage, log.head + 1);
-    const first = segment[0]?.block.header;
+    const certifiedRun = await certifiedRunFrom(salvage, log.head + 1);
+    const first = certifiedRun[0]?.block.header;
     if (first?.epoch !== observer.document.epoch || !equalBytes(first.parent, observer.hash)) break;
-    if (segment.at(-1)?.certificate === null) break;
-    const records = segment.flatMap((next) => {
+    if (certifiedRun.at(-1)?.certificate === null) break;
+    const records = certifiedRun.flatMap((next) => {
       const certificate = next.certificate && known(decodeCertificate(next.certificate));
       return observer.take(next.block, certificate, epochs.recoveredAt(first.epoch, next));
     });
@@ -84,25 +84,25 @@ export async function takeDecided(log: LogStore, salvage: Salvage, context: Rebu
 }
 
 /** Returns the decided blocks from this height up to the next certified one, or up to the first that is lost. */
-async function segmentFrom(salvage: Salvage, from: number): Promise<(FilledBlock & SalvagedBlock)[]> {
-  const segment: (FilledBlock & SalvagedBlock)[] = [];
-  while (segment.length < SEGMENT_MAX && !segment.at(-1)?.certificate) {
-    const found = await salvage.decided(from + segment.length);
+async function certifiedRunFrom(salvage: Salvage, from: number): Promise<(FilledBlock & SalvagedBlock)[]> {
+  const certifiedRun: (FilledBlock & SalvagedBlock)[] = [];
+  while (certifiedRun.length < CERTIFIED_RUN_MAX && !certifiedRun.at(-1)?.certificate) {
+    const found = await salvage.decided(from + certifiedRun.length);
     if (found === undefined) break;
-    segment.push({ ...found, bundles: found.block.bundles.map(({ digest }) => digest) });
+    certifiedRun.push({ ...found, bundles: found.block.bundles.map(({ digest }) => digest) });
   }
-  return segment;
+  return certifiedRun;
 }
 
 /** Offers the log the blocks from `from` to `to` that the salvage has. The log takes those that it can prove. */
 export async function fillGap(log: LogStore, salvage: Salvage, from: number, to: number): Promise<void> {
   const run: FilledBlock[] = [];
   for (let height = from, bytes = 0; height <= to; ) {
-    const segment = await segmentFrom(salvage, height);
-    run.push(...segment);
-    height += Math.max(1, segment.length);
-    for (const found of segment) bytes += found.bytes.body.length;
-    if (segment.at(-1)?.certificate && height <= to && bytes < WRITE_BYTES && run.length < WRITE_BLOCKS) continue;
+    const certifiedRun = await certifiedRunFrom(salvage, height);
+    run.push(...certifiedRun);
+    height += Math.max(1, certifiedRun.length);
+    for (const found of certifiedRun) bytes += found.bytes.body.length;
+    if (certifiedRun.at(-1)?.certificate && height <= to && bytes < WRITE_BYTES && run.length < WRITE_BLOCKS) continue;
     if (run.length > 0) await log.fill(run.splice(0));
     bytes = 0;
   }

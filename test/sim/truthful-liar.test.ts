@@ -53,7 +53,7 @@ t.test("blocks-are-served catches: catch-up forgets a tail's certificate, which 
     onBlocks(this: CatchUp, host, signed) {
       onBlocks.call(this, host, signed);
       const fields = this.dump();
-      this.load({ ...fields, segment: fields.segment.map(({ block }) => ({ block, later: null })) });
+      this.load({ ...fields, certifiedRun: fields.certifiedRun.map(({ block }) => ({ block, later: null })) });
     },
   });
   t.teardown(plant());

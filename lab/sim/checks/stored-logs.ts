@@ -9,7 +9,7 @@
 //   - the signatures of its clients and issuers, and the authority of a change of the epoch;
 //   - the right of each client to write, if the log has all earlier blocks.
 //
-// A log consists of *segments*, because a checkpoint from a peer skips blocks. A segment above such a gap begins with
+// A log consists of *ranges*, because a checkpoint from a peer skips blocks. A range above such a gap begins with
 // the epoch proofs up to its first block, as a client does. The blocks that retention has deleted are verified too, if
 // the disk has an archive (world/disk.ts). Otherwise a small retention would hide nearly all of a run.
 
@@ -65,16 +65,16 @@ export class OfflineClient {
   /** Fails with `logs-verify` at the first flaw of the log. */
   verifyLog(node: number, { blocks, logChunk }: StoredLog): void {
     this.#node = node;
-    for (const segment of splitAtGaps(blocks)) this.#verifySegment(segment);
+    for (const range of splitAtGaps(blocks)) this.#verifyRange(range);
 
     const own = logChunk.length === 0 ? null : documentIn(this.#parts.crypto.sha256, logChunk);
     if (own !== null && !equalBytes(own.hash, this.#proveEpochsTo(own.epoch).last.hash))
       this.#fail(`its state is of another epoch ${own.epoch} than the proved one`);
   }
 
-  #verifySegment(segment: readonly StoredBlock[]): void {
+  #verifyRange(range: readonly StoredBlock[]): void {
     const { genesis, crypto } = this.#parts;
-    const first = decodeHeader(segment[0]!.bytes.header) ?? this.#fail('a header is malformed'); // never empty
+    const first = decodeHeader(range[0]!.bytes.header) ?? this.#fail('a header is malformed'); // never empty
     const epochs = this.#proveEpochsTo(first.epoch);
     const { parameters, start, hash: memberSetHash } = epochs.last;
     const trusted = first.height === start.height + 1 ? start : null;
@@ -83,7 +83,7 @@ export class OfflineClient {
 
     let parent = genesisBlock({ sha256: crypto.sha256, genesis, memberSetHash }).header;
     let grants = first.height === 1 ? grantsAtStart(epochs.last) : null;
-    for (const stored of segment) {
+    for (const stored of range) {
       const document = epochs.last;
       const block = this.#openBlock(stored, document);
       const certificate = stored.certificate && decodeCertificate(stored.certificate);
@@ -155,11 +155,11 @@ export class OfflineClient {
 }
 
 function splitAtGaps(blocks: readonly StoredBlock[]): StoredBlock[][] {
-  const segments: StoredBlock[][] = [];
+  const ranges: StoredBlock[][] = [];
   for (const block of blocks) {
-    const last = segments.at(-1);
+    const last = ranges.at(-1);
     if (last?.at(-1)?.height === block.height - 1) last.push(block);
-    else segments.push([block]);
+    else ranges.push([block]);
   }
-  return segments;
+  return ranges;
 }

@@ -9,7 +9,7 @@
 //   slow       sends one block, just before the request expires
 //   spread     sends a few blocks with a tail, and then opens a new connection
 
-import { SEGMENT_MAX } from '../../../protocol/chain/provable.ts';
+import { CERTIFIED_RUN_MAX } from '../../../protocol/chain/provable.ts';
 import type { Blocks, CertifiedBlock } from '../../../protocol/wire/replica-messages.ts';
 import type { Random } from '../random.ts';
 import type { Cluster } from '../world/cluster.ts';
@@ -31,9 +31,12 @@ export function reshapeIn(cluster: Cluster, liar: number, shapes: readonly Answe
       cluster.after(ms, () => node.core && cluster.inject(liar, to, { ...answer }));
     switch (random.pick(shapes)) {
       case 'cut':
-        return { ...all, blocks: thinned(all.blocks, random.pick([SEGMENT_MAX, SEGMENT_MAX + 1, Infinity])) };
+        return {
+          ...all,
+          blocks: thinned(all.blocks, random.pick([CERTIFIED_RUN_MAX, CERTIFIED_RUN_MAX + 1, Infinity])),
+        };
       case 'joined':
-        return withTail(all, SEGMENT_MAX);
+        return withTail(all, CERTIFIED_RUN_MAX);
       case 'padded':
         return all;
       case 'repeated':
@@ -53,7 +56,7 @@ export function reshapeIn(cluster: Cluster, liar: number, shapes: readonly Answe
   };
 }
 
-/** Returns the blocks with as few certificates as segments of this length need. */
+/** Returns the blocks with as few certificates as certified runs of this length need. */
 function thinned(blocks: readonly CertifiedBlock[], length: number): CertifiedBlock[] {
   const end = blocks.slice(0, length).findLastIndex(({ certificate }) => certificate !== null);
   if (end < 0) return [];
@@ -62,13 +65,13 @@ function thinned(blocks: readonly CertifiedBlock[], length: number): CertifiedBl
 
 /** Returns at most `count` blocks without their certificates, and the longest tail that proves them. */
 function withTail(all: Blocks, count: number): Blocks {
-  const segment = thinned(all.blocks.slice(0, SEGMENT_MAX), SEGMENT_MAX);
-  const certificate = segment.at(-1)?.certificate;
+  const certifiedRun = thinned(all.blocks.slice(0, CERTIFIED_RUN_MAX), CERTIFIED_RUN_MAX);
+  const certificate = certifiedRun.at(-1)?.certificate;
   if (!certificate) return all;
   // [WIRE-21] A tail needs a header, so a lone block keeps its certificate. Otherwise the answer would be invalid.
-  if (segment.length === 1) return { ...all, blocks: segment };
-  const blocks = segment.splice(0, Math.min(count, segment.length - 1)).map(bare);
-  return { ...all, blocks, tail: { links: segment.map(({ block }) => block.headerBytes), certificate } };
+  if (certifiedRun.length === 1) return { ...all, blocks: certifiedRun };
+  const blocks = certifiedRun.splice(0, Math.min(count, certifiedRun.length - 1)).map(bare);
+  return { ...all, blocks, tail: { links: certifiedRun.map(({ block }) => block.headerBytes), certificate } };
 }
 
 const bare = ({ block }: CertifiedBlock): CertifiedBlock => ({ block, certificate: null });

@@ -7,7 +7,7 @@ import { asHeight } from '../../../protocol/base/types.ts';
 import { lacks } from '../../../protocol/chain/gaps.ts';
 import { type Genesis, storedParameters } from '../../../protocol/chain/genesis.ts';
 import type { RecoveredLog, StoredBlock } from '../../../protocol/chain/log-records.ts';
-import { SEGMENT_MAX } from '../../../protocol/chain/provable.ts';
+import { CERTIFIED_RUN_MAX } from '../../../protocol/chain/provable.ts';
 import { decoded } from '../../../protocol/engine/recover.ts';
 import { takeDecided, takePromises } from '../../../storage/damage/rebuild.ts';
 import { indexed, Salvage } from '../../../storage/damage/salvage.ts';
@@ -56,7 +56,7 @@ export async function checkDamagedBlocks(stores: readonly MemoryStore[], genesis
   for (const log of logs)
     for (const gap of log.damaged)
       for (const peer of logs) {
-        const query = { from: asHeight(gap.from), to: asHeight(gap.to + SEGMENT_MAX), bytesMax: Infinity };
+        const query = { from: asHeight(gap.from), to: asHeight(gap.to + CERTIFIED_RUN_MAX), bytesMax: Infinity };
         const { blocks } = await peer.readDecidedRange(query);
         const end = blocks.findIndex(({ height, certificate }) => height >= gap.to && certificate !== null);
         if (end < 0 || gap.from + end > log.head || !lacks(log, gap.to)) continue;

@@ -10,7 +10,7 @@ import type { Random } from '../random.ts';
 import type { Cluster } from '../world/cluster.ts';
 import { checkReturn } from './promises.ts';
 
-/** More than two segments, so that the liar's answers can join. */
+/** More than two certified runs, so that the liar's answers can join. */
 const ABSENCE = { blocks: [140], msMax: 10_000 };
 
 /**

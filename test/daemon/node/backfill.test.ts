@@ -131,7 +131,7 @@ t.test('LOG-22: if the last block of a gap has no certificate, the blocks up to 
   t.ok(node.heard.filter((kind) => kind === 'follow').length > 1, 'a second stream brings the blocks above');
 });
 
-t.test('LOG-22: a segment that takes longer than a turn still arrives', async (t) => {
+t.test('LOG-22: a certified run that takes longer than a turn still arrives', async (t) => {
   const world = new EpochWorld().idle(6);
   const { genesis } = world;
   const kept = { sha256, chainId: genesis.chainId, floor: null, retainBlocks: 'all' } as const;

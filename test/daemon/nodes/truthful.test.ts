@@ -181,7 +181,7 @@ everyShape('[WIRE-23] a follower gets each block once', async (t, shape) => {
     );
 });
 
-t.test('[LOG-22] a follower gets a segment that takes longer than `withholdMs` from every node', async (t) => {
+t.test('[LOG-22] a follower gets a certified run that takes longer than `withholdMs` from every node', async (t) => {
   const history = new EpochWorld().idle(11);
   const { nodes, replicas } = await members(t, 'slow', 'a', history);
   for (const node of nodes) Object.assign(node, { shape: 'slow', uncertified: [1, 2, 3, 4, 5, 6, 7, 8, 9, 10] });

@@ -175,7 +175,7 @@ t.test('PBFT-CU-6: also while the only peer with old blocks sends one at a time,
   t.ok(tally.moved.has('catchUp.shortfall'));
 });
 
-t.test('LOG-22: also while fetched blocks wait for the end of their segment', async (t) => {
+t.test('LOG-22: also while fetched blocks wait for the end of their certified run', async (t) => {
   const cluster = new Cluster({ parameters: { window: 2 }, Replica: twinned(tally, { seed: 1, every: 1 }) });
   cluster.run(20);
   cluster.crash(3);
@@ -188,7 +188,7 @@ t.test('LOG-22: also while fetched blocks wait for the end of their segment', as
   cluster.tamper = (from, to, message) => (from !== 0 && to === 3 ? null : message);
   reshapeIn(cluster, 0, ['joined'], new Random(1));
   cluster.boot(3);
-  t.ok(cluster.until(() => tally.moved.has('catchUp.segment'), 5_000));
+  t.ok(cluster.until(() => tally.moved.has('catchUp.certifiedRun'), 5_000));
   cluster.tamper = null;
   t.ok(cluster.until(() => cluster.height(3) === 10, 20_000));
 });
