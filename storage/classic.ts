@@ -1,6 +1,5 @@
 // Opens LevelDB, through the package classic-level, as the log's key-value store. open.ts chooses this engine for a new
-// log if RocksDB does not load, which is always so from Node 22 on. The binary of classic-level is bound to Node-API,
-// and not to one version of Node. docs/explain/adr/0002-storage.md compares the two engines.
+// log if the platform has no tested binary of RocksDB. docs/explain/adr/0002-storage.md compares the two engines.
 //
 // Every write batch is written with `sync: true`, on which the log's durability depends. Every option that matters is
 // set explicitly, so that a new default of the package changes nothing.

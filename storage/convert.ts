@@ -1,5 +1,5 @@
-// Moves a log from one engine to the other, inside its directory, for `synod node convert-log`. A log that RocksDB
-// wrote under Node 20 needs this before a later Node can open it.
+// Moves a log from one engine to the other, inside its directory, for `synod node convert-log`. A RocksDB log needs
+// this before it moves to a platform without a binary of RocksDB.
 //
 // The steps, with the old engine locked until the switch is done:
 //   1. Copy every record into a folder that has the name of the new engine.

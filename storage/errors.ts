@@ -12,7 +12,7 @@ export const storageSentences = {
   'storage-format-older': 'the log was written by an earlier version, which used another format',
   'storage-locked': 'another process has the log open',
   'storage-not-writable': 'the data directory cannot be written',
-  'storage-backend-unavailable': 'the data directory was written by a database that this Node cannot load',
+  'storage-backend-unavailable': 'this installation cannot load the storage engine RocksDB',
   'storage-open-failed': 'the log could not be opened',
   'storage-write-failed': 'a write to the log failed, and nobody knows what is durable now',
   'storage-read-failed': 'the log could not be read',

@@ -1,5 +1,5 @@
-// Opens a log's directory with the right engine. A new directory gets RocksDB if this Node can load its binding, which
-// needs Node 20, and LevelDB otherwise. Only convert.ts changes the engine later.
+// Opens a log's directory with the right engine. A new directory gets RocksDB if its tested binary loads
+// (rocks-binary.ts), and LevelDB otherwise. Only convert.ts changes the engine later.
 //
 // The two engines name their files alike, so each would take the other's files for its own, and corrupt them. An engine
 // also rewrites files as soon as it opens. So two small files are read before any engine starts: BACKEND names the
@@ -14,12 +14,15 @@ import { makeDirectory, writeWhole } from './files.ts';
 import type { KeyValueStore } from './kv.ts';
 import { checkFormat, FORMAT_VERSION } from './layout.ts';
 import { openRocks } from './rocks.ts';
+import { tryLoadRocks } from './rocks-binary.ts';
 
 export type Backend = 'rocksdb' | 'classic-level';
 
 export interface StoreOptions {
   /** The engine for a new directory. If an existing directory has another engine, opening fails. */
   readonly backend?: Backend;
+  /** Gets a sentence with the reason, if a new directory gets LevelDB because RocksDB is not available. */
+  readonly onFallback?: (warning: string) => void;
   /** Bodies go to separate files if one write batch has this many bytes of them (bulk.ts). Default: 2 MiB. */
   readonly bulkBytesMin?: number;
 }
@@ -41,9 +44,6 @@ const MARK = 'BACKEND';
  */
 const FORMAT = 'FORMAT';
 
-/** From this major version of Node on, loading rocksdb 5.2.1 aborts the process. tools/setup.mjs has the same limit. */
-const ROCKS_NODE_END = 22;
-
 /**
  * Opens or creates the directory, mode 0700. Throws `storage-backend-unavailable` if this Node cannot load the
  * directory's engine. Also throws the engine's own errors.
@@ -55,7 +55,7 @@ export async function openStore(directory: string, options: StoreOptions = {}): 
   const { backend } = options;
   if (found !== undefined && backend !== undefined && backend !== found)
     throw new StorageError('storage-open-failed', { directory, reason: `it was made by ${found}, not by ${backend}` });
-  const chosen = found ?? backend ?? ((await rocksMissing()) === undefined ? 'rocksdb' : 'classic-level');
+  const chosen = found ?? backend ?? (await chooseDefaultBackend(options));
   await assertAvailable(directory, chosen);
   const wanted = position ?? { backend: chosen, folder: directory };
   if (position === undefined) await writeLine(directory, FORMAT, `${FORMAT_VERSION} ${FORMAT_VERSION}`);
@@ -149,23 +149,17 @@ async function attempt<T>(directory: string, work: () => Promise<T>): Promise<T>
   }
 }
 
-/** Returns why rocksdb does not run here, or undefined if it does. */
-async function rocksMissing(): Promise<string | undefined> {
-  if (!loadsRocks(process.versions.node)) return `rocksdb does not run under Node ${process.versions.node}`;
-  try {
-    await import('rocksdb');
-    return undefined;
-  } catch (error) {
-    return `rocksdb does not load: ${reasonOf(error)}`;
-  }
-}
+/** Returns the engine for a new log. */
+export async function chooseDefaultBackend({ onFallback }: StoreOptions = {}): Promise<Backend> {
+  const reason = await tryLoadRocks({ testedOnly: true });
+  if (reason === undefined) return 'rocksdb';
 
-export function loadsRocks(nodeVersion: string): boolean {
-  return Number.parseInt(nodeVersion, 10) < ROCKS_NODE_END;
+  onFallback?.(`the new log uses LevelDB, and not RocksDB: ${reason}`);
+  return 'classic-level';
 }
 
 /** Throws `storage-backend-unavailable` if this Node cannot load the engine. */
 export async function assertAvailable(directory: string, backend: Backend): Promise<void> {
-  const reason = backend === 'rocksdb' ? await rocksMissing() : undefined;
+  const reason = backend === 'rocksdb' ? await tryLoadRocks({ testedOnly: false }) : undefined;
   if (reason !== undefined) throw new StorageError('storage-backend-unavailable', { backend, directory, reason });
 }

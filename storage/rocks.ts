@@ -1,5 +1,5 @@
-// Opens RocksDB, through the package rocksdb, as the log's key-value store. The binding aborts the process under Node
-// 22 and later, so open.ts checks the version first. docs/explain/adr/0002-storage.md explains the choice.
+// Opens RocksDB, through the package rocksdb, as the log's key-value store. A binary that does not fit Node aborts the
+// process, so open.ts asks rocks-binary.ts first. docs/explain/adr/0002-storage.md explains the choice.
 //
 // Every write batch is written with `sync: true`, on which the log's durability depends. The binding opens a damaged
 // database without an error, and has no option against that. The log's journal detects such damage (journal.ts).
@@ -30,7 +30,7 @@ const openOptions = {
  */
 export async function openRocks(directory: string): Promise<KeyValueStore> {
   await makeDirectory(directory);
-  // Import only here: under Node 22 and later, loading the binding aborts the process.
+  // Import only here: loading an unchecked binary may abort the process.
   const { default: rocksdb } = await import('rocksdb');
   const db = rocksdb(directory);
   try {

@@ -15,6 +15,7 @@ import {
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, relative, resolve } from 'node:path';
+import { GLIBC_BINARY, patchRocksBinary } from '../dist/storage/rocks-patch.js';
 
 const destination = resolve(process.argv[2] ?? 'dist-packages');
 process.chdir(dirname(import.meta.dirname));
@@ -22,7 +23,7 @@ const readJson = (path) => JSON.parse(readFileSync(path, 'utf8'));
 const project = readJson('package.json');
 const lock = readJson('package-lock.json').packages;
 const browser = Object.fromEntries(Object.entries(project.browser).filter(([path]) => path.endsWith('.js')));
-const IMPORT = /(\bfrom |\bimport[ (])['"]([\w./@-]+)['"]/g;
+const IMPORT = /(\bfrom |\bimport[ (]|\brequire\.resolve\()['"]([\w./@-]+)['"]/g;
 
 /** Packages that are copied in, because npm cannot install them safely (docs/explain/adr/0005-dependencies.md). */
 const vendored = {
@@ -142,6 +143,11 @@ function vendor(name, to) {
   const from = join('node_modules', name);
   for (const file of readdirSync(from, { recursive: true }))
     if (vendored[name].files.test(file)) cpSync(join(from, file), join(to, file), { recursive: true });
+
+  // The package carries the patched binary, so it needs no install script and no writable folder.
+  if (name === 'rocksdb')
+    writeFileSync(join(to, GLIBC_BINARY), patchRocksBinary(readFileSync(join(from, GLIBC_BINARY))));
+
   const { version, license, type = 'commonjs' } = readJson(join(from, 'package.json'));
   writeManifest(to, { name, version, license, type });
 }

@@ -1,15 +1,18 @@
-// Makes a fresh clone runnable: installs the pinned dependencies and compiles TypeScript to dist/. The launcher of the
-// npm scripts, tools/run.mjs, calls it first. It prints nothing if there is nothing to do. It is plain JavaScript
-// without dependencies, since it runs before they are installed.
+// Makes a fresh clone runnable: installs the pinned dependencies, compiles TypeScript to dist/, and patches a copy of
+// RocksDB's binary. The launcher of the npm scripts, tools/run.mjs, calls it first. It prints nothing if there is
+// nothing to do. It is plain JavaScript without dependencies, since it runs before they are installed.
 
 import { spawnSync } from 'node:child_process';
 import {
   chmodSync,
   existsSync,
   lstatSync,
+  mkdirSync,
   mkdtempSync,
   readdirSync,
   readFileSync,
+  realpathSync,
+  renameSync,
   rmSync,
   statSync,
   utimesSync,
@@ -28,12 +31,13 @@ const { include = [], exclude = [] } = JSON.parse(readFileSync(join(root, 'tscon
  */
 const builtStamp = join(root, 'dist', '.built');
 
+const isBuildOnly = process.argv.includes('--build-only');
+
 requireNode();
-if (!process.argv.includes('--build-only')) {
-  install();
-  probeDatabase();
-}
+if (!isBuildOnly) install();
 build();
+await patchRocks().catch((error) => say(`RocksDB's binary is not patched, so new logs use LevelDB: ${error.message}`));
+if (!isBuildOnly) probeDatabase();
 noteCommit();
 
 function requireNode() {
@@ -58,47 +62,47 @@ function install() {
 }
 
 /**
- * Checks that the database runs, once per installation and Node version, so that no replica crashes on it later. A
- * prebuilt binary that does not fit this Node aborts the process with SIGABRT (rocksdb 5.2.1 does from Node 22 on).
- * Tries the engine that storage/open.ts would choose:
- * rocksdb before Node 22 if it has a binary, otherwise classic-level.
+ * On Linux x64 with glibc, writes a patched copy of RocksDB's binary (storage/rocks-patch.ts). The package looks in its
+ * folder build/Release first, so no file that npm has installed needs to change.
  */
+async function patchRocks() {
+  const installed = join(root, 'node_modules', 'rocksdb');
+  if (!existsSync(installed)) return;
+  const { findRocksBinary } = await import('../dist/storage/rocks-binary.js');
+  const { GLIBC_BINARY, hashBinary, PATCHED_SHA256, patchRocksBinary } = await import('../dist/storage/rocks-patch.js');
+
+  const folder = realpathSync(installed);
+  const original = join(folder, GLIBC_BINARY);
+  const copy = join(folder, 'build', 'Release', 'patched.node');
+  const selected = findRocksBinary();
+  const isCopyDamaged = selected === copy && hashBinary(readFileSync(copy)) !== PATCHED_SHA256;
+  if (selected !== original && !isCopyDamaged) return;
+
+  // Another process may load the copy at any time, so it must appear atomically.
+  const partial = `${copy}.${process.pid}`;
+  mkdirSync(dirname(copy), { recursive: true });
+  writeFileSync(partial, patchRocksBinary(readFileSync(original)));
+  renameSync(partial, copy);
+}
+
+/** Checks that a new log takes a write, once per installation and Node version, so that no replica fails at it later. */
 function probeDatabase() {
   const stamp = join(root, 'node_modules', '.synod-database');
   const here = `${process.version} ${process.platform} ${process.arch}`;
   if (existsSync(stamp) && readFileSync(stamp, 'utf8') === here) return;
-  const [major = 0] = process.versions.node.split('.').map(Number);
-  const rocks = `
-    const db = load(() => require('rocksdb'))(process.argv[1]);
-    const check = (next) => (error) => (error ? process.exit(1) : next());
-    db.open({}, check(() => db.put('key', 'value', { sync: true }, check(() => db.close(check(() => process.exit(0)))))));`;
-  const classic = `
-    const { ClassicLevel } = load(() => require('classic-level'));
-    const db = new ClassicLevel(process.argv[1]);
-    db.put('key', 'value', { sync: true }).then(() => db.close()).catch(() => process.exit(1));`;
-  const missing = 3;
-  const outcomes = [];
-  for (const [name, script] of Object.entries({
-    ...(major < 22 ? { rocksdb: rocks } : {}),
-    'classic-level': classic,
-  })) {
-    const load = `const load = (from) => { try { return from(); } catch { process.exit(${missing}); } };`;
-    const directory = mkdtempSync(join(tmpdir(), 'synod-setup-'));
-    const { status, signal } = spawnSync(process.execPath, ['-e', `${load}${script}`, directory], {
-      cwd: root,
-      stdio: 'ignore',
-    });
-    rmSync(directory, { recursive: true, force: true });
-    if (status === 0) {
-      writeFileSync(stamp, here);
-      return;
-    }
-    outcomes.push(`${name}: ${status === missing ? 'no binary for this platform' : (signal ?? `exit code ${status}`)}`);
-    if (status !== missing) break;
-  }
-  fail(
-    `the database does not run under Node ${process.versions.node} here (${outcomes.join('; ')}). Try Node 20 or 24.`,
-  );
+
+  const script = `
+    import { openStore } from './dist/storage/open.js';
+    const store = await openStore(process.argv[1]);
+    await store.write([{ type: 'put', key: Buffer.from('key'), value: Buffer.from('value') }]);
+    await store.close();`;
+  const directory = mkdtempSync(join(tmpdir(), 'synod-setup-'));
+  const args = ['--input-type=module', '-e', script, directory];
+  const { status, signal } = spawnSync(process.execPath, args, { cwd: root, stdio: 'inherit' });
+  rmSync(directory, { recursive: true, force: true });
+
+  if (status !== 0) fail(`the database does not run under Node ${here} (${signal ?? `exit code ${status}`}).`);
+  writeFileSync(stamp, here);
 }
 
 function build() {

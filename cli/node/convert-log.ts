@@ -1,8 +1,7 @@
 // `synod node convert-log`: moves the log of a stopped node between RocksDB and LevelDB. storage/convert.ts does the
 // work, and verifies the copy before it replaces the log.
 //
-// RocksDB loads only under Node 20, so a node needs this command before it moves to a later Node. The command holds the
-// locks of the node's sign-state files, so the replica cannot start during the conversion.
+// The command holds the locks of the node's sign-state files, so the replica cannot start during the conversion.
 
 import { existsSync } from 'node:fs';
 import { Command, Option } from 'commander';
@@ -21,15 +20,15 @@ export function convertLogCommand() {
   return new Command('convert-log')
     .summary("convert a stopped node's block store between RocksDB and LevelDB")
     .description(
-      'Convert the block store (the log) of a stopped node between RocksDB and LevelDB. Run the command under ' +
-        'Node.js 20, the only version that can load RocksDB.',
+      'Convert the block store (the log) of a stopped node between RocksDB and LevelDB. The command needs a ' +
+        'host on which RocksDB loads.',
     )
     .addArgument(nodeArgument())
     .addOption(
       new Option(
         '--to <engine>',
-        'the storage engine to convert to: classic-level (LevelDB) works under every version of Node.js, and ' +
-          'rocksdb only under Node.js 20',
+        'the storage engine to convert to: classic-level (LevelDB) works on every platform, and ' +
+          'rocksdb is tested on Linux x64 with glibc',
       )
         .choices(['classic-level', 'rocksdb'])
         .default('classic-level'),

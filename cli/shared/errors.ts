@@ -283,7 +283,7 @@ const storageAdvice: Partial<Record<StorageErrorCode, string>> = {
   'storage-format-older': 'Run the release that wrote the log. This version converts none (docs/how-to/upgrade.md).',
   'storage-locked': 'Is the replica running already?',
   'storage-backend-unavailable':
-    'Run `synod node convert-log CONFIG` once under Node 20. The log then opens under every Node.\n' +
+    'Install synod again, or run `node tools/setup.mjs` in a clone. If this is not Linux x64 with glibc, run `synod node convert-log CONFIG` with the installation that wrote the log.\n' +
     '  Or, with pbft only: `synod node repair CONFIG --log` moves the log aside, and the replica catches up from its peers. Repair one member at a time.',
   'storage-not-writable': 'Check owner, mode and free space of dataDir.',
   'storage-write-failed': 'Check the disk and its free space, then start again.',

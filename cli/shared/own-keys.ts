@@ -22,6 +22,7 @@ import { openStore } from '../../storage/open.ts';
 import { orComplain } from './errors.ts';
 import { inspectKeyFile } from './key-files.ts';
 import { findNode } from './network.ts';
+import { note } from './output.ts';
 
 export interface OwnKeyFiles {
   readonly owner: SignStateOwner;
@@ -105,7 +106,7 @@ export async function withOwnLog<Result>(
   use: (own: Awaited<ReturnType<typeof openLogStore>>) => Result | Promise<Result>,
 ): Promise<Result> {
   const isFirst = await keepFiles(logDir, false);
-  const kv = await openStore(logDir);
+  const kv = await openStore(logDir, { onFallback: note });
   try {
     // Only the running node knows which blocks its application needs.
     const own = await openLogStore(kv, { sha256: native.sha256, chainId, floor, retainBlocks, retainFrom: 0 });

@@ -178,7 +178,7 @@ export class LogHealer {
     const folders = asidesOf(logDir);
     const settled = join(folders[0]!, SETTLED); // `prepare` has found a folder, or made one
     await keepFiles(logDir, true);
-    const kv = await openStore(logDir);
+    const kv = await openStore(logDir, { onFallback: (warning) => this.#logger.warn({}, warning) });
     try {
       const meetsFloors = await readJournal(kv, { ...chain, ...reached }).catch((error) => {
         if (existsSync(settled) || !['storage-lost-writes', 'storage-floor-passed'].includes(error.code)) throw error;

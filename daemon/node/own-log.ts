@@ -44,7 +44,7 @@ export async function openNodeLog(context: NodeContext, floor: LogPosition | nul
   const { config, genesis, logger, resources, damage, healer } = context;
   const lastWrite = await readLastWrite(config.dataDir);
   await keepFiles(config.logDir, damage.has('log'));
-  const kv = resources.use(await openStore(config.logDir));
+  const kv = resources.use(await openStore(config.logDir, { onFallback: (warning) => logger.warn({}, warning) }));
   const own = await openOwnLog(kv, { config, genesis, logger, floor, lastWrite, onDamage: healer.found });
   resources.use(own.log);
   return own;

@@ -16,8 +16,9 @@ import { openClassic } from '../../storage/classic.ts';
 import type { KeyValueStore } from '../../storage/kv.ts';
 import { bodyHashIn, keys } from '../../storage/layout.ts';
 import { openLogStore } from '../../storage/log-store.ts';
-import { type Backend, loadsRocks, openStore } from '../../storage/open.ts';
+import { type Backend, openStore } from '../../storage/open.ts';
 import { openRocks } from '../../storage/rocks.ts';
+import { backends } from '../support/backends.ts';
 import {
   type BlockRecord,
   block,
@@ -35,9 +36,6 @@ import { killedWriter, positionIn, writerOnSmallDisk } from '../support/storage-
 
 t.setTimeout(0);
 
-const backends: readonly Backend[] = loadsRocks(process.versions.node)
-  ? ['rocksdb', 'classic-level']
-  : ['classic-level'];
 const genesis = asHash(new Uint8Array(32));
 /** Every body goes into a file. */
 const always = 1;

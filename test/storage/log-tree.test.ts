@@ -19,7 +19,8 @@ import type { KeyValueStore } from '../../storage/kv.ts';
 import { keys } from '../../storage/layout.ts';
 import { type LogStore, openLogStore } from '../../storage/log-store.ts';
 import { headersFrom } from '../../storage/log-tree.ts';
-import { type Backend, loadsRocks, openStore } from '../../storage/open.ts';
+import { type Backend, openStore } from '../../storage/open.ts';
+import { backends } from '../support/backends.ts';
 import { MemoryDisk } from '../support/memory-disk.ts';
 import { fc } from '../support/property.ts';
 import {
@@ -156,9 +157,6 @@ async function inMemory(): Promise<Reopen> {
   return async () => disk.open();
 }
 
-const backends: readonly Backend[] = loadsRocks(process.versions.node)
-  ? ['rocksdb', 'classic-level']
-  : ['classic-level'];
 const engines: Readonly<Record<string, (t: Test) => Promise<Reopen>>> = {
   memory: inMemory,
   ...Object.fromEntries(backends.map((backend) => [backend, (t: Test) => onDisk(t, backend)])),

@@ -1,6 +1,5 @@
 // Tests storage/. Runs the compliance suite on RocksDB and LevelDB. Injects disk failures, in memory and with real
 // files and killed processes. Compares random histories with crashes against a model.
-// If Node cannot load RocksDB, its tests are skipped.
 // Suite: long, every Node, no build, 45 s.
 
 import { chmod, mkdir, mkdtemp, open, readdir, readFile, rm, stat, truncate, writeFile } from 'node:fs/promises';
@@ -15,7 +14,8 @@ import { StorageError } from '../../storage/errors.ts';
 import type { KeyValueStore } from '../../storage/kv.ts';
 import { bodyHashIn, keys } from '../../storage/layout.ts';
 import { type LogStore, openLogStore } from '../../storage/log-store.ts';
-import { type Backend, loadsRocks, openStore } from '../../storage/open.ts';
+import { type Backend, openStore } from '../../storage/open.ts';
+import { backends } from '../support/backends.ts';
 import { MemoryDisk, type WriteFate } from '../support/memory-disk.ts';
 import { fc } from '../support/property.ts';
 import {
@@ -43,10 +43,6 @@ async function directory(t: Test): Promise<string> {
   t.teardown(() => rm(path, { recursive: true, force: true }));
   return join(path, 'log');
 }
-
-const backends: readonly Backend[] = loadsRocks(process.versions.node)
-  ? ['rocksdb', 'classic-level']
-  : ['classic-level'];
 
 for (const backend of backends) {
   compliance(t, backend, async (t): Promise<Reopen> => {
@@ -221,11 +217,6 @@ t.test('random histories with crashes, against a model', (t) => randomHistories(
 // The storage engine of a directory.
 
 t.test('a directory keeps the engine it was made with', async (t) => {
-  t.same(
-    ['20.19.0', '20.99.1', '21.7.3', '22.0.0', '24.21.0'].map(loadsRocks),
-    [true, true, true, false, false],
-    'rocksdb aborts from Node 22 on',
-  );
   for (const backend of backends) {
     const path = await directory(t);
     const fresh = await openStore(path, { backend });
@@ -250,26 +241,8 @@ t.test('a directory keeps the engine it was made with', async (t) => {
     }
   }
   const fresh = await openStore(await directory(t));
-  t.equal(fresh.name, backends[0], 'rocksdb where it runs');
+  t.equal(fresh.name, backends[0], 'a new log gets RocksDB if the platform has a tested binary');
   await fresh.close();
-});
-
-t.test('an engine that this Node cannot load is refused, and nothing is changed', async (t) => {
-  if (loadsRocks(process.versions.node)) {
-    t.ok(backends.includes('rocksdb'), 'not under this Node');
-    return;
-  }
-  for (const name of ['IDENTITY', 'OPTIONS-000005', '000007.sst', 'BACKEND']) {
-    const path = await directory(t);
-    await mkdir(path);
-    await writeFile(join(path, name), 'rocksdb\n');
-    const refusal = { code: 'storage-backend-unavailable', fields: { backend: 'rocksdb' } };
-    await t.rejects(openStore(path), refusal, name);
-    t.same(await readdir(path), [name]);
-  }
-  const path = await directory(t);
-  await t.rejects(openStore(path, { backend: 'rocksdb' }), { code: 'storage-backend-unavailable' });
-  t.same(await readdir(path), []);
 });
 
 // On real files.

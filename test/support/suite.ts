@@ -66,7 +66,7 @@ function suitesOf(name: string, marks: readonly string[]): Suite[] {
   return [marked ?? (name.startsWith('e2e/') ? 'long' : 'short')];
 }
 
-/** Only Node 20 loads RocksDB, so each landing repeats the tests of storage. A release repeats the others. */
+/** The engines are native code, so each landing repeats the tests of storage. A release repeats the others. */
 function secondSuitesOf(name: string, marks: readonly string[], suites: readonly Suite[]): Suite[] {
   if (!marks.includes('every Node') && (!suites.includes('short') || pureFolders.test(name))) return [];
   return [name.startsWith('storage/') ? 'long' : 'release'];

@@ -9,7 +9,7 @@ import crypto from 'node:crypto';
 import fs from 'node:fs';
 import { createRequire, syncBuiltinESMExports } from 'node:module';
 import { sodium } from '../../../crypto/sodium.ts';
-import { loadsRocks } from '../../../storage/open.ts';
+import { chooseDefaultBackend } from '../../../storage/open.ts';
 
 export interface StandIns {
   /** Signatures are hashes and always verify. Every verifying process needs this setting too. */
@@ -19,9 +19,9 @@ export interface StandIns {
 }
 
 /** Call this before the project's modules for keys and signatures are loaded. */
-export function install({ sign, sync }: StandIns): void {
+export async function install({ sign, sync }: StandIns): Promise<void> {
   if (sign) standInForSignatures();
-  if (sync) standInForSyncs();
+  if (sync) await standInForSyncs();
   // Named imports of Node's modules see the change.
   syncBuiltinESMExports();
 }
@@ -38,7 +38,7 @@ function standInForSignatures(): void {
   if (sodium !== undefined) Object.assign(sodium, { crypto_sign_verify_detached: () => true });
 }
 
-function standInForSyncs(): void {
+async function standInForSyncs(): Promise<void> {
   const { open, constants } = fs;
   const done = (_fd: number, callback: (error: null) => void): void => {
     setImmediate(callback, null);
@@ -50,9 +50,10 @@ function standInForSyncs(): void {
   Object.assign(fs, { fsync: done, fdatasync: done, open: unsyncedOpen });
   // Patches the function with which the binding passes a batch to the engine that a new log gets.
   const require = createRequire(import.meta.url);
-  const batch: unknown = loadsRocks(process.versions.node)
-    ? require('rocksdb/chained-batch.js')
-    : require('classic-level/chained-batch.js').ChainedBatch;
+  const batch: unknown =
+    (await chooseDefaultBackend()) === 'rocksdb'
+      ? require('rocksdb/chained-batch.js')
+      : require('classic-level/chained-batch.js').ChainedBatch;
   if (typeof batch !== 'function') throw new Error('bench: the engine keeps its batches elsewhere');
   const prototype: { _write?: (options: object, callback: unknown) => unknown } = batch.prototype;
   const write = prototype._write;

@@ -37,7 +37,7 @@ process.once('message', (message) => {
 
 async function run(kind: string, task: Task): Promise<unknown> {
   if (task.kind === 'load') {
-    install({ sign: task.noSign, sync: false });
+    await install({ sign: task.noSign, sync: false });
     const { runLoad } = await import('./load.ts');
     return runLoad(task, tell, stopped);
   }

@@ -17,6 +17,7 @@ import { type ConnectRequest, connect } from '../../../client/index.ts';
 import { modulePath, projectPath } from '../../../daemon/own-files.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { saveKey } from '../../../keys/keystore.ts';
+import { backends } from '../../support/backends.ts';
 import { launchBrowser } from '../../support/browser.ts';
 import { editorOf } from '../../support/editor.ts';
 import { eventually } from '../../support/eventually.ts';
@@ -142,6 +143,10 @@ t.test('the links in the README of each package lead to its own files', async (t
     t.match(text, '](docs/how-to/change-members.md');
     t.strictSame(deadReferences({ path, text }), []);
   }
+});
+
+t.test('the installed program creates its logs with the default engine of this platform', async (t) => {
+  t.equal(readFileSync(join(root, 'net/node-0/data/log/BACKEND'), 'utf8'), `${backends[0]}\n`);
 });
 
 t.test('an editor finds the schema of a config that the installed program wrote', async (t) => {
