@@ -267,8 +267,9 @@ const configSchema = z.strictObject({
     .default(1_000_000)
     .describe(
       'The log keeps this many of the newest decided blocks, and deletes older ones. It never keeps fewer than ' +
-        "the chain's `retainBlocksMin`. The node cannot serve a deleted block or its receipts, so use `all` for " +
-        'an archive.',
+        "the chain's `retainBlocksMin`. The node cannot serve a deleted block or its receipts. New configs " +
+        'have `all`, which keeps every block. The default exists for configs of release 0.4, and causes a warning ' +
+        'unless `retainMiB` is set.',
     ),
   retainMiB: count(64, 2 ** 32)
     .optional()
@@ -328,6 +329,8 @@ export interface NodeConfig extends Settings, Readonly<ReturnType<typeof dataPat
   readonly file: string;
   /** [APP-31] Set by `synod dev`: changed code runs at once. */
   readonly dev?: true;
+  /** Set if the file has neither `retainBlocks` nor `retainMiB`, so that no operator has chosen to delete blocks. */
+  readonly prunesByDefault?: true;
   readonly nextKey: string | null;
   /** Null: the passphrase comes from SYNOD_PASSPHRASE, or the key is not encrypted. */
   readonly passphraseFile: string | null;
@@ -389,8 +392,10 @@ export function loadConfig(file: string, text?: string): NodeConfig | ConfigProb
   const at = (path: string) => resolve(dirname(where), path);
   // If the old key was deleted after a rotation, the next key is the node's only key.
   const isDestroyed = nextKey !== undefined && !existsSync(at(key)) && existsSync(at(nextKey));
+  const hasRetention = Object.hasOwn(Object(json), 'retainBlocks') || rest.retainMiB !== undefined;
   return {
     ...rest,
+    ...(hasRetention ? {} : { prunesByDefault: true }),
     ...(rest.app === undefined ? {} : { app: appModule(rest.app, dirname(where)) }),
     ...(rest.appSocket === undefined ? {} : { appSocket: at(rest.appSocket) }),
     file: where,
@@ -407,6 +412,12 @@ export function loadConfig(file: string, text?: string): NodeConfig | ConfigProb
     ),
   };
 }
+
+/** The warning of the start and of `synod doctor` for a config with `prunesByDefault`. */
+export const defaultPruningWarning = {
+  problem: 'the config sets no retention, so the node may delete all but the newest million blocks',
+  remedy: 'set retainBlocks to "all" to keep the history, or to a number to confirm the pruning',
+};
 
 /** In the data directory. */
 export const RECORDER_FOLDER = 'recorder';

@@ -378,6 +378,7 @@ function configOf({ initial }: Genesis, own: Pick<Party, 'name' | 'address'>, op
     listen: behindProxy ? { ...listen, behindProxy } : listen,
     peers: Object.fromEntries(peers),
     http,
+    retainBlocks: 'all',
   };
   for (const setting of options.set ?? []) applySetting(config, setting);
   const checked = loadConfig(CONFIG_FILE, JSON.stringify(config));

@@ -23,6 +23,7 @@ import {
   checkModes,
   checkOpenFiles,
   checkPorts,
+  checkRetention,
   checkSpace,
   checkSync,
   isPortTaken,
@@ -36,7 +37,8 @@ const define = () =>
     .description(
       "Check a node's host for common problems, before a start or while the node runs. The checks cover the " +
         "network's health, the clock, the disk, the limit of open files, ports, peers, file permissions, versions, " +
-        "the last backup, the proof of the node's epoch and, with `evm`, the time that geth needs for the worst block.",
+        "the retention of blocks, the last backup, the proof of the node's epoch and, with `evm`, the time that " +
+        'geth needs for the worst block.',
     )
     .addArgument(nodeArgument())
     .addOption(timeoutOption("how long to wait for the other members' answers", '5s'))
@@ -77,6 +79,7 @@ async function doctor(node: string | undefined, { timeout, key, json }: Options)
     await attempt('clock', () => checkClock(peers, parameters.timeDriftMsMax)),
     await attempt('disk-sync', () => checkSync(measureSync(config.dataDir), parameters.viewTimeoutMs)),
     await attempt('disk-space', () => checkSpace(config)),
+    await attempt('retention', () => checkRetention(config)),
     await attempt('open-files', () => checkOpenFiles(config, members.length)),
     await attempt('ports', async () => (await checkFamily(config, address)) ?? checkPorts(config, isRunning)),
     await attempt('peers', () => checkPeers(peers, epochs.last, isRunning)),

@@ -11,7 +11,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { Command, Option } from 'commander';
 import { native } from '../../crypto/native.ts';
-import { checkAgainstGenesis, loadGenesis, type NodeConfig } from '../../daemon/config.ts';
+import { checkAgainstGenesis, defaultPruningWarning, loadGenesis, type NodeConfig } from '../../daemon/config.ts';
 import { exitNow } from '../../daemon/exit.ts';
 import type { Life } from '../../daemon/node/life.ts';
 import { appModule } from '../../daemon/own-files.ts';
@@ -139,6 +139,7 @@ export async function start(
   const { logger, flush } = createLogs({ ...config.log, member: config.member });
   if (config.app !== undefined && withParent !== true)
     logger.warn('the application can read the key; outside development, run it with `synod app serve`');
+  if (config.prunesByDefault) logger.warn(`${defaultPruningWarning.problem}; ${defaultPruningWarning.remedy}`);
   const end = (code: number): never => {
     flush();
     // Not exitCode: nothing that is still open may keep a stopped replica alive.

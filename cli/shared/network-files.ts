@@ -173,6 +173,7 @@ function configOf({ replicas, passphraseFile }: NetworkPlan, replica: PlannedRep
     peers: Object.fromEntries(others.map(({ name, url }) => [name, url])),
     http: replica.http,
     log: { level: 'info', format: 'json' },
+    retainBlocks: 'all',
   } satisfies NodeConfigDocument);
 }
 

@@ -22,6 +22,7 @@ service:
   annotations: {}
 
 # The node's files. The storage class must keep synced writes.
+# A new node keeps every block, so choose a class whose volumes can grow (docs/how-to/keep-history.md).
 volume:
   size: 20Gi
   storageClass: ""

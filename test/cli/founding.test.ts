@@ -241,6 +241,11 @@ const joinAs = (name: string, file: string, ...more: string[]) =>
     ...['--address', 'ws://10.0.0.5:7000', '--unencrypted', ...more],
   );
 
+t.test('a later node keeps all blocks unless its operator sets a limit', async (t) => {
+  await joinAs('archive', honest);
+  t.equal(orComplain(loadConfig(at('new-archive/config.json'))).retainBlocks, 'all');
+});
+
 t.test('a later node gets all its files, or none', async (t) => {
   await t.rejects(joinAs('fifth', honest, '--chain', thiefKey), { code: 'genesis-differs' });
   await t.rejects(joinAs('fifth', honest, '--address', 'host'), { message: /not an address/ });

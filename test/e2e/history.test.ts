@@ -30,7 +30,7 @@ t.test('[LOG-10] [LOG-18] an archive returns after the others have pruned', asyn
   const all = [0, 1, 2, 3, 4].map((i) => `node-${i}`);
   const pruning = all.slice(0, 3);
   for (const name of all) {
-    configure(name, { recorderMiB: 0, retainBlocks: 'all' });
+    configure(name, { recorderMiB: 0 });
     start(name);
   }
   await net.inEpoch(0, all);

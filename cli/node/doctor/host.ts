@@ -1,5 +1,5 @@
-// The checks of `synod doctor` that need only this host: the speed and space of the disk, the limit of open files, the
-// ports, and the modes of files.
+// The checks of `synod doctor` that need only this host: the speed and space of the disk, the retention, the limit of
+// open files, the ports, and the modes of files.
 //
 // The checks measure what the replica would meet, so they must run as the replica's user. They may run beside the
 // replica: the only write is to a temporary file that is unlinked at once.
@@ -19,7 +19,7 @@ import {
 } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { listenersOf } from '../../../daemon/access/roles.ts';
-import type { Address, NodeConfig } from '../../../daemon/config.ts';
+import { type Address, defaultPruningWarning, type NodeConfig } from '../../../daemon/config.ts';
 import { spaceOf } from '../../../daemon/node/disk.ts';
 import { socketLimits } from '../../../daemon/node/sockets.ts';
 import { errnoOf } from '../../../keys/errors.ts';
@@ -79,6 +79,16 @@ export async function checkSpace(config: NodeConfig): Promise<DoctorFinding> {
     'enlarge the volume, delete other files, or lower retainMiB, unless `synod why` says that an application holds the log';
   if (free < reserve) return fail(found, remedy);
   return free < 4 * reserve ? warn(found, remedy) : ok(found);
+}
+
+/** Names the limits of the log. Warns if no operator has chosen them. */
+export function checkRetention({ prunesByDefault, retainBlocks, retainMiB }: NodeConfig): DoctorFinding {
+  if (prunesByDefault) return warn(defaultPruningWarning.problem, defaultPruningWarning.remedy);
+
+  const limits: string[] = [];
+  if (retainBlocks !== 'all') limits.push(`${retainBlocks} blocks`);
+  if (retainMiB !== undefined) limits.push(`${retainMiB} MiB`);
+  return ok(limits.length === 0 ? 'the node deletes no block' : `the log is pruned beyond ${limits.join(' or ')}`);
 }
 
 export function checkOpenFiles(config: NodeConfig, members: number, filesMax = openFilesMax()): DoctorFinding {

@@ -51,6 +51,7 @@ export async function makeObserver({ directory, genesis, names }: BenchCluster, 
     peers: { ...first?.peers, ...second?.peers },
     http: { host: '127.0.0.1', port: port + 1 },
     log: { level: 'info', format: 'json' },
+    retainBlocks: 'all',
   };
   writeFileSync(join(directory, name, CONFIG_FILE), JSON.stringify(document));
 }
