@@ -245,6 +245,10 @@ export const seriesTable = {
       'background.',
   },
   synod_log_lowest_height: { type: 'gauge', help: 'The height of the lowest decided block that the log still keeps.' },
+  synod_log_sealing_backlog_blocks: {
+    type: 'gauge',
+    help: 'The number of old blocks that wait to move into segment files. It falls to 0 while an older log is migrated.',
+  },
   synod_log_bytes: { type: 'gauge', help: 'The bytes that the log takes on disk.' },
   synod_disk_free_bytes: { type: 'gauge', help: 'The free bytes on the volume of the data directory.' },
   synod_disk_days_to_full: {

@@ -215,6 +215,10 @@ class Log implements LogStore {
     return this.#view.gaps;
   }
 
+  get sealingBacklog(): number {
+    return 0;
+  }
+
   get damaged(): readonly Gap[] {
     return this.#damaged;
   }

@@ -66,6 +66,8 @@ export interface LogStore {
   readonly lowest: Height;
   /** [LOG-10] The blocks that the retention asks for and the log lacks. The first gap may lie below `lowest`. */
   readonly gaps: readonly Gap[];
+  /** The number of old decided blocks that wait to move from the engine into segment files. Normally 0. */
+  readonly sealingBacklog: number;
   /**
    * One synced write batch; resolves to its position when it is durable. One at a time. The first failure is final:
    * every later call of any method rejects with the same error, since nobody knows what is durable, and the process

@@ -1,11 +1,12 @@
-// `synod status`: prints a table with each member's view, height, mempool and version, and below it the health
-// status of `synod why`.
+// `synod status`: prints a table with each member's view, height, mempool and version. A second table has each
+// node's oldest block and the forecast for its disk. Below them is the health status of `synod why`.
 //
 // The rows come from the members' signed reports (shared/check-health.ts). Observers sign no reports, so they appear
 // only if their HTTP API is known. Unlike `why`, this command exits with 0 even if the network is unhealthy, as long as
 // one node answers.
 
 import type { MemberStatus } from '../../daemon/inspect/reports/feed.ts';
+import { counted } from '../../daemon/inspect/why/words.ts';
 import { describeBuild } from '../../daemon/version.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { describeGaps } from '../../protocol/chain/gaps.ts';
@@ -14,7 +15,7 @@ import { readerCommand } from '../shared/clients.ts';
 import { Complaint } from '../shared/errors.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { paletteFor, table, writeLine } from '../shared/output.ts';
-import { fetchStatus } from '../shared/replica-http.ts';
+import { fetchStatus, type NodeStatus } from '../shared/replica-http.ts';
 import { healthStatusLines } from './why.ts';
 
 const define = () =>
@@ -22,7 +23,8 @@ const define = () =>
     .summary("show each member's height, view and version in a table")
     .description(
       "Print a table with each member's height, view (leader term), mempool size, peers and version, and say " +
-        'whether the network is healthy.',
+        "whether the network is healthy. A second table has each node's oldest block, and the days until its disk " +
+        'is full.',
     )
     .option('--json', 'print JSON')
     .addOption(timeoutOption("how long to wait for each member's answer", '3s'))
@@ -51,7 +53,7 @@ async function status(options: OptionsOf<typeof define>): Promise<void> {
     each?.node.observer &&
     each.chain.chainId === chain.chainId &&
     (others[index]!.name ?? each.node.name) === each.node.name
-      ? { name: each.node.name, height: each.height }
+      ? storageStatusOf(each)
       : [],
   );
   if (options.json === true) {
@@ -65,7 +67,7 @@ async function status(options: OptionsOf<typeof define>): Promise<void> {
     await writeLine(JSON.stringify({ healthy: level === 'well', words: headline, service, replicas, observers }));
   } else {
     const watching = observers.map(({ name, height }) => `${name} observes, at height ${height}`);
-    for (const line of [...statusLines(checked), ...watching]) await writeLine(line);
+    for (const line of [...statusLines(checked, observers), ...watching]) await writeLine(line);
   }
   if (observers.length === 0 && members.every(({ own }) => own === null))
     throw unanswered(`none of ${members.length} members gave a report`);
@@ -90,7 +92,34 @@ function codeLines(members: readonly MemberStatus[]): string[] {
   return [...groups].map(([words, names]) => `${words}: ${names.join(', ')}`);
 }
 
-function statusLines({ overview, answers }: HealthCheck): string[] {
+interface StorageStatus extends Pick<NonNullable<MemberStatus['own']>, 'lowest' | 'sealingBacklog' | 'diskDaysToFull'> {
+  readonly name: string;
+  readonly height: number | null;
+}
+
+function storageStatusOf({ node, height, lowest, sealingBacklog, diskDaysToFull }: NodeStatus): StorageStatus {
+  return { name: node.name, height, lowest, sealingBacklog, diskDaysToFull };
+}
+
+function describeOldestBlock({ height, lowest, sealingBacklog = 0 }: StorageStatus): string {
+  if (lowest === undefined) return '-';
+  if (lowest > (height ?? 0)) return 'none';
+  return sealingBacklog > 0 ? `${lowest} (migrating, ${counted(sealingBacklog, 'block')} left)` : String(lowest);
+}
+
+/** Returns the lines of the table with each node's oldest block, and the days until its disk is full. */
+export function formatStorageTable(nodes: readonly StorageStatus[]): string[] {
+  if (nodes.length === 0) return [];
+
+  const rows = nodes.map((node) => {
+    const days = node.diskDaysToFull ?? null;
+    return [node.name, describeOldestBlock(node), days === null ? '-' : counted(days, 'day')];
+  });
+  const [head = '', ...lines] = table([['node', 'oldest block', 'disk full in'], ...rows]);
+  return ['', paletteFor(process.stdout).dim(head), ...lines, ''];
+}
+
+function statusLines({ overview, answers }: HealthCheck, observers: readonly StorageStatus[]): string[] {
   const { red, yellow, green, dim } = paletteFor(process.stdout);
   const { members, chain } = overview;
   const rowOf = ({ name, own, view, height, hears, votes, version }: MemberStatus) => {
@@ -109,9 +138,11 @@ function statusLines({ overview, answers }: HealthCheck): string[] {
     ['replica', 'view', 'primary', 'phase', 'height', 'stable', 'mempool', 'peers', 'votes', 'address', 'version'],
     ...members.map(rowOf),
   ]);
+  const reporting = members.flatMap(({ name, height, own }) => (own === null ? [] : { name, height, ...own }));
   return [
     dim(head),
     ...members.map((member, index) => colourOf(member)(rows[index]!)),
+    ...formatStorageTable([...reporting, ...observers]),
     ...codeLines(members).map(dim),
     ...healthStatusLines(overview),
     ...(chain.access === 'open' ? [dim('the chain is open: anybody who reaches a replica may write')] : []),

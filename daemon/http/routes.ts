@@ -57,7 +57,7 @@ export interface RouteParts {
   /** The document's bytes, as the chain id hashes them. */
   readonly genesisDocument: Bytes;
   readonly epochs: EpochChain;
-  readonly reporter: Pick<Reporter, 'healthStatus' | 'incidents' | 'scraped'>;
+  readonly reporter: Pick<Reporter, 'healthStatus' | 'incidents' | 'scraped' | 'diskDaysToFull'>;
   report(): Report;
 }
 
@@ -279,7 +279,8 @@ const replica = [
   route('getStatus', 'read', '/v1/status', {
     summary: 'The status of this replica, and what it waits for.',
     answer: schemas.status,
-    handle: ({ replica, node, report }) => json(200, statusForm(replica, node, report())),
+    handle: ({ replica, node, report, reporter }) =>
+      json(200, statusForm(replica, node, report(), reporter.diskDaysToFull)),
   }),
   route('getWhy', 'read', '/v1/why', {
     summary: "This replica's own diagnosis, with the facts behind it.",

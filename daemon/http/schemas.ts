@@ -15,6 +15,7 @@ import { HEADER_BYTES } from '../../protocol/chain/block.ts';
 import { NO_END } from '../../protocol/chain/grant.ts';
 import { offenceKinds } from '../../protocol/verify/conflict.ts';
 import { receiptSchema } from '../../protocol/verify/verify-receipt.ts';
+import { storageFields } from '../inspect/reports/feed.ts';
 import { notReadyCodes } from '../inspect/why/diagnosis.ts';
 import { reportSchema } from '../inspect/why/schema.ts';
 import { actionCodes } from '../inspect/why/words.ts';
@@ -267,6 +268,7 @@ export const status = z.object({
   gaps: z
     .array(z.object({ from: int.min(1), to: int.min(1) }))
     .describe('Decided blocks that the retention asks for and this node lacks. Both ends are included.'),
+  ...storageFields,
   highestSeen: count,
   mempool: explanation.mempool,
   inFlight: int,

@@ -38,7 +38,7 @@ export interface NodeInfo {
   readonly rules?: (epoch: Epoch) => RulesStatus;
 }
 
-export function statusForm(replica: ReplicaPort, node: NodeInfo, report: Report) {
+export function statusForm(replica: ReplicaPort, node: NodeInfo, report: Report, diskDaysToFull: number | null) {
   const { genesis, document, self, log } = replica;
   const { explanation } = report;
   const reason = notReady(report, document);
@@ -72,6 +72,8 @@ export function statusForm(replica: ReplicaPort, node: NodeInfo, report: Report)
     stable,
     lowest: log.lowest,
     gaps: log.gaps,
+    sealingBacklog: log.sealingBacklog,
+    diskDaysToFull,
     highestSeen,
     mempool,
     inFlight,

@@ -109,6 +109,7 @@ export class Metrics implements Meter {
       this.#forgetAllBut(names);
       this.#explained(this.#watched.explain(), names);
       this.gauge('synod_log_lowest_height', log.lowest);
+      this.gauge('synod_log_sealing_backlog_blocks', log.sealingBacklog);
       const missing = log.gaps.reduce((sum, { from, to }) => sum + to - from + 1, 0);
       this.gauge('synod_log_missing_blocks', missing);
       this.gauge('synod_backup_age_ms', this.backupAgeMs());

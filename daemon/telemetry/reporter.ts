@@ -232,6 +232,11 @@ export class Reporter {
     }
   }
 
+  /** The days until this node's disk is full. Null if the disk does not fill, or if the trend is too short. */
+  get diskDaysToFull(): number | null {
+    return this.#parts.disk?.outlook?.daysToFull ?? null;
+  }
+
   /** Returns the part of the report that is cheap enough for each request. */
   report(): Report {
     const { replica, app, duplicates, failures, damage, tokens } = this.#parts;
@@ -260,6 +265,8 @@ export class Reporter {
     this.#measured = this.service.read(oldestMs ?? 0, Math.round(replica.writingMs()));
     return {
       ...this.report(),
+      lowest: replica.log.lowest,
+      sealingBacklog: replica.log.sealingBacklog,
       gaps: replica.log.gaps.slice(0, GAPS_MAX),
       wallClock: Date.now(),
       version,

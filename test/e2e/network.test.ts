@@ -225,7 +225,7 @@ tap.test('why: two of four are stopped, and it says which; nothing is ordered, a
   const heard = /^nothing is ordered: 2 of 4 .*\n[\s\S]*\n {2}heard: node-0: \w+ \d+/;
   t.match(await told(heard, ['why', '--network', 'net/node-2/config.json']), { code: 1 });
   const fromDead = await told(/nothing is ordered: 2 of 4/, ['status', '--network', 'net/node-1']);
-  t.match(fromDead.stdout, /\nnode-0 +\d.*\nnode-1 .*no report.*\n.*\n.*\nnothing is ordered: 2 of 4/, '[CON-7]');
+  t.match(fromDead.stdout, /\nnode-0 +\d.*\nnode-1 .*no report[\s\S]*\nnothing is ordered: 2 of 4/, '[CON-7]');
   const plan = await synod(['change', 'param', 'set', 'window=2', '--plan', '--network', 'net/node-0'], dir);
   t.match(plan.stdout, 'node-0, node-2 answer; node-1, node-3 do not', '[CON-7] from one seat');
   const json = JSON.parse((await synod(['why', ...net, ...patient, '--json'], dir)).stdout);

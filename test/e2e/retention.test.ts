@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { orComplain } from '../../cli/shared/errors.ts';
 import { loadConfig } from '../../daemon/config.ts';
+import { eventually } from '../support/eventually.ts';
 import { EpochNet } from '../support/hosts/epoch-net.ts';
 import { testdir } from '../support/testdir.ts';
 
@@ -50,3 +51,14 @@ for (const [index, { title, edit, keeps, doctor }] of cases.entries())
     await node.printed('the chain is open');
     t.equal(`${node.stdout}${node.stderr}`.includes('sets no retention'), doctor.startsWith('warn'));
   });
+
+t.test('the status has the oldest block of members and observers', async (t) => {
+  await net.observer('node-4', { peers: { ...net.config('node-0').peers, ...net.config('node-1').peers } });
+  await net.ok('submit', 'hello', '--network', 'net');
+
+  await eventually('five nodes have block 1', async () => {
+    const { stdout } = await net.ok('status', '--network', 'net');
+    return stdout.match(/^node-\d +1 +-$/gm)?.length === 5;
+  });
+  t.match(await (await fetch(`${net.api('node-0')}/metrics`)).text(), /^synod_log_sealing_backlog_blocks 0$/m);
+});

@@ -48,6 +48,15 @@ const app = z.object({
   culprit: text.optional().describe('The hash of the transaction at which the application keeps failing.'),
 });
 
+/** The figures of a node's storage, which `GET /v1/status` has too. Release 0.4 lacks them, so they are optional. */
+export const storageFields = {
+  sealingBacklog: int.optional().describe('The number of old blocks that wait to move into segment files.'),
+  diskDaysToFull: int
+    .nullable()
+    .optional()
+    .describe('At the pace of the last hour. Null if the disk does not fill, and for ten minutes after a start.'),
+};
+
 const member = z
   .object({
     name: text,
@@ -64,6 +73,8 @@ const member = z
         stable: int,
         mempool: int,
         gaps: gapsSchema,
+        lowest: int.optional().describe('The oldest block that the member keeps. Above its height if it has none.'),
+        ...storageFields,
         app: app.optional(),
       })
       .nullable()

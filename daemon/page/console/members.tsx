@@ -1,12 +1,12 @@
 // The console's column for each member: its state, the share of its votes that arrive, and some figures. The columns
 // wrap on a phone and in a large network.
 //
-// A figure appears only if it sets the member apart, such as a height that lags. So healthy members look alike, and the
-// odd one stands out. If the network has no quorum, nobody's vote counts, and a member that answers is not marked as
-// failing.
+// Most figures appear only if they set the member apart, such as a height that lags. So healthy members look alike, and
+// the odd one stands out. If the network has no quorum, nobody's vote counts, and a member that answers is not marked
+// as failing. The oldest block and the forecast for the disk appear whenever the member reports them.
 
 import type { MemberStatus, NetworkOverview } from '../../inspect/reports/feed.ts';
-import { duration, hue } from '../format.ts';
+import { count, duration, hue } from '../format.ts';
 import { Who } from '../views/seats.tsx';
 
 const STATES = {
@@ -18,7 +18,7 @@ const STATES = {
 
 const LATE_MS = 1000;
 
-/** A row appears only if it sets the member apart. The card "Trouble ahead" warns of disks and clocks. */
+/** A row is hidden if its value is false or null. The card "Trouble ahead" warns of disks and clocks. */
 const ROWS: Record<string, (member: MemberStatus, overview: NetworkOverview) => string | number | false | null> = {
   Votes: ({ votes }) => votes !== null && votes.heard < votes.of / 2 && `${votes.heard} of ${votes.of}`,
   Height: ({ height, behindMs, state }, { head }) =>
@@ -30,6 +30,8 @@ const ROWS: Record<string, (member: MemberStatus, overview: NetworkOverview) => 
   Heard: ({ heardMsAgo: ms, state }) => ms !== null && state === 'away' && `${duration(ms)} ago`,
   Version: ({ version }, { warnings }) => warnings.some(({ code }) => code === 'versions') && version,
   'Key of': ({ keyEpoch }) => keyEpoch > 0 && `epoch ${keyEpoch}`,
+  'Oldest block': ({ own, height }) => own?.lowest !== undefined && own.lowest <= (height ?? 0) && own.lowest,
+  'Disk full in': ({ own }) => typeof own?.diskDaysToFull === 'number' && count(own.diskDaysToFull, 'day'),
 };
 
 export function Members({ noQuorum, ...overview }: NetworkOverview & { noQuorum: boolean }) {

@@ -146,6 +146,7 @@ t.test('the console of a network', async (t) => {
     members: update.overview.members.map((seat, id) => ({
       ...seat,
       height: 7,
+      own: seat.own && { ...seat.own, lowest: 5, diskDaysToFull: 40 },
       hash: id === 0 ? 'aa' : 'bb',
       hears: id < 2 ? names.slice(0, 2) : names.slice(2),
       distance: { tripsMs: [12, 161, null, 18], receiptMs: 190 + id, betterPrimary: 'node-2' },
@@ -161,6 +162,7 @@ t.test('the console of a network', async (t) => {
   await shows('Trouble ahead', 'nearly full');
   await shows('Epoch 0', 'Signed by ann (1 of 2 needed). Not signed by bo.');
   await shows('node-0', /Head\s*aa/);
+  await shows('node-0', /Oldest block\s*5\s*Disk full in\s*40 days/);
   await shows('Who hears whom', 'node-0 and node-1 report no messages from node-2 and node-3.');
   t.equal(await card('Who hears whom').locator('line').count(), 4);
   await shows('Distances', /node-0\s*190 ms\s*161 ms\s*\?\s*18 ms/);
