@@ -289,13 +289,13 @@ groups:
 
       - alert: SynodDiskFilling
         expr: >-
-          (synod_disk_days_to_full < 7)
+          (synod_disk_days_to_full < 14)
           * on (job, instance) group_left (member) synod_member_info
         for: 1h
         labels:
           severity: warning
         annotations:
-          summary: "The disk of {{ $labels.member }} will be full within a week"
+          summary: "The disk of {{ $labels.member }} will be full within two weeks"
           description: "Enlarge the volume, or set retainMiB. An application without snapshots or export keeps the whole log."
 
       - alert: SynodApplicationDown

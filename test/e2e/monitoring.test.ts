@@ -218,7 +218,7 @@ t.test('the alerts fire with the name, and only then', needsPromtool, async (t) 
     UplinkSlow: 'synod_uplink_slow 1',
     ChainAhead: 'synod_chain_ahead_seconds 60',
     DiskLow: 'synod_disk_low 1',
-    DiskFilling: 'synod_disk_days_to_full 2',
+    DiskFilling: 'synod_disk_days_to_full 13',
     ApplicationDiverged: 'synod_app_diverged 1',
   };
   check(
