@@ -43,7 +43,15 @@ import {
 import type { FilledBlock } from './port.ts';
 import { type ReaderContext, readDecidedRange } from './reader.ts';
 import type { RetentionPins } from './retention-pins.ts';
-import { addChunkVersion, type LogState, retireChunks } from './state.ts';
+import {
+  addChunkVersion,
+  keepsStateAt,
+  type LogState,
+  newestCheckpoint,
+  oldestKeptCheckpoint,
+  RECENT_CHECKPOINTS,
+  retireChunks,
+} from './state.ts';
 
 export interface ApplyContext {
   readonly kv: KeyValueStore;
@@ -194,12 +202,13 @@ class Run {
     }
   }
 
-  /**
-   * Stores a checkpoint. If it is the newest stable one, marks the chunk versions that no restart needs any
-   * more for deletion.
-   */
+  /** Stores a checkpoint, and marks the chunk versions that no kept checkpoint needs any more for deletion. */
   async #checkpoint({ height, content, certificate }: Of<'checkpoint'>): Promise<void> {
     const state = this.#state;
+    const pinned = this.#context.pins.heights(state.head);
+    // A checkpoint whose state is gone must not become the stable one, which peers fetch (LOG-8).
+    if (height > state.stable && !keepsStateAt(state, height, pinned)) return;
+
     // A block decided in this write batch has no checkpoint yet. Skip the read, which would delay this write.
     const known = this.#decided.has(height) ? undefined : await this.#context.kv.get(keys.checkpoint(height));
     const before = known === undefined ? undefined : decodeCheckpoint(keys.checkpoint(height), known);
@@ -207,12 +216,21 @@ class Run {
     const proof = certificate ?? before?.certificate ?? null;
     const header = before?.header ?? (await this.#decidedHeader(height));
     this.#batch.put(keys.checkpoint(height), encodeCheckpoint({ header, content, certificate: proof }));
-    if (proof === null || height <= state.stable) return;
-    state.previousStable = state.stable;
-    state.previousStableSequence = state.stableSequence;
-    state.stable = height;
-    state.stableSequence = state.position.sequence + 1;
-    retireChunks(state, this.#context.pins.heights(state.head));
+
+    const sequence = state.position.sequence + 1;
+    const oldestBefore = oldestKeptCheckpoint(state).height;
+    if (height > newestCheckpoint(state) && height <= state.head)
+      state.checkpoints = [{ height, sequence }, ...state.checkpoints].slice(0, RECENT_CHECKPOINTS);
+
+    const isNewStable = proof !== null && height > state.stable;
+    if (isNewStable) {
+      state.previousStable = state.stable;
+      state.previousStableSequence = state.stableSequence;
+      state.stable = height;
+      state.stableSequence = sequence;
+    }
+
+    if (isNewStable || oldestKeptCheckpoint(state).height > oldestBefore) retireChunks(state, pinned);
   }
 
   /**
@@ -233,6 +251,7 @@ class Run {
     this.#batch.put(keys.checkpoint(height), encodeCheckpoint({ header, content, certificate }));
     state.stable = certificate === null ? 0 : height;
     state.stableSequence = state.position.sequence + 1;
+    state.checkpoints = [{ height, sequence: state.stableSequence }];
     // A recovery must not use anything older: the earlier versions belong to the replaced state.
     state.previousStable = 0;
     state.previousStableSequence = 0;
@@ -268,11 +287,15 @@ class Run {
   }
 }
 
+export interface AdmittedBlock extends FilledBlock {
+  readonly hasNewCertificate: boolean;
+}
+
 /**
  * [LOG-18] [LOG-22] Returns the first of these blocks, as far as the log could prove them after a fill.
  * Null if the blocks do not form a chain with each other, and with the stored ones.
  */
-export async function admit(context: ReaderContext, offered: readonly FilledBlock[]): Promise<FilledBlock[] | null> {
+export async function admit(context: ReaderContext, offered: readonly FilledBlock[]): Promise<AdmittedBlock[] | null> {
   const stored = async (from: number, to: number) => {
     const query = { from: asHeight(from), to: asHeight(to), bytesMax: Number.POSITIVE_INFINITY, headersOnly: true };
     return (await readDecidedRange(context, query)).blocks;
@@ -290,14 +313,30 @@ export async function admit(context: ReaderContext, offered: readonly FilledBloc
   });
   if (!isLinked) return null;
   // A sound decision stays, even that of a damaged block, because the blocks below may need its certificate.
-  const decisions = await Promise.all(
-    blocks.map(({ height }) =>
-      readDecision(context.kv, height).catch((error) => (isDamage(error) ? undefined : Promise.reject(error))),
-    ),
-  );
+  const decisions = await Promise.all(blocks.map((block) => readSoundDecision(context, block)));
   if (blocks.some(({ hash }, i) => !equalBytes(hash, decisions[i]?.hash ?? hash))) return null;
-  const merged = blocks.map((block, i) => ({ ...block, certificate: decisions[i]?.certificate ?? block.certificate }));
+  const merged = blocks.map((block, i) => ({
+    ...block,
+    certificate: decisions[i]?.certificate ?? block.certificate,
+    hasNewCertificate: block.certificate !== null && !decisions[i]?.certificate,
+  }));
   return merged.slice(0, (unprovable(merged, above)[0]?.height ?? next) - first);
+}
+
+/** Returns the stored decision at the height of this block, unless it is missing or damaged. */
+async function readSoundDecision(context: ReaderContext, block: FilledBlock): Promise<DecidedRecord | undefined> {
+  const { kv, catalog, view } = context;
+  const { height } = block;
+  try {
+    if (catalog === undefined || gapAt(view.sealed, height) === undefined) return await readDecision(kv, height);
+
+    // A file that does not link to its neighbours is a gap, and has no say against a certified block.
+    const [head] = await catalog.readHeads({ from: height, to: height });
+    return head !== undefined && lacks(view, height) && !equalBytes(head.hash, block.hash) ? undefined : head;
+  } catch (error) {
+    if (isDamage(error)) return undefined;
+    throw error;
+  }
 }
 
 async function readDecision(kv: KeyValueStore, height: number): Promise<DecidedRecord | undefined> {
@@ -308,29 +347,39 @@ async function readDecision(kv: KeyValueStore, height: number): Promise<DecidedR
 /**
  * [LOG-18] Adds the admitted blocks that are still `wanted`, because they are missing or damaged.
  * A stored block only gets its certificate. Retention may have passed the others meanwhile.
+ * [SEG-3] A segment never changes, so a sealed block returns to the engine as a whole.
  */
 export function addFilled(
   batch: Batch,
   state: LogState,
-  blocks: readonly FilledBlock[],
+  blocks: readonly AdmittedBlock[],
   wanted: readonly Gap[],
 ): Applied {
   let { gaps } = state.bounds;
+  const sealedBefore = state.sealed;
   const certified = new Map<number, Bytes>();
-  for (const { height, hash, bytes, certificate, bundles } of blocks) {
+  for (const { height, hash, bytes, certificate, bundles, hasNewCertificate } of blocks) {
     const isWanted = gapAt(wanted, height) !== undefined;
-    if (!isWanted && (certificate === null || lacks(state.bounds, height))) continue;
+    if (!isWanted && (!hasNewCertificate || lacks(state.bounds, height))) continue;
     batch.put(keys.decided(height), ...decidedParts(hash, certificate));
     if (certificate !== null) certified.set(height, certificate);
-    if (!isWanted) continue;
+
+    const { heights, undeleted } = state.sealed;
+    const own = { from: height, to: height };
+    const isSealed = gapAt(heights, height) !== undefined;
+    if (!isWanted && !isSealed) continue;
+    if (isSealed) state.sealed = { heights: without(heights, own), undeleted: without(undeleted, own) };
+
     const { header, body } = bytes;
     // A damaged body in the engine would hide a new one in a file (bulk.ts).
     if (gapAt(gaps, height) === undefined) batch.delUnlisted(keys.body(height, bodyHashIn(header)));
     const bodyCrc = batch.putBody(height, bodyHashIn(header), body);
     batch.putHeader(height, hash, { header, bodyBytes: body.length, bodyCrc });
     batch.putBundles(height, bundles);
-    gaps = without(gaps, { from: height, to: height });
+    gaps = without(gaps, own);
   }
+
+  if (state.sealed !== sealedBefore) batch.putSealed(state.sealed);
   state.bounds = { ...state.bounds, gaps };
   batch.putBounds(state.bounds);
   return { batch, decided: [], certified };

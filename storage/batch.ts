@@ -14,9 +14,11 @@ import {
   encodeBounds,
   encodeHeaderRecord,
   encodeHeight,
+  encodeSealed,
   type HeaderRecord,
   keys,
   type LogBounds,
+  type SealedRecord,
 } from './layout.ts';
 
 /** An index entry is a key (column and digest), then a height, then the checksum of both. */
@@ -76,12 +78,16 @@ export class Batch {
     this.put(keys.bounds, encodeBounds(bounds));
   }
 
+  putSealed(sealed: SealedRecord): void {
+    this.put(keys.sealed, encodeSealed(sealed));
+  }
+
   del(key: Bytes): void {
     this.ops.push({ type: 'del', key });
     this.items.push({ key, length: 0, crc: TOMBSTONE });
   }
 
-  /** Deletes a key without a journal item. The bounds record, or the journal's first sequence, implies the deletion. */
+  /** Deletes a key without a journal item. The bounds, the sealed heights or the journal's start imply it. */
   delUnlisted(key: Bytes): void {
     this.ops.push({ type: 'del', key });
   }

@@ -6,7 +6,7 @@
 // once, but costs a second sync. So only a write batch with at least 2 MiB of bodies uses a file.
 //
 // On disk:
-//   bodies-NNNNNNNNNN  bodies, one after another. A file gets no more after 64 MiB, or after a restart.
+//   bodies-NNNNNNNNNN  bodies, one after another. A file gets no more after 8 MiB, or after a restart.
 //   a location record  in the engine, under the body's key plus one byte: file number, offset and length
 //   a file record      in the engine, for each file: the lowest and the highest height of its bodies
 //
@@ -18,6 +18,7 @@
 // to.
 //
 // Deleting a body deletes only its location. A file is deleted later, as a whole, when no body of its heights is left.
+// Sealing (segments/sealer.ts) soon moves the bodies on, so a log has only a few of these files.
 
 import { readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -27,12 +28,13 @@ import { LayoutReader, LayoutWriter } from '../protocol/base/layout.ts';
 import { BodyFile, type FileSpan, makeStage, readParts } from './body-file.ts';
 import { directoryBytes, readError, syncDirectory, UnderWay, writeError } from './files.ts';
 import type { KeyValueStore, KvEntry, KvOp, KvRange } from './kv.ts';
-import { addChecksum, BODY_KEY_BYTES, column, damaged, keys, parseKey, verifyChecksum } from './layout.ts';
+import { addChecksum, BODY_KEY_BYTES, column, damaged, keys, verifyChecksum } from './layout.ts';
+import { SEGMENTS_FOLDER, type SegmentFolder, segmentFolderOf } from './segments/folder.ts';
 
 /** Bytes of bodies in one write batch that are worth a sync of their own. */
 export const bulkBytesMin = 2 << 20;
 /** A file of this size gets no more bodies. */
-const fileBytesMax = 64 << 20;
+const fileBytesMax = 8 << 20;
 
 /** Above every column of the log (layout.ts): one record for each file. */
 const FILES = 0xff;
@@ -80,6 +82,7 @@ export async function withBulk(parts: BulkParts): Promise<KeyValueStore> {
 
 class BulkStore implements KeyValueStore {
   readonly name: string;
+  readonly segments: SegmentFolder;
   readonly #engine: KeyValueStore;
   readonly #directory: string;
   readonly #bytesMin: number;
@@ -99,6 +102,7 @@ class BulkStore implements KeyValueStore {
 
   constructor(parts: BulkParts, known: Map<number, Heights>, orphans: Set<number>) {
     this.name = parts.engine.name;
+    this.segments = segmentFolderOf(parts.directory);
     this.#engine = parts.engine;
     this.#directory = parts.directory;
     this.#bytesMin = parts.bytesMin ?? bulkBytesMin;
@@ -149,7 +153,7 @@ class BulkStore implements KeyValueStore {
 
   async reclaim(gte: Bytes, lt: Bytes): Promise<void> {
     // The files go first, because a compaction needs free space.
-    await this.#underWay.track(() => this.#dropFiles());
+    await this.#underWay.track(() => this.#dropFiles(lt[0] === column.body ? heightIn(lt) : 0));
     await this.#engine.reclaim(gte, lt);
   }
 
@@ -159,7 +163,7 @@ class BulkStore implements KeyValueStore {
   }
 
   sizeBytes(): Promise<number> {
-    return directoryBytes(this.#directory);
+    return directoryBytes(this.#directory, SEGMENTS_FOLDER);
   }
 
   close(): Promise<void> {
@@ -185,7 +189,7 @@ class BulkStore implements KeyValueStore {
       if (op.type === 'del' || !isBody(op.key)) return op;
       const location = { file: file.number, at, bytes: op.value.length };
       at += op.value.length;
-      heights = including(heights, heightOf(op.key));
+      heights = including(heights, heightIn(op.key));
       return putLocation(op.key, location);
     });
     assert(heights !== undefined, 'a batch of bodies has a body');
@@ -224,7 +228,7 @@ class BulkStore implements KeyValueStore {
     }
     // Each start begins a new file.
     // Without this call, a node that restarts often would keep files that retention has emptied.
-    await this.#dropFiles();
+    await this.#dropFiles(0);
     const number = this.#next++;
     this.#stage ??= makeStage();
     const file = await BodyFile.create(this.#pathOf(number), number, this.#stage);
@@ -263,12 +267,18 @@ class BulkStore implements KeyValueStore {
   }
 
   /**
-   * Deletes the oldest files as long as no body of their heights is left. Keeps the current file. Iterates over the
-   * live map, since concurrent writes change the heights of the current file.
+   * Deletes the files that have no body left, except the current one. Stops at the first file in use, but always tries
+   * those below `height`. Iterates over the live map, since concurrent writes change the heights of the current file.
    */
-  async #dropFiles(): Promise<void> {
+  async #dropFiles(height: number): Promise<void> {
+    let isOldest = true;
     for (const [file, { lowest, highest }] of this.#known) {
-      if (file === this.#file?.number || (await this.#hasBodies(lowest, highest))) return;
+      if (!isOldest && highest >= height) continue;
+      if (file === this.#file?.number || (await this.#hasBodies(lowest, highest))) {
+        isOldest = false;
+        continue;
+      }
+
       await this.#unlink(file);
       this.#known.delete(file);
       this.#gone.push(file);
@@ -308,8 +318,9 @@ export function bodyKey(key: Bytes): Bytes {
   return key.subarray(0, BODY_KEY_BYTES);
 }
 
-function heightOf(key: Bytes): number {
-  return parseKey(key)?.number ?? 0;
+/** Returns the height in a body's key, or in the bound of a range of such keys. */
+function heightIn(key: Bytes): number {
+  return key.length < 9 ? 0 : new LayoutReader(key.subarray(1)).u64();
 }
 
 function including(heights: Heights | undefined, height: number): Heights {

@@ -9,7 +9,7 @@
 //
 // A kill before step 3 leaves the old log, and a kill after it leaves the new one. The next conversion removes the
 // files of the other engine. The records are copied unchanged, so the journal still matches the vote guard's floor. The
-// files of bodies (bulk.ts) belong to neither engine, and stay as they are.
+// segments and the files of bodies belong to neither engine, and stay as they are.
 
 import { createHash } from 'node:crypto';
 import { existsSync } from 'node:fs';
@@ -107,7 +107,7 @@ async function verify(directory: string, to: EngineLocation, digest: string, opt
     if ((await scan(engine, async (_, count) => progress({ phase: 'verifying', ...count }))) !== digest)
       throw new StorageError('storage-write-failed', { directory, reason: 'the copy differs from the log' });
     const kv = await withBulk({ engine, directory, bytesMin: undefined });
-    const { log } = await openLogStore(kv, { sha256, chainId, floor: null, retainBlocks: 'all' });
+    const { log } = await openLogStore(kv, { sha256, chainId, floor: null, retainBlocks: 'all', keepsSegments: true });
     await log.close();
   } finally {
     await engine.close();

@@ -15,6 +15,7 @@ export const storageSentences = {
   'storage-backend-unavailable': 'this installation cannot load the storage engine RocksDB',
   'storage-open-failed': 'the log could not be opened',
   'storage-write-failed': 'a write to the log failed, and nobody knows what is durable now',
+  'storage-no-room': 'the volume of the log has too little free space',
   'storage-read-failed': 'the log could not be read',
   'storage-closed': 'the log is closed',
 };
@@ -36,6 +37,14 @@ export class StorageError extends Error {
   }
 }
 
+/** Returns the error for a task that was not begun, because it needs more free bytes than the volume has. */
+export const noRoom = (task: string, needed: number, free: number): StorageError =>
+  new StorageError('storage-no-room', {
+    task,
+    neededMiB: Math.ceil(needed / 2 ** 20),
+    freeMiB: Math.floor(free / 2 ** 20),
+  });
+
 /** The text of whatever was thrown, for a field of an error. */
 export function reasonOf(thrown: unknown): string {
   return thrown instanceof Error ? thrown.message : String(thrown);
@@ -45,10 +54,15 @@ export function reasonOf(thrown: unknown): string {
 export const isDamage = (error: unknown): error is StorageError =>
   error instanceof StorageError && (error.code === 'storage-damaged' || error.code === 'storage-lost-writes');
 
+/** True if the error says that the system has refused a write for lack of space. */
+export const isVolumeFull = (error: unknown): boolean =>
+  error instanceof StorageError && /no space left|quota exceeded/i.test(String(error.fields.reason));
+
 /** Returns the data that such an error affects, such as "body 7: checksum". */
 export function describeStorageDamage({ code, fields }: StorageError): string {
   if (code === 'storage-lost-writes') return `write ${fields.expected} is missing`;
   // Other members read this text, so it names files without their folders.
   const why = String(fields.why ?? fields.reason).replace(/\/\S*\//g, '');
+  if (fields.kind === 'segment') return `segment with blocks ${fields.height} to ${fields.to}: ${why}`;
   return `${[fields.kind, fields.height ?? fields.sequence].join(' ').trim()}: ${why}`;
 }

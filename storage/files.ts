@@ -214,11 +214,12 @@ async function finish(draft: string, folder: string): Promise<void> {
   await visit(draft, await stat(draft));
 }
 
-export async function directoryBytes(directory: string): Promise<number> {
+/** Returns the size of the files in a directory and below it, except the entry with the name `skipped`. */
+export async function directoryBytes(directory: string, skipped?: string): Promise<number> {
   let total = 0;
   for (const name of await readdir(directory)) {
     // Files that are set aside must not count against `retainMiB`.
-    if (name.startsWith(OWN)) continue;
+    if (name.startsWith(OWN) || name === skipped) continue;
     // A compaction may delete a file between the listing and the stat.
     const found = await stat(join(directory, name)).catch(() => undefined);
     if (found?.isFile()) total += found.size;

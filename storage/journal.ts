@@ -23,11 +23,13 @@
 import { type Bytes, concat, equalBytes } from '../crypto/bytes.ts';
 import type { Sha256 } from '../crypto/provider.ts';
 import { domainTag, LayoutReader, LayoutWriter } from '../protocol/base/layout.ts';
+import { gapAt } from '../protocol/chain/gaps.ts';
 import type { LogPosition } from '../protocol/chain/log-records.ts';
 import { StorageError } from './errors.ts';
 import type { KeyValueStore, KvEntry } from './kv.ts';
 import { checksum, column, crcOf, damaged, decodeHeight, keys, parseKey, verifyChecksum } from './layout.ts';
 import type { LogOptions } from './port.ts';
+import type { HeightRange } from './segments/names.ts';
 
 /** The `crc` of a deleted key. No checksum is negative. */
 export const TOMBSTONE = -1;
@@ -158,12 +160,18 @@ function checkFloor(floor: LogPosition, position: LogPosition, start: number, at
   if (atFloor === undefined || !equalBytes(atFloor, floor.hash)) throw lost('another batch of that number');
 }
 
+/** The engine need not hold the blocks below `lowest`, nor the sealed ones. */
+interface EngineExtent {
+  readonly lowest: number;
+  readonly sealed: readonly HeightRange[];
+}
+
 /** How much is read at once while checking: it bounds the memory of a start. */
 const checkKeysMax = 256;
 const checkBytesMax = 8 << 20;
 
 /** [LOG-5] Checks that each key has the value that the retained journal last recorded. Throws `storage-damaged`. */
-export async function checkValues(kv: KeyValueStore, journal: Journal, lowest: number): Promise<void> {
+export async function checkValues(kv: KeyValueStore, journal: Journal, extent: EngineExtent): Promise<void> {
   let group: JournalItem[] = [];
   let bytes = 0;
   const flush = async (): Promise<void> => {
@@ -173,7 +181,7 @@ export async function checkValues(kv: KeyValueStore, journal: Journal, lowest: n
     bytes = 0;
   };
   for (const item of journal.latest.values()) {
-    if (isBelow(item.key, lowest)) continue;
+    if (hasLeftEngine(item.key, extent)) continue;
     group.push(item);
     bytes += item.length;
     if (group.length >= checkKeysMax || bytes >= checkBytesMax) await flush();
@@ -181,15 +189,14 @@ export async function checkValues(kv: KeyValueStore, journal: Journal, lowest: n
   if (group.length > 0) await flush();
 }
 
-/**
- * True if the key is below the lowest height.
- * The journal does not list such deletions, since the bounds record implies them.
- */
-function isBelow(key: Bytes, lowest: number): boolean {
+/** True if the key is pruned or sealed. The journal does not list such deletions, since other records imply them. */
+function hasLeftEngine(key: Bytes, { lowest, sealed }: EngineExtent): boolean {
   const parsed = parseKey(key);
   if (parsed === undefined || parsed.number < 0) return false;
-  const byBounds = ['header', 'body', 'decided', 'bundles', 'checkpoint', 'tree'].includes(parsed.kind);
-  return byBounds && parsed.number < lowest;
+
+  const isOfBlock = ['header', 'body', 'decided', 'bundles'].includes(parsed.kind);
+  if (isOfBlock && gapAt(sealed, parsed.number) !== undefined) return true;
+  return (isOfBlock || ['checkpoint', 'tree'].includes(parsed.kind)) && parsed.number < lowest;
 }
 
 async function checkValue(kv: KeyValueStore, item: JournalItem, value: Bytes | undefined): Promise<void> {
@@ -211,9 +218,13 @@ async function checkValue(kv: KeyValueStore, item: JournalItem, value: Bytes | u
 
 /**
  * Checks the index entries of blocks against their lists of bundles, since the journal records only the lists.
- * Retention may delete the blocks below `view.lowest` during the read.
+ * Blocks may be pruned or sealed during the read.
  */
-export async function checkIndex(kv: KeyValueStore, lists: readonly KvEntry[], view = { lowest: 0 }): Promise<void> {
+export async function checkIndex(
+  kv: KeyValueStore,
+  lists: readonly KvEntry[],
+  view: EngineExtent = { lowest: 0, sealed: [] },
+): Promise<void> {
   const entries: { readonly key: Bytes; readonly height: number }[] = [];
   for (const { key, value: list } of lists) {
     const height = parseKey(key)?.number ?? Number.NaN;
@@ -222,7 +233,7 @@ export async function checkIndex(kv: KeyValueStore, lists: readonly KvEntry[], v
   const values = await kv.getMany(entries.map(({ key }) => key));
   for (const [i, { key, height }] of entries.entries()) {
     const value = values[i];
-    if (height < view.lowest) continue;
+    if (height < view.lowest || gapAt(view.sealed, height) !== undefined) continue;
     if (value === undefined) throw damaged(keys.bundles(height), 'index missing');
     if (decodeHeight(key, value) !== height) throw damaged(keys.bundles(height), 'index');
   }

@@ -5,6 +5,7 @@
 // store need not detect damage, because the log checks every value itself (layout.ts, journal.ts).
 
 import type { Bytes } from '../crypto/bytes.ts';
+import type { SegmentFolder } from './segments/folder.ts';
 
 export type KvOp =
   | { readonly type: 'put'; readonly key: Bytes; readonly value: Bytes }
@@ -35,6 +36,8 @@ export interface KvRange {
 export interface KeyValueStore {
   /** For logs and metrics only. */
   readonly name: string;
+  /** The folder for old blocks. Without one, all blocks stay in this store. */
+  readonly segments?: SegmentFolder;
   get(key: Bytes): Promise<Bytes | undefined>;
   /** Returns the values from one snapshot, in the order of `keys`. */
   getMany(keys: readonly Bytes[]): Promise<readonly (Bytes | undefined)[]>;
@@ -55,7 +58,9 @@ export interface KeyValueStore {
    * Returns a description of the damage, or null. Absent if the store has no files.
    */
   checkFiles?(): AsyncGenerator<void, string | null>;
-  /** Bytes on disk. */
+  /** Makes earlier releases refuse the store before they open it. Absent if the store has no files. */
+  raiseFormat?(): Promise<void>;
+  /** Bytes on disk, without the segments. */
   sizeBytes(): Promise<number>;
   /** Waits for pending calls. */
   close(): Promise<void>;

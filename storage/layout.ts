@@ -7,6 +7,7 @@
 //   meta       -                   the format's number and the chain id
 //   hardState  -                   the protocol's own small state, which the log does not read
 //   bounds     -                   the lowest height, how far deletion has come, and the gaps
+//   sealed     -                   the heights whose blocks are in segment files (segments/sealer.ts)
 //   accepted   height              the hash of the accepted block, and the view
 //   decided    height              the hash of the decided block, and its certificate if it has one
 //   checkpoint height              the block's header, the checkpoint's content, and its certificate once it is stable
@@ -31,9 +32,12 @@ import { asHash, asHeight, asView, type Hash, type Height, type View } from '../
 import { decodeHeader, HEADER_BYTES } from '../protocol/chain/block.ts';
 import type { Extent } from '../protocol/chain/gaps.ts';
 import { StorageError } from './errors.ts';
+import type { HeightRange } from './segments/names.ts';
 
-/** Written into the meta record and into the file FORMAT. A reader refuses every other number. */
-export const FORMAT_VERSION = 7;
+/** Written into the meta record and into the file FORMAT. */
+export const FORMAT_VERSION = 8;
+/** The format of release 0.4. It differs only in that it has no segments. */
+export const FORMAT_VERSION_MIN = 7;
 
 export const column = {
   // Bodies sort below all small, often rewritten records. So a table of new blocks overlaps no table of older blocks,
@@ -42,6 +46,7 @@ export const column = {
   meta: 0x01,
   hardState: 0x02,
   bounds: 0x03,
+  sealed: 0x04,
   accepted: 0x10,
   decided: 0x11,
   checkpoint: 0x12,
@@ -64,6 +69,7 @@ export const keys = {
   meta: Uint8Array.of(column.meta),
   hardState: Uint8Array.of(column.hardState),
   bounds: Uint8Array.of(column.bounds),
+  sealed: Uint8Array.of(column.sealed),
   accepted: (height: number): Bytes => numbered(column.accepted, height),
   decided: (height: number): Bytes => numbered(column.decided, height),
   checkpoint: (height: number): Bytes => numbered(column.checkpoint, height),
@@ -103,7 +109,7 @@ export function parseKey(key: Bytes): DecodedKey | undefined {
   const kind = key.length === 0 ? undefined : columnNames.get(key[0]!);
   if (kind === undefined) return undefined;
   const none = { kind, number: -1, chunk: -1, hash: key.subarray(key.length) };
-  if (['meta', 'hardState', 'bounds'].includes(kind)) return key.length === 1 ? none : undefined;
+  if (['meta', 'hardState', 'bounds', 'sealed'].includes(kind)) return key.length === 1 ? none : undefined;
   if (kind === 'bundle') return key.length === 33 ? { ...none, hash: key.subarray(1) } : undefined;
   const reader = new LayoutReader(key);
   reader.u8();
@@ -279,6 +285,29 @@ export function decodeBounds(value: Bytes): LogBounds {
   return { ...bounds, gaps: Array.from({ length: gapCount }, () => ({ from: reader.u64(), to: reader.u64() })) };
 }
 
+export interface SealedRecord {
+  /** Readers take these blocks from the segment files. */
+  readonly heights: readonly HeightRange[];
+  /** The engine still has unused copies of these blocks. */
+  readonly undeleted: readonly HeightRange[];
+}
+
+export function encodeSealed({ heights, undeleted }: SealedRecord): Bytes {
+  const writer = new LayoutWriter(4 + 16 * (heights.length + undeleted.length)).u32(heights.length);
+  for (const { from, to } of [...heights, ...undeleted]) writer.u64(from).u64(to);
+  return writer.done();
+}
+
+export function decodeSealed(value: Bytes): SealedRecord {
+  const payload = verifyChecksum(keys.sealed, value);
+  if (payload.length % 16 !== 4) throw damaged(keys.sealed, 'length');
+
+  const reader = new LayoutReader(payload);
+  const count = reader.u32();
+  const ranges = Array.from({ length: payload.length >> 4 }, () => ({ from: reader.u64(), to: reader.u64() }));
+  return { heights: ranges.slice(0, count), undeleted: ranges.slice(count) };
+}
+
 export function encodeHeight(height: number): Bytes {
   return new LayoutWriter(8).u64(height).done();
 }
@@ -295,19 +324,24 @@ export function encodeMeta(chainId: Bytes): Bytes {
   return new LayoutWriter(36).u32(FORMAT_VERSION).bytes(chainId, 32).done();
 }
 
-/** Throws `storage-format-newer` or `storage-format-older`, unless this build writes the format `found`. */
+/** Throws `storage-format-newer` or `storage-format-older`, unless this build reads the format `found`. */
 export function checkFormat(found: number): void {
   if (found > FORMAT_VERSION) throw new StorageError('storage-format-newer', { supported: FORMAT_VERSION, found });
-  if (found < FORMAT_VERSION) throw new StorageError('storage-format-older', { supported: FORMAT_VERSION, found });
+  if (found < FORMAT_VERSION_MIN) throw new StorageError('storage-format-older', { supported: FORMAT_VERSION, found });
 }
 
-/** Throws `storage-damaged`, `storage-format-newer`, `storage-format-older` or `storage-wrong-chain`. */
-export function checkMeta(value: Bytes, chainId: Bytes, hex: (bytes: Bytes) => string): void {
+/**
+ * Returns the log's format.
+ * Throws `storage-damaged`, `storage-format-newer`, `storage-format-older` or `storage-wrong-chain`.
+ */
+export function checkMeta(value: Bytes, chainId: Bytes, hex: (bytes: Bytes) => string): number {
   const payload = verifyChecksum(keys.meta, value);
   if (payload.length < 4) throw damaged(keys.meta, 'length');
   const reader = new LayoutReader(payload);
-  checkFormat(reader.u32());
+  const format = reader.u32();
+  checkFormat(format);
   if (payload.length !== 36) throw damaged(keys.meta, 'length');
   const chain = hex(reader.bytes(32));
   if (chain !== hex(chainId)) throw new StorageError('storage-wrong-chain', { expected: hex(chainId), found: chain });
+  return format;
 }

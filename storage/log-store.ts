@@ -7,8 +7,9 @@
 //
 // ON DISK, in one directory:
 //   FORMAT, BACKEND     one line each: the number of the format, and the name of the engine (open.ts)
-//   the engine's files  ordered keys and values: blocks, decisions, checkpoints, state chunks, the journal (layout.ts)
+//   the engine's files  ordered keys and values: recent blocks, checkpoints, state chunks, the journal (layout.ts)
 //   bodies-NNNNNNNNNN   block bodies that arrived in bulk; the engine stores their locations (bulk.ts)
+//   segments/           old decided blocks, in immutable files (segments/sealer.ts)
 //
 // Every write is one atomic, synced write batch with a sequence number. A write batch begins with a journal entry,
 // which lists the write batch's keys with their checksums, and holds the hash of the previous entry (journal.ts). So a
@@ -51,6 +52,7 @@
 //   batch.ts                       collects one write batch and its journal items
 //   reader.ts, log-tree.ts         verified reads of blocks, and proofs that a block is in the log
 //   recent.ts, retention-pins.ts   blocks in memory, and retention pins for checkpoints that peers are fetching
+//   segments/                      moves old blocks out of the engine, and reads them
 //   damage/                        the scrubber's checks, and the rescue of records from damaged files
 //   kv.ts                          the interface below the log
 //   bulk.ts, body-file.ts          the layer that moves large bodies into files
@@ -68,35 +70,35 @@ import type { BlockBytes, LogPosition, LogRecord, RecoveredLog, StoredBlock } fr
 import { CERTIFIED_RUN_MAX } from '../protocol/chain/provable.ts';
 import { type Applied, addFilled, admit, applyRecords } from './apply.ts';
 import { Batch } from './batch.ts';
-import { checkBlocks, checkRecords } from './damage/check-records.ts';
+import { checkBlocks } from './damage/check-records.ts';
+import { blockColumns, DamageTracker } from './damage/damage-tracker.ts';
 import { isDamage, StorageError } from './errors.ts';
+import { readError } from './files.ts';
 import { encodeEntry, entryHash, notePromises } from './journal.ts';
 import type { KeyValueStore, KvOp } from './kv.ts';
-import { addChecksum, damaged, decodeCheckpoint, decodeHeight, keys, verifyChecksum } from './layout.ts';
+import { addChecksum, damaged, decodeCheckpoint, keys, verifyChecksum } from './layout.ts';
 import { frontiersWith, readInclusionProof, readTile, type Tile, type TileRead } from './log-tree.ts';
 import { MEMORY_BUDGET } from './memory-budget.ts';
 import type { CheckpointRead, FilledBlock, FillResult, LogOptions, LogStore } from './port.ts';
 import {
   type DecidedRange,
   type DecidedRangeQuery,
+  findBundle,
   type ReaderContext,
   readBlock,
+  readBundleDigests,
   readDecided,
   readDecidedRange,
 } from './reader.ts';
 import { RecentBlocks } from './recent.ts';
 import { load, recover } from './recover.ts';
-import {
-  chunkDeletesMax,
-  journalDeletesMax,
-  journalWanted,
-  lowestWanted,
-  type Purge,
-  planPurge,
-  reclaimBytes,
-} from './retention.ts';
+import { chunkDeletesMax, journalDeletesMax, journalWanted, lowestWanted, type Purge, planPurge } from './retention.ts';
 import { type PinOwner, RetentionPins } from './retention-pins.ts';
-import type { LogState } from './state.ts';
+import { SegmentCatalog } from './segments/catalog.ts';
+import { SEGMENT_BYTES } from './segments/format.ts';
+import { type HeightRange, intersect, overlaps } from './segments/names.ts';
+import { Sealer } from './segments/sealer.ts';
+import { keepsStateAt, type LogState, newestCheckpoint } from './state.ts';
 
 export type { CheckpointRead, LogOptions, LogStore } from './port.ts';
 export type { DecidedRange, DecidedRangeQuery, StoredHeader } from './reader.ts';
@@ -104,6 +106,10 @@ export type { RetainBlocks } from './retention.ts';
 
 /** Subtrees of the log tree whose root is kept in memory, in some 200 bytes each. */
 const rootsMax = 4096;
+/** Enough to delete as many blocks as one write of a catch-up adds. */
+const PURGES_PER_WRITE_MAX = 16;
+/** A volume holds at least this many segments, so that sealing and pruning need only a small part of it. */
+const SEGMENTS_PER_VOLUME_MIN = 32;
 
 /**
  * Opens the log and checks it (LOG-2 to LOG-5). Throws StorageError: `storage-damaged`, `storage-lost-writes`,
@@ -114,29 +120,35 @@ export async function openLogStore(
   options: LogOptions,
 ): Promise<{ readonly log: LogStore; readonly recovered: RecoveredLog }> {
   const recent = new RecentBlocks(options.recentBytesMax ?? MEMORY_BUDGET.recentBlocks);
-  const { state, recovered } = await recover(kv, options, recent);
-  return { log: new Log(kv, options, state, recent), recovered };
-}
+  const names = await kv.segments?.list().catch((error) => Promise.reject(readError(error)));
+  const catalog = kv.segments && new SegmentCatalog(kv.segments, names ?? [], options);
+  const volumeBytes = (await kv.segments?.measureVolume())?.total ?? Number.POSITIVE_INFINITY;
+  const segmentBytes = Math.min(
+    SEGMENT_BYTES,
+    options.segmentBytes ?? SEGMENT_BYTES,
+    volumeBytes / SEGMENTS_PER_VOLUME_MIN,
+  );
 
-/** The columns that a block from a peer replaces. */
-const blockColumns = ['body', 'decided', 'header'] as const;
-
-/**
- * Returns the height of the block whose bytes or proof are damaged, or null for other damage. A missing header or
- * decision means that a key has changed, and no write removes such a key.
- */
-function damagedBlockOf({ fields: { kind, why, height } }: StorageError): number | null {
-  const isOfBlock =
-    kind === 'body' || why === 'unprovable' || (why === 'checksum' && blockColumns.some((name) => name === kind));
-  return isOfBlock ? Number(height) : null;
+  try {
+    const { state, recovered } = await recover(kv, options, { recent, catalog });
+    return { log: new Log(kv, { ...options, segmentBytes }, state, { recent, catalog }), recovered };
+  } catch (error) {
+    await catalog?.close();
+    throw error;
+  }
 }
 
 class Log implements LogStore {
   readonly #kv: KeyValueStore;
-  readonly #options: LogOptions;
+  readonly #options: LogOptions & { readonly segmentBytes: number };
   readonly #state: LogState;
   readonly #recent: RecentBlocks;
   readonly #pins: RetentionPins;
+  readonly #catalog: SegmentCatalog | undefined;
+  readonly #sealer: Sealer | undefined;
+  readonly #damage: DamageTracker;
+  /** The reads that run now. */
+  readonly #reads = new Set<Promise<unknown>>();
   /**
    * The state that readers see. It follows the writer's state when a write batch is durable;
    * `lowest` and the floors move earlier.
@@ -146,20 +158,17 @@ class Log implements LogStore {
     gaps: readonly Gap[];
     head: number;
     stable: number;
-    previousStable: number;
+    sealed: readonly HeightRange[];
     chunkFloor: number;
   };
   /** Cached subtree roots of the log tree. */
   readonly #roots: Roots = new BoundedCache(rootsMax);
-  /** [DMG-3] The damaged blocks. Their records stay on the disk, so the next process finds the damage again. */
-  #damaged: readonly Gap[] = [];
-  /** The scrubber's passes in a row that have ended with damaged blocks. */
-  #futilePasses = 0;
   #position: LogPosition;
   #floor: number;
   #retainMin = 0;
   #retainFrom: number | undefined;
   #retainMax = Number.POSITIVE_INFINITY;
+  #isCatchingUp = false;
   #isWriting = false;
   /**
    * Resolves when the last write batch has ended. The write batches of `write`, `fill` and `prune` run one after
@@ -178,25 +187,62 @@ class Log implements LogStore {
   /** Begins at 0, because an earlier process may have left deleted blocks on the disk. */
   #unreclaimed = { from: 0, bytes: 0 };
 
-  constructor(kv: KeyValueStore, options: LogOptions, state: LogState, recent: RecentBlocks) {
+  constructor(
+    kv: KeyValueStore,
+    options: LogOptions & { readonly segmentBytes: number },
+    state: LogState,
+    { recent, catalog }: Pick<ReaderContext, 'recent' | 'catalog'>,
+  ) {
     this.#kv = kv;
     this.#options = options;
     this.#state = state;
     this.#recent = recent;
+    this.#catalog = catalog;
     this.#pins = new RetentionPins(options.now ?? (() => performance.now()));
     this.#position = state.position;
     // Sequence 0 means that no signature depends on this log, so no floor limits the trimming of the journal.
     this.#floor = options.floor?.sequence || Number.POSITIVE_INFINITY;
-    const { head, stable, previousStable, bounds } = state;
+    const { head, stable, bounds } = state;
     this.#view = {
       lowest: bounds.lowest,
       gaps: bounds.gaps,
       head,
       stable,
-      previousStable,
+      sealed: state.sealed.heights,
       chunkFloor: bounds.chunkFloor,
     };
+
+    this.#damage = new DamageTracker({
+      kv,
+      catalog,
+      view: this.#view,
+      onDamage: options.onDamage,
+      read: (read) => this.#read(read),
+      wakeSealer: () => this.#sealer?.wake(),
+    });
+    this.#sealer = catalog === undefined || options.keepsSegments ? undefined : this.#createSealer(catalog);
     this.#keepHouse();
+  }
+
+  #createSealer(catalog: SegmentCatalog): Sealer {
+    return new Sealer({
+      kv: this.#kv,
+      catalog,
+      state: this.#state,
+      view: this.#view,
+      segmentBytes: this.#options.segmentBytes,
+      read: (read) => this.#read(read),
+      commit: (build) =>
+        this.#enqueue(() => {
+          const batch = new Batch();
+          build(batch);
+          return this.#commit(batch, { batch, decided: [], certified: new Map() });
+        }),
+      awaitReads: () => Promise.allSettled(this.#reads),
+      retainedFrom: () => this.#retainedFrom,
+      prunableBelow: () => this.#prunableBelow,
+      pinnedCheckpoints: () => this.#pins.heights(this.#state.head),
+    });
   }
 
   get position(): LogPosition {
@@ -216,11 +262,23 @@ class Log implements LogStore {
   }
 
   get sealingBacklog(): number {
-    return 0;
+    return this.#sealer?.backlog ?? 0;
   }
 
   get damaged(): readonly Gap[] {
-    return this.#damaged;
+    return this.#damage.blocks;
+  }
+
+  get hasDamagedSegments(): boolean {
+    return (this.#catalog?.damaged.size ?? 0) > 0;
+  }
+
+  get sealed(): readonly HeightRange[] {
+    return this.#view.sealed;
+  }
+
+  get sealingProblem(): StorageError | null {
+    return this.#sealer?.problem ?? null;
   }
 
   async write(records: readonly LogRecord[]): Promise<LogPosition> {
@@ -229,20 +287,42 @@ class Log implements LogStore {
     if (records.length === 0) return this.#position;
     this.#isWriting = true;
     try {
+      // No vote waits here: its write holds a promise.
+      const hasPromise = records.some(({ type }) => type === 'accepted' || type === 'hard-state');
+      if (this.#isCatchingUp && !hasPromise) await this.#awaitHousekeeping();
       return await this.#enqueue(() => this.#write(records));
     } finally {
       this.#isWriting = false;
     }
   }
 
+  /** Lets pruning and sealing make room for the next blocks. If they fail, the write meets the same cause or none. */
+  async #awaitHousekeeping(): Promise<void> {
+    for (let batches = 0; batches < PURGES_PER_WRITE_MAX && (await this.#purgeNext().catch(() => false)); ) batches++;
+    await this.#sealer?.catchUp();
+    this.#assertUsable();
+  }
+
   async fill(offered: readonly FilledBlock[]): Promise<FillResult> {
+    const result = await (this.#sealer?.runExclusively(() => this.#fill(offered)) ?? this.#fill(offered));
+    this.#sealer?.countWritten(
+      offered.length,
+      offered.reduce((sum, { bytes }) => sum + bytes.body.length, 0),
+    );
+    this.#sealer?.wake();
+    return result;
+  }
+
+  async #fill(offered: readonly FilledBlock[]): Promise<FillResult> {
     const blocks = await this.#read((reader) => admit(reader, offered));
     if (blocks === null) return 'unlinked';
     if (blocks.length === 0) return 'unprovable';
     const heights = { from: blocks[0]!.height, to: blocks.at(-1)!.height }; // not empty
-    const repairs = this.#damaged.filter(({ from, to }) => from <= heights.to && to >= heights.from);
-    // Damaged blocks have their frontiers already.
-    const isNew = blocks.some(({ height }) => lacks(this.#state.bounds, height));
+    const repairs = intersect(this.#damage.blocks, heights);
+
+    // The engine has the frontiers of its damaged blocks already.
+    const sealedBefore = this.#view.sealed;
+    const isNew = overlaps(sealedBefore, heights) || blocks.some(({ height }) => lacks(this.#state.bounds, height));
     const frontiers = isNew ? await this.#read((reader) => frontiersWith(reader, blocks)) : [];
     this.#assertUsable();
     await this.#enqueue(async () => {
@@ -254,9 +334,11 @@ class Log implements LogStore {
       this.#purge = undefined;
       this.#keepHouse();
     });
-    for (const { from, to } of repairs) await this.#endRepair(Math.max(from, heights.from), Math.min(to, heights.to));
+
+    for (const range of repairs) await this.#endRepair(range, sealedBefore);
+
     // The damaged blocks right below may have lacked only their proof. If not, the check finds them again.
-    if (gapAt(this.#damaged, heights.from - 1) !== undefined) {
+    if (gapAt(this.#damage.blocks, heights.from - 1) !== undefined) {
       let next = heights.from - CERTIFIED_RUN_MAX;
       await this.#forgetDamage({ from: next, to: heights.from - 1 });
       while (next < heights.from) next = await this.#read((reader) => checkBlocks(reader, next));
@@ -265,9 +347,11 @@ class Log implements LogStore {
   }
 
   /** [DMG-3] Has the engine drop the damaged bytes of these blocks, and shows the new ones if they can be read. */
-  async #endRepair(from: number, to: number): Promise<void> {
-    for (const name of blockColumns) await this.#kv.reclaim(keys.at(name, from), keys.at(name, to + 1));
-    const view = { ...this.#state.bounds, head: to };
+  async #endRepair({ from, to }: HeightRange, sealedBefore: readonly HeightRange[]): Promise<void> {
+    for (const part of sealedBefore.reduce(without, [{ from, to }]))
+      for (const name of blockColumns) await this.#kv.reclaim(keys.at(name, part.from), keys.at(name, part.to + 1));
+
+    const view = { ...this.#state.bounds, head: to, sealed: this.#view.sealed };
     try {
       for (let next = from; next <= to; ) next = await checkBlocks({ ...this.#reader(), view }, next, false);
     } catch (error) {
@@ -280,78 +364,98 @@ class Log implements LogStore {
 
   #forgetDamage(heights: Gap): Promise<void> {
     return this.#enqueue(async () => {
-      this.#damaged = without(this.#damaged, heights);
+      this.#damage.blocks = without(this.#damage.blocks, heights);
       this.#view.gaps = this.#wanted;
     });
   }
 
   /** The missing and the damaged blocks, as the writer sees them. */
   get #wanted(): readonly Gap[] {
-    return this.#damaged.reduce(withGap, this.#state.bounds.gaps);
+    return this.#damage.blocks.reduce(withGap, this.#state.bounds.gaps);
   }
 
   async *scrub(): AsyncGenerator<void> {
-    const first = yield* this.#checkFiles();
-    if (first !== null && this.#options.onDamage === undefined) throw first;
-    // The damage is reported at once, because the engine may abort the process when it reads such a file.
-    if (first !== null) this.#options.onDamage?.(first, true);
-    const { head } = this.#view;
-    for (let next = 1; next <= head; yield) next = await this.#read((reader) => checkBlocks(reader, next));
-    // The remaining checks would find the same blocks again, and ask for a new log. Peers get one pause to supply them.
-    this.#futilePasses = this.#damaged.length > 0 ? this.#futilePasses + 1 : 0;
-    if (this.#futilePasses === 1) return;
-    for (let next: Bytes | null = keys.meta; next !== null; yield) {
-      const from: Bytes = next;
-      next = await this.#read((reader) => checkRecords(reader, from));
-    }
-    // A flush or a repaired block may have replaced the damaged file.
-    const lasting = first && (yield* this.#checkFiles());
-    if (lasting) await this.#read(() => Promise.reject(lasting));
+    yield* this.scrubEngine();
+    for (let next: number | null = 1; next !== null; ) next = yield* this.scrubSegment(next);
   }
 
-  async *#checkFiles(): AsyncGenerator<void, StorageError | null> {
+  async *scrubEngine(): AsyncGenerator<void> {
     this.#assertUsable();
-    const why = this.#kv.checkFiles === undefined ? null : yield* this.#kv.checkFiles();
-    return why === null ? null : new StorageError('storage-damaged', { kind: 'engine', why });
+    yield* this.#damage.scrubEngine();
   }
 
-  /** Runs a read, and reports its damage. If a block has become a gap, runs the read again. */
+  async *scrubSegment(height: number): AsyncGenerator<void, number | null> {
+    this.#assertUsable();
+    return yield* this.#damage.scrubSegment(height);
+  }
+
+  /** Runs a read, and reports its damage. If blocks have become a gap, runs the read again. */
   async #read<Result>(read: (reader: ReaderContext) => Promise<Result>): Promise<Result> {
-    const { onDamage } = this.#options;
-    for (let known = this.#view.gaps; ; known = this.#view.gaps) {
+    for (;;) {
       this.#assertUsable();
+      const extentBefore = { ...this.#view };
+      const running = read(this.#reader());
+      this.#reads.add(running);
       try {
-        return await read(this.#reader());
+        return await running;
       } catch (error) {
-        if (onDamage === undefined || !isDamage(error)) throw error;
-        const height = damagedBlockOf(error);
-        const isGap = height !== null && height >= this.#view.lowest && height <= this.#view.head;
-        onDamage(error, isGap);
-        if (!isGap || gapAt(known, height) !== undefined) throw error;
-        this.#damaged = withGap(this.#damaged, { from: height, to: height });
-        this.#view.gaps = withGap(this.#view.gaps, { from: height, to: height });
+        const height = this.#damage.turnIntoGap(error, extentBefore);
+
         // [LOG-22] If the block below has now lost its proof, this read adds it to the gap, and so on downwards.
         const below = asHeight(height - 1);
         await this.readDecidedRange({ from: below, to: below, bytesMax: 0, headersOnly: true, toCertificate: true });
+      } finally {
+        this.#reads.delete(running);
       }
     }
   }
 
+  /** Deletes the next blocks in a write batch of their own. Returns false if the retention allows no more. */
+  async #purgeNext(): Promise<boolean> {
+    await this.#housekeeping;
+    this.#assertUsable();
+    if (this.#state.bounds.purged >= this.#retainedFrom) return false;
+
+    if (this.#purge === undefined) await this.#planPurge();
+    this.#assertUsable();
+    await this.#enqueue(() => this.#write([]));
+    return true;
+  }
+
   async prune(): Promise<void> {
-    for (;;) {
-      await this.#housekeeping;
-      this.#assertUsable();
-      if (this.#state.bounds.purged >= lowestWanted(this.#state, this.#retain)) return;
-      if (this.#purge === undefined) await this.#planPurge();
-      this.#assertUsable();
-      await this.#enqueue(() => this.#write([]));
-    }
+    while (await this.#purgeNext());
+
+    const sealer = this.#sealer;
+    await sealer?.runExclusively(() => sealer.removePrunedFiles());
+    sealer?.wake();
+  }
+
+  async seal(): Promise<void> {
+    this.#assertUsable();
+    await this.#sealer?.runAll();
+  }
+
+  async adoptSegments(lowest: number): Promise<void> {
+    this.#assertUsable();
+    await this.#sealer?.adoptFiles(lowest);
+  }
+
+  async readFromSegment(height: Height): Promise<StoredBlock | undefined> {
+    this.#assertUsable();
+    if (this.#catalog?.fileAt(height) === undefined) return undefined;
+    const view = { lowest: height, head: height, gaps: [], sealed: [{ from: height, to: height }] };
+    return readDecided({ ...this.#reader(), view }, height).catch((error) =>
+      isDamage(error) ? undefined : Promise.reject(error),
+    );
   }
 
   async reclaim(): Promise<void> {
     await this.#housekeeping;
     this.#assertUsable();
-    if (this.#unreclaimed.from < this.#state.bounds.purged)
+
+    // Pruning sealed blocks leaves nothing in the engine, and a needless compaction could fill the volume.
+    const mayHaveGarbage = this.#unreclaimed.bytes > 0 || this.#view.sealed.length === 0;
+    if (mayHaveGarbage && this.#unreclaimed.from < this.#state.bounds.purged)
       await this.#reclaim(['body', 'decided', 'header', 'bundles']);
   }
 
@@ -393,12 +497,16 @@ class Log implements LogStore {
     this.#retainFrom = height;
   }
 
+  setCatchingUp(isCatchingUp: boolean): void {
+    this.#isCatchingUp = isCatchingUp;
+  }
+
   pin(owner: PinOwner, height: Height): void {
     this.#pins.set(owner, height, this.#state);
   }
 
   get wantedFrom(): number {
-    return lowestWanted(this.#state, this.#retainByLimits);
+    return lowestWanted(this.#state, this.#retainByLimits, !this.#isCatchingUp);
   }
 
   get #retainByLimits(): number {
@@ -411,9 +519,19 @@ class Log implements LogStore {
     );
   }
 
-  get #retain(): number {
+  get #retainedFrom(): number {
+    return this.#lowestIfKeeping(this.#retainByLimits, { keepsStable: !this.#isCatchingUp });
+  }
+
+  get #prunableBelow(): number | null {
+    const awaitsApplication = this.#retainFrom === undefined && this.#options.retainFrom !== undefined;
+    return awaitsApplication ? null : this.#lowestIfKeeping(this.#retainMin, { keepsStable: false });
+  }
+
+  /** Returns the lowest height if the log kept this many blocks, and those of `retainFrom`. */
+  #lowestIfKeeping(blocks: number, { keepsStable }: { keepsStable: boolean }): number {
     const from = this.#retainFrom ?? this.#options.retainFrom ?? Number.POSITIVE_INFINITY;
-    return Math.max(this.#retainByLimits, this.#state.head - from);
+    return lowestWanted(this.#state, Math.max(blocks, this.#state.head - from), keepsStable);
   }
 
   async recover(): Promise<RecoveredLog> {
@@ -422,7 +540,8 @@ class Log implements LogStore {
     return await this.#enqueue(async () => {
       // This process has written or checked every write batch, so it need not read the journal.
       const journal = { position: this.#position, first: this.#state.journalFirst, latest: new Map() };
-      return (await load(this.#kv, this.#options, { journal, recent: this.#recent })).recovered;
+      return (await load(this.#kv, this.#options, { ...this.#reader(), journal, format: this.#state.format }))
+        .recovered;
     });
   }
 
@@ -434,6 +553,10 @@ class Log implements LogStore {
     const { retainBlocks } = this.#options;
     if (retainBlocks !== 'all' && query.from <= this.#view.head - retainBlocks) this.#pins.read(query.from);
     return this.#read((reader) => readDecidedRange(reader, query));
+  }
+
+  readBundleDigests(blocks: readonly StoredBlock[]): Promise<Bytes[]> {
+    return this.#read((reader) => readBundleDigests(reader, blocks));
   }
 
   readBlock(height: Height, hash: Hash): Promise<BlockBytes | undefined> {
@@ -448,14 +571,15 @@ class Log implements LogStore {
     return this.#read((reader) => readTile(reader, this.#roots, tile));
   }
 
-  findBundle(digest: Hash): Promise<Height | undefined> {
-    return this.#read(async ({ kv, view }) => {
-      const key = keys.bundle(digest);
-      const value = await kv.get(key);
-      if (value === undefined) return undefined;
-      const height = decodeHeight(key, value);
-      return lacks(view, height) || height > view.head ? undefined : height;
-    });
+  findBundle(
+    digest: Hash,
+    heights: HeightRange = { from: 1, to: Number.POSITIVE_INFINITY },
+  ): Promise<Height | undefined> {
+    return this.#read((reader) => findBundle(reader, digest, heights));
+  }
+
+  limitToSegments(heights: HeightRange, segmentsMax: number): HeightRange & { readonly segments: number } {
+    return this.#catalog?.limitToFiles(heights, segmentsMax) ?? { ...heights, segments: 0 };
   }
 
   readCheckpoint(height?: Height): Promise<CheckpointRead | undefined> {
@@ -474,9 +598,8 @@ class Log implements LogStore {
 
   readStateChunk(checkpointHeight: Height, chunk: number): Promise<Bytes | undefined> {
     return this.#read(async ({ kv }) => {
-      const { previousStable, chunkFloor } = this.#view;
-      const isKept =
-        checkpointHeight >= previousStable || this.#pins.heights(this.#state.head).includes(checkpointHeight);
+      const { chunkFloor } = this.#view;
+      const isKept = keepsStateAt(this.#state, checkpointHeight, this.#pins.heights(this.#state.head));
       if (!isKept || checkpointHeight < chunkFloor) return undefined;
       const range = { gte: keys.chunk(chunk, chunkFloor), lt: keys.chunk(chunk, checkpointHeight + 1) };
       for await (const { key, value } of kv.range({ ...range, reverse: true, limit: 1 }))
@@ -487,12 +610,14 @@ class Log implements LogStore {
 
   async sizeBytes(): Promise<number> {
     this.#assertUsable();
-    return await this.#kv.sizeBytes();
+    return (await this.#kv.sizeBytes()) + ((await this.#catalog?.sizeBytes()) ?? 0);
   }
 
   close(): Promise<void> {
     this.#closing ??= (async () => {
-      await Promise.allSettled([this.#lastBatch, this.#housekeeping]);
+      await this.#sealer?.close();
+      await Promise.allSettled([this.#lastBatch, this.#housekeeping, ...this.#reads]);
+      await this.#catalog?.close();
       await this.#kv.close();
     })();
     return this.#closing;
@@ -501,10 +626,17 @@ class Log implements LogStore {
   async #write(records: readonly LogRecord[]): Promise<LogPosition> {
     const { sha256, chainId } = this.#options;
     const context = { kv: this.#kv, sha256, chainId, state: this.#state, pins: this.#pins };
+    const checkpointBefore = newestCheckpoint(this.#state);
     const applied = await applyRecords(context, records);
     this.#addPurge(applied.batch);
     await this.#commit(applied.batch, applied);
+
     this.#keepHouse();
+    this.#sealer?.countWritten(
+      applied.decided.length,
+      applied.batch.items.reduce((sum, { length }) => sum + length, 0),
+    );
+    if (newestCheckpoint(this.#state) > checkpointBefore || this.#sealer?.hasPrunedFiles) this.#sealer?.wake();
     return this.#position;
   }
 
@@ -516,12 +648,12 @@ class Log implements LogStore {
     // Readers must stop reading below `lowest` before anything there is deleted.
     this.#view.lowest = this.#state.bounds.lowest;
     this.#view.chunkFloor = this.#state.bounds.chunkFloor;
-    this.#view.previousStable = this.#state.previousStable;
     // The entry comes first: should an engine ever keep only the front of a write batch, the entry names what is
     // missing.
     await this.#kv.write([entry, ...batch.ops]);
     this.#remember(applied);
     this.#view.gaps = this.#wanted;
+    this.#view.sealed = this.#state.sealed.heights;
     this.#view.head = this.#state.head;
     this.#view.stable = this.#state.stable;
     this.#position = position;
@@ -535,11 +667,11 @@ class Log implements LogStore {
     this.#purge = undefined;
     const { bounds } = this.#state;
     if (purge === undefined || purge.to <= bounds.purged) return;
-    if (purge.to > lowestWanted(this.#state, this.#retain)) return;
+    if (purge.to > this.#retainedFrom) return;
     for (const key of purge.deletes) batch.delUnlisted(key);
     const gaps = without(bounds.gaps, { from: 0, to: purge.to - 1 });
     this.#state.bounds = { ...bounds, lowest: Math.max(bounds.lowest, purge.to), purged: purge.to, gaps };
-    this.#damaged = without(this.#damaged, { from: 0, to: purge.to - 1 });
+    this.#damage.blocks = without(this.#damage.blocks, { from: 0, to: purge.to - 1 });
     batch.putBounds(this.#state.bounds);
     this.#unreclaimed.bytes += purge.bodyBytes;
   }
@@ -579,8 +711,8 @@ class Log implements LogStore {
   /** Plans the next deletions and frees disk space, in the background. Never throws: an error only delays this work. */
   #keepHouse(): void {
     if (this.#housekeeping !== undefined || this.#closing !== undefined) return;
-    const wantPurge = this.#purge === undefined && this.#state.bounds.purged < lowestWanted(this.#state, this.#retain);
-    const wantReclaim = this.#unreclaimed.bytes >= reclaimBytes;
+    const wantPurge = this.#purge === undefined && this.#state.bounds.purged < this.#retainedFrom;
+    const wantReclaim = this.#unreclaimed.bytes >= this.#options.segmentBytes;
     if (!wantPurge && !wantReclaim) return;
     const work = async (): Promise<void> => {
       if (wantReclaim) await this.#reclaim(['body']);
@@ -597,7 +729,7 @@ class Log implements LogStore {
 
   async #planPurge(): Promise<void> {
     const fills = this.#fills;
-    const purge = await planPurge(this.#kv, this.#state, lowestWanted(this.#state, this.#retain));
+    const purge = await planPurge(this.#kv, this.#state, this.#retainedFrom);
     if (fills === this.#fills) this.#purge = purge;
   }
 
@@ -611,8 +743,14 @@ class Log implements LogStore {
     for (const name of columns) await this.#kv.reclaim(keys.at(name, from), keys.at(name, to));
   }
 
-  #reader() {
-    return { kv: this.#kv, sha256: this.#options.sha256, recent: this.#recent, view: this.#view };
+  #reader(): ReaderContext {
+    return {
+      kv: this.#kv,
+      sha256: this.#options.sha256,
+      recent: this.#recent,
+      catalog: this.#catalog,
+      view: this.#view,
+    };
   }
 
   #assertUsable(): void {

@@ -7,6 +7,7 @@
 //
 // Any block may end an epoch, so the log must be able to prove any block under any later root.
 // For that reason, the headers below the lowest block stay, back to the last frontier.
+// In a segment, a frontier lies in the record of the next block.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { bitsSet, Frontier, type FrontierState } from '../crypto/frontier.ts';
@@ -21,11 +22,14 @@ import {
   sparseInclusionProof,
 } from '../crypto/sparse-tree.ts';
 import { asHash, asHeight, type Height } from '../protocol/base/types.ts';
-import { decodeHeader, type EpochInclusion, logLeafData } from '../protocol/chain/block.ts';
-import { lacks } from '../protocol/chain/gaps.ts';
+import { type BlockHeader, decodeHeader, type EpochInclusion, logLeafData } from '../protocol/chain/block.ts';
+import { lacks, without } from '../protocol/chain/gaps.ts';
 import type { StoredBlock } from '../protocol/chain/log-records.ts';
+import { isDamage } from './errors.ts';
 import { damaged, decodeHeaderRecord, keys, parseKey, verifyChecksum } from './layout.ts';
-import { type ReaderContext, readDecidedRange } from './reader.ts';
+import { type ReaderContext, readDecidedRange, splitByLocation } from './reader.ts';
+import { type HeightRange, intersect } from './segments/names.ts';
+import type { SealedHead } from './segments/segment-file.ts';
 
 /**
  * Returns the first height whose header is still needed below `lowest`.
@@ -97,10 +101,12 @@ export async function readTile(context: ReaderContext, roots: Roots, { level, in
  * above them, which were filled in earlier. Returns none if the block before them is missing, or has no frontier.
  */
 export async function frontiersWith(context: ReaderContext, blocks: readonly StoredBlock[]): Promise<FrontierState[]> {
-  const { sha256, kv } = context;
+  const { sha256 } = context;
   const headers = blocks.map(({ bytes }) => decodeHeader(bytes.header)!); // the caller has verified the blocks
   const start = headers[0]!.height - 1; // never empty
-  const frontier = Frontier.restore(sha256, await readFrontier(context, start))!; // `frontierIn` has checked it
+  const frontier = await computeFrontier(context, start);
+  if (frontier === null) return [];
+
   const found: FrontierState[] = [];
   const append = (leaves: readonly Bytes[]) => {
     for (const data of leaves) {
@@ -108,15 +114,35 @@ export async function frontiersWith(context: ReaderContext, blocks: readonly Sto
       if (isFrontierKept(frontier.size)) found.push(frontier.state());
     }
   };
-  append(await leavesIn(context, frontier.size, Math.min(start, frontier.size + FRONTIER_INTERVAL)));
-  if (frontier.size < start) return [];
+  // A damaged block may have taken this frontier with it.
+  if (isFrontierKept(start)) found.push(frontier.state());
   append(headers.map(logLeafData));
   for (;;) {
     const due = lastKept(frontier.size + FRONTIER_INTERVAL);
-    if (due > context.view.head || (await kv.get(keys.tree(due))) !== undefined) return found;
+    if (due > context.view.head || (await readFrontier(context, due)).size === due) return found;
     append(await leavesIn(context, frontier.size, due));
     if (frontier.size < due) return found;
   }
+}
+
+/** Returns the frontier of the tree with this many leaves. Null if no stored frontier is near enough. */
+export async function computeFrontier(context: ReaderContext, size: number): Promise<Frontier | null> {
+  const { sha256 } = context;
+  const frontier = Frontier.restore(sha256, await readFrontier(context, size))!; // the read has checked its length
+  if (size - frontier.size > FRONTIER_INTERVAL) return null;
+
+  for (const data of await leavesIn(context, frontier.size, size)) frontier.append(leafHash(sha256, data));
+  return frontier.size === size ? frontier : null;
+}
+
+/** Returns the engine's keys of the frontiers that the sealed records of these heights hold too. */
+export async function findSealedFrontiers(context: ReaderContext, { from, to }: HeightRange): Promise<Bytes[]> {
+  const duplicates: Bytes[] = [];
+  for await (const { key } of context.kv.range({ gte: keys.tree(from - 1), lt: keys.tree(to), values: false })) {
+    const size = parseKey(key)?.number ?? 0;
+    if ((await readSealedFrontier(context, size, size)) !== undefined) duplicates.push(key);
+  }
+  return duplicates;
 }
 
 function treeOf(context: ReaderContext, roots: Roots): SparseTree {
@@ -129,29 +155,79 @@ function treeOf(context: ReaderContext, roots: Roots): SparseTree {
   };
 }
 
-async function readFrontier({ kv }: ReaderContext, size: number): Promise<FrontierState> {
+/** Returns the largest stored frontier with at most `size` leaves, or a smaller one if none is near. */
+async function readFrontier(context: ReaderContext, size: number): Promise<FrontierState> {
+  const exact = await readSealedFrontier(context, size, size);
+  if (exact !== undefined) return exact;
+
   // Above a gap the nearest frontier is that of the checkpoint, which may have any size (LOG-10).
+  let nearest: FrontierState = { size: 0, hashes: [] };
   const range = { gte: keys.start('tree'), lt: keys.tree(size + 1), reverse: true, limit: 1 };
-  for await (const entry of kv.range(range)) return frontierIn(entry.key, entry.value);
-  return { size: 0, hashes: [] };
+  for await (const entry of context.kv.range(range)) nearest = frontierIn(entry.key, entry.value);
+
+  const sizeMin = Math.max(nearest.size + 1, size - FRONTIER_INTERVAL);
+  return (await readSealedFrontier(context, sizeMin, size)) ?? nearest;
+}
+
+async function readSealedFrontier(context: ReaderContext, sizeMin: number, sizeMax: number) {
+  const heads = await readSealedHeads(context, { from: sizeMin + 1, to: sizeMax + 1 });
+  const head = heads.findLast(({ frontier }) => frontier.length > 0);
+  return head && splitFrontier(head.height - 1, head.frontier);
+}
+
+/** Returns the sealed blocks among these heights, without the damaged ones. A file may still have pruned blocks. */
+async function readSealedHeads({ catalog, view }: ReaderContext, heights: HeightRange): Promise<SealedHead[]> {
+  if (catalog === undefined) return [];
+  const sealed = view.gaps.reduce(without, intersect(view.sealed, heights));
+  const pruned = { from: 0, to: view.lowest - 1 };
+
+  const heads: SealedHead[] = [];
+  for (const part of [...intersect(sealed, pruned), ...without(sealed, pruned)]) {
+    try {
+      heads.push(...(await catalog.readHeads(part)));
+    } catch (error) {
+      if (!isDamage(error) || part.to > pruned.to) throw error;
+    }
+  }
+  return heads;
 }
 
 function frontierIn(key: Bytes, value: Bytes): FrontierState {
   const size = parseKey(key)?.number ?? 0;
   const bytes = verifyChecksum(key, value);
   if (bytes.length !== 32 * bitsSet(size)) throw damaged(key, 'length');
+  return splitFrontier(size, bytes);
+}
+
+function splitFrontier(size: number, bytes: Bytes): FrontierState {
   return { size, hashes: Array.from({ length: bytes.length / 32 }, (_, i) => bytes.subarray(32 * i, 32 * (i + 1))) };
 }
 
 /** Returns the data of leaves [start, end) from the headers of decided blocks. Stops at the first missing header. */
-async function leavesIn({ kv }: ReaderContext, start: number, end: number): Promise<readonly Bytes[]> {
+async function leavesIn(context: ReaderContext, start: number, end: number): Promise<readonly Bytes[]> {
   const leaves: Bytes[] = [];
-  for await (const { key, value } of kv.range({ gte: keys.at('header', start + 1), lt: keys.at('header', end + 1) })) {
-    const header = decodeHeader(decodeHeaderRecord(key, value).header);
-    if (header === undefined) throw damaged(key, 'layout');
+  if (start >= end) return leaves;
+
+  for await (const header of readHeaders(context, { from: start + 1, to: end })) {
     // A decided height has only one stored header.
     if (header.height !== start + 1 + leaves.length) break;
     leaves.push(logLeafData(header));
   }
   return leaves;
+}
+
+async function* readHeaders(context: ReaderContext, heights: HeightRange): AsyncGenerator<BlockHeader> {
+  for (const { catalog, from, to } of splitByLocation(context, heights)) {
+    if (catalog !== undefined) {
+      for (const { header } of await readSealedHeads(context, { from, to })) yield decodeHeader(header)!; // checked
+      continue;
+    }
+
+    const range = { gte: keys.at('header', from), lt: keys.at('header', to + 1) };
+    for await (const { key, value } of context.kv.range(range)) {
+      const header = decodeHeader(decodeHeaderRecord(key, value).header);
+      if (header === undefined) throw damaged(key, 'layout');
+      yield header;
+    }
+  }
 }

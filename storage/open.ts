@@ -58,10 +58,13 @@ export async function openStore(directory: string, options: StoreOptions = {}): 
   const chosen = found ?? backend ?? (await chooseDefaultBackend(options));
   await assertAvailable(directory, chosen);
   const wanted = position ?? { backend: chosen, folder: directory };
-  if (position === undefined) await writeLine(directory, FORMAT, `${FORMAT_VERSION} ${FORMAT_VERSION}`);
+  const raiseFormat = () => writeLine(directory, FORMAT, `${FORMAT_VERSION} ${FORMAT_VERSION}`);
+  if (position === undefined) await raiseFormat();
   // Before the first use, so that not even a power cut leaves files of an unknown engine.
   if (!(await namesIn(directory)).includes(MARK)) await writeMark(directory, wanted);
-  return await withBulk({ engine: await lockEngine(directory, wanted), directory, bytesMin: options.bulkBytesMin });
+
+  const engine = await lockEngine(directory, wanted);
+  return Object.assign(await withBulk({ engine, directory, bytesMin: options.bulkBytesMin }), { raiseFormat });
 }
 
 export const openEngine = ({ backend, folder }: EngineLocation): Promise<KeyValueStore> =>

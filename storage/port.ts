@@ -22,6 +22,7 @@ import type { Tile, TileRead } from './log-tree.ts';
 import type { DecidedRange, DecidedRangeQuery } from './reader.ts';
 import type { RetainBlocks } from './retention.ts';
 import type { PinOwner } from './retention-pins.ts';
+import type { HeightRange } from './segments/names.ts';
 
 export interface FilledBlock extends StoredBlock {
   /** The digests of the block's bundles. */
@@ -51,6 +52,10 @@ export interface LogOptions {
   readonly retainBlocks: RetainBlocks;
   /** The height from which blocks are kept, until the first call of `LogStore.retainFrom`. */
   readonly retainFrom?: number;
+  /** The size of a segment. Default and maximum: 32 MiB, or a 32nd of a smaller volume. */
+  readonly segmentBytes?: number;
+  /** If true, the log changes no segment file. For commands that open a stopped node's log, or a backup's. */
+  readonly keepsSegments?: boolean;
   /** Decided blocks kept in memory, in bytes. Default: 32 MiB. */
   readonly recentBytesMax?: number;
   /** The clock of the retention pins, in ms. Default: the process's. */
@@ -86,6 +91,11 @@ export interface LogStore {
   retainAtMost(blocks: number): void;
   /** Keeps the blocks from this height on, regardless of all limits. */
   retainFrom(height: number): void;
+  /**
+   * [LOG-8] A node that catches up gets no stable checkpoints, and gets blocks faster than a network makes them. So its
+   * log prunes up to the newest checkpoint of any kind, and `write` waits for pruning and sealing.
+   */
+  setCatchingUp(isCatchingUp: boolean): void;
   /** Without `retainFrom`, the log would keep the blocks from this height on. */
   readonly wantedFrom: number;
   /**
@@ -103,6 +113,16 @@ export interface LogStore {
    * deletes.
    */
   prune(): Promise<void>;
+  /** [SEG-2] Seals all blocks that are due, without a rest. Without this call, the log does so in the background. */
+  seal(): Promise<void>;
+  /** The reason why the last attempt to write a segment has failed, or null. The log works on, and tries again. */
+  readonly sealingProblem: StorageError | null;
+  /** [SEG-5] Takes the blocks of its gaps, from `lowest` on, from the files that an earlier engine has sealed. */
+  adoptSegments(lowest: number): Promise<void>;
+  /** The heights whose blocks are in segment files. */
+  readonly sealed: readonly HeightRange[];
+  /** Returns a block of a segment file, although the log may not have decided it yet. Undefined if it is damaged. */
+  readFromSegment(height: Height): Promise<StoredBlock | undefined>;
   /** Gives the space of deleted blocks back to the file system now, however little it is. May take seconds. */
   reclaim(): Promise<void>;
   /**
@@ -112,6 +132,8 @@ export interface LogStore {
   recover(): Promise<RecoveredLog>;
   readDecided(height: Height): Promise<StoredBlock | undefined>;
   readDecidedRange(query: DecidedRangeQuery): Promise<DecidedRange>;
+  /** Returns the joined digests under which the log has indexed each of these consecutive blocks. */
+  readBundleDigests(blocks: readonly StoredBlock[]): Promise<Bytes[]>;
   /** Returns a block, decided or not. Undefined if it is not stored. */
   readBlock(height: Height, hash: Hash): Promise<BlockBytes | undefined>;
   /**
@@ -121,19 +143,30 @@ export interface LogStore {
   readInclusionProof(height: Height, end: Height): Promise<EpochInclusion | undefined>;
   /** [WIRE-50] Returns a tile of the log tree, or the reason why the log cannot compute it. */
   readTile(tile: Tile): Promise<TileRead>;
-  /** Returns the height of the block with this bundle. Undefined if no stored block holds it. */
-  findBundle(digest: Hash): Promise<Height | undefined>;
+  /**
+   * [SEG-4] Returns the height of the block with this bundle. Undefined if no stored block of `heights` holds it.
+   * Reads each segment among those heights; by default, all.
+   */
+  findBundle(digest: Hash, heights?: HeightRange): Promise<Height | undefined>;
+  /** Returns the highest part of `heights` that has at most this many segments, and their number. */
+  limitToSegments(heights: HeightRange, segmentsMax: number): HeightRange & { readonly segments: number };
   /** The checkpoint at this height, stable or not; without a height the newest stable one. */
   readCheckpoint(height?: Height): Promise<CheckpointRead | undefined>;
   /**
    * Returns the chunk's newest version at or below the checkpoint.
-   * Only the last two stable checkpoints, and pinned ones, are complete.
+   * Only recent checkpoints, the last two stable ones and pinned ones are complete.
    */
   readStateChunk(checkpointHeight: Height, chunk: number): Promise<Bytes | undefined>;
   /** [DMG-3] The gaps that stand for damaged blocks. */
   readonly damaged: readonly Gap[];
+  /** [SEG-3] True while a segment file has failed a check, and is not yet written again. */
+  readonly hasDamagedSegments: boolean;
   /** [DMG-8] Checks all files, records and proofs, and yields after each short step. Treats damage as a read does. */
   scrub(): AsyncGenerator<void>;
+  /** Like `scrub`, but leaves out the segments that are not known to be damaged. */
+  scrubEngine(): AsyncGenerator<void>;
+  /** Like `scrub`, for the first segment that ends at or above a height. Returns the next height, or null at the end. */
+  scrubSegment(height: number): AsyncGenerator<void, number | null>;
   /** Bytes on disk. */
   sizeBytes(): Promise<number>;
   /** Waits for the write and the housekeeping under way. */

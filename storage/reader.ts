@@ -4,17 +4,34 @@
 // Reads take no lock, so retention may delete a block during a read. The writer raises `view.lowest` before it deletes.
 // So if a key is missing, the reader looks at `view.lowest` again: below it the block was pruned, and otherwise the log
 // is damaged.
+//
+// Sealed blocks come from their segment files. A read may go on in the place that it has chosen, even if the block is
+// sealed meanwhile, because the sealer deletes nothing before that read has ended.
 
 import { type Bytes, equalBytes } from '../crypto/bytes.ts';
 import type { Sha256 } from '../crypto/provider.ts';
 import { asHeight, type Hash, type Height } from '../protocol/base/types.ts';
 import { blockHash, decodeHeader } from '../protocol/chain/block.ts';
-import { type Extent, lacks } from '../protocol/chain/gaps.ts';
+import { type Extent, gapAt, lacks, without } from '../protocol/chain/gaps.ts';
 import type { BlockBytes, StoredBlock } from '../protocol/chain/log-records.ts';
 import { CERTIFIED_RUN_MAX, unprovable } from '../protocol/chain/provable.ts';
 import type { KeyValueStore } from './kv.ts';
-import { bodyHashIn, checksum, damaged, decodeDecided, decodeHeaderRecord, type HeaderRecord, keys } from './layout.ts';
+import {
+  bodyHashIn,
+  checksum,
+  damaged,
+  decodeDecided,
+  decodeHeaderRecord,
+  decodeHeight,
+  type HeaderRecord,
+  keys,
+  verifyChecksum,
+} from './layout.ts';
 import type { RecentBlocks } from './recent.ts';
+import type { SegmentCatalog } from './segments/catalog.ts';
+import { DIGEST_BYTES } from './segments/format.ts';
+import { type HeightRange, intersect } from './segments/names.ts';
+import { type SealedHead, segmentDamage } from './segments/segment-file.ts';
 
 export interface StoredHeader {
   readonly height: Height;
@@ -55,14 +72,30 @@ const noBody = new Uint8Array(0);
 interface Found extends StoredHeader {
   readonly record: HeaderRecord | undefined;
   readonly block: StoredBlock | undefined;
+  /** Set if the block was found in a segment. */
+  readonly sealed?: SealedHead;
 }
 
 export interface ReaderContext {
   readonly kv: KeyValueStore;
   readonly sha256: Sha256;
   readonly recent: RecentBlocks;
+  /** Undefined if the store has no folder for segments. */
+  readonly catalog?: SegmentCatalog | undefined;
   /** The durable range. Readers never see the data of a write in flight, which may still be lost. */
-  readonly view: Extent & { readonly head: number };
+  readonly view: Extent & { readonly head: number; readonly sealed: readonly HeightRange[] };
+}
+
+/** Runs a read of the open log, which reports the damage that the read meets. */
+export type ReadLog = <Result>(read: (reader: ReaderContext) => Promise<Result>) => Promise<Result>;
+
+/** Splits heights into rising parts. A sealed part has the `catalog` that reads it, and the others are in the engine. */
+export function splitByLocation({ view, catalog }: ReaderContext, heights: HeightRange) {
+  const sealed = intersect(view.sealed, heights);
+  return [
+    ...sealed.map((part) => ({ ...part, catalog })),
+    ...sealed.reduce(without, [heights]).map((part) => ({ ...part, catalog: undefined })),
+  ].sort((a, b) => a.from - b.from);
 }
 
 export async function readDecided(context: ReaderContext, height: Height): Promise<StoredBlock | undefined> {
@@ -92,6 +125,12 @@ export async function readDecidedRange(context: ReaderContext, query: DecidedRan
 export async function readBlock(context: ReaderContext, height: Height, hash: Hash): Promise<BlockBytes | undefined> {
   const known = context.recent.get(height);
   if (known !== undefined && equalBytes(known.hash, hash)) return known.bytes;
+
+  if (gapAt(context.view.sealed, height) !== undefined) {
+    const sealed = await readDecided(context, height);
+    return sealed !== undefined && equalBytes(sealed.hash, hash) ? sealed.bytes : undefined;
+  }
+
   const headerKey = keys.header(height, hash);
   const header = await context.kv.get(headerKey);
   if (header === undefined) return undefined;
@@ -104,6 +143,48 @@ export async function readBlock(context: ReaderContext, height: Height, hash: Ha
   return { header: record.header, body: checkedBody(bodyKey, record, body) };
 }
 
+/** Returns the joined digests of the bundles, for each of these consecutive blocks. */
+export async function readBundleDigests(context: ReaderContext, blocks: readonly StoredBlock[]): Promise<Bytes[]> {
+  const first = blocks[0]!.height; // never empty
+  const lists: Bytes[] = [];
+  for (const { catalog, from, to } of splitByLocation(context, { from: first, to: first + blocks.length - 1 })) {
+    if (catalog !== undefined) {
+      for (const { digests } of await catalog.readHeads({ from, to })) lists.push(digests);
+      continue;
+    }
+
+    const part = blocks.slice(from - first, to - first + 1);
+    const values = await context.kv.getMany(part.map(({ height }) => keys.bundles(height)));
+    for (const [i, { height, bytes }] of part.entries()) {
+      const list = values[i] === undefined ? noBody : verifyChecksum(keys.bundles(height), values[i]);
+      const isShort = list.length < DIGEST_BYTES * decodeHeader(bytes.header)!.bundleCount; // a checked header
+      if (isShort && height >= context.view.lowest) throw damaged(keys.bundles(height), 'missing');
+      lists.push(list);
+    }
+  }
+  return lists;
+}
+
+/** [SEG-4] Returns the height of a bundle. Searches the engine, and then the segments that have any of `heights`. */
+export async function findBundle(
+  { kv, catalog, view }: ReaderContext,
+  digest: Hash,
+  heights: HeightRange,
+): Promise<Height | undefined> {
+  // A block that is not sealed now stays in the engine until this read has ended.
+  const sealed = view.gaps.reduce(
+    without,
+    intersect(view.sealed, { ...heights, from: Math.max(heights.from, view.lowest) }),
+  );
+
+  const key = keys.bundle(digest);
+  const value = await kv.get(key);
+  let height = value && decodeHeight(key, value);
+  for (const range of sealed.toReversed()) height ??= await catalog?.findBundle(digest, range);
+
+  return height === undefined || lacks(view, height) || height > view.head ? undefined : height;
+}
+
 async function findWithin(context: ReaderContext, query: DecidedRangeQuery, headersOnly: boolean): Promise<Found[]> {
   const out: Found[] = [];
   let bytes = 0;
@@ -113,10 +194,10 @@ async function findWithin(context: ReaderContext, query: DecidedRangeQuery, head
     const end = Math.min(to, at + heights - 1);
     const window = await find(context, at, end);
     for (const found of window) {
-      const body = headersOnly ? 0 : (found.block?.bytes.body.length ?? found.record?.bodyBytes ?? 0);
+      const body = headersOnly ? 0 : (found.block?.bytes.body.length ?? (found.record ?? found.sealed)?.bodyBytes ?? 0);
       bytes += found.header.length + body + (found.certificate?.length ?? 0);
       if (bytes > query.bytesMax && out.length > 0) return out;
-      checkProof(out.at(-1), found);
+      checkParent(context, out.at(-1), found);
       out.push(found);
     }
     if (window.length < end - at + 1) return out;
@@ -132,7 +213,7 @@ async function findProof(context: ReaderContext, after: Found): Promise<readonly
   const end = headers.findIndex((found) => found.certificate !== null);
   if (end < 0) return [];
   const proof = headers.slice(0, end + 1);
-  for (const [i, found] of proof.entries()) checkProof(i === 0 ? after : proof[i - 1], found);
+  for (const [i, found] of proof.entries()) checkParent(context, i === 0 ? after : proof[i - 1], found);
   return proof;
 }
 
@@ -150,8 +231,19 @@ function endFrom({ view }: ReaderContext, from: number): number {
  * Returns none if the first ones were pruned meanwhile.
  */
 async function find(context: ReaderContext, from: number, to: number): Promise<readonly Found[]> {
-  const { kv, recent, view } = context;
   if (to > endFrom(context, from)) return [];
+
+  const found: Found[] = [];
+  for (const { catalog, ...part } of splitByLocation(context, { from, to })) {
+    const blocks = catalog ? (await catalog.readHeads(part)).map(foundInSegment) : await findInEngine(context, part);
+    if (blocks.length === 0) return [];
+    found.push(...blocks);
+  }
+  return found;
+}
+
+async function findInEngine(context: ReaderContext, { from, to }: HeightRange): Promise<readonly Found[]> {
+  const { kv, recent, view } = context;
   const out: (Found | undefined)[] = [];
   const wanted: number[] = [];
   for (let height = from; height <= to; height++) {
@@ -190,7 +282,29 @@ async function find(context: ReaderContext, from: number, to: number): Promise<r
   return out.filter((found) => found !== undefined);
 }
 
+/** Returns none if a block was pruned meanwhile. */
 async function withBodies(context: ReaderContext, found: readonly Found[]): Promise<readonly StoredBlock[]> {
+  const runs: SealedHead[][] = [];
+  for (const { sealed } of found) {
+    if (sealed === undefined) continue;
+    const run = runs.at(-1);
+    if (run?.at(-1)?.height === sealed.height - 1) run.push(sealed);
+    else runs.push([sealed]);
+  }
+
+  const inEngine = found.filter(({ sealed }) => sealed === undefined);
+  const blocks = [...(await withEngineBodies(context, inEngine))];
+  if (blocks.length < inEngine.length) return [];
+
+  for (const run of runs) {
+    const bodies = await context.catalog!.readBodies(run); // the catalog has found them
+    for (const [i, { height, hash, certificate, header }] of run.entries())
+      blocks.push({ height, hash, certificate, bytes: { header, body: bodies[i]! } });
+  }
+  return blocks.sort((a, b) => a.height - b.height);
+}
+
+async function withEngineBodies(context: ReaderContext, found: readonly Found[]): Promise<readonly StoredBlock[]> {
   const missing = found.filter((one) => one.block === undefined);
   const bodyKeys = missing.map((one) => keys.body(one.height, bodyHashIn(one.header)));
   const bodies = await context.kv.getMany(bodyKeys);
@@ -229,16 +343,29 @@ function checkedBody(key: Bytes, record: HeaderRecord, body: Bytes | undefined):
 }
 
 /** A decided block names the one before it. */
-function checkProof(before: StoredHeader | undefined, after: StoredHeader): void {
+function checkParent(context: ReaderContext, before: StoredHeader | undefined, after: StoredHeader): void {
   if (before === undefined) return;
   const header = decodeHeader(after.header);
   const linked = header !== undefined && header.height === before.height + 1 && equalBytes(header.parent, before.hash);
-  if (!linked) throw damaged(keys.header(after.height, after.hash), 'parent');
+  if (linked) return;
+
+  // Both records have their checksums, so a whole file may be of another history. Peers must settle which one.
+  const files = [before, after]
+    .filter(({ height }) => gapAt(context.view.sealed, height) !== undefined)
+    .flatMap(({ height }) => context.catalog?.fileAt(height) ?? []);
+  const [lower, upper = lower] = files;
+  if (lower === undefined || upper === undefined) throw damaged(keys.header(after.height, after.hash), 'parent');
+  throw segmentDamage({ from: lower.from, to: upper.to }, `block ${after.height} has another parent`, lower);
 }
 
 function foundInMemory(block: StoredBlock): Found {
   const { height, hash, certificate } = block;
   return { height, hash, header: block.bytes.header, certificate, record: undefined, block };
+}
+
+function foundInSegment(sealed: SealedHead): Found {
+  const { height, hash, header, certificate } = sealed;
+  return { height, hash, header, certificate, record: undefined, block: undefined, sealed };
 }
 
 function headerOnly({ height, hash, header, certificate }: Found): StoredBlock {

@@ -13,7 +13,7 @@
 import { type Bytes, equalBytes, toHex } from '../crypto/bytes.ts';
 import { asHash, asHeight, type Hash } from '../protocol/base/types.ts';
 import { blockHash, decodeHeader } from '../protocol/chain/block.ts';
-import { contiguousFrom } from '../protocol/chain/gaps.ts';
+import { contiguousFrom, without } from '../protocol/chain/gaps.ts';
 import type { RecoveredLog, StoredBlock, StoredCheckpoint } from '../protocol/chain/log-records.ts';
 import { StorageError } from './errors.ts';
 import { checkValues, type Journal, noPosition, notePromises, readJournal } from './journal.ts';
@@ -28,21 +28,28 @@ import {
   decodeCheckpoint,
   decodeDecided,
   decodeHeaderRecord,
+  decodeSealed,
   encodeMeta,
+  FORMAT_VERSION,
   keys,
   type LogBounds,
   parseKey,
+  type SealedRecord,
   verifyChecksum,
 } from './layout.ts';
 import type { LogOptions } from './port.ts';
 import { type ReaderContext, readBlock, readDecidedRange } from './reader.ts';
-import { PendingBlocks, type RecentBlocks } from './recent.ts';
-import { type LogState, retireChunks } from './state.ts';
+import { PendingBlocks } from './recent.ts';
+import type { SegmentCatalog } from './segments/catalog.ts';
+import { overlaps } from './segments/names.ts';
+import { type LogState, RECENT_CHECKPOINTS, retireChunks } from './state.ts';
 
 /** Bodies of undecided blocks kept in memory. */
 const pendingBytesMax = 32 << 20;
 /** Decided blocks are loaded in pieces of this many bytes. */
 const loadBytes = 64 << 20;
+
+type BlockSources = Pick<ReaderContext, 'recent' | 'catalog'>;
 
 export interface LogRecovery {
   readonly state: LogState;
@@ -50,29 +57,32 @@ export interface LogRecovery {
 }
 
 /** Checks the log on disk, and loads its state. Throws StorageError if the log is damaged, too short or foreign. */
-export async function recover(kv: KeyValueStore, options: LogOptions, recent: RecentBlocks): Promise<LogRecovery> {
-  await claim(kv, options);
+export async function recover(kv: KeyValueStore, options: LogOptions, sources: BlockSources): Promise<LogRecovery> {
+  const format = await claim(kv, options);
   const journal = await readJournal(kv, options);
-  await checkValues(kv, journal, (await readBounds(kv)).lowest);
-  return load(kv, options, { journal, recent });
+  const { bounds, sealed } = await readExtent(kv, sources.catalog);
+  await checkValues(kv, journal, { lowest: bounds.lowest, sealed: sealed.heights });
+  return load(kv, options, { ...sources, journal, format });
 }
 
 /** Loads the state of a log that has been checked. */
 export async function load(
   kv: KeyValueStore,
   options: LogOptions,
-  { journal, recent }: { readonly journal: Journal; readonly recent: RecentBlocks },
+  { journal, format, recent, catalog }: BlockSources & { readonly journal: Journal; readonly format: number },
 ): Promise<LogRecovery> {
   // Read in parallel: other replicas wait while this one begins an epoch.
-  const [bounds, decidedHead, chunkVersions, hardState] = await Promise.all([
-    readBounds(kv),
+  const [{ bounds, sealed }, decidedHead, chunkVersions, hardState] = await Promise.all([
+    readExtent(kv, catalog),
     readDecidedHead(kv),
     readChunkVersions(kv),
     kv.get(keys.hardState),
   ]);
-  const head = Math.max(decidedHead?.height ?? 0, contiguousFrom(bounds) - 1);
+  const head = Math.max(decidedHead?.height ?? 0, contiguousFrom(bounds) - 1, sealed.heights.at(-1)?.to ?? 0);
   const found = await readCheckpoints(kv, bounds, head);
-  const context: ReaderContext = { kv, sha256: options.sha256, recent, view: { ...bounds, head } };
+
+  const view = { ...bounds, head, sealed: sealed.heights };
+  const context: ReaderContext = { kv, sha256: options.sha256, recent, catalog, view };
   const checkpoint = await completed(context, found.newest);
   const lowest = contiguousFrom(bounds);
   if (checkpoint === null && lowest > 1) throw damaged(keys.checkpoint(lowest - 1), 'missing');
@@ -83,8 +93,11 @@ export async function load(
     position: journal.position,
     journalFirst: journal.first,
     head,
-    headHash: decidedHead?.height === head ? decidedHead.hash : base,
+    headHash: decidedHead?.height === head ? decidedHead.hash : (decided.at(-1)?.hash ?? base),
     bounds,
+    sealed,
+    format,
+    checkpoints: found.heights.map((height) => ({ height, sequence: writtenAt(journal, height) })),
     stable: found.stable?.height ?? 0,
     previousStable: found.previousStable,
     stableSequence: writtenAt(journal, found.stable?.height ?? 0),
@@ -114,26 +127,38 @@ export async function load(
 }
 
 /**
- * Checks format and chain in the meta record.
+ * Checks format and chain in the meta record, and returns the format.
  * Claims an empty directory, unless signatures depend on an earlier log.
  */
-async function claim(kv: KeyValueStore, { chainId, floor }: LogOptions): Promise<void> {
+async function claim(kv: KeyValueStore, { chainId, floor }: LogOptions): Promise<number> {
   const meta = await kv.get(keys.meta);
-  if (meta !== undefined) {
-    checkMeta(meta, chainId, toHex);
-    return;
-  }
+  if (meta !== undefined) return checkMeta(meta, chainId, toHex);
+
   for await (const { key } of kv.range({ gte: Uint8Array.of(0), lt: Uint8Array.of(0xff), values: false, limit: 1 })) {
     throw damaged(keys.meta, `missing, but there is a ${parseKey(key)?.kind ?? 'foreign'} record`);
   }
   if (floor !== null && floor.sequence > 0)
     throw new StorageError('storage-lost-writes', { expected: floor.sequence, found: noPosition.sequence });
   await kv.write([{ type: 'put', key: keys.meta, value: addChecksum(keys.meta, encodeMeta(chainId)).value }]);
+  return FORMAT_VERSION;
 }
 
-async function readBounds(kv: KeyValueStore): Promise<LogBounds> {
-  const value = await kv.get(keys.bounds);
-  return value === undefined ? { lowest: 1, purged: 1, chunkFloor: 0, gaps: [] } : decodeBounds(value);
+async function readExtent(
+  kv: KeyValueStore,
+  catalog: SegmentCatalog | undefined,
+): Promise<{ readonly bounds: LogBounds; readonly sealed: SealedRecord }> {
+  const [boundsValue, sealedValue] = await kv.getMany([keys.bounds, keys.sealed]);
+  const bounds = boundsValue ? decodeBounds(boundsValue) : { lowest: 1, purged: 1, chunkFloor: 0, gaps: [] };
+  const sealed = sealedValue ? decodeSealed(sealedValue) : { heights: [], undeleted: [] };
+
+  // Segments that were deleted while the engine was closed are pruned, and not lost (SEG-6).
+  const note = catalog?.pruned.findLast((file) => overlaps(sealed.heights, file));
+  if (note === undefined) return { bounds, sealed };
+  const pruned = { from: 0, to: note.to };
+  return {
+    bounds: { ...bounds, lowest: Math.max(bounds.lowest, note.to + 1), gaps: without(bounds.gaps, pruned) },
+    sealed,
+  };
 }
 
 async function readDecidedHead(
@@ -151,21 +176,26 @@ interface FoundCheckpoints {
   readonly newest: (CheckpointRecord & { readonly height: number }) | null;
   readonly stable: StoredCheckpoint | null;
   readonly previousStable: number;
+  /** The heights of the newest ones, falling. */
+  readonly heights: readonly number[];
 }
 
 async function readCheckpoints(kv: KeyValueStore, bounds: LogBounds, head: number): Promise<FoundCheckpoints> {
   let newest: FoundCheckpoints['newest'] = null;
   let stable: StoredCheckpoint | null = null;
+  const heights: number[] = [];
+
   const range = { gte: keys.checkpoint(bounds.chunkFloor), lt: keys.checkpoint(head + 1), reverse: true };
   for await (const { key, value } of kv.range(range)) {
     const height = asHeight(parseKey(key)?.number ?? 0);
     const record = decodeCheckpoint(key, value);
     newest ??= { ...record, height };
+    if (heights.length < RECENT_CHECKPOINTS) heights.push(height);
     if (record.certificate === null) continue;
-    if (stable !== null) return { newest, stable, previousStable: height };
+    if (stable !== null) return { newest, stable, heights, previousStable: height };
     stable = { height, content: record.content, certificate: record.certificate };
   }
-  return { newest, stable, previousStable: 0 };
+  return { newest, stable, heights, previousStable: 0 };
 }
 
 type WithHeader = StoredCheckpoint & { readonly header: Bytes };

@@ -1,8 +1,11 @@
 // [PBFT-CP-3] Decides what the log may delete: decided blocks below the retention with their index entries, old
 // checkpoints, and old journal entries. state.ts does the same for state chunks.
 //
-// The newest stable checkpoint's block and all above it always stay, because a restart needs them (LOG-8). So does the
-// journal from the vote guard's floor on.
+// The newest stable checkpoint's block and all above it stay, because a peer that is behind needs them (LOG-8). A node
+// that is behind itself gets no stable checkpoints, and keeps only the blocks that its own restart needs. The journal
+// stays from the vote guard's floor on.
+//
+// Sealed blocks have no keys to delete. The lowest height passes them, and segments/sealer.ts then unlinks their file.
 //
 // This file only plans, in the background. log-store.ts adds a plan to its next write batch, together with the new
 // lowest height, so a crash cannot separate the two. A plan covers at most 64 heights, so that no vote waits for a
@@ -11,18 +14,19 @@
 // A plan names each key, because the RocksDB binding cannot delete a range.
 
 import type { Bytes } from '../crypto/bytes.ts';
-import { gapAt } from '../protocol/chain/gaps.ts';
+import { gapAt, without } from '../protocol/chain/gaps.ts';
 import { StorageError } from './errors.ts';
 import type { KeyValueStore } from './kv.ts';
 import { bodyHashIn, decodeHeaderRecord, keys, parseKey, verifyChecksum } from './layout.ts';
 import { headersFrom } from './log-tree.ts';
-import type { LogState } from './state.ts';
+import { keepsStateAt, type LogState, newestCheckpoint, oldestKeptCheckpoint } from './state.ts';
 
 /** Work per write batch, so that no write batch waits for a big deletion. */
 export const purgeHeightsMax = 64;
 export const purgeDeletesMax = 8192;
 export const chunkDeletesMax = 256;
 export const journalDeletesMax = 64;
+const checkpointsMax = 512;
 
 /**
  * [LOG-3] The journal always keeps the minimum.
@@ -31,27 +35,22 @@ export const journalDeletesMax = 64;
 export const journalEntriesMin = 256;
 export const journalEntriesMax = 16_384;
 
-/** Deleted body bytes after which the emptied range is compacted. */
-export const reclaimBytes = 64 << 20;
-
 /** Decided blocks to keep below the head. */
 export type RetainBlocks = number | 'all';
 
-/**
- * [LOG-8] Returns the height below which blocks may be deleted.
- * The newest stable checkpoint's block and all above it stay.
- */
-export function lowestWanted(state: LogState, retainBlocks: number): number {
-  return Math.max(state.bounds.lowest, Math.min(state.head - retainBlocks, state.stable));
+/** [LOG-8] Returns the height below which blocks may be deleted. */
+export function lowestWanted(state: LogState, retainBlocks: number, keepsStable: boolean): number {
+  const checkpoint = keepsStable ? state.stable : newestCheckpoint(state);
+  return Math.max(state.bounds.lowest, Math.min(state.head - retainBlocks, checkpoint));
 }
 
 /**
  * [LOG-3] Returns the sequence below which journal entries may be deleted. Keeps the floor and, up to the maximum, the
- * entries of the last two stable checkpoints.
+ * entries since the oldest kept checkpoint.
  */
 export function journalWanted(state: LogState, floorSequence: number): number {
   const newest = state.position.sequence + 1;
-  const needed = Math.min(newest - journalEntriesMin + 1, state.previousStableSequence);
+  const needed = Math.min(newest - journalEntriesMin + 1, oldestKeptCheckpoint(state).sequence);
   return Math.max(state.journalFirst, Math.min(Math.max(needed, newest - journalEntriesMax), floorSequence));
 }
 
@@ -67,13 +66,29 @@ export interface Purge {
  * Ignores damage in those records, but throws errors of the engine.
  */
 export async function planPurge(kv: KeyValueStore, state: LogState, target: number): Promise<Purge> {
-  const { bounds, previousStable } = state;
-  // A gap has nothing to delete, however long it is.
-  const from = Math.min(target, (gapAt(bounds.gaps, bounds.purged)?.to ?? bounds.purged - 1) + 1);
-  const limit = Math.min(target, from + purgeHeightsMax);
+  const { bounds, sealed } = state;
+
+  // A gap or a sealed range has nothing to delete, however long it is.
+  const keyless = [...bounds.gaps, ...sealed.undeleted.reduce(without, sealed.heights)];
+  const from = Math.min(target, (gapAt(keyless, bounds.purged)?.to ?? bounds.purged - 1) + 1);
+  const { to, deletes, bodyBytes } = await findBlockKeys(kv, from, Math.min(target, from + purgeHeightsMax));
+
+  deletes.push(...(await needlessForTree(kv, headersFrom(bounds.purged), headersFrom(to))));
+  deletes.push(...(await findOutdatedCheckpoints(kv, state, to, [])));
+  return { to, deletes, bodyBytes };
+}
+
+/**
+ * Returns the engine's keys of the blocks in [from, to), with those of the headers apart.
+ * `to` is `limit`, or lower if the blocks have many bundles.
+ */
+export async function findBlockKeys(kv: KeyValueStore, from: number, limit: number) {
+  const headers: Bytes[] = [];
   const deletes: Bytes[] = [];
   let bodyBytes = 0;
   let to = from;
+  if (from >= limit) return { to, deletes, headers, bodyBytes };
+
   const lists = await kv.getMany(heightsOf(from, limit).map((height) => keys.bundles(height)));
   for (; to < limit && (to === from || deletes.length < purgeDeletesMax); to++) {
     deletes.push(keys.decided(to));
@@ -84,20 +99,31 @@ export async function planPurge(kv: KeyValueStore, state: LogState, target: numb
       for (let at = 0; at < digests.length; at += 32) deletes.push(keys.bundle(digests.subarray(at, at + 32)));
     }
   }
+
   for await (const { key, value } of kv.range({ gte: keys.at('header', from), lt: keys.at('header', to) })) {
     const parsed = parseKey(key);
     if (parsed === undefined) continue;
+    headers.push(key);
     const record = undamaged(() => decodeHeaderRecord(key, value));
     if (record !== undefined) deletes.push(keys.body(parsed.number, bodyHashIn(record.header)));
     else deletes.push(...(await bodiesAt(kv, parsed.number)));
     bodyBytes += record?.bodyBytes ?? 0;
   }
-  deletes.push(...(await needlessForTree(kv, headersFrom(bounds.purged), headersFrom(to))));
-  const checkpoints = { gte: keys.start('checkpoint'), lt: keys.checkpoint(Math.min(to, previousStable)) };
-  if (previousStable > 0) {
-    for await (const { key } of kv.range({ ...checkpoints, values: false, limit: purgeHeightsMax })) deletes.push(key);
-  }
-  return { to, deletes, bodyBytes };
+  return { to, deletes, headers, bodyBytes };
+}
+
+/** Returns the keys of some checkpoints below a height whose state the log no longer keeps. */
+export async function findOutdatedCheckpoints(
+  kv: KeyValueStore,
+  state: LogState,
+  below: number,
+  pinned: readonly number[],
+): Promise<Bytes[]> {
+  const lt = keys.checkpoint(Math.min(below, oldestKeptCheckpoint(state).height));
+  const outdated: Bytes[] = [];
+  for await (const { key } of kv.range({ gte: keys.start('checkpoint'), lt, values: false, limit: checkpointsMax }))
+    if (!keepsStateAt(state, parseKey(key)?.number ?? 0, pinned)) outdated.push(key);
+  return outdated;
 }
 
 /** Returns the keys of the headers in [from, to), and of the frontiers that no block above them needs. */

@@ -22,7 +22,7 @@ import {
   keySentences,
 } from '../../keys/errors.ts';
 import { printableUpTo } from '../../protocol/base/printable.ts';
-import { StorageError, type StorageErrorCode, storageSentences } from '../../storage/errors.ts';
+import { isVolumeFull, StorageError, type StorageErrorCode, storageSentences } from '../../storage/errors.ts';
 
 /** The exit codes of all commands. docs/reference/errors.md says what each one means. */
 export const EXIT = {
@@ -207,7 +207,7 @@ export const appMissing = (module: string): Complaint =>
   });
 
 const healsItself =
-  'A running node repairs its log by itself, if the volume has room for a second copy of the log. Start the node, ' +
+  'A running node repairs its log by itself, if the volume has room for the repair. Start the node, ' +
   'and wait until `synod why` names no damage. If that fails, check the disk, and run `synod node repair CONFIG --log`.';
 
 const remedies: Record<ConfigProblem['refused'], string> = {
@@ -286,8 +286,15 @@ const storageAdvice: Partial<Record<StorageErrorCode, string>> = {
     'Install synod again, or run `node tools/setup.mjs` in a clone. If this is not Linux x64 with glibc, run `synod node convert-log CONFIG` with the installation that wrote the log.\n' +
     '  Or, with pbft only: `synod node repair CONFIG --log` moves the log aside, and the replica catches up from its peers. Repair one member at a time.',
   'storage-not-writable': 'Check owner, mode and free space of dataDir.',
+  'storage-no-room':
+    'Nothing was changed. Enlarge the volume until `neededMiB` are free, or set `retainMiB`, and start again.',
   'storage-write-failed': 'Check the disk and its free space, then start again.',
 };
+
+const fullVolumeAdvice =
+  'The volume is full. Set `retainMiB` well below its size, and start again: the node then deletes its oldest segments.\n' +
+  '  If `retainMiB` is set already, the log has no segment that may go: it is of release 0.4, or the chain or the application needs its blocks.\n' +
+  '  Then add 512 MiB to the volume, or move the folder data/log to a larger volume and leave a symbolic link.';
 
 /** These errors may be temporary, so a supervisor should retry. */
 const transientCodes: readonly string[] = ['guard-locked', 'guard-poisoned', 'key-file-io'];
@@ -324,7 +331,12 @@ export function explainError(error: unknown): { readonly text: string; readonly 
     return told(sentence, error.code, transientCodes.includes(error.code) ? failure : usage, keyAdvice[error.code]);
   }
   if (error instanceof StorageError)
-    return told(withFacts(storageSentences[error.code], error.fields), error.code, failure, storageAdvice[error.code]);
+    return told(
+      withFacts(storageSentences[error.code], error.fields),
+      error.code,
+      failure,
+      isVolumeFull(error) ? fullVolumeAdvice : storageAdvice[error.code],
+    );
   if (error instanceof AppError)
     return told(
       printableUpTo(1_000)(error.message.replace(/^[a-z-]+: /, '')),

@@ -19,6 +19,7 @@ import type { LogPosition } from '../../protocol/chain/log-records.ts';
 import { demandSoundTables, keepFiles, releaseFiles } from '../../storage/damage/aside.ts';
 import { openLogStore } from '../../storage/log-store.ts';
 import { openStore } from '../../storage/open.ts';
+import type { HeightRange } from '../../storage/segments/names.ts';
 import { orComplain } from './errors.ts';
 import { inspectKeyFile } from './key-files.ts';
 import { findNode } from './network.ts';
@@ -109,7 +110,14 @@ export async function withOwnLog<Result>(
   const kv = await openStore(logDir, { onFallback: note });
   try {
     // Only the running node knows which blocks its application needs.
-    const own = await openLogStore(kv, { sha256: native.sha256, chainId, floor, retainBlocks, retainFrom: 0 });
+    const own = await openLogStore(kv, {
+      sha256: native.sha256,
+      chainId,
+      floor,
+      retainBlocks,
+      retainFrom: 0,
+      keepsSegments: true,
+    });
     // [DMG-4] Without a floor, a log that has failed an earlier check may pass this one.
     if (isFirst || floor !== null) await releaseFiles(logDir, true);
     return await Promise.resolve(own)
@@ -120,14 +128,24 @@ export async function withOwnLog<Result>(
   }
 }
 
-/** [DMG-8] Like `withOwnLog`, but first checks every file and record of the log. @throws StorageError */
-export const withCheckedLog: typeof withOwnLog = async (files, floor, use) => {
+/**
+ * [DMG-8] Like `withOwnLog`, but first checks every file and record of the log.
+ * @param segments the segment files to check; by default, all
+ * @throws StorageError
+ */
+export async function withCheckedLog<Result>(
+  files: Parameters<typeof withOwnLog>[0],
+  floor: LogPosition | null,
+  use: Parameters<typeof withOwnLog<Result>>[2],
+  segments?: readonly HeightRange[],
+): Promise<Result> {
   await demandSoundTables(files.config.logDir);
   return withOwnLog(files, floor, async (own) => {
-    for await (const _ of own.log.scrub());
+    for await (const _ of segments === undefined ? own.log.scrub() : own.log.scrubEngine());
+    for (const { from } of segments ?? []) for await (const _ of own.log.scrubSegment(from));
     return use(own);
   });
-};
+}
 
 /**
  * Returns undefined if the file is missing. A replica without its key cannot return, but its files can be inspected.

@@ -434,7 +434,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   #passOn(bundle: SignedBundle, key: string): void {
     const { replica, tracker, uplink } = this.#gateway;
     // Register with the tracker first, because the verdict may come before submit returns.
-    if (!tracker.wait(bundle.digest, this)) return this.#answer(bundle.digest, 'busy');
+    if (!tracker.wait(bundle, this)) return this.#answer(bundle.digest, 'busy');
     if (this.#waiting.has(key)) {
       // If the replica is busy, the connection keeps waiting for the first copy.
       if (!this.#queued.has(key) && !replica.submit(bundle)) this.#answer(bundle.digest, 'busy');
@@ -490,7 +490,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     this.#queriesOpen += 1;
     const run = async () => {
       if (!this.#open) return;
-      const { found, lowest, height } = await tracker.look(digest, this.account);
+      const { found, lowest, height } = await tracker.answerQuery(digest, this.account);
       this.#queriesOpen -= 1;
       if (!this.#open) return;
       if (found !== null && !equalBytes(found.bundle.client, this.#socket.clientKey) && !this.#mayRead())

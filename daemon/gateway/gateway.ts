@@ -73,7 +73,7 @@ export interface GatewayOptions {
   /** Returns the answer to `query-detail`, as a value for JSON. Default: null. */
   readonly detail?: (topic: string, account: TimeAccount) => Promise<unknown>;
   /** All known epochs. Default: only the first. */
-  readonly epochs?: Pick<EpochChain, 'proofs' | 'endOf'>;
+  readonly epochs?: Pick<EpochChain, 'proofs' | 'endOf'> & Partial<Pick<EpochChain, 'documents'>>;
   /** Keys of the clients that the operator has named, in hex. */
   readonly named?: ReadonlySet<string>;
   /** Default: every key may read. */
@@ -144,6 +144,7 @@ export class Gateway {
     this.tracker = new ReceiptTracker({
       replica,
       reader: this.reader,
+      epochs: () => options.epochs?.documents ?? [],
       meter,
       onError,
       waitingBundlesMax: limits.waitingBundlesMax,

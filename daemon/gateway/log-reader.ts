@@ -10,7 +10,7 @@ import type { DeliveredBlock } from '../../client/follow/delivery.ts';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { Steps } from '../../crypto/tree.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
-import { asHeight, type Hash, type Height } from '../../protocol/base/types.ts';
+import { asHeight, type Height } from '../../protocol/base/types.ts';
 import { type Block, blockHash, decodeHeader } from '../../protocol/chain/block.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { storedParameters } from '../../protocol/chain/genesis.ts';
@@ -62,10 +62,6 @@ export class LogReader {
   /** The highest block that is durable here; the replica may have decided a few more. */
   head(): Height {
     return this.#log.head;
-  }
-
-  heightOf(digest: Hash): Promise<Height | undefined> {
-    return this.#log.findBundle(digest);
   }
 
   /** Returns a block with its proof. Undefined if it is missing. */

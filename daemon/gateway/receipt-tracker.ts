@@ -17,15 +17,19 @@
 // client sends the bundle again. The tracker finds it in block 90, and the client gets `known` and the receipt.
 
 import type { Bytes } from '../../crypto/bytes.ts';
+import { BoundedCache } from '../../crypto/cache.ts';
 import { asHeight, type Hash, type Height } from '../../protocol/base/types.ts';
 import { decodeHeader } from '../../protocol/chain/block.ts';
-import { type AdmissionCode, hasExpired } from '../../protocol/chain/bundle.ts';
+import { type AdmissionCode, hasExpired, type SignedBundle } from '../../protocol/chain/bundle.ts';
 import { contiguousFrom } from '../../protocol/chain/gaps.ts';
 import type { Decided } from '../../protocol/core.ts';
+import type { EpochDocument } from '../../protocol/epoch/document.ts';
+import type { HeightRange } from '../../storage/segments/names.ts';
 import type { TimeAccount } from '../access/budget.ts';
 import { ABANDONED } from '../access/turns.ts';
 import type { AdmissionResult, Meter, ReplicaPort } from '../ports.ts';
 import { type CertifiedChain, type Delivered, ReceiptMaker } from './block-source.ts';
+import { ALL_HEIGHTS, BundleSearch } from './bundle-search.ts';
 import { contain, type OnFailure } from './failures.ts';
 import type { LogReader } from './log-reader.ts';
 
@@ -70,8 +74,9 @@ const freshBlocksMax = 512;
 const storedBlocksMax = 4;
 /** Up to this many waiters get their receipts without delay. */
 const promptMax = 8;
-/** This many lookups in the log run at once. Further lookups wait in a queue. */
-const lookupsMax = 8;
+/** A query has only a digest. Unless this node has refused that bundle, the search ends after this many segments. */
+const QUERIED_SEGMENTS_MAX = 16;
+const REFUSED_BUNDLES_MAX = 16_384;
 /**
  * Above this many queued lookups, refused bundles are not looked up.
  * Queries always are, since each client runs one at a time.
@@ -80,6 +85,7 @@ const lookupsWaitingMax = 4096;
 
 interface Entry {
   readonly digest: Hash;
+  readonly validUntil: number;
   readonly waiting: Set<ReceiptWaiter>;
 }
 
@@ -93,19 +99,25 @@ export class ReceiptTracker {
   /** Decided blocks that the log does not show yet, by rising height. */
   #fresh: ReceiptMaker[] = [];
   readonly #stored = new Map<number, ReceiptMaker>();
-  #lookups = 0;
-  readonly #lookupQueue: (() => void)[] = [];
+  readonly #search: BundleSearch;
+  readonly #epochs: () => readonly EpochDocument[];
+  /** The `validUntil` of recently refused bundles, whose clients will query them. */
+  readonly #refused = new BoundedCache<number>(REFUSED_BUNDLES_MAX);
   readonly #unsubscribe: () => void;
 
   constructor(options: {
     readonly replica: ReplicaPort;
     readonly reader: LogReader;
+    /** Returns the known epochs, from the first on. */
+    readonly epochs: () => readonly EpochDocument[];
     readonly meter: Meter;
     readonly onError: OnFailure;
     readonly waitingBundlesMax: number;
   }) {
     this.#replica = options.replica;
     this.#reader = options.reader;
+    this.#search = new BundleSearch(options.replica.log);
+    this.#epochs = options.epochs;
     this.#meter = options.meter;
     this.#onError = options.onError;
     this.#bundlesMax = options.waitingBundlesMax;
@@ -121,7 +133,7 @@ export class ReceiptTracker {
   }
 
   /** Returns false if the tracker is full. A second call for the same digest and waiter has no effect. */
-  wait(digest: Hash, waiting: ReceiptWaiter): boolean {
+  wait({ digest, validUntil }: Pick<SignedBundle, 'digest' | 'validUntil'>, waiting: ReceiptWaiter): boolean {
     const key = keyOf(digest);
     const entry = this.#entries.get(key);
     if (entry !== undefined) {
@@ -129,7 +141,7 @@ export class ReceiptTracker {
       return true;
     }
     if (this.#entries.size >= this.#bundlesMax) return false;
-    this.#entries.set(key, { digest, waiting: new Set([waiting]) });
+    this.#entries.set(key, { digest, validUntil, waiting: new Set([waiting]) });
     return true;
   }
 
@@ -158,12 +170,30 @@ export class ReceiptTracker {
   }
 
   /** Returns the receipt of a decided bundle. Null if the bundle is not in the log, or not yet certified. */
-  async find(digest: Hash, account?: TimeAccount): Promise<Delivered | null> {
-    return (await this.look(digest, account)).found;
+  async find(digest: Hash, account?: TimeAccount, heights = ALL_HEIGHTS): Promise<Delivered | null> {
+    return (await this.#look(digest, heights, account)).found;
   }
 
-  /** Like `find`, but also returns the searched range. Rejects if the log cannot be read. */
-  async look(digest: Hash, account?: TimeAccount): Promise<Looked> {
+  /** [SEG-4] Like `find`, but at a bounded cost, and with the searched range. Rejects if the log cannot be read. */
+  async answerQuery(digest: Hash, account?: TimeAccount): Promise<Looked> {
+    const validUntil = this.#refused.get(keyOf(digest));
+    if (validUntil !== undefined) return this.#look(digest, this.#possibleHeights(validUntil), account);
+
+    const heights = this.#search.newestHeights(QUERIED_SEGMENTS_MAX);
+    const looked = await this.#look(digest, heights, account);
+    return { ...looked, lowest: asHeight(Math.max(looked.lowest, heights.from)) };
+  }
+
+  /** [SES-2] Returns the heights at which a bundle with this `validUntil` is valid in any epoch. */
+  #possibleHeights(validUntil: number): HeightRange {
+    const epochs = this.#epochs();
+    const knowsAllEpochs = epochs.length > this.#replica.document.epoch;
+    const horizon = epochs.reduce((most, { parameters }) => Math.max(most, parameters.validUntilHorizon), 0);
+    return { from: knowsAllEpochs ? Math.max(1, validUntil - horizon) : 1, to: validUntil };
+  }
+
+  /** The result's range holds only if no block outside `heights` can have the bundle. */
+  async #look(digest: Hash, heights: HeightRange, account?: TimeAccount): Promise<Looked> {
     let height = this.#reader.head();
     // A gap that is filled during the search was not searched.
     const first = contiguousFrom(this.#reader.extent);
@@ -175,8 +205,8 @@ export class ReceiptTracker {
       // This block counts as searched, though it is not durable yet.
       if (header.height === height + 1) height = header.height;
     }
-    account?.surcharge(account.prices.lookup);
-    const at = await this.#heightOf(digest);
+
+    const at = await this.#search.findHeight(digest, heights, account);
     const maker = at === undefined ? undefined : await runFor(account, () => this.#makerAt(at, account));
     const found = maker?.find(digest) ?? null;
     // The range excludes blocks that were pruned during the search, and a block that cannot be proved yet.
@@ -189,7 +219,7 @@ export class ReceiptTracker {
    * bundle, so every node gives a true answer, also after a restart. Rejects if the log cannot be read.
    */
   async fate(digest: Hash, life: Lifetime, account?: TimeAccount): Promise<Delivered | 'never' | 'pruned' | 'open'> {
-    const { found, lowest, height } = await this.look(digest, account);
+    const { found, lowest, height } = await this.#look(digest, { from: life.above + 1, to: life.validUntil }, account);
     if (found !== null) return found;
     if (lowest > life.above + 1) return 'pruned';
     return hasExpired(life, { height, time: await this.#timeAt(height) }) ? 'never' : 'open';
@@ -202,20 +232,6 @@ export class ReceiptTracker {
     const wanted = { from: height, to: height, bytesMax: 1, blocksMax: 1, headersOnly: true };
     const [stored] = await this.#reader.followed(wanted);
     return (stored && decodeHeader(stored.headerBytes)?.time) ?? 0;
-  }
-
-  async #heightOf(digest: Hash): Promise<Height | undefined> {
-    if (this.#lookups >= lookupsMax) {
-      // A finished lookup passes its slot on, so the count does not change.
-      await new Promise<void>((resolve) => this.#lookupQueue.push(resolve));
-    } else this.#lookups += 1;
-    try {
-      return await this.#reader.heightOf(digest);
-    } finally {
-      const next = this.#lookupQueue.shift();
-      if (next === undefined) this.#lookups -= 1;
-      else next();
-    }
   }
 
   /** Returns the maker for a stored block. Undefined if the block is pruned or not yet certified. */
@@ -287,11 +303,14 @@ export class ReceiptTracker {
   async #settle(entry: Entry, code: AdmissionCode): Promise<void> {
     const key = keyOf(entry.digest);
     if (code === 'known') this.#tell(entry, code, false);
-    let stored = await this.#findQuietly(entry);
+
+    // A bundle that was in a mempool a moment ago is not in an old segment.
+    const heights = code === 'known' ? this.#search.newestHeights(1) : this.#possibleHeights(entry.validUntil);
+    let stored = await this.#findQuietly(entry, heights);
     if (stored === null && code !== 'known' && this.#entries.get(key) === entry) {
       // The verdict may come just before the delivery of the block that caused it.
       await new Promise<void>((resolve) => setImmediate(resolve));
-      stored = await this.#findQuietly(entry);
+      stored = await this.#findQuietly(entry, heights);
     }
     // Decided while the log was read, or nobody waits any more.
     if (this.#entries.get(key) !== entry) return;
@@ -305,13 +324,16 @@ export class ReceiptTracker {
   }
 
   /** Returns undefined if the lookup was skipped or failed. */
-  async #findQuietly({ digest, waiting: [first] }: Entry): Promise<Delivered | null | undefined> {
-    if (this.#lookupQueue.length >= lookupsWaitingMax) return undefined;
-    return await this.find(digest, first?.account).catch((error) => void (error === ABANDONED || this.#onError(error)));
+  async #findQuietly({ digest, waiting: [first] }: Entry, heights: HeightRange): Promise<Delivered | null | undefined> {
+    if (this.#search.queuedSteps >= lookupsWaitingMax) return undefined;
+    return await this.find(digest, first?.account, heights).catch(
+      (error) => void (error === ABANDONED || this.#onError(error)),
+    );
   }
 
   #refuse(entry: Entry, code: TrackerCode): void {
     this.#entries.delete(keyOf(entry.digest));
+    if (code === 'sequence-passed' || code === 'expired') this.#refused.set(keyOf(entry.digest), entry.validUntil);
     this.#tell(entry, code, true);
   }
 

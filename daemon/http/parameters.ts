@@ -64,7 +64,12 @@ export const parameters = {
   digest: { name: 'digest', pattern: /^[0-9a-f]{64}$/, about: 'SHA-256 of the bundle.' },
   first: { name: 'first', min: 0, fallback: 0, about: 'Index in the bundle of the first transaction asked for.' },
   count: { name: 'count', min: 1, about: 'How many; default: the rest.' },
-  above: { name: 'above', min: 0, about: 'From the `location` of a 202: the height at which the bundle was signed.' },
+  above: {
+    name: 'above',
+    min: 0,
+    about:
+      'From the `location` of a 202: the height at which the bundle was signed. Without it, the node searches its whole history, which can take long.',
+  },
   expiresAt: {
     name: 'expiresAt',
     min: 1,

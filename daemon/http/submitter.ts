@@ -399,7 +399,7 @@ export class Submitter implements ReceiptWaiter, BundleSender {
     const isLone = this.#byDigest.size === 0;
     session.flight = { digest, jobs, life, sentAt: this.#sentAt, isLone, isOut: false };
     this.#byDigest.set(toHex(digest), session);
-    if (this.#tracker.wait(digest, this) && this.#replica.submit(bundle)) return;
+    if (this.#tracker.wait(bundle, this) && this.#replica.submit(bundle)) return;
     this.#tracker.forget(digest, this);
     this.#land(digest);
     this.#refuseAll(jobs, 'busy');

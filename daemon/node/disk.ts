@@ -19,7 +19,12 @@
 import { statfs } from 'node:fs/promises';
 import type { BlockHeader } from '../../protocol/chain/block.ts';
 import type { Extent } from '../../protocol/chain/gaps.ts';
+import { directoryBytes } from '../../storage/files.ts';
 import type { LogStore } from '../../storage/log-store.ts';
+import { MEMORY_BUDGET } from '../../storage/memory-budget.ts';
+import { SEGMENTS_FOLDER, segmentFolderOf } from '../../storage/segments/folder.ts';
+import { SEGMENT_BYTES } from '../../storage/segments/format.ts';
+import { pruneOffline } from '../../storage/segments/offline-pruning.ts';
 import type { NodeConfig } from '../config.ts';
 import type { Meter } from '../ports.ts';
 import type { Recorder } from '../replica/recorder.ts';
@@ -43,6 +48,7 @@ const BLOCK_BYTES = 1_024;
 const BUNDLE_BYTES = 160;
 /** The byte budget is accurate to 1/MARKS. */
 const MARKS = 256;
+const SEGMENTS_PER_RETENTION = 8;
 
 type DiskConfig = Pick<NodeConfig, 'dataDir' | 'recorderDir' | 'retainMiB' | 'diskReserveMiB'>;
 
@@ -62,6 +68,23 @@ export async function dropRecordings(config: DiskConfig, logger: Pick<Log, 'warn
     await folder.remove(oldest.number);
     logger.warn({ segment: oldest.number }, 'disk space is short: a flight recording was deleted');
   }
+}
+
+/** Returns the largest size of a segment that `retainMiB` allows. Pruning frees only whole segments. */
+export const segmentBytesOf = ({ retainMiB }: Pick<NodeConfig, 'retainMiB'>): number =>
+  ((retainMiB ?? Number.POSITIVE_INFINITY) * MIB) / SEGMENTS_PER_RETENTION;
+
+/** [SEG-6] Applies `retainMiB` to a log that no process has open. Returns true if that has freed space. */
+export async function pruneClosedLog(
+  { logDir, retainMiB }: Pick<NodeConfig, 'logDir' | 'retainMiB'>,
+  logger: Pick<Log, 'warn'>,
+): Promise<boolean> {
+  if (retainMiB === undefined) return false;
+
+  const engineBytes = await directoryBytes(logDir, SEGMENTS_FOLDER);
+  const segments = await pruneOffline(segmentFolderOf(logDir), retainMiB * MIB - engineBytes);
+  if (segments > 0) logger.warn({ segments, retainMiB }, 'disk space is short: the oldest segments were deleted');
+  return segments > 0;
 }
 
 type Sized = Pick<BlockHeader, 'height' | 'payloadBytes' | 'bundleCount'>;
@@ -126,7 +149,10 @@ export class BlockBudget {
 
 interface DiskParts {
   readonly config: DiskConfig;
-  readonly log: Pick<LogStore, 'lowest' | 'gaps' | 'head' | 'sizeBytes' | 'retainAtMost' | 'prune' | 'reclaim'>;
+  readonly log: Pick<
+    LogStore,
+    'lowest' | 'gaps' | 'head' | 'sizeBytes' | 'retainAtMost' | 'setCatchingUp' | 'prune' | 'reclaim' | 'sealingProblem'
+  >;
   readonly recorder: Pick<Recorder, 'rest'> | null;
   readonly meter: Pick<Meter, 'gauge'>;
   readonly logger: Pick<Log, 'warn' | 'info'>;
@@ -139,6 +165,8 @@ export class DiskWatch {
   isShort = false;
   /** For the console. `daysToFull` is null if the disk does not fill, or if the trend is too short. */
   outlook: { freeBytes: number; daysToFull: number | null } | null = null;
+  /** [LOG-8] Gives the value for `LogStore.setCatchingUp`. The node's role sets this. */
+  isCatchingUp = (): boolean => false;
   readonly #parts: DiskParts;
   readonly #blocks: BlockBudget | null;
   /** Free bytes, once a minute. */
@@ -149,6 +177,7 @@ export class DiskWatch {
   #pruning: Promise<void> | null = null;
   /** The log's head at the last look. */
   #head = -1;
+  #sealingProblem: string | undefined;
 
   static async open(parts: DiskParts): Promise<DiskWatch> {
     const { log, config } = parts;
@@ -158,7 +187,11 @@ export class DiskWatch {
       // Blocks that are deleted already must not count against the others.
       if ((await log.sizeBytes()) > bytesMax) await log.reclaim();
       const { lowest, gaps, head } = log;
-      blocks = new BlockBudget(bytesMax, { lowest, gaps, head, bytes: await log.sizeBytes() });
+
+      // Beside its blocks, the log holds a write-ahead log, and the pruned part of its oldest segment.
+      const overhead = Math.min(bytesMax / 4, MEMORY_BUDGET.writeBuffer + SEGMENT_BYTES);
+      const bytes = (await log.sizeBytes()) * (1 - overhead / bytesMax);
+      blocks = new BlockBudget(bytesMax - overhead, { lowest, gaps, head, bytes });
       log.retainAtMost(blocks.blocksMax);
     }
     const watch = new DiskWatch(parts, blocks);
@@ -205,6 +238,14 @@ export class DiskWatch {
     if (this.isShort) await log.reclaim();
   }
 
+  #reportSealingProblem(): void {
+    const { log, logger } = this.#parts;
+    const problem = log.sealingProblem;
+    if (problem !== null && problem.code !== this.#sealingProblem)
+      logger.warn({ code: problem.code, ...problem.fields }, 'no segment can be written: check or enlarge the volume');
+    this.#sealingProblem = problem?.code;
+  }
+
   async #look(): Promise<void> {
     const { config, log, recorder, meter, logger } = this.#parts;
     if ((await spaceOf(config)).isShort) {
@@ -213,6 +254,8 @@ export class DiskWatch {
     }
     const { free, reserve, isShort } = await spaceOf(config);
     this.isShort = isShort;
+    log.setCatchingUp(this.isCatchingUp());
+    this.#reportSealingProblem();
     if (isShort || log.head === this.#head)
       this.#pruning ??= this.#prune()
         .catch(() => undefined) // as in #keepLooking

@@ -1,9 +1,9 @@
 // [DMG-3] Takes a node's log from damaged to whole. One `LogHealer` lives as long as the process, across all its roles.
 //
-// A damaged block needs nothing from this file but the record: the log shows a gap, and backfill.ts fills it. All other
-// damage needs a new log, which no role may have open meanwhile:
+// A damaged block or segment needs nothing from this file but the record: the log shows a gap, and backfill.ts fills
+// it. All other damage needs a new engine, which no role may have open meanwhile:
 //
-//   1. The healer interrupts the running role, and life.ts calls `prepare`.
+//   1. If the volume has room, the healer interrupts the running role, and life.ts calls `prepare`.
 //   2. `prepare` sets the files aside, and builds a new log from their sound records (storage/damage/rebuild.ts).
 //   3. `prepare` settles the promises, the undecided records on which this member's votes depend:
 //        the journal proves them whole   The new log gets them, and the vote guard gets a floor in the new log.
@@ -12,7 +12,7 @@
 //        otherwise                       The node observes, and comes back to step 2 when it has more blocks.
 //   4. The node runs, and fetches what it lacks. If its head stands still below a block that only the old files have,
 //      the node comes back to step 2.
-//   5. When a pass of the scrubber finds the log whole, the old files are deleted.
+//   5. When a pass of the scrubber finds the engine whole, the old files are deleted.
 //
 // Invariants:
 //   - Until step 3 has succeeded, the guard's floor names a position in the old log. The new log cannot meet that
@@ -29,7 +29,7 @@ import { join } from 'node:path';
 import { native } from '../../crypto/native.ts';
 import { encodeSignState, type SignState, withoutLog } from '../../keys/guard/sign-state.ts';
 import { isByzantine } from '../../protocol/base/modes.ts';
-import { asEpoch, type Epoch } from '../../protocol/base/types.ts';
+import { asEpoch, asHeight, type Epoch } from '../../protocol/base/types.ts';
 import { without } from '../../protocol/chain/gaps.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogPosition } from '../../protocol/chain/log-records.ts';
@@ -39,15 +39,16 @@ import { EpochChain } from '../../protocol/verify/verify.ts';
 import { asidesOf, keepFiles, releaseFiles, setLogAside } from '../../storage/damage/aside.ts';
 import { fillGap, takeDecided, takePromises } from '../../storage/damage/rebuild.ts';
 import { openSalvage, type Salvage } from '../../storage/damage/salvage.ts';
-import { describeStorageDamage, isDamage, StorageError } from '../../storage/errors.ts';
+import { describeStorageDamage, isDamage, noRoom, StorageError } from '../../storage/errors.ts';
 import { directoryBytes } from '../../storage/files.ts';
 import { floorsOf, noPosition, readJournal } from '../../storage/journal.ts';
 import { type LogStore, openLogStore } from '../../storage/log-store.ts';
 import { openStore } from '../../storage/open.ts';
+import { SEGMENTS_FOLDER } from '../../storage/segments/folder.ts';
 import type { NodeConfig } from '../config.ts';
 import { DamageRecord } from '../damage.ts';
 import type { Logger } from '../ports.ts';
-import { spaceOf } from './disk.ts';
+import { pruneClosedLog, segmentBytesOf, spaceOf } from './disk.ts';
 import { readEpochs } from './epoch-files.ts';
 import { forgetLastWrite, readLastWrite } from './last-write.ts';
 import { type OpenSignState, type OwnKey, withSignStates } from './node-keys.ts';
@@ -56,6 +57,13 @@ import { type OpenSignState, type OwnKey, withSignStates } from './node-keys.ts'
 const ASIDES_MAX = 8;
 /** This file, among the old ones, says that step 3 has succeeded. A log that misses its floor later is damaged anew. */
 const SETTLED = 'settled';
+
+/**
+ * Returns the free bytes that the repair of an engine of this size needs. The index of the old records and the new log
+ * each take a little more than the old engine, and both need room for their write-ahead logs and compactions.
+ */
+export const roomForRepair = (engineBytes: number): number =>
+  2.5 * engineBytes + Math.min(1.5 * engineBytes, 512 << 20) + (16 << 20);
 
 /** A member observes until its log is in this epoch, or has this height. */
 export interface AwaitedLog {
@@ -76,6 +84,7 @@ export class LogHealer {
   /** The damage that needs a new log. */
   #cause: StorageError | null = null;
   #hasFailed = false;
+  #hasReportedRoom = false;
   #interruption = new AbortController();
   /** The log's head after the last `prepare`, and at the last `look`. */
   readonly #heads = { prepared: 0, seen: 0 };
@@ -99,7 +108,7 @@ export class LogHealer {
     void this.damage.found('log', describeStorageDamage(error));
     if (isGap || this.#cause !== null) return;
     this.#cause = error;
-    this.#logger.warn({ error: error.message }, 'a new log will be built, if the volume has room for a second copy');
+    this.#logger.warn({ error: error.message }, 'a new log will be built, if the volume has room for the repair');
   };
 
   /** Reports damage that has ended a role, or has kept one from starting. */
@@ -111,18 +120,23 @@ export class LogHealer {
   /** Call this once a second while a role runs. Returns true if the log lacks nothing that the damage has taken. */
   async look(log: LogStore): Promise<boolean> {
     // Without room, a node that can still vote must not give up its log.
-    if (this.#cause !== null && (await this.#hasRoom())) this.#interruption.abort();
+    if (this.#cause !== null) await this.#interruptIfRoom();
+
     const isStuck = log.head === this.#heads.seen && log.head > this.#heads.prepared;
     this.#heads.seen = log.head;
     const ends = this.#gapEnds;
     this.#gapEnds = log.gaps.map(({ to }) => `${to} ${Math.min(log.head, to + CERTIFIED_RUN_MAX)}`);
     const hasMoved = this.#gapEnds.some((end) => !ends.includes(end));
-    let isComplete = this.#cause === null && this.awaited === null && log.damaged.length === 0;
+    let isComplete =
+      this.#cause === null && this.awaited === null && log.damaged.length === 0 && !log.hasDamagedSegments;
     for (const [folder, salvage] of this.#salvages) {
       // By deleting the folder, the operator gives up the blocks that no node has.
       if (!existsSync(folder)) continue;
-      if (isStuck && (await salvage.decided(log.head + 1)) !== undefined) this.#interruption.abort();
+      const next = asHeight(log.head + 1);
+      if (isStuck && ((await salvage.decided(next)) ?? (await log.readFromSegment(next))) !== undefined)
+        this.#interruption.abort();
       const { lowest, gaps, head } = await salvage.extent();
+      if (hasMoved) await log.adoptSegments(lowest);
       const owed = [{ from: 0, to: lowest - 1 }, ...gaps].reduce(without, log.gaps);
       // A checkpoint from peers has skipped blocks, which only the old files may have. Or a peer has supplied a block
       // that proves the blocks below it.
@@ -148,14 +162,13 @@ export class LogHealer {
     this.#interruption = new AbortController();
     this.awaited = null;
     // The old log may still serve the next role, which will find the damage again.
-    if (this.#cause !== null && !this.#hasFailed && !(await this.#hasRoom())) this.#cause = null;
+    if (this.#cause !== null && !this.#hasFailed && (await this.#findObstacle()) !== null) this.#cause = null;
     this.#hasFailed = false;
     if (this.#cause === null && asidesOf(logDir).length === 0) return;
     await withSignStates(this.#config, keys, genesis.chainId, async (files) => {
       do {
         await this.damage.found('log', 'an unfinished repair');
-        if (this.#cause !== null && !(await this.#hasRoom())) throw this.#cause;
-        if (this.#cause !== null) await setLogAside(logDir);
+        if (this.#cause !== null) await this.#setAsideIfRoom();
         this.#cause = null;
         await this.#rebuild(genesis, files).catch((error) =>
           isDamage(error) ? this.found(error, false) : Promise.reject(error),
@@ -164,10 +177,32 @@ export class LogHealer {
     });
   }
 
-  async #hasRoom(): Promise<boolean> {
+  async #interruptIfRoom(): Promise<void> {
+    const obstacle = await this.#findObstacle();
+    if (obstacle === null) this.#interruption.abort();
+    else if (!this.#hasReportedRoom)
+      this.#logger.error(
+        { code: obstacle.code, ...obstacle.fields },
+        'the repair waits: enlarge or replace the volume',
+      );
+    this.#hasReportedRoom = obstacle !== null;
+  }
+
+  async #setAsideIfRoom(): Promise<void> {
+    if ((await this.#findObstacle()) !== null) await pruneClosedLog(this.#config, this.#logger);
+    const obstacle = await this.#findObstacle();
+    if (obstacle !== null) throw obstacle;
+    await setLogAside(this.#config.logDir);
+  }
+
+  /** Returns the reason why the damaged engine must not be replaced now, or null. */
+  async #findObstacle(): Promise<StorageError | null> {
     const { logDir } = this.#config;
+    if (asidesOf(logDir).length >= ASIDES_MAX) return this.#cause;
+
     const { free, reserve } = await spaceOf({ ...this.#config, ...(existsSync(logDir) && { dataDir: logDir }) });
-    return asidesOf(logDir).length < ASIDES_MAX && free > reserve + (await directoryBytes(logDir).catch(() => 0));
+    const needed = reserve + roomForRepair(await directoryBytes(logDir, SEGMENTS_FOLDER).catch(() => 0));
+    return free >= needed ? null : noRoom('repairing the damaged engine', needed, free);
   }
 
   async #rebuild(genesis: Genesis, files: readonly OpenSignState[]): Promise<void> {
@@ -179,12 +214,16 @@ export class LogHealer {
     const settled = join(folders[0]!, SETTLED); // `prepare` has found a folder, or made one
     await keepFiles(logDir, true);
     const kv = await openStore(logDir, { onFallback: (warning) => this.#logger.warn({}, warning) });
+    let log: LogStore | undefined;
     try {
       const meetsFloors = await readJournal(kv, { ...chain, ...reached }).catch((error) => {
         if (existsSync(settled) || !['storage-lost-writes', 'storage-floor-passed'].includes(error.code)) throw error;
       });
       const floor = meetsFloors ? reached.floor : null;
-      const { log } = await openLogStore(kv, { ...chain, floor, retainBlocks: 'all' });
+      // The application's height is not known, so nothing may be pruned.
+      const retention = { retainBlocks: 'all', retainFrom: 0, segmentBytes: segmentBytesOf(this.#config) } as const;
+      const onDamage = (error: StorageError) => void this.damage.found('log', describeStorageDamage(error));
+      ({ log } = await openLogStore(kv, { ...chain, ...retention, floor, onDamage }));
       let epoch = epochs.documents[0]!; // the genesis document gives the first
       for (const folder of folders) {
         this.#logger.warn({ folder }, 'taking the sound records from a damaged log');
@@ -200,7 +239,7 @@ export class LogHealer {
       for (const folder of folders) await writeFile(join(folder, SETTLED), '');
       await this.damage.healed('promises');
     } finally {
-      await kv.close();
+      await (log ?? kv).close();
     }
   }
 
@@ -235,6 +274,9 @@ export class LogHealer {
       return { epoch: asEpoch(epoch + 1), height };
     }
     for (const other of files.slice(1)) await write(other, { ...other.state, floor: noPosition });
+
+    // Sealing goes on meanwhile, and must not trim the journal past the new floor.
+    log.moveFloor(log.position);
     await write(latest, result === 'taken' ? { ...latest.state, floor: log.position } : withoutLog(latest.state));
     return null;
   }

@@ -13,7 +13,7 @@
 //   3. If the node is further behind than it would keep blocks, and has no application, install a certified checkpoint
 //      (state transfer). The same happens if the next blocks are pruned. backfill.ts fetches the skipped blocks later.
 //   4. Follow the blocks. The SDK's stream leaves a slow source by itself, and the relay needs the same client.
-//      Now and then, fetch the certificate of a checkpoint, because the log prunes only below a certified one.
+//      Now and then, fetch the certificate of a checkpoint, which this node can then serve to others.
 //
 // A broken connection only starts the steps again. If nodes show two histories and nothing here can choose between
 // them, the observer throws (history-error.ts).

@@ -14,6 +14,7 @@ import { knowsRules } from '../../protocol/epoch/rules.ts';
 import { decodeEpochProof } from '../../protocol/verify/epoch-proof.ts';
 import { isRefusal } from '../../protocol/wire/codec.ts';
 import { keepFiles } from '../../storage/damage/aside.ts';
+import { isVolumeFull } from '../../storage/errors.ts';
 import type { KeyValueStore } from '../../storage/kv.ts';
 import { type LogOptions, type LogStore, openLogStore } from '../../storage/log-store.ts';
 import { openStore } from '../../storage/open.ts';
@@ -21,13 +22,14 @@ import { hasApp } from '../app/host.ts';
 import type { NodeConfig } from '../config.ts';
 import type { Logger } from '../ports.ts';
 import { blocksUpTo } from './accepted-chain.ts';
+import { pruneClosedLog, segmentBytesOf, spaceOf } from './disk.ts';
 import { readEpochs } from './epoch-files.ts';
 import { forkedHistory, unknownRules } from './history-error.ts';
 import { readLastWrite } from './last-write.ts';
 import type { NodeContext } from './services.ts';
 
 export interface OwnLogOptions extends Pick<LogOptions, 'lastWrite' | 'onDamage'> {
-  readonly config: Pick<NodeConfig, 'epochsFile' | 'retainBlocks' | 'app' | 'appSocket'>;
+  readonly config: Pick<NodeConfig, 'epochsFile' | 'retainBlocks' | 'retainMiB' | 'app' | 'appSocket'>;
   readonly genesis: Genesis;
   /** The position that the log must have reached. Null or sequence 0 allows any. */
   readonly floor: LogPosition | null;
@@ -44,10 +46,31 @@ export async function openNodeLog(context: NodeContext, floor: LogPosition | nul
   const { config, genesis, logger, resources, damage, healer } = context;
   const lastWrite = await readLastWrite(config.dataDir);
   await keepFiles(config.logDir, damage.has('log'));
-  const kv = resources.use(await openStore(config.logDir, { onFallback: (warning) => logger.warn({}, warning) }));
+  const kv = resources.use(await openStoreAndMakeRoom(config, logger));
   const own = await openOwnLog(kv, { config, genesis, logger, floor, lastWrite, onDamage: healer.found });
   resources.use(own.log);
   return own;
+}
+
+/**
+ * [SEG-6] Opens the engine, and applies `retainMiB` at once if the volume is nearly full. The engine comes first, because
+ * its lock shows that no other process uses the segments.
+ */
+async function openStoreAndMakeRoom(config: NodeConfig, logger: Logger): Promise<KeyValueStore> {
+  const makeRoom = async () => {
+    const { isShort } = await spaceOf({ ...config, dataDir: config.logDir });
+    return isShort && pruneClosedLog(config, logger);
+  };
+
+  try {
+    const kv = await openStore(config.logDir, { onFallback: (warning) => logger.warn({}, warning) });
+    // If this fails, the open log tries again.
+    await makeRoom().catch(() => false);
+    return kv;
+  } catch (error) {
+    if (!isVolumeFull(error) || !(await pruneClosedLog(config, logger))) throw error;
+    return openStore(config.logDir);
+  }
 }
 
 /** @throws StorageError; HistoryError history-fork if a recovery has left out a block that is decided here */
@@ -61,6 +84,7 @@ export async function openOwnLog(
     chainId: genesis.chainId,
     floor,
     retainBlocks: config.retainBlocks,
+    segmentBytes: segmentBytesOf(config),
     // [APP-2] The application's height is not known yet.
     ...(hasApp(config) ? { retainFrom: 0 } : {}),
   });

@@ -8,11 +8,16 @@
 // rests for so long that it works for only `scrub.percent` of the time. A slow or busy disk makes the steps longer, and
 // so the rests too.
 //
+// The log's segments come last, one at a time, and may take days. The file `scrub-position` has the next height, so a
+// restart goes on from there. Every ten minutes the other checks get another turn.
+//
 // A new kind of file needs a check here, or else a line in docs/reference/node.md that says why it has none.
 //
-// The scrubber also has the last word on a damaged log: the log is healed when a whole pass over it finds nothing. That
-// pass begins as soon as the peers have supplied the blocks, and takes half of the time.
+// The scrubber also has the last word on a damaged log: the log is healed when no segment waits for its repair, and a
+// check of the engine finds nothing. That check begins when the peers have supplied the blocks, and takes half the time.
 
+import { readFile, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { releaseFiles } from '../../storage/damage/aside.ts';
 import { reasonOf } from '../../storage/errors.ts';
@@ -27,6 +32,7 @@ const DELAY_MS = 5_000;
 /** An engine that has run for this long will not abort at the next start. */
 const STABLE_MS = 60_000;
 const URGENT_PERCENT = 50;
+const SEGMENTS_TURN_MS = 600_000;
 /** Shorter rests are added up, because a timer costs more than such a step. */
 const REST_MS_MIN = 20;
 
@@ -46,6 +52,8 @@ export class Scrubber {
   /** True if the log is recorded as damaged, and only a pass is missing. */
   #isUrgent = false;
   #releasedAt = this.#startedAt;
+  /** The height at which the check of the segments goes on. Undefined before the file is read. */
+  #position: number | undefined;
 
   constructor(parts: ScrubberParts) {
     this.#parts = parts;
@@ -91,11 +99,13 @@ export class Scrubber {
     if (this.#isUrgent) await this.#pace(this.#checkLog());
     if (performance.now() < this.#dueAt) return;
     let isWhole = true;
-    for (const check of [() => this.#checkLog(), ...checks])
+    for (const check of [() => this.#checkLog(), ...checks, () => this.#checkSegments()])
       await this.#pace(check()).catch((error) => {
         isWhole = false;
         this.#failed(error);
       });
+
+    if (isWhole && this.#position !== 1) return;
     this.#dueAt = performance.now() + (isWhole ? config.scrub.pauseSeconds * 1000 : DELAY_MS);
     if (!isWhole) return;
     this.#passedAt = performance.now();
@@ -106,9 +116,24 @@ export class Scrubber {
     const { healer, log } = this.#parts;
     const { findings } = healer;
     const wasUrgent = this.#isUrgent;
-    yield* log.scrub();
-    if (wasUrgent && healer.findings === findings) await healer.finish();
+    yield* log.scrubEngine();
+    if (wasUrgent && healer.findings === findings && !log.hasDamagedSegments) await healer.finish();
     this.#isUrgent = false;
+  }
+
+  /** Checks segments until the last one, or until other checks are due. After the last one, the position is 1. */
+  async *#checkSegments(): AsyncGenerator<void> {
+    const { config, log } = this.#parts;
+    const path = join(config.dataDir, 'scrub-position');
+    // A wrong position only changes where one pass begins, so the file needs no checksum and no sync.
+    this.#position ??= Number.parseInt(await readFile(path, 'latin1').catch(() => ''), 10) || 1;
+
+    const endsAt = performance.now() + SEGMENTS_TURN_MS;
+    do {
+      const next: number = (yield* log.scrubSegment(this.#position)) ?? 1;
+      if (next !== this.#position) await writeFile(path, `${next}\n`, { mode: 0o600 }).catch(() => undefined);
+      this.#position = next;
+    } while (this.#position !== 1 && !this.#isUrgent && performance.now() < endsAt);
   }
 
   /** Runs the steps with their rests. Rejects if the scrubber is closed. */

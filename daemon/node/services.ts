@@ -238,6 +238,9 @@ function watchNode({ config, logger, metrics, resources }: NodeContext, role: Ro
     rules: String(formats.rules),
   });
   replica.subscribe({ decided: (blocks) => disk.decided(blocks) });
+  // An observer's stable checkpoint may be half a minute old, so it must not bind a disk that is nearly full.
+  const isObserver = role.transport.self === null;
+  disk.isCatchingUp = () => (isObserver && disk.isShort) || replica.explain().phase === 'catching-up';
   // Without regular readings, an idle node would not know the quorum's clock when an outage begins.
   const readings = setInterval(() => replica.quorumTime(), CLOCK_READING_MS).unref();
   resources.defer(() => clearInterval(readings));

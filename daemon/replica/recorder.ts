@@ -45,7 +45,7 @@ import {
   stepRecordBytes,
 } from '../inspect/replay/format.ts';
 import type { Logger, Meter } from '../ports.ts';
-import type { SegmentFile, SegmentFolder } from './segment-files.ts';
+import type { RecordingFile, RecordingFolder } from './segment-files.ts';
 
 type RecordedCore = Pick<Core, 'keyframe'>;
 
@@ -59,7 +59,7 @@ export interface StepRecorder {
 
 /** [FLR-6] No secret key is here. A recording holds only the core's inputs, and a core has no secret key. */
 export interface RecorderOptions {
-  readonly folder: SegmentFolder;
+  readonly folder: RecordingFolder;
   /** The limit for all files together. */
   readonly bytesMax: number;
   readonly chainId: Hash;
@@ -142,7 +142,7 @@ export class Recorder implements StepRecorder {
   #waiting = 0;
   #timer: NodeJS.Timeout | null = null;
   #writing: Promise<void> | null = null;
-  #file: SegmentFile | null = null;
+  #file: RecordingFile | null = null;
 
   constructor(options: RecorderOptions) {
     this.#options = options;

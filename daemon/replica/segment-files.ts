@@ -8,18 +8,18 @@ import { type FileHandle, mkdir, open, readdir, stat, unlink } from 'node:fs/pro
 import { join } from 'node:path';
 import type { Bytes } from '../../crypto/bytes.ts';
 
-export interface SegmentFile {
+export interface RecordingFile {
   /** Appends all parts, in order. */
   append(parts: readonly Bytes[]): Promise<void>;
   close(): Promise<void>;
 }
 
 /** The folder operations that a recorder needs. Tests use this to simulate a full disk. */
-export interface SegmentFolder {
+export interface RecordingFolder {
   /** Returns the segments by rising number. Ignores other files. */
   list(): Promise<readonly { readonly number: number; readonly bytes: number }[]>;
   /** Creates an empty file. Fails if it exists. */
-  create(number: number): Promise<SegmentFile>;
+  create(number: number): Promise<RecordingFile>;
   remove(number: number): Promise<void>;
 }
 
@@ -32,7 +32,7 @@ export const segmentNumber = (name: string): number | null => {
 };
 
 /** The directory is created with the first segment. */
-export function folderAt(directory: string): SegmentFolder {
+export function folderAt(directory: string): RecordingFolder {
   return {
     async list() {
       const names = await readdir(directory).catch((error: NodeJS.ErrnoException) => {

@@ -8,6 +8,8 @@
 //   .synod-opening        The second names. They go when the log has passed its checks. The empty folder stays for a
 //                         while, so that the next start knows if this process has ended early.
 //   .synod-damaged-TIME   The same folder, after the log has failed its checks. salvage.ts reads it.
+//
+// The segments need no engine, and stay in their place.
 
 import { existsSync, readdirSync } from 'node:fs';
 import { link, mkdir, rename, rm } from 'node:fs/promises';
@@ -15,6 +17,7 @@ import { basename, join } from 'node:path';
 import { StorageError } from '../errors.ts';
 import { contentOf, syncDirectory } from '../files.ts';
 import { findEngine, isBackend } from '../open.ts';
+import { SEGMENTS_FOLDER } from '../segments/folder.ts';
 import { checkBeforeOpening, checkTables } from './check-files.ts';
 
 const DAMAGED = '.synod-damaged-';
@@ -22,9 +25,12 @@ const needless = /^(LOCK|LOG(\.old.*)?)$/;
 
 const openingOf = (directory: string): string => join(directory, '.synod-opening');
 
-/** Returns the paths of a log's files, relative to its directory. */
+const entriesBesideSegments = (directory: string): string[] =>
+  contentOf(directory).filter((name) => name !== SEGMENTS_FOLDER);
+
+/** Returns the paths of a log's files except its segments, relative to its directory. */
 export const logFilesIn = (directory: string): string[] =>
-  contentOf(directory)
+  entriesBesideSegments(directory)
     .flatMap((name) => (isBackend(name) ? readdirSync(join(directory, name)).map((each) => join(name, each)) : name))
     .filter((name) => !needless.test(basename(name)))
     .sort();
@@ -68,7 +74,7 @@ export async function releaseFiles(directory: string, isStable: boolean): Promis
     await rm(join(folder, name), { recursive: true, force: true });
 }
 
-/** Sets all files of a closed log aside, and leaves an empty directory. After a crash, the call can be repeated. */
+/** Sets the files of a closed log aside, and leaves only its segments. After a crash, the call can be repeated. */
 export async function setLogAside(directory: string): Promise<void> {
   const aside = join(directory, `${DAMAGED}${new Date().toISOString().replaceAll(':', '')}`);
   await linkAll(directory);
@@ -76,7 +82,7 @@ export async function setLogAside(directory: string): Promise<void> {
   for (const name of logFilesIn(directory))
     if (!existsSync(join(aside, basename(name)))) await rename(join(directory, name), join(aside, basename(name)));
   for (const folder of [aside, directory]) await syncDirectory(folder);
-  for (const name of contentOf(directory)) await rm(join(directory, name), { recursive: true });
+  for (const name of entriesBesideSegments(directory)) await rm(join(directory, name), { recursive: true });
 }
 
 /** Returns the folders that `setLogAside` has made, the newest first. */

@@ -20,9 +20,14 @@ const STEP_RECORDS = 512;
 const LIST_WEIGHT = 32;
 
 /** Reads some decided blocks with their proofs from the disk, even if they are in memory. Returns the next height. */
-export async function checkBlocks(context: ReaderContext, height: number, toCertificate = true): Promise<number> {
+export async function checkBlocks(
+  context: ReaderContext,
+  height: number,
+  toCertificate = true,
+  last = Number.POSITIVE_INFINITY,
+): Promise<number> {
   const from = nextHeld(context.view, height);
-  const query = { from, to: asHeight(from + STEP_RECORDS - 1), bytesMax: STEP_BYTES, toCertificate };
+  const query = { from, to: asHeight(Math.min(last, from + STEP_RECORDS - 1)), bytesMax: STEP_BYTES, toCertificate };
   const { blocks } = await readDecidedRange({ ...context, recent: new RecentBlocks(0) }, query);
   return from + Math.max(1, blocks.length);
 }

@@ -9,6 +9,8 @@
 // Both functions use only the log's ordinary writes, and can be repeated after a crash, or after peers have supplied
 // more blocks.
 //
+// The segments stay as they are. The new log takes them over by their names, so the work follows only the engine's size.
+//
 // Example: the newest checkpoint is at 64, the head was 70, and the blocks 20 and 67 are lost. The new log gets the
 // checkpoint, the blocks up to 66, and a gap at 20. When a peer has supplied block 67, a second call adds 68 to 70,
 // even if no peer has those. Only then does the log get its promises.
@@ -16,6 +18,7 @@
 // The other files:
 //   aside.ts                           keeps the damaged files
 //   engine-files.ts, salvage.ts        read those files without the engine
+//   damage-tracker.ts                  turns damaged blocks into gaps, and runs the scrubber's steps
 //   check-files.ts, check-records.ts   the steps of the scrubber
 
 import { equalBytes } from '../../crypto/bytes.ts';
@@ -59,7 +62,7 @@ export async function takeDecided(log: LogStore, salvage: Salvage, context: Rebu
   const observer = new Observer(context, await log.recover());
   for (;;) {
     await log.write(observer.recover(epochs));
-    const certifiedRun = await certifiedRunFrom(salvage, log.head + 1);
+    const certifiedRun = await certifiedRunFrom(log, salvage, log.head + 1);
     const first = certifiedRun[0]?.block.header;
     if (first?.epoch !== observer.document.epoch || !equalBytes(first.parent, observer.hash)) break;
     if (certifiedRun.at(-1)?.certificate === null) break;
@@ -69,7 +72,9 @@ export async function takeDecided(log: LogStore, salvage: Salvage, context: Rebu
     });
     await log.write(records);
   }
+
   // The gaps come last, because the blocks above a checkpoint may prove those below it.
+  await log.adoptSegments(lowest);
   for (const { from, to } of log.gaps) await fillGap(log, salvage, Math.max(from, lowest), Math.min(to, head));
   // [DMG-4] A new view may need an undecided block that only this node has. Storing a block promises nothing.
   const end = horizonAbove(
@@ -84,10 +89,15 @@ export async function takeDecided(log: LogStore, salvage: Salvage, context: Rebu
 }
 
 /** Returns the decided blocks from this height up to the next certified one, or up to the first that is lost. */
-async function certifiedRunFrom(salvage: Salvage, from: number): Promise<(FilledBlock & SalvagedBlock)[]> {
+async function certifiedRunFrom(
+  log: LogStore,
+  salvage: Salvage,
+  from: number,
+): Promise<(FilledBlock & SalvagedBlock)[]> {
   const certifiedRun: (FilledBlock & SalvagedBlock)[] = [];
   while (certifiedRun.length < CERTIFIED_RUN_MAX && !certifiedRun.at(-1)?.certificate) {
-    const found = await salvage.decided(from + certifiedRun.length);
+    const height = asHeight(from + certifiedRun.length);
+    const found = (await salvage.decided(height)) ?? salvage.decode(await log.readFromSegment(height));
     if (found === undefined) break;
     certifiedRun.push({ ...found, bundles: found.block.bundles.map(({ digest }) => digest) });
   }
@@ -98,7 +108,7 @@ async function certifiedRunFrom(salvage: Salvage, from: number): Promise<(Filled
 export async function fillGap(log: LogStore, salvage: Salvage, from: number, to: number): Promise<void> {
   const run: FilledBlock[] = [];
   for (let height = from, bytes = 0; height <= to; ) {
-    const certifiedRun = await certifiedRunFrom(salvage, height);
+    const certifiedRun = await certifiedRunFrom(log, salvage, height);
     run.push(...certifiedRun);
     height += Math.max(1, certifiedRun.length);
     for (const found of certifiedRun) bytes += found.bytes.body.length;

@@ -17,7 +17,7 @@ import { leafHash, merkleRoot } from '../../crypto/merkle.ts';
 import { asHash, asHeight } from '../../protocol/base/types.ts';
 import type { Block } from '../../protocol/chain/block.ts';
 import { storedParameters } from '../../protocol/chain/genesis.ts';
-import type { BlockBytes, LogPosition, LogRecord } from '../../protocol/chain/log-records.ts';
+import type { BlockBytes, LogPosition, LogRecord, StoredBlock } from '../../protocol/chain/log-records.ts';
 import { STATE_CHUNKS } from '../../protocol/engine/chain-state.ts';
 import { known } from '../../protocol/engine/recover.ts';
 import { decodeCheckpointContent, decodeStoredBlock, isRefusal } from '../../protocol/wire/codec.ts';
@@ -157,6 +157,13 @@ export class Salvage {
     const decision = stored && decodeDecided(stored.key, stored.value);
     const found = decision && (await this.block(height, decision.hash));
     return found && { ...found, ...decision, height: asHeight(height) };
+  }
+
+  /** Returns a block of another source in the form of `decided`, if its body has its hashes. */
+  decode(stored: StoredBlock | undefined): (StoredBlock & SalvagedBlock) | undefined {
+    if (stored === undefined) return undefined;
+    const block = decodeStoredBlock(stored.bytes, { sha256: this.#chain.sha256, parameters: storedParameters });
+    return isRefusal(block) ? undefined : { ...stored, block };
   }
 
   /** Returns the records that install the newest whole checkpoint above a height. Empty if there is none. */

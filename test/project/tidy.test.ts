@@ -65,8 +65,8 @@ t.test('only keys/ can sign', async (t) => {
   const privateNames = ['signBytes', 'exportSeed'];
   const broken: string[] = [];
   for (const { path, folder, imports } of sources) {
-    // The bench's faulty member signs what no guard would.
-    if (folder === 'keys' || path === 'lab/bench/faulty-member.ts') continue;
+    // The bench's faulty member and its forge sign what no guard would.
+    if (folder === 'keys' || ['lab/bench/faulty-member.ts', 'lab/bench/harness/forge.ts'].includes(path)) continue;
     for (const { target, own, names } of imports) {
       if (own && layerOf(target) === 'keys')
         for (const name of names) if (privateNames.includes(name)) broken.push(`${path} imports ${name} of ${target}`);
@@ -84,6 +84,7 @@ t.test('only keys/ can sign', async (t) => {
 t.test('folders are filled in one way', async (t) => {
   // These rename single files, never a folder.
   const renamers = ['keys/first-file.ts', 'cli/shared/key-files.ts', 'cli/shared/chain-file.ts', 'cli/node/repair.ts'];
+  renamers.push(...['folder', 'catalog', 'offline-pruning'].map((name) => `storage/segments/${name}.ts`));
   // This one also renames a hidden folder that it has made itself, inside the log's directory.
   renamers.push('storage/damage/aside.ts');
   const otherWays = ({ path, text }: Pick<Source, 'path' | 'text'>) => [

@@ -303,14 +303,12 @@ onDisk('a file that is written to while others go stays', async (t, backend) => 
     value: new Uint8Array(bytes).fill(height),
   });
   const between = (from: number, to: number) => Array.from({ length: to - from }, (_, i) => from + i);
-  // One file of 64 MiB, and one of 60 that gets more.
-  for (let from = 1; from < 65; from += 8)
-    await kv.write(between(from, from + 8).map((height) => put(height, 1 << 20)));
-  for (let from = 65; from < 125; from += 6)
-    await kv.write(between(from, from + 6).map((height) => put(height, 1 << 20)));
-  await kv.write(between(1, 125).map((height) => ({ type: 'del' as const, key: keyOf(height) })));
+  // One file of 8 MiB, and one of 6 that gets more.
+  await kv.write(between(1, 9).map((height) => put(height, 1 << 20)));
+  await kv.write(between(9, 15).map((height) => put(height, 1 << 20)));
+  await kv.write(between(1, 15).map((height) => ({ type: 'del' as const, key: keyOf(height) })));
   isSlow = true;
-  const reclaimed = kv.reclaim(keys.at('body', asHeight(1)), keys.at('body', asHeight(125)));
+  const reclaimed = kv.reclaim(keys.at('body', asHeight(1)), keys.at('body', asHeight(15)));
   await reached.promise;
   await kv.write(between(200, 206).map((height) => put(height, 1 << 20)));
   goOn.resolve();

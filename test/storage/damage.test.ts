@@ -256,7 +256,7 @@ async function testDamage(t: Test, backend: Backend): Promise<void> {
   // Simulator seed 440570: the check of a repaired block read on into the next damaged one, and asked for a new log.
   t.test('[DMG-3] a check of blocks ends at its last height, also if the log has a gap above that', async (t) => {
     const kv = await openStore(copy(), { backend });
-    const view = { lowest: 1, head: 3, gaps: [{ from: 20, to: 21 }] };
+    const view = { lowest: 1, head: 3, sealed: [], gaps: [{ from: 20, to: 21 }] };
     t.equal(await checkBlocks({ ...chain, kv, recent: new RecentBlocks(0), view }, 1), 4);
     await kv.close();
   });

@@ -23,6 +23,7 @@
 //   systems.ts                        CometBFT and etcd, for comparisons
 //   replica.ts, stand-ins.ts          ceiling runs
 //   changes.ts, ethereum.ts           signed epoch changes and Ethereum transactions
+//   forge.ts                          old logs
 //   histogram.ts, process-stats.ts, turn-probe.ts, hot-spots.ts    the instruments
 
 import { mkdirSync, mkdtempSync, readFileSync, rmdirSync, rmSync, writeFileSync } from 'node:fs';

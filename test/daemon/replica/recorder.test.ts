@@ -29,7 +29,7 @@ import {
   type RecorderOptions,
   segmentBytesOf,
 } from '../../../daemon/replica/recorder.ts';
-import { folderAt, type SegmentFolder, segmentName } from '../../../daemon/replica/segment-files.ts';
+import { folderAt, type RecordingFolder, segmentName } from '../../../daemon/replica/segment-files.ts';
 import { randomFrom } from '../../../lab/sim/random.ts';
 import { settingOf } from '../../../lab/sim/world/setting.ts';
 import { LayoutWriter } from '../../../protocol/base/layout.ts';
@@ -249,7 +249,7 @@ t.test('a ring that is made smaller, and one with less room than a step', async 
 });
 
 /** A folder whose disk the test controls. */
-function folderWith(directory: string, append: (bytes: number) => Promise<void>): SegmentFolder {
+function folderWith(directory: string, append: (bytes: number) => Promise<void>): RecordingFolder {
   const real = folderAt(directory);
   return {
     ...real,

@@ -1,0 +1,37 @@
+// [SEG-6] Deletes the oldest segments of a log whose engine is closed.
+//
+// An engine writes files when it opens, so it cannot open on a full volume. But only the open log knows which blocks
+// the chain and the application still need. So the open log keeps the note `prunable` up to date (names.ts), and this
+// file deletes nothing above that note. The note `pruned` then tells the next start that no file was lost.
+
+import { writeNote } from './catalog.ts';
+import type { SegmentFolder } from './folder.ts';
+import { DRAFT_NAME, fileNameOf, parseFileNames } from './names.ts';
+
+/**
+ * Deletes the oldest prunable segments until the rest has at most `bytesMax`. Returns how many it has deleted.
+ * No other process may have the log open.
+ */
+export async function pruneOffline(folder: SegmentFolder, bytesMax: number): Promise<number> {
+  const names = await folder.list();
+  const files = parseFileNames(names);
+  const prunableTo = parseFileNames(names, 'prunable')[0]?.to ?? 0;
+  await folder.remove(DRAFT_NAME);
+
+  let keptBytes = 0;
+  while (files.length > 0) {
+    const newest = files.at(-1)!; // not empty
+    keptBytes += await folder.sizeOf(fileNameOf(newest));
+    if (keptBytes > bytesMax && newest.to <= prunableTo) break;
+    files.pop();
+  }
+  const last = files.at(-1);
+  if (last === undefined) return 0;
+
+  // A rename needs no free space. The note is durable before any block is gone.
+  await folder.rename(fileNameOf(last), fileNameOf(last, 'pruned'));
+  await folder.sync();
+  for (const file of files) await folder.remove(fileNameOf(file));
+  await writeNote(folder, fileNameOf(last, 'pruned'));
+  return files.length;
+}
