@@ -5,13 +5,16 @@
 // If there is an application, the check restores its snapshot, executes the later blocks, and compares the state
 // with every certified hash in the backup.
 //
+// The check of a new backup leaves out the segments that an earlier backup has proved (backup-segments.ts), unless the
+// application must execute their blocks. The check of an existing backup reads everything.
+//
 // Opening a log changes its files, so the check works on a copy in a temporary folder. The application runs on a trial
 // state. Neither the backup nor a running node is changed.
 
 import { copyFileSync, existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
-import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
+import { dirname, join, resolve } from 'node:path';
+import { type Bytes, concat, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import type { AppProcess } from '../../daemon/app/app-process.ts';
 import { isCertified, readCertified } from '../../daemon/app/certified.ts';
@@ -22,8 +25,9 @@ import { dataPaths, type NodeConfig } from '../../daemon/config.ts';
 import { printableUpTo } from '../../protocol/base/printable.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import type { Block } from '../../protocol/chain/block.ts';
-import { contiguousFrom, lacks, nextHeld } from '../../protocol/chain/gaps.ts';
+import { contiguousFrom, withGap, without } from '../../protocol/chain/gaps.ts';
 import { type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
+import type { StoredBlock } from '../../protocol/chain/log-records.ts';
 import { Observer } from '../../protocol/engine/observer.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { canDecide, verifyVotes } from '../../protocol/verify/verify-certificate.ts';
@@ -31,6 +35,8 @@ import { decodeCertificate, decodeStoredBlock, isRefusal } from '../../protocol/
 import { logFilesIn } from '../../storage/damage/aside.ts';
 import { describeStorageDamage, isDamage, reasonOf } from '../../storage/errors.ts';
 import type { LogStore } from '../../storage/log-store.ts';
+import { SEGMENTS_FOLDER } from '../../storage/segments/folder.ts';
+import { fileNameOf, type HeightRange, intersect, overlaps } from '../../storage/segments/names.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
 import { Complaint } from '../shared/errors.ts';
 import { inspectKeyFile } from '../shared/key-files.ts';
@@ -39,6 +45,7 @@ import { type OwnFiles, withCheckedLog } from '../shared/own-keys.ts';
 import {
   describeBlocks,
   describeOutcomes,
+  markSegmentsProved,
   openBackup,
   readManifest,
   STATE_FOLDER,
@@ -49,20 +56,35 @@ import { provesChainState } from './history-state.ts';
 
 /** The engines never change these files, so a link serves as a copy. */
 const unchanging = /\.(ldb|sst)$|^bodies-/;
+const READ_BYTES = 1 << 20;
 
 /** A backup's folder `data`, which holds no secret, and the application that is to restore it. */
 interface History extends Pick<NodeConfig, 'dataDir' | 'app' | 'appOptions' | 'appSocket' | 'pruneWithoutSnapshots'> {
   readonly genesis: Genesis;
   readonly callMsMax?: number;
+  /** True if this command has just written the backup, so that its manifest can be trusted. */
+  readonly isNew?: boolean;
 }
 
 /** Returns what the backup would restore, in words. @throws Complaint */
-export async function checkBackupFolder(from: string, appSocket?: string): Promise<string> {
+export async function checkBackupFolder(
+  from: string,
+  { appSocket, isNew = false }: Pick<History, 'appSocket' | 'isNew'> = {},
+): Promise<string> {
   const { config, genesis, keys } = await openBackup(from);
-  await verifyFiles(config.dataDir);
+  if (!isNew) await verifyFiles(config.dataDir);
   for (const { path } of keys) inspectKeyFile(path);
+
   const callMsMax = config.limits.appCallMsMax;
-  return checkHistory({ ...config, genesis, callMsMax, appSocket: appSocket ?? config.appSocket });
+  const content = await checkHistory({
+    ...config,
+    genesis,
+    callMsMax,
+    isNew,
+    appSocket: appSocket ?? config.appSocket,
+  });
+  if (isNew) markSegmentsProved(config.dataDir);
+  return content;
 }
 
 /**
@@ -73,8 +95,11 @@ export async function checkHistory(history: History, onUnproved?: () => void): P
   const { genesis, dataDir } = history;
   const { epochsFile, logDir: stored } = dataPaths(dataDir);
   const epochs = loadEpochs(genesis, existsSync(epochsFile) ? epochsFile : undefined);
-  const blocks = readManifest(dataDir)?.log;
+  const { log: blocks, segments } = readManifest(dataDir) ?? {};
   if (!blocks) throw unproven('it has no log', 'Make a backup with --with-log.');
+  const files = segments?.files ?? [];
+  const proved = files.filter(({ isProved }) => history.isNew && isProved).reduce<readonly HeightRange[]>(withGap, []);
+
   const scratch = mkdtempSync(join(tmpdir(), 'synod-backup-'));
   try {
     const logDir = join(scratch, 'log');
@@ -82,6 +107,8 @@ export async function checkHistory(history: History, onUnproved?: () => void): P
       mkdirSync(dirname(join(logDir, name)), { recursive: true });
       (unchanging.test(name) ? symlinkSync : copyFileSync)(join(stored, name), join(logDir, name));
     }
+    symlinkSync(resolve(stored, SEGMENTS_FOLDER), join(logDir, SEGMENTS_FOLDER));
+
     return await withCheckedLog(
       { genesis, config: { logDir, retainBlocks: 'all' } },
       null,
@@ -90,10 +117,16 @@ export async function checkHistory(history: History, onUnproved?: () => void): P
         const { epoch } = stored.document;
         if (epochs.last.epoch < epoch) throw unproven(`it lacks the proof of epoch ${epoch}`);
         if (log.head !== blocks.to) throw unproven(`its log ends at block ${log.head}, not at ${blocks.to}`);
-        const state = await checkState({ ...history, epochs, log }, scratch);
+        const stray = files.find(
+          (file) => file.to > log.head || !overlaps(log.sealed, file) || overlaps(log.gaps, file),
+        );
+        if (stray !== undefined) throw unproven(`its log does not use the segment ${fileNameOf(stray)}`);
+
+        const state = await checkState({ ...history, epochs, log, proved }, scratch);
         if (onUnproved && !(await provesChainState(stored, log, genesis, epochs).catch(() => false))) onUnproved();
         return `${describeBlocks(blocks)}${state}`;
       },
+      files.filter((file) => !overlaps(proved, file)),
     );
   } catch (error) {
     throw isDamage(error) ? unproven(`its log is damaged (${describeStorageDamage(error)})`) : error;
@@ -102,7 +135,11 @@ export async function checkHistory(history: History, onUnproved?: () => void): P
   }
 }
 
-type Opened = History & { readonly epochs: EpochChain; readonly log: LogStore };
+type Opened = History & {
+  readonly epochs: EpochChain;
+  readonly log: LogStore;
+  readonly proved: readonly HeightRange[];
+};
 
 /** Restores the snapshot beside any running state, and executes the blocks above it. */
 async function checkState(history: Opened, scratch: string): Promise<string> {
@@ -167,33 +204,14 @@ async function inTrial<Result>(
  * Checks that each block extends the one before, and that every certificate is valid, also below a gap.
  * Returns the last height at which the application has a certified hash.
  */
-async function readBlocks({ dataDir, epochs, log }: Opened, app: AppProcess | null): Promise<number | null> {
+async function readBlocks({ dataDir, epochs, log, proved }: Opened, app: AppProcess | null): Promise<number | null> {
   const known = [readSaved(join(dataDir, STATE_FOLDER)), readCertified(dataDir)].flatMap((each) =>
     each !== null && isCertified(each, epochs) ? each : [],
   );
   let certified: number | null = null;
-  let parent: Bytes | undefined;
-  // The last height of a gap is visited too, because the snapshot may be of that block.
-  for (let height = log.lowest - 1; height <= log.head; height = Math.max(height + 1, nextHeld(log, height + 1) - 1)) {
-    if (lacks(log, height)) parent = await blockHashIn(log, height);
-    else {
-      const stored = await log.readDecided(asHeight(height));
-      const block = stored && decodeStoredBlock(stored.bytes, { sha256: native.sha256, parameters: storedParameters });
-      if (
-        !block ||
-        isRefusal(block) ||
-        block.header.height !== height ||
-        !parent ||
-        !equalBytes(block.header.parent, parent)
-      )
-        throw unproven(`block ${height} is damaged`);
-      parent = block.hash;
-      if (stored.certificate !== null && !decides(stored.certificate, block, epochs))
-        throw unproven(`no quorum has certified block ${height}`, 'Take the backup of another member.');
-      if (app?.position.height === height - 1) await app.executeCompact(orderedBlock(block, epochs.documents));
-    }
-    if (app?.position.height !== height || parent === undefined) continue;
-    const block = toHex(parent);
+  const compareState = (height: number, hashOfBlock: Bytes | undefined) => {
+    if (app?.position.height !== height || hashOfBlock === undefined) return;
+    const block = toHex(hashOfBlock);
     // A recovery may have replaced the block of a certified state.
     for (const { hash } of known.filter(({ blockHash }) => blockHash === block)) {
       if (hash !== toHex(app.position.hash))
@@ -203,8 +221,59 @@ async function readBlocks({ dataDir, epochs, log }: Opened, app: AppProcess | nu
         );
       certified = height;
     }
-  }
+  };
+
+  // The snapshot may be of a block that the log lacks.
+  const executed = app?.position.height ?? log.head;
+  compareState(executed, await blockHashIn(log, executed));
+
+  // A block of a proved file may have a newer copy in the engine.
+  const skipped = without(proved, { from: executed + 1, to: log.head }).flatMap((each) => intersect(log.sealed, each));
+  for (const range of [...log.gaps, ...skipped].reduce(without, [{ from: log.lowest, to: log.head }]))
+    for await (const block of readVerifiedBlocks(log, range, epochs)) {
+      const { height } = block.header;
+      if (app?.position.height === height - 1) await app.executeCompact(orderedBlock(block, epochs.documents));
+      compareState(height, block.hash);
+    }
   return certified;
+}
+
+async function* readVerifiedBlocks(
+  log: LogStore,
+  { from, to }: HeightRange,
+  epochs: EpochChain,
+): AsyncGenerator<Block> {
+  let parent = await blockHashIn(log, from - 1);
+  for (let height = from; height <= to; ) {
+    const query = { from: asHeight(height), to: asHeight(to), bytesMax: READ_BYTES, toCertificate: true };
+    const { blocks } = await log.readDecidedRange(query);
+    if (blocks.length === 0) throw unproven(`block ${height} is damaged`);
+    const digests = await log.readBundleDigests(blocks);
+
+    for (const [i, stored] of blocks.entries()) {
+      const block = verifyBlock(stored, parent, epochs);
+      // With a false list, a restored node would tell a client that its bundle was never ordered (SEG-4).
+      if (!equalBytes(digests[i]!, concat(...block.bundles.map(({ digest }) => digest))))
+        throw unproven(`the index of block ${stored.height} is false`, 'Take the backup of another member.');
+      parent = block.hash;
+      yield block;
+    }
+    height += blocks.length;
+  }
+}
+
+function verifyBlock(
+  { height, bytes, certificate }: StoredBlock,
+  parent: Bytes | undefined,
+  epochs: EpochChain,
+): Block {
+  const block = decodeStoredBlock(bytes, { sha256: native.sha256, parameters: storedParameters });
+  if (isRefusal(block) || block.header.height !== height || !parent || !equalBytes(block.header.parent, parent))
+    throw unproven(`block ${height} is damaged`);
+
+  if (certificate !== null && !decides(certificate, block, epochs))
+    throw unproven(`no quorum has certified block ${height}`, 'Take the backup of another member.');
+  return block;
 }
 
 function decides(bytes: Bytes, { header, hash }: Block, epochs: EpochChain): boolean {

@@ -25,10 +25,13 @@ import { inspectSignState } from '../../keys/guard/sign-state-file.ts';
 import { describeGaps } from '../../protocol/chain/gaps.ts';
 import { type Genesis, NAME_PATTERN } from '../../protocol/chain/genesis.ts';
 import { contentOf } from '../../storage/files.ts';
+import { SEGMENTS_FOLDER } from '../../storage/segments/folder.ts';
+import { fileNameOf, parseFileNames } from '../../storage/segments/names.ts';
 import { Complaint } from '../shared/errors.ts';
 import { findNode } from '../shared/network.ts';
 import { CONFIG_FILE, DATA_DIRECTORY } from '../shared/network-files.ts';
 import { type OwnFiles, ownFilesOf } from '../shared/own-keys.ts';
+import { hashFile, segmentListSchema, segmentPath } from './backup-segments.ts';
 
 /** In a backup's folder `data`, which holds no secret. */
 export const MANIFEST_FILE = 'backup.json';
@@ -46,7 +49,9 @@ const manifestSchema = z.object({
       gaps: z.array(z.object({ from: z.int(), to: z.int() })),
     })
     .nullable(),
-  /** By path, relative to `data`. */
+  /** Absent in a backup of release 0.4, or without a log. */
+  segments: segmentListSchema.optional(),
+  /** By path, relative to `data`. The hash of `log` leaves the segments out. */
   sha256: z.record(z.string().regex(/^(\.\.\/)?\w[\w.-]*$/), z.string()),
 });
 export type Manifest = z.output<typeof manifestSchema>;
@@ -60,11 +65,22 @@ export function readManifest(data: string): Manifest | null {
 export async function writeManifest(data: string, manifest: Omit<Manifest, 'sha256'>, paths: readonly string[]) {
   const sha256: Manifest['sha256'] = {};
   for (const path of paths) if (existsSync(join(data, path))) sha256[path] = await digestOf(join(data, path));
-  writeFileSync(join(data, MANIFEST_FILE), `${JSON.stringify({ ...manifest, sha256 }, null, 2)}\n`);
+  saveManifest(data, { ...manifest, sha256 });
+}
+
+const saveManifest = (data: string, manifest: Manifest): void =>
+  writeFileSync(join(data, MANIFEST_FILE), `${JSON.stringify(manifest, null, 2)}\n`);
+
+/** Records that all segments of a new backup have passed `--check`. */
+export function markSegmentsProved(data: string): void {
+  const manifest = readManifest(data)!; // the check has read it
+  for (const file of manifest.segments?.files ?? []) file.isProved = true;
+  saveManifest(data, manifest);
 }
 
 async function digestOf(root: string): Promise<string> {
   const add = async (hash: Hash, path: string): Promise<Hash> => {
+    if (path === join(root, SEGMENTS_FOLDER)) return hash;
     hash.update(`${relative(root, path)}\n`);
     if (lstatSync(path).isDirectory()) for (const name of contentOf(path).sort()) await add(hash, join(path, name));
     else for await (const chunk of createReadStream(path)) hash.update(chunk);
@@ -84,6 +100,21 @@ export async function verifyFiles(data: string, isWanted = (_path: string) => tr
     const path = join(data, name);
     if (isWanted(name) && (!existsSync(path) || (await digestOf(path)) !== digest)) throw damaged(path);
   }
+  if (!isWanted('log')) return;
+
+  const logDir = join(data, 'log');
+  const listed = manifest.segments?.files ?? [];
+  for (const file of listed)
+    if ((await hashFile(segmentPath(logDir, file))) !== file.sha256) throw damaged(segmentPath(logDir, file));
+
+  // A node may take a file over by its name alone, so the backup must have none that no check has seen.
+  const names = contentOf(join(logDir, SEGMENTS_FOLDER));
+  const expected = new Set([
+    ...parseFileNames(listed.map((file) => fileNameOf(file))).map((file) => fileNameOf(file)),
+    ...parseFileNames(names, 'pruned').map((file) => fileNameOf(file, 'pruned')),
+  ]);
+  const unexpected = names.find((name) => !expected.has(name));
+  if (unexpected !== undefined) throw damaged(join(logDir, SEGMENTS_FOLDER, unexpected));
 }
 
 /**

@@ -12,6 +12,8 @@
 // bodies of bundles are measured last. A body is durable before the database refers to it, so the copy has every body
 // that it refers to.
 //
+// The cut only lists the segments, which never change. backup-segments.ts copies them one at a time.
+//
 // An iterator inside the node would be simpler, but would take the voting thread's time for the whole log.
 //
 // Example: a compaction merges 7.ldb into 9.ldb during step 2. The manifest grows, and step 3 starts again. If the
@@ -24,6 +26,7 @@ import { pipeline } from 'node:stream/promises';
 import { setTimeout as pause } from 'node:timers/promises';
 import { logFilesIn } from '../../storage/damage/aside.ts';
 import { StorageError } from '../../storage/errors.ts';
+import { segmentFolderOf } from '../../storage/segments/folder.ts';
 
 const TRIES_MAX = 200;
 const RETRY_MS = 50;
@@ -37,17 +40,25 @@ interface Pinned {
 
 /** The log of one moment. The caller must close it. */
 export interface PinnedLog {
+  /** Without the segments. */
   readonly bytes: number;
+  /** The names in the folder of segments. They include every file to which the cut refers. */
+  readonly segmentNames: readonly string[];
+  /** Copies all but the segments. */
   copyTo(directory: string): Promise<void>;
   close(): void;
 }
 
 export async function pinLog(directory: string): Promise<PinnedLog> {
+  const segments = segmentFolderOf(directory);
+  const namesBefore = await segments.list();
+
   for (let tries = 0; tries < TRIES_MAX; tries++) {
     const files = tryToPin(directory);
     if (files !== null)
       return {
         bytes: files.reduce((sum, { bytes }) => sum + bytes, 0),
+        segmentNames: [...new Set([...namesBefore, ...(await segments.list())])],
         copyTo: (to) => copy(files, to),
         close: () => closeAll(files),
       };

@@ -19,8 +19,8 @@
 // snapshot, executes the blocks from 1,151 on, and fetches newer ones from its peers. Without a snapshot the command
 // fails, because blocks 1 to 899 are gone.
 //
-// backup-log.ts copies the live log, backup-state.ts gets the snapshot, backup-check.ts tests a backup,
-// backup-folder.ts reads one, and restore.ts restores it.
+// backup-log.ts and backup-segments.ts copy the live log, backup-state.ts gets the snapshot, backup-check.ts tests a
+// backup, backup-folder.ts reads one, and restore.ts restores it.
 
 import {
   chmodSync,
@@ -57,8 +57,11 @@ import { asEpoch } from '../../protocol/base/types.ts';
 import { decodeHeader } from '../../protocol/chain/block.ts';
 import { contiguousFrom } from '../../protocol/chain/gaps.ts';
 import { epochOf } from '../../protocol/engine/begin-epoch.ts';
-import { describeStorageDamage, isDamage, reasonOf } from '../../storage/errors.ts';
+import { describeStorageDamage, isDamage, reasonOf, type StorageError } from '../../storage/errors.ts';
 import { contentOf, fillFolder } from '../../storage/files.ts';
+import { writeNote } from '../../storage/segments/catalog.ts';
+import { segmentFolderOf } from '../../storage/segments/folder.ts';
+import { fileNameOf, parseFileNames } from '../../storage/segments/names.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import { nodeArgument, readNode } from '../shared/network.ts';
@@ -88,6 +91,7 @@ import {
   writeManifest,
 } from './backup-folder.ts';
 import { pinLog } from './backup-log.ts';
+import { copySegments, type PreviousBackup, removeUnused } from './backup-segments.ts';
 import { type UseState, withState } from './backup-state.ts';
 import { noteBackup } from './doctor/backup.ts';
 
@@ -115,13 +119,14 @@ const define = () =>
     )
     .option(
       '--keep <n>',
-      'rotate backups: write a new numbered backup below --out, and delete all but the newest n; implies --with-log',
+      'rotate backups: write a new numbered backup below --out, and delete all but the newest n; old blocks are ' +
+        'hard links to the previous backup (an incremental backup); implies --with-log',
       wholeNumber(1, 10_000),
     )
     .option(
       '--check [backup]',
       'test that a backup would restore; `--check PATH` tests an existing backup and writes none; `--out DIR ' +
-        '--check` writes a new backup with its blocks, and tests that one',
+        '--check` writes a new backup with its blocks, and tests what the previous backup has not proved',
     )
     .option(
       '--app-socket <path>',
@@ -156,7 +161,7 @@ async function backup(node: string | undefined, options: Options): Promise<void>
   const withLog = (options.withLog ?? keep ?? check) !== undefined;
   if (typeof check === 'string' && (out ?? keep ?? node) === undefined) {
     const from = newestIn(check);
-    return writeLine(`${from} would restore ${await checkBackupFolder(from, appSocket)}`);
+    return writeLine(`${from} would restore ${await checkBackupFolder(from, { appSocket })}`);
   }
   if (out === undefined || typeof check === 'string' || appSocket !== undefined)
     throw usageError('give --out DIR for a new backup, or only --check BACKUP for one that exists');
@@ -171,6 +176,7 @@ async function backup(node: string | undefined, options: Options): Promise<void>
       remedy: 'Start the node first, or leave out --with-log.',
     });
   const directory = keep === undefined ? out : rotate(out, keep, files);
+  const previous = keep === undefined ? null : findPrevious(out, files);
   await refuseToOverwrite(resolve(directory));
   let content = hasApp(config) ? "without its log and its application's state" : 'without its log';
   const damage = new DamageRecord(config.dataDir);
@@ -178,11 +184,11 @@ async function backup(node: string | undefined, options: Options): Promise<void>
   if (unsound !== undefined) await damage.found('signed-states', unsound);
   for (const each of damage.all) if (!each.isHealed) note(`${describeDamage(each, config.member)} [damaged]`);
   await fillFolder(resolve(directory), async (draft) => {
-    content = (await copyNode(files, draft, withLog)) ?? content;
-    await (check === true ? checkBackupFolder(draft) : checkSnapshot(files, draft));
+    content = (await copyNode(files, draft, withLog, previous)) ?? content;
+    await (check === true ? checkBackupFolder(draft, { isNew: true }) : checkSnapshot(files, draft));
   }).catch(async (error) => {
     // The running node takes this up, and checks its own log at once.
-    if (isDamage(error)) await damage.found('log', describeStorageDamage(error));
+    if (isDamage(error)) await reportToNode(config, damage, error);
     throw error;
   });
   if (keep !== undefined) rotate(out, keep, files);
@@ -196,6 +202,24 @@ async function backup(node: string | undefined, options: Options): Promise<void>
   }
   const problem = await votesProblem(files);
   if (problem !== null) note(`do not restore it now: ${problem.message} [${problem.code}]`);
+}
+
+/** Records the damage of the node's log, and names the segment that the node must check. */
+async function reportToNode({ logDir }: NodeConfig, damage: DamageRecord, error: StorageError): Promise<void> {
+  for (const file of parseFileNames([String(error.fields.file)]))
+    await writeNote(segmentFolderOf(logDir), fileNameOf(file, 'damaged')).catch(() => undefined);
+  await damage.found('log', describeStorageDamage(error));
+}
+
+/** Returns this member's newest numbered backup that lists its segments, or null. */
+function findPrevious(out: string, { config, genesis }: OwnFiles): PreviousBackup | null {
+  for (const backup of numberedIn(out).reverse()) {
+    const data = join(backup, DATA_DIRECTORY);
+    const { member, chainId, segments } = readManifest(data) ?? {};
+    const isOwn = member === config.member && chainId === toHex(genesis.chainId);
+    if (isOwn && segments !== undefined) return { ...segments, logDir: dataPaths(data).logDir };
+  }
+  return null;
 }
 
 /** Deletes this member's numbered backups but the newest `keep`, and returns the folder for the next one. */
@@ -213,12 +237,17 @@ function rotate(out: string, keep: number, { config, genesis }: OwnFiles): strin
 }
 
 /** Returns what the backup holds of the log and the state, in words. Null without a log. */
-async function copyNode(files: OwnFiles, draft: string, withLog: boolean): Promise<string | null> {
+async function copyNode(
+  files: OwnFiles,
+  draft: string,
+  withLog: boolean,
+  previous: PreviousBackup | null,
+): Promise<string | null> {
   const { config, genesis, keys } = files;
   const folder = join(draft, DATA_DIRECTORY);
   const data = dataPaths(folder);
   mkdirSync(folder, { recursive: true, mode: 0o700 });
-  const history = withLog ? await copyHistory(files, folder) : null;
+  const history = withLog ? await copyHistory(files, folder, previous) : null;
   copyFileSync(config.genesis, join(draft, GENESIS_FILE));
   const recoveries = recoveriesFile(config.genesis);
   if (existsSync(recoveries)) copyFileSync(recoveries, recoveriesFile(join(draft, GENESIS_FILE)));
@@ -237,7 +266,12 @@ async function copyNode(files: OwnFiles, draft: string, withLog: boolean): Promi
   copyEvidence(config, data.evidenceDir);
   await copyRevocations(new Tokens(config.dataDir), new Tokens(folder));
   const fixed = [GENESIS_FILE, REPLICA_KEY_FILE, NEXT_KEY_FILE].map((name) => `../${name}`);
-  const manifest = { chainId: toHex(genesis.chainId), member: config.member, log: history?.log ?? null };
+  const manifest = {
+    chainId: toHex(genesis.chainId),
+    member: config.member,
+    log: history?.log ?? null,
+    segments: history?.segments,
+  };
   await writeManifest(folder, manifest, [...fixed, 'log', STATE_FOLDER, CERTIFIED_FILE]);
   return history && `with its log (${describeBlocks(history.log)})${history.state}`;
 }
@@ -251,10 +285,10 @@ function copyRecords({ dataDir }: NodeConfig, to: string, names = ['epochs', CER
 }
 
 /** Copies the state, and the log of the moment after it. Refuses if the two cannot rebuild the ledger. */
-async function copyHistory(files: OwnFiles, folder: string) {
+async function copyHistory(files: OwnFiles, folder: string, previous: PreviousBackup | null) {
   const { config, genesis } = files;
   const { logDir, epochsFile } = dataPaths(folder);
-  const copy: UseState<OwnOffer | 'unavailable'> = async (offer, chunks, readBatch) => {
+  const copy = async (...[offer, chunks, readBatch]: Parameters<UseState<unknown>>) => {
     copyRecords(config, folder);
     const pinned = await pinLog(config.logDir);
     try {
@@ -273,24 +307,40 @@ async function copyHistory(files: OwnFiles, folder: string) {
     } finally {
       pinned.close();
     }
-    return offer;
+
+    const requireRoom = (bytes: number) => demandRoom(config, folder, bytes);
+    const names = pinned.segmentNames;
+    return { offer, segments: await copySegments({ nodeLogDir: config.logDir, logDir, names, previous, requireRoom }) };
   };
+
   const host = appHostOf(config);
-  const offer = await (host === null ? copy('empty') : withState(files, host, copy));
-  const log = await withCheckedLog({ genesis, config: { ...config, logDir } }, null, async ({ log, recovered }) => {
-    const known = loadEpochs(genesis, existsSync(epochsFile) ? epochsFile : undefined).last.epoch;
-    if (known < epochOf(native.sha256, genesis, recovered).epoch) copyRecords(config, folder, ['epochs']);
-    const last = await log.readDecided(log.head);
-    return {
-      from: contiguousFrom(log),
-      to: log.head,
-      time: (last && decodeHeader(last.bytes.header)?.time) ?? null,
-      gaps: [...log.gaps],
-    };
-  });
+  const { offer, segments } = await (host === null ? copy('empty') : withState(files, host, copy));
+
+  const { sealed, ...log } = await withCheckedLog(
+    { genesis, config: { ...config, logDir } },
+    null,
+    async ({ log, recovered }) => {
+      const known = loadEpochs(genesis, existsSync(epochsFile) ? epochsFile : undefined).last.epoch;
+      if (known < epochOf(native.sha256, genesis, recovered).epoch) copyRecords(config, folder, ['epochs']);
+      const last = await log.readDecided(log.head);
+      return {
+        from: contiguousFrom(log),
+        to: log.head,
+        time: (last && decodeHeader(last.bytes.header)?.time) ?? null,
+        gaps: [...log.gaps],
+        sealed: log.sealed,
+      };
+    },
+    segments.copied,
+  );
+
   if (host === null && contentOf(join(config.dataDir, 'app')).length > 0)
     note(`the application's state is left out: ${config.file} names no application, and the last start had none`);
-  return { log, state: host === null ? '' : describeState(offer, log.from, files) };
+  return {
+    log,
+    segments: { files: removeUnused(logDir, segments.files, sealed), recheckFrom: segments.recheckFrom },
+    state: host === null ? '' : describeState(offer, log.from, files),
+  };
 }
 
 const lacks = {
