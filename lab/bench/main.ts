@@ -27,6 +27,7 @@
 //   evm.ts, state.ts                          other costs of applications (state.ts is a program of its own)
 //   readers.ts                                the delivery of transactions by HTTP
 //   capacity.ts                               the resources that a host needs
+//   age.ts                                    the chores of a node with a long history
 //   targets.ts, report.ts, figures.ts         the targets, the tables and the drawings
 
 import { mkdirSync, writeFileSync } from 'node:fs';
@@ -35,6 +36,8 @@ import { Command, Option } from 'commander';
 import { END_SIGNALS } from '../../cli/shared/cluster.ts';
 import { wholeNumber } from '../../cli/shared/options.ts';
 import { membersMin, type Protocol, protocols } from '../../protocol/base/modes.ts';
+import type { Backend } from '../../storage/open.ts';
+import { measureAge } from './age.ts';
 import { measureBaselines } from './baselines.ts';
 import { measureCapacity } from './capacity.ts';
 import { type CatchUpResult, measureCatchUp } from './catch-up.ts';
@@ -75,6 +78,7 @@ const parts = [
   'execution',
   'capacity',
   'evm',
+  'age',
   'distance',
   ...SWEEPS,
 ] as const;
@@ -109,6 +113,8 @@ interface Options {
   readonly viewTimeout?: number;
   readonly recorder?: readonly number[];
   readonly chain?: number;
+  readonly blocks?: number;
+  readonly engine: Backend;
   readonly users?: readonly number[];
   readonly mbit?: readonly number[];
   readonly delay: number;
@@ -150,6 +156,12 @@ const program = new Command('bench')
     wholeNumbers(0, 65_536),
   )
   .option('--chain <mib>', 'size of the chain for catch-up (default: 1024; quick: 64)', wholeNumber(1, 65_536))
+  .option('--blocks <n>', 'age: blocks of the older log (default: 1000000; quick: 100000)', wholeNumber(1, 1e9))
+  .addOption(
+    new Option('--engine <name>', 'age: the storage engine')
+      .choices(['rocksdb', 'classic-level'] as const)
+      .default('rocksdb' as const),
+  )
   .option('--users <n...>', 'links, users: the loads (default: 4 to 1500; 1 to 10000)', wholeNumbers(1, 20_000))
   .option('--mbit <n...>', "links: each member's uplink; the last repeats (default: 20)", wholeNumbers(1, 100_000))
   .option('--delay <ms>', 'links: delay between members, in each direction; uses the relay', wholeNumber(0, 1_000), 0)
@@ -198,7 +210,7 @@ async function bench(options: Options): Promise<void> {
   // Those tables need no baselines.
   if (
     only?.every((part) =>
-      ['capacity', 'readers', 'payments', 'execution', 'member', 'evm', 'distance', ...SWEEPS].includes(part),
+      ['capacity', 'readers', 'payments', 'execution', 'member', 'evm', 'age', 'distance', ...SWEEPS].includes(part),
     ) &&
     options.json === undefined
   )
@@ -289,6 +301,9 @@ async function printOwnTables(options: Options, seconds: number, wants: (part: P
   if (wants('execution')) process.stdout.write(`${measureExecution(seconds)}\n\n`);
   // It needs geth, so it runs only if it is named.
   if (only?.includes('evm')) process.stdout.write(`${await measureEvm(seconds, say)}\n\n`);
+  // It takes half an hour, so it too runs only if it is named.
+  const blocks = options.blocks ?? (options.quick ? 100_000 : 1_000_000);
+  if (only?.includes('age')) process.stdout.write(`${await measureAge({ blocks, engine: options.engine }, say)}\n\n`);
   if (wants('member'))
     process.stdout.write(
       `${await measureFaultyMember(options.attack ?? MEMBER_ATTACKS, { seconds, viewTimeoutMs }, say)}\n\n`,

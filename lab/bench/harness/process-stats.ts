@@ -40,6 +40,16 @@ export function usageOf(pid: number | undefined): Usage | null {
   }
 }
 
+/** Returns the bytes that a process has read and written, with those of sockets and caches. 0 if that is unknown. */
+export function ioBytesOf(pid: number | undefined): number {
+  try {
+    const counters = readFileSync(`/proc/${pid}/io`, 'latin1').matchAll(/^[rw]char: (\d+)/gm);
+    return [...counters].reduce((sum, [, bytes]) => sum + Number(bytes), 0);
+  } catch {
+    return 0;
+  }
+}
+
 /** Returns the first child that a process has started and that still runs. */
 export function childOf(pid: number | undefined): number | undefined {
   const file = `/proc/${pid}/task/${pid}/children`;
