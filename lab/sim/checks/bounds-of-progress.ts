@@ -90,12 +90,17 @@ export const harmOfTime = (what: string, ms: number, msMax: number): Harm => ({
 export const isMedianPromised = (bounds: ProgressBounds, { gapMs }: MemberService): boolean =>
   !isExcused('high-load', bounds.bundlesPerMs * gapMs < 2);
 
-/** Judges a member by its rate, and also by its median if its load is at most half of the promised rate. */
-export function slowingOf(bounds: ProgressBounds, service: MemberService): Harm {
-  const { member, ms, gapMs, decided, early, medianMs, behindMs } = service;
+/** Judges a member by its rate alone. */
+export function harmOfRate(bounds: ProgressBounds, { member, ms, decided, early }: MemberService): Harm {
   const owed = Math.min(early, Math.floor(bounds.bundlesPerMs * ms));
   // One more bundle may be on its way.
-  const rate = { share: owed / (decided + 1), sentence: `node-${member} decides ${decided} bundles, of ${owed} owed` };
+  return { share: owed / (decided + 1), sentence: `node-${member} decides ${decided} bundles, of ${owed} owed` };
+}
+
+/** Judges a member by its rate, and also by its median if its load is at most half of the promised rate. */
+export function slowingOf(bounds: ProgressBounds, service: MemberService): Harm {
+  const { member, gapMs, medianMs, behindMs } = service;
+  const rate = harmOfRate(bounds, service);
   if (rate.share > 1 || !isMedianPromised(bounds, service)) return rate;
 
   const excusedMs = isExcused('member-behind', behindMs > 0) ? behindMs : 0;

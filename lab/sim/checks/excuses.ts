@@ -38,6 +38,7 @@ export const EXCUSES = {
   'member-behind': 'the median wait grows by the time for which the member is behind, which bound 4 limits',
   // the other trials
   'slow-primary-replaced': 'bounds 2 and 3 rest until a slow primary is replaced, at most for the time of bound 1',
+  'short-sample': 'if only a median is too long in the 24 T after that replacement, the whole 120 T are judged',
   recovering: 'each of the first ten blocks after the faults may take 256 T',
   'faulty-members': 'a recovered chain may pause for a view change for each faulty member',
   'changing-view': 'a replica in a view change need not know which members vote',

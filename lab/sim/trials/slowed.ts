@@ -4,12 +4,23 @@
 //
 // The cluster first gets the time of the first bound to replace the primary. The primary may stay if it keeps the
 // bounds. The trial does not ask why the primary stays or goes.
+//
+// Bound 3 promises a median over 120 T, where T is the view timeout. To save time, the trial usually ends 24 T after a
+// replacement. But in so short a sample, most of a member's bundles may be those that the old primary held back.
+// So if a median is too long then, the same measurement goes on to 120 T, and the long waits still count.
 
-import { isMedianPromised, MEASURED_TIMEOUTS, slowingOf, worstOf } from '../checks/bounds-of-progress.ts';
+import {
+  harmOfRate,
+  isMedianPromised,
+  MEASURED_TIMEOUTS,
+  type ProgressBounds,
+  slowingOf,
+  worstOf,
+} from '../checks/bounds-of-progress.ts';
 import { emptyCoverage } from '../checks/coverage.ts';
 import { isExcused } from '../checks/excuses.ts';
 import { Dawdler, type Dawdling } from '../faults/dawdler.ts';
-import { type LoadShape, OpenLoad } from '../users/open-load.ts';
+import { type LoadShape, OpenLoad, type Served } from '../users/open-load.ts';
 import type { Cluster } from '../world/cluster.ts';
 import { failIfBroken } from './waits.ts';
 
@@ -17,6 +28,12 @@ import { failIfBroken } from './waits.ts';
 const BUNDLES_PER_SECOND = 4;
 /** The time for which the users are measured after the primary has been replaced, in T. */
 const SHORT_TIMEOUTS = 24;
+
+/** True if every member has got its rate, but some member's median wait is too long. */
+function isOnlyMedianTooLong(bounds: ProgressBounds, { members }: Served): boolean {
+  const areRatesKept = members.every((service) => harmOfRate(bounds, service).share <= 1);
+  return areRatesKept && members.some((service) => slowingOf(bounds, service).share > 1);
+}
 
 /** Fails if a bound is broken, and adds the checked time to `coverage`. */
 export function checkRate(
@@ -39,8 +56,13 @@ export function checkRate(
   const hasStayed =
     isExcused('slow-primary-replaced') && !cluster.until(isReplaced, load.bounds.waitMs(faultyPrimaries));
 
-  const measuredMs = (hasStayed ? MEASURED_TIMEOUTS : SHORT_TIMEOUTS) * timeoutMs;
-  const served = load.measure(measuredMs);
+  let measuredMs = (hasStayed ? MEASURED_TIMEOUTS : SHORT_TIMEOUTS) * timeoutMs;
+  let served = load.measure(measuredMs);
+  if (isExcused('short-sample', !hasStayed && isOnlyMedianTooLong(load.bounds, served))) {
+    measuredMs = MEASURED_TIMEOUTS * timeoutMs;
+    served = load.extendMeasurement(measuredMs);
+  }
+
   coverage.checkedMs.behind += cluster.now - began;
   coverage.checkedMs.rate += measuredMs;
   if (served.members.every((service) => isMedianPromised(load.bounds, service)))

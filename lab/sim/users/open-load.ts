@@ -74,6 +74,7 @@ export class OpenLoad {
   #height: number;
   #sessions = 0;
   #arrivals = 0;
+  #measuredSince = 0;
   #isStopped = false;
 
   /** The users begin at once. They take `cluster.watch` for themselves. */
@@ -194,7 +195,17 @@ export class OpenLoad {
     for (const queue of this.#queues) queue.waits = [];
     for (const uplink of cluster.network.uplinks) uplink.restartMeter();
     this.#arrivals = 0;
-    cluster.run(ms >> 1);
+    this.#measuredSince = cluster.now;
+    return this.extendMeasurement(ms);
+  }
+
+  /**
+   * Runs the cluster until the last measurement has lasted `ms` in all, and returns what the users have got since its
+   * start. At most half of `ms` may have passed.
+   */
+  extendMeasurement(ms: number): Served {
+    const cluster = this.#cluster;
+    cluster.run(this.#measuredSince + (ms >> 1) - cluster.now);
     const early = this.#queues.map(({ waits, open }) => waits.length + open.size);
     cluster.run(ms - (ms >> 1));
     const gapMs = (1_000 * this.#shape.members.length) / this.#shape.bundlesPerSecond;

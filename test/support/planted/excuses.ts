@@ -318,6 +318,20 @@ const SERVICE_SCENES = {
       checkRate(stage, { how: 'censor' }, { members: ALL, key: standInKey('users'), random: new Random(1) });
     },
   },
+  'short-sample': {
+    fault: 'the waits stay long for more than half of the 120 T',
+    caughtBy: /^nobody-is-slowed: the median/,
+    isSlow: true,
+    play(isPlanted) {
+      const stage = new Stage();
+      // The slow primary falls after about 16 T. Until `slowUntil`, each bundle also reaches its member 8 T late.
+      // The planted delay ends so early that the judge would miss it if it dropped the waits of the first 24 T.
+      const slowUntil = stage.now + (isPlanted ? 80 : 30) * T;
+      const submit = stage.submit.bind(stage);
+      stage.submit = (member, bundle) => stage.after(stage.now < slowUntil ? 8 * T : 0, () => submit(member, bundle));
+      checkRate(stage, { how: 'censor' }, { members: ALL, key: standInKey('users'), random: new Random(1) });
+    },
+  },
 } satisfies Partial<Record<Excuse, Scene>>;
 
 // ---- the other trials -----------------------------------------------------------------------------------------------
