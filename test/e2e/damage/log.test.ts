@@ -59,6 +59,10 @@ landing?.test('[DMG-3] three disks have one damaged block each, and the fourth m
   // A start moves the records into a table.
   await Promise.all(three.map(net.stop));
   await net.up(three);
+  // RocksDB rewrites that table once, after the next write and read. It would replace the damage from its cache.
+  head = await net.order('node-0', 'after the start');
+  await stored(net, three, head);
+  await net.scrubbed(three);
   for (const name of three) harm(net, name, `old-${name}`, 'flip');
   net.start('node-3');
   for (const [index, name] of three.entries()) {
