@@ -19,6 +19,8 @@
 //   3. Record the heights as sealed, and as *undeleted*.
 //   4. Delete the engine's copies, in small write batches.         Each batch shrinks the undeleted heights.
 //   5. Let the engine give the space back.
+// The last two steps make the engine rewrite the blocks that it keeps. If those are many, and the volume has room,
+// several segments share these steps.
 //
 // INVARIANTS
 //   - At every moment, the place that the record names for a block has that block durably.
@@ -54,7 +56,7 @@ import { findBlockKeys, findOutdatedCheckpoints } from '../retention.ts';
 import { type LogState, newestCheckpoint } from '../state.ts';
 import type { SegmentCatalog } from './catalog.ts';
 import { type DraftPlan, requireRoom, writeDraft } from './draft.ts';
-import { SEGMENT_BLOCKS } from './format.ts';
+import { SEGMENT_BLOCKS, SEGMENT_BYTES } from './format.ts';
 import { DRAFT_NAME, fileNameOf, type HeightRange, overlaps } from './names.ts';
 import { runSteps } from './segment-file.ts';
 
@@ -72,6 +74,12 @@ const RETRY_MS = 10_000;
 const LAG_SEGMENTS_MAX = 3;
 /** The compactions of a migration need room for up to half of the engine, but not more than this. */
 const COMPACTION_BYTES_MAX = 256 << 20;
+
+/** Steps 4 and 5 wait for at most this many segments, and only while the volume has room for twice as many. */
+const UNDELETED_SEGMENTS_MAX = 16;
+
+const countHeights = (ranges: readonly HeightRange[]): number =>
+  ranges.reduce((sum, { from, to }) => sum + to - from + 1, 0);
 
 /** The parts of the log that the sealer uses. */
 export interface SealerHost {
@@ -108,6 +116,8 @@ export class Sealer {
   #measuredGrowth = Number.NEGATIVE_INFINITY;
   /** The part of the growth for which the sealer has done its work. */
   #sealedGrowth = 0;
+  /** The segments that this process has written since it last ran step 4. */
+  #undeletedSegments = 0;
   /** The mean size of a block in the last new segment. */
   #blockBytes = 0;
 
@@ -117,7 +127,7 @@ export class Sealer {
 
   /** The number of old blocks that wait in the engine. 0 unless they would fill two segments. */
   get backlog(): number {
-    const blocks = this.#findUnsealed().reduce((sum, { from, to }) => sum + to - from + 1, 0);
+    const blocks = countHeights(this.#findUnsealed());
     const isLarge = blocks >= 2 * SEGMENT_BLOCKS || blocks * this.#blockBytes >= 2 * this.#host.segmentBytes;
     return isLarge ? blocks : 0;
   }
@@ -145,6 +155,7 @@ export class Sealer {
   async runAll(): Promise<void> {
     this.#measuredGrowth = Number.NEGATIVE_INFINITY;
     while (await this.runExclusively(() => this.#runNextTask()));
+    await this.runExclusively(() => this.#deleteEngineCopies());
   }
 
   /** Runs tasks until the sealer has made up for the log's recent growth. Never rejects. */
@@ -235,11 +246,11 @@ export class Sealer {
   async #runNextTask(): Promise<boolean> {
     try {
       await this.removePrunedFiles();
-      await this.#deleteEngineCopies();
+      if (await this.#isDeletionDue()) await this.#deleteEngineCopies();
 
       const task = this.#planRewrite() ?? (await this.#planNewSegment());
       await task?.();
-      await this.#deleteEngineCopies();
+      if (await this.#isDeletionDue()) await this.#deleteEngineCopies();
 
       this.problem = null;
       this.#sealedGrowth = task === undefined ? this.#growth : Math.min(this.#growth, this.#sealedGrowth + 1);
@@ -362,6 +373,7 @@ export class Sealer {
     const { state, read, commit } = this.#host;
     const to = await this.#publish(plan, fileFrom);
     if (to === null) return;
+    this.#undeletedSegments += 1;
 
     // With this frontier, the log tree above the file does not need the file.
     const frontier = await read((reader) => computeFrontier(reader, to));
@@ -395,10 +407,26 @@ export class Sealer {
     }
   }
 
+  async #isDeletionDue(): Promise<boolean> {
+    const { catalog, state, view, segmentBytes } = this.#host;
+    const undeleted = countHeights(state.sealed.undeleted);
+    if (undeleted === 0) return false;
+
+    const kept = countHeights([...view.gaps, ...view.sealed].reduce(without, [{ from: view.lowest, to: view.head }]));
+    const isCheap = undeleted >= 2 * kept;
+    const isOverdue = this.#undeletedSegments === 0 || this.#undeletedSegments >= UNDELETED_SEGMENTS_MAX;
+    if (isCheap || isOverdue) return true;
+
+    // Smaller segments show that the log has a tight limit.
+    const { free } = await catalog.folder.measureVolume();
+    return segmentBytes < SEGMENT_BYTES || free < 2 * UNDELETED_SEGMENTS_MAX * SEGMENT_BYTES;
+  }
+
   /** Runs steps 4 and 5. */
   async #deleteEngineCopies(): Promise<void> {
     const { state, read, commit, awaitReads, pinnedCheckpoints } = this.#host;
     const ranges = state.sealed.undeleted;
+    this.#undeletedSegments = 0;
     if (ranges.length === 0) return;
     await awaitReads();
 
