@@ -167,20 +167,23 @@ export async function readBundleDigests(context: ReaderContext, blocks: readonly
 
 /** [SEG-4] Returns the height of a bundle. Searches the engine, and then the segments that have any of `heights`. */
 export async function findBundle(
-  { kv, catalog, view }: ReaderContext,
+  context: ReaderContext,
   digest: Hash,
   heights: HeightRange,
 ): Promise<Height | undefined> {
+  const { kv, catalog, view } = context;
   // A block that is not sealed now stays in the engine until this read has ended.
-  const sealed = view.gaps.reduce(
-    without,
-    intersect(view.sealed, { ...heights, from: Math.max(heights.from, view.lowest) }),
-  );
+  const sealed = intersect(view.sealed, { ...heights, from: Math.max(heights.from, view.lowest) });
+  const readable = view.gaps.reduce(without, sealed);
 
   const key = keys.bundle(digest);
   const value = await kv.get(key);
   let height = value && decodeHeight(key, value);
-  for (const range of sealed.toReversed()) height ??= await catalog?.findBundle(digest, range);
+  for (const range of readable.toReversed()) height ??= await catalog?.findBundle(digest, range);
+
+  // The caller takes every block outside the log's gaps as searched, also one that was healed during this read.
+  const healed = [...readable, ...view.gaps].reduce(without, sealed);
+  if (height === undefined && healed.length > 0) return findBundle(context, digest, heights);
 
   return height === undefined || lacks(view, height) || height > view.head ? undefined : height;
 }

@@ -4,6 +4,7 @@
 // of files. It therefore runs in steps, the newest blocks first, and leaves out the heights that cannot hold the bundle.
 
 import type { Hash, Height } from '../../protocol/base/types.ts';
+import { contiguousFrom } from '../../protocol/chain/gaps.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import type { HeightRange } from '../../storage/segments/names.ts';
 import type { TimeAccount } from '../access/budget.ts';
@@ -14,12 +15,21 @@ const RUNNING_STEPS_MAX = 8;
 
 export const ALL_HEIGHTS: HeightRange = { from: 1, to: Number.POSITIVE_INFINITY };
 
+type SearchedLog = Pick<LogStore, 'findBundle' | 'limitToSegments' | 'lowest' | 'gaps'>;
+
+interface SearchResult {
+  /** Undefined if no searched block holds the bundle. */
+  readonly height: Height | undefined;
+  /** Below this height, the search may have skipped blocks that the log lacked at that moment. */
+  readonly lowest: number;
+}
+
 export class BundleSearch {
-  readonly #log: Pick<LogStore, 'findBundle' | 'limitToSegments'>;
+  readonly #log: SearchedLog;
   #running = 0;
   readonly #queue: (() => void)[] = [];
 
-  constructor(log: Pick<LogStore, 'findBundle' | 'limitToSegments'>) {
+  constructor(log: SearchedLog) {
     this.#log = log;
   }
 
@@ -33,10 +43,11 @@ export class BundleSearch {
   }
 
   /**
-   * Returns the height of the bundle, or undefined if no stored block of `heights` holds it.
+   * Searches the stored blocks of `heights` for the bundle.
    * @throws StorageError; ABANDONED if the account's owner has left
    */
-  async findHeight(digest: Hash, heights: HeightRange, account?: TimeAccount): Promise<Height | undefined> {
+  async findHeight(digest: Hash, heights: HeightRange, account?: TimeAccount): Promise<SearchResult> {
+    let lowest = 1;
     for (let rest = heights; ; ) {
       const part = this.#log.limitToSegments(rest, STEP_SEGMENTS_MAX);
       const runStep = () => {
@@ -45,7 +56,8 @@ export class BundleSearch {
       };
 
       const height = await (rest === heights || account === undefined ? runStep() : account.run(runStep));
-      if (height !== undefined || part.from <= rest.from) return height;
+      lowest = Math.max(lowest, contiguousFrom(this.#log));
+      if (height !== undefined || part.from <= rest.from) return { height, lowest };
       rest = { from: rest.from, to: part.from - 1 };
     }
   }

@@ -206,12 +206,12 @@ export class ReceiptTracker {
       if (header.height === height + 1) height = header.height;
     }
 
-    const at = await this.#search.findHeight(digest, heights, account);
+    const { height: at, lowest } = await this.#search.findHeight(digest, heights, account);
     const maker = at === undefined ? undefined : await runFor(account, () => this.#makerAt(at, account));
     const found = maker?.find(digest) ?? null;
     // The range excludes blocks that were pruned during the search, and a block that cannot be proved yet.
     const top = at === undefined || found !== null ? height : asHeight(Math.min(height, at - 1));
-    return { found, lowest: asHeight(Math.max(first, contiguousFrom(this.#reader.extent))), height: top };
+    return { found, lowest: asHeight(Math.max(first, lowest, contiguousFrom(this.#reader.extent))), height: top };
   }
 
   /**

@@ -6,6 +6,7 @@ import { cpSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { crc32 } from '../../crypto/crc32.ts';
+import { BundleSearch } from '../../daemon/gateway/bundle-search.ts';
 import { Random } from '../../lab/sim/random.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import { lacks } from '../../protocol/chain/gaps.ts';
@@ -26,6 +27,7 @@ import {
   HEAD,
   heal,
   openLog,
+  peerBlocks,
   scrub,
   writeChain,
 } from '../support/sealed-log.ts';
@@ -269,3 +271,30 @@ for (const backend of backends)
       t.ok(original.equals(readFileSync(join(root, how, 'segments', name))));
     }
   });
+
+t.test('[SEG-4] a search does not claim a damaged block that was healed meanwhile', async (t) => {
+  const volume = await createVolume({ segmentBytes: 1_000 });
+  const { from: height } = parseFileNames(volume.segmentNames).at(-1)!;
+  volume.damage(volume.segmentNames.at(-1)!, flipAt(100));
+
+  // The repair comes during the only step of a short search, or during the last step of a long one.
+  for (const slowName of [volume.segmentNames.at(-5)!, volume.segmentNames[0]!]) {
+    const kv = volume.afterCrash().open();
+    const log = await openLog(kv, healing);
+    const { open } = kv.segments!;
+    let reads = 0;
+    kv.segments!.open = async (each) => {
+      const opened = (await open(each))!;
+      const read: typeof opened.read = async (at, bytes) => {
+        if (each === slowName && reads++ === 0) await log.fill(peerBlocks(height, height));
+        return opened.read(at, bytes);
+      };
+      return { ...opened, read };
+    };
+
+    const heights = { ...parseFileNames([slowName])[0]!, to: HEAD };
+    const result = await new BundleSearch(log).findHeight(digestsOf(height)[0]!, heights);
+    t.same(log.gaps, []);
+    t.ok(result.height === height || result.lowest > height, slowName);
+  }
+});

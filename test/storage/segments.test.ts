@@ -76,11 +76,11 @@ t.test('[SEG-4] a search reads only the segments of its heights, in steps, with 
   const search = new BundleSearch(await openLog(volume.open()));
   const absent = digestsOf(999)[0]!;
 
-  t.equal(await search.findHeight(absent, { from: 101, to: 104 }), undefined);
+  t.equal((await search.findHeight(absent, { from: 101, to: 104 })).height, undefined);
   t.ok(volume.opened.length <= 2);
 
   for (let height = 1; height <= HEAD; height += 11)
-    t.equal(await search.findHeight(digestsOf(height)[1]!, { from: 1, to: Infinity }), height);
+    t.equal((await search.findHeight(digestsOf(height)[1]!, { from: 1, to: Infinity })).height, height);
   t.ok(volume.segmentNames.length > 40 && volume.openFiles <= 9);
   t.equal(search.newestHeights(2).from, parseFileNames(volume.segmentNames).at(-2)!.from);
 });
