@@ -29,7 +29,7 @@ import {
 } from './layout.ts';
 import type { RecentBlocks } from './recent.ts';
 import type { SegmentCatalog } from './segments/catalog.ts';
-import { DIGEST_BYTES } from './segments/format.ts';
+import { DIGEST_BYTES, hasDigest } from './segments/format.ts';
 import { type HeightRange, intersect } from './segments/names.ts';
 import { type SealedHead, segmentDamage } from './segments/segment-file.ts';
 
@@ -171,14 +171,12 @@ export async function findBundle(
   digest: Hash,
   heights: HeightRange,
 ): Promise<Height | undefined> {
-  const { kv, catalog, view } = context;
+  const { catalog, view } = context;
   // A block that is not sealed now stays in the engine until this read has ended.
   const sealed = intersect(view.sealed, { ...heights, from: Math.max(heights.from, view.lowest) });
   const readable = view.gaps.reduce(without, sealed);
 
-  const key = keys.bundle(digest);
-  const value = await kv.get(key);
-  let height = value && decodeHeight(key, value);
+  let height = await findBundleInEngine(context, digest);
   for (const range of readable.toReversed()) height ??= await catalog?.findBundle(digest, range);
 
   // The caller takes every block outside the log's gaps as searched, also one that was healed during this read.
@@ -186,6 +184,26 @@ export async function findBundle(
   if (height === undefined && healed.length > 0) return findBundle(context, digest, heights);
 
   return height === undefined || lacks(view, height) || height > view.head ? undefined : height;
+}
+
+/**
+ * Returns the height in the engine's index, if that block's list of bundles confirms it. No other check reads an entry
+ * for a sealed bundle, so a forged backup could have a false one.
+ */
+async function findBundleInEngine({ kv, view }: ReaderContext, digest: Hash): Promise<Height | undefined> {
+  const viewBefore = { ...view };
+  const entry = await kv.get(keys.bundle(digest));
+  if (entry === undefined) return undefined;
+
+  const height = decodeHeight(keys.bundle(digest), entry);
+  const list = await kv.get(keys.bundles(height));
+  if (list !== undefined && hasDigest(verifyChecksum(keys.bundles(height), list), digest)) return height;
+
+  const isInEngine = [viewBefore, view].every(
+    (each) => height <= each.head && !lacks(each, height) && gapAt(each.sealed, height) === undefined,
+  );
+  if (isInEngine) throw damaged(keys.bundles(height), 'index');
+  return undefined;
 }
 
 async function findWithin(context: ReaderContext, query: DecidedRangeQuery, headersOnly: boolean): Promise<Found[]> {

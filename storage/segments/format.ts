@@ -68,6 +68,13 @@ export interface Footer {
 
 export const asBuffer = (bytes: Bytes): Buffer => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
 
+/** True if the digest is one of the joined `digests`. */
+export function hasDigest(digests: Bytes, digest: Bytes): boolean {
+  for (let at = 0; at < digests.length; at += DIGEST_BYTES)
+    if (digests[at] === digest[0] && equalBytes(digests.subarray(at, at + DIGEST_BYTES), digest)) return true;
+  return false;
+}
+
 /** Writes the checksum of the other bytes into the last four. */
 function fillChecksum(bytes: Bytes): Bytes {
   asBuffer(bytes).writeUInt32BE(crc32(bytes.subarray(0, -4)), bytes.length - 4);

@@ -23,6 +23,7 @@ import {
   decodeLengths,
   FOOTER_BYTES,
   type Footer,
+  hasDigest,
   INDEX_ENTRY_BYTES,
   INDEX_KEY_BYTES,
   locateTables,
@@ -235,8 +236,7 @@ export class SegmentFile {
     for (const height of await this.#queryTables(heights, (tables) => tables.findCandidates(digest))) {
       if (height < heights.from || height > heights.to) continue;
       const head = (await this.readHeads({ from: height, to: height }))[0]!; // one for each height
-      for (let at = 0; at < head.digests.length; at += DIGEST_BYTES)
-        if (equalBytes(head.digests.subarray(at, at + DIGEST_BYTES), digest)) return head.height;
+      if (hasDigest(head.digests, digest)) return head.height;
     }
     return undefined;
   }

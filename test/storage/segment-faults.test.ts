@@ -11,6 +11,7 @@ import { Random } from '../../lab/sim/random.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import { lacks } from '../../protocol/chain/gaps.ts';
 import type { StorageError } from '../../storage/errors.ts';
+import { addChecksum, encodeHeight, keys } from '../../storage/layout.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import { openStore } from '../../storage/open.ts';
 import { decodeFooter, encodeHead, FOOTER_BYTES, TrailerBuilder } from '../../storage/segments/format.ts';
@@ -297,4 +298,16 @@ t.test('[SEG-4] a search does not claim a damaged block that was healed meanwhil
     t.same(log.gaps, []);
     t.ok(result.height === height || result.lowest > height, slowName);
   }
+});
+
+t.test("[SEG-4] a forged entry in the engine's index hides no sealed bundle", async (t) => {
+  const digest = digestsOf(7)[0]!;
+  const findWithEntry = async (height: number) => {
+    const volume = sealed.afterCrash();
+    volume.engine.set(keys.bundle(digest), addChecksum(keys.bundle(digest), encodeHeight(height)).value);
+    return (await openLog(volume.open())).findBundle(digest);
+  };
+
+  for (const height of [0, 90, HEAD + 9]) t.equal(await findWithEntry(height), 7);
+  await t.rejects(findWithEntry(HEAD), { code: 'storage-damaged' });
 });
