@@ -150,6 +150,7 @@ async function readExtent(
   const [boundsValue, sealedValue] = await kv.getMany([keys.bounds, keys.sealed]);
   const bounds = boundsValue ? decodeBounds(boundsValue) : { lowest: 1, purged: 1, chunkFloor: 0, gaps: [] };
   const sealed = sealedValue ? decodeSealed(sealedValue) : { heights: [], undeleted: [] };
+  if (!isPossible(sealed, bounds)) throw damaged(keys.sealed, 'layout');
 
   // Segments that were deleted while the engine was closed are pruned, and not lost (SEG-6).
   const note = catalog?.pruned.findLast((file) => overlaps(sealed.heights, file));
@@ -159,6 +160,14 @@ async function readExtent(
     bounds: { ...bounds, lowest: Math.max(bounds.lowest, note.to + 1), gaps: without(bounds.gaps, pruned) },
     sealed,
   };
+}
+
+/** True if the sealer could have written this record. The sealer will delete the engine's `undeleted` blocks. */
+function isPossible({ heights, undeleted }: SealedRecord, { lowest }: LogBounds): boolean {
+  const areRising = [heights, undeleted].every((ranges) =>
+    ranges.every(({ from, to }, i) => from <= to && from > (ranges[i - 1]?.to ?? 0)),
+  );
+  return areRising && [{ from: 0, to: lowest - 1 }, ...heights].reduce(without, undeleted).length === 0;
 }
 
 async function readDecidedHead(

@@ -11,7 +11,7 @@ import { Random } from '../../lab/sim/random.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import { lacks } from '../../protocol/chain/gaps.ts';
 import type { StorageError } from '../../storage/errors.ts';
-import { addChecksum, encodeHeight, keys } from '../../storage/layout.ts';
+import { addChecksum, encodeHeight, encodeSealed, keys } from '../../storage/layout.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import { openStore } from '../../storage/open.ts';
 import { decodeFooter, encodeHead, FOOTER_BYTES, TrailerBuilder } from '../../storage/segments/format.ts';
@@ -310,4 +310,19 @@ t.test("[SEG-4] a forged entry in the engine's index hides no sealed bundle", as
 
   for (const height of [0, 90, HEAD + 9]) t.equal(await findWithEntry(height), 7);
   await t.rejects(findWithEntry(HEAD), { code: 'storage-damaged' });
+});
+
+t.test('[SEG-2] a forged record cannot make the sealer delete blocks that no file has', async (t) => {
+  const heights = [{ from: 1, to: parseFileNames(sealed.segmentNames).at(-1)!.to }];
+  for (const record of [
+    { heights, undeleted: [{ from: HEAD, to: 2 ** 50 }] },
+    { heights: [...heights, ...heights], undeleted: [] },
+  ]) {
+    const { engine } = sealed.afterCrash();
+    engine.set(keys.sealed, addChecksum(keys.sealed, encodeSealed(record)).value);
+    for await (const { key } of engine.range({ gte: keys.start('journal'), lt: keys.end('journal') }))
+      engine.set(key, undefined);
+
+    await t.rejects(openLog(engine), { code: 'storage-damaged', fields: { kind: 'sealed' } });
+  }
 });
