@@ -1,6 +1,7 @@
 // The few calls that segments need of a file system. Tests replace them with a folder that can lose power.
 
 import { type FileHandle, open, readdir, rename, rm, stat, statfs } from 'node:fs/promises';
+import { constants } from 'node:os';
 import { join } from 'node:path';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { makeDirectory, syncDirectory } from '../files.ts';
@@ -24,7 +25,7 @@ export interface WritableFile {
 /** Every call may throw a system error. A change of names is durable only after `sync`. */
 export interface SegmentFolder {
   list(): Promise<string[]>;
-  /** Returns undefined if the file does not exist. */
+  /** Returns undefined if the file does not exist, or if the disk has lost it. */
   open(name: string): Promise<ReadableFile | undefined>;
   /** Creates the file, or empties it. */
   create(name: string): Promise<WritableFile>;
@@ -44,17 +45,27 @@ const hasCode = (error: unknown, code: string): boolean =>
 
 const ignoreMissing = (error: unknown) => (hasCode(error, 'ENOENT') ? undefined : Promise.reject(error));
 
+/** Linux reports damaged structures of a file system with this number, for which Node has no name. */
+const EUCLEAN = 117;
+
+/** True if the disk or the file system has lost the data. */
+const isLost = (error: unknown): boolean =>
+  hasCode(error, 'EIO') ||
+  (error instanceof Error && 'errno' in error && [constants.errno.EBADMSG, EUCLEAN].includes(-Number(error.errno)));
+
+const ignoreMissingOrLost = (error: unknown) => (isLost(error) ? undefined : ignoreMissing(error));
+
 /** Returns the segment folder of a log on disk. The first file creates the folder. */
 export function segmentFolderOf(logDirectory: string): SegmentFolder {
   const folder = join(logDirectory, SEGMENTS_FOLDER);
   return {
     list: async () => (await readdir(folder).catch(ignoreMissing)) ?? [],
-    open: (name) => openReadable(join(folder, name)).catch(ignoreMissing),
+    open: (name) => openReadable(join(folder, name)).catch(ignoreMissingOrLost),
     create: (name) => makeDirectory(folder).then(() => openWritable(join(folder, name))),
     rename: (from, to) => rename(join(folder, from), join(folder, to)),
     remove: (name) => rm(join(folder, name), { force: true }),
     sync: () => syncDirectory(folder),
-    sizeOf: async (name) => (await stat(join(folder, name)).catch(ignoreMissing))?.size ?? 0,
+    sizeOf: async (name) => (await stat(join(folder, name)).catch(ignoreMissingOrLost))?.size ?? 0,
     async measureVolume() {
       const volume = await statfs(logDirectory).catch(() => undefined);
       if (!volume?.blocks) return { total: Number.POSITIVE_INFINITY, free: Number.POSITIVE_INFINITY };
@@ -87,7 +98,7 @@ async function readAt(handle: FileHandle, at: number, bytes: number): Promise<By
       if (bytesRead === 0) break;
       filled += bytesRead;
     } catch (error) {
-      if (!hasCode(error, 'EIO')) throw error;
+      if (!isLost(error)) throw error;
       const sectorEnd = Math.min(bytes, filled + SECTOR_BYTES - ((at + filled) % SECTOR_BYTES));
       buffer.fill(0, filled, sectorEnd);
       filled = sectorEnd;

@@ -2,7 +2,9 @@
 // Suite: long, 60 s.
 
 import { ok } from 'node:assert';
-import { cpSync, readdirSync, readFileSync } from 'node:fs';
+import { cpSync, promises, readdirSync, readFileSync } from 'node:fs';
+import { syncBuiltinESMExports } from 'node:module';
+import { constants } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
 import { crc32 } from '../../crypto/crc32.ts';
@@ -325,4 +327,31 @@ t.test('[SEG-2] a forged record cannot make the sealer delete blocks that no fil
 
     await t.rejects(openLog(engine), { code: 'storage-damaged', fields: { kind: 'sealed' } });
   }
+});
+
+t.test('[SEG-3] a file that the disk cannot open is healed', async (t) => {
+  const directory = testdir(t);
+  const first = await openLog(await openStore(directory));
+  await writeChain(first);
+  await first.seal();
+  await first.close();
+
+  const path = join(directory, 'segments', name);
+  const { open } = promises;
+  const openOrFail: typeof open = async (each, ...rest) => {
+    if (each !== path) return open(each, ...rest);
+    throw Object.assign(new Error('EIO: i/o error, open'), { code: 'EIO', errno: -constants.errno.EIO });
+  };
+  const useOpen = (replacement: typeof open) => {
+    promises.open = replacement;
+    syncBuiltinESMExports();
+  };
+
+  const log = await openLog(await openStore(directory), healing);
+  t.teardown(() => log.close());
+  useOpen(openOrFail);
+  await scrub(log).finally(() => useOpen(open));
+  t.same(log.damaged, [file]);
+  await heal(log);
+  await assertWhole(log);
 });
