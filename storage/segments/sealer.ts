@@ -111,6 +111,7 @@ export class Sealer {
   #isWanted = false;
   #isClosed = false;
   #retryAt = 0;
+  #hasRewriteFailed = false;
   /** The log's growth since it was opened, in segments, and that growth at the last measurement. */
   #growth = 0;
   #measuredGrowth = Number.NEGATIVE_INFINITY;
@@ -248,7 +249,7 @@ export class Sealer {
       await this.removePrunedFiles();
       if (await this.#isDeletionDue()) await this.#deleteEngineCopies();
 
-      const task = this.#planRewrite() ?? (await this.#planNewSegment());
+      const task = await this.#planTask();
       await task?.();
       if (await this.#isDeletionDue()) await this.#deleteEngineCopies();
 
@@ -259,6 +260,20 @@ export class Sealer {
       this.problem = writeError(error);
       throw this.problem;
     }
+  }
+
+  /** Returns the next task. A rewrite comes first, unless the last one has failed, because it may fail for ever. */
+  async #planTask(): Promise<Task | undefined> {
+    const newSegment = this.#hasRewriteFailed ? await this.#planNewSegment() : undefined;
+    if (newSegment !== undefined) return newSegment;
+
+    const rewrite = this.#planRewrite();
+    if (rewrite === undefined) return this.#planNewSegment();
+    return async () => {
+      this.#hasRewriteFailed = true;
+      await rewrite();
+      this.#hasRewriteFailed = false;
+    };
   }
 
   /** The heights that may be in files. The newest checkpoint's block and all above it stay in the engine. */

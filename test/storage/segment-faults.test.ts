@@ -21,7 +21,7 @@ import { parseFileNames } from '../../storage/segments/names.ts';
 import { pruneOffline } from '../../storage/segments/offline-pruning.ts';
 import { backends } from '../support/backends.ts';
 import { harms } from '../support/chaos/damage-net.ts';
-import { LOSSES, type MemoryVolume } from '../support/memory-segments.ts';
+import { LOSSES, MemoryVolume } from '../support/memory-segments.ts';
 import {
   assertWhole,
   blocks,
@@ -353,5 +353,22 @@ t.test('[SEG-3] a file that the disk cannot open is healed', async (t) => {
   await scrub(log).finally(() => useOpen(open));
   t.same(log.damaged, [file]);
   await heal(log);
+  await assertWhole(log);
+});
+
+t.test('[SEG-3] a file that cannot be replaced does not stop the sealing of new blocks', async (t) => {
+  const volume = new MemoryVolume();
+  const log = await openLog(volume.open(), healing);
+  await writeChain(log, 100);
+  await log.seal();
+
+  const { rename } = volume.folder;
+  volume.folder.rename = (from, to) => (to === name ? Promise.reject(new Error('i/o error')) : rename(from, to));
+  volume.damage(name, flipAt(5_000));
+  await t.rejects(heal(log), { code: 'storage-write-failed' });
+
+  await writeChain(log);
+  await t.rejects(log.seal(), { code: 'storage-write-failed' });
+  t.same(volume.segmentNames, sealed.segmentNames);
   await assertWhole(log);
 });
