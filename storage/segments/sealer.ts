@@ -206,6 +206,7 @@ export class Sealer {
     return this.runExclusively(async () => {
       if (findCovered().length === 0) return;
       await commit((batch) => {
+        this.#inheritPruning(lowest);
         const covered = findCovered();
         state.sealed = { ...state.sealed, heights: covered.reduce(withGap, state.sealed.heights) };
         state.bounds = { ...state.bounds, gaps: covered.reduce(without, state.bounds.gaps) };
@@ -213,6 +214,20 @@ export class Sealer {
         batch.putBounds(state.bounds);
       });
     });
+  }
+
+  /**
+   * Records the blocks below `lowest` as pruned, if the log lacks them all, and a file begins among them.
+   * Perhaps no peer has those blocks, and a file with a gap could never be written again.
+   */
+  #inheritPruning(lowest: number): void {
+    const { catalog, state } = this.#host;
+    const { bounds, sealed } = state;
+    const from = catalog.fileAt(lowest)?.from ?? lowest;
+    if (from === lowest || gapAt(bounds.gaps, lowest)?.from !== bounds.purged) return;
+
+    state.bounds = { ...bounds, lowest, purged: lowest, gaps: without(bounds.gaps, { from: 0, to: lowest - 1 }) };
+    state.sealed = { ...sealed, heights: withGap(sealed.heights, { from, to: lowest - 1 }) };
   }
 
   /** Waits for the current task, which ends at its next read of the closed log. */

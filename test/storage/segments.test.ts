@@ -193,3 +193,22 @@ t.test('[SEG-7] an old log keeps its format until the volume has room for the mi
   t.same([formatOf(), log.sealingProblem], [8, null]);
   await assertWhole(log);
 });
+
+t.test('[SEG-5] the new engine of a pruned log has no gap in its oldest file, and can heal that file', async (t) => {
+  const lowest = files[2]!.from + 3;
+  const volume = new MemoryVolume();
+  volume.files = sealed.afterCrash().files;
+  for (const name of volume.segmentNames.slice(0, 2)) volume.files.delete(name);
+
+  const log = await openLog(volume.open(), { onDamage: () => {} });
+  await log.write([chunk(HEAD, 0), frontierRecord(HEAD), reset(blocks[HEAD - 1]!)]);
+  await writeChain(log);
+  await log.adoptSegments(lowest);
+  await log.fill(peerBlocks(sealedTo + 1, HEAD));
+
+  volume.damage(volume.segmentNames[0]!, (bytes) => bytes.subarray(0, -1));
+  await scrub(log);
+  await log.seal();
+  t.same([log.gaps, log.hasDamagedSegments], [[], false]);
+  await assertWhole(await openLog(volume.afterCrash().open()), lowest);
+});
