@@ -176,8 +176,10 @@ export class SegmentCatalog {
     const last = this.#files[this.indexFrom(below) - 1];
     const [oldName, newName] = [this.#prunable, last].map((file) => file && fileNameOf(file, 'prunable'));
 
-    if (oldName !== undefined) await this.folder.remove(oldName);
-    if (newName !== undefined) await (await this.folder.create(newName)).close();
+    // A rename never leaves the folder without a note, even if the volume is full.
+    const hasOldNote = oldName !== undefined && (await this.#exists(oldName));
+    if (hasOldNote) await (newName === undefined ? this.folder.remove(oldName) : this.folder.rename(oldName, newName));
+    else if (newName !== undefined) await (await this.folder.create(newName)).close();
     this.#prunable = last;
     await this.folder.sync();
   }
@@ -202,6 +204,12 @@ export class SegmentCatalog {
 
   async close(): Promise<void> {
     await Promise.all([...this.#open.keys()].map((file) => this.closeFile(file)));
+  }
+
+  async #exists(name: string): Promise<boolean> {
+    const file = await this.folder.open(name);
+    await file?.close();
+    return file !== undefined;
   }
 
   async #clearDamage(file: HeightRange): Promise<void> {

@@ -26,12 +26,29 @@ export async function pruneOffline(folder: SegmentFolder, bytesMax: number): Pro
     files.pop();
   }
   const last = files.at(-1);
-  if (last === undefined) return 0;
 
-  // A rename needs no free space. The note is durable before any block is gone.
-  await folder.rename(fileNameOf(last), fileNameOf(last, 'pruned'));
-  await folder.sync();
-  for (const file of files) await folder.remove(fileNameOf(file));
-  await writeNote(folder, fileNameOf(last, 'pruned'));
-  return files.length;
+  // A rename needs no free space.
+  if (last !== undefined) await folder.rename(fileNameOf(last), fileNameOf(last, 'pruned'));
+  return freePrunedFiles(folder, prunableTo);
+}
+
+/** Frees the segments that the notes `pruned` cover, also after an interrupted call. Returns their number. */
+async function freePrunedFiles(folder: SegmentFolder, prunableTo: number): Promise<number> {
+  const names = await folder.list();
+  let files = parseFileNames(names);
+  let freed = 0;
+
+  for (const note of parseFileNames(names, 'pruned')) {
+    const lower = files.filter(({ to }) => to < note.from);
+    const isDone = lower.length === 0 && (await folder.sizeOf(fileNameOf(note, 'pruned'))) === 0;
+    if (isDone || note.to > prunableTo) continue;
+
+    // The note is durable before any block is gone.
+    await folder.sync();
+    for (const file of lower) await folder.remove(fileNameOf(file));
+    await writeNote(folder, fileNameOf(note, 'pruned'));
+    files = files.slice(lower.length);
+    freed += lower.length + 1;
+  }
+  return freed;
 }

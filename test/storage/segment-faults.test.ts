@@ -372,3 +372,20 @@ t.test('[SEG-3] a file that cannot be replaced does not stop the sealing of new 
   t.same(volume.segmentNames, sealed.segmentNames);
   await assertWhole(log);
 });
+
+t.test('[SEG-6] after a kill or a full disk at any step, the volume can still be freed', async (t) => {
+  const volume = sealed.afterCrash();
+  const crashes: [string, MemoryVolume][] = [];
+  const log = await openLog(volume.open());
+  volume.beforeChange = (step) => crashes.push([step, volume.afterCrash()]);
+  log.retainFrom(file.from);
+  await log.prune();
+  await log.close();
+  await pruneOffline(volume.folder, 0);
+
+  for (const [step, crashed] of crashes) {
+    await pruneOffline(crashed.folder, 0);
+    const kept = [...crashed.files.values()].filter(({ content }) => content.length > 0);
+    t.ok(kept.length < sealed.segmentNames.length, `before "${step}"`);
+  }
+});
