@@ -27,7 +27,7 @@ import { choice, integer, parameters } from './parameters.ts';
 import { type Problem, plainProblem, problem } from './problem.ts';
 
 const headersBytesMax = 4 << 20;
-/** Blocks and receipts that are read and rendered at once: each may be a few megabytes of JSON. */
+/** Blocks that are read and rendered at once: each may be a few megabytes of JSON. */
 const bulkMax = 8;
 
 export class BlockRoutes {
@@ -112,36 +112,34 @@ export class BlockRoutes {
     return (await this.#time?.pass(Number(exchange.query.get('expiresAt')))) ? this.#bundle(exchange) : answer;
   }
 
-  #bundle({ path, query, account }: Exchange) {
-    return this.#inBulk(async () => {
-      const digest = fromHex(path.get('digest') ?? '');
-      if (digest?.length !== 32)
-        return problem('path-invalid', 'a digest is 64 characters of hex', { field: 'digest' });
-      const receipts = choice(query.get('receipts'), parameters.receipts);
-      if (isFault(receipts)) return receipts;
-      const above = integer(query.get('above'), parameters.above);
-      const expiresAt = integer(query.get('expiresAt'), parameters.expiresAt);
-      if (isFault(above)) return above;
-      if (isFault(expiresAt)) return expiresAt;
-      const life = { above, expiresAt, validUntil: Number.POSITIVE_INFINITY };
-      const delivered = await this.#tracker.fate(asHash(digest), life, account);
-      if (typeof delivered === 'string') {
-        if (!query.has('expiresAt')) return plainProblem('bundle-not-found', { field: 'digest' });
-        if (delivered === 'open') return plainProblem('bundle-pending', { retryAfterSeconds: 1 });
-        return problem(delivered === 'never' ? 'bundle-expired' : 'bundle-pruned');
-      }
-      const all = delivered.receipt.transactionCount;
-      const first = integer(query.get('first'), { ...parameters.first, max: all - 1 });
-      if (isFault(first)) return first;
-      const count = integer(query.get('count'), { ...parameters.count, max: all - first, fallback: all - first });
-      if (isFault(count)) return count;
-      const known = integer(query.get('epoch'), parameters.epoch);
-      if (isFault(known)) return known;
-      const withReceipts = receipts !== 'none';
-      if (withReceipts && !receiptsFit(delivered.receipt.certificate.epoch, count, this.#epochs, known))
-        return problem('query-invalid', 'so many receipts are too large for one answer', { field: 'count' });
-      return json(200, committedForm(delivered, { first, count, known }, withReceipts ? this.#epochs : null));
-    });
+  /** Takes no slot of `#inBulk`, because a search of the whole history may last minutes. The time account limits it. */
+  async #bundle({ path, query, account }: Exchange) {
+    const digest = fromHex(path.get('digest') ?? '');
+    if (digest?.length !== 32) return problem('path-invalid', 'a digest is 64 characters of hex', { field: 'digest' });
+    const receipts = choice(query.get('receipts'), parameters.receipts);
+    if (isFault(receipts)) return receipts;
+    const above = integer(query.get('above'), parameters.above);
+    const expiresAt = integer(query.get('expiresAt'), parameters.expiresAt);
+    if (isFault(above)) return above;
+    if (isFault(expiresAt)) return expiresAt;
+    const life = { above, expiresAt, validUntil: Number.POSITIVE_INFINITY };
+    const delivered = await this.#tracker.fate(asHash(digest), life, account);
+    if (typeof delivered === 'string') {
+      if (!query.has('expiresAt')) return plainProblem('bundle-not-found', { field: 'digest' });
+      if (delivered === 'open') return plainProblem('bundle-pending', { retryAfterSeconds: 1 });
+      return problem(delivered === 'never' ? 'bundle-expired' : 'bundle-pruned');
+    }
+    const all = delivered.receipt.transactionCount;
+    const first = integer(query.get('first'), { ...parameters.first, max: all - 1 });
+    if (isFault(first)) return first;
+    const count = integer(query.get('count'), { ...parameters.count, max: all - first, fallback: all - first });
+    if (isFault(count)) return count;
+    const known = integer(query.get('epoch'), parameters.epoch);
+    if (isFault(known)) return known;
+    const withReceipts = receipts !== 'none';
+    if (withReceipts && !receiptsFit(delivered.receipt.certificate.epoch, count, this.#epochs, known))
+      return problem('query-invalid', 'so many receipts are too large for one answer', { field: 'count' });
+    return json(200, committedForm(delivered, { first, count, known }, withReceipts ? this.#epochs : null));
   }
 
   async #inBulk<Body>(answer: () => Promise<Reply<Body> | Problem>) {

@@ -990,3 +990,21 @@ t.test(
     t.strictSame(narrow, []);
   },
 );
+
+t.test('HTTP: long searches for unknown bundles do not keep others from reading blocks (SEG-4)', async (t) => {
+  const { replica, url } = await world(t);
+  await replica.decide([[bundleOf('read')]]);
+  const searchEnd = new Gate();
+  let searches = 0;
+  replica.log.findBundle = async () => {
+    searches += 1;
+    await searchEnd.opened;
+    return undefined;
+  };
+
+  const answers = Array.from({ length: 8 }, () => ask(`${url}/v1/bundles/${'00'.repeat(32)}`));
+  await eventually('all searches run', () => searches === answers.length);
+  t.equal((await ask(`${url}/v1/blocks/1`)).status, 200);
+  searchEnd.open();
+  await Promise.all(answers);
+});
