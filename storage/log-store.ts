@@ -351,12 +351,20 @@ class Log implements LogStore {
     for (const part of sealedBefore.reduce(without, [{ from, to }]))
       for (const name of blockColumns) await this.#kv.reclaim(keys.at(name, part.from), keys.at(name, part.to + 1));
 
-    const view = { ...this.#state.bounds, head: to, sealed: this.#view.sealed };
+    // Retention may delete the blocks during the read.
+    const current = this.#view;
+    const view = {
+      ...current,
+      gaps: this.#state.bounds.gaps,
+      head: to,
+      get lowest() {
+        return current.lowest;
+      },
+    };
     try {
       for (let next = from; next <= to; ) next = await checkBlocks({ ...this.#reader(), view }, next, false);
     } catch (error) {
-      // Retention may have deleted the blocks during the read.
-      if (isDamage(error) && from >= this.#view.lowest) this.#options.onDamage?.(error, false);
+      if (isDamage(error)) this.#options.onDamage?.(error, false);
       throw error;
     }
     await this.#forgetDamage({ from, to });

@@ -69,10 +69,10 @@ export class DamageTracker {
     onDamage(error, isGap);
     if (heights === null || !isGap) throw error;
 
-    // Blocks of a segment may have been healed or pruned during the read, which then succeeds the next time.
+    // During the read, blocks of a segment may have been healed, pruned, or taken out of a gap for a new check.
     const isNews = extentBefore.gaps.reduce(without, lost).length > 0;
     const hasExtentChanged = extentBefore.lowest !== view.lowest || extentBefore.gaps !== view.gaps;
-    if (!isNews && !(lost.length === 0 && hasExtentChanged)) throw error;
+    if (!isNews && !(isOfSegment && hasExtentChanged)) throw error;
 
     this.blocks = lost.reduce(withGap, this.blocks);
     view.gaps = lost.reduce(withGap, view.gaps);
