@@ -94,7 +94,7 @@ export async function heal(log: LogStore): Promise<number> {
 }
 
 /** Throws unless the log has the promises, and every block from `lowest` on with its bundles and proofs. */
-export async function assertWhole(log: LogStore, lowest = 1): Promise<void> {
+export async function assertWhole(log: LogStore, lowest = 1, { hasLogTree = true } = {}): Promise<void> {
   const query = { from: asHeight(lowest), to: asHeight(HEAD), bytesMax: Infinity, toCertificate: true };
   const stored = (await log.readDecidedRange(query)).blocks;
   strictEqual(stored.length, HEAD - lowest + 1);
@@ -107,6 +107,7 @@ export async function assertWhole(log: LogStore, lowest = 1): Promise<void> {
     if ((height - lowest) % 31 !== 0 || height === HEAD) continue;
 
     const proof = await log.readInclusionProof(height, asHeight(HEAD));
+    if (proof === undefined && !hasLogTree) continue;
     const expected = inclusionProof(sha256, leaves.slice(0, HEAD), height);
     deepStrictEqual(proof?.path.map(toHex), expected.map(toHex), `the inclusion proof of ${height}`);
   }
