@@ -147,12 +147,14 @@ export class SegmentCatalog {
     await this.#clearDamage(file);
     await this.folder.remove(fileNameOf(file));
     this.#files.splice(this.indexFrom(file.from), 1);
+    // The damage may have been reported again meanwhile.
+    this.damaged.delete(file);
     await this.closeFile(file);
   }
 
   /** Never rejects: if the note cannot be written, the next process finds the damage again. */
   async markDamaged(file: HeightRange): Promise<void> {
-    if (this.damaged.has(file)) return;
+    if (this.damaged.has(file) || this.fileAt(file.from) !== file) return;
     this.damaged.add(file);
     await writeNote(this.folder, fileNameOf(file, 'damaged')).catch(() => undefined);
   }

@@ -16,6 +16,7 @@ import type { StorageError } from '../../storage/errors.ts';
 import { addChecksum, encodeHeight, encodeSealed, keys } from '../../storage/layout.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import { openStore } from '../../storage/open.ts';
+import { SegmentCatalog } from '../../storage/segments/catalog.ts';
 import { decodeFooter, encodeHead, FOOTER_BYTES, TrailerBuilder } from '../../storage/segments/format.ts';
 import { parseFileNames } from '../../storage/segments/names.ts';
 import { pruneOffline } from '../../storage/segments/offline-pruning.ts';
@@ -34,7 +35,7 @@ import {
   scrub,
   writeChain,
 } from '../support/sealed-log.ts';
-import { chain, chainId, digestsOf, keysIn } from '../support/storage-compliance.ts';
+import { chain, chainId, digestsOf, keysIn, sha256 } from '../support/storage-compliance.ts';
 import { testdir } from '../support/testdir.ts';
 
 t.setTimeout(0);
@@ -388,4 +389,14 @@ t.test('[SEG-6] after a kill or a full disk at any step, the volume can still be
     const kept = [...crashed.files.values()].filter(({ content }) => content.length > 0);
     t.ok(kept.length < sealed.segmentNames.length, `before "${step}"`);
   }
+});
+
+t.test('[SEG-3] a file that is found damaged while it is pruned does not stay damaged', async (t) => {
+  const { folder } = sealed.afterCrash();
+  const catalog = new SegmentCatalog(folder, await folder.list(), { sha256, chainId });
+  const oldest = catalog.files[0]!;
+
+  await Promise.all([catalog.remove(oldest), catalog.markDamaged(oldest)]);
+  await catalog.markDamaged(oldest);
+  t.equal(catalog.damaged.size, 0);
 });
