@@ -63,7 +63,7 @@ const SETTLED = 'settled';
  * each take a little more than the old engine, and both need room for their write-ahead logs and compactions.
  */
 export const roomForRepair = (engineBytes: number): number =>
-  2.5 * engineBytes + Math.min(1.5 * engineBytes, 512 << 20) + (16 << 20);
+  2.25 * engineBytes + Math.min(engineBytes, 512 << 20) + (16 << 20);
 
 /** A member observes until its log is in this epoch, or has this height. */
 export interface AwaitedLog {
