@@ -4,7 +4,7 @@
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { FORMAT_VERSION } from '../../storage/layout.ts';
+import { FORMAT_VERSION_MIN } from '../../storage/layout.ts';
 import { openStore } from '../../storage/open.ts';
 import { synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
@@ -29,7 +29,7 @@ t.test('a backup without its list of hashes is not restored', async (t) => {
 t.test('a node does not start on an earlier log', async (t) => {
   const log = 'net/node-1/data/log';
   await (await openStore(join(cwd, log))).close();
-  writeFileSync(join(cwd, log, 'FORMAT'), `${FORMAT_VERSION - 1}\n`);
+  writeFileSync(join(cwd, log, 'FORMAT'), `${FORMAT_VERSION_MIN - 1}\n`);
   const before = filesIn(log);
   t.match(await run('start', 'net/node-1'), { code: 1, stderr: /\[storage-format-older\]\n {2}Run the release/ });
   t.strictSame(filesIn(log), before);

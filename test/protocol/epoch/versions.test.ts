@@ -18,7 +18,7 @@ import { judgeControl, judgeRecovery, nextEpoch } from '../../../protocol/epoch/
 import { EpochChain } from '../../../protocol/verify/epoch-chain.ts';
 import { decodeEpochProof } from '../../../protocol/verify/epoch-proof.ts';
 import { frameSigningBytes } from '../../../protocol/wire/frame.ts';
-import { FORMAT_VERSION } from '../../../storage/layout.ts';
+import { FORMAT_VERSION, FORMAT_VERSION_MIN } from '../../../storage/layout.ts';
 import { openStore } from '../../../storage/open.ts';
 import {
   controlFor,
@@ -204,7 +204,7 @@ t.test('a log of another format is refused, and no file changes', async (t) => {
   const files = () => readdirSync(path).map((name) => [name, readFileSync(join(path, name), 'hex')]);
   for (const [found, code] of [
     [FORMAT_VERSION + 1, 'storage-format-newer'],
-    [FORMAT_VERSION - 1, 'storage-format-older'],
+    [FORMAT_VERSION_MIN - 1, 'storage-format-older'],
   ] as const) {
     writeFileSync(join(path, 'FORMAT'), `${found}\n`);
     const before = files();
