@@ -29,6 +29,7 @@ import { decodeHeader } from '../../protocol/chain/block.ts';
 import type { EpochChain, TrustedHead } from '../../protocol/verify/verify.ts';
 import type { FollowBlocks, FollowEnd, GatewayMessage } from '../../protocol/wire/client-messages.ts';
 import { ClientError } from '../errors.ts';
+import { backoffMs } from '../net/backoff.ts';
 import type { ChainView } from '../net/chain-view.ts';
 import { Deadline } from '../net/deadline.ts';
 import type { ConnectionEvents, ReplicaConnection } from '../net/replica-connection.ts';
@@ -316,8 +317,8 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     const fresh = ready.filter((connection) => !this.#avoided.has(connection.id));
     if (fresh.length === 0) {
       this.#avoided.clear();
-      this.#nextAttemptAt =
-        now + Math.min(settings.reconnectMs * 2 ** this.#inclusionFailures, settings.reconnectMsMax);
+      const limits = { firstMs: settings.reconnectMs, maxMs: settings.reconnectMsMax };
+      this.#nextAttemptAt = now + backoffMs(limits, this.#inclusionFailures);
       if (this.#isRefused(now))
         return this.#finish(new ClientError('read-refused', { replicas: [...this.#refusals.keys()] }));
       // Give up if f+1 replicas have pruned the block, and all others have failed twice.

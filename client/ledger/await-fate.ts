@@ -5,6 +5,7 @@
 // Every failure therefore becomes the fate `unknown`, and never an exception, which a caller would take for a refusal.
 
 import { ClientError } from '../errors.ts';
+import { backoffMs } from '../net/backoff.ts';
 import { type NodeAddress, NodeUnavailable } from './ask-node.ts';
 import type { Fate, ReadTransaction } from './fate.ts';
 import type { NodeList } from './node-list.ts';
@@ -12,7 +13,7 @@ import type { NodeList } from './node-list.ts';
 /** A node that has no outcome after this time may be cut off, so the next request may do better. */
 const SUBMIT_MS = 10_000;
 /** The pause between two rounds doubles. Each round may add a copy of the transaction to the chain. */
-const PAUSE_MS = { min: 100, max: 3_200 };
+const ROUND_BACKOFF = { firstMs: 100, maxMs: 3_200 };
 /** The wait ends when each node has refused, has lied, or has said `pruned` in this many rounds. */
 const FUTILE_ROUNDS_MAX = 5;
 
@@ -35,7 +36,7 @@ export async function awaitFate(sent: ReadTransaction, { nodes, submit, ask }: F
   const futile = new Map(nodes.all.map((node) => [node, 0]));
   let error: Error | undefined;
   let pruned: Fate | undefined;
-  for (let pauseMs = PAUSE_MS.min; ; pauseMs = Math.min(2 * pauseMs, PAUSE_MS.max)) {
+  for (let round = 0; ; round++) {
     const failures: Error[] = [];
     const failed = (failure: Error) => void failures.push(failure);
     const node = nodes.current;
@@ -53,6 +54,7 @@ export async function awaitFate(sent: ReadTransaction, { nodes, submit, ask }: F
     // A request that the deadline has cut off says least.
     error = left() > 0 ? (cause ?? error) : (error ?? cause);
     const isFutile = Math.min(...futile.values()) >= FUTILE_ROUNDS_MAX;
+    const pauseMs = backoffMs(ROUND_BACKOFF, round);
     if (!isFutile) await new Promise((resolve) => setTimeout(resolve, Math.min(pauseMs, left())));
     if (isFutile || left() === 0)
       return pruned ?? { status: 'unknown', transaction, bytes, id, until: expires, ...(error && { error }) };

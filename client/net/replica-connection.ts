@@ -35,6 +35,7 @@ import {
 } from '../../protocol/wire/codec.ts';
 import type { Settings } from '../options.ts';
 import { randomBytes } from '../runtime.ts';
+import { backoffMs, withJitter } from './backoff.ts';
 import { Caller, type Query } from './caller.ts';
 import { keyHintFor } from './key-hint.ts';
 import type { MessageSocket, SocketEvents } from './socket.ts';
@@ -461,10 +462,9 @@ export class ReplicaConnection {
   #wait(): void {
     const { reconnectMs, reconnectMsMax } = this.#options.settings;
     this.#state = 'waiting';
-    const pause = Math.min(reconnectMsMax, reconnectMs * 2 ** Math.min(this.#attempts, 20));
+    const pause = backoffMs({ firstMs: reconnectMs, maxMs: reconnectMsMax }, this.#attempts);
     this.#attempts += 1;
-    // Jitter: clients that lost the same replica must not come back in one moment.
-    this.#timer = setTimeout(() => this.#dial(), (this.suspected ? reconnectMsMax : pause) * (0.5 + Math.random() / 2));
+    this.#timer = setTimeout(() => this.#dial(), withJitter(this.suspected ? reconnectMsMax : pause));
   }
 }
 

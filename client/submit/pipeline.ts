@@ -34,6 +34,7 @@ import { controlVerdict, decodeControl, isControl } from '../../protocol/verify/
 import type { BundleAdmission, Receipts } from '../../protocol/wire/client-messages.ts';
 import type { WireContext } from '../../protocol/wire/codec.ts';
 import { ClientError } from '../errors.ts';
+import { Backoff, backoffMs, withJitter } from '../net/backoff.ts';
 import type { ChainView } from '../net/chain-view.ts';
 import type { ReplicaConnection } from '../net/replica-connection.ts';
 import type { Settings } from '../options.ts';
@@ -51,11 +52,10 @@ import { isForbidden, isSoonForgotten, lacksRoom, validBlocksOf } from './sessio
 const retryBundlesMax = 16;
 /** Unsent bytes on a connection above which no new bundle is signed for it. */
 const unsentBytesMax = 8 << 20;
-/** Pause after a refusal for lack of room: doubles from the first to the second, with jitter. */
-const pauseMsMin = 5;
-const pauseMsMax = 1_000;
-/** The pause between retries doubles this often at most. */
-const retryDoublingsMax = 4;
+/** The pause after a refusal for lack of room. */
+const REFUSAL_BACKOFF = { firstMs: 7, maxMs: 1_400 };
+/** The pause between retries grows by at most this factor. */
+const RETRY_FACTOR_MAX = 16;
 /**
  * One in so many retries without progress also goes to replicas that should hold the bundle:
  * a refusal may have been lost.
@@ -115,7 +115,7 @@ export class Pipeline {
   #window: number;
   /** Set while nothing is sent, since a replica has no room. */
   #pauseTimer: ReturnType<typeof setTimeout> | undefined;
-  #pauseMs = pauseMsMin;
+  readonly #refusalBackoff = new Backoff(REFUSAL_BACKOFF);
   /** The time of the last check of the oldest bundle, and the oldest bundle then. */
   #watchedAt = Number.NEGATIVE_INFINITY;
   #watched: InFlight | undefined;
@@ -446,7 +446,11 @@ export class Pipeline {
 
   /** Retries after a short pause, since the replica must first decide the end of the epoch. */
   #retrySoon(): void {
-    this.#retryAt = Math.min(this.#retryAt, performance.now() + this.#world.settings.escalateMs * 2 ** this.#retries);
+    this.#retryAt = Math.min(this.#retryAt, performance.now() + this.#retryPauseMs(this.#world.settings.escalateMs));
+  }
+
+  #retryPauseMs(firstMs: number): number {
+    return backoffMs({ firstMs, maxMs: RETRY_FACTOR_MAX * firstMs }, this.#retries);
   }
 
   /**
@@ -456,7 +460,7 @@ export class Pipeline {
   #retry(now: number): void {
     const { settings, chain } = this.#world;
     this.#retries += 1;
-    this.#retryAt = now + this.#patienceMs(settings.retryMs) * 2 ** Math.min(this.#retries, retryDoublingsMax);
+    this.#retryAt = now + this.#retryPauseMs(this.#patienceMs(settings.retryMs));
     const others = this.#others();
     const primary = this.#world.connections.filter((connection) => connection.open && connection.id === chain.primary);
     const told = [...primary, ...(this.#retries === 1 ? others.slice(0, chain.quorums.oneHonest) : others)];
@@ -544,14 +548,10 @@ export class Pipeline {
     forget(bundle, connection.serial);
     // Only a current target may slow the client down.
     if (this.#pauseTimer !== undefined || !this.#targets().includes(connection)) return;
-    this.#pauseTimer = setTimeout(
-      () => {
-        this.#pauseTimer = undefined;
-        this.retarget();
-      },
-      this.#pauseMs * (0.5 + Math.random()),
-    );
-    this.#pauseMs = Math.min(this.#pauseMs * 2, pauseMsMax);
+    this.#pauseTimer = setTimeout(() => {
+      this.#pauseTimer = undefined;
+      this.retarget();
+    }, withJitter(this.#refusalBackoff.takePauseMs()));
     if (crowded) this.#window = Math.max(1, this.#window / 2);
   }
 
@@ -596,7 +596,7 @@ export class Pipeline {
       this.#chooseNearest(connection, now - bundle.sentAt, now);
       this.#progress(now);
       this.#window = Math.min(this.#window + 1, this.#world.settings.bundlesInFlightMax);
-      this.#pauseMs = pauseMsMin;
+      this.#refusalBackoff.reset();
       for (const [position, waiter] of batch.waiters.entries()) waiter.committed(committed, position);
     }
     this.schedule();

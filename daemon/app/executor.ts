@@ -25,6 +25,7 @@
 
 import { setTimeout as pause } from 'node:timers/promises';
 import type { StateAtHeight } from '../../client/ledger/state-statement.ts';
+import { Backoff } from '../../client/net/backoff.ts';
 import { isForApp, systemIndexes } from '../../client/system.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
@@ -63,7 +64,7 @@ const NEWS_BLOCKS = 64;
 /** Estimates of the memory that a block or its results, and each transaction, take beside their bytes. */
 const ENTRY_BYTES = 1_024;
 const TRANSACTION_ENTRY_BYTES = 128;
-const RESTART_MS = { min: 100, max: 10_000 };
+const RESTART_BACKOFF = { firstMs: 100, maxMs: 10_000 };
 /** The log does not announce its writes, so an idle executor looks at it this often. */
 const LOOK_MS = 100;
 /** A call that takes longer is reported as a trouble. */
@@ -172,7 +173,7 @@ export class Executor {
   readonly #waiting = new Recent<Block>(WAITING_BYTES_MAX);
   readonly #watchers = new Set<() => void>();
   #wake = () => {};
-  #restartMs = RESTART_MS.min;
+  readonly #restartBackoff = new Backoff(RESTART_BACKOFF);
   /** The highest height after which the application has failed. */
   #failedAt = -1;
   /** True if the last run has found damage in the state. */
@@ -291,8 +292,10 @@ export class Executor {
         this.mismatch = error instanceof ForeignState ? 'foreign' : undefined;
         this.#failedAt = Math.max(this.#failedAt, this.height);
         if ((await recordFailure(this.#parts.damage, error)) !== undefined) this.#isDamaged = true;
-        if (isSupervisorStopped(reasonOf(error))) [this.trouble, this.#restartMs] = ['stopped', RESTART_MS.min];
-        else meter.count('synod_app_restarts_total');
+        if (isSupervisorStopped(reasonOf(error))) {
+          this.trouble = 'stopped';
+          this.#restartBackoff.reset();
+        } else meter.count('synod_app_restarts_total');
         // `synod why` sends the operator to this line, whatever `log.level` is.
         const loud = logger.child?.({}, { level: 'error' }) ?? logger;
         loud.error(
@@ -327,12 +330,14 @@ export class Executor {
       await failing
         .search({ host, options: this.#options, blockAt, isOver })
         .catch((problem) => logger.error({ error: reasonOf(problem) }, 'the search for the transaction has failed'));
-    logger.error({ ...failing.report, pauseMs: this.#restartMs }, 'the application keeps failing in one block');
+    logger.error(
+      { ...failing.report, pauseMs: this.#restartBackoff.pauseMs },
+      'the application keeps failing in one block',
+    );
   }
 
   async #pause(): Promise<void> {
-    await pause(this.#restartMs, null, { signal: this.#parts.signal }).catch(() => undefined);
-    this.#restartMs = Math.min(2 * this.#restartMs, RESTART_MS.max);
+    await pause(this.#restartBackoff.takePauseMs(), null, { signal: this.#parts.signal }).catch(() => undefined);
   }
 
   get #options(): StartOptions {
@@ -394,7 +399,7 @@ export class Executor {
     while (!signal.aborted && this.lacksBlocks()) {
       if (await fallback.restore(options, adopt)) return;
       // A peer may have fewer outcomes than this state, so a damaged log first gets some seconds to heal.
-      const isPatient = damage.has('log') && this.#restartMs < RESTART_MS.max;
+      const isPatient = damage.has('log') && this.#restartBackoff.pauseMs < RESTART_BACKOFF.maxMs;
       if (app.has.snapshots && !isPatient && (await this.sync.restore(options, adopt, this.lacksBlocks))) return;
       if (!this.lacksBlocks()) return;
       // Only the blocks above a download are of use. But a damaged log gets its blocks back.
@@ -483,7 +488,7 @@ export class Executor {
             // A restart may repeat earlier blocks, and fail again at the same one.
             if (height > this.#failedAt || height >= replica.head().height) {
               this.trouble = null;
-              this.#restartMs = RESTART_MS.min;
+              this.#restartBackoff.reset();
             }
             this.#reached(position, { hash, time }, Math.max(durable, this.#durable));
           },

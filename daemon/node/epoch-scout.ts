@@ -17,6 +17,7 @@
 // with a peer succeeds. The scout asks node-0 as a client, verifies the proof of the next epoch, and reports `behind`.
 
 import { mkdir } from 'node:fs/promises';
+import { Backoff, withJitter } from '../../client/net/backoff.ts';
 import type { Learnt } from '../../client/net/epochs.ts';
 import { native } from '../../crypto/native.ts';
 import type { Hash, Height } from '../../protocol/base/types.ts';
@@ -65,7 +66,7 @@ export class EpochScout {
   readonly #closing = new AbortController();
   readonly #nodes: Nodes;
   #timer: NodeJS.Timeout | undefined;
-  #pauseMs = pauseMsMin;
+  readonly #backoff = new Backoff({ firstMs: 2 * pauseMsMin, maxMs: pauseMsMax });
   #next = 0;
   /** The height at which this replica was last found to be behind, or null. */
   #stuckAt: number | null = null;
@@ -97,7 +98,7 @@ export class EpochScout {
     if (epochs.rulesOutEpoch(own)) return forked(own.start.height);
     if (epochs.beyond !== null) return this.#parts.outgrown(epochs.beyond);
     if (!isLonely()) {
-      this.#pauseMs = pauseMsMin;
+      this.#backoff.reset();
       this.#stuckAt = null;
       return this.#compare();
     }
@@ -116,8 +117,7 @@ export class EpochScout {
       this.#stuckAt = head().height;
       return this.#schedule(pauseMsMin);
     }
-    this.#pauseMs = Math.min(2 * this.#pauseMs, pauseMsMax);
-    this.#schedule(this.#pauseMs * (0.5 + Math.random() / 2));
+    this.#schedule(withJitter(this.#backoff.takePauseMs()));
   }
 
   /**

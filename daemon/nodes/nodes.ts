@@ -13,6 +13,7 @@
 
 import { randomBytes } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
+import { backoffMs } from '../../client/net/backoff.ts';
 import { ANSWER_MS_MAX, askAll, Deadline } from '../../client/net/deadline.ts';
 import { isLate, type Learnt, learnEpochs, learnEpochsInTurn } from '../../client/net/epochs.ts';
 import { keyHintFor } from '../../client/net/key-hint.ts';
@@ -32,7 +33,7 @@ const ANSWER_MS = 3_000;
  * The time between two dials of one address.
  * It doubles while lines end early, but a question waits only for the minimum.
  */
-const REDIAL_MS = { min: 250, max: 8_000 };
+const REDIAL_BACKOFF = { firstMs: 250, maxMs: 8_000 };
 
 export interface KnownNode {
   readonly name: string;
@@ -75,8 +76,8 @@ export class Nodes {
   readonly epochs: EpochChain;
   readonly signal: AbortSignal | undefined;
   readonly #parts: NodesParts;
-  /** By address: the last line, the epoch and the time of its dial, and the time until the next dial. */
-  readonly #lines = new Map<string, { line: Line; epoch: number; at: number; restMs: number }>();
+  /** By address: the last line, the epoch and the time of its dial, and how many lines before it have ended early. */
+  readonly #lines = new Map<string, { line: Line; epoch: number; at: number; failures: number }>();
   /** [NET-8] By the name of the work, of which the code has a few. */
   readonly #lateness = new Map<string, Lateness>();
   readonly #epochDeadline: Deadline;
@@ -117,7 +118,7 @@ export class Nodes {
    * Returns the lasting connection to this address. Dials if that has ended, and the last dial was at least `restMs`
    * ago. Undefined if the address is no longer listed.
    */
-  line(url: string, restMs = REDIAL_MS.min): Line | undefined {
+  line(url: string, restMs = REDIAL_BACKOFF.firstMs): Line | undefined {
     const last = this.#lines.get(url);
     const { epoch } = this.epochs.last;
     const now = performance.now();
@@ -127,16 +128,15 @@ export class Nodes {
     const node = this.all.find((each) => each.url === url);
     if (node === undefined || this.signal?.aborted) return undefined;
     const line = this.#dial(node, { isRedial: last !== undefined });
-    const isFailing = last?.epoch === epoch && now < last.at + 2 * REDIAL_MS.max;
-    const next = isFailing ? Math.min(2 * last.restMs, REDIAL_MS.max) : REDIAL_MS.min;
-    this.#lines.set(url, { line, epoch, at: now, restMs: next });
+    const isFailing = last?.epoch === epoch && now < last.at + 2 * REDIAL_BACKOFF.maxMs;
+    this.#lines.set(url, { line, epoch, at: now, failures: isFailing ? last.failures + 1 : 0 });
     return line;
   }
 
   /** Dials the nodes that have no line, and ends the lines to former addresses. Call this every second. */
   keepLines(): void {
     const urls = this.all.map(({ url }) => url);
-    for (const url of urls) this.line(url, this.#lines.get(url)?.restMs);
+    for (const url of urls) this.line(url, backoffMs(REDIAL_BACKOFF, this.#lines.get(url)?.failures ?? 0));
     for (const [url, { line }] of this.#lines) {
       if (urls.includes(url)) continue;
       line.end();

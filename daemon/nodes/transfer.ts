@@ -22,6 +22,7 @@
 
 import { randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { backoffMs } from '../../client/net/backoff.ts';
 import { Deadline, LATE_MESSAGE } from '../../client/net/deadline.ts';
 import type { Logger } from '../ports.ts';
 import type { Line } from './line.ts';
@@ -31,7 +32,7 @@ const TURN_MS = 10_000;
 const ANSWER_MS = 10_000;
 /** A node that is this many times slower than another one gets only this fraction of a turn. */
 const SLOW_FACTOR = 4;
-const PAUSE_MS = { min: 1_000, max: 30_000 };
+const ROUND_BACKOFF = { firstMs: 1_000, maxMs: 30_000 };
 
 export interface TransferOptions {
   /** Names the work in the log. */
@@ -95,7 +96,7 @@ export class Transfer {
   /** The time until the next round is due. A caller of `round` waits for this long. */
   get pauseMs(): number {
     if (this.futileRounds === 0) return 0;
-    const pauseMs = Math.min(PAUSE_MS.min * 2 ** (this.futileRounds - 1), PAUSE_MS.max);
+    const pauseMs = backoffMs(ROUND_BACKOFF, this.futileRounds - 1);
     return Math.max(0, this.#endedAt + pauseMs - performance.now());
   }
 

@@ -19,6 +19,7 @@
 // announces its new key. If the peer must prove a new key, incoming frames are ignored and outgoing frames wait until
 // the peer has done so.
 
+import { backoffMs, withJitter } from '../../client/net/backoff.ts';
 import { keyHintFor } from '../../client/net/key-hint.ts';
 import { isProxied } from '../../client/net/tls.ts';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
@@ -107,7 +108,8 @@ export class PeerConnection {
   #ends: ConnectionEnds;
   readonly #context: Context;
   readonly #queue: FrameQueue;
-  readonly #backoff: Backoff;
+  /** The dials that were scheduled since the backoff was reset. */
+  #dials = 0;
   #key: Bytes;
   #live: Live | undefined;
   /** The attempt that is under way. */
@@ -123,10 +125,9 @@ export class PeerConnection {
     this.#ends = parts.ends;
     this.#key = parts.key;
     this.#context = parts.context;
-    const { options, random } = parts.context;
+    const { options } = parts.context;
     const { queueFramesMax, queueBytesMax } = options[parts.channel];
     this.#queue = new FrameQueue({ framesMax: queueFramesMax, bytesMax: queueBytesMax });
-    this.#backoff = new Backoff(options, random);
   }
 
   get isUp(): boolean {
@@ -161,7 +162,7 @@ export class PeerConnection {
   /** Begins to dial. */
   start(): void {
     this.#started = true;
-    this.#schedule(this.#backoff.next());
+    this.#schedule(this.#takePauseMs());
   }
 
   /**
@@ -176,8 +177,8 @@ export class PeerConnection {
     if (live === undefined) {
       if (!isAnew || !this.#started) return;
       this.#abandon();
-      this.#backoff.reset();
-      this.#schedule(this.#backoff.next());
+      this.#dials = 0;
+      this.#schedule(this.#takePauseMs());
       return;
     }
     live.rekeys = 0;
@@ -263,7 +264,7 @@ export class PeerConnection {
     this.#abandon();
     const live = this.#live;
     live?.connection.close(code, reason);
-    if (live === undefined) this.#schedule(this.#backoff.next());
+    if (live === undefined) this.#schedule(this.#takePauseMs());
     else this.#detach(reason);
   }
 
@@ -316,7 +317,7 @@ export class PeerConnection {
       this.#attempt = undefined;
       if (refusal === undefined || this.#live !== undefined) return;
       if (!isDuplicate(refusal)) this.#parts.failed(refusal);
-      this.#schedule(this.#backoff.next());
+      this.#schedule(this.#takePauseMs());
     };
     const refused = (code: string): void => {
       if (this.#attempt === attempt && !isDuplicate(code))
@@ -461,9 +462,9 @@ export class PeerConnection {
     if (live === undefined) return;
     this.#live = undefined;
     this.drop();
-    if (this.#context.now() - live.since >= this.#context.options.stableMs) this.#backoff.reset();
+    if (this.#context.now() - live.since >= this.#context.options.stableMs) this.#dials = 0;
     if (live.provenKeys !== 'none') this.#parts.down(code);
-    if (code !== 'replaced') this.#schedule(this.#backoff.next());
+    if (code !== 'replaced') this.#schedule(this.#takePauseMs());
   }
 
   #drain(): void {
@@ -482,37 +483,13 @@ export class PeerConnection {
     clearTimeout(attempt?.deadline);
     attempt?.give();
   }
-}
 
-export interface BackoffLimits {
-  readonly backoffMsMin: number;
-  readonly backoffMsMax: number;
-}
-
-/** Each pause is random within the upper half of its step, so that replicas do not all reconnect at once. */
-export class Backoff {
-  readonly #limits: BackoffLimits;
-  readonly #random: () => number;
-  #failures = 0;
-
-  constructor(limits: BackoffLimits, random: () => number) {
-    this.#limits = limits;
-    this.#random = random;
-  }
-
-  /** Milliseconds until the next attempt; 0 for the first one after a reset. */
-  next(): number {
-    const { backoffMsMin, backoffMsMax } = this.#limits;
-    const failures = this.#failures;
-    this.#failures += 1;
-    if (failures === 0) return 0;
-    // Cap the exponent to avoid overflow. No real pause gets that long.
-    const step = Math.min(backoffMsMax, backoffMsMin * 2 ** Math.min(failures - 1, 30));
-    return step * (0.5 + this.#random() / 2);
-  }
-
-  reset(): void {
-    this.#failures = 0;
+  /** Returns the pause before the next dial, and counts that dial. The first dial after a reset has no pause. */
+  #takePauseMs(): number {
+    const { options, random } = this.#context;
+    const limits = { firstMs: options.backoffMsMin, maxMs: options.backoffMsMax };
+    const earlierDials = this.#dials++;
+    return earlierDials === 0 ? 0 : withJitter(backoffMs(limits, earlierDials - 1), random);
   }
 }
 

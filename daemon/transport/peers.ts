@@ -30,6 +30,7 @@
 //   acceptors.ts and minor-gc.ts work around Node, for the HTTP API and for streams of blocks
 
 import { randomBytes } from 'node:crypto';
+import { backoffMs } from '../../client/net/backoff.ts';
 import { isProxied } from '../../client/net/tls.ts';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { printable } from '../../protocol/base/printable.ts';
@@ -75,7 +76,7 @@ export class Penalty {
     if (now - this.#until > punishForgetMs) this.#strikes = 0;
     // Frames that were in flight at the first offence do not count as new offences.
     if (now < this.#until) return this.#until - now;
-    const length = Math.min(punishMsMax, punishMsMin * 2 ** Math.min(this.#strikes, 30));
+    const length = backoffMs({ firstMs: punishMsMin, maxMs: punishMsMax }, this.#strikes);
     this.#strikes += 1;
     this.#until = now + length;
     return length;

@@ -21,6 +21,7 @@
 // sets the state aside, and executes its log again. The next round reads the new state, and ends the record.
 
 import { setTimeout as pause } from 'node:timers/promises';
+import { backoffMs } from '../../../client/net/backoff.ts';
 import { contiguousFrom } from '../../../protocol/chain/gaps.ts';
 import { reasonOf } from '../../../storage/errors.ts';
 import type { Transfer, Turn } from '../../nodes/transfer.ts';
@@ -47,7 +48,7 @@ interface Search {
   end: number | undefined;
 }
 
-const pauseAfter = (failures: number): number => Math.min(ROUND_MS * 2 ** failures, PAUSE_MS_MAX);
+const pauseAfter = (failures: number): number => backoffMs({ firstMs: ROUND_MS, maxMs: PAUSE_MS_MAX }, failures);
 
 export class Healer {
   /** Resolves after the abort. */

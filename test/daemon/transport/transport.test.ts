@@ -16,7 +16,7 @@ import { native } from '../../../crypto/native.ts';
 import { addressGroup } from '../../../daemon/transport/admission.ts';
 import { FrameMeter } from '../../../daemon/transport/frame-meter.ts';
 import { defaultOptions, type TransportOptions } from '../../../daemon/transport/options.ts';
-import { Backoff, FrameQueue } from '../../../daemon/transport/peer-connection.ts';
+import { FrameQueue } from '../../../daemon/transport/peer-connection.ts';
 import { Penalty } from '../../../daemon/transport/peers.ts';
 import { makeTlsIdentity } from '../../../keys/tls-identity.ts';
 import { printable } from '../../../protocol/base/printable.ts';
@@ -738,7 +738,7 @@ function tests(): void {
     await t.rejects(wrong, TypeError);
   });
 
-  t.test('the parts: queue, meter, back-off, penalties, addresses, texts', (t) => {
+  t.test('the parts: queue, meter, penalties, addresses, texts', (t) => {
     const queue = new FrameQueue({ framesMax: 3, bytesMax: 1000 });
     t.same(
       [1, 2, 3, 4].map((n) => queue.push(frame(n))),
@@ -781,11 +781,6 @@ function tests(): void {
       { numRuns: 200 },
     );
 
-    const backoff = new Backoff({ backoffMsMin: 50, backoffMsMax: 5000 }, () => 0.5);
-    t.same(
-      Array.from({ length: 10 }, () => backoff.next()),
-      [0, 37.5, 75, 150, 300, 600, 1200, 2400, 3750, 3750],
-    );
     const penalty = new Penalty({ punishMsMin: 10, punishMsMax: 35, punishForgetMs: 1000 });
     t.same(
       [penalty.strike(0), penalty.strike(4), penalty.strike(10), penalty.strike(30), penalty.remaining(70)],
