@@ -20,6 +20,7 @@ import { Client } from './client.ts';
 import { ClientError, refuseUnknown } from './errors.ts';
 import { accepting, readGenesis } from './genesis.ts';
 import { askAll, Deadline } from './net/deadline.ts';
+import { FIRST_ANSWER_MS } from './net/dial-times.ts';
 import { isLate, isRecovered, learnDeadline, learnEpochs, learnEpochsInTurn } from './net/epochs.ts';
 import { type ClientOptions, type Settings, settingsOf } from './options.ts';
 
@@ -134,7 +135,7 @@ export async function connect(request: ConnectRequest): Promise<Client> {
     if (epochs.beyond !== null) throw new ClientError('rules-unknown');
     // A fork of the epochs may be the reason that too few replicas answered.
     if (epochs.last.epoch > given) await compareEpochs(known, given);
-    const talk = { epochs, crypto, openSocket: settings.openSocket, timeoutMs: settings.connectTimeoutMs / 8 };
+    const talk = { epochs, crypto, openSocket: settings.openSocket, timeoutMs: firstAnswerMs(settings) };
     const urls = known.replicas.map(({ url }) => url);
     if (unready !== undefined && (await isRecovered(urls, talk))) throw new ClientError('recovery-unknown');
     if (unready !== undefined) throw unready;
@@ -144,6 +145,10 @@ export async function connect(request: ConnectRequest): Promise<Client> {
   }
   return client;
 }
+
+/** Returns the time for one node's answer. A far node needs a fixed time, unless the caller allows less. */
+const firstAnswerMs = ({ connectTimeoutMs }: Settings): number =>
+  Math.max(connectTimeoutMs / 8, Math.min(FIRST_ANSWER_MS, connectTimeoutMs / 2));
 
 const isParsed = (genesis: Genesis | Bytes): genesis is Genesis => 'chainId' in Object(genesis);
 
@@ -200,7 +205,7 @@ async function knowMembers({ epochs, replicas, settings, crypto }: Knowing): Pro
 async function compareEpochs({ epochs, replicas, settings, crypto }: Knowing, given: Epoch): Promise<void> {
   const { openSocket } = settings;
   // Nodes that are down must not hold up a new client for long.
-  const deadline = new Deadline(settings.connectTimeoutMs / 8, settings.connectTimeoutMs / 2);
+  const deadline = new Deadline(firstAnswerMs(settings), settings.connectTimeoutMs / 2);
   const ask = async ({ name, url }: ReplicaAddress, timeoutMs: number) => {
     const { fork, code } = await learnEpochs({ url, epochs, crypto, openSocket, timeoutMs });
     if (fork !== null && fork > given) throw new ClientError('epoch-fork', { epoch: fork, replica: name });

@@ -7,6 +7,7 @@
 
 import { z } from 'zod';
 import { Conversation, type ConversationRequest } from '../../client/net/conversation.ts';
+import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
 import { openWebSocket } from '../../client/net/socket.ts';
 import { randomBytes } from '../../client/runtime.ts';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
@@ -20,7 +21,7 @@ import { urlOf } from '../shared/clients.ts';
 import type { Network } from '../shared/network.ts';
 
 /** For the handshake, and again for the answer. A silent member delays the others' answers by no more. */
-const STEP_MS = 2_000;
+const STEP_MS = FIRST_ANSWER_MS;
 
 /** Returns the valid answers by the name of their signer. */
 export async function askMembers<Detail>(

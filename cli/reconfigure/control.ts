@@ -26,6 +26,7 @@
 
 import type { CommandUnknownOpts } from 'commander';
 import { Command } from 'commander';
+import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { Authority } from '../../keys/authority.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
@@ -76,8 +77,6 @@ export interface EpochAtHand {
   readonly grants?: GrantLists | undefined;
 }
 
-const askMs = 2_000;
-
 /** Returns a new command that checks a change against the current epoch. */
 export const epochCommand = (name: string) =>
   networkCommand(name).option(
@@ -119,7 +118,14 @@ export async function epochAtHand(options: EpochOptions, changes: readonly Chang
     );
   if (options.height === undefined && reported.every((each) => each.height === null))
     note('no replica says how far it is: judged as if for the first block (--height says otherwise)');
-  return { genesis, epoch, documents, reported, later, grants: epoch.issuers && (await fetchGrants(endpoints, askMs)) };
+  return {
+    genesis,
+    epoch,
+    documents,
+    reported,
+    later,
+    grants: epoch.issuers && (await fetchGrants(endpoints, FIRST_ANSWER_MS)),
+  };
 }
 
 export const heightOf = ({ reported }: EpochAtHand, { height }: Pick<EpochOptions, 'height'>) =>
@@ -304,7 +310,8 @@ const APART_MS = 1_000;
  * Omits those without any address, because they may not be down.
  */
 async function askHeights(network: Network): Promise<readonly ReportedHeight[]> {
-  const { members, head } = (await checkNetworkHealth(network, await nodeReaderKey(network), askMs, true)).overview;
+  const { members, head } = (await checkNetworkHealth(network, await nodeReaderKey(network), FIRST_ANSWER_MS, true))
+    .overview;
   // A liar's height would make the change expire at once, or never begin.
   const heightMax = isByzantine(network.epochs.last.protocol) ? head.height : Number.POSITIVE_INFINITY;
   const signed = (members.some(({ own }) => own !== null) ? members : [])
@@ -317,7 +324,7 @@ async function askHeights(network: Network): Promise<readonly ReportedHeight[]> 
 
 async function askHttp({ name, http }: Endpoint, { chainId }: Genesis): Promise<ReportedHeight[]> {
   if (http === null) return [];
-  const status = await fetchStatus(http, askMs);
+  const status = await fetchStatus(http, FIRST_ANSWER_MS);
   const isOurs = status?.chain.chainId === toHex(chainId);
   // A replica that was given by address reports its own name.
   if (isOurs && (name === null || name === status.node.name))

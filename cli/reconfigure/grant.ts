@@ -9,6 +9,7 @@
 import { writeFileSync } from 'node:fs';
 import { Command } from 'commander';
 import { z } from 'zod';
+import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import * as schemas from '../../daemon/http/schemas.ts';
 import { age } from '../../daemon/inspect/why/words.ts';
@@ -176,12 +177,10 @@ async function submit(
   await writeLine(`decided at height ${height}: ${describeGrant(change)}`);
 }
 
-const askMs = 2_000;
-
 /** Returns the earliest time that the HTTP APIs give, or 0 if none answers. An issuer's key may not read blocks. */
 async function chainTime({ endpoints }: Network): Promise<number> {
   const urls = endpoints.flatMap(({ http }) => http ?? []);
-  const answers = await Promise.all(urls.map((url) => fetchAnswer(`${url}/v1/grants`, askMs)));
+  const answers = await Promise.all(urls.map((url) => fetchAnswer(`${url}/v1/grants`, FIRST_ANSWER_MS)));
   const times = answers.flatMap((each) => schemas.grants.safeParse('json' in each && each.json).data?.time ?? []);
   return times.length === 0 ? 0 : Math.min(...times);
 }
@@ -213,7 +212,8 @@ async function list(options: SubmitOptions & { readonly json?: true }): Promise<
   const { epoch, height, issuers, time = Date.now() } = newest;
   const aheadMs = time - Date.now();
   await writeLine(`epoch ${epoch}, height ${height}: the chain is ${issuers.length === 0 ? 'open' : 'permissioned'}`);
-  if (aheadMs > askMs) await writeLine(`its time is ${age(aheadMs)} ahead of this clock, and grants end by that time`);
+  if (aheadMs > FIRST_ANSWER_MS)
+    await writeLine(`its time is ${age(aheadMs)} ahead of this clock, and grants end by that time`);
   const told = genesis === null ? [] : await askEpochs(endpoints, genesis);
   for (const { name, isSuspended } of told.flatMap((each) => each?.documents[epoch] ?? [])[0]?.members ?? [])
     if (isSuspended) await writeLine(`member ${name} is suspended: its application may not submit`);

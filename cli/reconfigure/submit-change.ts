@@ -11,6 +11,7 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, ClientError } from '../../client/index.ts';
+import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { describeChange } from '../../daemon/inspect/change.ts';
@@ -34,7 +35,6 @@ import { note } from '../shared/output.ts';
 import { describeAccess, fetchEpochs, postTransaction } from '../shared/replica-http.ts';
 import { describeLoneLimit } from './epoch-plan.ts';
 
-const HTTP_TIMEOUT_MS = 2_000;
 const POLL_MS = 20;
 /** The pause before the command asks and posts again. */
 const RETRY_MS = 200;
@@ -82,7 +82,7 @@ async function awaitResult(control: Control, submissions: Submissions, deadline:
     if (proved !== undefined) {
       provedAt ??= now;
       const isApiAlive = answers.some(({ kind }) => kind !== 'silent');
-      if (!isApiAlive || now > Math.min(deadline, provedAt + HTTP_TIMEOUT_MS)) return proved;
+      if (!isApiAlive || now > Math.min(deadline, provedAt + FIRST_ANSWER_MS)) return proved;
       continue;
     }
 
@@ -208,12 +208,12 @@ async function postChange(
   { genesis }: Network,
   signal: AbortSignal,
 ): Promise<HttpAnswer> {
-  const before = await fetchEpochs(url, genesis, HTTP_TIMEOUT_MS, signal);
+  const before = await fetchEpochs(url, genesis, FIRST_ANSWER_MS, signal);
   const began = before === null ? undefined : outcomeOf(before, control);
   if (began !== undefined) return { kind: 'decided', message: '', began };
 
   const transaction = encodeControl(control);
-  const answer = await postTransaction(url, transaction, HTTP_TIMEOUT_MS, signal);
+  const answer = await postTransaction(url, transaction, FIRST_ANSWER_MS, signal);
   if (answer === null) return { kind: 'silent', message: '' };
   if (answer.code === null) return { kind: 'open', message: 'accepted, but not decided yet' };
   const denial = describeAccess.get(answer.code);
@@ -223,7 +223,7 @@ async function postChange(
   if (answer.code !== 'control-refused') return { kind: 'open', message };
 
   // A refusal counts only if the node was in one epoch both before and after the request.
-  const after = await fetchEpochs(url, genesis, HTTP_TIMEOUT_MS, signal);
+  const after = await fetchEpochs(url, genesis, FIRST_ANSWER_MS, signal);
   const isSameEpoch = after !== null && after.last.epoch === before?.last.epoch;
   if (!isSameEpoch || after.last.epoch < control.body.epoch) return { kind: 'open', message };
 

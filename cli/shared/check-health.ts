@@ -6,6 +6,7 @@
 // common answer is shown (CON-7).
 
 import { ClientError } from '../../client/errors.ts';
+import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
 import { isRecovered } from '../../client/net/epochs.ts';
 import { openWebSocket } from '../../client/net/socket.ts';
 import { toHex } from '../../crypto/bytes.ts';
@@ -31,7 +32,6 @@ export interface HealthCheck extends Pick<Network, 'localNode' | 'endpoints'> {
 
 /** A node may take this long for its own health check. */
 const NODE_MS = 8_000;
-const ASK_MS = 1_000;
 
 export const watchOf = ({ genesis, epochs, replicas, localNode, config }: Network, key: SecretKey, timeoutMs = 5_000) =>
   new NetworkWatch({
@@ -84,7 +84,12 @@ export async function checkNetworkHealth(
   if (overview.level !== 'well') {
     const urls = answers.flatMap(([, { report, url }]) => (report === null && url) || []);
     if (
-      await isRecovered(urls, { epochs: network.epochs, crypto: native, openSocket: openWebSocket, timeoutMs: ASK_MS })
+      await isRecovered(urls, {
+        epochs: network.epochs,
+        crypto: native,
+        openSocket: openWebSocket,
+        timeoutMs: FIRST_ANSWER_MS,
+      })
     )
       throw new ClientError('recovery-unknown');
   }

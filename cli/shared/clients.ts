@@ -6,6 +6,7 @@
 
 import { type Client, type ClientOptions, connect } from '../../client/index.ts';
 import { LATE_MESSAGE } from '../../client/net/deadline.ts';
+import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
 import { hasIssuers } from '../../daemon/access/access.ts';
 import { ownReaderKey } from '../../daemon/access/own-reader.ts';
 import { passphraseSource } from '../../daemon/config.ts';
@@ -68,8 +69,6 @@ export function urlOf(
   return addressOf(epochs.last.epoch > 0 ? address : undefined, given);
 }
 
-const askMs = 1_000;
-
 /** Returns the longest verified chain of epochs, from the local files and from the replicas' HTTP APIs. */
 export async function latestEpochs({
   genesis,
@@ -77,7 +76,7 @@ export async function latestEpochs({
   replicas,
   endpoints = replicas,
 }: Reachable): Promise<EpochChain> {
-  return longestOf(epochs, await askEpochs(endpoints, genesis, askMs));
+  return longestOf(epochs, await askEpochs(endpoints, genesis, FIRST_ANSWER_MS));
 }
 
 /** Runs `work` with a connected client, and closes the client afterwards. SIGINT and SIGTERM give exit code 130. */

@@ -10,6 +10,7 @@ import { join } from 'node:path';
 import { z } from 'zod';
 import { epochsFileLimit } from '../../client/epochs-reader.ts';
 import { ANSWER_MS_MAX, askAll, Deadline, LATE_MESSAGE } from '../../client/net/deadline.ts';
+import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
 import { fetchBounded, UnfinishedAnswer } from '../../client/net/fetch-bounded.ts';
 import { decodeEpochsFile } from '../../client/proofs/epochs-file.ts';
 import { EVIDENCE_FILE_BYTES_MAX, proofRecordsBytes } from '../../client/proofs/evidence-file.ts';
@@ -102,7 +103,7 @@ function epochsIn(file: Uint8Array, genesis: Genesis, proved: EpochChain): Epoch
 export async function askEpochs(
   endpoints: readonly { readonly http: string | null }[],
   genesis: Genesis,
-  timeoutMs = 2_000,
+  timeoutMs = FIRST_ANSWER_MS,
   signal?: AbortSignal,
 ): Promise<(EpochChain | null)[]> {
   // A long file is verified while it arrives, and a retry must not repeat that work.

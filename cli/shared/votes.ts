@@ -9,6 +9,7 @@
 
 import { ClientError } from '../../client/errors.ts';
 import type { Client } from '../../client/index.ts';
+import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
 import { isRecovered } from '../../client/net/epochs.ts';
 import { openWebSocket } from '../../client/net/socket.ts';
 import { native } from '../../crypto/native.ts';
@@ -18,7 +19,6 @@ import { loadEpochs, ownEpochsFile } from './epochs-file.ts';
 import { Complaint } from './errors.ts';
 import type { OwnFiles } from './own-keys.ts';
 
-const ASK_MS = 3_000;
 const LOOK_MS = 50;
 
 /** Another member's answer; null after a timeout. */
@@ -49,7 +49,7 @@ export async function votesProblem(files: OwnFiles): Promise<Complaint | null> {
   if (others.length - lost.length < quorum) return tooFew(member, lost, quorum);
   // Members with new keys give no answer that this host believes.
   const urls = [...files.config.peers.values(), ...last.members.flatMap(({ address }) => address ?? [])];
-  const talk = { epochs, crypto: native, openSocket: openWebSocket, timeoutMs: ASK_MS };
+  const talk = { epochs, crypto: native, openSocket: openWebSocket, timeoutMs: FIRST_ANSWER_MS };
   return (await isRecovered([...new Set(urls)], talk)) ? recovered(files) : unknown(member, silent, quorum);
 }
 
@@ -84,10 +84,10 @@ async function askOthers(files: OwnFiles): Promise<Others> {
   const epochs = epochsOf(files);
   const replicas = [...config.peers].map(([name, url]) => ({ name, url, http: null, isGiven: false }));
   const network = { genesis, epochs, replicas };
-  const deadline = performance.now() + ASK_MS;
+  const deadline = performance.now() + FIRST_ANSWER_MS;
   let client: Client | null = null;
   try {
-    client = await openClient({ network, options: { connectTimeoutMs: ASK_MS } });
+    client = await openClient({ network, options: { connectTimeoutMs: FIRST_ANSWER_MS } });
     let answers = othersIn(client, config.member);
     while (answers.others.some(({ quarantined }) => quarantined === null) && performance.now() < deadline) {
       await new Promise((resolve) => setTimeout(resolve, LOOK_MS));

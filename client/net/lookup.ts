@@ -6,9 +6,8 @@ import { promises as dns, type LookupAddress } from 'node:dns';
 import { readFileSync } from 'node:fs';
 import { isIP, type LookupFunction } from 'node:net';
 import { BoundedCache } from '../../crypto/cache.ts';
+import { HANDSHAKE_MS } from './dial-times.ts';
 
-/** The time for one lookup, which is also the time for a dial. */
-const LOOKUP_MS_MAX = 5_000;
 /** After this time the next name server is asked, and a refusal no longer counts as prompt. */
 const RETRY_MS = 1_000;
 /**
@@ -58,7 +57,7 @@ export class Names {
   #start(name: string): Lookup {
     if (this.#running.size >= NAMES_MAX) throw failure('EAI_AGAIN', name);
     const ending = new AbortController();
-    const deadline = setTimeout(() => ending.abort(), LOOKUP_MS_MAX);
+    const deadline = setTimeout(() => ending.abort(), HANDSHAKE_MS);
     const found = this.#resolve(name, ending.signal)
       .then((all) => {
         const addresses = all.slice(0, ADDRESSES_MAX);

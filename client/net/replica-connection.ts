@@ -37,6 +37,7 @@ import type { Settings } from '../options.ts';
 import { randomBytes } from '../runtime.ts';
 import { backoffMs, withJitter } from './backoff.ts';
 import { Caller, type Query } from './caller.ts';
+import { HANDSHAKE_MS } from './dial-times.ts';
 import { keyHintFor } from './key-hint.ts';
 import type { MessageSocket, SocketEvents } from './socket.ts';
 
@@ -87,8 +88,6 @@ export interface ConnectionOptions {
   readonly events: ConnectionEvents;
 }
 
-/** Timeout of the handshake. Later, the answers to query-head show that the connection is alive. */
-const handshakeMsMax = 5_000;
 /** The time that the other end has to prove the member's new key. */
 const rekeyMsMax = 2_000;
 
@@ -303,7 +302,7 @@ export class ReplicaConnection {
     const current = (then: () => void) => {
       if (this.#serial === serial && this.#state !== 'closed' && this.#state !== 'waiting') then();
     };
-    this.#timer = setTimeout(() => this.#fail('handshake-timeout'), handshakeMsMax);
+    this.#timer = setTimeout(() => this.#fail('handshake-timeout'), HANDSHAKE_MS);
     const events: SocketEvents = {
       open: (binding = null) =>
         current(() => {

@@ -2,10 +2,9 @@
 // A browser gives no access to TLS, so this socket reports no channel binding, sends no key hint, and sees no pings.
 
 import { FRAME_BYTES_MAX } from '../../protocol/chain/genesis.ts';
+import { HANDSHAKE_MS } from './dial-times.ts';
 import { NODE_REASONS } from './setup-fault.ts';
 import type { OpenSocket } from './socket.ts';
-
-const handshakeTimeoutMs = 5_000;
 
 export const openWebSocket: OpenSocket = (url, events) => {
   let socket: WebSocket;
@@ -24,7 +23,7 @@ export const openWebSocket: OpenSocket = (url, events) => {
     socket.close();
     queueMicrotask(() => events.closed(reason));
   };
-  const timer = setTimeout(() => end('the handshake timed out'), handshakeTimeoutMs);
+  const timer = setTimeout(() => end('the handshake timed out'), HANDSHAKE_MS);
   socket.binaryType = 'arraybuffer';
   socket.onopen = () => {
     clearTimeout(timer);

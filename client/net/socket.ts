@@ -6,7 +6,8 @@
 import WebSocket from 'ws';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { FRAME_BYTES_MAX } from '../../protocol/chain/genesis.ts';
-import { lookupUntil } from './lookup.ts';
+import { dialOptions } from './dial-options.ts';
+import { HANDSHAKE_MS } from './dial-times.ts';
 import { NODE_REASONS } from './setup-fault.ts';
 import { bindingOf, directTls, isProxied, tlsUrl } from './tls.ts';
 
@@ -39,9 +40,6 @@ export interface MessageSocket {
  */
 export type OpenSocket = (url: string, events: SocketEvents, keyHint?: string) => MessageSocket;
 
-/** In milliseconds. */
-const handshakeTimeoutMs = 5_000;
-
 /**
  * [AUTH-9] The default transport. Dials with TLS, also at a `ws://` address, and never falls back to plain text.
  * Never throws: every failure is reported through `events.closed`.
@@ -64,8 +62,8 @@ export const openWebSocket: OpenSocket = (url, events, keyHint) => {
       perMessageDeflate: false,
       maxPayload: FRAME_BYTES_MAX,
       followRedirects: false,
-      lookup: lookupUntil(closing.signal),
-      handshakeTimeout: handshakeTimeoutMs,
+      ...dialOptions(closing.signal),
+      handshakeTimeout: HANDSHAKE_MS,
       // A mask of zeros: masking guards against proxies that a script in a browser could deceive,
       // and costs a copy of every frame.
       generateMask: () => undefined,

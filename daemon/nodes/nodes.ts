@@ -15,6 +15,7 @@ import { randomBytes } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
 import { backoffMs } from '../../client/net/backoff.ts';
 import { ANSWER_MS_MAX, askAll, Deadline } from '../../client/net/deadline.ts';
+import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
 import { isLate, type Learnt, learnEpochs, learnEpochsInTurn } from '../../client/net/epochs.ts';
 import { keyHintFor } from '../../client/net/key-hint.ts';
 import { type OpenSocket, openWebSocket } from '../../client/net/socket.ts';
@@ -28,7 +29,6 @@ import type { NodeConfig } from '../config.ts';
 import { Line } from './line.ts';
 import { type Lateness, Transfer, type TransferOptions } from './transfer.ts';
 
-const ANSWER_MS = 3_000;
 /**
  * The time between two dials of one address.
  * It doubles while lines end early, but a question waits only for the minimum.
@@ -190,12 +190,12 @@ export class Nodes {
   }
 
   #newDeadline(): Deadline {
-    return new Deadline(this.#parts.answerMs ?? ANSWER_MS, ANSWER_MS_MAX);
+    return new Deadline(this.#parts.answerMs ?? FIRST_ANSWER_MS, ANSWER_MS_MAX);
   }
 
   /** [NET-3] Like the SDK, sends a key hint only when it dials again. */
   #dial({ url, expected }: KnownNode, how: { answerMs?: number | undefined; isRedial?: boolean }): Line {
-    const { epochs, key, answerMs = ANSWER_MS, openSocket: open = openWebSocket } = this.#parts;
+    const { epochs, key, answerMs = FIRST_ANSWER_MS, openSocket: open = openWebSocket } = this.#parts;
     const signer = key && clientSigner(key(), epochs.last.chainId);
     const keyHint =
       how.isRedial && expected && signer

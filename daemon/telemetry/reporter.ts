@@ -23,6 +23,7 @@
 // The other files are the Prometheus metrics (metrics.ts, fast-histogram.ts) and the log lines (logging.ts,
 // log-output.ts).
 
+import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import type { Block } from '../../protocol/chain/block.ts';
@@ -49,7 +50,6 @@ const TIMED_BUNDLES_MAX = 256;
 const TICK_MS = 1_000;
 /** The other members are asked for this long after the last reader, or the last trouble. */
 const WATCH_MS = 5_000;
-const STEP_MS = 3_000;
 const TROUBLE_POLL_MS = 2_000;
 /** Longer than the usual time between two scrapes. */
 const SCRAPE_MS = 150_000;
@@ -118,7 +118,7 @@ export class Reporter {
       localNode,
       ring: this.ring,
       own: () => this.#whole(),
-      timeoutMs: STEP_MS,
+      timeoutMs: FIRST_ANSWER_MS,
     });
     this.#unsubscribe = replica.subscribe({
       decided: (blocks) => {

@@ -9,7 +9,7 @@
 
 import type { IncomingMessage } from 'node:http';
 import { WebSocket } from 'ws';
-import { lookupUntil } from '../../client/net/lookup.ts';
+import { dialOptions } from '../../client/net/dial-options.ts';
 import { directTls, isProxied, tlsUrl } from '../../client/net/tls.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { closeCode } from './connection.ts';
@@ -55,7 +55,7 @@ export function dial({ url, keyHint, tls, options, opened, failed }: DialOptions
   const limits = {
     perMessageDeflate: false,
     followRedirects: false,
-    lookup: lookupUntil(),
+    ...dialOptions(),
     handshakeTimeout: options.handshakeMsMax,
     maxPayload: options.messageBytesMax,
     maxFragments: options.messageFragmentsMax,

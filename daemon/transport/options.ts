@@ -5,6 +5,7 @@
 // A running node takes the numbers of connection slots from node/sockets.ts, which fits them to the limit of open
 // files.
 
+import { HANDSHAKE_MS } from '../../client/net/dial-times.ts';
 import { FRAME_BYTES_MAX } from '../../protocol/chain/genesis.ts';
 import type { Channel } from '../ports.ts';
 
@@ -108,7 +109,7 @@ export const defaultOptions: TransportOptions = {
   messageFragmentsMax: 16,
   messageChunksMax: 2048,
   headerBytesMax: 8192,
-  handshakeMsMax: 5000,
+  handshakeMsMax: HANDSHAKE_MS,
   handshakeMessageBytesMax: 8192,
   rekeyMsMax: 2000,
   closeMsMax: 1000,

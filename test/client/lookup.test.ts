@@ -1,5 +1,5 @@
 // Lookups of host names: a dead name delays no other name, and the settings of the system still count.
-// Suite: long, every Node, no build, 8 s.
+// Suite: long, every Node, no build, 12 s.
 
 import { spawnSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -18,6 +18,7 @@ import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { testdir } from '../support/testdir.ts';
 
 t.setTimeout(0);
+const FORWARD_PROXY = { NODE_USE_ENV_PROXY: '1', HTTP_PROXY: 'http://127.0.0.1:9', NO_PROXY: '', no_proxy: '' };
 const at = (address: string) => [{ address, family: 4 }];
 
 /** Returns lookups that the test answers by hand. */
@@ -105,10 +106,21 @@ t.test('dead names delay no other, and hosts, search domains and IPv6 work', asy
       cwd: dir,
       encoding: 'utf8',
       timeout: 120_000,
+      env: { ...process.env, ...FORWARD_PROXY },
     });
   const skip = inside('true').status !== 0 && 'needs user namespaces and `ip`';
   await t.test('with a name server of its own', { skip }, async (t) => {
     const { stdout, stderr } = inside(process.execPath, modulePath('test/support/hosts/names-inside.ts'));
     t.equal(stdout, 'done\n', { stderr });
   });
+
+  const lacksTun = inside('ip', 'tuntap', 'add', 'mode', 'tun').status !== 0 && 'needs a TUN device';
+  await t.test(
+    'every kind of socket reaches a far host of several addresses',
+    { skip: skip || lacksTun },
+    async (t) => {
+      const { stdout, stderr } = inside(process.execPath, modulePath('test/support/hosts/far-inside.ts'));
+      t.equal(stdout, 'done\n', { stderr });
+    },
+  );
 });
