@@ -87,7 +87,7 @@ export interface ReplicaPort {
    * Takes a decoded bundle with a verified signature. The verdict arrives through `admission`.
    * False if the queue is full, or if an observer is cut off or behind: answer `busy`.
    */
-  submit(bundle: SignedBundle): boolean;
+  submit(bundle: SignedBundle, own?: OwnBundle): boolean;
   /**
    * Resolves in bounded time to a refusal,
    * or to a height decided here that covers every result reported before this call (CFT-RP-1).
@@ -112,7 +112,7 @@ export interface ReplicaPort {
   quorumTime(): number | null;
   /** Absent at an observer. */
   explainMempool?(): MempoolExplanation;
-  /** [LINK-5] At an observer, describes the bundles that no member has answered yet. */
+  /** [LINK-5] At an observer, describes the relay's send window. */
   uplink?(): UplinkLoad;
   /** [RLY-2] Absent at a member. */
   reach?(): Reach;
@@ -138,6 +138,12 @@ export interface ReplicaPort {
  * `busy` and `app-refused`: an observer has given up a bundle that it has sent, and that may still be ordered (RLY-4).
  */
 export type AdmissionResult = AdmissionCode | 'busy' | 'app-refused';
+
+/** [RLY-5] Describes a bundle that this node has signed. It is the only open bundle of its session. */
+export interface OwnBundle {
+  /** True if one of its requests has `wait=accepted`. */
+  readonly awaitsAcceptance: boolean;
+}
 
 /** `have` of the `of` members answer an observer, and `need` make a quorum. */
 export interface Reach {

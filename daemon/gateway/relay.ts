@@ -7,65 +7,87 @@
 // the blocks that the observer follows (receipt-tracker.ts).
 //
 // The nodes that get the bundles are the *carriers*: the members while a quorum of them answers, and otherwise the
-// configured sources that reach such a quorum themselves. A bundle is in one of two states:
-//   sent   The primary and f other members have got it. After a pause it also goes to each carrier that has refused it
-//          or has never got it. The pauses double.
-//   held   f+1 members, or one source, say that they have pooled it. Only now does the user hear `pooled`. An honest
-//          member reports a bundle that it drops (REQ-3). Then, or if a connection ends, the bundle is `sent` again.
+// configured sources that reach such a quorum themselves. Under PBFT each member sends its bundles to all peers, so a
+// second copy doubles the cost on the uplinks. A bundle is therefore in one of two states:
+//   assigned  One carrier has got it, which balancer.ts chooses. The open bundles of a session share their carrier.
+//   hedged    It goes to f+1 carriers, of which one is honest. A carrier that refuses it or stays silent is replaced.
+// An assigned bundle is hedged if it is late or refused, or if its connection ends. A bundle is hedged from the start
+// if its user waits for `accepted`, or if the load is so light that copies do no harm. The user hears `pooled` only
+// when f+1 members, or one source, say so. An honest member reports a bundle that it drops (REQ-3).
+//
+// A send window keeps about a second of bundles at the members. The rest waits in this node's fair queues, where it
+// cannot become late. A bundle leaves the window when it is decided, or when f+1 members have pooled or refused it.
 //
 // Invariants:
 //   - The bytes never change, so the members order all copies at most once, and in the sequence of their session.
 //   - A carrier gets a second copy on one connection only after it has refused the first, or in a new epoch.
+//   - A carrier gets the open bundles of a session in their order.
 //   - The mempool bounds the memory, and the relay gives a bundle up after a minute. It then answers `busy`, which
 //     promises nothing.
 //   - A source counts only if it reaches the members directly. So observers cannot keep each other ready in a circle.
 //
-// A proxy for HTTP requests would need tokens at the members, and would believe one member's answer. The SDK sends to
-// the primary alone at first, but a 202 should mean that an honest member holds the bundle, and a dead or lying member
-// should cost no timeout. The price is that f+1 members check each bundle, and each sends it to all its peers. A
-// bundle passes at most two observers.
+// A proxy for HTTP requests would need tokens at the members, and would believe one member's answer. A bundle passes at
+// most two observers.
 //
-// Example with four members: the primary says `pooled` and drops the bundle, and the second carrier is frozen. After a
-// pause the other two members get the bundle and mempool it. They spread it, and replace a primary that ignores it.
+// Example with four members: one says `pooled`, and drops its bundles. After a second each of them also goes to another
+// member, which has it ordered. New bundles are then divided among the three other members.
 
 import type { Client } from '../../client/client.ts';
+import { Backoff } from '../../client/net/backoff.ts';
 import type { ReplicaConnection } from '../../client/net/replica-connection.ts';
+import { ByteWindow } from '../../client/submit/flow.ts';
 import { isForbidden } from '../../client/submit/session-rules.ts';
 import { toHex } from '../../crypto/bytes.ts';
-import { mainsOf, quorumsOf } from '../../protocol/base/modes.ts';
+import { isByzantine, mainsOf, quorumsOf } from '../../protocol/base/modes.ts';
 import type { Hash, Millis } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import type { ChainState } from '../../protocol/engine/chain-state.ts';
+import { type SessionKey, sessionKey } from '../../protocol/engine/client-sessions.ts';
+import { isSelfAuthorised } from '../../protocol/engine/grants.ts';
 import { Mempool } from '../../protocol/engine/mempool.ts';
+import { WORTHWHILE_BYTES } from '../../protocol/engine/send-queue.ts';
 import type { UplinkLoad } from '../../protocol/explanation.ts';
 import type { BundleAdmission } from '../../protocol/wire/client-messages.ts';
 import { encodeFrame } from '../../protocol/wire/codec.ts';
-import type { AdmissionResult, Meter, Reach } from '../ports.ts';
+import type { AdmissionResult, Meter, OwnBundle, Reach } from '../ports.ts';
+import { type Assignment, Balancer, broadcastMs } from './balancer.ts';
+import { BACKLOG_SECONDS } from './uplink-queue.ts';
 
 /** A tick looks at every bundle of the mempool. */
 const TICK_MS = 100;
-/** The pause before a bundle goes to further carriers. It doubles each time. */
-const PAUSE_MS = { first: 100, max: 3_200 };
+/** The pause before a hedged bundle goes to further carriers. */
+const RETRY_BACKOFF = { firstMs: 100, maxMs: 3_200 };
+/** After this time without an answer, a carrier of a hedged bundle is replaced. The longest round trip is shorter. */
+const SILENCE_MS = 500;
 /** By default, a bundle of the HTTP API has expired after this time. The SDK retransmits its own. */
 const KEEP_MS = 60_000;
 /** A carrier with more unsent bytes gets no further bundles. */
 const UNSENT_BYTES_MAX = 8 << 20;
-/** While this many bytes have no answer, further bundles wait in the fair queue of uplink-queue.ts. */
-const UNANSWERED_BYTES_MAX = 1 << 20;
-/** With these figures, that queue tops the unanswered bytes up to their limit. */
-const UPLINK = { wasFull: false, lagMs: 0, bundleBytes: 64 << 10, bytesPerSecond: 10 * UNANSWERED_BYTES_MAX };
+/** A load is light if it takes at most this part of the least uplink, after a burst of this length. */
+const LIGHT_LOAD = { uplinkPart: 1 / 16, burstMs: 1_000 };
+/** The size of this node's own bundles while senders queue, unless the members' uplinks are full. */
+const BUNDLE_BYTES = 64 << 10;
 
 type Answer = Pick<BundleAdmission, 'code' | 'height'>;
 
 interface Relayed {
   readonly bundle: SignedBundle;
   readonly since: number;
+  /** The open bundles of the same session, by sequence number. */
+  readonly session: Map<number, Relayed>;
   /** By the serial of a connection on which the bundle was sent: the last answer, or null. */
   readonly answers: Map<number, Answer | null>;
-  /** The bundle's part of the unanswered bytes. */
-  unanswered: number;
-  pauseMs: number;
-  dueAt: number;
+  /** The bytes in the send window before this bundle. */
+  readonly bytesAhead: number;
+  readonly backoff: Backoff;
+  /** Null if the bundle was hedged from the start. */
+  assignment: Assignment | null;
+  isHedged: boolean;
+  /** The assigned carrier, if it has refused the bundle. */
+  refusedBy: ReplicaConnection | null;
+  /** When the last carrier got its first copy. */
+  sentAt: number;
+  retryAt: number;
 }
 
 export interface RelayParts {
@@ -77,19 +99,29 @@ export interface RelayParts {
 }
 
 const isHolding = ({ code }: Answer): boolean => code === 'pooled' || code === 'known';
+const isRefusal = (answer: Answer): boolean => !isHolding(answer) && answer.code !== 'queued';
+const predecessorOf = ({ session, bundle }: Relayed): Relayed | undefined => session.get(bundle.sequence - 1);
+const hasRoom = ({ unsentBytes }: ReplicaConnection): boolean => unsentBytes <= UNSENT_BYTES_MAX;
 
 export class Relay {
   readonly mempool = new Mempool();
   readonly #parts: RelayParts;
   /** The bundles of the mempool, by digest in hex, oldest first. */
   readonly #relayed = new Map<string, Relayed>();
+  readonly #sessions = new Map<SessionKey, Relayed['session']>();
+  readonly #balancer: Balancer;
+  readonly #window = new ByteWindow();
+  readonly #inWindow = new Set<Relayed>();
   readonly #timer = setInterval(() => this.#tick(), TICK_MS).unref();
   #client: Client | null = null;
-  #unanswered = 0;
+  #bytesInWindow = 0;
+  /** When the rate of a light load will have paid for the bundles so far (a leaky bucket). */
+  #loadPaidAt = 0;
   #diskLowUntil = 0;
 
   constructor(parts: RelayParts) {
     this.#parts = parts;
+    this.#balancer = new Balancer({ carriers: () => this.#carriers(), document: () => this.#document, now: parts.now });
   }
 
   /** Sends through this client's connections from now on. A closed client has none that are open. */
@@ -102,13 +134,12 @@ export class Relay {
     });
   }
 
-  /** [RLY-2] Returns the nodes that get bundles now, the primary first. Empty if the observer is cut off. */
+  /** [RLY-2] Returns the nodes that get bundles now, by name. Empty if the observer is cut off. */
   #carriers(): ReplicaConnection[] {
     const { have, need } = this.reach();
-    const primary = this.#client?.head().primary;
     return this.#usable()
       .filter(({ member }) => (member !== null) === have >= need)
-      .sort((a, b) => Number(b.name === primary) - Number(a.name === primary));
+      .sort((a, b) => (a.name < b.name ? -1 : 1));
   }
 
   #usable(): ReplicaConnection[] {
@@ -139,30 +170,62 @@ export class Relay {
   }
 
   /** [RLY-1] Admits the bundle and sends it, or reports why the observer's own state refuses it. */
-  submit(bundle: SignedBundle): void {
+  submit(bundle: SignedBundle, own?: OwnBundle): void {
     const { digest, payload } = bundle;
     const code = this.mempool.admit(bundle, this.#host());
     const known = this.#relayed.get(toHex(digest));
     if (known !== undefined) return this.#report(known);
     if (code !== 'pooled') return this.#parts.admission(digest, code);
-    const since = this.#parts.now();
-    const pauses = { pauseMs: PAUSE_MS.first, dueAt: since + PAUSE_MS.first };
-    const relayed: Relayed = { bundle, since, answers: new Map(), unanswered: payload.length, ...pauses };
-    this.#relayed.set(toHex(digest), relayed);
-    this.#unanswered += payload.length;
-    this.#send(relayed, this.#carriers().slice(0, this.#oneHonest), 'first');
+
+    // [RLY-5] In crash-fault mode every bundle must reach the leader, and one carrier is a whole hedge.
+    const relayed = this.#track(bundle);
+    const prefersPrimary = this.#chargeLoad(payload.length) === 'light' || !isByzantine(this.#document.protocol);
+    const ranked = this.#balancer.rankFor(bundle.session).filter(hasRoom);
+    if (prefersPrimary) return this.#hedge(relayed, this.#withPrimaryFirst(ranked));
+
+    // A change may remove the very member that would get it.
+    const needsHedge = own?.awaitsAcceptance || isSelfAuthorised(bundle) || this.#isBlocked(relayed);
+    const carrier = own ? this.#balancer.leastLoaded(ranked) : this.#carrierOfSession(relayed, ranked);
+    if (needsHedge || carrier === undefined) return this.#hedge(relayed, ranked);
+
+    relayed.assignment = this.#balancer.assign(carrier, payload.length);
+    this.#sendInOrder(relayed, carrier, 'first');
   }
 
   /** Call this after the chain state has applied the block of these bundles. */
   decided(bundles: readonly SignedBundle[]): void {
     if (this.#relayed.size === 0) return;
-    for (const { digest } of bundles) this.#forget(digest);
-    for (const { digest, code } of this.mempool.settle(bundles, this.#parts.now())) this.#end(digest, code);
+    const now = this.#parts.now();
+    for (const { digest, payload } of bundles) {
+      const relayed = this.#relayed.get(toHex(digest));
+      if (relayed === undefined) continue;
+
+      this.#window.committed(payload.length, relayed.bytesAhead, now - relayed.since);
+      // [RLY-8] Only the block shows that a refusal was not the user's fault.
+      if (relayed.refusedBy !== null) this.#balancer.avoid(relayed.refusedBy);
+      else if (relayed.assignment !== null) this.#balancer.noteDecided(relayed.assignment);
+      this.#forget(digest);
+    }
+
+    for (const { digest, code } of this.mempool.settle(bundles, now)) this.#end(digest, code);
   }
 
-  /** Reports the unanswered bytes as a backlog, so that the APIs queue further bundles fairly. */
+  /** Reports the send window as the backlog of an uplink, so that the APIs queue further bundles fairly. */
   uplink(): UplinkLoad {
-    return { ...UPLINK, waitingBytes: this.#unanswered, isFull: this.#unanswered >= UNANSWERED_BYTES_MAX };
+    const waitingBytes = this.#bytesInWindow;
+    // However large the bundles are, each member may have one.
+    const hasIdleMember = this.#inWindow.size < this.#document.members.length;
+    const bytesMax = Math.max(this.#window.bytesMax, hasIdleMember ? waitingBytes + 1 : 0);
+
+    const wasFull = this.#areUplinksFull();
+    return {
+      waitingBytes,
+      isFull: waitingBytes >= bytesMax,
+      wasFull,
+      bytesPerSecond: bytesMax / BACKLOG_SECONDS,
+      bundleBytes: wasFull ? Math.max(2 * WORTHWHILE_BYTES, this.#window.bundleBytes(true)) : BUNDLE_BYTES,
+      lagMs: 0,
+    };
   }
 
   /** Gives all bundles up. The members may still order them. */
@@ -176,31 +239,131 @@ export class Relay {
     return { now: this.#parts.now(), chainState, chain: [], parameters: chainState.document.parameters };
   }
 
+  get #document() {
+    return this.#parts.chainState().document;
+  }
+
   get #oneHonest(): number {
-    return quorumsOf(this.#parts.chainState().document).oneHonest;
+    return quorumsOf(this.#document).oneHonest;
   }
 
-  /** [RLY-5] Sends the bundle to those of these carriers that have refused it, or have never got it. */
-  #send({ bundle, answers }: Relayed, carriers: readonly ReplicaConnection[], attempt: 'first' | 'later'): void {
-    const { payload, client: sender, signature } = bundle;
-    for (const carrier of carriers) {
+  #track(bundle: SignedBundle): Relayed {
+    const now = this.#parts.now();
+    const key = sessionKey(bundle);
+    const backoff = new Backoff(RETRY_BACKOFF);
+    const relayed: Relayed = {
+      bundle,
+      since: now,
+      session: this.#sessions.get(key) ?? new Map(),
+      answers: new Map(),
+      bytesAhead: this.#bytesInWindow,
+      backoff,
+      assignment: null,
+      isHedged: false,
+      refusedBy: null,
+      sentAt: now,
+      retryAt: now + backoff.takePauseMs(),
+    };
+
+    this.#relayed.set(toHex(bundle.digest), relayed);
+    this.#sessions.set(key, relayed.session.set(bundle.sequence, relayed));
+    this.#inWindow.add(relayed);
+    this.#bytesInWindow += bundle.payload.length;
+    return relayed;
+  }
+
+  /** Counts a new bundle's bytes, and returns the kind of the present load. */
+  #chargeLoad(bytes: number): 'light' | 'heavy' {
+    const { uplinkPart, burstMs } = LIGHT_LOAD;
+    const now = this.#parts.now();
+    const debtMs = Math.max(0, this.#loadPaidAt - now) + broadcastMs(this.#document, bytes) / uplinkPart;
+    this.#loadPaidAt = now + Math.min(debtMs, 2 * burstMs);
+    return debtMs <= burstMs && !this.#areUplinksFull() ? 'light' : 'heavy';
+  }
+
+  /** True under PBFT if an honest carrier has lately had a full uplink. */
+  #areUplinksFull(): boolean {
+    const saturated = this.#usable().filter((carrier) => this.#balancer.isSaturated(carrier));
+    return isByzantine(this.#document.protocol) && this.#includesHonest(saturated);
+  }
+
+  /** True if the bundle waits for an earlier one that is missing or refused. No carrier is to blame for that. */
+  #isBlocked({ bundle, session }: Relayed): boolean {
+    const [oldest] = session.values();
+    const followsRefusal = oldest?.isHedged === true && this.#isAgreed(oldest, isRefusal);
+    return followsRefusal || this.mempool.isEarly(bundle.digest);
+  }
+
+  /** Returns the carrier of the session's previous bundle if that is still good, and otherwise a new one. */
+  #carrierOfSession(relayed: Relayed, ranked: readonly ReplicaConnection[]): ReplicaConnection | undefined {
+    const previous = predecessorOf(relayed)?.assignment?.carrier;
+    const usable = ranked.filter((carrier) => !this.#balancer.isAvoided(carrier));
+    if (previous !== undefined && usable.includes(previous)) return previous;
+
+    // The rank alone spreads many sessions well, but a few sessions would often share a carrier.
+    return usable.find((carrier) => this.#balancer.isIdle(carrier)) ?? ranked[0];
+  }
+
+  #withPrimaryFirst(carriers: ReplicaConnection[]): ReplicaConnection[] {
+    const primary = this.#client?.head().primary;
+    return carriers.sort((a, b) => Number(b.name === primary) - Number(a.name === primary));
+  }
+
+  /** Sends a new bundle to the first f+1 of these carriers. */
+  #hedge(relayed: Relayed, carriers: readonly ReplicaConnection[]): void {
+    relayed.isHedged = true;
+    for (const carrier of carriers.slice(0, this.#oneHonest)) this.#sendInOrder(relayed, carrier, 'first');
+  }
+
+  /** [RLY-5] Sends a hedged bundle to further carriers, until f+1 have it or may still answer. */
+  #completeHedge(relayed: Relayed, now: number): void {
+    const { answers, bundle, sentAt } = relayed;
+    const mayAnswer = now - sentAt < SILENCE_MS + broadcastMs(this.#document, bundle.payload.length);
+    const untried: ReplicaConnection[] = [];
+    const refusing: ReplicaConnection[] = [];
+    let missing = this.#oneHonest;
+    for (const carrier of this.#balancer.rankFor(bundle.session)) {
       const answer = answers.get(carrier.serial);
-      const hasIt = answer === null || (answer !== undefined && (isHolding(answer) || answer.code === 'queued'));
-      if (hasIt || carrier.unsentBytes > UNSENT_BYTES_MAX) continue;
-      answers.set(carrier.serial, null);
-      carrier.sendFrame(encodeFrame({ kind: 'submit', payload, sender, signature }));
-      this.#parts.meter.count('synod_relayed_bundles_total', { attempt });
+      if (answer === undefined) untried.push(carrier);
+      else if (answer !== null && isRefusal(answer)) refusing.push(carrier);
+      else if (answer !== null || mayAnswer) missing -= 1;
     }
+    if (missing <= 0) return;
+
+    // Ask all that have refused, because only some of them may ever take the bundle.
+    const fresh = untried.filter(hasRoom).slice(0, missing);
+    const repeated = fresh.length < missing ? refusing.filter(hasRoom) : [];
+    for (const carrier of [...fresh, ...repeated]) this.#sendInOrder(relayed, carrier, 'later');
   }
 
-  #answered({ serial }: ReplicaConnection, { digest, code, height }: BundleAdmission): void {
+  /** Sends the bundle, after those earlier bundles of its session that the carrier has never got. */
+  #sendInOrder(relayed: Relayed, carrier: ReplicaConnection, attempt: 'first' | 'later'): void {
+    const earlier: Relayed[] = [];
+    for (let each = predecessorOf(relayed); each && !each.answers.has(carrier.serial); each = predecessorOf(each))
+      earlier.push(each);
+
+    for (const each of earlier.reverse()) this.#maybeSend(each, carrier, 'later');
+    this.#maybeSend(relayed, carrier, attempt);
+  }
+
+  #maybeSend(relayed: Relayed, carrier: ReplicaConnection, attempt: 'first' | 'later'): void {
+    if (!hasRoom(carrier)) return;
+    if (!relayed.answers.has(carrier.serial)) relayed.sentAt = this.#parts.now();
+    relayed.answers.set(carrier.serial, null);
+
+    const { payload, client: sender, signature } = relayed.bundle;
+    carrier.sendFrame(encodeFrame({ kind: 'submit', payload, sender, signature }));
+    this.#parts.meter.count('synod_relayed_bundles_total', { attempt });
+  }
+
+  #answered(carrier: ReplicaConnection, { digest, code, height }: BundleAdmission): void {
     const relayed = this.#relayed.get(toHex(digest));
-    if (relayed === undefined || !relayed.answers.has(serial)) return;
+    if (relayed === undefined || !relayed.answers.has(carrier.serial)) return;
     const wasHeld = this.#isAgreed(relayed, isHolding);
-    relayed.answers.set(serial, { code, height });
-    if (code === 'queued') return;
-    this.#unanswered -= relayed.unanswered;
-    relayed.unanswered = 0;
+    relayed.answers.set(carrier.serial, { code, height });
+    if (code === 'queued') return this.#balancer.noteQueued(carrier);
+
+    if (this.#isAgreed(relayed, (answer) => answer.code !== 'queued')) this.#leaveWindow(relayed);
     if (!wasHeld) this.#report(relayed);
   }
 
@@ -215,7 +378,12 @@ export class Relay {
       const answer = answers.get(serial);
       return answer && isSuch(answer);
     });
-    return agreeing.length >= this.#oneHonest || agreeing.some(({ member }) => member === null);
+    return this.#includesHonest(agreeing);
+  }
+
+  /** True for f+1 members, or for one source, which the operator trusts for progress. */
+  #includesHonest(nodes: readonly ReplicaConnection[]): boolean {
+    return nodes.length >= this.#oneHonest || nodes.some(({ member }) => member === null);
   }
 
   #tick(): void {
@@ -224,21 +392,47 @@ export class Relay {
     for (const { digest, code } of [...this.mempool.sweep(host.chainState), ...this.mempool.sweepEarly(host)])
       this.#end(digest, isForbidden(code) ? 'busy' : code);
     this.mempool.takeFresh();
-    for (const relayed of this.#relayed.values())
-      if (host.now >= relayed.dueAt) this.#retry(relayed, host.now, host.chainState.height);
+
+    const carriers = this.#carriers();
+    const late = this.#balancer.findLate();
+    for (const relayed of this.#relayed.values()) {
+      this.#maybeEndAssignment(relayed, carriers, late);
+      if (relayed.isHedged && host.now >= relayed.retryAt) this.#retry(relayed, host.now, host.chainState.height);
+    }
     this.mempool.controlOnly = host.now < this.#diskLowUntil;
   }
 
+  /** [RLY-5] [RLY-8] Marks an assigned bundle as hedged if its carrier may never have it ordered. */
+  #maybeEndAssignment(relayed: Relayed, carriers: readonly ReplicaConnection[], late: ReadonlySet<Assignment>): void {
+    const { assignment, answers, bundle } = relayed;
+    if (assignment === null || relayed.isHedged) return;
+
+    const { carrier } = assignment;
+    const answer = answers.get(carrier.serial);
+    const isLost = answer === undefined || !carriers.includes(carrier);
+    const isRefused = Boolean(answer && isRefusal(answer));
+    const isLate = late.has(assignment);
+    if (!isLost && !isRefused && !isLate && !this.#isBlocked(relayed)) return;
+    relayed.isHedged = true;
+    this.#balancer.release(assignment);
+
+    // The carrier is not to blame if an earlier bundle is open. An honest member may also lag behind the session's
+    // first block.
+    if (predecessorOf(relayed) !== undefined) return;
+    const mayBeBehind = answer?.code === 'sequence-gap' && bundle.sequence === 2;
+    if (isRefused && !mayBeBehind) relayed.refusedBy = carrier;
+    if (isLate) this.#balancer.avoid(carrier);
+  }
+
   #retry(relayed: Relayed, now: number, ownHeight: number): void {
-    relayed.pauseMs = Math.min(2 * relayed.pauseMs, PAUSE_MS.max);
-    relayed.dueAt = now + relayed.pauseMs;
+    relayed.retryAt = now + relayed.backoff.takePauseMs();
     // [DISK-2] The chain state does not show the members' disks. Refuse new bundles until the next retry is answered.
-    if (this.#isAgreed(relayed, ({ code }) => code === 'disk-low')) this.#diskLowUntil = relayed.dueAt + PAUSE_MS.first;
+    if (this.#isAgreed(relayed, ({ code }) => code === 'disk-low')) this.#diskLowUntil = relayed.retryAt + TICK_MS;
     // A member that is ahead may refuse a bundle because it has ordered it.
     const isRefused = this.#isAgreed(relayed, ({ code, height }) => code === 'app-refused' && height <= ownHeight);
     if (isRefused) this.#giveUp(relayed.bundle, 'app-refused');
     else if (now - relayed.since > KEEP_MS) this.#giveUp(relayed.bundle, 'busy');
-    else if (!this.#isAgreed(relayed, isHolding)) this.#send(relayed, this.#carriers(), 'later');
+    else if (!this.#isAgreed(relayed, isHolding)) this.#completeHedge(relayed, now);
   }
 
   #giveUp(bundle: SignedBundle, code: AdmissionResult): void {
@@ -252,7 +446,18 @@ export class Relay {
   }
 
   #forget(digest: Hash): void {
-    this.#unanswered -= this.#relayed.get(toHex(digest))?.unanswered ?? 0;
+    const relayed = this.#relayed.get(toHex(digest));
+    if (relayed === undefined) return;
+
+    const { bundle, session, assignment } = relayed;
     this.#relayed.delete(toHex(digest));
+    if (session.get(bundle.sequence) === relayed) session.delete(bundle.sequence);
+    if (session.size === 0) this.#sessions.delete(sessionKey(bundle));
+    if (assignment !== null) this.#balancer.release(assignment);
+    this.#leaveWindow(relayed);
+  }
+
+  #leaveWindow(relayed: Relayed): void {
+    if (this.#inWindow.delete(relayed)) this.#bytesInWindow -= relayed.bundle.payload.length;
   }
 }

@@ -27,7 +27,7 @@ import type { ReplicaPort } from '../ports.ts';
  * The backlog in the mempool, in seconds of the uplink.
  * It must outlast a busy turn of the event loop, or the uplink idles.
  */
-const BACKLOG_SECONDS = 0.1;
+export const BACKLOG_SECONDS = 0.1;
 /** How often a full uplink is checked for room. */
 const CHECK_MS = 5;
 /**

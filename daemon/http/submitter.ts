@@ -101,6 +101,8 @@ export interface Job {
   readonly position: CarryingBundle | null;
   /** Set this before a user learns `position`. The job then never moves to another bundle. */
   isNamed: boolean;
+  /** [RLY-5] Set this right after `submit`, if the user waits for `accepted`. */
+  awaitsAcceptance: boolean;
 }
 
 interface OpenJob extends Job, Queued {
@@ -399,7 +401,8 @@ export class Submitter implements ReceiptWaiter, BundleSender {
     const isLone = this.#byDigest.size === 0;
     session.flight = { digest, jobs, life, sentAt: this.#sentAt, isLone, isOut: false };
     this.#byDigest.set(toHex(digest), session);
-    if (this.#tracker.wait(bundle, this) && this.#replica.submit(bundle)) return;
+    const awaitsAcceptance = jobs.some((job) => job.awaitsAcceptance);
+    if (this.#tracker.wait(bundle, this) && this.#replica.submit(bundle, { awaitsAcceptance })) return;
     this.#tracker.forget(digest, this);
     this.#land(digest);
     this.#refuseAll(jobs, 'busy');
@@ -450,6 +453,7 @@ function openJob(request: Queued): OpenJob {
     ...request,
     position: null,
     isNamed: false,
+    awaitsAcceptance: false,
     attempts: 0,
     accepted: accepted.promise,
     committed: committed.promise,

@@ -157,6 +157,7 @@ export class Transactions {
     if (verdict !== 'valid') return inVain(problem('app-refused', verdict.refused));
     const job = submitter.submit(submission, address, waitMs, owner.connection);
     if ('refused' in job) return inVain(refusal(job));
+    job.awaitsAcceptance = query.get('wait') === 'accepted';
     account.charge(micros);
     return job;
   }

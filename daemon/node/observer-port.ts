@@ -22,7 +22,7 @@ import type { BundleExplanation, Explanation, HeightExplanation, UplinkLoad } fr
 import { decodeCertificate } from '../../protocol/wire/codec.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import { Relay } from '../gateway/relay.ts';
-import type { Meter, Reach, ReplicaEvents, ReplicaPort } from '../ports.ts';
+import type { Meter, OwnBundle, Reach, ReplicaEvents, ReplicaPort } from '../ports.ts';
 import { nextBlockTime, QuorumClock } from '../quorum-clock.ts';
 
 export interface ObserverPortParts {
@@ -119,9 +119,9 @@ export class ObserverPort implements ReplicaPort {
   // ---- for the APIs -------------------------------------------------------------------------------------------------
 
   /** [RLY-2] Takes nothing while the bundle could not reach the members, or its receipt could not come back. */
-  submit(bundle: SignedBundle): boolean {
+  submit(bundle: SignedBundle, own?: OwnBundle): boolean {
     if (this.#isBehind || this.reach().isCutOff) return false;
-    this.relay.submit(bundle);
+    this.relay.submit(bundle, own);
     return true;
   }
 

@@ -84,7 +84,7 @@ t.test('[RLY-1] [RLY-2] [RLY-4] [RLY-7] [EPO-36] users of hidden members submit 
     'create',
     'shop',
     '--role',
-    'submit,read',
+    'submit,read,metrics',
     'net/left/config.json',
   );
   token = /synod_\S+/.exec(stdout)![0];
@@ -94,6 +94,16 @@ t.test('[RLY-1] [RLY-2] [RLY-4] [RLY-7] [EPO-36] users of hidden members submit 
   const accepted = await post('second', 'wait=accepted');
   t.match(accepted, { code: 202, status: 'accepted' });
   await eventually('right has it', async () => (await get('right', accepted.location)).status === 'committed');
+  const firstCopies = async () => {
+    const headers = { authorization: `Bearer ${token}` };
+    const metrics = await (await fetch(`${net.api('left')}/metrics`, { headers })).text();
+    return Number(/relayed_bundles_total.*"first".* (\d+)/.exec(metrics)?.[1]);
+  };
+  for (const [wait, copies] of Object.entries({ committed: 1, accepted: 2 })) {
+    const before = await firstCopies();
+    await post(wait.padEnd(20_000), `wait=${wait}`);
+    t.equal((await firstCopies()) - before, copies, `[RLY-5] the copies of a large bundle with wait=${wait}`);
+  }
   t.match(await post('bad'), { code: 422, error: { code: 'app-refused' } });
   const ledger = new LedgerClient({ genesis, url: net.api('left'), token, timeoutMs: 120_000 });
   t.match(await ledger.as(users.bank).send({ to: users.alice.id, amount: 5 }), { status: 'applied' });

@@ -17,7 +17,11 @@ import { world } from '../../support/sockets/gateway-world.ts';
 import * as fixture from '../../support/wire/fixtures.ts';
 
 const { document, members } = fixture;
-const bundleOf = (sequence: number, label = 'a') => fixture.bundle(sequence, [fixture.text(label)]);
+const bundleOf = (sequence: number, label = 'a') => fixture.bundle(sequence, [fixture.text(label)], fixture.client, 0);
+/** Returns a bundle that is too large for a light load. The SDK's session number s prefers member s mod 4. */
+const largeBundle = (session: number, sequence = 1) =>
+  fixture.bundle(sequence, [new Uint8Array(16_000).fill(1)], fixture.client, session);
+const OWN = { awaitsAcceptance: false };
 
 /** Returns a relay with four members and one source. Member 1 is the primary. */
 function relayed(t: Test) {
@@ -26,12 +30,22 @@ function relayed(t: Test) {
   let now = 0;
   const heard: string[] = [];
   const nodes = [...members, null].map((member, serial) => {
-    const node = { member, serial, name: member?.name, open: true, claim: { quarantined: false }, unsentBytes: 0 };
+    const node = {
+      member,
+      serial,
+      name: member?.name ?? 'source',
+      open: true,
+      claim: { quarantined: false },
+      unsentBytes: 0,
+    };
     const counted = {
       ...node,
       claimedTime: null as number | null,
       copies: 0,
-      sendFrame: (): number => (counted.copies += 1),
+      frames: [] as Buffer[],
+      sendFrame(frame: Uint8Array): void {
+        counted.copies = counted.frames.push(Buffer.from(frame));
+      },
     };
     return counted;
   });
@@ -55,6 +69,9 @@ function relayed(t: Test) {
     relay,
     nodes,
     heard,
+    /** Returns the nodes that have got the bundle. */
+    carriersOf: ({ signature }: SignedBundle) =>
+      nodes.flatMap(({ frames }, node) => (frames.some((frame) => frame.includes(Buffer.from(signature))) ? node : [])),
     copies: () => nodes.map(({ copies }) => copies),
     say: (node: number, { digest }: SignedBundle, code: BundleAdmission['code'], height = 0) =>
       listener(nodes[node] as unknown as ReplicaConnection, { digest, code, height: asHeight(height) }),
@@ -85,8 +102,174 @@ t.test('[RLY-3] [RLY-5] one member cannot make a bundle look held, and a held on
   pass(5_000);
   t.strictSame(copies(), [1, 1, 1, 1, 0]);
   nodes[2]!.serial = 9;
+  pass(7_000);
+  t.strictSame(copies(), [1, 1, 2, 2, 0], 'a holder has restarted, and stays silent');
+});
+
+/** Returns a relay under a heavy load of its own bundles. */
+function loaded(t: Test) {
+  const world = relayed(t);
+  let sessions = 0;
+
+  /** Submits bundles in new sessions, which their carriers pool. */
+  const submit = (count: number) =>
+    Array.from({ length: count }, () => {
+      const bundle = largeBundle(sessions++);
+      world.relay.submit(bundle, OWN);
+      for (const node of world.carriersOf(bundle)) world.say(node, bundle, 'pooled');
+      return bundle;
+    });
+
+  /** Returns the members that get new bundles now. */
+  const membersInUse = () => {
+    const bundles = submit(4);
+    world.relay.decided(bundles);
+    return [...new Set(bundles.flatMap(world.carriersOf))].sort();
+  };
+  return { ...world, submit, membersInUse };
+}
+
+t.test('[RLY-5] each bundle of a heavy load goes to one member, and a faster member gets more', async (t) => {
+  const { relay, submit, copies, heard } = loaded(t);
+  const bundles = submit(8);
+  t.strictSame([copies(), heard, relay.uplink().isFull], [[2, 2, 2, 2, 0], [], true]);
+
+  relay.decided([bundles[3]!, bundles[7]!]);
+  bundles.push(...submit(2));
+  t.strictSame(copies(), [2, 2, 2, 4, 0]);
+
+  relay.decided(bundles);
+  t.match(relay.uplink(), { isFull: false, waitingBytes: 0 });
+});
+
+t.test('[RLY-5] small bundles stop being a light load if they are many, or if uplinks are full', async (t) => {
+  const { relay, carriersOf, say, pass } = relayed(t);
+  let session = 0;
+  const copiesOfNext = (queuedAt = 0) => {
+    const bundle = fixture.bundle(1, [new Uint8Array(1_000).fill(1)], fixture.client, session++);
+    relay.submit(bundle, OWN);
+    for (const node of carriersOf(bundle).slice(0, queuedAt)) say(node, bundle, 'queued');
+    relay.decided([bundle]);
+    return carriersOf(bundle).length;
+  };
+
+  t.match(Array.from({ length: 30 }, () => copiesOfNext()).join(''), /^2+1+$/);
+  pass(2_000);
+  t.strictSame([copiesOfNext(1), copiesOfNext(2), copiesOfNext()], [2, 2, 1], 'one member alone is not believed');
+});
+
+t.test('[RLY-3] [RLY-5] with `wait=accepted`, f+1 members get the bundle at once, and no more', async (t) => {
+  const { relay, carriersOf, heard, say, pass } = relayed(t);
+  const bundle = largeBundle(2);
+  relay.submit(bundle, { awaitsAcceptance: true });
+  for (const node of [2, 3]) say(node, bundle, 'queued');
   pass(5_000);
-  t.strictSame(copies(), [1, 1, 2, 2, 0], 'a holder has restarted');
+  t.strictSame([carriersOf(bundle), heard], [[2, 3], []]);
+
+  for (const node of [2, 3]) say(node, bundle, 'pooled');
+  t.strictSame([heard, relay.uplink().waitingBytes], [['pooled'], 0]);
+});
+
+t.test('[RLY-5] a session uses one member, and moves in its order if that member dies', async (t) => {
+  const { relay, nodes, copies } = relayed(t);
+  for (const sequence of [1, 2, 3]) relay.submit(largeBundle(3, sequence));
+  t.strictSame(copies(), [0, 0, 0, 3, 0]);
+
+  nodes[3]!.open = false;
+  relay.submit(largeBundle(3, 4));
+  t.strictSame(copies(), [4, 0, 0, 3, 0]);
+  t.ok(nodes[3]!.frames.every((frame, index) => frame.equals(nodes[0]!.frames[index]!)));
+});
+
+t.test('[RLY-5] sessions that prefer one member first take the idle members', async (t) => {
+  const { relay, copies } = relayed(t);
+  for (const sequence of [1, 2]) for (const session of [1, 5, 9, 13, 17]) relay.submit(largeBundle(session, sequence));
+  t.strictSame(copies(), [2, 4, 2, 2, 0]);
+});
+
+t.test('[RLY-5] a bundle whose connection ends is hedged at once', async (t) => {
+  const { nodes, submit, copies, pass } = loaded(t);
+  submit(1);
+  nodes[0]!.open = false;
+  pass(100);
+  t.strictSame(copies(), [1, 1, 1, 0, 0]);
+});
+
+t.test('[RLY-8] a member that drops a bundle is avoided, and for longer the next time', async (t) => {
+  const { relay, submit, carriersOf, membersInUse, pass } = loaded(t);
+  for (const pauseMs of [5_000, 10_000]) {
+    const [dropped, ...others] = submit(4);
+    relay.decided(others);
+    pass(1_000);
+    t.strictSame(carriersOf(dropped!), [0]);
+    pass(100);
+    t.strictSame(carriersOf(dropped!), [0, 1]);
+    relay.decided([dropped!]);
+
+    pass(pauseMs - 100);
+    t.strictSame(membersInUse(), [1, 2, 3]);
+    pass(100);
+    t.strictSame(membersInUse(), [0, 1, 2, 3]);
+  }
+});
+
+t.test('[RLY-8] a member that is much slower than the others is avoided, although it is never late', async (t) => {
+  const { relay, submit, copies, membersInUse, pass } = loaded(t);
+  for (let round = 0; round < 4; round++) {
+    const bundles = submit(4);
+    pass(100);
+    relay.decided(bundles.slice(1));
+    pass(700);
+    relay.decided(bundles);
+  }
+  t.strictSame(copies(), [4, 4, 4, 4, 0]);
+  t.strictSame(membersInUse(), [1, 2, 3]);
+});
+
+t.test('[RLY-8] if all honest members are slow, no copy is sent for ten seconds', async (t) => {
+  const { relay, submit, carriersOf, membersInUse, pass } = loaded(t);
+  const [atLiar, ...waiting] = submit(4);
+  const counts = () => waiting.map((bundle) => carriersOf(bundle).length);
+  relay.decided([atLiar!]);
+  pass(10_000);
+  t.strictSame(counts(), [1, 1, 1]);
+
+  pass(100);
+  t.strictSame(counts(), [2, 2, 2]);
+  t.strictSame(membersInUse(), [0, 1, 2, 3]);
+});
+
+t.test('[RLY-8] a member cannot hold a session by ordering one bundle now and then', async (t) => {
+  const { relay, carriersOf, say, pass } = relayed(t);
+  const bundles = [1, 2, 3].map((sequence) => largeBundle(0, sequence));
+  for (const bundle of bundles) {
+    relay.submit(bundle);
+    say(0, bundle, 'pooled');
+  }
+  pass(900);
+  relay.decided(bundles.slice(0, 1));
+  pass(400);
+  t.strictSame(bundles.map(carriersOf), [[0], [0, 1], [0, 1]]);
+});
+
+t.test('[RLY-8] a refusal counts against a member only if the bundle is then ordered', async (t) => {
+  const { relay, carriersOf, membersInUse, say, pass } = loaded(t);
+  const invalid = largeBundle(100);
+  const successor = largeBundle(100, 2);
+  for (const bundle of [invalid, successor]) relay.submit(bundle);
+  pass(2_000, () => {
+    for (const node of carriersOf(invalid)) say(node, invalid, 'app-refused');
+    for (const node of carriersOf(successor)) say(node, successor, 'pooled');
+  });
+  t.strictSame([membersInUse(), relay.uplink().waitingBytes], [[0, 1, 2, 3], 0]);
+
+  const valid = largeBundle(104);
+  relay.submit(valid);
+  say(0, valid, 'app-refused');
+  pass(100);
+  t.strictSame(carriersOf(valid), [0, 1, 2]);
+  relay.decided([valid]);
+  t.strictSame(membersInUse(), [1, 2, 3]);
 });
 
 t.test('[RLY-4] no refusal by members ends a bundle for certain, and retransmission ends', async (t) => {

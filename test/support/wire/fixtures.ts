@@ -140,10 +140,15 @@ export function must<T extends object>(value: T): Exclude<T, { readonly refused:
   return value as Exclude<T, { readonly refused: string }>;
 }
 
-export function bundle(sequence: number, transactions: readonly Bytes[], key: TestKey = client): SignedBundle {
+export function bundle(
+  sequence: number,
+  transactions: readonly Bytes[],
+  key: TestKey = client,
+  session = 2 ** 40 + 7,
+): SignedBundle {
   const payload = encodeBundlePayload({
     client: key.publicKey,
-    session: 2 ** 40 + 7,
+    session,
     sequence,
     validUntil: asHeight(1000),
     transactions,
