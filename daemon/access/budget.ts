@@ -6,7 +6,8 @@
 // more than 50 ms waits.
 //
 //   - While blocks are being decided, each second pays 600 ms of debts. At other times clients may use the whole event
-//     loop.
+//     loop. An observer has no votes to protect, so each moment in which its event loop is idle counts as such a time.
+//     Without any limit, no time account would wait, and a flood would crowd the other users out.
 //   - Work that orders nothing, such as a query or a refused bundle, is charged six times: the surcharge.
 //   - The payment is divided evenly among the addresses that owe something, and then among the time accounts of each
 //     address. No debtor gets more than it owes, and the other debtors share the rest (max-min fairness).
@@ -108,6 +109,8 @@ interface Debt {
 export interface BudgetOptions {
   /** True if votes are waiting, or were a moment ago. Otherwise clients may use all of the event loop. */
   readonly isBusy: () => boolean;
+  /** Only for an observer: returns for how many ms the event loop has been idle since the start. */
+  readonly idleMs?: (() => number) | undefined;
   /** Keys in hex. Each counts as an address of its own. */
   readonly named?: ReadonlySet<string> | undefined;
   /** Returns the share of a key that has a grant. Such a key counts as an address of its own. */
@@ -129,6 +132,7 @@ export class Budget {
   /** By address, then by key or purpose. A debt outlives its connection, so reconnecting does not help. */
   readonly #debts = new Map<string, Map<string, Debt>>();
   #paidAt: number;
+  #paidIdleMs: number;
   #timer: NodeJS.Timeout | null = null;
 
   constructor(options: BudgetOptions) {
@@ -136,6 +140,7 @@ export class Budget {
     this.prices = options.prices ?? calibrate();
     this.#now = options.now ?? (() => performance.now());
     this.#paidAt = this.#now();
+    this.#paidIdleMs = options.idleMs?.() ?? 0;
   }
 
   isNamed(key: Bytes): boolean {
@@ -199,9 +204,13 @@ export class Budget {
     const addresses = [...this.#debts.values()].map((accounts) => groupOf([...accounts.values()]));
     const strangers = groupOf(addresses.filter(({ isKnown }) => !isKnown));
     const debtors = isClosed() ? [strangers, ...addresses.filter(({ isKnown }) => isKnown)] : addresses;
+
+    const idleMs = (this.#options.idleMs?.() ?? 0) - this.#paidIdleMs;
+    this.#paidIdleMs += idleMs;
     // An idle node pays so fast that even surcharged work may take the whole event loop.
-    const rate = isBusy() ? share : surcharge;
-    payTo(groupOf(debtors), 1_000 * ms * rate);
+    const freeMs = isBusy() ? Math.min(idleMs, ms) : ms;
+    payTo(groupOf(debtors), 1_000 * (freeMs * surcharge + (ms - freeMs) * share));
+
     for (const [address, debts] of this.#debts) {
       for (const [name, { micros, waiting, hasJob }] of debts)
         if (micros < 1 && waiting.size === 0 && !hasJob) debts.delete(name);

@@ -132,7 +132,9 @@ export class Gateway {
     };
     const isBusy = () => now() < this.#busyUntil;
     const isClosed = () => replica.document.issuers !== undefined;
-    this.budget = new Budget({ isBusy, isClosed, isKnown, named: options.named, shareOf, now });
+    const isObserver = replica.reach !== undefined;
+    const idleMs = isObserver ? () => performance.eventLoopUtilization().idle : undefined;
+    this.budget = new Budget({ isBusy, idleMs, isClosed, isKnown, named: options.named, shareOf, now });
     this.#signer = frameSigner({ publicKey, signStatement });
     this.#server = new FetchServer({
       log: replica.log,

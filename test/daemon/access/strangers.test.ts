@@ -74,6 +74,17 @@ function budgetWorld(named?: Uint8Array, more: Partial<BudgetOptions> = {}) {
   return { clock, budget, percents, stays };
 }
 
+t.test("[BUD-2] an observer's users get its idle time too, in equal parts", async (t) => {
+  const percentsIfIdle = (part: number) => {
+    let elapsedMs = () => 0;
+    const { clock, percents, stays } = budgetWorld(undefined, { idleMs: () => part * elapsedMs() });
+    elapsedMs = () => clock.now;
+    return percents([stays('a'), stays('b')]);
+  };
+  t.strictSame(percentsIfIdle(0), [30, 30], 'a full event loop is divided as at a member');
+  t.strictSame(percentsIfIdle(1 / 18), [45, 45]);
+});
+
 t.test('BUD-2: addresses share a part of a busy event loop evenly', async (t) => {
   t.ok(Object.values(prices).every((micros) => micros > 0 && Number.isFinite(micros)));
   const { clock, percents, stays } = budgetWorld();
