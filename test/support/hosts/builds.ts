@@ -65,9 +65,9 @@ export class MixedNet extends EpochNet {
   }
 
   /** Stops the member if it runs, and starts it with this build. */
-  async run(name: string, main: string): Promise<Program> {
+  async run(name: string, main: string, ...args: string[]): Promise<Program> {
     await this.stop(name);
-    const node = new Program(['start', join('net', name, 'config.json')], { main, cwd: this.dir });
+    const node = new Program(['start', join('net', name, 'config.json'), ...args], { main, cwd: this.dir });
     this.nodes.set(name, node);
     this.#all.push(node);
     return node;
