@@ -24,3 +24,11 @@ if (runsIn('release'))
     t.match(await npmRunSim(['--cell', '4,5,5,far,64000,40']), { code: 0, stdout: /after the crash: \d+ % served/ });
     t.match(await npmRunSim(['--cell', '3']), { code: 2, stdout: '', stderr: /--cell: .*\[usage\]/s });
   });
+
+if (runsIn('release'))
+  t.test('--param reaches the chain, and the window that size-a-host.md advises passes', async (t) => {
+    const run = (param: string) => npmRunSim(['--cell', '4,100,5,far,64000,40', '--param', param]);
+    t.match(await run('window=32'), { code: 0 });
+    t.match(await run('window=1'), { code: 1, stdout: /replay: .* --param window=1/ });
+    t.match(await run('window=65'), { code: 2, stderr: '--param window: ' });
+  });

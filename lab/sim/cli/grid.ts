@@ -5,19 +5,31 @@
 
 import { randomInt } from 'node:crypto';
 import { availableParallelism } from 'node:os';
+import { parametersOf } from '../../../cli/genesis/init.ts';
 import { EXIT, usageError } from '../../../cli/shared/errors.ts';
 import { note, writeLine } from '../../../cli/shared/output.ts';
 import { moduleUrl } from '../../../daemon/own-files.ts';
+import { parameterDefaults, parameterProblem } from '../../../protocol/chain/genesis.ts';
 import { Random } from '../random.ts';
 import { CELLS, type CellResult, type GridCell, nameOfCell } from '../search/grid.ts';
 import type { SimOptions } from './sim.ts';
 import { askAll } from './workers.ts';
 
-const replayOf = (cell: GridCell): string => `npm run sim -- --cell ${nameOfCell(cell)}`;
+function replayOf(cell: GridCell): string {
+  const params = Object.entries(cell.parameters ?? {}).map(([name, value]) => ` --param ${name}=${value}`);
+  return `npm run sim -- --cell ${nameOfCell(cell)}${params.join('')}`;
+}
 
 /** Returns the exit code. */
-export async function runGrid({ grid, cell: name, jobs = availableParallelism(), json }: SimOptions): Promise<number> {
-  const chosen = CELLS.filter((cell) => name === undefined || name === nameOfCell(cell));
+export async function runGrid(options: SimOptions): Promise<number> {
+  const { grid, cell: name, param = [], jobs = availableParallelism(), json } = options;
+  const parameters = parametersOf(param);
+  const invalid = parameterProblem({ ...parameterDefaults, ...parameters }, 'pbft');
+  if (invalid !== null)
+    throw usageError(`--param ${invalid.field}: ${invalid.problem}`, 'docs/reference/wire.md lists the parameters.');
+
+  const named = CELLS.filter((cell) => name === undefined || name === nameOfCell(cell));
+  const chosen = named.map((cell) => ({ ...cell, parameters }));
   if (chosen.length === 0)
     throw usageError(`--cell: the grid has no cell ${name}`, 'Give a name that --grid has printed.');
   const end = typeof grid === 'number' ? performance.now() + 1_000 * grid : Number.POSITIVE_INFINITY;

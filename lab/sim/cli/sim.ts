@@ -17,7 +17,7 @@
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { runCommand } from '../../../cli/program.ts';
 import { usageError } from '../../../cli/shared/errors.ts';
-import { type OptionsOf, wholeNumber } from '../../../cli/shared/options.ts';
+import { collected, type OptionsOf, wholeNumber } from '../../../cli/shared/options.ts';
 import { isByzantine, membersMin, protocols, quorumsAmong } from '../../../protocol/base/modes.ts';
 import { runGrid } from './grid.ts';
 import { runScript, runSim } from './run.ts';
@@ -121,6 +121,11 @@ const define = () =>
         RUN_OPTIONS.concat('script', 'seed', 'search', 'attack', 'grid'),
       ),
     )
+    .option(
+      '--param <name=value>',
+      'with --grid or --cell: set a parameter of the chain; repeat for several',
+      collected,
+    )
     .option('--json', 'print JSON')
     .addHelpText(
       'after',
@@ -150,6 +155,9 @@ Examples:
 export type SimOptions = OptionsOf<typeof define>;
 
 async function sim(options: SimOptions): Promise<void> {
+  const runsGrid = options.grid !== undefined || options.cell !== undefined;
+  if (options.param !== undefined && !runsGrid) throw usageError('--param needs --grid or --cell');
+
   if (options.script !== undefined) {
     process.exitCode = await runScript(options.script, options);
     return;
@@ -159,7 +167,7 @@ async function sim(options: SimOptions): Promise<void> {
     process.exitCode = await (search === undefined ? runAttack(attack, options) : runSearch(search, options));
     return;
   }
-  if (options.grid !== undefined || options.cell !== undefined) {
+  if (runsGrid) {
     process.exitCode = await runGrid(options);
     return;
   }

@@ -12,6 +12,7 @@
 // Example: the cell `16,5,5,far,2000,40` has sixteen far members on 5 Mbit/s, a chain whose `uplinkMbit` is 5, and
 // transactions of 2,000 bytes. Its primary crashes at a load of 40 %.
 
+import type { Parameters } from '../../../protocol/chain/genesis.ts';
 import { worstOf } from '../checks/bounds-of-progress.ts';
 import { isExcused } from '../checks/excuses.ts';
 import { Random } from '../random.ts';
@@ -41,7 +42,8 @@ export const CELLS = [4, 7, 10, 16].flatMap((n) =>
     LINKS.flatMap((link) => [40, 130].map((crashPercent) => ({ n, layout, crashPercent, ...link }))),
   ),
 );
-export type GridCell = (typeof CELLS)[number];
+/** `parameters` replace those of the cell's chain. */
+export type GridCell = (typeof CELLS)[number] & { readonly parameters?: Partial<Parameters> };
 
 export const nameOfCell = ({ n, mbit, uplinkMbit, layout, bytes, crashPercent }: GridCell): string =>
   [n, mbit, uplinkMbit, layout, bytes, crashPercent].join();
@@ -54,8 +56,8 @@ export interface CellResult {
 }
 
 /** Runs a cell up to its first failure. The cell alone determines the result. */
-export function tryCell({ n, mbit, uplinkMbit, layout, bytes, crashPercent }: GridCell): CellResult {
-  const cluster = stageOf(layout, () => mbit, { n, parameters: { uplinkMbit }, checksMessages: false });
+export function tryCell({ n, mbit, uplinkMbit, layout, bytes, crashPercent, parameters }: GridCell): CellResult {
+  const cluster = stageOf(layout, () => mbit, { n, parameters: { uplinkMbit, ...parameters }, checksMessages: false });
   const copiesMs = ((n - 1) * bundleWireBytes(bytes)) / (BYTES_PER_MS_OF_MBIT * mbit);
   const settleMs = Math.ceil(500 + 3 * cluster.network.longestTripMs + copiesMs);
   const measuredMs = Math.ceil(2_000 + 3 * cluster.network.longestTripMs + 6 * copiesMs);
