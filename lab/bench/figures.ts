@@ -11,7 +11,7 @@ import { type DistanceResult, distanceCaption, distanceTable } from './distance.
 import { median } from './harness/histogram.ts';
 import { mean } from './harness/regions.ts';
 import { whole } from './report.ts';
-import { bestRate, captionOf, SWEEPS, type SweepResult, sweepTable } from './sweeps.ts';
+import { bestRate, captionOf, OBSERVER_LINE, SWEEPS, type SweepResult, sweepTable } from './sweeps.ts';
 
 const WIDTH = 760;
 const HEIGHT = 400;
@@ -83,6 +83,8 @@ function figureOf(result: SweepResult): string {
     ...notes.map((note, i) => text(16, BOTTOM + 64 + 15 * i, note, 'note')),
   ];
   if (best !== null) parts.push(rule(yOf(best), 'best'), text(RIGHT + 44, yOf(best) + 4, 'best possible'));
+  if (lines.some(({ name }) => name === OBSERVER_LINE))
+    parts.push(text(WIDTH - 16, 52, 'via observer: pbft; submit at an observer, until delivered', 'note end'));
   // Labels stand at the ends of their lines, and move up until they are clear of each other.
   let labelY = Number.POSITIVE_INFINITY;
   for (const { name, rates, colour } of lines.sort((a, b) => a.rates.at(-1)! - b.rates.at(-1)!)) {

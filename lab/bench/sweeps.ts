@@ -1,5 +1,6 @@
 // The bench's parts `links` and `users`: measure the rate of HTTP users as their number rises, on thin uplinks and on
 // the loopback interface. CometBFT and etcd get the same load if they are on the PATH. figures.ts draws the results.
+// PBFT has a second line, whose users submit at an observer, and wait until that observer delivers their transactions.
 //
 // The systems run one at a time, each on a fresh cluster, and several rounds repeat the whole sequence. So a drift of
 // the machine's speed affects all systems. On thin uplinks a rate is also compared with the best possible one, at which
@@ -36,9 +37,9 @@ export interface Point extends Omit<UsersResult, 'failedRounds'> {
   readonly members: number;
   readonly users: number;
   readonly viewChanges: number;
-  /** Of all members together, and of the users' process. */
+  /** Of all members and the observer together, and of the users' process. */
   readonly cpuSeconds: { readonly members: number; readonly users: number };
-  /** Of the largest member, at the end. */
+  /** Of the largest node, at the end. */
   readonly residentBytes: number;
 }
 
@@ -47,6 +48,8 @@ export interface SweepResult extends SweepPlan {
   readonly network: 'loopback' | 'network namespaces with tbf' | 'a relay in user space';
   readonly points: readonly Point[];
 }
+
+export const OBSERVER_LINE = 'synod via observer';
 
 /** The load under which V8 compiles synod's code. The other programs are compiled already. */
 const WARMUP_USERS = 40;
@@ -59,15 +62,23 @@ export async function sweep(plan: SweepPlan, say: (what: string) => void): Promi
   const network = links === null ? 'loopback' : limiter;
   const systems = [
     ...plan.protocols.map((name) => [name, `synod ${name}`] as const),
+    ...(plan.protocols.includes('pbft') ? [['pbft', OBSERVER_LINE] as const] : []),
     ...[...findRivals()].map(([name, version]) => [name, `${name} ${version}`] as const),
   ];
   const runs = Array.from({ length: plan.rounds }, () => systems).flat();
   const points: Point[] = [];
   for (const [name, label] of runs) {
     const hosts = namespaces ?? (await hostsOf(plan, name));
-    const system = await startSystem(name, hosts);
+    const hasObserver = label === OBSERVER_LINE;
+    const system = await startSystem(name, hosts, hasObserver);
     const dialect = name === 'cometbft' || name === 'etcd' ? name : 'synod';
-    const load = { dialect, apis: hosts.map(({ api }) => api), transactionBytes, ms: 1_000 * seconds } as const;
+    const load = {
+      dialect,
+      apis: system.apis,
+      awaitsDelivery: hasObserver,
+      transactionBytes,
+      ms: 1_000 * seconds,
+    } as const;
     try {
       if (dialect === 'synod' && plan.warmupSeconds > 0)
         await measure(system, {

@@ -1,6 +1,6 @@
 // Runs the benchmarks `links`, `users` and `distance` at tiny sizes, and draws their results. A slow machine cannot
 // break the bounds that are asserted.
-// Suite: release, 30 s.
+// Suite: release, 60 s.
 
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -8,17 +8,18 @@ import t, { type Test } from 'tap';
 import { modulePath } from '../../daemon/own-files.ts';
 import type { DistanceResult } from '../../lab/bench/distance.ts';
 import { SHAPE } from '../../lab/bench/harness/relay.ts';
-import type { SweepResult } from '../../lab/bench/sweeps.ts';
+import { OBSERVER_LINE, type SweepResult } from '../../lab/bench/sweeps.ts';
 import { synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
 
 t.setTimeout(0);
 
-/** Measures one part for Raft, draws it, and returns the output with synod's results. */
-async function measure(t: Test, part: string, options: string) {
+/** Measures one part, draws it, and returns the points of one line. */
+async function measure(t: Test, part: string, options: string, line = 'synod raft') {
+  const members = line === OBSERVER_LINE ? 'pbft' : 'raft --n 3';
   const cwd = testdir(t);
   const bench = (args: string) => synod(args.split(' '), { main: modulePath('lab/bench/main.ts'), cwd });
-  const run = await bench(`--only ${part} --protocol raft --n 3 --seconds 1 ${options}`);
+  const run = await bench(`--only ${part} --protocol ${members} --seconds 1 ${options}`);
   t.equal(run.code, 0, 'the run ends well', { stderr: run.stderr });
   t.match(run.stderr, `bench: ${part}, 1 of `);
   await bench('--draw');
@@ -26,7 +27,7 @@ async function measure(t: Test, part: string, options: string) {
   const { network, points }: SweepResult = JSON.parse(read('json'));
   t.equal(read('svg').match(/<circle cx="\d+" cy="\d+"/g)?.length, points.length, 'the figure has every point');
   for (const text of [run.stdout, read('svg')]) t.match(text, network);
-  return { network, points: points.filter(({ system }) => system === 'synod raft') };
+  return { network, points: points.filter(({ system }) => system === line) };
 }
 
 // As root, the first run uses network namespaces.
@@ -46,6 +47,12 @@ for (const delayMs of [0, 50])
     t.equal(network, 'a relay in user space');
     t.ok(latencyMs.p50 >= 2 * delayMs, 'a commit needs a round trip');
   });
+
+t.test('links: the users of an observer get their transactions delivered, under each load', async (t) => {
+  const { points } = await measure(t, 'links', '--users 2 20 --warmup 0', OBSERVER_LINE);
+  const served = points.map(({ users, transactions }) => transactions >= users);
+  t.strictSame(served, [true, true]);
+});
 
 t.test('ceiling: the stand-ins load under this Node', async (t) => {
   const run = await synod(['--no-sign', '--no-sync', '--version'], {

@@ -30,7 +30,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmdirSync, rmSync, writeFileSync 
 import { join, resolve } from 'node:path';
 import { z } from 'zod';
 import { describeExit, LocalCluster } from '../../../cli/shared/cluster.ts';
-import { findNetwork, type KnownReplica } from '../../../cli/shared/network.ts';
+import { findNetwork } from '../../../cli/shared/network.ts';
 import { CONFIG_FILE, createNetwork } from '../../../cli/shared/network-files.ts';
 import { fetchStatus, type NodeStatus } from '../../../cli/shared/replica-http.ts';
 import type { Address, NodeConfigDocument } from '../../../daemon/config.ts';
@@ -82,7 +82,6 @@ export class BenchCluster {
   readonly genesis: Genesis;
   readonly names: readonly string[];
   readonly #root: string;
-  readonly #replicas: readonly KnownReplica[];
   readonly #options: ClusterOptions;
   /** The running replicas, and those of them that will exit by themselves. */
   readonly #started = new Set<string>();
@@ -101,7 +100,6 @@ export class BenchCluster {
     this.#options = options;
     const { genesis, replicas } = findNetwork({ network: this.directory });
     this.genesis = genesis;
-    this.#replicas = replicas;
     this.names = replicas.map(({ name }) => name);
   }
 
@@ -145,6 +143,9 @@ export class BenchCluster {
       for (const [i, config] of configs.entries()) {
         const peers = hosts[i]!.peers.map((peer, j) => [`node-${j}`, urlOf(peer)]).filter((_, j) => j !== i);
         setField(config, 'peers', Object.fromEntries(peers));
+        // An observer dials the users' address of a host, which may differ from the members' one.
+        const { listen, api } = hosts[i]!;
+        if (listen.host !== api.host) setField(config, 'listen', { ...listen, host: '0.0.0.0' });
         if (options.limits !== undefined) setField(config, 'limits', options.limits);
         if (recorderMiB.length > 0) setField(config, 'recorderMiB', recorderMiB[i % recorderMiB.length]!);
       }
@@ -167,15 +168,15 @@ export class BenchCluster {
     const node = [...profile, ...(preload === undefined ? [] : ['--import', preload.href])];
     const program = [...node, switches.length > 0 ? standInReplica : daemon, ...switches, 'start', ...more];
     const config = join(this.directory, name, CONFIG_FILE);
-    const launcher = typeof replicas === 'number' ? [] : replicas[this.names.indexOf(name)]!.launcher;
+    const launcher = typeof replicas === 'number' ? [] : (replicas[this.names.indexOf(name)]?.launcher ?? []);
     this.#processes.start(name, { name, launcher, program, config, logFile: this.logOf(name) });
     this.#started.add(name);
   }
 
-  /** Resolves when all replicas report that they are ready. */
-  async ready(): Promise<void> {
+  /** Resolves when these nodes report that they are ready. */
+  async ready(names = this.names): Promise<void> {
     const deadline = performance.now() + readyMsMax;
-    for (const { name } of this.#replicas) {
+    for (const name of names) {
       while ((await this.status(name))?.ready !== true) {
         if (!this.#started.has(name)) throw new Error(`bench: ${name} did not start`);
         if (performance.now() > deadline) throw new Error(await this.#whyNotReady(name));

@@ -20,6 +20,8 @@ export interface UsersTask {
   readonly dialect: 'synod' | 'cometbft' | 'etcd';
   /** The users are spread evenly over these. */
   readonly apis: readonly Address[];
+  /** If true, a transaction counts only when one reader has got it from `/v1/deliver` of the first API. */
+  readonly awaitsDelivery?: boolean;
   readonly users: number;
   /** At least 32. */
   readonly transactionBytes: number;
@@ -47,7 +49,11 @@ const NAME_BYTES = 24;
 
 export async function runUsers(task: UsersTask, tell: (report: Report) => void): Promise<UsersResult> {
   const requestOf = requestsOf(task);
-  const blocks = task.dialect === 'cometbft' ? new CometBlocks(task.apis[0]!) : null;
+  const arrivals = new Arrivals();
+  const blocks = task.dialect === 'cometbft' ? new CometBlocks(task.apis[0]!, arrivals) : null;
+  if (task.awaitsDelivery) await startReader(task.apis[0]!, arrivals);
+  const hasReader = blocks !== null || task.awaitsDelivery;
+
   const prefix = randomBytes(4).toString('hex');
   const latency = new Histogram();
   let serial = 0;
@@ -60,7 +66,7 @@ export async function runUsers(task: UsersTask, tell: (report: Report) => void):
     while (!isOver) {
       const name = prefix + String(serial++).padStart(NAME_BYTES - prefix.length, '0');
       const since = performance.now();
-      const inBlock = blocks?.expect(name);
+      const inBlock = hasReader ? arrivals.expect(name) : null;
       while (!isTaken(task, await connection.ask(requestOf(name)))) {
         if (isOver) return;
         refusals += 1;
@@ -165,6 +171,43 @@ class Connection {
   }
 }
 
+/** The users that wait until a reader has seen their transactions. */
+class Arrivals {
+  readonly #waiting = new Map<string, () => void>();
+
+  expect(name: string): Promise<void> {
+    return new Promise((resolve) => this.#waiting.set(btoa(name), resolve));
+  }
+
+  note(transactionBase64: string): void {
+    const name = transactionBase64.slice(0, (NAME_BYTES * 4) / 3);
+    this.#waiting.get(name)?.();
+    this.#waiting.delete(name);
+  }
+}
+
+/** Reads `/v1/deliver` as a ledger does, until the process ends. Resolves when the reader has its first position. */
+async function startReader(api: Address, arrivals: Arrivals): Promise<void> {
+  /** Reads one page, and returns the position after it. */
+  const readPage = async (query: string): Promise<string> => {
+    for (; ; await pause(RETRY_MS)) {
+      const [response] = await once(get({ ...api, path: `/v1/deliver?${query}` }), 'response');
+      // The cast: the status is checked below.
+      const page = (await json(response)) as { next: string; transactions: { data: string }[] };
+      if (response.statusCode === 503) continue;
+      if (response.statusCode !== 200) throw new Error(`bench: /v1/deliver answers ${JSON.stringify(page)}`);
+
+      for (const { data } of page.transactions) arrivals.note(data);
+      return page.next;
+    }
+  };
+
+  const readFrom = async (position: string): Promise<never> => {
+    for (let after = position; ; ) after = await readPage(`after=${after}`);
+  };
+  void readFrom(await readPage('from=newest&timeout=0'));
+}
+
 interface CometAnswer {
   readonly result?: {
     readonly block: { header: { height: string }; data: { txs: string[] }; last_commit: { round: number } };
@@ -174,17 +217,12 @@ interface CometAnswer {
 /** CometBFT answers before it orders, so its users wait until their transaction stands in a block. */
 class CometBlocks {
   failedRounds = 0;
-  readonly #waiting = new Map<string, () => void>();
 
-  constructor(api: Address) {
-    void this.#follow(api);
+  constructor(api: Address, arrivals: Arrivals) {
+    void this.#follow(api, arrivals);
   }
 
-  expect(name: string): Promise<void> {
-    return new Promise((resolve) => this.#waiting.set(btoa(name), resolve));
-  }
-
-  async #follow(api: Address): Promise<never> {
+  async #follow(api: Address, arrivals: Arrivals): Promise<never> {
     for (let path = '/block'; ; await pause(POLL_MS)) {
       const [response] = await once(get({ ...api, path }), 'response');
       // The cast: another shape throws below, and ends the run.
@@ -192,10 +230,7 @@ class CometBlocks {
       if (block === undefined) continue;
       path = `/block?height=${Number(block.header.height) + 1}`;
       this.failedRounds += block.last_commit.round;
-      for (const name of block.data.txs.map((each) => each.slice(0, (NAME_BYTES * 4) / 3))) {
-        this.#waiting.get(name)?.();
-        this.#waiting.delete(name);
-      }
+      for (const transaction of block.data.txs) arrivals.note(transaction);
     }
   }
 }

@@ -8,8 +8,11 @@
 import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
+import { CONFIG_FILE } from '../../../cli/shared/network-files.ts';
+import type { Address } from '../../../daemon/config.ts';
 import type { Protocol } from '../../../protocol/base/modes.ts';
-import { BenchCluster, makeDirectory, removeDirectory } from './cluster.ts';
+import { makeObserver } from './changes.ts';
+import { BenchCluster, makeDirectory, removeDirectory, setField } from './cluster.ts';
 import { type Host, hostAndPort } from './hosts.ts';
 import { type Usage, usageOf } from './process-stats.ts';
 import { pause } from './task.ts';
@@ -17,6 +20,8 @@ import { pause } from './task.ts';
 export type Rival = 'cometbft' | 'etcd';
 
 export interface System {
+  /** The addresses at which users submit. */
+  readonly apis: readonly Address[];
   usage(): Usage[];
   /** Returns the current view or term. CometBFT has none, so its users count the failed rounds. */
   view(): Promise<number>;
@@ -36,8 +41,12 @@ export function findRivals(): Map<Rival, string> {
   return found;
 }
 
-/** Resolves when every member is ready. */
-export async function startSystem(name: Protocol | Rival, hosts: readonly Host[]): Promise<System> {
+/** Resolves when every node is ready. With `hasObserver`, all users of synod get one observer. */
+export async function startSystem(
+  name: Protocol | Rival,
+  hosts: readonly Host[],
+  hasObserver = false,
+): Promise<System> {
   if (name === 'cometbft' || name === 'etcd') return await startRival(name, hosts);
   const cluster = await BenchCluster.start({
     replicas: hosts,
@@ -48,10 +57,29 @@ export async function startSystem(name: Protocol | Rival, hosts: readonly Host[]
     recorderMiB: [],
   });
   return {
+    apis: hasObserver ? [await startObserver(cluster, hosts)] : hosts.map(({ api }) => api),
     usage: () => [...cluster.usage().values()],
     view: async () => (await cluster.lead()).view,
     stop: () => cluster.stop(),
   };
+}
+
+/** Returns the address of a new observer's HTTP API. Like a user, the observer reaches the members without a limit. */
+async function startObserver(cluster: BenchCluster, hosts: readonly Host[]): Promise<Address> {
+  const name = 'observer';
+  const peers = hosts.map(({ api, listen }, i) => [cluster.names[i], `ws://${api.host}:${listen.port}`]);
+  try {
+    await makeObserver(cluster, name);
+    setField(join(cluster.directory, name, CONFIG_FILE), 'peers', Object.fromEntries(peers));
+    cluster.startReplica(name, ['--observe']);
+    await cluster.ready([name]);
+  } catch (error) {
+    await cluster.stop();
+    throw error;
+  }
+
+  const { hostname, port } = new URL(cluster.api(name));
+  return { host: hostname, port: Number(port) };
 }
 
 async function startRival(name: Rival, hosts: readonly Host[]): Promise<System> {
@@ -76,6 +104,7 @@ async function startRival(name: Rival, hosts: readonly Host[]): Promise<System> 
     }
   const leadersSeen = /^etcd_server_leader_changes_seen_total (\d+)/m;
   return {
+    apis: hosts.map(({ api }) => api),
     usage: () => children.flatMap(({ pid }) => usageOf(pid) ?? []),
     view: async () => (name === 'etcd' ? Number(leadersSeen.exec(await ask(hosts[0]!, '/metrics'))?.[1]) : 0),
     stop: async () => {
