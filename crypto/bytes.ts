@@ -4,6 +4,8 @@
 // The comparisons stop at the first difference. So they are for public values, such as hashes and public keys, and
 // never for secrets.
 
+import { platformCodecsFor } from './platform-codecs.ts';
+
 /** An immutable-by-convention byte string. Buffers are accepted, since a Buffer is a Uint8Array. */
 export type Bytes = Uint8Array;
 
@@ -46,6 +48,9 @@ const HEX_PIECE_BYTES = 32;
 const hexCodes: number[] = new Array<number>(2 * HEX_PIECE_BYTES).fill(0);
 
 export function toHex(bytes: Bytes): string {
+  const codecs = platformCodecsFor(bytes);
+  if (codecs !== undefined) return codecs.encode(bytes, 'hex');
+
   let out = '';
   for (let start = 0; start < bytes.length; start += HEX_PIECE_BYTES) {
     const length = Math.min(HEX_PIECE_BYTES, bytes.length - start);
@@ -66,8 +71,20 @@ export function toHex(bytes: Bytes): string {
  * The text is untrusted, and may have half a megabyte.
  */
 export function fromHex(text: string): Bytes | undefined {
+  return decodeHex(text, (length) => new Uint8Array(length));
+}
+
+/** Like `fromHex`, but into the memory that `allocate` returns. */
+export function decodeHex(text: string, allocate: (length: number) => Bytes): Bytes | undefined {
   if (text.length % 2 !== 0 || !/^[0-9a-fA-F]*$/.test(text)) return undefined;
-  const out = new Uint8Array(text.length / 2);
+  const out = allocate(text.length / 2);
+
+  const codecs = platformCodecsFor(out);
+  if (codecs !== undefined) {
+    codecs.decodeInto(out, text, 'hex');
+    return out;
+  }
+
   for (let i = 0; i < out.length; i++)
     out[i] = (valueOfDigit(text.charCodeAt(2 * i)) << 4) | valueOfDigit(text.charCodeAt(2 * i + 1));
   return out;

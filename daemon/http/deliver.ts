@@ -15,6 +15,7 @@
 
 import {
   type DeliveredBlock,
+  type DeliveredTransaction,
   liesIn,
   parsePosition,
   positionsIn,
@@ -22,6 +23,7 @@ import {
   START,
   transactionsAfter,
 } from '../../client/follow/delivery.ts';
+import { toBase64 } from '../../crypto/base64.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
 import { mainsOf } from '../../protocol/base/modes.ts';
 import { asHeight, type JsonOf } from '../../protocol/base/types.ts';
@@ -32,8 +34,7 @@ import type { LogReader } from '../gateway/log-reader.ts';
 import type { FrameCache } from '../gateway/recent-blocks.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { SERVED } from '../telemetry/service-meter.ts';
-import { type Exchange, isFault, json, type Reply } from './exchange.ts';
-import { encoded } from './forms.ts';
+import { type Exchange, isFault, type Reply } from './exchange.ts';
 import { integer, parameters } from './parameters.ts';
 import { type Problem, plainProblem, problem } from './problem.ts';
 import type { delivery } from './schemas.ts';
@@ -189,19 +190,24 @@ export class Deliveries {
     const reached = blocks.at(-1)?.header.height ?? Math.max(0, position.height - 1);
     const isFilled = transactions.length > 0;
     const current = this.#now.isReady && position.height <= head && (isFilled || reached >= head);
-    const reply = json(200, { transactions, next, current, head });
+    const text = `{"transactions":[${transactions.join()}],"next":"${next}","current":${current},"head":${head}}\n`;
+    const reply = { status: 200, contentType: 'application/json', body: Buffer.from(text, 'latin1') };
     const emptyState = reached < head ? 'ahead' : 'level';
-    return { reply: { ...reply, body: Buffer.from(reply.body) }, next, state: isFilled ? 'filled' : emptyState };
+    return { reply, next, state: isFilled ? 'filled' : emptyState };
   }
 }
 
-/** Returns the transactions of a page, and its last position. Without blocks there is no such position. */
+/** Returns a transaction as JSON. No field can need an escape, and `JSON.stringify` would search all data for one. */
+const transactionJson = ({ position, height, time, submitter, data }: DeliveredTransaction): string =>
+  `{"position":"${position}","height":${height},"time":${time},"submitter":"${submitter}","data":"${toBase64(data)}"}`;
+
+/** Returns the transactions of a page as JSON, and its last position. Without blocks there is no such position. */
 function fill(position: ReaderPosition, limit: number, blocks: readonly DeliveredBlock[]) {
   const transactions = [];
   let bytes = 0;
   for (const block of blocks)
     for (const each of transactionsAfter(position, block)) {
-      transactions.push({ ...each, data: encoded(each.data, 'base64') });
+      transactions.push(transactionJson(each));
       bytes += each.data.length;
       if (transactions.length >= limit || bytes >= PAGE.bytesMax) return { transactions, next: each.position };
     }

@@ -4,8 +4,8 @@
 // interrupted, and is slow on hostile input. So a cheap scan first refuses a body with more commas or brackets than a
 // valid one can have.
 
-import { fromBase64 } from '../../crypto/base64.ts';
-import { type Bytes, fromHex } from '../../crypto/bytes.ts';
+import { decodeBase64 } from '../../crypto/base64.ts';
+import { type Bytes, decodeHex } from '../../crypto/bytes.ts';
 import { InexactJson, parseExact } from '../../crypto/exact-json.ts';
 import { decodeUtf8 } from '../../crypto/exact-text.ts';
 import type { Parameters } from '../../protocol/chain/genesis.ts';
@@ -52,16 +52,20 @@ export function parseSubmission(
  * A valid body has one comma per transaction and two opening brackets, and neither in its strings.
  */
 function tooRich(body: Bytes, { bundleTransactionsMax }: Parameters): Problem | null {
-  let commas = 0;
-  let brackets = 0;
-  for (let i = 0; i < body.length; i++) {
-    const byte = body[i];
-    if (byte === COMMA) commas += 1;
-    else if (byte === OPENING_BRACKET || byte === OPENING_BRACE) brackets += 1;
-  }
+  const brackets = countByte(body, OPENING_BRACKET, bracketsMax) + countByte(body, OPENING_BRACE, bracketsMax);
   if (brackets > bracketsMax) return problem('body-invalid', 'the body has too many lists or objects');
-  if (commas <= bundleTransactionsMax + fieldsMax) return null;
+
+  const commasMax = bundleTransactionsMax + fieldsMax;
+  if (countByte(body, COMMA, commasMax) <= commasMax) return null;
   return problem('transactions-too-many', `at most ${bundleTransactionsMax} at once`, { field: 'transactions' });
+}
+
+/** Returns how often a byte occurs, but stops counting above `max`. */
+function countByte(body: Bytes, byte: number, max: number): number {
+  const buffer = Buffer.from(body.buffer, body.byteOffset, body.length);
+  let count = 0;
+  for (let at = buffer.indexOf(byte); at >= 0 && count <= max; at = buffer.indexOf(byte, at + 1)) count += 1;
+  return count;
 }
 
 function fromJson(body: Bytes, parameters: Parameters): Submission | Problem {
@@ -90,14 +94,27 @@ function fromJson(body: Bytes, parameters: Parameters): Submission | Problem {
     return problem('transactions-too-many', `at most ${parameters.bundleTransactionsMax} at once`, {
       field: 'transactions',
     });
-  const decode = encoding === 'hex' ? fromHex : fromBase64;
+
+  const decode = encoding === 'hex' ? decodeHex : decodeBase64;
+  const allocate = sharedAllocator(list, encoding === 'hex' ? 1 / 2 : 3 / 4);
   const transactions: Bytes[] = [];
   for (const [index, item] of list.entries()) {
-    const bytes = typeof item === 'string' ? decode(item) : undefined;
+    const bytes = typeof item === 'string' ? decode(item, allocate) : undefined;
     if (bytes === undefined) return problem('body-invalid', `is not ${encoding}`, { field: `transactions.${index}` });
     transactions.push(bytes);
   }
   return checked(transactions, parameters, 'transactions');
+}
+
+/** Returns an allocator with one buffer for all these texts. A buffer for each would keep the garbage collector busy. */
+function sharedAllocator(texts: readonly unknown[], bytesPerChar: number): (length: number) => Bytes {
+  const chars = texts.reduce((sum: number, text) => sum + (typeof text === 'string' ? text.length : 0), 0);
+  const memory = new Uint8Array(Math.ceil(chars * bytesPerChar));
+  let used = 0;
+  return (length) => {
+    used += length;
+    return memory.subarray(used - length, used);
+  };
 }
 
 function checked(transactions: readonly Bytes[], parameters: Parameters, field: string): Submission | Problem {
