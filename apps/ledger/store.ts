@@ -39,6 +39,7 @@ import type {
   TracedStep,
 } from '../../daemon/app/contract/application.ts';
 import { LEDGER_LIMITS, type Limit, NOT_NOW, refusalFor } from '../../daemon/app/contract/values.ts';
+import { LIFETIME_MS } from '../../keys/user-key.ts';
 import { Archive, type OutcomeLine } from './archive.ts';
 import { CheckedTable } from './checked-table.ts';
 import { verifyChunk } from './chunk.ts';
@@ -296,6 +297,10 @@ export class Store {
     const number = use && settles(use, Number(expires)) ? use.number : this.parts.archive.find(hash!)?.number;
     const outcome = number === undefined ? undefined : await this.#outcomes(number, 1);
     if (outcome && ('value' in outcome || outcome === NOT_NOW)) return outcome;
+
+    // The bucket would give the fate `pruned`, although the outcome may still arrive. The expiry 0 asks for the bucket.
+    const mayLackUse = Number(expires) > 0 && bucket.since > Math.max(0, Number(expires) - LIFETIME_MS.max);
+    if (mayLackUse && this.parts.archive.outcomes.isFilling) return NOT_NOW;
     return this.query('state', encoder.encode(IDS + bucket.prefix));
   }
 

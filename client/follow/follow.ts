@@ -79,6 +79,8 @@ export interface FollowWorld {
 const prunedAnswersMax = 8;
 /** A source's turn ends when it has kept the consumer waiting for this many deadlines. */
 const TURN_FACTOR = 4;
+/** With these codes, an honest node may be able to serve the stream later. */
+const NOT_READY_CODES = ['inclusion-unproven', 'draining', 'catching-up'];
 
 type Result = IteratorResult<FollowedBlock, undefined>;
 
@@ -127,9 +129,10 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
   readonly #refusals = new Map<string, number>();
   #prunedAnswers = 0;
   /**
-   * Counts `inclusion-unproven` failures since the last block. Each doubles the pause before all nodes are asked again.
+   * Counts the answers since the last block by which a node cannot serve the stream yet.
+   * Each doubles the pause before all nodes are asked again.
    */
-  #inclusionFailures = 0;
+  #notReadyAnswers = 0;
   #prunedRounds = 0;
   #behindSince: number | null = null;
   /** [NET-8] The time for a dial, and for the next certificate. */
@@ -318,7 +321,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     if (fresh.length === 0) {
       this.#avoided.clear();
       const limits = { firstMs: settings.reconnectMs, maxMs: settings.reconnectMsMax };
-      this.#nextAttemptAt = now + backoffMs(limits, this.#inclusionFailures);
+      this.#nextAttemptAt = now + backoffMs(limits, this.#notReadyAnswers);
       if (this.#isRefused(now))
         return this.#finish(new ClientError('read-refused', { replicas: [...this.#refusals.keys()] }));
       // Give up if f+1 replicas have pruned the block, and all others have failed twice.
@@ -401,6 +404,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     this.#chain.restart();
     this.#avoided.add(connection.id);
     this.#leftAt.set(connection, performance.now());
+    if (NOT_READY_CODES.includes(code)) this.#notReadyAnswers += 1;
     if (code !== 'read-refused') this.#refusals.delete(connection.name);
     else if (!this.#refusals.has(connection.name)) this.#refusals.set(connection.name, performance.now());
     source.close();
@@ -485,7 +489,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
         this.#pruned.clear();
         this.#prunedRounds = 0;
         this.#refusals.clear();
-        this.#inclusionFailures = 0;
+        this.#notReadyAnswers = 0;
         this.#endWait();
       }
       this.#deliver(taken);
@@ -510,7 +514,6 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
    * It may not have seen the end of the epoch yet, and then cannot have the proof.
    */
   #leaveUnproved(): void {
-    this.#inclusionFailures += 1;
     this.#leave('inclusion-unproven', 'keep');
   }
 

@@ -69,6 +69,7 @@ import type { Delivered } from './block-source.ts';
 import type { ChainTime } from './chain-time.ts';
 import { confirm } from './challenges.ts';
 import { contain, type OnFailure } from './failures.ts';
+import type { Finality, RefusalBasis } from './finality.ts';
 import type { FollowSource } from './follow-source.ts';
 import { ServedStream } from './follow-stream.ts';
 import type { FrameSigner } from './frame-signer.ts';
@@ -100,6 +101,9 @@ export interface GatewayParts {
   readonly uplink: UplinkQueue;
   readonly now: () => number;
   mayRead(reader: Reader): boolean;
+  readonly finality: Finality | undefined;
+  /** Returns the members of the latest known epoch. */
+  latestMembers(): readonly { readonly publicKey: Bytes }[];
   draining(): boolean;
   /** Returns one connection's share of the limit on waiting bundles. */
   evenShare(): number;
@@ -282,7 +286,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     if (!crypto.verify(frame.sender, signed, frame.signature)) return this.#end('frame-signature');
     if (message.kind !== 'query-head' || !this.#isPoll()) this.account.surcharge(prices.frame);
     if (needsReader[frame.kind] && message.kind !== 'query-bundle' && !this.#mayRead())
-      return this.#end('read-refused');
+      return this.#refuseReader(message.kind);
     switch (message.kind) {
       case 'follow':
         return this.#follow(message);
@@ -369,7 +373,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     if (!replica.crypto.verify(bundle.client, signed, bundle.signature)) return this.#end('bundle-signature');
     if (!this.#counted.has(key)) this.#counted.set(key, this.#begin('receipt', bundle.client));
     const forbidden = writeProblem(replica, bundle); // only now, or a forged bundle would show which keys have grants
-    if (forbidden !== null) return this.#answer(bundle.digest, forbidden);
+    if (forbidden !== null) return this.#answer(bundle.digest, this.#isFinal('chain') ? forbidden : 'busy');
     this.#chargeForOthers(bundle);
     const control = controlVerdict(bundle, replica.crypto, replica.document);
     if (control !== 'valid')
@@ -389,7 +393,17 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   #judged(bundle: SignedBundle, key: string, verdict: AppVerdict): void {
     if (verdict !== 'valid') this.#count(key, verdict === 'busy' ? 'app-unavailable' : resultOfApp(verdict.refused));
     if (verdict === 'valid') this.#passOn(bundle, key);
-    else this.#answer(bundle.digest, verdict === 'busy' ? 'busy' : 'app-refused');
+    else this.#answer(bundle.digest, verdict !== 'busy' && this.#isFinal('application') ? 'app-refused' : 'busy');
+  }
+
+  #isFinal(basis: RefusalBasis): boolean {
+    return !this.#gateway.finality?.whyProvisional(basis);
+  }
+
+  /** [FINAL-1] Ends the connection of a key that may not read. A diagnosis needs the plain refusal in an outage too. */
+  #refuseReader(kind: string): void {
+    const isUserRead = kind === 'follow' || kind === 'query-proof';
+    this.#end(isUserRead && !this.#isFinal('chain') ? 'catching-up' : 'read-refused');
   }
 
   /** [RLY-6] True if a known key, such as an observer's, passes on a bundle of this other client. */
@@ -589,6 +603,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
       request,
       source: this.#gateway.source,
       account: this.account.for(this.#owner, 'history'),
+      shouldRetry: (height) => this.#shouldRetry(height),
       writable: () => this.#writable(),
       send: (frame, blocks) => {
         if (!this.#mayRead()) return this.#end('read-refused');
@@ -603,6 +618,15 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
       failed: this.#failed,
     });
     this.#stream.wake();
+  }
+
+  /**
+   * [FINAL-1] True if this client should ask again for a missing block.
+   * A member must not wait for that block, because a quorum may need its vote. It takes a checkpoint instead.
+   */
+  #shouldRetry(height: number): boolean {
+    const isMember = this.#gateway.latestMembers().some(({ publicKey }) => equalBytes(publicKey, this.#socket.readsAs));
+    return !isMember && this.#gateway.finality?.isFetching({ from: height, to: height }) === true;
   }
 
   /** Called when new blocks are available. */

@@ -3,7 +3,7 @@
 //
 // The client controls the flow by granting credit, in blocks. At most one bounded read runs, and none while the client
 // has a backlog or no credit. So a slow client uses the memory of one frame. The stream ends when it reaches its last
-// height, when its next block is pruned, or when the node drains.
+// height, when its next block is missing, or when the node drains.
 
 import { asHeight, type Height } from '../../protocol/base/types.ts';
 import type { Follow, FollowEnd } from '../../protocol/wire/client-messages.ts';
@@ -22,6 +22,8 @@ export interface FollowStreamParts {
   readonly account: TimeAccount;
   /** True if the connection has room for one more frame. */
   writable(): boolean;
+  /** True if this missing block may still arrive. The stream then ends as at a restart, which every client retries. */
+  shouldRetry(height: number): boolean;
   send(frame: Uint8Array, blocks: number): void;
   /** The stream has ended by itself; nothing is called after it. */
   ended(code: FollowEnd['code'], lowest: Height): void;
@@ -97,7 +99,7 @@ export class ServedStream {
       return false;
     }
     if (this.#next < lowest) {
-      this.#end('pruned');
+      this.#end(this.#parts.shouldRetry(this.#next) ? 'draining' : 'pruned', lowest);
       return false;
     }
     const head = source.head();
@@ -127,8 +129,8 @@ export class ServedStream {
     }, retryMs);
   }
 
-  #end(code: FollowEnd['code']): void {
+  #end(code: FollowEnd['code'], lowest = this.#parts.source.lowest()): void {
     this.#stopped = true;
-    this.#parts.ended(code, this.#parts.source.lowest(code === 'pruned' ? this.#next : 1));
+    this.#parts.ended(code, lowest);
   }
 }

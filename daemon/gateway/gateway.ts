@@ -47,6 +47,7 @@ import type { AppGate } from './app-gate.ts';
 import type { ChainTime } from './chain-time.ts';
 import { ClientConnection, type GatewayParts } from './client-connection.ts';
 import type { OnFailure } from './failures.ts';
+import type { Finality } from './finality.ts';
 import { FollowSource } from './follow-source.ts';
 import { type FrameSigner, frameSigner, type SignStatement } from './frame-signer.ts';
 import { defaultGatewayLimits, type GatewayLimits } from './limits.ts';
@@ -78,6 +79,8 @@ export interface GatewayOptions {
   readonly named?: ReadonlySet<string>;
   /** Default: every key may read. */
   readonly mayRead?: (reader: Reader) => boolean;
+  /** Default: every refusal is final. */
+  readonly finality?: Finality;
   readonly limits?: Partial<GatewayLimits>;
   /** A monotonic clock, in milliseconds. Default: performance.now. */
   readonly now?: () => number;
@@ -95,6 +98,7 @@ export class Gateway {
   readonly tracker: ReceiptTracker;
   readonly refusals: RecentRefusals;
   readonly reader: LogReader;
+  readonly finality: Finality | undefined;
   readonly recent: FollowSource['recent'];
   readonly uplink: UplinkQueue;
   readonly now: () => number;
@@ -122,6 +126,7 @@ export class Gateway {
     this.#meter = meter;
     this.uplink = new UplinkQueue(replica);
     this.now = now;
+    this.finality = options.finality;
     this.#publicKey = publicKey;
     const shareOf = (key: Bytes) => options.replica.grantOf(key)?.share;
     const isKnown = (key: Bytes) => {
@@ -181,6 +186,8 @@ export class Gateway {
       app: options.app,
       service: options.service,
       time: options.time,
+      finality: options.finality,
+      latestMembers: () => (options.epochs?.documents?.at(-1) ?? replica.document).members,
       mayRead: options.mayRead ?? (() => true),
       report: options.report ?? (() => new Uint8Array()),
       replica,

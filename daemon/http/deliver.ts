@@ -27,7 +27,7 @@ import { toBase64 } from '../../crypto/base64.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
 import { mainsOf } from '../../protocol/base/modes.ts';
 import { asHeight, type JsonOf } from '../../protocol/base/types.ts';
-import { describeLack, lacks } from '../../protocol/chain/gaps.ts';
+import { lacks } from '../../protocol/chain/gaps.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { ownTurn } from '../access/budget.ts';
 import type { LogReader } from '../gateway/log-reader.ts';
@@ -36,7 +36,7 @@ import type { ReplicaPort } from '../ports.ts';
 import { SERVED } from '../telemetry/service-meter.ts';
 import { type Exchange, isFault, type Reply } from './exchange.ts';
 import { integer, parameters } from './parameters.ts';
-import { type Problem, plainProblem, problem } from './problem.ts';
+import { missingBlock, type Problem, plainProblem, problem } from './problem.ts';
 import type { delivery } from './schemas.ts';
 
 const PAGE = { bytesMax: 512 << 10, blocksMax: 256 } as const;
@@ -171,7 +171,7 @@ export class Deliveries {
     const { lookup, frame, byte } = account.prices;
     account.surcharge(blocks.reduce((sum, { header }) => sum + frame / 4 + 2 * header.payloadBytes * byte, lookup));
     if (blocks.length === 0 && lacks(reader.extent, from))
-      return problem('position-pruned', describeLack(reader.extent, from), { field: 'after' });
+      return missingBlock('position-pruned', reader.extent, from, 'after');
     await ownTurn();
     return this.#pageOf(wanted, isUsedUp ? [...own, ...blocks] : blocks, exchange);
   }
@@ -183,7 +183,7 @@ export class Deliveries {
     { account }: Exchange,
   ): Page | Problem {
     if (position.height > 0 && blocks[0] !== undefined && !liesIn(position, blocks[0]))
-      return plainProblem('position-foreign', { field: 'after' });
+      return foreignPosition(position, this.#parts.replica, 'after');
     const { transactions, next = after } = fill(position, limit, blocks);
     account.charge(transactions.length * account.prices.transaction);
     const head = this.#parts.replica.head().height;
@@ -196,6 +196,13 @@ export class Deliveries {
     return { reply, next, state: isFilled ? 'filled' : emptyState };
   }
 }
+
+/**
+ * Returns the problem for a position that does not lie in this node's block of that height.
+ * If the position has a later epoch, this node may still have to follow a recovery, which drops its own block.
+ */
+export const foreignPosition = ({ epoch }: ReaderPosition, { document }: ReplicaPort, field: string): Problem =>
+  plainProblem('position-foreign', { field, ...(epoch > document.epoch && { basis: 'chain' }) });
 
 /** Returns a transaction as JSON. No field can need an escape, and `JSON.stringify` would search all data for one. */
 const transactionJson = ({ position, height, time, submitter, data }: DeliveredTransaction): string =>

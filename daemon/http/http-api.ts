@@ -60,7 +60,7 @@ import { HostNames, preflightReply } from './host-names.ts';
 import { ANSWER_PASSES, defaultHttpLimits, type HttpLimits, SHARE_FACTOR } from './limits.ts';
 import { pageRoutes } from './page.ts';
 import { parseQuery } from './parameters.ts';
-import { type Problem, problem } from './problem.ts';
+import { basisOf, type Problem, problem } from './problem.ts';
 import { BlockRoutes } from './reads.ts';
 import { matchRoute } from './router.ts';
 import { type MetricsSource, routesOf } from './routes.ts';
@@ -364,12 +364,14 @@ export class HttpApi {
     void gone.then(owner.leave);
     const account = this.#options.gateway.budget.ofAddress(address, 'http').for(owner);
     let reply: Reply;
+    let isAdmitted = true;
     try {
       const answer =
         'route' in matched
           ? await this.#ask(listener, matched.route, { request, owner, address, account, ...matched })
           : (this.#names.refuse(request.headers) ?? preflightReply(request) ?? matched.problem);
-      reply = isFault(answer) ? problemReply(this.#unlessDamaged(answer), request.method) : answer;
+      isAdmitted = !NOT_ADMITTED.includes(answer.status);
+      reply = isFault(answer) ? problemReply(this.#unlessProvisional(answer), request.method) : answer;
       if (!('route' in matched) && isFault(answer) && request.method === 'POST')
         this.#options.feed.service.refused(answer.code);
       if (!('route' in matched) && matched.allow !== null && reply.status === 405)
@@ -377,10 +379,10 @@ export class HttpApi {
     } catch (error) {
       // A read error or a bug. Log the cause, but do not show it to the client.
       this.#options.onError?.(error, name);
-      reply = problemReply({ ...this.#unlessDamaged(problem('internal')), mayBeOrdered: true }, request.method);
+      reply = problemReply({ ...this.#unlessProvisional(problem('internal')), mayBeOrdered: true }, request.method);
     }
     for (const [name, value] of this.#names.corsHeaders(request)) response.setHeader(name, value);
-    if (request.method === 'POST' ? reply.status >= 400 : NOT_ADMITTED.includes(reply.status))
+    if (request.method === 'POST' ? reply.status >= 400 : !isAdmitted)
       await this.#payRefusal(request, account, 'surcharge');
     const status = this.#send(response, reply, 'route' in matched ? matched.route : { role: 'public' }, gone);
     const { meter } = this.#options;
@@ -388,12 +390,17 @@ export class HttpApi {
     meter.observe('synod_http_request_ms', performance.now() - startedAt, { route: name });
   }
 
-  /** While the log is damaged, a final "no" may be untrue in a moment. */
-  #unlessDamaged(found: Problem): Problem {
-    const isDoubtful = /^((block|bundle|position|tile)-(pruned|not-found)|bundle-expired|internal)$/.test(found.code);
-    return isDoubtful && this.#options.isLogDamaged?.()
-      ? problem('damaged', undefined, { retryAfterSeconds: 1 })
-      : found;
+  /** [FINAL-1] Returns the problem if it is final, and otherwise one that invites a retry. */
+  #unlessProvisional(refusal: Problem): Problem {
+    const isAboutLog = /^((block|bundle|position|tile)-(pruned|not-found)|bundle-expired|internal)$/.test(refusal.code);
+    if (isAboutLog && this.#options.isLogDamaged?.()) return problem('damaged', undefined, { retryAfterSeconds: 1 });
+
+    const basis = basisOf(refusal);
+    const cause = basis && this.#options.gateway.finality?.whyProvisional(basis);
+    if (!cause) return refusal;
+
+    const message = `this node is not up to date, so ask again; its answer so far is ${refusal.code}: ${refusal.message}`;
+    return { ...refusal, ...problem(cause, message, { retryAfterSeconds: 1 }) };
   }
 
   /** Every check of a request for a route belongs in here, so that its refusal is counted. */

@@ -3,6 +3,7 @@
 // come from parameters.ts, schemas.ts and problem.ts. So the document changes with the code.
 
 import { z } from 'zod';
+import { provisionalCodes } from '../gateway/finality.ts';
 import type { Route } from './exchange.ts';
 import { locationOf, type RouteParameter } from './parameters.ts';
 import { type ProblemCode, problems } from './problem.ts';
@@ -35,7 +36,13 @@ const ABOUT = [
 const TOKEN =
   'From `synod node token create`, valid at one node. Each operation names its role. An open role needs none.';
 const everyRoute: readonly ProblemCode[] = ['query-invalid', 'busy', 'damaged', 'internal'];
-const everyRole: readonly ProblemCode[] = ['token-missing', 'token-unknown', 'role-missing', 'role-not-served'];
+const everyRole: readonly ProblemCode[] = [
+  'token-missing',
+  'token-unknown',
+  'role-missing',
+  'role-not-served',
+  ...provisionalCodes,
+];
 const location = { location: { description: 'Where the receipt will be.', schema: { type: 'string' } } };
 const retryAfter = {
   'retry-after': {
@@ -108,7 +115,7 @@ function operationOf(operation: Operation, tag: string) {
     200: response(answer, undefined, type),
     ...(accepted && { 202: { ...response(answer, accepted), headers: location } }),
   };
-  const codes = [...(role === 'public' ? [] : everyRole), ...everyRoute, ...(operation.problems ?? [])];
+  const codes = [...new Set([...(role === 'public' ? [] : everyRole), ...everyRoute, ...(operation.problems ?? [])])];
   for (const status of new Set(codes.map((code) => problems[code][0]))) {
     const lines = codes.flatMap((code) => (problems[code][0] === status ? `- \`${code}\`: ${problems[code][1]}` : []));
     const isTemporary = status === 429 || status === 503;

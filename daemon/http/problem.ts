@@ -4,6 +4,9 @@
 //
 // Programs decide by the code, which never changes its meaning. Messages are for people and may change.
 
+import { describeLack, type Extent } from '../../protocol/chain/gaps.ts';
+import type { RefusalBasis } from '../gateway/finality.ts';
+
 /** For each code, the status and the meaning. The meaning is also the message, unless the caller has a better one. */
 export const problems = {
   'host-unknown': [421, 'the Host is a name that this node does not know; add it to `http.names`'],
@@ -82,7 +85,7 @@ export const problems = {
   'no-quorum': [503, 'too few members answer'],
   'observer-cut-off': [503, 'this observer reaches too few members, and no source that reaches them'],
   'view-change': [503, 'no view is active'],
-  'catching-up': [503, 'this replica is behind, and gains'],
+  'catching-up': [503, 'this node is behind, and is fetching the blocks that it lacks'],
   behind: [503, 'this replica is behind, and makes no progress'],
   'block-missing': [503, 'this replica lacks a certified block'],
   'working-set': [503, 'no member of the latest working set has promised'],
@@ -90,12 +93,29 @@ export const problems = {
   application: [503, "this replica's application is down, behind, or differs from the others"],
   'app-slow': [503, "this replica's application lags behind those of the others"],
   unproved: [503, "too few members sign this replica's state"],
-  damaged: [503, "this node's log is damaged, and is being healed; ask again, or ask another node"],
+  damaged: [503, "this node's log is being healed, or its tokens are not restored yet; ask again, or ask another node"],
   'loop-slow': [503, 'the event loop is late; restart the process'],
   internal: [500, 'this replica could not answer'],
 } as const satisfies Record<string, readonly [number, string]>;
 
 export type ProblemCode = keyof typeof problems;
+
+/** [FINAL-1] The codes that follow from the node's state. For missing blocks, the caller gives their heights. */
+const BASES: Partial<Record<ProblemCode, RefusalBasis>> = {
+  'token-unknown': 'tokens',
+  'body-too-large': 'chain',
+  'transaction-too-large': 'chain',
+  'transactions-too-many': 'chain',
+  'bundle-too-large': 'chain',
+  'control-refused': 'chain',
+  'not-granted': 'chain',
+  'grant-refused': 'chain',
+  'app-refused': 'application',
+  'fate-pruned': 'application',
+  'no-outcome': 'application',
+};
+
+export const basisOf = ({ code, basis }: Problem): RefusalBasis | undefined => basis ?? BASES[code];
 
 export interface Problem {
   readonly status: number;
@@ -107,9 +127,11 @@ export interface Problem {
   readonly retryAfterSeconds?: number;
   /** True if a submission has failed, and its transactions may be ordered all the same. */
   readonly mayBeOrdered?: boolean;
+  /** The part of the node's state from which the problem follows, if the code alone does not say that. */
+  readonly basis?: RefusalBasis;
 }
 
-type Details = Partial<Pick<Problem, 'field' | 'retryAfterSeconds' | 'mayBeOrdered'>>;
+type Details = Partial<Pick<Problem, 'field' | 'retryAfterSeconds' | 'mayBeOrdered' | 'basis'>>;
 
 export function problem(code: ProblemCode, message: string = problems[code][1], more: Details = {}): Problem {
   return { status: problems[code][0], code, message, ...more };
@@ -117,6 +139,10 @@ export function problem(code: ProblemCode, message: string = problems[code][1], 
 
 /** Returns the problem with the message of the table. */
 export const plainProblem = (code: ProblemCode, more: Details): Problem => problem(code, undefined, more);
+
+/** Returns the problem for a block that the log lacks. */
+export const missingBlock = (code: ProblemCode, extent: Extent, height: number, field: string): Problem =>
+  problem(code, describeLack(extent, height), { field, basis: { from: height, to: height } });
 
 /** True if the same request can succeed later or at another node, without any change. */
 export const isRetryable = ({ status, code }: Problem): boolean =>

@@ -14,7 +14,7 @@ import { headerForm } from '../../client/proofs/served-block.ts';
 import { fromHex, toHex } from '../../crypto/bytes.ts';
 import { asHash, asHeight } from '../../protocol/base/types.ts';
 import { blockHash, decodeHeader } from '../../protocol/chain/block.ts';
-import { contiguousFrom, describeLack, lacks } from '../../protocol/chain/gaps.ts';
+import { contiguousFrom, lacks } from '../../protocol/chain/gaps.ts';
 import { certificateForm, type EpochChain } from '../../protocol/verify/verify.ts';
 import type { ChainTime } from '../gateway/chain-time.ts';
 import { inclusionField } from '../gateway/inclusions.ts';
@@ -24,7 +24,7 @@ import type { ReplicaPort } from '../ports.ts';
 import { type Exchange, isFault, json, type Reply } from './exchange.ts';
 import { blockForm, committedForm, receiptsFit } from './forms.ts';
 import { choice, integer, parameters } from './parameters.ts';
-import { type Problem, plainProblem, problem } from './problem.ts';
+import { missingBlock, type Problem, plainProblem, problem } from './problem.ts';
 
 const headersBytesMax = 4 << 20;
 /** Blocks that are read and rendered at once: each may be a few megabytes of JSON. */
@@ -59,7 +59,7 @@ export class BlockRoutes {
       if (isFault(height)) return problem('path-invalid', 'a height is an integer from 1', { field: 'height' });
       if (isFault(encoding)) return encoding;
       const { extent } = this.#reader;
-      if (lacks(extent, height)) return problem('block-pruned', describeLack(extent, height), { field: 'height' });
+      if (lacks(extent, height)) return missingBlock('block-pruned', extent, height, 'height');
       const chain = await this.#tracker.chain(asHeight(height), account);
       if (chain !== undefined) {
         const inclusion = await this.#reader.inclusions.of(chain.block.header);
@@ -79,7 +79,7 @@ export class BlockRoutes {
     const fallback = Math.max(contiguousFrom(extent), head - limit + 1);
     const from = integer(query.get('from'), { ...parameters.from, fallback });
     if (isFault(from)) return from;
-    if (lacks(extent, from)) return problem('block-pruned', describeLack(extent, from), { field: 'from' });
+    if (lacks(extent, from)) return missingBlock('block-pruned', extent, from, 'from');
     const to = asHeight(Math.min(head, from + limit - 1));
     const range = { from: asHeight(from), to, bytesMax: headersBytesMax, blocksMax: limit, headersOnly: true };
     const found = from > to ? [] : await this.#reader.inclusions.put(await this.#reader.followed(range));
@@ -125,9 +125,10 @@ export class BlockRoutes {
     const life = { above, expiresAt, validUntil: Number.POSITIVE_INFINITY };
     const delivered = await this.#tracker.fate(asHash(digest), life, account);
     if (typeof delivered === 'string') {
-      if (!query.has('expiresAt')) return plainProblem('bundle-not-found', { field: 'digest' });
+      const basis = delivered === 'pruned' ? { from: above + 1, to: life.validUntil } : 'chain';
+      if (!query.has('expiresAt')) return plainProblem('bundle-not-found', { field: 'digest', basis });
       if (delivered === 'open') return plainProblem('bundle-pending', { retryAfterSeconds: 1 });
-      return problem(delivered === 'never' ? 'bundle-expired' : 'bundle-pruned');
+      return delivered === 'never' ? problem('bundle-expired') : plainProblem('bundle-pruned', { basis });
     }
     const all = delivered.receipt.transactionCount;
     const first = integer(query.get('first'), { ...parameters.first, max: all - 1 });

@@ -52,7 +52,7 @@ export async function tile({ log }: ReplicaPort, { path, account }: Exchange): P
     return problem(
       'tile-pruned',
       `blocks below ${contiguousFrom(log)} are missing here: ask a node that has kept every block`,
-      blame,
+      { ...blame, basis: { from: 1, to: log.head } },
     );
   const parts =
     level === 'entries' ? items.flatMap((item) => [Uint8Array.of(item.length >> 8, item.length & 255), item]) : items;

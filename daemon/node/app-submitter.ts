@@ -59,6 +59,10 @@ export class AppSubmitter {
     // A tick is no evidence that users are served.
     const success = submission.transactions.some(isForApp) ? SERVED : WITHDRAWN;
     counted.end('refused' in result ? result.refused : success);
+
+    // A node that is behind may not know its own grant yet (FINAL-1).
+    const lacksGrant = 'refused' in result && result.refused === 'not-granted';
+    if (lacksGrant && gateway.finality?.whyProvisional('chain')) return { count, refused: 'busy' };
     return { count, ...result };
   };
 

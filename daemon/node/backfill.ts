@@ -12,6 +12,10 @@
 //   - No vote waits for this file. After each write it rests three times as long as those blocks took, up to a second.
 //   - Nothing is fetched while disk space is short, or after the retention has passed the gap.
 //
+// Users are told to retry while a gap may still be filled (gateway/finality.ts). A gap counts as *unavailable* if all
+// nodes say that they have pruned it. A node may be gone for ever, so several futile rounds count too, if some node has
+// said in each round that it lacks the blocks. The search goes on all the same.
+//
 // Example: the log lacks blocks 100 to 900. The first node has pruned everything below 500, and serves 500 to 900. The
 // gap is now 100 to 499, and the next node is asked for that.
 
@@ -28,6 +32,7 @@ import { bodyOf, encodeCertificate } from '../../protocol/wire/codec.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import type { FilledBlock } from '../../storage/port.ts';
 import type { DamageRecord } from '../damage.ts';
+import type { UnavailableBlocks } from '../gateway/finality.ts';
 import type { Nodes } from '../nodes/nodes.ts';
 import { SourceFault, type Transfer, type Turn } from '../nodes/transfer.ts';
 import type { Logger } from '../ports.ts';
@@ -41,8 +46,14 @@ const WRITE_BLOCKS = 128;
 const REST_FACTOR = 3;
 /** With this many gaps none is split any more, so a node cannot break the log into pieces. */
 const SPLIT_GAPS_MAX = 64;
+/** These rounds take over half a minute with their pauses, so a node that only restarts is asked again. */
+const DENIED_ROUNDS_MIN = 6;
+
+/** A node's claim about the blocks that it has not sent. With `not-now`, the node may get some of them later. */
+type Denial = 'pruned' | 'not-now';
 
 export interface BackfillParts {
+  readonly unavailableBlocks?: UnavailableBlocks;
   readonly log: Pick<LogStore, 'gaps' | 'fill'>;
   readonly genesis: Genesis;
   readonly nodes: Nodes;
@@ -55,6 +66,8 @@ export class Backfill {
   readonly #parts: BackfillParts;
   readonly #closing = new AbortController();
   readonly #ended: Promise<void>;
+  /** The number of rounds in a row that have brought a denial, and no block. */
+  #deniedRounds = 0;
 
   constructor(parts: BackfillParts) {
     this.#parts = parts;
@@ -82,32 +95,54 @@ export class Backfill {
         // A stream adds the epochs that it proves. The node must not learn them from one source (EPO-30).
         const epochs = new EpochChain({ genesis, crypto: native });
         for (const proof of nodes.epochs.proofs) epochs.add(proof);
-        await transfer.round((turn) => this.#ask(turn, epochs).then(() => !this.#isWanted));
+        await this.#runRound(transfer, epochs);
       }
       if (transfer === undefined || log.gaps.length > 0) continue;
       transfer = undefined;
+      this.#deniedRounds = 0;
       logger.info({}, 'the log has no gap any more');
     }
   }
 
-  /** Takes the missing blocks that this node has. Rejects if the node fails. */
-  async #ask(turn: Turn, epochs: EpochChain): Promise<void> {
+  /** [FINAL-1] Asks each node once, and notes whether the remaining gaps are unavailable. */
+  async #runRound(transfer: Transfer, epochs: EpochChain): Promise<void> {
+    const { log, nodes, unavailableBlocks } = this.#parts;
+    const { gaps } = log;
+    const denials: Denial[] = [];
+    await transfer.round(async (turn) => {
+      const denial = await this.#ask(turn, epochs);
+      if (denial !== null) denials.push(denial);
+      return !this.#isWanted;
+    });
+
+    const isDenied = transfer.futileRounds > 0 && denials.length > 0;
+    this.#deniedRounds = isDenied ? this.#deniedRounds + 1 : 0;
+    const haveAllPruned = isDenied && denials.filter((denial) => denial === 'pruned').length >= nodes.all.length;
+    const isUnavailable = haveAllPruned || this.#deniedRounds >= DENIED_ROUNDS_MIN;
+    if (unavailableBlocks) unavailableBlocks.gaps = isUnavailable ? gaps : [];
+  }
+
+  /** Takes the missing blocks that this node has. Returns null if the turn ends early. Rejects if the node fails. */
+  async #ask(turn: Turn, epochs: EpochChain): Promise<Denial | null> {
     const { log } = this.#parts;
+    let denial: Denial = 'pruned';
     for (let from = 1, isChasing = false; this.#isWanted && !turn.isOver(); ) {
       const gap = log.gaps.find(({ from: first, to }) => (log.gaps.length < SPLIT_GAPS_MAX ? to : first) >= from);
-      if (gap === undefined) return;
+      if (gap === undefined) return denial;
       from = Math.max(from, gap.from);
       try {
-        if ((await this.#take(turn, certifiedRunsOf(turn, epochs, from, gap.to))) < gap.to) return;
+        if ((await this.#take(turn, certifiedRunsOf(turn, epochs, from, gap.to))) < gap.to) return null;
         [from, isChasing] = [gap.to + 1, false];
       } catch (error) {
         if (!(error instanceof ClientError) || error.code !== 'pruned') throw error;
+        if (error.details.end !== 'pruned') denial = 'not-now';
         const lowest = Math.max(from + 1, Number(error.details.lowest));
         // If the node prunes while a request travels, its lowest block is always gone on arrival. So aim ahead of it.
         from = isChasing ? lowest + 2 * (lowest - from) : lowest;
         isChasing = true;
       }
     }
+    return null;
   }
 
   /** Stores the stream's blocks while they are wanted. Returns the last height. */
@@ -137,7 +172,7 @@ export class Backfill {
   }
 
   async #store(turn: Turn, blocks: readonly FollowedBlock[]): Promise<void> {
-    const { log, disk, logger } = this.#parts;
+    const { log, disk, logger, unavailableBlocks } = this.#parts;
     if (blocks.length === 0) return;
     const { gaps } = log;
     const result = await log.fill(blocks.map(filledOf));
@@ -153,6 +188,7 @@ export class Backfill {
     const filled = blocks.map(({ header }) => header).filter(isNew);
     disk.filled(filled);
     turn.gained(filled.length);
+    if (filled.length > 0 && unavailableBlocks) unavailableBlocks.gaps = [];
     if (result === 'unprovable') throw new SourceFault(result);
   }
 }
@@ -176,7 +212,9 @@ async function* blocksOf({ line, isOver }: Turn, epochs: EpochChain, from: Heigh
   const chain = new FollowChain({ epochs, from, to, headersOnly: false });
   for await (const message of line.follow(from, to)) {
     if (message.kind === 'follow-end') {
-      if (message.code === 'pruned') throw new ClientError('pruned', { height: chain.next, lowest: message.lowest });
+      const { code, lowest } = message;
+      const lacksBlock = code === 'pruned' || (code === 'draining' && lowest > chain.next);
+      if (lacksBlock) throw new ClientError('pruned', { height: chain.next, lowest, end: code });
       // Before the first block, this is the end of the previous stream.
       if (message.code === 'reached' && chain.next + chain.unproved === from) continue;
       throw new SourceFault(message.code);

@@ -29,6 +29,7 @@ import type { DamageRecord } from '../damage.ts';
 import { deferred } from '../deferred.ts';
 import { ChainTime } from '../gateway/chain-time.ts';
 import { failureReporter } from '../gateway/failures.ts';
+import { Finality, type UnavailableBlocks } from '../gateway/finality.ts';
 import { Gateway, type GatewayOptions } from '../gateway/gateway.ts';
 import { HttpApi, type HttpApiOptions } from '../http/http-api.ts';
 import type { RulesStatus } from '../http/status.ts';
@@ -89,6 +90,7 @@ export interface NodeContext extends LoadedGenesis {
   readonly resources: Resources;
   readonly damage: DamageRecord;
   readonly healer: LogHealer;
+  readonly unavailableBlocks: UnavailableBlocks;
 }
 
 /** Reads the genesis document and creates the data directory. The caller must close `resources`. */
@@ -102,7 +104,8 @@ export async function openContext(
   await mkdir(config.dataDir, { recursive: true, mode: 0o700 });
   const resources = new Resources();
   const { damage } = healer;
-  return { ...loaded, config, logger, resources, damage, healer, metrics: resources.use(new Metrics()) };
+  const metrics = resources.use(new Metrics());
+  return { ...loaded, config, logger, resources, damage, healer, metrics, unavailableBlocks: { gaps: [] } };
 }
 
 /** The parts that a member or an observer brings. */
@@ -132,7 +135,7 @@ export interface Services {
 }
 
 export async function openServices(given: NodeContext, role: RoleParts): Promise<Services> {
-  const { logger, metrics, resources } = given;
+  const { logger, metrics, resources, unavailableBlocks } = given;
   const { replica, epochs } = role;
   const secrets = role.keys.map(({ secret }) => secret);
   const config = await addOwnReader(given.config, secrets, given.genesis.chainId, logger);
@@ -167,6 +170,7 @@ export async function openServices(given: NodeContext, role: RoleParts): Promise
       epochs,
       report: () => reporter.encoded(),
       service: reporter.service,
+      finality: new Finality({ log: replica.log, unavailableBlocks, report: () => reporter.report() }),
       detail: async (topic, account) => (topic === 'incidents' ? incidents.list : why.progress(topic, account)),
       mayRead: (reader) => access.mayRead(reader),
       named: new Set(Object.values(config.clients)),

@@ -53,10 +53,9 @@ class Careless extends Ledger<number> {
     return { value: serial };
   }
 
-  block(height: number) {
+  block(height: number, time = 0) {
     const transactions = upTo(PER_BLOCK).map((at) => payment((height - 1) * PER_BLOCK + at));
-    return this.execute({ height, hash: chainId, time: 0, version: 1, settings: '{}', transactions, submitters: [] })
-      .hash;
+    return this.execute({ height, hash: chainId, time, version: 1, settings: '{}', transactions, submitters: [] }).hash;
   }
 
   ask = async (path: string, text: string | number) => this.query(path, Buffer.from(`${text}`));
@@ -81,11 +80,11 @@ source.block(BLOCKS);
 openSqlite(source.file).exec('VACUUM; PRAGMA wal_checkpoint(TRUNCATE)');
 const sound = readFileSync(source.file);
 
-async function restored(): Promise<Careless> {
+async function restored(origin = source): Promise<Careless> {
   const ledger = Careless.from();
-  const snapshot = await source.snapshots.take();
+  const snapshot = await origin.snapshots.take();
   async function* chunks() {
-    yield await source.snapshots.chunk(snapshot, 0);
+    yield await origin.snapshots.chunk(snapshot, 0);
   }
   await ledger.snapshots.restore(snapshot, chunks());
   return ledger;
@@ -207,4 +206,14 @@ t.test('a ledger fills in no more than its retention wants', async (t) => {
   t.equal(await ledger.healing.fill(await source.batch(0), 4), null);
   t.same(await ledger.outcome(3 * PER_BLOCK), await source.outcome(3 * PER_BLOCK));
   t.same(await ledger.outcome(2 * PER_BLOCK), { refused: 'unknown' });
+});
+
+t.test('[FINAL-1] the fate of a dropped id is not pruned while its outcome may still arrive', async (t) => {
+  const aged = Careless.from(sound);
+  for (let days = 1; days <= 8; days++) aged.block(BLOCKS + days, 2 * days * 86_400_000);
+  const ledger = await restored(aged);
+  t.equal(await ledger.fate(7), NOT_NOW);
+
+  await ledger.healing.fill(await aged.batch(0), 0);
+  t.same(await ledger.fate(7), await aged.outcome(7));
 });

@@ -76,7 +76,10 @@ t.test('[LOG-10] [LOG-18] an archive returns after the others have pruned', asyn
   const [gap] = stored.gaps;
   t.equal(stored.lowest, 1);
   t.equal((await fetch(`${api('node-3')}/v1/blocks/2`)).status, 200);
-  t.match(await (await fetch(`${api('node-3')}/v1/blocks/${gap!.from}`)).text(), /block-pruned/);
+  await eventually(
+    'no node has the gap',
+    async () => (await fetch(`${api('node-3')}/v1/blocks/${gap!.from}`)).status === 410,
+  );
   await eventually('synod status names the gap', async () =>
     (await ok('status', '--network', 'net')).stdout.includes(`node-3: blocks ${gap!.from} to `),
   );

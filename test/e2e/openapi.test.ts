@@ -117,8 +117,8 @@ t.test('a network through two epochs', async (t) => {
     t.equal(sha256('\x01', ...halves).toString('base64'), root);
   });
 
-  const askAll = async () => {
-    for (const [path, status] of Object.entries(answers(bundle)))
+  const askAll = async (changed: Record<string, number> = {}) => {
+    for (const [path, status] of Object.entries({ ...answers(bundle), ...changed }))
       t.equal(await ask(path).then((answer) => answer.status, String), status, path);
   };
   await askAll();
@@ -135,7 +135,8 @@ t.test('a network through two epochs', async (t) => {
   const stuck = await ask('/v1/transactions?wait=accepted', Buffer.from('stuck'));
   t.equal(stuck.status, 202);
   await ask(`/v1/explain/${stuck.body.bundle}`);
-  await askAll();
+  // Without a quorum, this node's log and state may be old (FINAL-1).
+  await askAll({ '/v1/query/throw': 503, [`/v1/bundles/${unknown}`]: 503 });
 });
 
 t.test('the proofs of a ledger', async (t) => {
@@ -167,7 +168,7 @@ t.test('answers that an honest PBFT network does not give', async (t) => {
   });
   replica.readPoint = async () => ({ height: asHeight(1) });
   for (const path of ['/v1/read-point', '/v1/evidence/new-view-1']) t.equal((await described(url + path)).status, 200);
-  replica.log.readTile = async () => 'pruned';
+  await replica.resetTo(320);
   t.equal((await described(`${url}/v1/log/tile/0/000`)).status, 410);
 });
 

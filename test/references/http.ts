@@ -32,6 +32,8 @@ export const httpPage = (): string =>
         'Hashes, keys and signatures are lower-case hex. ' +
         'An error is `{"error": {"code", "message", "field"?}}`, with a [stable code](errors.md#http). ' +
         'An error of a submission also has `mayBeOrdered` and `retryable`. ' +
+        'If a node is new, restored, behind or cut off, it answers 503 instead of a refusal that may not last. ' +
+        'The message then quotes that refusal. ' +
         'A role may need a [token](../how-to/tokens.md); `public` never does.',
     ),
     '## Routes',

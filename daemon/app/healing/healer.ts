@@ -117,11 +117,17 @@ export class Healer {
     const { transfer } = search;
     if (transfer.pauseMs > 0) return transfer.futileRounds < SEARCHES_MIN;
     const hasRoom = isDamaged || !(await isDiskShort());
-    await transfer.round(async (turn) => hasRoom && this.#fetch(search, turn));
+    let hasAnswer = false;
+    await transfer.round(async (turn) => {
+      const isDone = hasRoom && (await this.#fetch(search, turn));
+      hasAnswer ||= hasRoom && turn.line.isOpen;
+      return isDone;
+    });
     if (transfer.futileRounds < SEARCHES_MIN || signal.aborted) return true;
     const canRebuild = isDamaged && (contiguousFrom(replica.log) <= 1 || (await fallback.usable()) !== null);
     if (canRebuild) await app.kill(`state-damaged: no peer has the outcomes just below number ${end}`);
-    else await app.fill(replica.log.lowest, null);
+    // A node that is cut off must not tell its users that the outcomes are pruned (FINAL-1).
+    else if (hasAnswer) await app.fill(replica.log.lowest, null);
     return canRebuild;
   }
 

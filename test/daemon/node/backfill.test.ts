@@ -176,3 +176,31 @@ t.test('LOG-18: a turn that ends during a frame keeps all blocks of that frame',
   await eventually('the turn has ended', () => hasEnded);
   t.same(log.gaps, [{ from: 10, to: 80 }]);
 });
+
+t.test('[FINAL-1] a gap is unavailable only while all nodes deny it', async (t) => {
+  const { world, log, epochs, genesis } = await logWithGap();
+  const pruned = await serve(t, world);
+  pruned.lowest = () => 81;
+  const nodes = [
+    { name: 'pruned', url: pruned.url },
+    { name: 'away', url: 'ws://127.0.0.1:1' },
+  ];
+  const unavailableBlocks = { gaps: [] };
+  const backfill = new Backfill({
+    log,
+    genesis,
+    unavailableBlocks,
+    nodes: new Nodes({ epochs, list: () => nodes }),
+    disk: { isShort: false, filled: () => {} },
+    logger: { info: () => {}, warn: () => {}, debug: () => {} },
+  });
+  t.teardown(() => backfill.close());
+  await eventually('a second round runs', () => pruned.heard.filter((kind) => kind === 'follow').length > 1);
+  t.same(unavailableBlocks.gaps, [], 'the node that is away may have the blocks');
+
+  nodes.pop();
+  await eventually('the gap is unavailable', () => unavailableBlocks.gaps.length > 0);
+
+  pruned.lowest = () => 40;
+  await eventually('the blocks arrive after all', () => unavailableBlocks.gaps.length === 0);
+});

@@ -7,11 +7,13 @@ import { type Bytes, equalBytes } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import type { Access } from '../../../daemon/access/access.ts';
 import { isBug } from '../../../daemon/gateway/failures.ts';
+import { Finality, type UnavailableBlocks } from '../../../daemon/gateway/finality.ts';
 import { Gateway, type GatewayOptions } from '../../../daemon/gateway/gateway.ts';
 import type { GatewayLimits } from '../../../daemon/gateway/limits.ts';
 import { HttpApi, type HttpListen } from '../../../daemon/http/http-api.ts';
 import type { HttpLimits } from '../../../daemon/http/limits.ts';
 import { Incidents } from '../../../daemon/inspect/reports/incidents.ts';
+import type { Report } from '../../../daemon/inspect/why/diagnosis.ts';
 import type { AdmissionResult, ReadPoint, ReplicaEvents, ReplicaPort } from '../../../daemon/ports.ts';
 import type { EvidenceSource } from '../../../daemon/replica/evidence-book.ts';
 import { Metrics } from '../../../daemon/telemetry/metrics.ts';
@@ -381,6 +383,11 @@ export interface World {
 }
 
 interface WorldOptions {
+  /** Default: no other node has the blocks of any gap. */
+  readonly unavailableBlocks?: UnavailableBlocks;
+  /** Replaces parts of the report that decides whether a refusal is final. */
+  readonly trouble?: () => Partial<Report>;
+  readonly app?: GatewayOptions['app'];
   readonly detail?: GatewayOptions['detail'];
   readonly access?: Pick<Access, 'admit'>;
   readonly mayRead?: GatewayOptions['mayRead'];
@@ -427,6 +434,12 @@ export async function world(test: { teardown(done: () => unknown): void }, optio
   const gateway = new Gateway({
     onError: (error) => errors.push(error),
     report: () => feed.encoded(),
+    app: options.app,
+    finality: new Finality({
+      log: replica.log,
+      unavailableBlocks: options.unavailableBlocks ?? replica.log,
+      report: () => ({ ...feed.report(), ...options.trouble?.() }),
+    }),
     replica,
     meter: metrics,
     publicKey: () => self.publicKey,
