@@ -214,7 +214,7 @@ async function report({ transaction, outcome: answer }: Sent, options: Options, 
     await writeLine(options.json === true ? JSON.stringify(line) : `accepted by ${result.replica}  ${sha256}`);
     return undefined;
   }
-  const { height, index, time } = result;
+  const { height, index, position, time } = result;
   const blockHash = toHex(result.blockHash);
   const { proof, outcome } = options.wait === 'outcome' ? await prove(result) : {};
   if (options.receipt !== undefined) {
@@ -224,7 +224,7 @@ async function report({ transaction, outcome: answer }: Sent, options: Options, 
   }
   await writeLine(
     options.json === true
-      ? visibleJson({ height, index, time, blockHash, sha256, outcome })
+      ? visibleJson({ height, index, position, time, blockHash, sha256, outcome })
       : `height ${height}  index ${index}  ${sha256}${outcome ? `  in block ${outcome.height} ${describeOutcome(outcome)}` : ''}`,
   );
   return outcome;

@@ -5,6 +5,8 @@
 // transactions of that block. The hash binds it to one history. With the chain's prefix and the epoch, a node can refuse
 // a foreign position at once, even above its own head. Otherwise the node could only wait, as if it were behind.
 //
+// A transaction's own position is the point just after it. So one text finds the transaction, and goes on from there.
+//
 // Only the reader stores positions, together with its own state. So a crash can neither skip nor repeat a transaction.
 
 import { type Bytes, equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
@@ -50,11 +52,14 @@ export type DeliveredBlock = Pick<Block, 'header' | 'hash'> & { readonly bundles
 const prefixOf = (chainId: Bytes): string => toHex(chainId.subarray(0, 4));
 
 /** Returns a function that gives the position after so many transactions of this block. */
-export function positionsIn({ header, hash }: DeliveredBlock): (count: number) => string {
+export function positionsIn({ header, hash }: Pick<Block, 'header' | 'hash'>): (count: number) => string {
   const block = `${prefixOf(header.chainId)}-${header.epoch}-${header.height}`;
   const hex = toHex(hash);
   return (count) => `${block}-${count}-${hex}`;
 }
+
+/** True if the text has the form of a position in a block. */
+export const isPosition = (text: string): boolean => POSITION.test(text);
 
 /** Returns the position in a text, or why it is none in this chain. `liesIn` must still check it against its block. */
 export function parsePosition(
@@ -74,7 +79,7 @@ export function parsePosition(
 }
 
 /** True if the position is one of this block. */
-export const liesIn = (position: ReaderPosition, { header, hash }: DeliveredBlock): boolean =>
+export const liesIn = (position: ReaderPosition, { header, hash }: Pick<Block, 'header' | 'hash'>): boolean =>
   equalBytes(position.hash, hash) && position.count <= header.transactionCount;
 
 /** Yields the users' transactions of a block that lie after the position. */

@@ -15,6 +15,7 @@ import {
   type VerifyRefusal,
   verifyTransactionReceipt,
 } from '../../protocol/verify/verify.ts';
+import { positionsIn } from '../follow/delivery.ts';
 import type { CommittedBundle } from './committed.ts';
 
 /**
@@ -53,9 +54,13 @@ export class Receipt {
   get blockHash(): Hash {
     return this.#bundle.block.hash;
   }
-  /** Index in the block, from 0. (height, index) is the transaction's position in the chain. */
+  /** Index in the block, from 0. */
   get index(): number {
     return this.#bundle.receipt.firstTransaction + this.#position;
+  }
+  /** The transaction's position, as `Client.deliver` and the HTTP API give and take it. */
+  get position(): string {
+    return positionsIn(this.#bundle.block)(this.index + 1);
   }
   get transaction(): Bytes {
     // The client chose an index within the bundle.

@@ -75,6 +75,11 @@ export class ReceiptMaker {
     return this.deliver(this.chain.block.bundles.findIndex((bundle) => equalBytes(bundle.digest, digest)));
   }
 
+  /** Returns the bundle that holds the transaction at this index of the block. */
+  bundleAt(transactionIndex: number): Delivered | null {
+    return this.deliver(this.#starts.findLastIndex((start) => start <= transactionIndex));
+  }
+
   /** Returns the proof of one transaction under the header's transaction root, from the leaf up. */
   inclusionProof(transactionIndex: number): Bytes[] {
     return this.#treeOfBlock().inclusionProof(transactionIndex);

@@ -159,6 +159,12 @@ export class ReceiptTracker {
     return fresh?.chain ?? (await runFor(account, () => this.#read(height, account)));
   }
 
+  /** Returns the maker of a decided block's receipts. Undefined if the block is missing. */
+  async receiptMaker(height: Height, account: TimeAccount): Promise<ReceiptMaker | undefined> {
+    if (height > this.#reader.head()) return this.#fresh.find(({ chain }) => chain.block.header.height === height);
+    return await account.run(() => this.#makerAt(height, account));
+  }
+
   /** Reads a block from the log, which hashes all its transactions again. */
   async #read(height: Height, account: TimeAccount | undefined): Promise<CertifiedChain | undefined> {
     const chain = await this.#reader.certifiedChain(height);

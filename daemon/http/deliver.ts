@@ -5,6 +5,9 @@
 //   memory    The newest blocks. All readers at one position share one page, and pay the plain price for their copy.
 //   the log   Older blocks. The page is made for one reader, in a turn of its own, and that reader pays the surcharge.
 //
+// A new reader has no position, and may name its first block with `from`. The node turns that block into a position.
+// The oldest and the newest block of a node that is still fetching are accidents, so that node answers 503.
+//
 // Invariants:
 //   - A page follows its position without a gap. If a block is missing here, the answer is an error.
 //   - A page has at most `limit` transactions, and ends with the one that reaches 512 KiB.
@@ -27,16 +30,17 @@ import { toBase64 } from '../../crypto/base64.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
 import { mainsOf } from '../../protocol/base/modes.ts';
 import { asHeight, type JsonOf } from '../../protocol/base/types.ts';
-import { lacks } from '../../protocol/chain/gaps.ts';
+import { lacks, nextHeld } from '../../protocol/chain/gaps.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { ownTurn } from '../access/budget.ts';
+import type { Finality } from '../gateway/finality.ts';
 import type { LogReader } from '../gateway/log-reader.ts';
 import type { FrameCache } from '../gateway/recent-blocks.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { SERVED } from '../telemetry/service-meter.ts';
 import { type Exchange, isFault, type Reply } from './exchange.ts';
 import { integer, parameters } from './parameters.ts';
-import { missingBlock, type Problem, plainProblem, problem } from './problem.ts';
+import { missingBlock, type Problem, type ProblemCode, plainProblem, problem, undecidedBlock } from './problem.ts';
 import type { delivery } from './schemas.ts';
 
 const PAGE = { bytesMax: 512 << 10, blocksMax: 256 } as const;
@@ -44,6 +48,7 @@ const PAGE = { bytesMax: 512 << 10, blocksMax: 256 } as const;
 const SHARED = { pagesMax: 16, ms: 100 } as const;
 /** No event says that a decided block has reached the log, so a reader that needs the block looks again this often. */
 const WRITE_MS = 50;
+export const NO_LOG = problem('position-pruned', 'an auxiliary keeps no log; ask another node');
 
 interface Page {
   readonly reply: Reply<JsonOf<typeof delivery>>;
@@ -63,6 +68,7 @@ export interface DeliveriesParts {
   readonly reader: LogReader;
   readonly recent: Pick<FrameCache, 'range'>;
   readonly epochs: EpochChain;
+  readonly finality: Finality | undefined;
   /** True if /readyz answers 200. */
   readonly isReady: () => boolean;
 }
@@ -92,10 +98,14 @@ export class Deliveries {
     if (isFault(limit)) return limit;
     if (isFault(waitMs)) return waitMs;
     const until = performance.now() + waitMs;
-    for (let after = query.get('after') ?? START; !this.#draining; ) {
+
+    const first = query.has('from') ? await this.#resolveFrom(exchange) : (query.get('after') ?? START);
+    if (isFault(first)) return first;
+
+    for (let after = first; !this.#draining; ) {
       const head = this.#parts.replica.head().height;
       const page = await account.inTurn(() => this.#page(after, limit, exchange));
-      if (isFault(page)) return page;
+      if (isFault(page)) return query.has('from') && after === first ? problemOfFrom(page, query) : page;
       // A wait for the next block is no delay of the service.
       counted?.end(SERVED);
       const leftMs = until - performance.now();
@@ -108,6 +118,46 @@ export class Deliveries {
       after = page.next;
     }
     return plainProblem('draining', { retryAfterSeconds: 1 });
+  }
+
+  /** Returns the position just before the block that the parameter `from` names. */
+  async #resolveFrom({ query, account }: Exchange): Promise<string | Problem> {
+    const { replica, reader, recent } = this.#parts;
+    const from = query.get('from') ?? '';
+    if (query.has('after') || !parameters.firstBlock.pattern.test(from))
+      return problem('query-invalid', 'give `oldest`, `newest` or a height from 1, and no `after`', { field: 'from' });
+    if (isAuxiliary(replica)) return NO_LOG;
+
+    const height = this.#heightOf(from);
+    if (isFault(height)) return height;
+    if (height === 1) return START;
+    const head = replica.head().height;
+    if (height > head + 1) return undecidedBlock(head, 'from');
+
+    // The next block does not exist yet, but it begins at the end of the head.
+    const known = asHeight(Math.min(height, head));
+    const range = { ...PAGE, from: known, to: known, headersOnly: true };
+    const readHeader = async () => {
+      account.surcharge(account.prices.lookup);
+      return (await reader.decoded(range))[0];
+    };
+    const block = recent.range(range)?.[0]?.block ?? (await account.run(readHeader));
+    if (block === undefined) return problemOfFrom(missingBlock('position-pruned', reader.extent, known, 'from'), query);
+    return positionsIn(block)(height > head ? block.header.transactionCount : 0);
+  }
+
+  /** Returns the height that a valid value of `from` means at this node. */
+  #heightOf(from: string): number | Problem {
+    if (from !== 'oldest' && from !== 'newest') return Number(from);
+
+    const { replica, reader, finality } = this.#parts;
+    const head = replica.head().height;
+    const height = from === 'oldest' ? nextHeld(reader.extent, 1) : Math.max(1, head);
+    if (from === 'oldest' && finality?.isFetching({ from: 1, to: height })) return retryFrom('catching-up');
+
+    const dependsOnHead = from === 'newest' || height > head;
+    const cause = dependsOnHead && finality?.whyProvisional('chain');
+    return cause ? retryFrom(cause) : height;
   }
 
   /** Resolves at the next block, after `ms`, or when the reader has gone. */
@@ -137,15 +187,13 @@ export class Deliveries {
 
   async #page(after: string, limit: number, exchange: Exchange): Promise<Page | Problem> {
     const { replica, recent, epochs } = this.#parts;
-    const { self, document } = replica;
     exchange.account.charge(exchange.account.prices.frame);
     const key = `${limit} ${after}`;
     const shared = this.#now.pages.get(key);
     if (shared !== undefined) return shared;
     const position = parsePosition(after, epochs);
     if (typeof position === 'string') return plainProblem(position, { field: 'after' });
-    if (self < document.members.length && !mainsOf(document).includes(self))
-      return problem('position-pruned', 'an auxiliary keeps no log; ask another node');
+    if (isAuxiliary(replica)) return NO_LOG;
     const wanted = { after, position, limit };
     const range = { from: asHeight(Math.max(1, position.height)), to: replica.head().height };
     const cached = range.from > range.to ? [] : recent.range({ ...PAGE, ...range, bytesMax: Number.POSITIVE_INFINITY });
@@ -195,6 +243,17 @@ export class Deliveries {
     const emptyState = reached < head ? 'ahead' : 'level';
     return { reply, next, state: isFilled ? 'filled' : emptyState };
   }
+}
+
+export const isAuxiliary = ({ self, document }: ReplicaPort): boolean =>
+  self < document.members.length && !mainsOf(document).includes(self);
+
+const retryFrom = (code: ProblemCode): Problem => plainProblem(code, { field: 'from', retryAfterSeconds: 1 });
+
+/** Returns a page's problem for a request with `from`. If the oldest or newest block is gone, a retry finds another. */
+function problemOfFrom(refusal: Problem, query: Exchange['query']): Problem {
+  const isHeight = Number(query.get('from')) > 0;
+  return refusal.code === 'position-pruned' && !isHeight ? retryFrom('busy') : { ...refusal, field: 'from' };
 }
 
 /**

@@ -5,6 +5,7 @@
 // the bytes. Each receipt is a complete file for `synod verify`, and therefore repeats the
 // certificate and the epoch proofs.
 
+import { positionsIn } from '../../client/follow/delivery.ts';
 import { describeOffence } from '../../client/proofs/offences.ts';
 import { headerForm } from '../../client/proofs/served-block.ts';
 import { systemIndexes } from '../../client/system.ts';
@@ -85,6 +86,8 @@ export function committedForm<Outcome = never>(
   const { first, count } = slice;
   const { bundle, receipt, maker } = delivered;
   const { header, hash } = maker.chain.block;
+  const firstTransaction = receipt.firstTransaction + first;
+  const positionAfter = positionsIn(maker.chain.block);
   return {
     status: 'committed' as const,
     bundle: toHex(bundle.digest),
@@ -92,8 +95,10 @@ export function committedForm<Outcome = never>(
     height: header.height,
     time: header.time,
     blockHash: toHex(hash),
-    firstTransaction: receipt.firstTransaction + first,
+    firstTransaction,
     transactionCount: count,
+    position: positionAfter(firstTransaction + count),
+    positions: Array.from({ length: count }, (_, offset) => positionAfter(firstTransaction + offset + 1)),
     ...(receipts.length + outcomes.length > 0 && { proof: { kind: 'submission' as const, receipts, outcomes } }),
   };
 }

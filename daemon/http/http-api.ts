@@ -82,7 +82,7 @@ const USER_ROUTES: Partial<Record<RequestKind, RegExp>> = {
   receipt: /^\/v1\/transactions/,
   fate: /^\/v1\/(fates|outcomes|results)/,
   value: /^\/v1\/(query|proofs|list)/,
-  block: /^\/v1\/(blocks|bundles|deliver|read-point|log\/tile)/,
+  block: /^\/v1\/(blocks|bundles|deliver|receipts|read-point|log\/tile)/,
 };
 
 /** The statuses with which a request is refused before its route sees it. Each may have cost the lookup of a token. */
@@ -192,7 +192,14 @@ export class HttpApi {
     this.#requests = new MempoolShares(Math.min(limits.requestsMax, limits.connectionsMax), SHARE_FACTOR);
     this.#events = new Events(options.feed, (error) => options.onError?.(error, '/v1/events'));
     const isReady = () => notReady(report(), replica.document) === null;
-    this.#deliveries = new Deliveries({ replica, reader, recent: gateway.recent, epochs, isReady });
+    this.#deliveries = new Deliveries({
+      replica,
+      reader,
+      recent: gateway.recent,
+      finality: gateway.finality,
+      epochs,
+      isReady,
+    });
     this.routes = routesOf({
       deliveries: this.#deliveries,
       events: this.#events,

@@ -47,6 +47,13 @@ export const parameters = {
     name: 'after',
     about: 'The `next` of the last page, the `position` of a transaction, or `start`, the default.',
   },
+  firstBlock: {
+    name: 'from',
+    pattern: /^(oldest|newest|[1-9][0-9]{0,14})$/,
+    about:
+      "For a reader's first request, instead of `after`: begin with this node's `oldest` or `newest` block, or with the block at a height.",
+  },
+  position: { name: 'position', about: "A transaction's position, from its submission or its delivery." },
   transactions: {
     name: 'limit',
     min: 1,

@@ -18,7 +18,7 @@ export const problems = {
   'not-found': [404, 'see /v1/openapi.json for what is here'],
   'block-not-found': [404, 'the block is not decided yet'],
   'block-pruned': [410, 'this node no longer has the block; ask one that keeps more'],
-  'position-invalid': [400, 'give `start`, or a position exactly as it was delivered'],
+  'position-invalid': [400, 'give `start`, or a position exactly as it was delivered; to begin at a block, use `from`'],
   'position-foreign': [
     409,
     'the position is of another chain, or a recovery has dropped its block; check the node, or build the state again from `start`',
@@ -143,6 +143,10 @@ export const plainProblem = (code: ProblemCode, more: Details): Problem => probl
 /** Returns the problem for a block that the log lacks. */
 export const missingBlock = (code: ProblemCode, extent: Extent, height: number, field: string): Problem =>
   problem(code, describeLack(extent, height), { field, basis: { from: height, to: height } });
+
+/** Returns the problem for a block above this node's head. */
+export const undecidedBlock = (head: number, field: string): Problem =>
+  problem('block-not-found', `the last decided block is ${head}`, { field });
 
 /** True if the same request can succeed later or at another node, without any change. */
 export const isRetryable = ({ status, code }: Problem): boolean =>

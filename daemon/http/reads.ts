@@ -1,4 +1,4 @@
-// The GET routes about the log: blocks, headers, the receipts of decided bundles, and read points.
+// The GET routes about the log: blocks, headers, the receipts of bundles and positions, and read points.
 //
 // Blocks and receipts come with their proofs, so a reader need not trust this node. "Not found" is only this node's
 // view: the node may be behind, or may have pruned the block. One block can be megabytes of JSON, so only a few are
@@ -10,6 +10,7 @@
 // dated 12:00:30, the bundle is pending, even at 12:05, because this node may be cut off. The node then asks for one
 // more block, since the chain may only be quiet.
 
+import { liesIn, parsePosition } from '../../client/follow/delivery.ts';
 import { headerForm } from '../../client/proofs/served-block.ts';
 import { fromHex, toHex } from '../../crypto/bytes.ts';
 import { asHash, asHeight } from '../../protocol/base/types.ts';
@@ -21,10 +22,11 @@ import { inclusionField } from '../gateway/inclusions.ts';
 import type { LogReader } from '../gateway/log-reader.ts';
 import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
 import type { ReplicaPort } from '../ports.ts';
+import { foreignPosition, isAuxiliary, NO_LOG } from './deliver.ts';
 import { type Exchange, isFault, json, type Reply } from './exchange.ts';
-import { blockForm, committedForm, receiptsFit } from './forms.ts';
+import { blockForm, committedForm, receiptsFit, transactionReceipts } from './forms.ts';
 import { choice, integer, parameters } from './parameters.ts';
-import { missingBlock, type Problem, plainProblem, problem } from './problem.ts';
+import { missingBlock, type Problem, plainProblem, problem, undecidedBlock } from './problem.ts';
 
 const headersBytesMax = 4 << 20;
 /** Blocks that are read and rendered at once: each may be a few megabytes of JSON. */
@@ -65,10 +67,31 @@ export class BlockRoutes {
         const inclusion = await this.#reader.inclusions.of(chain.block.header);
         return json(200, { ...blockForm(chain, encoding), ...inclusionField(inclusion) });
       }
-      return problem('block-not-found', `the last decided block is ${this.#replica.head().height}`, {
-        field: 'height',
-      });
+      return undecidedBlock(this.#replica.head().height, 'height');
     });
+  }
+
+  /** Answers with the receipt of the transaction at a position. */
+  async receipt({ path, query, account }: Exchange) {
+    const field = 'position';
+    const known = integer(query.get('epoch'), parameters.epoch);
+    if (isFault(known)) return known;
+    const position = parsePosition(path.get(field) ?? '', this.#epochs);
+    if (position === 'position-foreign') return plainProblem(position, { field });
+    if (position === 'position-invalid' || position.count === 0)
+      return problem('position-invalid', "give a transaction's position exactly as you got it", { field });
+    if (isAuxiliary(this.#replica)) return NO_LOG;
+
+    const head = this.#replica.head().height;
+    if (position.height > head) return undecidedBlock(head, field);
+    const maker = await this.#tracker.receiptMaker(position.height, account);
+    if (maker === undefined) return missingBlock('position-pruned', this.#reader.extent, position.height, field);
+    if (!liesIn(position, maker.chain.block)) return foreignPosition(position, this.#replica, field);
+
+    const index = position.count - 1;
+    const delivered = maker.bundleAt(index)!; // `liesIn` has checked the index
+    const slice = { first: index - delivered.receipt.firstTransaction, count: 1, known };
+    return json(200, transactionReceipts(delivered, slice, this.#epochs)[0]!);
   }
 
   async headers({ query }: Exchange) {

@@ -129,11 +129,18 @@ const transactions = [
   route('deliver', 'read', '/v1/deliver', {
     summary: "The users' transactions after a position, in order. Waits if there are none.",
     description: 'The answer has no proof, so ask a node that you run yourself, such as that of `synod observe`.',
-    parameters: [parameters.after, parameters.transactions, parameters.patience],
+    parameters: [parameters.after, parameters.firstBlock, parameters.transactions, parameters.patience],
     answer: schemas.delivery,
-    problems: ['position-invalid', 'position-foreign', 'position-pruned', 'draining'],
+    problems: ['position-invalid', 'position-foreign', 'position-pruned', 'block-not-found', 'draining'],
     isFeed: true,
     handle: ({ deliveries }, exchange) => deliveries.answer(exchange),
+  }),
+  route('getReceipt', 'read', '/v1/receipts/{position}', {
+    summary: 'The receipt of the transaction at a position, as a file for `synod verify`.',
+    parameters: [parameters.position, parameters.epoch],
+    answer: schemas.transactionReceipt,
+    problems: ['position-invalid', 'position-foreign', 'position-pruned', 'block-not-found'],
+    handle: ({ reads }, exchange) => reads.receipt(exchange),
   }),
   route('getBundle', 'read', '/v1/bundles/{digest}', {
     summary: 'The position of a decided bundle, with receipts.',

@@ -83,6 +83,8 @@ export const committed = z.object({
   time: int.describe("Milliseconds since 1970, by the proposer's clock."),
   blockHash: hash,
   firstTransaction: count.describe('Index in the block.'),
+  position: text.optional().describe('The position of the last transaction, for /v1/deliver and /v1/receipts.'),
+  positions: z.array(text).optional().describe('The position of each transaction, in the order of the request.'),
   proof: z
     .object({ kind: z.literal('submission'), receipts: z.array(transactionReceipt), outcomes: z.array(outcomes) })
     .optional()

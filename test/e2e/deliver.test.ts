@@ -1,7 +1,7 @@
 // The ordering service on real networks: Deliver under every protocol, and `synod observe`.
 // Suite: long, split, 40 s.
 
-import { existsSync } from 'node:fs';
+import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { membersMin, protocols } from '../../protocol/base/modes.ts';
@@ -67,6 +67,15 @@ for (const protocol of casesOf(protocols, ['pbft']))
         stdout: /^$/,
         stderr: /position-foreign/,
       });
+
+      const { body: receipt, bytes } = await described(`${own}/v1/receipts/${all[0]!.position}`);
+      writeFileSync(join(net.dir, 'one.receipt'), bytes);
+      await net.ok('verify', 'one.receipt', '--network', 'net/genesis.json');
+      t.match(receipt, { transaction: btoa('one'), inclusion: Object }, 'the receipt of an ended epoch lasts');
+      const submitted = JSON.parse((await net.ok('submit', 'three', '--network', 'net', '--json')).stdout);
+      await eventually("the observer delivers the SDK's position", async () =>
+        (await readAll(own)).some((each) => each.position === submitted.position && each.data === btoa('three')),
+      );
       if (protocol === 'cheap-paxos') await t.rejects(readAll(net.api('node-2')), /an auxiliary keeps no log/);
 
       await eventually('the observer is current', async () => (await pageAt(own, position)).current);

@@ -87,7 +87,11 @@ t.test('a network through two epochs', async (t) => {
   await net.stop('node-1');
   net.start('node-1', ...app);
   await net.inEpoch(0, names);
-  const { bundle } = await order({ encoding: 'hex', transactions: ['01', Buffer.from('void').toString('hex')] });
+  const { bundle, position } = await order({
+    encoding: 'hex',
+    transactions: ['01', Buffer.from('void').toString('hex')],
+  });
+  await served(`/v1/receipts/${position}`);
   for (let i = 0; i < 3; i++) await order();
   for (const path of ['/v1/log/checkpoint', '/v1/log/tile/0/000.p/4', '/healthz', '/readyz']) await served(path);
   // The application follows the log at its own pace.

@@ -61,7 +61,8 @@ export function Explorer() {
           }}
         >
           <label class="soft small">
-            Search for a block's height, a transaction's SHA-256, a key of the state, "list PREFIX" or "epoch 2"
+            Search for a block's height, a transaction's position or SHA-256, a key of the state, "list PREFIX" or
+            "epoch 2"
             <input name="text" class="digest mono" autocomplete="off" spellcheck={false} required />
           </label>
           <button type="submit" class="solid">

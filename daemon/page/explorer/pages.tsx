@@ -9,6 +9,7 @@
 import type { ComponentChildren } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import * as z from 'zod';
+import { isPosition, liesIn, parsePosition, positionsIn } from '../../../client/follow/delivery.ts';
 import type { ProvenOutcome } from '../../../client/ledger/proven-outcome.ts';
 import { bodyIn, readSigned } from '../../../client/ledger/user-transaction.ts';
 import { encodeEpochsFile } from '../../../client/proofs/epochs-file.ts';
@@ -26,6 +27,8 @@ import { capital, count, explorerAddress, list, sentence } from '../format.ts';
 import { type ExploredChain, jsonAt, NotProved, type ProvedBlock } from './chain.ts';
 import { type Execution, executionOf, fateAt, outcomeNumbered } from './outcomes.ts';
 import { BytesView, Claimed, dateOf, Facts, Hex, Json, Proved, Save, To } from './parts.tsx';
+
+const FOREIGN_POSITION = 'the position is of another chain, or a recovery has dropped its block';
 
 export interface ExplorerPage {
   readonly title: string;
@@ -219,26 +222,40 @@ function Transactions({ block: { header, transactions }, claims, places }: Trans
 }
 
 /** The name is HEIGHT/INDEX, or the hash of a transaction or a bundle. */
-async function transaction(chain: ExploredChain, name: string): Promise<ExplorerPage> {
+/** Returns the place of the transaction with this position, `HEIGHT/INDEX` or hash. The caller must check its block. */
+async function locate(chain: ExploredChain, name: string) {
+  if (isPosition(name)) {
+    const given = parsePosition(name, chain.epochs);
+    if (typeof given === 'string') throw new Error(FOREIGN_POSITION);
+    if (given.count === 0)
+      throw new Error(`this position is the start of block ${given.height}, and not a transaction`);
+    return { stage: 'decided', height: given.height, index: given.count - 1, words: '', given };
+  }
+
   const [height = 0, index = 0] = name.split('/').map(Number);
-  const position = name.includes('/')
-    ? { stage: 'decided', height, index, words: '' }
-    : await jsonAt(`v1/explain/${encodeURIComponent(name)}`, positionSchema);
+  if (name.includes('/')) return { stage: 'decided', height, index, words: '', given: null };
+  return { ...(await jsonAt(`v1/explain/${encodeURIComponent(name)}`, positionSchema)), given: null };
+}
+
+async function transaction(chain: ExploredChain, name: string): Promise<ExplorerPage> {
+  const position = await locate(chain, name);
   if (position.stage !== 'decided')
     return {
       title: 'Not in a block',
       body: <Claimed title="Transaction">{sentence(visible(position.words))}</Claimed>,
     };
   const found = await chain.block(position.height ?? 0);
+  if (position.given !== null && !liesIn(position.given, found)) throw new Error(FOREIGN_POSITION);
   const at = position.index ?? 0;
   const { header, transactions } = found;
   if (transactions[at] === undefined) throw new Error(`block ${header.height} has no transaction ${at}`);
   const { bytes, bundle } = transactions[at];
-  if (!name.includes('/') && name !== hashOf(bytes) && name !== toHex(bundle.digest))
-    throw new NotProved('another-transaction');
+  const isHash = position.given === null && !name.includes('/');
+  if (isHash && name !== hashOf(bytes) && name !== toHex(bundle.digest)) throw new NotProved('another-transaction');
   const signed = readSigned(bytes, chain.genesis.chainId);
   const facts = {
-    Position: (
+    Position: <span class="mono">{positionsIn(found)(at + 1)}</span>,
+    Place: (
       <>
         number {at} in{' '}
         <To page="block" name={header.height}>
@@ -529,6 +546,7 @@ export async function searched(text: string): Promise<string> {
   const [, page, name] = /^(block|transaction|outcome|key|list|epoch|evidence) (.*)$/s.exec(text) ?? [];
   if (page !== undefined) return explorerAddress(page, name!);
   const term = text.trim().toLowerCase();
+  if (isPosition(term)) return explorerAddress('transaction', term);
   if (/^\d{1,15}(\/\d+)?$/.test(term)) return explorerAddress(term.includes('/') ? 'transaction' : 'block', term);
   const { stage } = /^[0-9a-f]{64}$/.test(term)
     ? await jsonAt(`v1/explain/${term}`, positionSchema)

@@ -6,6 +6,7 @@ import { toHex } from '../../../crypto/bytes.ts';
 import { ABANDONED } from '../../../daemon/access/turns.ts';
 import { Deliveries } from '../../../daemon/http/deliver.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
+import type { Gap } from '../../../protocol/chain/gaps.ts';
 import { noOpTransaction } from '../../../protocol/engine/no-op.ts';
 import { eventually } from '../../support/eventually.ts';
 import { pageAt, readAll } from '../../support/sockets/delivery.ts';
@@ -39,6 +40,53 @@ for (const [source, recentBlocksMax] of Object.entries({ memory: 256, 'the log':
     t.match(next, /-6-1-/, 'an empty page moves the position over a no-op');
     t.match((await described(`${url}/v1/blocks/2`)).body.bundles, [{ system: undefined }, { system: [1] }]);
     t.strictSame(errors, []);
+  });
+
+  t.test(`from ${source}: a submission, a page and a receipt share their positions`, async (t) => {
+    const { replica, url } = await world(t, { gateway: { recentBlocksMax } });
+    const answer = described(`${url}/v1/transactions`, { encoding: 'hex', transactions: ['01', '02'] });
+    await eventually('a bundle is submitted', () => replica.submitted.length > 0);
+    await replica.decide([[noOp(), ...replica.submitted]]);
+    const { position, positions, proof } = (await answer).body;
+    t.strictSame(
+      (await readAll(url)).map((each) => each.position),
+      positions,
+    );
+    t.equal(position, positions[1]);
+
+    const receiptAt = async (text: string) => (await described(`${url}/v1/receipts/${text}`)).body;
+    t.strictSame(await Promise.all(positions.map(receiptAt)), proof.receipts);
+    const refusals = { '-1-0-': 'position-invalid', '-1-4-': 'position-foreign', '-2-1-': 'block-not-found' };
+    for (const [place, code] of Object.entries(refusals))
+      t.has(await receiptAt(position.replace('-1-3-', place)), { error: { code } });
+  });
+
+  t.test(`from ${source}: a reader begins at the oldest block, the newest, or a height`, async (t) => {
+    const unavailableBlocks = { gaps: [] as Gap[] };
+    const { replica, url } = await world(t, { gateway: { recentBlocksMax }, unavailableBlocks });
+    const begin = async (from: string | number) => (await described(`${url}/v1/deliver?timeout=0&from=${from}`)).body;
+    for (const from of ['oldest', 'newest', 1]) t.has(await begin(from), { next: 'start' });
+
+    await replica.resetTo(64);
+    await replica.decide([[bundleOf()], [bundleOf()], [bundleOf()]]);
+    t.has(await begin('oldest'), { error: { code: 'catching-up' } }, 'older blocks may still arrive');
+    unavailableBlocks.gaps = [...replica.log.gaps];
+    for (const [from, height] of Object.entries({ oldest: 65, 66: 66, newest: 67 }))
+      t.has(await begin(from), { transactions: [{ height }, { height }] });
+    t.has(await begin(68), { transactions: { length: 0 }, next: (await begin(67)).next });
+
+    const refusals = {
+      0: 'query-invalid',
+      '65&after=start': 'query-invalid',
+      1: 'position-pruned',
+      64: 'position-pruned',
+      69: 'block-not-found',
+    };
+    for (const [from, code] of Object.entries(refusals)) t.has(await begin(from), { error: { code, field: 'from' } });
+    t.equal(await codeAt(url, 'start'), 'position-pruned');
+
+    replica.explanation = { ...replica.explanation, highestSeen: asHeight(1_000) };
+    t.has(await begin('newest'), { error: { code: 'catching-up' } });
   });
 
   t.test(`from ${source}: a position of another history is refused`, async (t) => {

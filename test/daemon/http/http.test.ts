@@ -476,7 +476,7 @@ t.test('HTTP: reads', async (t) => {
   t.strictSame((await ask(`${url}/v1/openapi.json`)).body, JSON.parse(openapiText()));
   const head = await fetch(`${url}/healthz`, { method: 'HEAD' });
   t.strictSame([head.status, await head.text()], [200, '']);
-  t.equal(http.routes.length, 31);
+  t.equal(http.routes.length, 32);
   await replica.resetTo(900);
   t.equal((await ask(`${url}/v1/blocks/7`)).status, 200, 'LOG-10: below the gap');
   t.match((await ask(`${url}/v1/status`)).body, { lowest: 1, gaps: [{ from: 41, to: 900 }] });

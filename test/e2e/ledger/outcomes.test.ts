@@ -287,6 +287,11 @@ t.test('outcomes', async (t) => {
     await sheet('Outcome', /Proved.*A copy, which had no effect.*only once, in block \d+/);
     await inspect('copy');
     await saved('Order', /is number 2 in block/);
+    const [{ position }] = (await call(`deliver?from=${height}`)).transactions;
+    await search(position);
+    await sheet('Order', new RegExp(`${position}.*number 1 in`, 's'));
+    await search(position.replace(/.{16}$/, '0'.repeat(16)));
+    await page.getByText('position is of another chain').waitFor();
     await page.emulateMedia({ colorScheme: 'dark' });
     await page.setViewportSize({ width: 360, height: 740 });
     await search(hashOf(refused));
