@@ -80,6 +80,7 @@ export type { ReplicaStatus } from './net/replica-connection.ts';
 export { type MessageSocket, type OpenSocket, openWebSocket, type SocketEvents } from './net/socket.ts';
 export type { ClientOptions } from './options.ts';
 export { type RenewRequest, renewProof } from './proofs/renew-proof.ts';
+export { splitSharedProof } from './proofs/shared-proof.ts';
 export { type ProvenFacts, verifyProof } from './proofs/verify-proof.ts';
 export type { Ordered, OrderStatus, Prepared, Validity } from './submit/find.ts';
 export { Outbox, type OutboxStorage } from './submit/outbox.ts';

@@ -89,34 +89,37 @@ export async function sparseRangeProof(tree: SparseTree, { start, end }: Range, 
 }
 
 /**
- * Given the proof of a range, returns a function that gives the range proof of any one leaf in it.
+ * Given the proof of a range, returns a function that gives the proof of any leaves [start, end) in it.
  * Throws if the proof has the wrong length.
  */
-export function leafProver({
+export function rangeProver({
   sha256,
   leaves,
   start,
   size,
   proof,
-}: Omit<RangeClaim, 'root'>): (index: number) => Bytes[] {
+}: Omit<RangeClaim, 'root'>): (start: number, end: number) => Bytes[] {
   const around = (first: number, last: number) => [
     ...siblingsOf(first, size).filter((sibling) => sibling.end <= first),
     ...siblingsOf(last, size).filter((sibling) => sibling.start > last),
   ];
   const given = around(start, start + leaves.length - 1);
   if (given.length !== proof.length || !(start + leaves.length <= size)) throw new RangeError('no proof of this range');
-  const roots = new Map(given.map((each, at) => [`${each.start}-${each.end}`, proof[at]!]));
+
+  // The sum of its ends identifies a subtree, except on the right edge. There, the start alone does.
+  const keyOf = (from: number, to: number) => (to === size ? -1 - from : from + to);
+  const roots = new Map(given.map((each, at) => [keyOf(each.start, each.end), proof[at]!]));
   const rootOver = (from: number, to: number): Bytes => {
-    const key = `${from}-${to}`;
+    const known = roots.get(keyOf(from, to));
+    if (known !== undefined) return known;
+    if (to - from === 1) return leaves[from - start]!;
+
     const middle = from + 2 ** (Math.ceil(Math.log2(to - from)) - 1);
-    if (!roots.has(key))
-      roots.set(
-        key,
-        to - from === 1 ? leaves[from - start]! : nodeHash(sha256, rootOver(from, middle), rootOver(middle, to)),
-      );
-    return roots.get(key)!;
+    const root = nodeHash(sha256, rootOver(from, middle), rootOver(middle, to));
+    roots.set(keyOf(from, to), root);
+    return root;
   };
-  return (index) => around(index, index).map((each) => rootOver(each.start, each.end));
+  return (first, end) => around(first, end - 1).map((each) => rootOver(each.start, each.end));
 }
 
 /** The leaves below each hash of an inclusion proof, from the leaf up. */

@@ -15,6 +15,7 @@ import { accepting } from '../../client/genesis.ts';
 import { NO_CLAIM } from '../../client/ledger/answer-forms.ts';
 import { parseAs } from '../../client/ledger/state-statement.ts';
 import { renewProof } from '../../client/proofs/renew-proof.ts';
+import { sharedProofSchema, splitSharedProof } from '../../client/proofs/shared-proof.ts';
 import { verifyProof } from '../../client/proofs/verify-proof.ts';
 import { visibleJson } from '../../crypto/exact-text.ts';
 import { readTextFile } from '../../keys/text-file.ts';
@@ -111,6 +112,12 @@ function jsonOf(file: string): string {
 
 /** Returns the proof in a node's answer, without the claims that nothing proves. Returns any other text unchanged. */
 function proofIn(answer: string): string {
+  const shared = parseAs(z.object({ sharedProof: sharedProofSchema }), answer);
+  if (shared !== null) {
+    const { receipts, outcomes } = splitSharedProof(shared.sharedProof);
+    return visibleJson(JSON.parse(`{"kind":"submission","receipts":[${receipts}],"outcomes":[${outcomes}]}`));
+  }
+
   const named = z.looseObject({ kind: z.string() });
   const proof = parseAs(z.object({ proof: named }), answer)?.proof ?? parseAs(named, answer);
   return proof ? visibleJson({ ...proof, fresh: undefined, ...(proof.kind === 'state' && NO_CLAIM) }) : answer;

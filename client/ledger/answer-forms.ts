@@ -20,6 +20,9 @@ export const certifiedAnswerSchema = z.object({
 });
 export type CertifiedAnswer = z.output<typeof certifiedAnswerSchema>;
 
+/** A certified answer with consecutive outcomes, without its question and its epoch proofs. */
+export const pageAnswerSchema = certifiedAnswerSchema.omit({ kind: true, path: true, data: true, epochs: true });
+
 const formOf = <Kind extends string>(kind: Kind, path: z.ZodType<string>) =>
   certifiedAnswerSchema.extend({ kind: z.literal(kind), path }).strict();
 

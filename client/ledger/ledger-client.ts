@@ -8,9 +8,9 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import type { UserEnvelope } from '../../keys/user-key.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { ClientError, refuseUnknown } from '../errors.ts';
-import { addProofs, HOLD_MS, type NodeAddress, NodeUnavailable } from './ask-node.ts';
+import { HOLD_MS, type NodeAddress, NodeUnavailable } from './ask-node.ts';
 import { awaitFate, type FateSource } from './await-fate.ts';
-import { askCertified, verifyAnswer } from './certified-query.ts';
+import { askCertified, type verifyAnswer } from './certified-query.ts';
 import { chainOf, type KnownHistory } from './certified-state.ts';
 import { bucketQuestion, type Fate, fateQuestion, type ReadTransaction, readTransaction } from './fate.ts';
 import { challengeFor, type ReadOptions } from './freshness.ts';
@@ -26,7 +26,6 @@ import { hashOfTransaction, outcomesIn, type ProvenOutcome, soleOutcomeIn } from
 import { keyQuestion, type ProvenValue, valueIn } from './proven-value.ts';
 import { demandSafeAttempt, demandStartAllowed, earliestStart, expiresInFirstHour, type Order } from './safe-repeat.ts';
 import { ProvedTime, paymentOf, type SendOptions, type Signer, type UserSender } from './sender.ts';
-import { bytesOf } from './state-statement.ts';
 import { Submissions } from './submissions.ts';
 import { isSameEnvelope, type TransactionReader } from './user-transaction.ts';
 
@@ -310,14 +309,9 @@ export class LedgerClient<L = unknown> {
 
   #submit(sent: ReadTransaction): Promise<Fate> {
     return this.#awaitFate(sent, async (node, ms) => {
-      const { height, answer } = await this.#submissions.submit(node, sent, ms);
-      if (answer === undefined) return height;
-      addProofs(this.epochs, answer.epochs.map(bytesOf));
-      const question = { path: OWN_PATHS.fate, data: fateQuestion(sent), height: 0 };
-      const { state, file } = verifyAnswer(answer, question, this.epochs);
-      this.height = Math.max(this.height, state.height);
-      const fate = fateIn(sent, state, file);
-      return 'proof' in fate ? fate : height;
+      const fate = await this.#submissions.submit(node, sent, ms);
+      if (typeof fate === 'object' && 'provedAt' in fate) this.height = Math.max(this.height, fate.provedAt.height);
+      return fate;
     });
   }
 

@@ -101,9 +101,13 @@ export function frontierIn(head: string | undefined): Frontier {
   return Frontier.restore(sha256, { size, hashes: hashes.map(fromHex) })!;
 }
 
-export function encodeRangeProof({ first, range, head, mapProof }: RangeProof): Bytes {
+export const encodeRangeProof = (proof: RangeProof): Bytes =>
+  concat(encodeRangeStart(proof), new TextEncoder().encode(proof.head), proof.mapProof);
+
+/** Returns the bytes of a proof that come before its head. */
+export function encodeRangeStart({ first, range, head }: Omit<RangeProof, 'mapProof'>): Bytes {
   const lengths = new LayoutWriter(HEAD_BYTES).u64(first).u8(range.length).u32(head.length).done();
-  return concat(lengths, ...range, new TextEncoder().encode(head), mapProof);
+  return concat(lengths, ...range);
 }
 
 /** Checks nothing. A head that is no text becomes one that no state has. */

@@ -1,46 +1,66 @@
-// Submits a ledger's transactions by HTTP, and returns the unverified proofs of their outcomes.
+// Submits a ledger's transactions by HTTP, and returns the fates that the answer proves.
 // The transactions of one moment share a request, because a browser has only six connections to a node.
+// They also share a page of outcomes, which is verified once. Each payment's file is then cut from that page.
+//
+// A node of release 0.4 refuses the parameter for shared proofs before it orders anything. The request is then repeated
+// without the parameter, and each proof in the answer counts as a page with one outcome.
 
 import * as z from 'zod';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { ClientError } from '../errors.ts';
-import { type CertifiedAnswer, certifiedAnswerSchema } from './answer-forms.ts';
-import { callHttp, type NodeAddress } from './ask-node.ts';
-import type { ReadTransaction } from './fate.ts';
-import { OUTCOMES_PER_REQUEST } from './outcome-log.ts';
-import { parseAs } from './state-statement.ts';
+import { certifiedAnswerSchema, pageAnswerSchema, questionFields } from './answer-forms.ts';
+import { addProofs, callHttp, type NodeAddress } from './ask-node.ts';
+import { verifyAnswer } from './certified-query.ts';
+import { type Fate, fateOf, fateQuestion, type ReadTransaction } from './fate.ts';
+import { OUTCOMES_PER_REQUEST, OWN_PATHS } from './outcome-log.ts';
+import { type PageAnswer, ProofPage } from './outcome-page.ts';
+import { outcomesIn } from './proven-outcome.ts';
+import { bytesOf, hexSchema, parseAs } from './state-statement.ts';
 
 const answerSchema = z.object({
   height: z.int().min(0),
   proof: z.object({ outcomes: z.array(certifiedAnswerSchema).max(OUTCOMES_PER_REQUEST) }).optional(),
+  sharedProof: z
+    .object({ outcomePages: z.array(pageAnswerSchema).max(OUTCOMES_PER_REQUEST), epochs: z.array(hexSchema) })
+    .optional(),
 });
+/** After this time, a node that has refused shared proofs may have been upgraded. */
+const OLDER_NODE_MS = 600_000;
 /** An upper bound for the bytes that a bundle adds to each of its transactions. */
 const FRAMING_BYTES = 256;
 
-/** The node's claims: the height at which it has ordered a transaction, and the answer about its outcome. */
-interface Submitted {
-  readonly height: number;
-  readonly answer: CertifiedAnswer | undefined;
-}
+/** By a transaction's SHA-256 in hex: makes the proved fate of that transaction. */
+type FateMakers = Map<string, (sent: ReadTransaction) => Fate>;
+
+/** The height at which the node claims to have ordered a request, and the proved fates; or the node's refusal. */
+type Reply =
+  | { readonly height: number; readonly fates: FateMakers }
+  | { readonly code: string; readonly message: string };
 
 export class Submissions {
   readonly #epochs: EpochChain;
   /** The request that leaves in the next turn of the event loop. */
-  #next: { node: NodeAddress; ms: number; all: Bytes[]; bytes: number; reply: ReturnType<typeof post> } | undefined;
+  #next: { node: NodeAddress; ms: number; all: Bytes[]; bytes: number; reply: Promise<Reply> } | undefined;
+  /** The time until which a node is not asked for shared proofs. */
+  readonly #olderUntil = new WeakMap<NodeAddress, number>();
 
   constructor(epochs: EpochChain) {
     this.#epochs = epochs;
   }
 
-  /** Takes about `ms` at most. @throws NodeUnavailable, ClientError */
-  async submit(node: NodeAddress, { bytes, transaction }: ReadTransaction, ms: number): Promise<Submitted> {
+  /**
+   * Returns the proved fate, or else the height at which the node claims to have ordered the transaction.
+   * Takes about `ms` at most. @throws NodeUnavailable, ClientError
+   */
+  async submit(node: NodeAddress, sent: ReadTransaction, ms: number): Promise<Fate | number> {
+    const { bytes, transaction } = sent;
     const request = this.#join(node, bytes, ms);
     let reply = await request.reply;
     // A node refuses a whole request for one transaction.
-    if ('code' in reply && request.all.length > 1) reply = await post(node, [bytes], this.#epochs, ms);
+    if ('code' in reply && request.all.length > 1) reply = await this.#post(node, [bytes], ms);
     if ('code' in reply) throw new ClientError('submit-refused', { because: `${reply.code}: ${reply.message}` });
-    return { height: reply.height, answer: reply.proof?.outcomes.find(({ data }) => data === transaction) };
+    return reply.fates.get(transaction)?.(sent) ?? reply.height;
   }
 
   #join(node: NodeAddress, transaction: Bytes, ms: number) {
@@ -57,16 +77,55 @@ export class Submissions {
     const all = [transaction];
     const reply = new Promise((resolve) => setTimeout(resolve)).then(() => {
       if (this.#next?.all === all) this.#next = undefined;
-      return post(node, all, this.#epochs, ms);
+      return this.#post(node, all, ms);
     });
     this.#next = { node, ms, all, bytes, reply };
     return this.#next;
   }
+
+  async #post(node: NodeAddress, all: readonly Bytes[], ms: number): Promise<Reply> {
+    const query = `wait=outcome&receipts=none&epoch=${this.#epochs.last.epoch}&timeout=${Math.ceil(0.8 * ms) + 1}`;
+    const body = all.length === 1 ? all[0] : JSON.stringify({ encoding: 'hex', transactions: all.map(toHex) });
+    const signal = AbortSignal.timeout(ms);
+    const call = (more: string) => callHttp(node, `/v1/transactions?${query}${more}`, signal, body);
+
+    const asksShared = all.length > 1 && performance.now() >= (this.#olderUntil.get(node) ?? 0);
+    let text = await call(asksShared ? '&proofs=shared' : '');
+    if (asksShared && typeof text !== 'string' && text.code === 'query-invalid') {
+      this.#olderUntil.set(node, performance.now() + OLDER_NODE_MS);
+      text = await call('');
+    }
+    if (typeof text !== 'string') return text;
+
+    const { height = 0, proof, sharedProof } = parseAs(answerSchema, text) ?? {};
+    addProofs(this.#epochs, (sharedProof ?? proof?.outcomes[0])?.epochs.map(bytesOf) ?? []);
+    const pages = sharedProof?.outcomePages ?? proof?.outcomes ?? [];
+    return { height, fates: new Map(pages.flatMap((page) => [...verifyPage(page, this.#epochs)])) };
+  }
 }
 
-async function post(node: NodeAddress, all: readonly Bytes[], epochs: EpochChain, ms: number) {
-  const query = `wait=outcome&receipts=none&epoch=${epochs.last.epoch}&timeout=${Math.ceil(0.8 * ms) + 1}`;
-  const body = all.length === 1 ? all[0] : JSON.stringify({ encoding: 'hex', transactions: all.map(toHex) });
-  const text = await callHttp(node, `/v1/transactions?${query}`, AbortSignal.timeout(ms), body);
-  return typeof text === 'string' ? (parseAs(answerSchema, text) ?? { height: 0 }) : text;
+/** Verifies a page of outcomes. Its fates have the same files as those of `fateIn`. @throws ClientError */
+function verifyPage(answer: PageAnswer, epochs: EpochChain): FateMakers {
+  const question = { path: OWN_PATHS.fate, data: new Uint8Array(), height: 0 };
+  const { state, file } = verifyAnswer({ ...questionFields(question), ...answer, epochs: [] }, question, epochs);
+  const { proven } = outcomesIn(state);
+  const page = proven.length > 1 ? new ProofPage(answer) : null;
+
+  // All files end with this one string, so a long history of epochs costs its time and memory once.
+  const sharedEnd = JSON.stringify({
+    ...file,
+    kind: 'fate',
+    data: undefined,
+    value: undefined,
+    proof: undefined,
+  }).slice(1);
+
+  const fates: FateMakers = new Map();
+  for (const [offset, outcome] of proven.entries())
+    fates.set(outcome.transaction ?? '', (sent) => {
+      const { value, proof } = page?.slice(offset, offset + 1) ?? answer;
+      const own = `"data":"${toHex(fateQuestion(sent))}","value":"${value}","proof":"${proof}"`;
+      return fateOf(sent, outcome, outcome.provedAt, (fate) => `{"fate":${JSON.stringify(fate)},${own},${sharedEnd}`);
+    });
+  return fates;
 }

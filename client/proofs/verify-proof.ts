@@ -158,7 +158,8 @@ function proofIn(text: string) {
   }
   const { data, error } = proofSchema.safeParse(json);
   if (error === undefined) return data;
-  if (Object(json.proof).kind || json.fresh) throw notProved('claim-unchecked', 'an answer, with more than its proof');
+  if (Object(json.proof).kind || json.sharedProof || json.fresh)
+    throw notProved('claim-unchecked', 'an answer, with more than its proof');
   const issue = error.issues[0]!;
   const path = [...issue.path, ...(issue.code === 'unrecognized_keys' ? issue.keys.slice(0, 1) : [])];
   throw notProved('proof-malformed', `the field ${visibleJson(path.join('.').slice(0, FIELD_CHARS_MAX))}`);

@@ -1,25 +1,21 @@
 // Proves the outcomes of a block once, for all users who have submitted to it through this node.
 //
-// A certified page of the log of outcomes holds every hash that the proof of one of its outcomes needs. So the node
-// asks the application for the block's pages, and cuts each user's proof from those. This work is a part of ordering:
-// it waits in no client's queue, and is bounded by the size of the block.
+// The node asks the application for the block's pages of outcomes, and cuts each user's proof from those
+// (client/ledger/outcome-page.ts). This work is a part of ordering: it waits in no client's queue, and is bounded by
+// the size of the block.
 
-import type { FreshAnswer } from '../../client/ledger/freshness.ts';
-import {
-  decodeRangeProof,
-  encodeRangeProof,
-  frontierIn,
-  type LedgerOutcome,
-  OWN_PATHS,
-  outcomeLeaf,
-} from '../../client/ledger/outcome-log.ts';
-import { native } from '../../crypto/native.ts';
-import { leafProver } from '../../crypto/sparse-tree.ts';
+import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
+import { type PageAnswer, type ProofPage, parsePage } from '../../client/ledger/outcome-page.ts';
 import type { AppService } from './app-service.ts';
-import { hex } from './executor.ts';
 
-/** By the transaction's SHA-256 in hex: returns the same file as the query `synod/outcome`, without its epochs. */
-type Proofs = Map<string, () => FreshAnswer & { kind: 'outcomes'; outcomes: unknown[] }>;
+/** One outcome of a certified page. */
+export interface PagedOutcome {
+  readonly page: ProofPage;
+  readonly offset: number;
+}
+
+/** By the transaction's SHA-256 in hex. */
+type Proofs = Map<string, PagedOutcome>;
 
 /** An application that is no `Ledger` might never end its pages. */
 const PAGES_MAX = 128;
@@ -49,7 +45,7 @@ export class BlockProofs {
         data: Buffer.from(`${height} ${count}`),
         height,
       });
-      const added = page === null || 'refused' in page ? 0 : cut(page, height, proofs);
+      const added = page === null || 'refused' in page ? 0 : addPage(page, height, proofs);
       if (added === 0) break;
       count += added;
     }
@@ -58,30 +54,13 @@ export class BlockProofs {
 }
 
 /** Adds the proofs of a page. Returns the number of its outcomes, or 0 if no further page is needed. */
-function cut(page: FreshAnswer, height: number, proofs: Proofs): number {
-  try {
-    const lines = Buffer.from(page.value ?? '', 'hex')
-      .toString()
-      .split('\n');
-    const whole = decodeRangeProof(Buffer.from(page.proof ?? '', 'hex'));
-    const { size } = frontierIn(whole.head);
-    const leaves = lines.map(outcomeLeaf);
-    const prove = leafProver({ sha256: native.sha256, leaves, start: whole.first, size, proof: whole.range });
-    for (const [offset, line] of lines.entries()) {
-      const outcome: LedgerOutcome = JSON.parse(line);
-      const { transaction: data = '' } = outcome;
-      if (outcome.height !== height) return 0;
-      proofs.set(data, () => {
-        const first = whole.first + offset;
-        const own = {
-          value: hex(Buffer.from(line)),
-          proof: hex(encodeRangeProof({ ...whole, first, range: prove(first) })),
-        };
-        return { outcomes: [outcome], ...page, kind: 'outcomes', path: OWN_PATHS.outcome, data, ...own };
-      });
-    }
-    return whole.first + lines.length < size ? lines.length : 0;
-  } catch {
-    return 0; // the block has no outcome, or the application has answered something else
+function addPage(answer: PageAnswer, height: number, proofs: Proofs): number {
+  const page = parsePage(answer);
+  if (page === null) return 0;
+
+  for (const [offset, outcome] of page.outcomes.entries()) {
+    if (outcome.height !== height) return 0;
+    proofs.set(outcome.transaction ?? '', { page, offset });
   }
+  return page.endsLog ? 0 : page.outcomes.length;
 }

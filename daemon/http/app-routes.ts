@@ -154,7 +154,7 @@ export const appFate = (app: AppService | undefined, exchange: Exchange, epochs:
   });
 
 /** Returns the file that proves the outcome of the transaction with this hash, or the outcomes from this number on. */
-export async function outcomesForm(
+async function outcomesForm(
   app: Pick<AppService, 'prove'>,
   wanted: Bytes | number,
   height: number,

@@ -19,7 +19,7 @@
 //
 // Example: POST /v1/transactions goes to transactions.ts, which reads the body (body.ts) and parses it (submission.ts).
 // The token's submitter (submitters.ts, submitter.ts) queues the request (request-queue.ts), and signs a bundle for
-// several requests. When the block is decided, forms.ts makes the receipts.
+// several requests. When the block is decided, committed.ts makes the receipts.
 //
 // The GET routes are in deliver.ts, reads.ts and tiled-log.ts (the log), app-routes.ts (the application), status.ts,
 // why.ts and events.ts (diagnosis), and page.ts (the console). parameters.ts and schemas.ts describe the input and

@@ -43,6 +43,12 @@ export const parameters = {
     choices: ['each', 'none'],
     about: 'A receipt for each transaction, or only positions.',
   },
+  proofs: {
+    name: 'proofs',
+    choices: ['separate', 'shared'],
+    about:
+      'A complete file for each transaction in `proof`, or the much smaller `sharedProof`, which has their shared parts once.',
+  },
   after: {
     name: 'after',
     about: 'The `next` of the last page, the `position` of a transaction, or `start`, the default.',

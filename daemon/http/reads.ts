@@ -22,9 +22,10 @@ import { inclusionField } from '../gateway/inclusions.ts';
 import type { LogReader } from '../gateway/log-reader.ts';
 import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
 import type { ReplicaPort } from '../ports.ts';
+import { committedForm, receiptsFit, transactionReceipts } from './committed.ts';
 import { foreignPosition, isAuxiliary, NO_LOG } from './deliver.ts';
 import { type Exchange, isFault, json, type Reply } from './exchange.ts';
-import { blockForm, committedForm, receiptsFit, transactionReceipts } from './forms.ts';
+import { blockForm } from './forms.ts';
 import { choice, integer, parameters } from './parameters.ts';
 import { missingBlock, type Problem, plainProblem, problem, undecidedBlock } from './problem.ts';
 
@@ -141,6 +142,8 @@ export class BlockRoutes {
     if (digest?.length !== 32) return problem('path-invalid', 'a digest is 64 characters of hex', { field: 'digest' });
     const receipts = choice(query.get('receipts'), parameters.receipts);
     if (isFault(receipts)) return receipts;
+    const proofs = choice(query.get('proofs'), parameters.proofs);
+    if (isFault(proofs)) return proofs;
     const above = integer(query.get('above'), parameters.above);
     const expiresAt = integer(query.get('expiresAt'), parameters.expiresAt);
     if (isFault(above)) return above;
@@ -161,9 +164,13 @@ export class BlockRoutes {
     const known = integer(query.get('epoch'), parameters.epoch);
     if (isFault(known)) return known;
     const withReceipts = receipts !== 'none';
-    if (withReceipts && !receiptsFit(delivered.receipt.certificate.epoch, count, this.#epochs, known))
-      return problem('query-invalid', 'so many receipts are too large for one answer', { field: 'count' });
-    return json(200, committedForm(delivered, { first, count, known }, withReceipts ? this.#epochs : null));
+    const isShared = proofs === 'shared';
+    if (withReceipts && !isShared && !receiptsFit(delivered.receipt.certificate.epoch, count, this.#epochs, known))
+      return problem('query-invalid', 'so many receipts need `proofs=shared`, or a later `epoch`', { field: 'count' });
+    return json(
+      200,
+      committedForm(delivered, { first, count, known }, { epochs: this.#epochs, withReceipts, isShared }),
+    );
   }
 
   async #inBulk<Body>(answer: () => Promise<Reply<Body> | Problem>) {

@@ -92,7 +92,7 @@ const transactions = [
     summary: 'Submits transactions. They go into one block, consecutively and in this order.',
     description:
       'Without an answer, after 202, or after a `retryable` error, send the same bytes again to any node. They may then be ordered twice, so a ledger applies each signer and id once.',
-    parameters: [parameters.wait, parameters.timeout, parameters.receipts, parameters.epoch],
+    parameters: [parameters.wait, parameters.timeout, parameters.receipts, parameters.proofs, parameters.epoch],
     body: { 'application/json': schemas.submission, [BYTES]: binary('The bytes of one transaction.') },
     answer: schemas.submitted,
     accepted: 'Taken, but not known here to be decided.',
@@ -147,7 +147,7 @@ const transactions = [
     description: 'At the `location` of a 202, any node also says whether the bundle is pending, expired or pruned.',
     parameters: [
       ...[parameters.digest, parameters.first, parameters.count, parameters.above, parameters.expiresAt],
-      ...[parameters.receipts, parameters.epoch],
+      ...[parameters.receipts, parameters.proofs, parameters.epoch],
     ],
     answer: schemas.committed,
     problems: ['path-invalid', 'bundle-not-found', 'bundle-pending', 'bundle-expired', 'bundle-pruned'],

@@ -11,6 +11,7 @@ import { answerForms } from '../../client/ledger/answer-forms.ts';
 import { freshAnswerSchema } from '../../client/ledger/freshness.ts';
 import { answerSchema, servedSchema, stateSchema } from '../../client/ledger/state-statement.ts';
 import { blockSchema } from '../../client/proofs/served-block.ts';
+import { sharedProofSchema } from '../../client/proofs/shared-proof.ts';
 import { HEADER_BYTES } from '../../protocol/chain/block.ts';
 import { NO_END } from '../../protocol/chain/grant.ts';
 import { offenceKinds } from '../../protocol/verify/conflict.ts';
@@ -76,6 +77,18 @@ export const fate = answerForms.fate.partial().extend({
   until: count.optional().describe('The expiry, in milliseconds since 1970. Ask again after that time at the latest.'),
 });
 
+export const sharedProof = sharedProofSchema.describe(
+  'With proofs=shared, this replaces `proof`. See docs/reference/proofs.md, "Shared proofs".',
+);
+
+export const omission = z
+  .object({
+    reason: text.describe('`too-large` or `busy`.'),
+    message: text,
+    location: text.describe('The path at which any node gives the positions and the receipts.'),
+  })
+  .describe('Present if the answer leaves out requested proofs or positions.');
+
 export const committed = z.object({
   status: z.literal('committed'),
   ...slice,
@@ -88,12 +101,11 @@ export const committed = z.object({
   proof: z
     .object({ kind: z.literal('submission'), receipts: z.array(transactionReceipt), outcomes: z.array(outcomes) })
     .optional()
-    .describe(
-      'A file for `synod verify`; the fields beside it are only claims. Receipts are left out if not requested, or ' +
-        'too large for this answer. Fetch them with GET /v1/bundles/{digest}.',
-    ),
+    .describe('A file for `synod verify`; the fields beside it are only claims.'),
+  sharedProof: sharedProof.optional(),
+  omitted: omission.optional(),
   unproven: z
-    .array(z.object({ index: count, reason: text }))
+    .array(z.object({ index: count, reason: text, location: text.optional().describe('The path of the outcome.') }))
     .optional()
     .describe(
       "With wait=outcome: the request's transactions that lack an outcome here. Ask GET /v1/fates/{transaction}.",

@@ -4,14 +4,15 @@
 //
 // A sender that got no answer sends the same bytes again, to any node. No node filters such repeats: a faulty member
 // can order old bytes again anyway, so the ledger must apply each signer and id once.
-//   200       The transactions are decided. If the receipts would need too much memory, the answer leaves them out.
+//   200       The transactions are decided. committed.ts makes the answer.
 //   202       They are in a signed bundle and may still be ordered. `location` gives a final answer after `expiresAt`.
 //   an error  `mayBeOrdered` says whether this request may still take effect, and `retryable` whether to try again.
 //
 // So a timeout has two answers. A request that is still queued is withdrawn, and gets 503. A request that is already in
 // a bundle cannot be withdrawn, and gets 202.
 
-import { OUTCOMES_PER_REQUEST } from '../../client/ledger/outcome-log.ts';
+import { OUTCOMES_PER_REQUEST, OWN_PATHS } from '../../client/ledger/outcome-log.ts';
+import { parsePage } from '../../client/ledger/outcome-page.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { Parameters } from '../../protocol/chain/genesis.ts';
 import { isNoOp } from '../../protocol/engine/no-op.ts';
@@ -19,14 +20,14 @@ import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { TimeAccount } from '../access/budget.ts';
 import { ABANDONED, Owner } from '../access/turns.ts';
 import type { AppService } from '../app/app-service.ts';
+import type { PagedOutcome } from '../app/block-proofs.ts';
 import { transactionHashHex } from '../app/contract/skips.ts';
 import type { Delivered } from '../gateway/block-source.ts';
 import type { MempoolShares } from '../gateway/mempool-shares.ts';
 import { HUNG_UP, type OpenRequest, resultOfApp, SERVED, WITHDRAWN } from '../telemetry/service-meter.ts';
-import { outcomesForm } from './app-routes.ts';
 import { withBody } from './body.ts';
+import { type BundleSlice, committedForm, leanCommittedForm, receiptsFit } from './committed.ts';
 import { type Exchange, isFault, json } from './exchange.ts';
-import { type BundleSlice, committedForm, receiptsFit } from './forms.ts';
 import { choice, integer, parameters } from './parameters.ts';
 import { type Problem, plainProblem, problem } from './problem.ts';
 import { parseSubmission } from './submission.ts';
@@ -41,6 +42,11 @@ const passesPerByte = 8;
 const COPIES_MAX = 16;
 /** A shorter timeout still leaves a request this long to be admitted. */
 const ADMIT_MS_MIN = 1_000;
+const TOO_MANY_OUTCOMES = problem(
+  'transactions-too-many',
+  `wait=outcome takes ${OUTCOMES_PER_REQUEST}; after many epochs, that needs proofs=shared or a later epoch`,
+  { field: 'wait' },
+);
 
 export interface TransactionsOptions {
   readonly submitters: Submitters;
@@ -66,12 +72,14 @@ export class Transactions {
     const submitter = submitters.of(exchange.bearer ?? null);
     const wait = choice(query.get('wait'), parameters.wait);
     const receipts = choice(query.get('receipts'), parameters.receipts);
+    const proofs = choice(query.get('proofs'), parameters.proofs);
     const waitMs = integer(query.get('timeout'), parameters.timeout);
     const known = integer(query.get('epoch'), parameters.epoch);
     if (isFault(known)) return known;
     if (isFault(wait)) return wait;
     if (wait === 'outcome' && this.#options.app === undefined) return problem('app-absent');
     if (isFault(receipts)) return receipts;
+    if (isFault(proofs)) return proofs;
     if (isFault(waitMs)) return waitMs;
     // Hex is the wider of the two encodings.
     const bytesMax = 2 * this.#options.parameters().bundleBytesMax + bodyOverheadBytes;
@@ -104,6 +112,7 @@ export class Transactions {
         job,
         wait,
         withReceipts: receipts === 'each',
+        isShared: proofs === 'shared',
         known,
         late,
       });
@@ -131,12 +140,9 @@ export class Transactions {
     if (isFault(submission)) return inVain(submission);
     const { epochs } = this.#options;
     const count = query.get('wait') === 'outcome' ? submission.transactions.length : 0;
-    if (count > OUTCOMES_PER_REQUEST || !receiptsFit(epochs.last.epoch, count, epochs, Number(query.get('epoch') ?? 0)))
-      return inVain(
-        problem('transactions-too-many', `wait=outcome takes ${OUTCOMES_PER_REQUEST}, or fewer with an old epoch`, {
-          field: 'wait',
-        }),
-      );
+    const known = Number(query.get('epoch') ?? 0);
+    const proofsFit = query.get('proofs') === 'shared' || receiptsFit(epochs.last.epoch, count, epochs, known);
+    if (count > OUTCOMES_PER_REQUEST || !proofsFit) return inVain(TOO_MANY_OUTCOMES);
     micros += submission.transactions.length * prices.transaction;
     const forbidden = submitter.forbids(submission);
     if (forbidden !== null) return inVain(refusal({ refused: forbidden }));
@@ -163,7 +169,7 @@ export class Transactions {
   }
 
   async #follow(following: Following) {
-    const { account, job, wait, withReceipts, known, late } = following;
+    const { account, job, wait, withReceipts, isShared, known, late } = following;
     const count = job.transactions.length;
     if (wait === 'accepted') {
       const position = await Promise.race([job.accepted, late]);
@@ -179,40 +185,48 @@ export class Transactions {
     const { epochs } = this.#options;
     const found = wait === 'outcome' ? await this.#outcomes(following, delivered) : [];
     const outcomes = found.flatMap((each) => ('refused' in each ? [] : each));
-    const unproven = found.flatMap((each, index) => ('refused' in each ? { index, reason: each.refused } : []));
-    // A decided request must never look refused. If memory is short, omit the receipts: the client can fetch them.
-    const lean = () => json(200, committedForm(delivered, part, null));
-    const hasReceipts = withReceipts && receiptsFit(delivered.receipt.certificate.epoch, count, epochs, known);
-    if (!hasReceipts && wait !== 'outcome') return lean();
-    return await account.inTurn(() => {
-      const form = committedForm(delivered, part, hasReceipts ? epochs : null, outcomes);
+    const { height } = delivered.maker.chain.block.header;
+    const unproven = found.flatMap((each, index) => {
+      if (!('refused' in each)) return [];
+      const location = `/v1/outcomes/${transactionHashHex(job.transactions[index]!)}?height=${height}`;
+      return { index, reason: each.refused, location };
+    });
+
+    const makeReply = () => {
+      const form = committedForm(delivered, part, { epochs, withReceipts, isShared, outcomes });
       const reply = json(200, { ...form, ...(unproven.length > 0 && { unproven }) });
+      return { ...reply, lean: () => json(200, leanCommittedForm(delivered, part)) };
+    };
+    // The price of a transaction covers its position.
+    if (!withReceipts && wait !== 'outcome') return makeReply();
+    return await account.inTurn(() => {
+      const reply = makeReply();
       account.charge(passesPerByte * reply.body.length * account.prices.byte);
-      return { ...reply, lean };
+      return reply;
     });
   }
 
   /** Returns a proof for each transaction, or the reason why this node has none now. */
-  async #outcomes({ job, account, known, late, counted }: Following, { maker }: Delivered) {
+  async #outcomes({ job, account, late, counted }: Following, { maker }: Delivered) {
     const app = this.#options.app!; // `post` has checked that
     const { height } = maker.chain.block.header;
     const shared = await Promise.race([app.executor.reach(height, late).then(() => app.blockProofs.of(height)), late]);
-    const proofs = this.#options.epochs.proofs.slice(known);
-    const epochs = proofs.map(toHex);
     // The questions end at the timeout, but the request must still be answered.
     const owner = new Owner(account.owner!.connection);
     void late.then(owner.leave);
     let copies = 0;
-    const ofCopy = async (hash: string) => {
+    const ofCopy = async (hash: string): Promise<PagedOutcome | { refused: string } | null> => {
       if (shared === null || copies++ >= COPIES_MAX) return shared && { refused: 'not-in-block' };
-      const asked = outcomesForm(app, Buffer.from(hash, 'hex'), height, account.for(owner, 'fate'), proofs);
-      return Promise.race([asked, late]).catch((error) => (error === ABANDONED ? null : Promise.reject(error)));
+      const question = { path: OWN_PATHS.outcome, data: Buffer.from(hash, 'hex'), height };
+      const asked = Promise.race([app.prove(question, account.for(owner, 'fate')), late]);
+      const answer = await asked.catch((error) => (error === ABANDONED ? null : Promise.reject(error)));
+      if (answer === null || 'refused' in answer) return answer;
+      const page = parsePage(answer);
+      return page === null ? { refused: 'the application has no outcomes' } : { page, offset: 0 };
     };
-    const all = job.transactions.map(transactionHashHex).map(async (hash) => {
-      const found = shared?.get(hash)?.() ?? (await ofCopy(hash));
-      if (found && !('refused' in found)) return { ...found, epochs };
-      return found ?? { refused: 'app-unavailable' };
-    });
+    const all = job.transactions
+      .map(transactionHashHex)
+      .map(async (hash) => shared?.get(hash) ?? (await ofCopy(hash)) ?? { refused: 'app-unavailable' });
     const found = await Promise.all(all);
     const reason = found.find((each) => 'refused' in each)?.refused;
     const result = reason === 'app-unavailable' ? reason : resultOfApp(reason);
@@ -230,6 +244,7 @@ interface Following {
   /** The epoch that the client knows. */
   readonly known: number;
   readonly withReceipts: boolean;
+  readonly isShared: boolean;
   readonly late: Promise<null>;
 }
 

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { native } from '../../crypto/native.ts';
 import { ReceiptMaker } from '../../daemon/gateway/block-source.ts';
-import { transactionReceipts } from '../../daemon/http/forms.ts';
+import { transactionReceipts } from '../../daemon/http/committed.ts';
 import { voteSigningBytes } from '../../protocol/base/certificate.ts';
 import { asReplicaId } from '../../protocol/base/types.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';

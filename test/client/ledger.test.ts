@@ -14,6 +14,7 @@ import { entryOf, TransactionIndex } from '../../apps/ledger/transaction-index.t
 import { seeded } from '../../cli/app/blocks.ts';
 import { MerkleMap, verifyMapProof } from '../../client/ledger/merkle-map.ts';
 import { OWN_PATHS, verifyOutcomes } from '../../client/ledger/outcome-log.ts';
+import { ProofPage } from '../../client/ledger/outcome-page.ts';
 import type { Signed } from '../../client/ledger/user-transaction.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { BlockProofs } from '../../daemon/app/block-proofs.ts';
@@ -281,7 +282,11 @@ t.test("a proof that is cut from a block's pages equals the one that the ledger 
     const [cut] = await Promise.all([proofs.of(at + 1), proofs.of(at + 1)]);
     assert.equal(cut?.size, transactions.length);
     for (const hash of transactions.map((bytes) => sha(bytes))) {
-      const { value, proof } = cut!.get(toHex(hash))!();
+      // As in a request, the node cuts a part from the page, and the client cuts from that part.
+      const { page, offset } = cut!.get(toHex(hash))!;
+      const start = Math.max(0, offset - 3);
+      const part = new ProofPage(page.slice(start, Math.min(page.outcomes.length, offset + 3)));
+      const { value, proof } = part.fileAt(offset - start, []);
       assert.deepEqual({ value, proof }, await answer(OWN_PATHS.outcome, hash));
     }
   }

@@ -8,7 +8,7 @@ import { connect, Server, Socket } from 'node:net';
 import t, { type Test } from 'tap';
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { TimeAccount } from '../../../daemon/access/budget.ts';
-import { receiptsFit } from '../../../daemon/http/forms.ts';
+import { receiptsFit } from '../../../daemon/http/committed.ts';
 import { problems } from '../../../daemon/http/problem.ts';
 import { openapiText } from '../../../daemon/http/routes.ts';
 import { Submitter } from '../../../daemon/http/submitter.ts';
@@ -807,6 +807,24 @@ t.test('HTTP: a flooding address leaves room for another', twoAddresses, async (
     await Promise.all(flood);
     t.equal(await send(flooder), 429, 'the room came back');
   }
+});
+
+t.test('[HTTP-5] HTTP: a decided request without room for its receipts learns where they are', async (t) => {
+  const node = await world(t, { http: { answersBytesMax: 1 } });
+  const socket = await holdAnswer(t, node, '/v1/status');
+  const answer = post(`${node.url}/v1/transactions`, hex('a', 'b'));
+  await eventually('a bundle is submitted', () => node.replica.submitted.length > 0);
+  await node.replica.decide([node.replica.submitted]);
+  const { status, omitted, positions } = Object((await answer).body);
+  t.same([status, omitted.reason, positions], ['committed', 'busy', undefined]);
+
+  socket.end();
+  const shared = await eventually(
+    'there is room',
+    async () => Object((await ask(node.url + omitted.location)).body).sharedProof,
+  );
+  const receipt = JSON.stringify({ ...shared.receiptBase, ...shared.receipts[1] });
+  t.has(verifyTransactionReceipt(receipt, context), { index: 1 });
 });
 
 t.test('[HTTP-5] HTTP: one answer at a time may be larger than the room, and others pass it', async (t) => {

@@ -5,7 +5,14 @@ import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { users } from '../../../apps/examples/accounts/users.ts';
-import { LedgerClient, verifyFateProof } from '../../../client/index.ts';
+import {
+  LedgerClient,
+  splitSharedProof,
+  verifyFateProof,
+  verifyOutcomeProof,
+  verifyReceipt,
+} from '../../../client/index.ts';
+import { toHex } from '../../../crypto/bytes.ts';
 import { QUEUE_MAX } from '../../../daemon/access/budget.ts';
 import { eventually } from '../../support/eventually.ts';
 import { EpochNet } from '../../support/hosts/epoch-net.ts';
@@ -83,6 +90,27 @@ t.test('a crowd', async (t) => {
       { error: { code: 'submit-refused' } },
       { status: 'applied' },
     ]);
+  });
+
+  await t.test('a shared proof gives the usual files, also around a copy', async (t) => {
+    const all = [0, 1, 2, 3].map((n) => users.bank.sign(ledger.chainId, { n }, { id: `shared-${n}` }));
+    await ledger.submit(all[2]!);
+    const answer = await fetch(`${url}/v1/transactions?wait=outcome&proofs=shared&timeout=60000`, {
+      method: 'POST',
+      headers: { authorization: `Bearer ${token}`, 'content-type': 'application/json' },
+      body: JSON.stringify({ encoding: 'hex', transactions: all.map(toHex) }),
+    });
+    const text = await answer.text();
+    const { sharedProof } = JSON.parse(text);
+    t.equal(sharedProof.outcomePages.length, 3);
+
+    const { receipts, outcomes } = splitSharedProof(sharedProof);
+    for (const [n, bytes] of all.entries()) {
+      t.same(verifyReceipt(receipts[n]!, genesis).transaction, bytes);
+      t.has(verifyOutcomeProof(outcomes[n]!, genesis, bytes), { value: n });
+    }
+    writeFileSync(join(net.dir, 'answer.json'), text);
+    await net.ok('verify', 'answer.json', '--extract', 'proof.json', '--network', 'net/genesis.json');
   });
 
   await t.test('subscribers and equal reads share one answer', async (t) => {

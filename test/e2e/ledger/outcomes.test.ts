@@ -114,7 +114,9 @@ t.test('outcomes', async (t) => {
       proof.receipts.map(({ index }: { index: number }) => results[index]),
       [null, { refused: 'no-funds' }, { refused: 'id-used' }],
     );
-    t.same(unproven, [{ index: 0, reason: 'unknown' }]);
+    t.same(unproven, [
+      { index: 0, reason: 'unknown', location: `/v1/outcomes/${hashOf(noOpTransaction())}?height=${height}` },
+    ]);
     t.has(await verifyProof(JSON.stringify(proof), genesis), { kind: 'submission' });
     t.match(proof.outcomes, [{ outcomes: [{ refused: 'no-funds' }] }, { outcomes: [{ height: height - 1 }] }]);
     t.match(verifyOutcomeProof(JSON.stringify(proof.outcomes[1]), genesis, paid), { status: 'applied' });

@@ -9,7 +9,7 @@ import { planLatest, planRecovery } from '../../../cli/reconfigure/recovery-plan
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { ReceiptMaker } from '../../../daemon/gateway/block-source.ts';
-import { transactionReceipts } from '../../../daemon/http/forms.ts';
+import { transactionReceipts } from '../../../daemon/http/committed.ts';
 import { keepEpochs, writeEpochs } from '../../../daemon/node/epoch-files.ts';
 import { openOwnLog } from '../../../daemon/node/own-log.ts';
 import { openGuard } from '../../../keys/guard/guard.ts';

@@ -1,0 +1,44 @@
+// The proofs of a whole request, with their shared parts once: the field `sharedProof` of an answer to `proofs=shared`.
+//
+// A usual receipt or proof of an outcome is a complete file, so it repeats a quorum's signatures and all epoch proofs.
+// After 50 epochs, those are 99 % of the file. The shared form is only for transport: its receiver cuts the usual files
+// from it, so that no verifier needs to know a new kind of proof.
+//
+// Each receipt keeps its own Merkle path. One range proof would be shorter, but this way a program in any language gets
+// a receipt by merging two objects. Outcomes come as pages (ledger/outcome-page.ts), which a client verifies once.
+
+import * as z from 'zod';
+import { receiptSchema } from '../../protocol/verify/verify-receipt.ts';
+import { pageAnswerSchema } from '../ledger/answer-forms.ts';
+import { parsePage } from '../ledger/outcome-page.ts';
+import { hexSchema } from '../ledger/state-statement.ts';
+import { notProved } from './not-proved.ts';
+
+const OWN_FIELDS = { index: true, proof: true, transaction: true } as const;
+
+export const sharedProofSchema = z.object({
+  receiptBase: receiptSchema.omit(OWN_FIELDS).optional().describe('The fields that all receipts share.'),
+  receipts: z.array(receiptSchema.pick(OWN_FIELDS)).describe('Merge an item with `receiptBase` to get its receipt.'),
+  outcomePages: z.array(pageAnswerSchema).describe('Each page proves consecutive outcomes of the request.'),
+  epochs: z.array(hexSchema).describe('The epoch proofs that the pages need, after those of `receiptBase`.'),
+});
+
+/**
+ * Returns the usual files from the field `sharedProof` of an answer of the HTTP API, as JSON texts in the order of the
+ * request. Verifies nothing: give a file to {@link verifyProof}.
+ *
+ * @throws {@link ClientError} `proof-invalid` if the value does not have the form of that field.
+ */
+export function splitSharedProof(sharedProof: unknown): { readonly receipts: string[]; readonly outcomes: string[] } {
+  const { data: shared } = sharedProofSchema.safeParse(sharedProof);
+  if (shared === undefined) throw notProved('proof-malformed', 'the field "sharedProof"');
+
+  const receipts = shared.receipts.map((own) => JSON.stringify({ ...shared.receiptBase, ...own }));
+
+  const epochs = [...(shared.receiptBase?.epochs ?? []), ...shared.epochs];
+  const outcomes = shared.outcomePages.map(parsePage).flatMap((page) => {
+    if (page === null) throw notProved('proof-malformed', 'the field "outcomePages"');
+    return page.outcomes.map((_, offset) => JSON.stringify(page.fileAt(offset, epochs)));
+  });
+  return { receipts, outcomes };
+}

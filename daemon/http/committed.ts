@@ -1,0 +1,149 @@
+// The answer about decided transactions: their positions, and their proofs.
+//
+// By default each proof is a complete file for `synod verify`. With `proofs=shared`, the shared parts come once
+// (client/proofs/shared-proof.ts).
+//
+// A decided request must never look refused. So if the receipts are too large, or the node is short of memory, the
+// answer leaves them out. Its field `omitted` then gives the reason, and the path at which any node has them.
+
+import { positionsIn } from '../../client/follow/delivery.ts';
+import type { ProofPage } from '../../client/ledger/outcome-page.ts';
+import { toBase64 } from '../../crypto/base64.ts';
+import { toHex } from '../../crypto/bytes.ts';
+import { native as crypto } from '../../crypto/native.ts';
+import type { Epoch } from '../../protocol/base/types.ts';
+import type { EpochChain, TransactionReceipt } from '../../protocol/verify/verify.ts';
+import { receiptBase } from '../../protocol/verify/verify-receipt.ts';
+import type { PagedOutcome } from '../app/block-proofs.ts';
+import type { Delivered } from '../gateway/block-source.ts';
+
+export interface WantedProofs {
+  readonly epochs: EpochChain;
+  readonly withReceipts: boolean;
+  readonly isShared: boolean;
+  readonly outcomes?: readonly PagedOutcome[];
+}
+
+const OMISSIONS = {
+  'too-large':
+    'each receipt would repeat all epoch proofs; get the receipts at `location`, and next time give `proofs=shared` or `epoch`',
+  busy: 'this node is short of memory; get the positions and receipts at `location`, and each outcome at /v1/outcomes/{hash}',
+} as const;
+
+/** The part of a bundle that an answer covers. */
+export interface BundleSlice {
+  /** Index in the bundle. */
+  readonly first: number;
+  readonly count: number;
+  /** The receipts leave out the proofs up to this epoch. */
+  readonly known?: number;
+}
+
+/** The limit for the repeated epoch proofs in one answer. Every receipt after the first repeats them. */
+const epochsCharsMax = 16 << 20;
+
+/** True if `count` receipts of this epoch fit into one answer. [WIRE-54] One receipt always fits. */
+export function receiptsFit(epoch: Epoch, count: number, epochs: Pick<EpochChain, 'proofs'>, known = 0): boolean {
+  const proofs = epochs.proofs.slice(known, epoch + 1); // with the epoch's end, if that is known
+  return 2 * (count - 1) * proofs.reduce((bytes, proof) => bytes + proof.length, 0) <= epochsCharsMax;
+}
+
+/** Returns the positions of the transactions, and the wanted proofs. */
+export function committedForm(delivered: Delivered, slice: BundleSlice, wanted: WantedProofs) {
+  const { epochs, withReceipts, isShared, outcomes = [] } = wanted;
+  const { count, known = 0 } = slice;
+  const summary = summaryForm(delivered, slice);
+  const positionAfter = positionsIn(delivered.maker.chain.block);
+  const positions = Array.from({ length: count }, (_, offset) => positionAfter(summary.firstTransaction + offset + 1));
+  if (!withReceipts && outcomes.length === 0) return { ...summary, positions };
+  if (isShared) return { ...summary, positions, sharedProof: sharedProofForm(delivered, slice, wanted) };
+
+  const isTooLarge = withReceipts && !receiptsFit(delivered.receipt.certificate.epoch, count, epochs, known);
+  const receipts = withReceipts && !isTooLarge ? transactionReceipts(delivered, slice, epochs) : [];
+  const epochProofs = outcomes.length > 0 ? epochs.proofs.slice(known).map(toHex) : [];
+  const files = outcomes.map(({ page, offset }) => page.fileAt(offset, epochProofs));
+
+  // The field `proof` has all that is proved, and nothing else (PRF-1).
+  const proof = { kind: 'submission' as const, receipts, outcomes: files };
+  return {
+    ...summary,
+    positions,
+    ...(receipts.length + files.length > 0 && { proof }),
+    ...(isTooLarge && { omitted: omissionForm('too-large', delivered, slice) }),
+  };
+}
+
+/** Returns an answer whose size does not grow with the request, for a node that is short of memory. */
+export const leanCommittedForm = (delivered: Delivered, slice: BundleSlice) => ({
+  ...summaryForm(delivered, slice),
+  omitted: omissionForm('busy', delivered, slice),
+});
+
+function summaryForm({ bundle, receipt, maker }: Delivered, { first, count }: BundleSlice) {
+  const { block } = maker.chain;
+  const firstTransaction = receipt.firstTransaction + first;
+  return {
+    status: 'committed' as const,
+    bundle: toHex(bundle.digest),
+    firstInBundle: first,
+    height: block.header.height,
+    time: block.header.time,
+    blockHash: toHex(block.hash),
+    firstTransaction,
+    transactionCount: count,
+    position: positionsIn(block)(firstTransaction + count),
+  };
+}
+
+function omissionForm(reason: keyof typeof OMISSIONS, { bundle, maker }: Delivered, slice: BundleSlice) {
+  const { first, count, known = 0 } = slice;
+  const above = maker.chain.block.header.height - 1;
+  const query = `first=${first}&count=${count}&above=${above}&epoch=${known}&proofs=shared`;
+  return { reason, message: OMISSIONS[reason], location: `/v1/bundles/${toHex(bundle.digest)}?${query}` };
+}
+
+function sharedProofForm(delivered: Delivered, slice: BundleSlice, wanted: WantedProofs) {
+  const { epochs, withReceipts, outcomes = [] } = wanted;
+  const base = withReceipts ? sharedReceiptFields(delivered, slice, epochs) : undefined;
+  const coveredEpochs = (slice.known ?? 0) + (base?.epochs?.length ?? 0);
+  return {
+    receiptBase: base,
+    receipts: withReceipts ? ownReceiptFields(delivered, slice) : [],
+    outcomePages: joinIntoPages(outcomes),
+    epochs: outcomes.length > 0 ? epochs.proofs.slice(coveredEpochs).map(toHex) : [],
+  };
+}
+
+/** Returns one page for each run of consecutive outcomes. So no page shows the outcome of another request. */
+function joinIntoPages(outcomes: readonly PagedOutcome[]) {
+  const runs: { page: ProofPage; start: number; end: number }[] = [];
+  for (const { page, offset } of outcomes) {
+    const last = runs.at(-1);
+    if (last?.page === page && last.end === offset) last.end += 1;
+    else runs.push({ page, start: offset, end: offset + 1 });
+  }
+  return runs.map(({ page, start, end }) => page.slice(start, end));
+}
+
+/**
+ * [WIRE-26] Returns the same as transactionReceipt in protocol/verify/verify.ts.
+ * Reuses the block's tree, so each receipt costs O(log n).
+ */
+export function transactionReceipts(
+  delivered: Delivered,
+  slice: BundleSlice,
+  epochs: EpochChain,
+): TransactionReceipt[] {
+  const shared = sharedReceiptFields(delivered, slice, epochs);
+  return ownReceiptFields(delivered, slice).map((own) => ({ ...shared, ...own }));
+}
+
+const sharedReceiptFields = ({ maker: { chain } }: Delivered, { known }: BundleSlice, epochs: EpochChain) =>
+  receiptBase({ ...chain, headerBytes: chain.block.headerBytes }, { crypto, epochs }, known);
+
+function ownReceiptFields({ bundle, receipt, maker }: Delivered, { first, count }: BundleSlice) {
+  return bundle.transactions.slice(first, first + count).map((transaction, offset) => {
+    const index = receipt.firstTransaction + first + offset;
+    return { index, proof: maker.inclusionProof(index).map(toHex), transaction: toBase64(transaction) };
+  });
+}
