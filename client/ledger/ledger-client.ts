@@ -5,7 +5,7 @@
 // reads, a user who has seen her payment applied never reads a balance from before it.
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import type { UserEnvelope } from '../../keys/user-key.ts';
+import { type UserEnvelope, UserKey } from '../../keys/user-key.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { ClientError, refuseUnknown } from '../errors.ts';
 import { HOLD_MS, type NodeAddress, NodeUnavailable } from './ask-node.ts';
@@ -27,7 +27,7 @@ import { keyQuestion, type ProvenValue, valueIn } from './proven-value.ts';
 import { demandSafeAttempt, demandStartAllowed, earliestStart, expiresInFirstHour, type Order } from './safe-repeat.ts';
 import { ProvedTime, paymentOf, type SendOptions, type Signer, type UserSender } from './sender.ts';
 import { Submissions } from './submissions.ts';
-import { isSameEnvelope, type TransactionReader } from './user-transaction.ts';
+import { isSameEnvelope, readChecked, type TransactionReader } from './user-transaction.ts';
 
 export interface LedgerRequest extends Partial<NodeAddress>, KnownHistory {
   /** Further nodes, or all of them. The client takes the next one if a node fails or lies. A plain URL gets `token`. */
@@ -53,6 +53,9 @@ const PAYMENTS_MAX = 2_048;
 const FATE_QUESTIONS_MAX = 16;
 const NO_DATA = new Uint8Array();
 const encoder = new TextEncoder();
+
+/** Reads what a `UserKey` has just signed in this process. Only the signature of a wallet needs a check. */
+const readOwnTransaction: TransactionReader = (transaction) => readChecked(transaction, true);
 
 /**
  * Uses a `Ledger` through one node at a time, and verifies every answer.
@@ -256,7 +259,8 @@ export class LedgerClient<L = unknown> {
         firstAttemptAt === undefined
           ? { id, ...(await this.#time.span(lifetimeMs)) }
           : await this.#safeEnvelope({ signer: user.id, id, firstAttemptAt }, lifetimeMs);
-      const sent = this.#check(await user.sign(this.chainId, body, envelope));
+      const reader = this.#reader ?? (user.sign === UserKey.prototype.sign ? readOwnTransaction : undefined);
+      const sent = this.#check(await user.sign(this.chainId, body, envelope), reader);
       if (!isSameEnvelope(sent, { signer: user.id, ...envelope }))
         throw new ClientError('transaction-invalid', { because: 'sign the given id, start and expiry' });
       const fate = await this.#submit(sent);
@@ -333,8 +337,8 @@ export class LedgerClient<L = unknown> {
   }
 
   /** Reads a transaction, and throws if no node could order it. */
-  #check(transaction: Bytes): ReadTransaction {
-    const sent = this.#read(transaction);
+  #check(transaction: Bytes, reader = this.#reader): ReadTransaction {
+    const sent = readTransaction(transaction, this.chainId, reader);
     const max = this.epochs.last.parameters.transactionBytesMax;
     if (transaction.length > max) throw new ClientError('transaction-too-large', { bytes: transaction.length, max });
     return sent;
