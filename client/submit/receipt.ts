@@ -15,7 +15,7 @@ import {
   type VerifyRefusal,
   verifyTransactionReceipt,
 } from '../../protocol/verify/verify.ts';
-import { positionsIn } from '../follow/delivery.ts';
+import { positionsIn } from '../position.ts';
 import type { CommittedBundle } from './committed.ts';
 
 /**

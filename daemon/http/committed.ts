@@ -6,8 +6,8 @@
 // A decided request must never look refused. So if the receipts are too large, or the node is short of memory, the
 // answer leaves them out. Its field `omitted` then gives the reason, and the path at which any node has them.
 
-import { positionsIn } from '../../client/follow/delivery.ts';
 import type { ProofPage } from '../../client/ledger/outcome-page.ts';
+import { positionsIn } from '../../client/position.ts';
 import { toBase64 } from '../../crypto/base64.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { native as crypto } from '../../crypto/native.ts';

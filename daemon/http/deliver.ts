@@ -16,16 +16,8 @@
 // Example: 1,000 readers wait after block 7. Block 8 has only a no-op, so they go on waiting. Block 9 has a
 // payment. The first reader makes the page, and the others get the same bytes.
 
-import {
-  type DeliveredBlock,
-  type DeliveredTransaction,
-  liesIn,
-  parsePosition,
-  positionsIn,
-  type ReaderPosition,
-  START,
-  transactionsAfter,
-} from '../../client/follow/delivery.ts';
+import { type DeliveredBlock, type DeliveredTransaction, transactionsAfter } from '../../client/follow/delivery.ts';
+import { liesIn, parsePosition, positionsIn, type ReaderPosition, START } from '../../client/position.ts';
 import { toBase64 } from '../../crypto/base64.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
 import { mainsOf } from '../../protocol/base/modes.ts';

@@ -10,7 +10,7 @@
 // dated 12:00:30, the bundle is pending, even at 12:05, because this node may be cut off. The node then asks for one
 // more block, since the chain may only be quiet.
 
-import { liesIn, parsePosition } from '../../client/follow/delivery.ts';
+import { liesIn, parsePosition } from '../../client/position.ts';
 import { headerForm } from '../../client/proofs/served-block.ts';
 import { fromHex, toHex } from '../../crypto/bytes.ts';
 import { asHash, asHeight } from '../../protocol/base/types.ts';

@@ -9,9 +9,9 @@
 import type { ComponentChildren } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import * as z from 'zod';
-import { isPosition, liesIn, parsePosition, positionsIn } from '../../../client/follow/delivery.ts';
 import type { ProvenOutcome } from '../../../client/ledger/proven-outcome.ts';
 import { bodyIn, readSigned } from '../../../client/ledger/user-transaction.ts';
+import { isPosition, liesIn, parsePosition, positionsIn } from '../../../client/position.ts';
 import { encodeEpochsFile } from '../../../client/proofs/epochs-file.ts';
 import { describeOffence } from '../../../client/proofs/offences.ts';
 import { describeUnusedId } from '../../../client/proofs/words.ts';
