@@ -163,7 +163,7 @@ If you give neither, the command uses the path in SYNOD_NETWORK, or else the cur
 
 Exit codes:
   0    The command succeeded.
-  1    The command failed. For \`why\`: the network is not healthy.
+  1    The command failed. For \`why\`: there is a fault.
   2    An argument or a file is wrong.
   3    A proof is invalid, or the replicas would refuse a change.
   4    No replica answered.

@@ -5,13 +5,13 @@
 // So the command asks every member for a signed report (shared/check-health.ts), and daemon/inspect/why/ weighs the
 // reports. This file only prints the result, in this order:
 //   1. The headline, further causes and the remedy. Each cause has a stable code (docs/reference/causes.md).
-//   2. If the network is not healthy: the members that gave no report, and what the user's own node waits for.
+//   2. If there is a fault: the members that gave no report, and what the user's own node waits for.
 //   3. Warnings that leave the network healthy, such as an operator that enlarges everybody's proofs.
 //   4. With `--since`: the incidents that the members remember. An incident that too few members confirm is printed
 //      with the names of its sources.
 //
 // If the reports could not be fetched and one node's HTTP API supplied the result, the output says that it was not
-// verified here. The exit code is 0 only if the network is healthy, so a monitor can run this command.
+// verified here. The exit code is 0 only if the status is healthy or idle, so a monitor can run this command.
 //
 // Example: one of four members is stopped. Users are still served, so the headline is a warning. The output names the
 // silent member, and the exit code is 1.
@@ -22,10 +22,12 @@
 import type { Finding, NetworkOverview } from '../../daemon/inspect/reports/feed.ts';
 import { type IncidentList, incidentListSchema, tellIncidents } from '../../daemon/inspect/reports/incidents.ts';
 import type { SelfReport } from '../../daemon/inspect/reports/self-report.ts';
+import { hasRecentSuccess } from '../../daemon/inspect/why/activity.ts';
 import { diagnosisForm } from '../../daemon/inspect/why/form.ts';
 import {
   age,
   counted,
+  describeActivity,
   describePeer,
   describePosition,
   describeWait,
@@ -47,7 +49,8 @@ const define = () =>
     .summary('say whether the network is healthy, and if not, why')
     .description(
       'Say whether the network is healthy and commits transactions. If not, name the cause and what to do about ' +
-        'it. The exit code is 0 only if the network is healthy.',
+        'it. Without a fault, the first word is "healthy" if a user had a success within 20 seconds, and otherwise ' +
+        '"idle". Both give exit code 0.',
     )
     .argument(
       '[subject]',
@@ -68,7 +71,7 @@ const define = () =>
 The command asks all members for signed reports, and compares them. If your key may not read, or if you give only
 HTTP addresses, a node does that for you, and the command prints that node's answer.
 The codes in brackets and the JSON output are stable; docs/reference/causes.md describes them.
-The exit code is 1 if the network is not healthy, or if its health is unknown.
+The exit code is 1 if there is a fault, or if the health is unknown.
 
 A subject is unknown, refused, expired, pooled, proposed, prepared, committed, decided or pruned.
 Only the replica that refused a transaction remembers the refusal, and only for a while.
@@ -84,7 +87,7 @@ Examples:
 
 export const whyCommand = () => define().action(why);
 
-/** Prints the health status. Sets exit code 1 unless the network is healthy. */
+/** Prints the health status. Sets exit code 1 if there is a fault. */
 async function why(subject: string | undefined, options: OptionsOf<typeof define>): Promise<void> {
   if (subject !== undefined && options.since !== undefined) throw usageError('--since takes no subject');
   if (subject !== undefined) return explain(subject, options);
@@ -98,6 +101,7 @@ async function why(subject: string | undefined, options: OptionsOf<typeof define
   if (options.json === true) return writeLine(JSON.stringify({ ...whyForm(checked), ...past }));
   for (const line of [
     ...healthStatusLines(checked.overview),
+    ...refusalLines(checked),
     ...hostLines(checked),
     ...memberLines(checked),
     ...checked.overview.warnings.flatMap(warningLines),
@@ -156,6 +160,15 @@ function warningLines({ code, words }: Finding): string[] {
 
   const isOfLoneOperator = code === 'proofs-swell' || code === 'own-changes-limit';
   return isOfLoneOperator ? [paletteFor(process.stdout).yellow(`  warning: ${words} [${code}]`)] : [];
+}
+
+/** Returns a line if the user's own node only refuses requests, which the successes at other nodes would hide. */
+function refusalLines({ overview, answers, localNode = '' }: HealthCheck): string[] {
+  const activity = answers.get(localNode)?.report?.service?.activity;
+  if (activity === undefined || overview.headline.startsWith('idle')) return [];
+
+  const onlyRefuses = activity.refusals.length > 0 && !hasRecentSuccess(activity);
+  return onlyRefuses ? [`  at ${localNode}: ${describeActivity(activity)}`] : [];
 }
 
 /** Returns the command for the first action that concerns the node of this host's unit. */

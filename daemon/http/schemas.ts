@@ -335,7 +335,7 @@ export const why = reportSchema.extend({
   appState: reportSchema.shape.state,
   replica: named,
   chain: z.object({ name: text, chainId, members: z.array(text) }),
-  healthy: z.boolean(),
+  healthy: z.boolean().describe('True if there is no fault, even if `words` begins with "idle".'),
   ready: z.boolean().describe('The same as /readyz reports.'),
   state: z.enum([...explanation.phase.options, 'cut-off', 'draining']),
   words: text,

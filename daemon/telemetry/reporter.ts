@@ -38,7 +38,7 @@ import { COMMITS_MAX, encodeReport, GAPS_MAX, REPORT_MS, type SelfReport } from 
 import type { AppProgress, AppTrouble, Report } from '../inspect/why/diagnosis.ts';
 import type { Duplicate } from '../inspect/why/duplicates.ts';
 import { serviceCodes } from '../inspect/why/health.ts';
-import { lapseOf, overdueMs, type ServiceFigures } from '../inspect/why/service.ts';
+import { overdueMs, type ServiceFigures } from '../inspect/why/service.ts';
 import type { Logger, Meter, ReplicaPort } from '../ports.ts';
 import { POLL_MS } from './poller.ts';
 import { ServiceMeter } from './service-meter.ts';
@@ -53,6 +53,7 @@ const WATCH_MS = 5_000;
 const TROUBLE_POLL_MS = 2_000;
 /** Longer than the usual time between two scrapes. */
 const SCRAPE_MS = 150_000;
+const CODES_IN_USE = serviceCodes.filter((code) => code !== 'lapsed');
 const LOST_TOKENS = { part: 'tokens', what: 'lost with the former host', at: 0, isHealed: false } as const;
 
 export interface ReporterParts extends Pick<WatchParts, 'key' | 'urlOf'> {
@@ -100,7 +101,7 @@ export class Reporter {
   #commits: SelfReport['commits'] = [];
   #header: Bytes | null = null;
   #epoch: number;
-  #measured: ServiceFigures | undefined;
+  #measured: ServiceFigures;
   #timer: NodeJS.Timeout | undefined;
   #readAt = Number.NEGATIVE_INFINITY;
   #pollsUntil = Number.NEGATIVE_INFINITY;
@@ -112,6 +113,7 @@ export class Reporter {
     this.#epoch = parts.replica.document.epoch;
     const { replica, name: localNode } = parts;
     this.service = new ServiceMeter(parts.meter, () => replica.document.parameters.viewTimeoutMs);
+    this.#measured = this.service.read(0, 0);
     this.#watch = new NetworkWatch({
       ...parts,
       genesis: replica.genesis,
@@ -198,8 +200,6 @@ export class Reporter {
     const now = performance.now();
     this.#noteEpoch();
     const overview = this.#watch.look(this.#pollMs(now));
-    // Only the others know whether a missing user has gone to them.
-    if (this.#isMember && this.#measured?.requests.some(({ habits = [] }) => lapseOf(habits))) this.#troubled();
     // An observer hears no members, so without their reports it knows nothing.
     if (this.#isMember && (overview.level !== 'well' || this.#watch.overview.isSettling)) this.#troubled();
     return overview;
@@ -221,7 +221,7 @@ export class Reporter {
       incidents.note(this.#isMember ? overview : null, Date.now(), performance.now());
       meter.gauge('synod_observer_cut_off', Number(replica.reach?.().isCutOff ?? false));
       if (!this.#isMember) return;
-      for (const code of serviceCodes) meter.gauge('synod_service', Number(code === service.code), { code });
+      for (const code of CODES_IN_USE) meter.gauge('synod_service', Number(code === service.code), { code });
       meter.gauge('synod_submission_wait_ms', service.waitingMs);
       meter.gauge('synod_users', service.users);
       meter.gauge('synod_users_unserved', service.unserved);
@@ -243,7 +243,7 @@ export class Reporter {
     const ofApp = { app: app?.trouble ?? undefined, state: app?.progress ?? null };
     return {
       explanation: replica.explain(),
-      service: this.#measured,
+      service: { ...this.#measured, activity: this.service.activity },
       draining: this.draining,
       damage: tokens?.areLost ? [...(damage?.all ?? []), LOST_TOKENS] : damage?.all,
       duplicates: duplicates?.(),

@@ -9,8 +9,9 @@
 //   unlisted It has had no answer for a while, and is not overdue. So the status recovers without traffic.
 //
 // Only the answer that was asked for is a success. A mild failure, such as a ledger's refusal, counts once it repeats.
-// A request that never arrives cannot fail here, so the meter also keeps each known user's *habit*: its successes of
-// the last minutes. The health status notices if those stop.
+// A request that never arrives cannot fail here, so the meter also keeps its *activity*: the time of the last success,
+// and the refusals since then (inspect/why/activity.ts). The fields `habits` and `answer` are frozen in `/v1/why`, and
+// only the health status of release 0.4 depends on them.
 //
 // Memory is bounded, because a caller must be known to get a name: all other permitted callers are `ANONYMOUS`.
 //
@@ -24,10 +25,12 @@ import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
 import { APP_FAILURES } from '../app/contract/values.ts';
 import {
+  type Activity,
   commonest,
   type Habit,
   isMild,
   isSlow,
+  LISTED_REFUSALS,
   LISTED_USERS,
   MEMORY_MS,
   median,
@@ -203,6 +206,9 @@ export class ServiceMeter {
   #writes: Samples = [];
   #crowdedSince: number | undefined;
   readonly #refusals: { readonly at: number; readonly code: string }[] = [];
+  #succeededAt: number | null = null;
+  /** By code. The code that was seen longest ago comes first. */
+  readonly #refusalsSinceSuccess = new Map<string, { count: number; firstAt: number; lastAt: number }>();
 
   /** `now` is a monotonic clock, in milliseconds. */
   constructor(meter: Pick<Meter, 'count' | 'observe'>, viewTimeoutMs: () => number, now = () => performance.now()) {
@@ -218,7 +224,29 @@ export class ServiceMeter {
 
   /** Notes an answer that was no service. Callers need this only for strangers, whose answers are a mere hint. */
   refused(code: string): void {
-    if (this.#refusals.push({ at: this.#now(), code }) > ANSWERS_KEPT) this.#refusals.shift();
+    const now = this.#now();
+    if (this.#refusals.push({ at: now, code }) > ANSWERS_KEPT) this.#refusals.shift();
+
+    const byCode = this.#refusalsSinceSuccess;
+    const { count = 0, firstAt = now } = byCode.get(code) ?? {};
+    byCode.delete(code);
+    byCode.set(code, { count: count + 1, firstAt, lastAt: now });
+    if (byCode.size > LISTED_REFUSALS) byCode.delete(byCode.keys().next().value!);
+  }
+
+  /** [WHY-26] The last success at this node, and the refusals since then. */
+  get activity(): Activity {
+    const now = this.#now();
+    const msAgo = (at: number) => Math.round(now - at);
+    return {
+      lastSuccessMsAgo: this.#succeededAt === null ? null : msAgo(this.#succeededAt),
+      refusals: [...this.#refusalsSinceSuccess].map(([code, { count, firstAt, lastAt }]) => ({
+        code,
+        count,
+        firstMsAgo: msAgo(firstAt),
+        lastMsAgo: msAgo(lastAt),
+      })),
+    };
   }
 
   /** Returns the name that a credential has now, or had lately. Undefined for a stranger. Give no secret. */
@@ -255,6 +283,9 @@ export class ServiceMeter {
       user.answered(result, now, memoryMsOf(kind));
       this.#meter.count('synod_user_requests_total', { kind, result });
       if (result !== SERVED) return;
+
+      this.#succeededAt = now;
+      if (this.#refusalsSinceSuccess.size > 0) this.#refusalsSinceSuccess.clear();
       this.#meter.observe('synod_user_request_ms', now - arrivedAt, { kind });
       tally.sample(kind, Math.round(now - arrivedAt), now);
     };
@@ -268,6 +299,7 @@ export class ServiceMeter {
     return {
       waitingMs,
       ...this.#readers(now),
+      activity: this.activity,
       answer: commonest(this.#refusals.flatMap(({ at, code }) => (now - at < MEMORY_MS ? code : []))),
       quietMs: this.#orderedAt === null ? null : Math.round(now - this.#orderedAt),
       writeMs: Math.max(...this.#writes.map(({ ms }) => ms)),

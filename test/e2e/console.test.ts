@@ -41,7 +41,7 @@ t.test('[CON-3] the headline names each outage, and no honest member is accused'
   };
   const signal = (name: string, which: NodeJS.Signals) => net.nodes.get(name)?.child.kill(which);
 
-  t.match((await shows(/^healthy/)).changes, [{ from: 'file', signed: ['node-1'], need: 3 }]);
+  t.match((await shows(/^(healthy|idle)/)).changes, [{ from: 'file', signed: ['node-1'], need: 3 }]);
   const { bundle } = (await described(`${net.api('node-1')}/v1/transactions?timeout=60000`, Buffer.from('x'))).body;
   for (const base of [url, net.api('node-1')]) {
     for (const type of ['block', 'commit'])
@@ -66,7 +66,7 @@ t.test('[CON-3] the headline names each outage, and no honest member is accused'
   );
   for (const name of names.slice(2)) signal(name, 'SIGCONT');
   await submitted;
-  const { primary } = await shows(/^healthy/, ({ epoch, changes }) => epoch === 1 && changes.length === 0);
+  const { primary } = await shows(/^(healthy|idle)/, ({ epoch, changes }) => epoch === 1 && changes.length === 0);
 
   signal(primary!, 'SIGKILL');
   await shows(new RegExp(`^degraded.*${primary}`), (overview) => overview.primary !== primary);

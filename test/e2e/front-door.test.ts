@@ -68,7 +68,7 @@ const probe = (timeout: string) =>
 
 t.test('a working probe is no evidence of users, and each broken proxy fails it', { timeout: 0 }, async (t) => {
   await eventually('the probe passes', async () => (await probe('30s')).code === 0);
-  t.match(await says(/"healthy":true,"level"/), { words: /the nodes pass their own trials, but no user/ });
+  t.match(await says(/"healthy":true,"level"/), { words: /^idle: .*no user has had a success/ });
   const cached = await post('synod-v1:noop\0\0\0');
   const faults: [RegExp, Proxy][] = [
     [/token-missing/, forwarding({ headers: {} })],
@@ -95,20 +95,19 @@ t.test('a working probe is no evidence of users, and each broken proxy fails it'
   }
 });
 
-t.test('users whose proxy drops their token, and a timer that throws, are amber', { timeout: 0 }, async (t) => {
+t.test('a proxy that drops tokens makes the status idle, and a timer that throws amber', { timeout: 0 }, async (t) => {
   proxy = forwarding();
-  let served = 0;
   const read = () =>
     fetch(`${url}/v1/blocks/1`, { headers: { authorization } }).then(
-      (answer) => (served += Number(answer.ok)),
+      (answer) => answer.text(),
       () => undefined,
     );
   const reading = setInterval(read, 500);
   t.teardown(() => clearInterval(reading));
-  await eventually('the user has a habit', () => served >= 20);
+  t.match(await says(/"code":"served"/), { words: /^healthy: / });
   proxy = forwarding({ headers: {} });
-  const words = /^shop got no block for .* a minute; the commonest answer is `token-missing`/;
-  t.match(await says(/"lapsed"/), { level: 'warning', words });
+  const words = /^idle: .*the last success was .* ago; refused since then: `token-missing`/;
+  t.match(await says(/"well","service":{"code":"idle"/), { healthy: true, words });
   proxy = forwarding();
   await ok('ledger send {"later":true} --key net/client.key --network net/node-1');
   t.match(await says(/timer-threw/), { level: 'warning' });

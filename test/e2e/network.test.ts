@@ -202,7 +202,7 @@ tap.test('why: two of four are stopped, and it says which; nothing is ordered, a
       const run = await synod([...args, ...patient], dir);
       return words.test(run.stdout) && run;
     });
-  t.match(await told(/^healthy: 4 of 4 vote; 1 more may fail; (idle|ordering) at height 0 .*\n$/), {
+  t.match(await told(/^idle: 4 of 4 vote; 1 more may fail; (idle|ordering) at height 0 .*\n$/), {
     code: 0,
     stderr: '',
   });

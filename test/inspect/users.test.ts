@@ -132,7 +132,7 @@ t.test('a meter knows the usual time, and a trouble does not soon become usual',
   net.wait(250);
   t.match(serve(9, 9_000, 1), { level: 'well', figures: { commitMs: 20, users: 1 } }, 'a burst is one sample');
   t.match(serve(400, 900, 250).headline, /^slow, users of a wait 900 ms instead of 20 ms/);
-  t.equal(net.wait(11_000).status().code, 'lapsed');
+  t.equal(net.wait(11_000).status().code, 'served');
   t.equal(serve(1, 20, 1).level, 'well');
   t.equal(meter.read(0, 700).writeMs, 700);
   t.same(
@@ -196,22 +196,43 @@ function busy(): Network {
   return net;
 }
 
-t.test(
-  '[WHY-23] successes that stop are amber for some minutes, and then the headline claims no service',
-  async (t) => {
-    const net = busy();
-    t.match(net.status(), { code: 'served', level: 'well' });
-    net.wait(18_000).meters[2]!.refused('token-missing');
-    const headline = /^ann, bob and cy got no receipt for 20.0 s, after 9\d a minute; .* is `token-missing`$/;
-    t.match(net.status(), { level: 'warning', headline });
-    t.match(net.wait(150_000).status(), { code: 'lapsed' });
-    t.match(net.wait(60_000).status(), { code: 'idle', level: 'well', headline: /but no user asks$/ });
-    const without = (gone: number) => busy().wait(20_000).answer([1], three.slice(gone), SERVED, 'receipt').status();
-    t.match(without(1), { headline: /^ann got no receipt/ }, 'served users hide no other');
-    t.match(without(0), { code: 'served' }, 'users may move to another node');
-    t.equal(new Network().answer(ALL, three, SERVED).wait(30_000).status().level, 'well', 'one visit is no habit');
-  },
-);
+t.test('[WHY-26] when successes stop, healthy becomes idle, without a warning', async (t) => {
+  const net = busy();
+  t.match(net.wait(17_999).status(), { code: 'served', level: 'well', headline: /^healthy: / });
+  t.match(net.wait(1).status(), { code: 'idle', level: 'well', headline: /^idle: .*last success was 20.0 s ago$/ });
+  t.match(net.wait(36e6).status(), { level: 'well', headline: /^idle: .*last success was 10 h ago$/ });
+  t.match(net.status(() => ({ ...state(), isUplinkFull: true })).headline, /^idle: .*uplink/);
+  t.match(net.answer([1], [ANONYMOUS], SERVED).status().headline, /^healthy: /);
+  t.match(
+    net.wait(30_000).answer([1], [ANONYMOUS], 'app-refused').status().headline,
+    /^idle: /,
+    'a refusal is no success',
+  );
+});
+
+t.test('[WHY-26] an idle status has the refusals since the last success at any node', async (t) => {
+  const net = new Network();
+  for (const meter of net.meters) meter.refused('token-unknown');
+  t.match(
+    net.wait().status().headline,
+    /^idle: .* since the last start; .*`token-unknown` \(at least 4 times, last 4.0 s/,
+  );
+
+  net.answer([0], three, SERVED).wait(60_000);
+  t.notMatch(net.status().headline, 'refused');
+  for (const meter of net.meters.slice(0, 2)) meter.refused('token-unknown');
+  t.match(net.wait(600_000).status().headline, /`token-unknown` \(at least 2 times, last 10 min ago\)$/);
+
+  for (const code of many('code')) net.meters[0]!.refused(code);
+  t.match(net.status().headline, '`code-99`', 'the report stays within its bounds');
+});
+
+t.test('[WHY-26] successes at members of release 0.4 count', async (t) => {
+  const net = busy();
+  const asOlder = (id: number) => ({ ...state(), service: { ...net.meters[id]!.read(0, 0), activity: undefined } });
+  t.match(net.status(asOlder).headline, /^healthy: /);
+  t.match(net.wait(58_000).status(asOlder).headline, /^idle: .*last success was 60.0 s ago$/);
+});
 
 t.test('[WHY-23] a mild failure is no service, counts when it lasts, and is never red', async (t) => {
   for (const result of [resultOfApp('no-funds'), 'hung-up', 'bad-request']) {

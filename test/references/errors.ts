@@ -15,7 +15,7 @@ import { code, page, table } from './markdown.ts';
 const exits: Record<keyof typeof EXIT, string> = {
   ok: 'done; `start`: stopped by a signal',
   failure:
-    'failed; `start`: see the last log line; also if its config, genesis document, key or sign-state is missing; `why`: not healthy, or no answer',
+    'failed; `start`: see the last log line; also if its config, genesis document, key or sign-state is missing; `why`: a fault, or no answer',
   usage: 'a wrong argument, config, genesis document or key; nothing was done, and a supervisor should not try again',
   notProved: 'a file is not valid, or a change is refused',
   unreachable: 'no replica could be reached, or not in time',

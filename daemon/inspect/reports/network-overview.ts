@@ -172,7 +172,7 @@ function ownOf(
   const diagnosis = diagnose(report);
   const formatter = formatterOf(explanation, names);
   return {
-    words: headline(diagnosis, explanation, formatter),
+    words: headline(diagnosis, explanation, formatter, report.service),
     own: {
       ready: diagnosis.ready,
       primary: formatter.nameOf(primary),

@@ -19,7 +19,7 @@ export function diagnosisForm<Name>(report: Report, names: readonly string[], na
     healthy: !causes.some(isFault),
     ready,
     state,
-    words: headline(diagnosis, explanation, formatter),
+    words: headline(diagnosis, explanation, formatter, report.service),
     causes: causes.map((cause) => ({ ...cause, who: cause.who.map(named), words: describeCause(cause, formatter) })),
     action:
       action === null ? null : { ...action, who: action.who.map(named), words: describeAction(action, formatter) },

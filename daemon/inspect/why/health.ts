@@ -11,6 +11,7 @@
 // a moment ago. The status is `partial`: "3 of 3 users (a, b and c) get no receipt at node-3 (by its own report)".
 //
 // The other main files of this folder:
+//   activity.ts   decides between "healthy" and "idle"
 //   diagnosis.ts  the causes that one replica's report shows
 //   network.ts    combines those causes, and finds the ones that only several reports show
 //   service.ts    the figures about users
@@ -25,11 +26,11 @@ import { Reports, type Witness } from './facts.ts';
 import { type Margin, marginFor } from './margin.ts';
 import { type Asked, diagnoseNetwork, type NetworkDiagnosis, networkFormatter } from './network.ts';
 import { asideCodes, isOfDisk, ranked, slowDisksOf, toldOf } from './ranking.ts';
-import type { ServiceFigures } from './service.ts';
+import type { Activity, ServiceFigures } from './service.ts';
 import { statusOf } from './status.ts';
-import { describeMayFail, listed } from './words.ts';
+import { describeFaultless, describeMayFail, listed } from './words.ts';
 
-/** From the best to the worst. docs/reference/causes.md gives their meanings. */
+/** From the best to the worst. docs/reference/causes.md gives their meanings. Only release 0.4 sends `lapsed`. */
 export const serviceCodes = [
   'idle',
   'served',
@@ -75,6 +76,8 @@ export interface Judgement {
   readonly code: ServiceCode;
   /** The first part of the headline, which says what users get. If they are served, the rest of a healthy headline. */
   readonly words: string;
+  /** Decides between "healthy" and "idle". Absent unless the code is `idle` or `served`, and users are counted. */
+  readonly activity?: Activity;
   /** True if somebody must act now. */
   readonly isOutage: boolean;
   readonly figures: ReturnType<Reports['figures']>;
@@ -125,29 +128,26 @@ function estimatedService({ at, mempool, waits }: Explanation): ServiceFigures {
 }
 
 /** Returns the sentence, and its colour. With a warning there is a cause, but no outage. */
-export function healthStatusOf({ code, words, isOutage, causes, margin }: Judgement) {
+export function healthStatusOf({ code, words, isOutage, causes, margin, activity }: Judgement) {
   const [first] = causes;
   const action = first?.action?.words ?? null;
   const told = (level: 'well' | 'warning' | 'stopped', headline: string) => ({ level, headline, action });
   const isServed = code === 'idle' || code === 'served';
   const good = code === 'served' ? 'users are served' : 'no known user asks, and a quorum works';
-  if (first !== undefined && !isFault(first) && isServed)
-    return told('well', `at capacity: ${code === 'served' ? `${good}, and ` : ''}${first.words}`);
-  // Nobody counts the users that know only an absent member.
-  const except =
-    code === 'served' && first?.code === 'member-away' && !first.isClaim ? `not at ${listed(first.who)}: ` : '';
-  if (isServed)
-    return first === undefined
-      ? told('well', `healthy: ${words}`)
-      : told('warning', `degraded: ${good}, but ${except}${first.words}; ${describeMayFail(margin)}`);
+  if (isServed) {
+    if (first === undefined) return told('well', describeFaultless(activity, words));
+
+    const limit = code === 'served' ? `${good}, and ${first.words}` : first.words;
+    if (!isFault(first)) return told('well', describeFaultless(activity, words, limit));
+
+    // Nobody counts the users that know only an absent member.
+    const isMemberAway = code === 'served' && first.code === 'member-away' && !first.isClaim;
+    const except = isMemberAway ? `not at ${listed(first.who)}: ` : '';
+    return told('warning', `degraded: ${good}, but ${except}${first.words}; ${describeMayFail(margin)}`);
+  }
+
   const level = isOutage ? 'stopped' : 'warning';
   if (first !== undefined && !asideCodes.includes(first.code)) return told(level, `${words}: ${first.words}`);
-  if (code === 'lapsed')
-    return {
-      level,
-      headline: words,
-      action: 'unless these users have paused, try their road: `synod node probe --url`',
-    } as const;
   if (code === 'unknown') return told(level, first === undefined ? words : `${words}: ${first.words}`);
   return {
     ...told(level, `${words}; the cause is unknown`),

@@ -17,12 +17,12 @@ export type RequestKind = (typeof requestKinds)[number];
 export const LISTED_USERS = 32;
 /** Fewer users than this cause no outage by their own failures. */
 export const OUTAGE_USERS = 3;
-/** An older failure counts only while nobody has been served since. */
+/** An older success is not recent. An older failure counts only while nobody has been served since. */
 export const MEMORY_MS = 20_000;
 /** These answers are no service, but a user or the ledger may have chosen them. So they never make an outage. */
 export const isMild = (code = ''): boolean => /^(app-refused|bad-request|hung-up|timer-threw)$/.test(code);
-/** A user has lapsed after this many of its usual pauses, and is then named for `toldMs`. */
-const LAPSE = { pauses: 8, msMin: 10_000, toldMs: 180_000, beatsMin: 4, spanMsMin: 5_000, shareMin: 1 / 4 };
+/** A report lists this many codes of refusals. */
+export const LISTED_REFUSALS = 8;
 
 const count = z.int().min(0);
 /** A sentence quotes this, so it must hold no free text. */
@@ -51,11 +51,20 @@ const requestsSchema = z.object({
   habits: z.array(habitSchema).max(LISTED_USERS).optional().describe("Known users' successes of the last minutes."),
 });
 
+const activitySchema = z.object({
+  lastSuccessMsAgo: count.nullable().describe("Null if no user has had a success since the node's start."),
+  refusals: z
+    .array(z.object({ code: name, count, firstMsAgo: count, lastMsAgo: count }))
+    .max(LISTED_REFUSALS)
+    .describe('The requests that were not served since then, by their answer. Requests of strangers count too.'),
+});
+
 export const serviceSchema = z.object({
   waitingMs: count.describe('The wait of the oldest submission that could be ordered.'),
   quietMs: count.nullable().describe('The time since a block with submissions was decided here.'),
   writeMs: count.describe('The longest synced write of the last seconds.'),
   answer: name.optional().describe('The commonest recent answer that was no service, also to strangers.'),
+  activity: activitySchema.optional().describe('Release 0.4 does not send this.'),
   readers: z
     .object({ name, open: count })
     .optional()
@@ -65,6 +74,7 @@ export const serviceSchema = z.object({
 
 export type ServiceFigures = z.output<typeof serviceSchema>;
 export type RequestFigures = z.output<typeof requestsSchema>;
+export type Activity = z.output<typeof activitySchema>;
 export type Habit = z.output<typeof habitSchema>;
 /** One user, as the member `id` reports it. */
 export type SeenUser = z.output<typeof userSchema> & { readonly id: ReplicaId };
@@ -122,21 +132,3 @@ export function sortUsers(seen: readonly SeenUser[], isFact: (some: readonly See
 
 export const commonest = (names: readonly string[]): string | undefined =>
   byName(names.map((name) => ({ name }))).sort((a, b) => b.length - a.length)[0]?.[0]?.name;
-
-/**
- * [WHY-23] Returns the users whose successes have stopped at every member, if they were a good part of all. So a rare
- * visitor causes no warning, and a monitor that is still served hides none.
- */
-export function lapseOf(habits: readonly Habit[]) {
-  const sum = (some: readonly Habit[], key: 'beats' | 'successes') => some.reduce((all, each) => all + each[key], 0);
-  const silenceOf = (some: readonly Habit[]) => Math.min(...some.map(({ lastMsAgo }) => lastMsAgo));
-  const spanOf = (some: readonly Habit[]) => Math.max(...some.map(({ firstMsAgo }) => firstMsAgo)) - silenceOf(some);
-  const lapsed = byName(habits).flatMap((same) => {
-    const lateMs = silenceOf(same) - Math.max(LAPSE.msMin, (LAPSE.pauses * spanOf(same)) / sum(same, 'beats'));
-    const isRegular = sum(same, 'beats') >= LAPSE.beatsMin && spanOf(same) >= LAPSE.spanMsMin;
-    return isRegular && lateMs > 0 && lateMs < LAPSE.toldMs ? same : [];
-  });
-  if (sum(lapsed, 'beats') <= LAPSE.shareMin * sum(habits, 'beats')) return null;
-  const perMinute = Math.ceil((60_000 * sum(lapsed, 'successes')) / spanOf(lapsed));
-  return { names: distinct(lapsed, 'name'), ms: silenceOf(lapsed), perMinute };
-}

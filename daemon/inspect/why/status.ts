@@ -4,7 +4,7 @@
 // needs no users. The trial asks: is the node in a quorum that can order, does its application answer, and can it prove
 // a state? docs/reference/causes.md has the table that gives the status.
 //
-// Only a user's success makes the status `served`. If nobody asks, the headline claims no more than the trials show.
+// Only a user's recent success makes the status `served` (activity.ts).
 // This folder gets no more cases: a new outage must show in those two kinds of figures.
 //
 // The trial also runs while there are users. Otherwise a node whose users ask only for receipts would not learn that it
@@ -12,24 +12,14 @@
 
 import { hasLeader } from '../../../protocol/base/modes.ts';
 import type { Explanation } from '../../../protocol/explanation.ts';
+import { combineActivity, hasRecentSuccess } from './activity.ts';
 import type { CauseCode } from './diagnosis.ts';
 import { isBetweenViews, isDiskStop } from './diagnosis.ts';
-import { type Members, type Reports, requestsOf, type Witness } from './facts.ts';
+import type { Members, Reports, Witness } from './facts.ts';
 import type { Judgement, ServiceCode } from './health.ts';
 import type { Margin } from './margin.ts';
 import type { NamedCause } from './network.ts';
-import {
-  commonest,
-  distinct,
-  isMild,
-  isSlow,
-  lapseOf,
-  MEMORY_MS,
-  median,
-  OUTAGE_USERS,
-  proofOverdueMs,
-  requestKinds,
-} from './service.ts';
+import { distinct, isMild, isSlow, median, OUTAGE_USERS, proofOverdueMs } from './service.ts';
 import { age, counted, describeHealthy, listed, named } from './words.ts';
 
 /** A block this recent shows that the network orders now. */
@@ -39,7 +29,7 @@ const NEARLY_ALL = 4;
 const stopCodes: readonly CauseCode[] = ['no-quorum', 'working-set', 'view-change'];
 const awayCodes: readonly CauseCode[] = ['member-away', 'cut-off', 'primary-silent'];
 
-type ServiceStatus = Pick<Judgement, 'code' | 'words'> & {
+type ServiceStatus = Pick<Judgement, 'code' | 'words' | 'activity'> & {
   readonly isOutage?: boolean;
   readonly answers?: NamedCause[];
 };
@@ -48,12 +38,7 @@ const outage = (code: ServiceCode, words: string): ServiceStatus => ({ code, wor
 const slow = (words: string): ServiceStatus => ({ code: 'slow', words: `slow, ${words}` });
 
 export const statusOf = (reports: Reports, margin: Margin): ServiceStatus =>
-  unordered(reports) ??
-  unproved(reports) ??
-  unserved(reports) ??
-  lapsed(reports) ??
-  delayed(reports) ??
-  served(reports, margin);
+  unordered(reports) ?? unproved(reports) ?? unserved(reports) ?? delayed(reports) ?? served(reports, margin);
 
 /** Returns the status if nothing can be ordered, or nothing is known. Otherwise null. */
 function unordered(reports: Reports): ServiceStatus | null {
@@ -114,24 +99,6 @@ function unserved(reports: Reports): ServiceStatus | null {
   return all.sort((a, b) => b.weight - a.weight)[0] ?? null;
 }
 
-/**
- * Returns the status if known users' successes have stopped. A dead balancer looks like the night, so it is amber.
- */
-function lapsed(reports: Reports): ServiceStatus | null {
-  for (const kind of reports.all.length >= reports.quorum ? requestKinds : []) {
-    const lapse = lapseOf(reports.all.flatMap((each) => requestsOf(each, kind)?.habits ?? []));
-    if (lapse === null) continue;
-    const lack = `${listed(lapse.names)} got no ${kind} for ${age(lapse.ms)}, after ${lapse.perMinute} a minute`;
-    return { code: 'lapsed', words: `${lack}; ${hint(reports) ?? 'no member refuses a request'}` };
-  }
-  return null;
-}
-
-function hint(reports: Reports): string | undefined {
-  const answer = commonest(reports.all.flatMap(({ service }) => service.answer ?? []));
-  return answer && `the commonest answer is \`${answer}\``;
-}
-
 /** Returns the status if users wait, or too little is known. Otherwise null. */
 function delayed(reports: Reports): ServiceStatus | null {
   const { protocol, timeoutMs } = reports.input;
@@ -168,10 +135,9 @@ function served(reports: Reports, margin: Margin): ServiceStatus {
   const words = describeHealthy(isOrdering ? 'ordering' : 'idle', lead, reports.formatter, margin);
   // A core without a meter shows its service only by ordering.
   if (reports.all.every(({ report }) => !report.service)) return { code: isOrdering ? 'served' : 'idle', words };
-  if (reports.users.some(({ seen }) => seen.some(({ failure, ageMs }) => !failure && ageMs < MEMORY_MS)))
-    return { code: 'served', words };
-  const users = hint(reports) ? `no user has a success, and ${hint(reports)}` : 'no user asks';
-  return { code: 'idle', words: `${words}; the nodes pass their own trials, but ${users}` };
+
+  const activity = combineActivity(reports.all.map(({ service }) => service));
+  return { code: hasRecentSuccess(activity) ? 'served' : 'idle', words, activity };
 }
 
 /** True if the member says that it is part of a quorum that can order. */

@@ -7,12 +7,14 @@
 import { printable } from '../../../protocol/base/printable.ts';
 import { asReplicaId, type Millis, type ReplicaId } from '../../../protocol/base/types.ts';
 import type { Explanation, PeerView } from '../../../protocol/explanation.ts';
+import { combineActivity, hasRecentSuccess } from './activity.ts';
 import { describeDamage, remedyFor } from './damage.ts';
 import type { Action, AppTrouble, Cause, Diagnosis, ReplicaState } from './diagnosis.ts';
 import { isDiskStop, isFault, waitBetweenViews } from './diagnosis.ts';
 import type { Margin } from './margin.ts';
 import { codeRemedies, pauseSentences } from './pauses.ts';
 import type { Reason, ReasonCode } from './reasons.ts';
+import type { Activity, ServiceFigures } from './service.ts';
 
 /** The context for building sentences. */
 export interface Formatter {
@@ -52,15 +54,42 @@ const states: Record<ReplicaState, string> = {
   draining: 'shutting down',
 };
 
-/** The one line that says how a replica is: `healthy`, or its first cause and what to do. */
-export function headline(diagnosis: Diagnosis, explanation: Explanation, formatter: Formatter): string {
+/** The one line that says how a replica is: `healthy`, `idle`, or its first cause. */
+export function headline(
+  diagnosis: Diagnosis,
+  explanation: Explanation,
+  formatter: Formatter,
+  service?: ServiceFigures,
+): string {
   const { state, causes, margin } = diagnosis;
   const first = causes[0];
   const isAtWork = state === 'idle' || state === 'ordering';
   if (first !== undefined && isDiskStop(first)) return `nothing is ordered: ${describeCause(first, formatter)}`;
-  if (first !== undefined && !isFault(first)) return `at capacity: ${describeCause(first, formatter)}`;
-  if (first !== undefined) return `${isAtWork ? 'degraded' : states[state]}: ${describeCause(first, formatter)}`;
-  return `healthy: ${describeHealthy(state, explanation, formatter, margin)}`;
+  if (first !== undefined && isFault(first))
+    return `${isAtWork ? 'degraded' : states[state]}: ${describeCause(first, formatter)}`;
+
+  const position = describeHealthy(state, explanation, formatter, margin);
+  return describeFaultless(service && combineActivity([service]), position, first && describeCause(first, formatter));
+}
+
+/**
+ * [WHY-26] Returns the headline of a node or a network without a fault. `limit` describes a capacity that is used up.
+ * A simulated or recorded core has no users to count, and so has no `activity`.
+ */
+export function describeFaultless(activity: Activity | undefined, position: string, limit?: string): string {
+  if (activity && !hasRecentSuccess(activity)) return `idle: ${limit ?? position}; ${describeActivity(activity)}`;
+  return limit === undefined ? `healthy: ${position}` : `at capacity: ${limit}`;
+}
+
+export function describeActivity({ lastSuccessMsAgo, refusals }: Activity): string {
+  const success =
+    lastSuccessMsAgo === null
+      ? 'no user has had a success since the last start'
+      : `the last success was ${age(lastSuccessMsAgo)} ago`;
+  const answers = refusals.map(
+    ({ code, count, lastMsAgo }) => `\`${code}\` (at least ${counted(count, 'time')}, last ${age(lastMsAgo)} ago)`,
+  );
+  return answers.length === 0 ? success : `${success}; refused since then: ${answers.join(', ')}`;
 }
 
 export function describeHealthy(

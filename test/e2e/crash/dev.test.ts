@@ -24,7 +24,7 @@ t.test(`dev --protocol ${protocol}: healthy, and a line is ordered`, async (t) =
     const told = await synod(['why', '--network', 'net', '--timeout', '60s'], { cwd });
     return told.code === 0 && told;
   });
-  t.match(stdout, /^healthy: 3 of 3 answer; 1 more may fail; (idle|ordering) at height \d/);
+  t.match(stdout, /^(healthy|idle): 3 of 3 answer; 1 more may fail; (idle|ordering) at height \d/);
   t.equal(JSON.parse(readFileSync(join(cwd, 'net', 'genesis.json'), 'utf8')).protocol, protocol);
   const typed = await synod(['submit', '--network', 'net', '--lines'], { cwd, input: 'a line\n' });
   t.match(typed, { code: 0, stdout: /^height \d+ {2}index 0 {2}[0-9a-f]{64}\n$/ });

@@ -59,7 +59,7 @@ for (const protocol of protocols.filter((name) => name !== 'pbft'))
     );
     // The status remembers for a while that a user has failed.
     await eventually('the network is healthy', async () =>
-      /healthy: 3 of 3 answer; 1 more may fail/.test((await synod('why', '--network', directory)).stdout),
+      /(healthy|idle): 3 of 3 answer; 1 more may fail/.test((await synod('why', '--network', directory)).stdout),
     );
     const exits = await stage.end();
     t.ok(exits.every(({ code }) => code === 0));

@@ -120,7 +120,7 @@ t.test('[FND-4] [FND-5] four parties found a network, move a member, and recover
   const allAnswer = /^replica.*\n(\w+ +\d.*\n){4}/;
   await ok(north, submit);
   await shows(east, status, allAnswer);
-  await shows(east, why, /healthy/);
+  await shows(east, why, /^(healthy|idle): /m);
   const page = launch(north, 'console --network $NAME');
   await page.printed(/http:\S+#console/);
   const [url] = /http:\S+(?=#console)/.exec(page.stdout)!;
