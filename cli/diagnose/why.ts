@@ -70,6 +70,7 @@ const define = () =>
       `
 The command asks all members for signed reports, and compares them. If your key may not read, or if you give only
 HTTP addresses, a node does that for you, and the command prints that node's answer.
+In an observer's folder, the first line says whether that observer can submit and deliver.
 The codes in brackets and the JSON output are stable; docs/reference/causes.md describes them.
 The exit code is 1 if there is a fault, or if the health is unknown.
 
@@ -186,7 +187,8 @@ function memberLines({ overview: { level, members }, answers, localNode }: Healt
     problem === null ? [] : `  ${name} gives no report: ${problem}`,
   );
   const report = answers.get(localNode ?? '')?.report;
-  if (!report) return silent;
+  // An observer has no view and no peers.
+  if (!report?.explanation.peers.length) return silent;
   const { explanation } = report;
   const { self, mempool, inFlight, waits, peers } = explanation;
   const formatter = formatterOf(

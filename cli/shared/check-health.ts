@@ -9,17 +9,19 @@ import { ClientError } from '../../client/errors.ts';
 import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
 import { isRecovered } from '../../client/net/epochs.ts';
 import { openWebSocket } from '../../client/net/socket.ts';
-import { toHex } from '../../crypto/bytes.ts';
+import { fromHex, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { ownReaderKey } from '../../daemon/access/own-reader.ts';
 import { type NetworkOverview, networkOverviewSchema } from '../../daemon/inspect/reports/feed.ts';
+import { OBSERVER_DOWN } from '../../daemon/inspect/reports/own-observer.ts';
 import type { Poller } from '../../daemon/telemetry/poller.ts';
 import { NetworkWatch } from '../../daemon/telemetry/watch.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { latestEpochs, type ReaderOptions, readerKey, urlOf } from './clients.ts';
+import { inspectKeyFile } from './key-files.ts';
 import { lastError } from './last-error.ts';
-import { type Endpoint, findEndpoints, findNetwork, isByAddress, type Network } from './network.ts';
+import { type Endpoint, findEndpoints, findNetwork, isByAddress, localUrl, type Network } from './network.ts';
 import { describeProblem, fetchAnswer } from './replica-http.ts';
 
 export interface HealthCheck extends Pick<Network, 'localNode' | 'endpoints'> {
@@ -38,11 +40,21 @@ export const watchOf = ({ genesis, epochs, replicas, localNode, config }: Networ
     genesis,
     epochs,
     localNode,
+    localAddress: config === null ? undefined : { url: localUrl(config), publicKey: readPublicKey(config.key) },
     timeoutMs,
     // A console outlasts a rotation of its node's key, and then needs the new pass.
     key: () => ('passes' in key && config && ownReaderKey(config)) || key,
     urlOf: (member) => urlOf(member, replicas, epochs) ?? member.address,
   });
+
+/** Returns undefined if the key file is missing or unreadable. A diagnosis must work in that case too. */
+function readPublicKey(file: string): Uint8Array | undefined {
+  try {
+    return fromHex(inspectKeyFile(file).publicKey);
+  } catch {
+    return undefined;
+  }
+}
 
 /**
  * [CON-7] Returns the health of the network. If only HTTP addresses are given and no node there answers, returns the
@@ -93,7 +105,12 @@ export async function checkNetworkHealth(
     )
       throw new ClientError('recovery-unknown');
   }
+
   const isClosed = overview.causes[0]?.code === 'read-refused';
+  // No other node's status would mention this folder's observer.
+  const worksThroughSources = overview.phase === 'unreachable' && overview.level !== 'stopped';
+  if (isObserverDown(overview) || (worksThroughSources && !isClosed)) return checked;
+
   if (!isClosed && overview.phase !== 'unreachable') return checked;
   const told = await askNodes(network.endpoints, toHex(network.genesis.chainId), timeoutMs);
   if (typeof told !== 'string') return { ...checked, overview: withLastError(told, network) };
@@ -102,10 +119,13 @@ export async function checkNetworkHealth(
     : checked;
 }
 
+const isObserverDown = ({ causes }: NetworkOverview): boolean => causes.some(({ code }) => code === OBSERVER_DOWN);
+
 /** If this folder's node or its application is absent and has left an error, that error replaces the advice. */
 function withLastError(overview: NetworkOverview, { config }: Network): NetworkOverview {
   if (!config) return overview;
-  const isAbsent = overview.members.some(({ name, own }) => name === config.member && own === null);
+  const isAbsent =
+    isObserverDown(overview) || overview.members.some(({ name, own }) => name === config.member && own === null);
   const lacksApp = overview.causes.some(
     ({ action }) => action?.code === 'start-app' && action.who.includes(config.member),
   );

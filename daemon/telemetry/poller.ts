@@ -34,6 +34,8 @@ export interface PollRequest {
   readonly pauseMs: () => number;
   /** True if the member's epoch proofs are added to `epochs`. */
   readonly learnsEpochs: boolean;
+  /** The key that must answer while the node is not a member. */
+  readonly observerKey?: Uint8Array | undefined;
 }
 
 export class Poller {
@@ -79,6 +81,10 @@ export class Poller {
   }
 
   get #key(): Uint8Array | undefined {
+    return this.#memberKey ?? this.#request.observerKey;
+  }
+
+  get #memberKey(): Uint8Array | undefined {
     return this.#request.nodes.epochs.last.members.find(({ name }) => name === this.#name)?.publicKey;
   }
 
@@ -146,7 +152,7 @@ export class Poller {
     if (report === null) return 'report-malformed';
     if (report.damage?.some(({ part, isHealed }) => part === 'promises' && !isHealed)) return WITHOUT_PROMISES;
     // A new member briefly remains an observer, which has no peers.
-    if (report.explanation.peers.length === 0) return 'still-observer';
+    if (report.explanation.peers.length === 0 && this.#memberKey !== undefined) return 'still-observer';
     const roundTripMs = performance.now() - at;
     this.#last = { report, at, freshMs: FRESH_MS + this.#pauseMs + 3 * Math.min(roundTripMs, ROUND_TRIP_MS_MAX) };
     this.isSettled = true;

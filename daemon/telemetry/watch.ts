@@ -25,6 +25,8 @@ export interface WatchParts extends OverviewParts {
   readonly timeoutMs: number;
   /** Set inside a node: its report needs no connection, and only the node may add to `epochs`. */
   readonly own?: () => SelfReport;
+  /** Set in a node's folder. If that node is not a member, it is asked at this address, and must prove this key. */
+  readonly localAddress?: { readonly url: string; readonly publicKey: Uint8Array | undefined } | undefined;
 }
 
 /** With more members, each is asked less often. */
@@ -47,16 +49,23 @@ export class NetworkWatch {
 
   /**
    * Returns the overview of the latest answers. From now on, asks each member every `pauseMs`;
-   * null ends all connections.
+   * null ends the connections to the members.
    */
   look(pauseMs: number | null = POLL_MS): NetworkOverview {
     const { epochs, own, localNode } = this.#parts;
     const { members } = epochs.last;
     this.#pauseMs = (pauseMs ?? POLL_MS) * Math.max(1, members.length / MEMBERS_AT_FULL_RATE);
     this.#connect(pauseMs === null || this.#isClosed ? [] : members.filter(({ name }) => !own || name !== localNode));
+    const isObserver = localNode !== undefined && !members.some(({ name }) => name === localNode);
+    if (isObserver && pauseMs !== null && !this.#isClosed) this.#connectToOwnObserver(localNode);
+
     const answers = new Map<string, MemberAnswer>([...this.pollers].filter(([, { isSettled }]) => isSettled));
     const report = own?.();
-    if (localNode && report?.explanation.peers.length) answers.set(localNode, { report, problem: '' });
+    if (localNode && report && (isObserver || report.explanation.peers.length > 0))
+      answers.set(localNode, { report, problem: '' });
+    // An observer that has not answered yet must not look healthy.
+    else if (isObserver && this.pollers.has(localNode)) answers.set(localNode, this.pollers.get(localNode)!);
+
     return this.overview.update(answers, performance.now());
   }
 
@@ -78,7 +87,17 @@ export class NetworkWatch {
 
   close(): void {
     this.#isClosed = true;
-    this.#connect([]);
+    for (const poller of this.pollers.values()) poller.close();
+    this.pollers.clear();
+  }
+
+  #connectToOwnObserver(name: string): void {
+    const { localAddress } = this.#parts;
+    if (localAddress === undefined || this.pollers.has(name)) return;
+
+    const { url, publicKey: observerKey } = localAddress;
+    const request = { nodes: this.#nodes, url, observerKey, pauseMs: () => this.#pauseMs, learnsEpochs: true };
+    this.pollers.set(name, new Poller(name, request));
   }
 
   /** A member with a new key or address gets a new poller. */

@@ -44,7 +44,7 @@ export async function askMembers(config: NodeConfig, key: string | undefined, ti
   const peers = all.filter(({ name }) => name !== config.member);
   if (all.some(({ name, problem }) => name === config.member && problem === null))
     return { isRunning: true, peers, overview };
-  // An observer has no member's key to sign a report with.
+  // A member that still observes gives no report that counts.
   const http = httpOf(config);
   const status = http === null ? null : await fetchStatus(http, timeoutMs);
   const isRunning = status?.node.name === config.member && status.chain.chainId === toHex(network.genesis.chainId);

@@ -10,7 +10,7 @@
 //   1. health-checker.ts verifies the certificates in the reports, and compares the reports with them and with each
 //      other. It sets aside the reports that are proven false or contradicted. convictions.ts verifies the evidence.
 //   2. ../why/health.ts computes the health status and its causes from the remaining reports. This file adds the
-//      findings of step 1 to the causes.
+//      findings of step 1 to the causes. At an observer, own-observer.ts adds that node's own state.
 //   3. steady.ts delays a change that has only just begun, so that the headline does not flicker.
 //   4. network-overview.ts adds the plain facts: members, heights, warnings and waiting changes.
 //
@@ -47,6 +47,7 @@ import { Convictions } from './convictions.ts';
 import type { Finding, NetworkOverview } from './feed.ts';
 import { HealthChecker } from './health-checker.ts';
 import { blockEntry, factsOf } from './network-overview.ts';
+import { judgeAtObserver } from './own-observer.ts';
 import { Ring } from './ring.ts';
 import type { SelfReport } from './self-report.ts';
 import { Steady } from './steady.ts';
@@ -58,7 +59,7 @@ export interface MemberAnswer {
   readonly problem: string;
 }
 
-/** By member. A member that has not been asked is absent. */
+/** By the name of a member, or of the health checker's own observer. A node that has not been asked is absent. */
 type Answers = ReadonlyMap<string, MemberAnswer>;
 
 export interface OverviewParts {
@@ -120,7 +121,8 @@ export class Overview {
     const liars = document.members.flatMap(({ id, name }) =>
       findings.some(({ code, who }) => code !== 'accused' && who.includes(name)) ? id : [],
     );
-    const judgement = this.#steady.next(this.#judge(answers, reports, findings, liars, now), now);
+    const ofNetwork = this.#judge(answers, reports, findings, liars, now);
+    const judgement = this.#steady.next(this.#addOwnObserver(ofNetwork, answers), now);
     const { code, figures, causes, margin, network } = judgement;
     const lead = median(reports, ({ explanation }) => explanation.view + explanation.primary / document.members.length);
     const proven = reports.flatMap(({ explanation }) => explanation.proven);
@@ -149,6 +151,15 @@ export class Overview {
     };
     if (!ring && reports.length > 0) this.#record(overview, reports);
     return overview;
+  }
+
+  #addOwnObserver(ofNetwork: Judgement, answers: Answers): Judgement {
+    const { localNode: name = '' } = this.#parts;
+    const names = this.#healthChecker.document.members.map((member) => member.name);
+    const answer = answers.get(name);
+    if (answer === undefined || names.includes(name)) return ofNetwork;
+
+    return judgeAtObserver(ofNetwork, { name, report: answer.report, problem: answer.problem }, names);
   }
 
   #judge(

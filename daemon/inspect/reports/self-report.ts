@@ -37,6 +37,8 @@ const schema = reportSchema.extend({
   /** Release 0.4 sends neither of these two. */
   lowest: count.optional(),
   sealingBacklog: count.optional(),
+  /** The members that an observer reaches. */
+  reach: z.object({ have: count, need: count, of: count, isCutOff: z.boolean() }).optional(),
   wallClock: count.optional(),
   oldestMs: count.nullable(),
   controls: z.array(bytes).max(POOLED_CONTROLS_MAX),
@@ -73,7 +75,9 @@ export function decodeReport(json: Bytes): SelfReport | null {
     const parsed = schema.parse(JSON.parse(new TextDecoder().decode(json)));
     // The cast: the core's types for numbers differ in name only.
     const explanation = { ...parsed.explanation, hash: fromHex(parsed.explanation.hash) } as unknown as Explanation;
-    const report = { ...parsed, explanation };
+    // Only an observer has no peers. A member must not be able to bring an observer's causes into the status.
+    const { reach, ...common } = parsed;
+    const report = { ...common, explanation, ...(explanation.peers.length === 0 && reach && { reach }) };
     for (const cause of diagnose(report).causes) describeCause(cause, formatterOf(explanation, []));
     return report;
   } catch {

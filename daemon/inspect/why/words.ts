@@ -68,7 +68,9 @@ export function headline(
   if (first !== undefined && isFault(first))
     return `${isAtWork ? 'degraded' : states[state]}: ${describeCause(first, formatter)}`;
 
-  const position = describeHealthy(state, explanation, formatter, margin);
+  const position = formatter.isObserver
+    ? `observing at height ${explanation.height}`
+    : describeHealthy(state, explanation, formatter, margin);
   return describeFaultless(service && combineActivity([service]), position, first && describeCause(first, formatter));
 }
 
