@@ -436,12 +436,19 @@ export function listed(all: readonly string[], last = 'and'): string {
   return names.length === 0 ? end : `${names.join(', ')} ${last} ${end}`;
 }
 
+/** A core reads its clock only when it takes a step, so a shorter silence has no reliable length. */
+const SILENCE_MS_MIN = 1_000;
+
 function lastHeard(who: readonly ReplicaId[], formatter: Formatter): string {
   const texts = who.slice(0, NAMES_MAX).map((id) => {
     const at = formatter.heardAt(id);
-    return at === null
-      ? `${formatter.nameOf(id)} was never heard`
-      : `${formatter.nameOf(id)} was last heard ${age(formatter.at - at)} ago`;
+    const name = formatter.nameOf(id);
+    if (at === null) return `${name} was never heard`;
+
+    const silentMs = formatter.at - at;
+    return silentMs < SILENCE_MS_MIN
+      ? `${name} has just stopped answering`
+      : `${name} was last heard ${age(silentMs)} ago`;
   });
   if (who.length > NAMES_MAX) texts.push(`${who.length - NAMES_MAX} more are away`);
   return texts.join(', ');

@@ -503,7 +503,7 @@ t.test('HTTP: /readyz reports why the node is not ready, and /v1/status reports 
     [
       { ...calm, peers: away },
       'no-quorum',
-      '2 of 4 replicas answer, 3 are needed; replica-2 was last heard 0 ms ago, replica-3 was last heard 0 ms ago',
+      '2 of 4 replicas answer, 3 are needed; replica-2 has just stopped answering, replica-3 has just stopped answering',
     ],
     [
       { ...calm, phase: 'view-change', waits: [{ ...wait, since: asMillis(calm.at - 4_000) }] },
