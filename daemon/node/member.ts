@@ -254,7 +254,7 @@ export class MemberNode {
     resources.use(startBackfill(this.#parts));
     resources.use(watchTransferRequests(config, logger, () => this.#run.replica.transferLeadership()));
     const position = { chain: toHex(genesis.chainId), epoch: this.#run.own.epoch, height: this.#replica.head().height };
-    logger.info({ ...this.#services.addresses, member: config.member, ...position }, 'started');
+    logger.info({ ...this.#services.addresses, ...position }, 'started');
   }
 
   /** Watches for the end of the current epoch, in this replica and among the other members. */

@@ -21,8 +21,8 @@ export async function openIncidents(dataDir: string, name: string, logger: Logge
     if (error.code !== 'ENOENT') logger.warn({ path }, 'the file of incidents is unreadable; the list starts again');
     return { at: Date.now(), incidents: [] };
   });
-  const incidents = new Incidents(name, stored, (event, incident) =>
-    logger[event === 'began' ? 'warn' : 'info']({ ...incident }, `an incident ${event}`),
+  const incidents = new Incidents(name, stored, (event, { level, ...incident }) =>
+    logger[event === 'began' ? 'warn' : 'info']({ ...incident, health: level }, `an incident ${event}`),
   );
   let saved = '';
   let failed = false;

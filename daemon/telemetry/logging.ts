@@ -24,13 +24,22 @@ export interface Logs {
   flush(): void;
 }
 
+/** Every line has these fields. Of two fields with one name, a JSON parser keeps only the last. */
+const RESERVED_FIELDS = ['level', 'time', 'member', 'msg'];
+
+/** Returns a caller's fields, with the prefix `fields.` before each reserved name. */
+function renameReservedFields(fields: Record<string, unknown>): Record<string, unknown> {
+  const toSafeName = (name: string) => (RESERVED_FIELDS.includes(name) ? `fields.${name}` : name);
+  return Object.fromEntries(Object.entries(fields).map(([name, value]) => [toSafeName(name), value]));
+}
+
 export function createLogs({ level, format, member }: LoggingOptions): Logs {
   const output = new LogOutput(1);
   const options = {
     level,
     base: { member },
     timestamp: pino.stdTimeFunctions.isoTime,
-    formatters: { level: (label: string) => ({ level: label }) },
+    formatters: { level: (label: string) => ({ level: label }), log: renameReservedFields },
     // Only a precaution: no caller logs a secret.
     redact: { paths: ['passphrase', 'secret', 'privateKey', '*.passphrase', '*.secret', '*.privateKey'] },
   };

@@ -1,0 +1,16 @@
+// Tests the lines of a node's logger, as a log collector reads them.
+
+import t from 'tap';
+import { moduleUrl } from '../../daemon/own-files.ts';
+import { Program } from '../support/program.ts';
+
+t.test("a caller's fields never replace those of the logger", async (t) => {
+  const script = `
+    import { createLogs } from '${moduleUrl('daemon/telemetry/logging.ts')}';
+    const { logger, flush } = createLogs({ level: 'info', format: 'json', member: 'north' });
+    logger.warn({ level: 'stopped', member: 'south', err: new Error('why') }, 'text');
+    flush();`;
+  const { stdout } = await new Program(['--input-type=module', '-e', script], { executable: process.execPath }).ended;
+
+  t.match(JSON.parse(stdout), { level: 'warn', member: 'north', 'fields.level': 'stopped', err: { message: 'why' } });
+});
