@@ -37,7 +37,8 @@ export const clientErrors = {
     'genesis-older': 'the genesis document names earlier rules, or none; use the release that founded the network',
     'genesis-mismatch':
       "the node serves another chain than that of your genesis document; check the address, and use the operators' file byte for byte, because reformatting changes the chain id; never take the document from a node that you do not trust",
-    'not-a-node': 'the server at this address does not answer as a synod node; check the scheme, the port and the path',
+    'not-a-node':
+      'the server at this address does not answer as a synod node; check the scheme, the port, the path and `ca`',
     'app-absent': 'the node runs no application; use a node that does',
     'origin-refused':
       "the node refuses pages of this site; ask its operator to add the page's host name to `http.names`",

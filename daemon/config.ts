@@ -100,9 +100,19 @@ const httpSchema = z.strictObject({
       'and IPv6 address.',
   ),
   port: port.describe(
-    'The HTTP API listens on this port. It speaks plain HTTP, so put a TLS proxy in front of it if tokens ' +
-      'cross an untrusted network.',
+    'The HTTP API listens on this port. If tokens cross an untrusted network, set `tls`, or use a TLS proxy.',
   ),
+  tls: z
+    .strictObject({
+      certFile: path.describe(
+        'With `tls`, the HTTP API speaks only HTTPS. This PEM file has the certificate, followed by its ' +
+          'intermediate certificates. The node reloads both files when they change, and keeps the old pair if ' +
+          'the new one is invalid.',
+      ),
+      keyFile: path.describe("This PEM file has the certificate's private key, without a passphrase."),
+    })
+    .optional()
+    .describe('These files give the HTTP API its own TLS.'),
   names: z
     .array(hostName)
     .max(64)
@@ -136,7 +146,7 @@ const httpSchema = z.strictObject({
     .describe(
       'Each of the roles `probe`, `metrics`, `read` and `submit` can have its own `access` (`open`, `token` or ' +
         '`off`), `port` and `host`. By default all roles use the main port. They are open, unless the chain has ' +
-        'issuers: then every role except `probe` needs a token.',
+        'issuers: then every role except `probe` needs a token. A role with its own port can set `tls` to false.',
     ),
 });
 
@@ -385,7 +395,8 @@ export function loadConfig(file: string, text?: string): NodeConfig | ConfigProb
   }
   const parsed = configSchema.safeParse(json);
   if (!parsed.success) return refuse(...firstIssue(parsed.error));
-  const { $schema, genesis, key, nextKey, passphraseFile, dataDir, peers, sources, member, ...rest } = parsed.data;
+  const { $schema, genesis, key, nextKey, passphraseFile, dataDir, peers, sources, member, http, ...rest } =
+    parsed.data;
   if (Object.hasOwn(peers, member)) return refuse(`peers.${member}`, 'this replica itself: leave it out');
   if (rest.app !== undefined && rest.appSocket !== undefined)
     return refuse('app', 'leave it out, since `appSocket` is set');
@@ -398,6 +409,7 @@ export function loadConfig(file: string, text?: string): NodeConfig | ConfigProb
     ...(hasRetention ? {} : { prunesByDefault: true }),
     ...(rest.app === undefined ? {} : { app: appModule(rest.app, dirname(where)) }),
     ...(rest.appSocket === undefined ? {} : { appSocket: at(rest.appSocket) }),
+    http: http?.tls ? { ...http, tls: { certFile: at(http.tls.certFile), keyFile: at(http.tls.keyFile) } } : http,
     file: where,
     member,
     genesis: at(genesis),

@@ -192,6 +192,17 @@ groups:
           summary: "The observer {{ $labels.member }} reaches too few members, and takes no transactions"
           description: "Ask its /readyz, and check the paths from it to the members."
 
+      - alert: SynodCertificateProblem
+        expr: >-
+          (synod_http_certificate_problem == 1)
+          * on (job, instance) group_left (member) synod_member_info
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The TLS certificate of {{ $labels.member }} expires soon, or cannot be reloaded"
+          description: "Run `synod doctor` there, and replace the files of `http.tls`."
+
       - alert: SynodQuarantined
         expr: >-
           (synod_quarantined == 1)

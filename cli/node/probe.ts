@@ -13,6 +13,7 @@ import { receiptFacts } from '../../client/proofs/log-kinds.ts';
 import { notProved } from '../../client/proofs/not-proved.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import { errnoOf } from '../../keys/errors.ts';
 import { printableUpTo } from '../../protocol/base/printable.ts';
 import { noOpTransaction } from '../../protocol/engine/no-op.ts';
 import { EPOCH_PROOF_BYTES_MAX } from '../../protocol/wire/limits.ts';
@@ -20,7 +21,7 @@ import { reasonOf } from '../../storage/errors.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import { httpOf, nodeArgument, readNetwork, readNode } from '../shared/network.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
-import { answerBytesMax, fetchAnswer } from '../shared/replica-http.ts';
+import { answerBytesMax, fetchAnswer, isCertificateProblem } from '../shared/replica-http.ts';
 
 /** The proofs of this many epochs, in hex, fill at most half of an answer. */
 const EPOCHS_IN_RECEIPT_MAX = Math.floor(answerBytesMax / 2 / (2 * EPOCH_PROOF_BYTES_MAX));
@@ -39,6 +40,7 @@ const define = () =>
       "submit a no-op at the users' URL, and verify its receipt; the argument may then be a genesis file",
     )
     .option('--token-file <file>', 'with --url: a file that holds a token with the roles submit and read')
+    .option('--ca-file <file>', 'with --url: trust only the certificate authorities in this PEM file')
     .addOption(timeoutOption('how long to wait', '10s'))
     .addHelpText(
       'after',
@@ -54,8 +56,9 @@ type Options = OptionsOf<typeof define>;
 export const probeCommand = () =>
   define().action((node, options) => (options.url === undefined ? probeNode : probeRoad)(node, options));
 
-async function probeNode(node: string | undefined, { ready, timeout, tokenFile }: Options): Promise<void> {
+async function probeNode(node: string | undefined, { ready, timeout, tokenFile, caFile }: Options): Promise<void> {
   if (tokenFile !== undefined) throw usageError('--token-file needs --url');
+  if (caFile !== undefined) throw usageError('--ca-file needs --url');
   const config = readNode(node);
   const base = httpOf(config, 'probe');
   if (base === null) throw usageError('this replica serves no probes', 'Set `http` in its config, and restart it.');
@@ -69,17 +72,24 @@ async function probeNode(node: string | undefined, { ready, timeout, tokenFile }
   });
 }
 
-async function probeRoad(network: string | undefined, { url = '', tokenFile, timeout }: Options): Promise<void> {
+async function probeRoad(
+  network: string | undefined,
+  { url = '', tokenFile, caFile, timeout }: Options,
+): Promise<void> {
   if (!/^https?:/.test(url) || !URL.canParse(url)) throw usageError('--url: a URL such as https://node.example');
   const { genesis, epochs } = readNetwork({ network });
   const token = tokenFile && /synod_\S+_[0-9a-f]{64}/.exec(readFileSync(tokenFile, 'utf8'))?.[0];
   if (tokenFile && !token)
     throw usageError(`${tokenFile} holds no token`, 'Save the output of `synod node token create`.');
+  const ca = caFile && readFileSync(caFile, 'utf8');
+  if (ca?.includes('-----BEGIN ') === false)
+    throw usageError(`--ca-file: ${caFile} holds no certificate`, 'Give a file in PEM format.');
+
   const headers = { 'content-type': 'application/octet-stream', ...(token && { authorization: `Bearer ${token}` }) };
   const signal = AbortSignal.timeout(timeout);
   const addressOf = (route: string) => `${url.replace(/\/+$/, '')}/v1/${route}`;
   const ask = async (route: string, post?: { method: 'POST'; body: Uint8Array }) => {
-    const { status, body } = await fetchBounded(addressOf(route), { headers, signal, ...post }, answerBytesMax);
+    const { status, body } = await fetchBounded(addressOf(route), { headers, signal, ca, ...post }, answerBytesMax);
     if (body === null) throw new Error(`the answer of /v1/${route} is too large`);
     const text = Buffer.from(body).toString();
     if (status !== 200) throw new Error(`/v1/${route} answers ${status} ${text}`);
@@ -93,7 +103,7 @@ async function probeRoad(network: string | undefined, { url = '', tokenFile, tim
     // A long history does not fit into the receipt, so it comes as a file that is verified while it arrives (WIRE-54).
     // If that file is missing or invalid, the receipt may still prove its epoch.
     if (epoch > epochs.last.epoch + EPOCHS_IN_RECEIPT_MAX) {
-      const { body } = await fetchBounded(addressOf('epochs'), { headers, signal }, epochsFileLimit(epochs));
+      const { body } = await fetchBounded(addressOf('epochs'), { headers, signal, ca }, epochsFileLimit(epochs));
       if (body !== null) addEpochsFile(epochs, body);
     }
 
@@ -109,7 +119,9 @@ async function probeRoad(network: string | undefined, { url = '', tokenFile, tim
     throw new Complaint({
       code: 'probe-failed',
       sentence: `${url}: ${signal.aborted ? 'no answer in time' : printableUpTo(300)(reasonOf(error))}`,
-      remedy: 'Run `synod why`. If the nodes are well, look at the DNS, the proxy and the balancer.',
+      remedy: isCertificateProblem(errnoOf(error) ?? '')
+        ? "Check the certificate's names and dates. For a private CA, give --ca-file."
+        : 'Run `synod why`. If the nodes are well, look at the DNS, the proxy and the balancer.',
     });
   }
 }

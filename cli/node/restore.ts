@@ -20,7 +20,6 @@
 
 import { chmodSync, cpSync, existsSync, readdirSync, statSync, writeFileSync } from 'node:fs';
 import { isIP } from 'node:net';
-import { networkInterfaces } from 'node:os';
 import { join, relative, resolve } from 'node:path';
 import { Command } from 'commander';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
@@ -36,6 +35,7 @@ import { SecretKey } from '../../keys/keypair.ts';
 import { readPassphrase } from '../../keys/passphrase.ts';
 import { readTextFile } from '../../keys/text-file.ts';
 import { contentOf, fillFolder } from '../../storage/files.ts';
+import { isOwnAddress } from '../shared/addresses.ts';
 import { Complaint } from '../shared/errors.ts';
 import { startAdvice } from '../shared/installed.ts';
 import { inspectKeyFile, writeKeyFile } from '../shared/key-files.ts';
@@ -179,12 +179,14 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, hist
   if (config.appSocket !== undefined && !existsSync(config.appSocket))
     await writeLine(`first: start the application's supervisor on ${config.appSocket}, as enable.sh does`);
   const remote = [config.listen, ...(config.http === null ? [] : listenersOf(config.http))].find(
-    ({ host }) => !isHere(host),
+    ({ host }) => isIP(host) !== 0 && !isOwnAddress(host),
   );
   if (remote !== undefined)
     await writeLine(
       `first: change ${remote.host} in ${file}, which is not an address of this host, and see \`synod change member address\``,
     );
+  for (const path of Object.values(readNode(file).http?.tls ?? {}))
+    if (!existsSync(path)) await writeLine(`first: provide ${path}, because a backup has no file of \`http.tls\``);
   if (usesTokens) await writeLine(`also: ${remedyFor('tokens')}; the node is not ready before that`);
   if (statSync(file).uid === 0) await writeLine(`first: change the owner of ${to}, unless root is to run the replica`);
   if (secret !== null) {
@@ -282,10 +284,4 @@ function isMember(files: OwnFiles): boolean {
   const { last } = epochsOf(files);
   const self = last.members.find(({ name }) => name === config.member);
   return self !== undefined && keys.some(({ owner }) => equalBytes(owner.publicKey, self.publicKey));
-}
-
-/** Returns false if `host` is an IP address that no interface of this machine has. Names are not looked up. */
-function isHere(host: string): boolean {
-  if (isIP(host) === 0 || ['0.0.0.0', '::'].includes(host) || host.startsWith('127.')) return true;
-  return Object.values(networkInterfaces()).some((each) => each?.some(({ address }) => address === host));
 }

@@ -13,6 +13,7 @@ import { Command, Option } from 'commander';
 import { native } from '../../crypto/native.ts';
 import { checkAgainstGenesis, defaultPruningWarning, loadGenesis, type NodeConfig } from '../../daemon/config.ts';
 import { exitNow } from '../../daemon/exit.ts';
+import { loadKeyPair } from '../../daemon/http/certificate.ts';
 import type { Life } from '../../daemon/node/life.ts';
 import { appModule } from '../../daemon/own-files.ts';
 import { asksToEnd, describeProcessEvent, onSignals } from '../../daemon/signals.ts';
@@ -77,6 +78,7 @@ export function startCommand() {
 The node logs to standard output.
 On the first SIGTERM or SIGINT, the node finishes its current work and exits with code 0. A second signal ends it at
 once. SIGHUP reloads log.level from the config; all other settings need a restart.
+The files of http.tls are reloaded when they change.
 Exit code 1 means that a fatal error occurred or a file is missing, and that a later start may work.
 
 Examples:
@@ -109,6 +111,7 @@ async function checkedGenesis(config: NodeConfig, asObserver: boolean) {
       'Remove `--app`, or `app` from the config.',
     );
   if (config.app !== undefined && !existsSync(config.app)) throw appMissing(config.app);
+  if (config.http?.tls) await loadKeyPair(config.http.tls);
   await checkDriver(config.app, config.appOptions);
   const { genesis } = orComplain(loadGenesis(native, config.genesis));
   // A later epoch may have other members, which the log names.

@@ -12,6 +12,7 @@ import { CommanderError } from 'commander';
 import { ClientError, type ClientErrorCode } from '../../client/errors.ts';
 import { AppError } from '../../daemon/app/app-process.ts';
 import type { ConfigProblem } from '../../daemon/config.ts';
+import { TlsFileError } from '../../daemon/http/certificate.ts';
 import { HistoryError } from '../../daemon/node/history-error.ts';
 import {
   GuardError,
@@ -48,6 +49,14 @@ export const complaints = {
   'config-unreadable': [usage, 'the config cannot be read; check its path and owner'],
   'config-invalid': [usage, 'the config is wrong; correct the named field'],
   'config-genesis': [usage, 'the config disagrees with the genesis document; correct the named field'],
+  'tls-unreadable': [
+    failure,
+    "a file of `http.tls` cannot be read; check its path, and that the node's user may read it",
+  ],
+  'tls-invalid': [
+    usage,
+    'a file of `http.tls` is invalid; give a certificate and its unencrypted key, both in PEM format',
+  ],
   'genesis-unreadable': [usage, 'the genesis document cannot be read; check its path'],
   'genesis-invalid': [usage, "the genesis document is wrong; take the other members' copy, byte for byte"],
   'genesis-older': [
@@ -344,6 +353,8 @@ export function explainError(error: unknown): { readonly text: string; readonly 
       failure,
       complaints['app-failed'][1],
     );
+  if (error instanceof TlsFileError)
+    return told(error.message, error.code, complaints[error.code][0], complaints[error.code][1]);
   if (error instanceof HistoryError) return told(error.message, error.code, usage, error.remedy);
   if (error instanceof ClientError)
     return told(

@@ -27,7 +27,7 @@ import { Argument, Command, InvalidArgumentError, Option } from 'commander';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { ownToken } from '../../daemon/access/own-reader.ts';
-import { type AccessRole, addressOfRole } from '../../daemon/access/roles.ts';
+import { type AccessRole, addressOfRole, isExemptFromTls, roles } from '../../daemon/access/roles.ts';
 import { type LoadedGenesis, loadConfig, loadGenesis, type NodeConfig } from '../../daemon/config.ts';
 import { readTextFile } from '../../keys/text-file.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
@@ -39,7 +39,7 @@ import { CLIENT_KEY_FILE, CONFIG_FILE, GENESIS_FILE } from './network-files.ts';
 import { type OptionsOf, urlHost } from './options.ts';
 import { note } from './output.ts';
 import { becomeUserOf } from './owner.ts';
-import { useTokensIn } from './replica-http.ts';
+import { trustIfOnThisHost, useTokensIn } from './replica-http.ts';
 
 // ---- the command line -------------------------------------------------------------------------------------------
 
@@ -138,6 +138,7 @@ export function locate(where: Where, wanted: 'network' | 'node' = 'network'): Lo
   useTokensIn(directory, (url) =>
     config && ownApis.some((api) => url.startsWith(`${api}/`)) ? ownToken(config) : null,
   );
+  if (config !== null) for (const role of roles) trustIfOnThisHost(httpOf(config, role));
   // In a copy of a node's directory, the config may name a path of another host.
   const beside = join(directory, GENESIS_FILE);
   const isBeside = config === null || (!isFile && !existsSync(config.genesis) && existsSync(beside));
@@ -362,7 +363,9 @@ function replicasOf(directory: string, genesis: Genesis): KnownReplica[] {
     const dialled = configs.map((config) => config.peers.get(name)).find((url) => url !== undefined);
     if (own === undefined && dialled === undefined) return [];
     const url = dialled ?? `ws://${urlHost(own?.listen.host ?? '')}:${own?.listen.port}`;
-    return [{ name, url, http: own === undefined ? null : httpOf(own, 'read', url), isGiven: false }];
+    const http = own === undefined ? null : httpOf(own, 'read', url);
+    trustIfOnThisHost(http);
+    return [{ name, url, http, isGiven: false }];
   });
 }
 
@@ -370,5 +373,6 @@ function replicasOf(directory: string, genesis: Genesis): KnownReplica[] {
 export function httpOf(config: NodeConfig, role: AccessRole = 'read', url = 'ws://127.0.0.1'): string | null {
   if (config.http === null) return null;
   const http = addressOfRole(config.http, role);
-  return `http://${isAny(http.host) ? new URL(url).hostname : urlHost(http.host)}:${http.port}`;
+  const scheme = config.http.tls && !isExemptFromTls(config.http, http) ? 'https' : 'http';
+  return `${scheme}://${isAny(http.host) ? new URL(url).hostname : urlHost(http.host)}:${http.port}`;
 }

@@ -21,6 +21,7 @@ import { unknownRules } from '../../daemon/node/history-error.ts';
 import { readTextFile } from '../../keys/text-file.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
+import { isOwnAddress } from './addresses.ts';
 import { usageError } from './errors.ts';
 import { note } from './output.ts';
 
@@ -159,8 +160,28 @@ export async function postTransaction(
 
 function requestTo(url: string, timeoutMs: number, signal?: AbortSignal) {
   const timeout = AbortSignal.timeout(timeoutMs);
-  return { headers: authorizationFor(url), signal: signal ? AbortSignal.any([timeout, signal]) : timeout } as const;
+  const tls = localApis.some((base) => url.startsWith(`${base}/`)) ? { rejectUnauthorized: false } : {};
+  return {
+    ...tls,
+    headers: authorizationFor(url),
+    signal: signal ? AbortSignal.any([timeout, signal]) : timeout,
+  } as const;
 }
+
+const localApis: string[] = [];
+
+/**
+ * Turns off the check of the certificate for this URL of a node's config, if the URL has an address of this machine.
+ * Such a connection crosses no network, and the certificate usually has only the node's public name. Also, an expired
+ * certificate must not fail a liveness probe.
+ */
+export function trustIfOnThisHost(base: string | null): void {
+  if (!base?.startsWith('https:') || !URL.canParse(base) || localApis.includes(base)) return;
+  if (isOwnAddress(new URL(base).hostname.replace(/^\[|\]$/g, ''))) localApis.push(base);
+}
+
+/** True if this error code of Node, in any case, means that the server's certificate was refused. */
+export const isCertificateProblem = (code: string): boolean => /cert|unable_to_verify/i.test(code);
 
 let defaultTokenFile: string | undefined;
 let ownTokenFor = (_url: string): string | null => null;
@@ -220,6 +241,8 @@ const problems: Readonly<Record<string, string>> = {
   'no-signed-answer': 'it gives no signed answer',
   timeout: 'no answer in time',
   econnrefused: 'nobody listens there',
+  econnreset: 'the connection was reset; if the node has TLS, use https://',
+  eproto: 'the TLS handshake failed; if the node has no TLS, use http://',
   enotfound: 'no such host',
   eai_again: 'its name server does not answer',
   'not-json': 'the server there is not a synod replica',
@@ -231,8 +254,10 @@ const problems: Readonly<Record<string, string>> = {
 };
 
 /** `code` comes from synod or the system, never from a remote server. */
-export const describeProblem = (code: string): string =>
-  problems[code] ?? describeAccess.get(code) ?? 'the connection failed';
+export function describeProblem(code: string): string {
+  if (isCertificateProblem(code)) return 'its certificate is refused; for a private CA, set NODE_EXTRA_CA_CERTS';
+  return problems[code] ?? describeAccess.get(code) ?? 'the connection failed';
+}
 
 /** Returns null if the answer is missing, or has more than `bytesMax` bytes. */
 export async function fetchRaw(url: string, timeoutMs: number, bytesMax = RAW_BYTES_MAX) {
@@ -245,11 +270,11 @@ export async function fetchRaw(url: string, timeoutMs: number, bytesMax = RAW_BY
   }
 }
 
-/** Returns null if there is no answer. Tells the user if access was refused. */
+/** Returns null if there is no answer. Tells the user if access or the certificate was refused. */
 export async function fetchJson(url: string, timeoutMs: number): Promise<unknown> {
   const answer = await fetchAnswer(url, timeoutMs);
-  if ('problem' in answer && describeAccess.has(answer.problem))
-    note(`${url}: ${describeAccess.get(answer.problem)} [${answer.problem}]`);
+  if ('problem' in answer && (describeAccess.has(answer.problem) || isCertificateProblem(answer.problem)))
+    note(`${url}: ${describeProblem(answer.problem)} [${answer.problem}]`);
   return 'json' in answer ? answer.json : null;
 }
 

@@ -38,6 +38,11 @@ export interface NodeAddress {
   readonly url: string;
   /** For the HTTP API. It is sent only to this URL. */
   readonly token?: string | undefined;
+  /**
+   * For an `https://` URL: the certificates of a private CA, as PEM text. Only these are then trusted.
+   * A browser ignores this option, and uses its own trust store.
+   */
+  readonly ca?: string | undefined;
   /** For a member's address, if reading is closed: a client key, or its seed of 32 bytes. */
   readonly key?: SecretKey | Bytes | undefined;
 }
@@ -75,7 +80,7 @@ const SETUP_PROBLEMS = [
   ...(['role-not-served', 'app-absent'] as const),
 ];
 /** Node's errors for a server that speaks another protocol, redirects, or has no valid certificate. */
-const OTHER_SERVER = /^(EPROTO|HPE_|ERR_TLS_|ERR_SSL_)|CERT|unexpected status/;
+const OTHER_SERVER = /^(EPROTO|HPE_|ERR_TLS_|ERR_SSL_)|CERT|UNABLE_TO_VERIFY|unexpected status/;
 const ANSWER_BYTES_MAX = 64 << 20;
 /** `callHttp` returns this text for an answer above the limit. */
 const TOO_LARGE = '';
@@ -84,9 +89,13 @@ const problemSchema = z.object({ error: z.object({ code: z.string(), message: z.
 const isSocket = ({ url }: NodeAddress): boolean => /^wss?:/.test(url);
 const plain = (text: string): string => text.slice(0, 200).replace(/[^ -~]/g, '');
 
-/** @throws ClientError `option-invalid` unless the URL is that of an HTTP API or of a member. */
-export function checkAddress({ url }: NodeAddress): void {
+/** @throws ClientError `option-invalid` unless the URL is that of an HTTP API or of a member, and `ca` is PEM. */
+export function checkAddress({ url, ca }: NodeAddress): void {
   if (!/^(http|ws)s?:\/\//.test(url) || !URL.canParse(url)) throw new ClientError('option-invalid', { option: 'url' });
+
+  // Node would ignore a path, and then refuse every certificate.
+  const isPem = ca === undefined || String(ca).includes('-----BEGIN ');
+  if (!isPem) throw new ClientError('option-invalid', { option: 'ca', because: 'give the text of the PEM file' });
 }
 
 /**
@@ -129,9 +138,9 @@ export async function askEpochs(node: NodeAddress, epochs: EpochChain, signal: A
  * The file is verified while it arrives, so junk costs little memory. Adds nothing if the node serves no such file.
  * @throws NodeUnavailable, ClientError
  */
-async function fetchEpochsFile({ url }: NodeAddress, epochs: EpochChain, signal: AbortSignal): Promise<void> {
+async function fetchEpochsFile({ url, ca }: NodeAddress, epochs: EpochChain, signal: AbortSignal): Promise<void> {
   const route = `${url.replace(/\/$/, '')}/v1/epochs`;
-  const { status, body } = await fetchBounded(route, { signal }, epochsFileLimit(epochs)).catch((error) => {
+  const { status, body } = await fetchBounded(route, { signal, ca }, epochsFileLimit(epochs)).catch((error) => {
     throw error instanceof UnfinishedAnswer ? new SlowAnswer() : new NodeUnavailable('no epochs', 'node-unreachable');
   });
   if (status >= 500) throw new NodeUnavailable(`status ${status}`);
@@ -148,19 +157,24 @@ export const addProofs = (epochs: EpochChain, proofs: readonly Bytes[]): void =>
  * Returns the body of a success, or the node's objection to this particular request.
  * @throws NodeUnavailable, or ClientError if the address or the token is wrong for every request
  */
-export async function callHttp({ url, token }: NodeAddress, route: string, signal: AbortSignal, body?: Bytes | string) {
+export async function callHttp(
+  { url, token, ca }: NodeAddress,
+  route: string,
+  signal: AbortSignal,
+  body?: Bytes | string,
+) {
   if (token && /[^!-~]/.test(token.trim())) throw new ClientError('token-unknown', { because: 'malformed' });
   const headers = {
     ...(token && { authorization: `Bearer ${token.trim()}` }),
     ...(body && { 'content-type': typeof body === 'string' ? 'application/json' : 'application/octet-stream' }),
   };
-  const request = { headers, signal, ...(body && { method: 'POST' as const, body }) };
+  const request = { headers, signal, ca, ...(body && { method: 'POST' as const, body }) };
   const answer = await fetchBounded(url.replace(/\/$/, '') + route, request, ANSWER_BYTES_MAX).catch(async (error) => {
     if (error instanceof UnfinishedAnswer) throw new SlowAnswer();
     const because = plain(signal.aborted ? 'no answer in time' : error.message || error.code);
     if (OTHER_SERVER.test(`${error.code} ${because}`)) throw new ClientError('not-a-node', { url, because });
     // A browser's `fetch` rejects with a TypeError, whatever the cause.
-    if (error instanceof TypeError && (await askGenesis(url, signal))?.includes('"origin-refused"'))
+    if (error instanceof TypeError && (await askGenesis({ url }, signal))?.includes('"origin-refused"'))
       throw new ClientError('origin-refused');
     throw new NodeUnavailable(because, 'node-unreachable');
   });
@@ -182,16 +196,16 @@ export async function callHttp({ url, token }: NodeAddress, route: string, signa
 }
 
 /** Returns the text at the node's route for its genesis document, whatever the status. Null if nothing answers. */
-async function askGenesis(url: string, signal: AbortSignal): Promise<string | null> {
+async function askGenesis({ url, ca }: NodeAddress, signal: AbortSignal): Promise<string | null> {
   const route = `${url.replace(/\/$/, '')}/v1/genesis`;
-  const answer = await fetchBounded(route, { signal }, ANSWER_BYTES_MAX).catch(() => null);
+  const answer = await fetchBounded(route, { signal, ca }, ANSWER_BYTES_MAX).catch(() => null);
   if (!answer?.body || answer.status >= 500 || answer.status === 429) return null;
   return new TextDecoder('utf-8', { ignoreBOM: true }).decode(answer.body);
 }
 
 /** Throws `genesis-mismatch` or `not-a-node` if that explains a failure at this node. Otherwise throws `error`. */
 export async function blame(error: unknown, node: NodeAddress, chainId: Bytes, signal: AbortSignal): Promise<never> {
-  const text = isSocket(node) ? null : await askGenesis(node.url, signal);
+  const text = isSocket(node) ? null : await askGenesis(node, signal);
   if (text === null || parseAs(problemSchema, text) !== null) throw error;
   const theirs = parseGenesis(native, new TextEncoder().encode(text), text);
   if ('refused' in theirs && theirs.refused === 'genesis-invalid')

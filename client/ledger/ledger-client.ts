@@ -30,7 +30,10 @@ import { Submissions } from './submissions.ts';
 import { isSameEnvelope, readChecked, type TransactionReader } from './user-transaction.ts';
 
 export interface LedgerRequest extends Partial<NodeAddress>, KnownHistory {
-  /** Further nodes, or all of them. The client takes the next one if a node fails or lies. A plain URL gets `token`. */
+  /**
+   * Further nodes, or all of them. The client takes the next one if a node fails or lies. A plain URL gets `token`
+   * and `ca`.
+   */
   readonly urls?: readonly (string | NodeAddress)[];
   /** The genesis document, from a source that the user trusts. */
   readonly genesis: Bytes;
@@ -96,10 +99,10 @@ export class LedgerClient<L = unknown> {
    *   `epochs` cannot be followed.
    */
   constructor(request: LedgerRequest) {
-    const known = { epochs: true, recoveries: true, urls: true, read: true } as const;
+    const known = { epochs: true, recoveries: true, urls: true, read: true, ca: true } as const;
     refuseUnknown(request, { genesis: true, url: true, token: true, key: true, timeoutMs: true, ...known });
-    const { url = [], urls = [], token, key, timeoutMs = 60_000 } = request;
-    const nodes = [url, urls].flat().map((node) => (typeof node === 'string' ? { url: node, token, key } : node));
+    const { url = [], urls = [], token, ca, key, timeoutMs = 60_000 } = request;
+    const nodes = [url, urls].flat().map((node) => (typeof node === 'string' ? { url: node, token, ca, key } : node));
     this.#nodes = new NodeList(nodes, timeoutMs);
     this.epochs = chainOf(request.genesis, request);
     this.chainId = this.epochs.last.chainId;

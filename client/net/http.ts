@@ -16,6 +16,10 @@ export interface NodeRequest {
   readonly headers?: Record<string, string>;
   readonly body?: Uint8Array | string;
   readonly signal: AbortSignal;
+  /** The certificate authorities to trust, in PEM format. Default: those of Node. */
+  readonly ca?: string | undefined;
+  /** If false, the server's certificate is not checked. */
+  readonly rejectUnauthorized?: boolean;
 }
 
 /** Works like `fetch`. Follows no redirect, because that could take a token to another node behind the same proxy. */

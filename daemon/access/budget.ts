@@ -161,7 +161,7 @@ export class Budget {
    * caller can name its key. That time account never waits, because a known key may be behind the address. Its debt
    * only slows the address's other time accounts.
    */
-  ofAddress(address: string, purpose: 'handshakes' | 'strangers' | 'http' | 'metrics'): TimeAccount {
+  ofAddress(address: string, purpose: 'handshakes' | 'strangers' | 'http' | 'https' | 'metrics'): TimeAccount {
     return this.#account((reading) =>
       Object.assign(this.#debt(address, purpose, reading), { isCapped: purpose === 'handshakes' }),
     );

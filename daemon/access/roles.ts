@@ -16,9 +16,11 @@ export const roleSettingsSchema = z.partialRecord(
       access: z.enum(['open', 'token', 'off']).optional(),
       host: z.string().min(1).max(255).optional(),
       port: z.int().min(1).max(65_535).optional(),
+      tls: z.literal(false).optional(),
     })
     .refine(({ host, port }) => host === undefined || port !== undefined, 'a role with its own host needs a port')
-    .meta({ dependencies: { host: ['port'] } }),
+    .refine(({ tls, port }) => tls === undefined || port !== undefined, 'a role without TLS needs a port')
+    .meta({ dependencies: { host: ['port'], tls: ['port'] } }),
 );
 export type RoleSettings = z.output<typeof roleSettingsSchema>;
 
@@ -33,6 +35,13 @@ export const addressOfRole = (http: Listening, role: AccessRole) => ({
   host: http.roles?.[role]?.host ?? http.host,
   port: http.roles?.[role]?.port ?? http.port,
 });
+
+/** True if this address speaks plain HTTP despite `http.tls`. All its roles must say so, and the main port never does. */
+export function isExemptFromTls(http: Listening, { host, port }: Listening): boolean {
+  const isHere = (address: Listening) => address.host === host && address.port === port;
+  const served = roles.filter((role) => isHere(addressOfRole(http, role)));
+  return !isHere(http) && served.every((role) => http.roles?.[role]?.tls === false);
+}
 
 export interface HttpListener {
   readonly host: string;

@@ -4,6 +4,7 @@
 //
 // This file has the servers, and everything that is the same for all routes. A request passes these steps:
 //   1. Its connection needs a slot. If none is free, the connection that has been idle longest is closed.
+//      With `http.tls`, the handshake follows (https-server.ts).
 //   2. router.ts finds the route in the table of routes.ts, and host-names.ts refuses pages of other sites.
 //   3. The port must serve the route's role, and the role may need a token (access/access.ts).
 //   4. The address, or the token, needs room for one more open request, and time in its budget (access/budget.ts).
@@ -27,7 +28,7 @@
 
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
-import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
+import { createServer, type IncomingMessage, type Server, type ServerOptions, type ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import querystring from 'node:querystring';
 import type { Duplex } from 'node:stream';
@@ -36,7 +37,7 @@ import type { ClientSigner } from '../../keys/client-key.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { Access } from '../access/access.ts';
 import type { ReadKind, TimeAccount } from '../access/budget.ts';
-import { type HttpListener, listenersOf, type RoleSettings } from '../access/roles.ts';
+import { type HttpListener, isExemptFromTls, listenersOf, type RoleSettings } from '../access/roles.ts';
 import type { Bearer } from '../access/tokens.ts';
 import { ABANDONED, Owner } from '../access/turns.ts';
 import type { AppService } from '../app/app-service.ts';
@@ -53,10 +54,12 @@ import { ANONYMOUS, HUNG_UP, kindOfQuery, resultOfApp, SERVED, WITHDRAWN } from 
 import { ACCEPTORS, Acceptors } from '../transport/acceptors.ts';
 import { addressGroup } from '../transport/admission.ts';
 import { AnswerRoom } from './answer-room.ts';
+import type { CertificateWatcher } from './certificate.ts';
 import { Deliveries } from './deliver.ts';
 import { Events } from './events.ts';
 import { type Exchange, isFault, problemReply, type Reply, type Route, sizeOf, writeReply } from './exchange.ts';
 import { HostNames, preflightReply } from './host-names.ts';
+import { createHttpsServer } from './https-server.ts';
 import { ANSWER_PASSES, defaultHttpLimits, type HttpLimits, SHARE_FACTOR } from './limits.ts';
 import { pageRoutes } from './page.ts';
 import { parseQuery } from './parameters.ts';
@@ -103,6 +106,8 @@ export interface HttpListen {
 
 export interface HttpApiOptions {
   readonly listen: HttpListen;
+  /** Default: plain HTTP. */
+  readonly certificate?: CertificateWatcher | undefined;
   /** Default: no role needs a token. */
   readonly access?: Access;
   readonly replica: ReplicaPort;
@@ -230,22 +235,21 @@ export class HttpApi {
 
   #serverFor(listener: HttpListener): Server {
     const limits = this.#limits;
-    const server = createServer(
-      {
-        maxHeaderSize: limits.headerBytesMax,
-        headersTimeout: limits.headersMsMax,
-        requestTimeout: limits.requestMsMax,
-        keepAliveTimeout: limits.keepAliveMsMax,
-        connectionsCheckingInterval: limits.checkMs,
-        requireHostHeader: true,
-        insecureHTTPParser: false,
-        noDelay: true,
-      },
-      (request, response) => this.#contain(response, () => this.#answer(listener, request, response)),
-    );
+    const server = this.#createServer(listener, {
+      maxHeaderSize: limits.headerBytesMax,
+      headersTimeout: limits.headersMsMax,
+      requestTimeout: limits.requestMsMax,
+      keepAliveTimeout: limits.keepAliveMsMax,
+      connectionsCheckingInterval: limits.checkMs,
+      requireHostHeader: true,
+      insecureHTTPParser: false,
+      noDelay: true,
+    });
     server.setTimeout(limits.idleMsMax);
-    server.on('connection', (socket: Socket) => {
-      this.#connected(socket);
+    server.on('request', (request, response) =>
+      this.#contain(response, () => this.#answer(listener, request, response)),
+    );
+    server.on('connection', () => {
       // A node with few users never needs the further acceptors.
       if (this.#connections.size > ACCEPTORS && listener.serves.has('submit'))
         this.#acceptors.start(server, this.#backlog, (error) => this.#options.onError?.(error, 'listener'));
@@ -256,6 +260,21 @@ export class HttpApi {
       else refuseConnection(error, socket, Boolean(this.#connections.get(socket)?.size));
     });
     return server;
+  }
+
+  /** Returns a server for HTTP or HTTPS, each of whose connections takes a slot. */
+  #createServer(listener: HttpListener, options: ServerOptions): Server {
+    const { certificate, gateway, listen } = this.#options;
+    const takeSlot = (socket: Socket) => this.#takeSlot(socket);
+    if (!certificate || isExemptFromTls(listen, listener)) return createServer(options).on('connection', takeSlot);
+
+    return createHttpsServer(options, {
+      certificate,
+      budget: gateway.budget,
+      handshakeMsMax: this.#limits.requestMsMax,
+      takeSlot,
+      releaseSlot: (socket) => this.#releaseSlot(socket),
+    });
   }
 
   get port(): number {
@@ -275,8 +294,12 @@ export class HttpApi {
   close(): Promise<void> {
     this.drain();
     this.#events.close();
+    // Unlike Node's `closeAllConnections`, this also ends unfinished TLS handshakes.
+    const destroyAll = () => {
+      for (const socket of this.#connections.keys()) socket.destroy();
+    };
     const closeOne = async (server: Server) => {
-      const timer = setTimeout(() => server.closeAllConnections(), this.#limits.closeMsMax);
+      const timer = setTimeout(destroyAll, this.#limits.closeMsMax);
       const closed = new Promise((resolve) => server.close(resolve).closeIdleConnections());
       await Promise.all([closed, this.#acceptors.close()]);
       clearTimeout(timer);
@@ -295,27 +318,26 @@ export class HttpApi {
     return Math.max(BACKLOG_MIN, this.#socketsMax);
   }
 
-  #connected(socket: Socket): void {
+  #releaseSlot(socket: Duplex): void {
+    this.#idle.delete(socket);
+    this.#connections.delete(socket);
+    this.#options.meter.gauge('synod_http_connections', this.#connections.size);
+  }
+
+  #takeSlot(socket: Socket): void {
     if (this.#connections.size >= this.#socketsMax) return void socket.destroy();
-    const { meter } = this.#options;
-    const changed = () => meter.gauge('synod_http_connections', this.#connections.size);
-    const left = (each: Duplex) => {
-      this.#idle.delete(each);
-      this.#connections.delete(each);
-      changed();
-    };
     const open = new Set<() => void>();
     this.#connections.set(socket, open);
     // Close an idle connection to make room.
     const [longest] = this.#idle;
     if (this.#isFull && longest !== undefined) {
-      left(longest);
+      this.#releaseSlot(longest);
       longest.destroy();
     }
     this.#idle.add(socket);
-    changed();
+    this.#options.meter.gauge('synod_http_connections', this.#connections.size);
     socket.once('close', () => {
-      left(socket);
+      this.#releaseSlot(socket);
       // Node emits no `close` for a pipelined response that still waits for its turn.
       for (const end of open) end();
     });

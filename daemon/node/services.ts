@@ -31,6 +31,7 @@ import { ChainTime } from '../gateway/chain-time.ts';
 import { failureReporter } from '../gateway/failures.ts';
 import { Finality, type UnavailableBlocks } from '../gateway/finality.ts';
 import { Gateway, type GatewayOptions } from '../gateway/gateway.ts';
+import { CertificateWatcher } from '../http/certificate.ts';
 import { HttpApi, type HttpApiOptions } from '../http/http-api.ts';
 import type { RulesStatus } from '../http/status.ts';
 import { notReady } from '../http/status.ts';
@@ -203,7 +204,7 @@ export async function openServices(given: NodeContext, role: RoleParts): Promise
     transport,
     addresses: {
       listen: `ws://${config.listen.host}:${transport.port}`,
-      http: http && `http://${config.http?.host}:${http.port}`,
+      http: http && `${config.http?.tls ? 'https' : 'http'}://${config.http?.host}:${http.port}`,
     },
     async drain(finish) {
       reporter.draining = true;
@@ -340,14 +341,18 @@ type HttpParts = Pick<HttpApiOptions, 'access' | 'app' | 'time' | 'feed' | 'limi
 
 /** Returns null if the config has no HTTP API. */
 async function openHttp(context: NodeContext, role: RoleParts, parts: HttpParts): Promise<HttpApi | null> {
-  const { config, metrics, resources, damage } = context;
+  const { config, logger, metrics, resources, damage } = context;
   const { replica, epochs } = role;
   const observer = role.transport.self === null ? { observer: config.member } : {};
   if (config.http === null) return null;
+
+  const files = config.http.tls;
+  const certificate = files && resources.use(await CertificateWatcher.open({ files, logger, meter: metrics }));
   return resources.use(
     await HttpApi.listen({
       ...role.http,
       ...parts,
+      certificate,
       signer: clientSigner(
         config.http.signWithNodeKey ? nodeKeyOf(role) : SecretKey.generate(),
         context.genesis.chainId,

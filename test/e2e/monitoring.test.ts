@@ -212,6 +212,7 @@ t.test('the alerts fire with the name, and only then', needsPromtool, async (t) 
     Behind: 'synod_highest_seen_height 999',
     Quarantined: 'synod_quarantined 1',
     ObserverCutOff: 'synod_observer_cut_off 1',
+    CertificateProblem: 'synod_http_certificate_problem 1',
     ViewChanges: 'synod_view_changes_total 99',
     ClockOff: 'synod_clock_offset_seconds -9',
     UplinkFull: 'synod_uplink_full 1',

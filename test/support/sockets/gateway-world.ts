@@ -10,6 +10,7 @@ import { isBug } from '../../../daemon/gateway/failures.ts';
 import { Finality, type UnavailableBlocks } from '../../../daemon/gateway/finality.ts';
 import { Gateway, type GatewayOptions } from '../../../daemon/gateway/gateway.ts';
 import type { GatewayLimits } from '../../../daemon/gateway/limits.ts';
+import type { CertificateWatcher } from '../../../daemon/http/certificate.ts';
 import { HttpApi, type HttpListen } from '../../../daemon/http/http-api.ts';
 import type { HttpLimits } from '../../../daemon/http/limits.ts';
 import { Incidents } from '../../../daemon/inspect/reports/incidents.ts';
@@ -383,6 +384,7 @@ export interface World {
 }
 
 interface WorldOptions {
+  readonly certificate?: CertificateWatcher;
   /** Default: no other node has the blocks of any gap. */
   readonly unavailableBlocks?: UnavailableBlocks;
   /** Replaces parts of the report that decides whether a refusal is final. */
@@ -484,6 +486,7 @@ export async function world(test: { teardown(done: () => unknown): void }, optio
     feed,
     node: { version: '0.1.0', startedAt: 1 },
     signer: httpSigner,
+    certificate: options.certificate,
     onError: (error) => errors.push(error),
     ...(options.evidence && { evidence: options.evidence }),
     ...(options.http && { limits: options.http }),
@@ -504,7 +507,7 @@ export async function world(test: { teardown(done: () => unknown): void }, optio
     gateway,
     transport,
     http,
-    url: `http://127.0.0.1:${http.port}`,
+    url: `${options.certificate ? 'https' : 'http'}://127.0.0.1:${http.port}`,
     errors,
     sockets,
     client: async (key) => {
