@@ -29,7 +29,7 @@ import {
   isPortTaken,
   measureSync,
 } from './doctor/host.ts';
-import { checkCertificate } from './doctor/http.ts';
+import { checkAccess, checkCertificate } from './doctor/http.ts';
 import { askMembers, checkClock, checkPeers, checkService, checkVersions } from './doctor/peers.ts';
 
 const define = () =>
@@ -38,7 +38,7 @@ const define = () =>
     .description(
       "Check a node's host for common problems, before a start or while the node runs. The checks cover the " +
         "network's health, the clock, the disk, the limit of open files, ports, peers, file permissions, versions, " +
-        'the TLS certificate, ' +
+        'access without a token, the TLS certificate, ' +
         "the retention of blocks, the last backup, the proof of the node's epoch and, with `evm`, the time that " +
         'geth needs for the worst block.',
     )
@@ -89,6 +89,7 @@ async function doctor(node: string | undefined, { timeout, key, json }: Options)
     await attempt('versions', () => checkVersions(peers)),
     await attempt('backup', () => checkBackup(config, epochs.last.epoch, Date.now())),
   ];
+  if (overview.chain.access === 'permissioned') checks.push(await attempt('access', () => checkAccess(config)));
   const tls = config.http?.tls;
   if (tls) checks.push(await attempt('tls', () => checkCertificate(tls, Date.now())));
   const tried = await tryRunning(epochs.last.app, config.appOptions).catch(failed);

@@ -24,7 +24,8 @@ import { join, relative, resolve } from 'node:path';
 import { Command } from 'commander';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { hasIssuers } from '../../daemon/access/access.ts';
-import { listenersOf } from '../../daemon/access/roles.ts';
+import { accessOf, listOpenFields } from '../../daemon/access/openness.ts';
+import { listenersOf, roles } from '../../daemon/access/roles.ts';
 import { Tokens } from '../../daemon/access/tokens.ts';
 import { HighWaterMarks, isCertified, readCertified } from '../../daemon/app/certified.ts';
 import { hasApp } from '../../daemon/app/host.ts';
@@ -46,6 +47,7 @@ import { note, writeLine } from '../shared/output.ts';
 import type { OwnFiles } from '../shared/own-keys.ts';
 import { needPassphrase } from '../shared/passphrase.ts';
 import { epochsOf, votesProblem } from '../shared/votes.ts';
+import { describeOpenFields } from './anonymous-access.ts';
 import { checkHistory } from './backup-check.ts';
 import {
   describeBlocks,
@@ -150,8 +152,8 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, hist
     : null;
   const secret = newKey === true ? SecretKey.generate() : null;
   // Tokens may have been made after the backup.
-  const isClosed = hasIssuers(epochsOf(files).last) || config.reading === 'closed';
-  const asksForTokens = isClosed || Object.values(config.http?.roles ?? {}).some((role) => role?.access === 'token');
+  const isPermissioned = hasIssuers(epochsOf(files).last);
+  const asksForTokens = roles.some((role) => accessOf(config, role, isPermissioned) === 'token');
   const usesTokens = config.http !== null && (asksForTokens || new Tokens(config.dataDir).areLost);
   await fillFolder(directory, async (draft) => {
     copyBackup(from, config, data, draft);
@@ -187,6 +189,9 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, hist
     );
   for (const path of Object.values(readNode(file).http?.tls ?? {}))
     if (!existsSync(path)) await writeLine(`first: provide ${path}, because a backup has no file of \`http.tls\``);
+  const openFields = isPermissioned ? listOpenFields(config) : [];
+  if (openFields.length > 0)
+    await writeLine(`warning: as at the time of the backup, ${describeOpenFields(openFields)}`);
   if (usesTokens) await writeLine(`also: ${remedyFor('tokens')}; the node is not ready before that`);
   if (statSync(file).uid === 0) await writeLine(`first: change the owner of ${to}, unless root is to run the replica`);
   if (secret !== null) {

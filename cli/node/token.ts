@@ -1,6 +1,6 @@
 // `synod node token`: creates, lists and revokes the bearer tokens of one node's HTTP API.
 //
-// The command only edits files in the node's data directory, and a running node notices the change without a restart. A
+// The command only edits the node's files, and a running node notices the change without a restart. A
 // token is printed once and cannot be shown again. Tokens are local: no other member knows them, and they are not on
 // the chain.
 
@@ -13,6 +13,7 @@ import { usageError } from '../shared/errors.ts';
 import { announceDefault, findNode, httpOf, nodeArgument } from '../shared/network.ts';
 import { futureTime } from '../shared/options.ts';
 import { note, table, writeLine } from '../shared/output.ts';
+import { type AccessChoice, applyAccessChoice, closeOption, leaveOpenOption } from './anonymous-access.ts';
 
 type Options = { readonly json?: true };
 
@@ -38,7 +39,10 @@ Examples:
     command.command(name).addHelpText('after', `\nExamples:\n  $ synod node token ${example}`);
   add('create', 'create shop --role submit,read')
     .summary('create a token, and print it')
-    .description('Create a token, and print it. The token cannot be shown again.')
+    .description(
+      'Create a token, and print it. The token cannot be shown again. If the node lets callers without a token ' +
+        'use a permissioned chain, you must give --close or --leave-open.',
+    )
     .argument('<name>', 'a name of your choice, by which you can later revoke the token')
     .addArgument(nodeArgument())
     .requiredOption(
@@ -48,6 +52,8 @@ Examples:
       parseRoles,
     )
     .option('--until <date>', 'the token ends at this time, such as 2040-01-31 (default: never)', futureTime)
+    .addOption(closeOption())
+    .addOption(leaveOpenOption())
     .option('--json', 'print JSON')
     .action(create);
   add('list', 'list')
@@ -75,6 +81,8 @@ Examples:
     .description('Add the output of `node token export` from standard input. A restored node is not ready before this.')
     .addArgument(nodeArgument())
     .option('--none', 'import nothing, and declare that this node has all its tokens')
+    .addOption(closeOption())
+    .addOption(leaveOpenOption())
     .action(importAll);
   return command;
 }
@@ -85,9 +93,17 @@ async function exportAll(node: string | undefined): Promise<void> {
   await writeLine(JSON.stringify(tokens.export()));
 }
 
-async function importAll(node: string | undefined, { none }: { readonly none?: true }): Promise<void> {
-  const tokens = new Tokens(findNode(node).dataDir);
+async function importAll(
+  node: string | undefined,
+  { none, ...choice }: AccessChoice & { readonly none?: true },
+): Promise<void> {
+  const config = findNode(node);
+  const tokens = new Tokens(config.dataDir);
   const set = none ? tokens.export() : parseAs(tokenSetSchema, process.stdin.isTTY ? '' : await text(process.stdin));
+
+  const addsTokens = Object.keys(set?.tokens ?? {}).some((name) => tokens.read(name) === null);
+  if (addsTokens || (set !== null && choice.close)) await applyAccessChoice(config, choice);
+
   const problem = set === null ? 'it is no output of `synod node token export`' : await tokens.import(set);
   if (problem !== null)
     throw usageError(`standard input is not imported: ${problem}`, 'Revoke what is in the way, and export again.');
@@ -104,7 +120,7 @@ function parseRoles(text: string, before: readonly AccessRole[] = []): AccessRol
 async function create(
   name: string,
   node: string | undefined,
-  options: Options & { readonly role: readonly AccessRole[]; readonly until?: number },
+  options: Options & AccessChoice & { readonly role: readonly AccessRole[]; readonly until?: number },
 ): Promise<void> {
   const config = findNode(node);
   announceDefault({ network: node });
@@ -114,6 +130,8 @@ async function create(
   if (!TOKEN_NAME.test(name)) throw usageError('a name has 1 to 32 characters out of a-z, 0-9 and -');
   if (names.includes(name)) throw usageError(`the token ${name} exists`, 'Revoke it, or choose another name.');
   if (names.length >= TOKENS_MAX) throw usageError(`this node has ${TOKENS_MAX} tokens`, 'Revoke one.');
+  await applyAccessChoice(config, options);
+
   const { token, clientKey } = await tokens.create(
     name,
     options.role,

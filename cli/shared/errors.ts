@@ -49,6 +49,7 @@ export const complaints = {
   'config-unreadable': [usage, 'the config cannot be read; check its path and owner'],
   'config-invalid': [usage, 'the config is wrong; correct the named field'],
   'config-genesis': [usage, 'the config disagrees with the genesis document; correct the named field'],
+  'access-open': [usage, 'the node serves callers without a token; add `--close` or `--leave-open`'],
   'tls-unreadable': [
     failure,
     "a file of `http.tls` cannot be read; check its path, and that the node's user may read it",

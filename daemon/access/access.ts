@@ -3,7 +3,7 @@
 //
 // The defaults follow the chain. While the chain has no issuers, everything is open. Once it has issuers, it is a
 // permissioned chain: every HTTP role except `probe` needs a token, and only known keys may read. The
-// config file can override both defaults.
+// config file can override both defaults (openness.ts).
 //
 // Each node decides for itself, because agreement cannot stop a member from publishing its copy. The defaults follow
 // the issuers, so that nobody publishes by forgetting a setting. A former member's key reads nothing, because a key is
@@ -19,8 +19,9 @@ import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { ClientMessage } from '../../protocol/wire/client-messages.ts';
 import type { ReplicaPort } from '../ports.ts';
+import { type AccessSettings, accessOf, isReadingClosed, watchSettings } from './openness.ts';
 import { OWN_TOKEN_PREFIX } from './own-reader.ts';
-import type { AccessRole, Listening } from './roles.ts';
+import type { AccessRole } from './roles.ts';
 import { type Bearer, Tokens } from './tokens.ts';
 
 /** True for the messages that only a reader may send. Grants decide about `submit`. */
@@ -50,12 +51,11 @@ export function keysBefore(epochs: EpochChain, epoch: Epoch): ReadonlySet<string
 }
 
 /** The part of a node's config that decides about access. */
-interface Settings {
+interface Settings extends AccessSettings {
+  readonly file?: string;
   readonly dataDir: string;
   readonly ownToken: string;
   readonly clients: Readonly<Record<string, string>>;
-  readonly reading?: 'open' | 'closed' | undefined;
-  readonly http: Listening | null;
 }
 
 /** A connection of the client API. */
@@ -71,6 +71,7 @@ interface Refusal {
 
 export class Access {
   readonly #config: Settings;
+  readonly #readFile: () => AccessSettings;
   readonly #replica: ReplicaPort;
   readonly #epochs: EpochChain;
   readonly #named: ReadonlySet<string>;
@@ -80,6 +81,7 @@ export class Access {
 
   constructor(config: Settings, replica: ReplicaPort, epochs: EpochChain) {
     this.#config = config;
+    this.#readFile = config.file === undefined ? () => config : watchSettings(config.file, config);
     this.#replica = replica;
     this.#epochs = epochs;
     this.#named = new Set(Object.values(config.clients));
@@ -92,8 +94,7 @@ export class Access {
   }
 
   get #isClosed(): boolean {
-    const { reading } = this.#config;
-    return reading === undefined ? this.#hasIssuers : reading === 'closed';
+    return isReadingClosed(this.#config, this.#hasIssuers) || isReadingClosed(this.#readFile(), this.#hasIssuers);
   }
 
   /** [AUTH-5] [AUTH-11] True if the client may read now. */
@@ -133,9 +134,8 @@ export class Access {
   }
 
   #isOpen(role: AccessRole): boolean {
-    const access = this.#config.http?.roles?.[role]?.access;
-    if (access !== undefined) return access === 'open';
-    return role === 'probe' || !(this.#isClosed || (role !== 'read' && this.#hasIssuers));
+    const isOpenIn = (settings: AccessSettings) => accessOf(settings, role, this.#hasIssuers) === 'open';
+    return isOpenIn(this.#config) && isOpenIn(this.#readFile());
   }
 }
 

@@ -83,6 +83,7 @@ t.test('[RLY-1] [RLY-2] [RLY-4] [RLY-7] [EPO-36] users of hidden members submit 
     'token',
     'create',
     'shop',
+    '--leave-open',
     '--role',
     'submit,read,metrics',
     'net/left/config.json',

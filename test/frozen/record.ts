@@ -51,7 +51,10 @@ async function live(net: EpochNet, run: (line: string) => Promise<{ stdout: stri
   await net.submit('node-0', await change('param issuers issuer.key'));
   await run('grant add net/client.key --key issuer.key --passphrase-file passphrase --network net');
   await run('submit last --network net --receipt last.receipt');
-  save('token', /synod_\S+/.exec((await run('node token create old net/node-0 --role metrics')).stdout)![0]);
+  save(
+    'token',
+    /synod_\S+/.exec((await run('node token create old net/node-0 --role metrics --leave-open')).stdout)![0],
+  );
   save('waiting.json', readFileSync(join(net.dir, await change('param set window=6'))));
   await run('backup net/node-0 --out backup --with-log');
   await run('audit export --key net/client.key --network net --out net.chain');

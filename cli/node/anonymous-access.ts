@@ -1,0 +1,79 @@
+// Keeps an operator from publishing a permissioned chain by mistake.
+//
+// A new observer serves the programs of its own host without a token. A proxy on that host is such a program, so behind
+// a proxy the observer serves everybody. No node can detect the proxy. But an operator who creates a token expects that
+// callers need one. So that step is refused until the operator chooses `--close` or `--leave-open`.
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import { isDeepStrictEqual } from 'node:util';
+import { Option } from 'commander';
+import { native } from '../../crypto/native.ts';
+import { hasIssuers } from '../../daemon/access/access.ts';
+import { CONFIG_CHECK_MS, listOpenFields } from '../../daemon/access/openness.ts';
+import { loadGenesis, type NodeConfig, type NodeConfigDocument } from '../../daemon/config.ts';
+import { readConfigDocument, writeConfigDocument } from '../shared/config-edits.ts';
+import { loadEpochs, ownEpochsFile } from '../shared/epochs-file.ts';
+import { Complaint, orComplain } from '../shared/errors.ts';
+import { note } from '../shared/output.ts';
+
+export interface AccessChoice {
+  readonly close?: true;
+  readonly leaveOpen?: true;
+}
+
+export const closeOption = () =>
+  new Option('--close', "change the node's config, so that reading and submitting need a token").conflicts('leaveOpen');
+
+export const leaveOpenOption = () => new Option('--leave-open', 'go on serving callers that have no token');
+
+export const describeOpenFields = (fields: readonly string[]): string =>
+  `callers without a token can use the chain at this node (open: ${fields.join(', ')})`;
+
+export const openAccessError = (file: string, fields: readonly string[]): Complaint =>
+  new Complaint({
+    code: 'access-open',
+    sentence: `${file}: ${describeOpenFields(fields)}`,
+    remedy:
+      'Add --close to require a token from every caller, or --leave-open if only trusted programs reach the node.',
+  });
+
+/** Makes the config require tokens. Probes stay open, and so do metrics on a port of their own. */
+export function requireTokens(document: NodeConfigDocument): void {
+  if (document.reading === 'open') document.reading = 'closed';
+
+  const { http } = document;
+  if (http === null) return;
+  delete http.signWithNodeKey;
+  for (const role of ['read', 'submit', 'metrics'] as const) {
+    const settings = http.roles?.[role];
+    const isSeparate = role === 'metrics' && (settings?.port ?? http.port) !== http.port;
+    if (settings?.access === 'off' || isSeparate) continue;
+    http.roles = { ...http.roles, [role]: { ...settings, access: 'token' } };
+  }
+}
+
+/**
+ * Carries out the operator's choice, before the node gets a token.
+ * @throws Complaint access-open if a permissioned chain is open here, and the operator has not chosen
+ */
+export async function applyAccessChoice(config: NodeConfig, { close, leaveOpen }: AccessChoice): Promise<void> {
+  if (close) return closeNode(config.file);
+
+  const fields = listOpenFields(config);
+  if (fields.length === 0) return;
+  if (leaveOpen) return note(`Still, ${describeOpenFields(fields)}.`);
+
+  const { genesis } = orComplain(loadGenesis(native, config.genesis));
+  if (hasIssuers(loadEpochs(genesis, ownEpochsFile(config)).last)) throw openAccessError(config.file, fields);
+}
+
+async function closeNode(file: string): Promise<void> {
+  const document = readConfigDocument(file);
+  requireTokens(document);
+  if (isDeepStrictEqual(document, readConfigDocument(file))) return;
+
+  await writeConfigDocument(file, document);
+  // When the command ends, a running node must already refuse strangers (AUTH-14).
+  await sleep(2 * CONFIG_CHECK_MS);
+  note(`${file} now requires tokens. Make a new backup, because an older one would restore the open config.`);
+}
