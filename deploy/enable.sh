@@ -2,8 +2,8 @@
 # Puts the node in /var/lib/synod into service: its application, its passphrase, its units, and a checked backup.
 # Usage, as root: sh enable.sh [--observe] [APPLICATION]. APPLICATION is a module, or a folder with main.js.
 #
-# The script is the same for a founder, a new member and a restored node. It never touches the node's own files, and
-# replaces neither installed code nor a stored passphrase. So after a failure you can run it again.
+# The script is the same for a founder, a new member, an observer and a restored node. It never touches the node's own
+# files, and replaces neither installed code nor a stored passphrase. So after a failure you can run it again.
 # It waits for no quorum, because the parties of a founding start at different times.
 set -eu
 umask 022
@@ -24,7 +24,7 @@ if [ "${1:-}" = --observe ]; then
 fi
 [ "$(id -u)" -eq 0 ] || fail 'only root can enable a node [enable-user]' 'Use sudo.'
 [ $# -le 1 ] || fail 'too many arguments [enable-usage]' 'Run: sh enable.sh [--observe] [APPLICATION]'
-[ -f $config ] || fail "$config is missing [enable-no-node]" 'First run `synod genesis accept`, `synod genesis join` or `synod restore`.'
+[ -f $config ] || fail "$config is missing [enable-no-node]" 'First run `synod genesis accept`, `synod genesis join`, `synod observe --init` or `synod restore`.'
 units=synod
 if grep -q '"appSocket"' $config; then units='synod-app synod'; fi
 

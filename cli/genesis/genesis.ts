@@ -44,18 +44,12 @@
 
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { Command, InvalidArgumentError, Option } from 'commander';
+import { Command, Option } from 'commander';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { hasIssuers } from '../../daemon/access/access.ts';
 import { Tokens } from '../../daemon/access/tokens.ts';
-import {
-  type Address,
-  type LoadedGenesis,
-  loadConfig,
-  loadGenesis,
-  type NodeConfigDocument,
-} from '../../daemon/config.ts';
+import { type LoadedGenesis, loadGenesis, type NodeConfigDocument } from '../../daemon/config.ts';
 import { GuardError } from '../../keys/errors.ts';
 import { syncDirectory } from '../../keys/first-file.ts';
 import { isBound } from '../../keys/guard/sign-state.ts';
@@ -66,6 +60,7 @@ import { mainMembers, membersMin } from '../../protocol/base/modes.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { fillFolder } from '../../storage/files.ts';
+import { applySetting, checkSettings, setOption } from '../shared/config-edits.ts';
 import { trialOption, tryFounding } from '../shared/driver-trial.ts';
 import { isDriver } from '../shared/drivers.ts';
 import { Complaint, orComplain, usageError } from '../shared/errors.ts';
@@ -86,8 +81,7 @@ import {
   writeSchema,
 } from '../shared/network-files.ts';
 import {
-  collected,
-  hostList,
+  hostAndPort,
   issuerOption,
   type OptionsOf,
   paramOption,
@@ -154,12 +148,6 @@ Examples:
   genesis.addCommand(defineAccept().action(accept));
   genesis.addCommand(defineJoin().action(joinNetwork));
   return genesis;
-}
-
-function hostAndPort(text: string): Address {
-  if (/[,=]/.test(text)) throw new InvalidArgumentError('one host:port.');
-  const { host, port } = hostList(text)[0]!;
-  return { host, port };
 }
 
 const defineAssemble = () =>
@@ -249,11 +237,7 @@ const configuringCommand = (name: string) =>
       `serve the HTTP API here (default: 127.0.0.1, on the port of --listen plus ${HTTP_PORT_OFFSET})`,
       hostAndPort,
     )
-    .option(
-      '--set <field=value>',
-      'set a field of the config, such as retainBlocks=100000 or peers.west=ws://10.0.0.5:7000; repeat for several',
-      collected,
-    );
+    .addOption(setOption());
 
 type ConfigOptions = OptionsOf<typeof configuringCommand>;
 
@@ -307,12 +291,12 @@ async function accept(file: string, options: OptionsOf<typeof defineAccept>): Pr
 
 const defineJoin = () =>
   configuringCommand('join')
-    .summary('create the files of a new node for a running network')
+    .summary('create the files of a new member for a running network')
     .description(
       "Write a new replica key, its sign-state and a config into a node's directory, and print the public key.",
     )
     .requiredOption('--to <dir>', 'the new or empty directory of the node')
-    .requiredOption('--name <name>', 'the name of the new member or observer, or of the member whose host is lost')
+    .requiredOption('--name <name>', 'the name of the new member, or of the member whose host is lost')
     .requiredOption('--address <url>', 'the address at which others reach this node, such as ws://10.0.0.5:7000')
     .addOption(passphraseFileOption())
     .addOption(new Option('--unencrypted', 'store the key without a passphrase').conflicts('passphraseFile'));
@@ -381,25 +365,6 @@ function configOf({ initial }: Genesis, own: Pick<Party, 'name' | 'address'>, op
     retainBlocks: 'all',
   };
   for (const setting of options.set ?? []) applySetting(config, setting);
-  const checked = loadConfig(CONFIG_FILE, JSON.stringify(config));
-  if ('refused' in checked)
-    throw usageError(`--set ${checked.field}: ${checked.problem}`, 'See docs/reference/config.md.');
+  checkSettings(CONFIG_FILE, config);
   return json(config);
-}
-
-/** Applies `FIELD=VALUE`. Dots in the field lead into objects. A value that is no JSON counts as a string. */
-function applySetting(config: Record<string, unknown>, setting: string): void {
-  const [, field, separator, rest = ''] = /^([a-z0-9-]+)([.=])(.+)$/is.exec(setting) ?? [];
-  if (field === undefined) throw usageError(`--set ${setting}: FIELD=VALUE is required, such as log.level=debug`);
-  if (separator === '.') {
-    const inner = { ...Object(config[field]) };
-    config[field] = inner;
-    applySetting(inner, rest);
-    return;
-  }
-  try {
-    config[field] = JSON.parse(rest);
-  } catch {
-    config[field] = rest;
-  }
 }

@@ -1,33 +1,53 @@
-// `synod observe`: makes an observer's folder from a genesis document, and runs the observer.
+// `synod observe`: the one command that makes an observer's folder, for a terminal, for systemd and for Kubernetes.
 //
-// This observer is the light client of a ledger on the same host. It verifies every block, so the ledger can believe its
-// HTTP API. So the API listens only on loopback, needs no token, and submits under the observer's key. One grant then
+// An observer is the light client of a ledger. It verifies every block, so the ledger can believe its HTTP API. By
+// default that API listens only on loopback, needs no token, and submits under the observer's key. One grant then
 // covers reading and writing.
 //
-// The folder is an ordinary node's folder, and is written completely or not at all. If it exists, the command only runs
-// the node, so a supervisor can repeat the same command.
+// Invariant: no option offers that access to other hosts, unless `--leave-open` is given too. A new observer that other
+// hosts can reach requires tokens. An existing one may have callers without a token, so its operator must choose.
+//
+// The folder is an ordinary node's folder, and is written completely or not at all. All options are saved in its config,
+// so the other commands and the systemd unit see the same node. A supervisor can repeat the same command.
 
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { Command } from 'commander';
+import { isDeepStrictEqual } from 'node:util';
+import { Command, Option } from 'commander';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import { listOpenFields } from '../../daemon/access/openness.ts';
+import { addressOfRole } from '../../daemon/access/roles.ts';
 import {
   dataPaths,
   type LoadedGenesis,
   loadConfig,
   loadGenesis,
+  type NodeConfig,
   type NodeConfigDocument,
   recoveriesFile,
 } from '../../daemon/config.ts';
+import { loadKeyPair } from '../../daemon/http/certificate.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { fillFolder } from '../../storage/files.ts';
+import { isLoopback } from '../shared/addresses.ts';
+import {
+  applySetting,
+  checkSettings,
+  readConfigDocument,
+  setOption,
+  writeConfigDocument,
+} from '../shared/config-edits.ts';
 import { orComplain, usageError } from '../shared/errors.ts';
+import { startAdvice } from '../shared/installed.ts';
 import { inspectKeyFile, writeKeyFile } from '../shared/key-files.ts';
+import { findNode, httpOf } from '../shared/network.ts';
 import * as files from '../shared/network-files.ts';
-import { collected, type OptionsOf, wholeNumber } from '../shared/options.ts';
-import { note } from '../shared/output.ts';
+import { collected, hostAndPort, type OptionsOf, passphraseFileOption, wholeNumber } from '../shared/options.ts';
+import { note, writeLine } from '../shared/output.ts';
+import { newPassphrase } from '../shared/passphrase.ts';
 import { freePortRange } from '../shared/ports.ts';
+import { closeOption, leaveOpenOption, openAccessError, requireTokens } from './anonymous-access.ts';
 import { start } from './start.ts';
 
 const LOOPBACK = '127.0.0.1';
@@ -37,31 +57,50 @@ const define = () =>
   new Command('observe')
     .summary('make and run an observer for your own ledger')
     .description(
-      'Run an observer (a full node without a vote) that verifies and keeps every block, and serves the HTTP API ' +
-        "on loopback without a token. The first run makes the node's folder, and later runs go on from there.",
+      'Run an observer (a full node without a vote) that verifies and keeps every block. By default its HTTP API ' +
+        "listens on loopback, and needs no token. The first run makes the node's folder, and every run saves its " +
+        'options in the config there.',
     )
     .argument('<genesis>', "the network's genesis document, from somebody whom you trust")
     .argument('[folder]', "the folder for the observer's key, config and log", 'observer')
+    .option('--init', "only write the folder and print the observer's public key, for systemd or Kubernetes")
+    .option('--port <port>', `the port of the HTTP API (default: ${DEFAULT_PORT})`, wholeNumber(1, 65_535))
+    .addOption(
+      new Option('--http <host:port>', 'the address and port of the HTTP API').argParser(hostAndPort).conflicts('port'),
+    )
+    .option('--host-name <name>', 'a DNS name under which callers reach the HTTP API; repeat for several', collected)
+    .option('--tls-cert <file>', 'serve HTTPS with the certificate in this PEM file')
+    .option('--tls-key <file>', "the PEM file with that certificate's key")
+    .addOption(closeOption())
+    .addOption(leaveOpenOption())
     .option(
-      '--port <port>',
-      `the port of the HTTP API (default: that of the first run, or ${DEFAULT_PORT})`,
-      wholeNumber(1, 65_535),
+      '--listen <host:port>',
+      'listen here for the SDK and for other observers (default: a free port on loopback)',
+      hostAndPort,
     )
     .option(
       '--source <url>',
-      'on the first run: also read from the node at this ws:// address, if the members of the genesis document are ' +
-        'hidden or gone; repeat for several',
+      'also read from the node at this ws:// address, if the members of the genesis document are hidden or gone; ' +
+        'repeat for several',
       collected,
+    )
+    .addOption(setOption())
+    .addOption(passphraseFileOption())
+    .addOption(
+      new Option('--unencrypted', 'with --init: store the key without a passphrase').conflicts('passphraseFile'),
     )
     .addHelpText(
       'after',
       `
 On a permissioned network the observer waits until an issuer has granted its key.
-The key is stored without a passphrase, and every program on this host can submit under it.
+A new observer requires tokens if it has a host name, a certificate, or an HTTP address beyond loopback.
+Otherwise every program on this host can read, and submit under the observer's key, unless you give --close.
+A new key is encrypted only with --init or --passphrase-file.
 
 Examples:
   $ synod observe genesis.json
-  $ synod observe genesis.json /var/lib/observer --port 8200 --source ws://10.0.0.9:7000`,
+  $ synod observe genesis.json /var/lib/synod --init --close
+  $ synod observe genesis.json --http 0.0.0.0:8100 --host-name node.example --tls-cert tls.crt --tls-key tls.key`,
     );
 
 type Options = OptionsOf<typeof define>;
@@ -71,46 +110,129 @@ export const observeCommand = () => define().action(observe);
 async function observe(file: string, folder: string, options: Options): Promise<void> {
   const loaded = orComplain(loadGenesis(native, file));
   const path = join(folder, files.CONFIG_FILE);
-  if (!existsSync(path)) await createObserver(folder, loaded, options);
+  if (existsSync(path)) {
+    const existing = findNode(path);
+    if (!equalBytes(orComplain(loadGenesis(native, existing.genesis)).genesis.chainId, loaded.genesis.chainId))
+      throw usageError(`${folder} belongs to another chain than ${file}`, 'Give a new folder.');
+    await updateObserver(existing, options);
+  } else await createObserver(folder, loaded, options);
+
   const config = orComplain(loadConfig(path));
-  if (!equalBytes(orComplain(loadGenesis(native, config.genesis)).genesis.chainId, loaded.genesis.chainId))
-    throw usageError(`${folder} belongs to another chain than ${file}`, 'Give a new folder.');
-  if (options.source?.some((url) => !config.sources.some((source) => source.url === url)))
-    throw usageError(`--source: ${folder} exists already`, `Add the node to \`sources\` in ${path}.`);
-  const http = config.http && { ...config.http, port: options.port ?? config.http.port };
-  note(`The observer's key is ${inspectKeyFile(config.key).publicKey}`);
-  if (http !== null) note(`Its HTTP API is http://${http.host}:${http.port}`);
-  await start(path, { observe: true, http });
+  const { publicKey } = inspectKeyFile(config.key);
+  note(`The observer's key is ${publicKey}`);
+  if (config.http !== null) note(`Its HTTP API is ${httpOf(config)}`);
+
+  const { init, passphraseFile } = options;
+  if (!init) return start(path, { observe: true, ...(passphraseFile && { passphraseFile }) });
+
+  await writeLine(publicKey);
+  note(`next: ${startAdvice(path, `synod start ${folder} --observe`)}`);
+}
+
+/** Writes the options into the document, and returns the resulting config. @throws Complaint, TlsFileError */
+async function applyOptions(file: string, document: NodeConfigDocument, options: Options): Promise<NodeConfig> {
+  const { port, hostName, tlsCert, tlsKey } = options;
+  if (Boolean(tlsCert) !== Boolean(tlsKey)) throw usageError('--tls-cert and --tls-key need each other', 'Give both.');
+
+  const tls = tlsCert && tlsKey ? { certFile: resolve(tlsCert), keyFile: resolve(tlsKey) } : undefined;
+  if (tls) await loadKeyPair(tls);
+  const http = {
+    ...options.http,
+    ...(port && { port }),
+    ...(hostName && { names: [...hostName] }),
+    ...(tls && { tls }),
+  };
+  if (Object.keys(http).length > 0) document.http = { host: LOOPBACK, port: DEFAULT_PORT, ...document.http, ...http };
+
+  if (options.listen) Object.assign(document.listen, options.listen);
+  for (const url of options.source ?? []) addSource(document, url);
+  for (const setting of options.set ?? []) applySetting(document, setting);
+  return checkSettings(file, document);
+}
+
+function addSource(document: NodeConfigDocument, url: string): void {
+  if (!/^wss?:\/\//.test(url) || !URL.canParse(url))
+    throw usageError('--source: give an address such as ws://10.0.0.2:7000 or wss://host:7000');
+
+  const { sources = {} } = document;
+  if (Object.values(sources).some((source) => (typeof source === 'string' ? source : source.url) === url)) return;
+
+  let index = 0;
+  while (`source-${index}` in sources) index += 1;
+  document.sources = { ...sources, [`source-${index}`]: url };
+}
+
+/** Returns the settings that suggest callers on other hosts: addresses beyond loopback, host names, and TLS. */
+function listExposure({ http }: NodeConfig): string[] {
+  if (http === null) return [];
+
+  const hosts = (['read', 'submit'] as const).map((role) => addressOfRole(http, role).host);
+  return [...hosts.filter((host) => !isLoopback(host)), ...http.names, ...(http.tls ? ['(TLS)'] : [])];
+}
+
+async function updateObserver(before: NodeConfig, options: Options): Promise<void> {
+  const { file } = before;
+  const document = readConfigDocument(file);
+  const after = await applyOptions(file, document, options);
+
+  const openFields = listOpenFields(after);
+  const hasGrown = (list: (config: NodeConfig) => string[]) => list(after).some((item) => !list(before).includes(item));
+  const isOpenToOthers = openFields.length > 0 && listExposure(after).length > 0;
+  const needsChoice = isOpenToOthers && (hasGrown(listExposure) || hasGrown(listOpenFields));
+  if (options.close) requireTokens(document);
+  else if (needsChoice && !options.leaveOpen) throw openAccessError(file, openFields);
+
+  if (isDeepStrictEqual(document, readConfigDocument(file))) return;
+  await writeConfigDocument(file, document);
+  note(`The options are saved in ${file}. If the observer is running already, restart it.`);
+}
+
+async function newConfig(file: string, { publicKey }: SecretKey, options: Options): Promise<NodeConfigDocument> {
+  const port = options.http?.port ?? options.port ?? DEFAULT_PORT;
+  const open = { access: 'open' } as const;
+  const document: NodeConfigDocument = {
+    genesis: files.GENESIS_FILE,
+    member: `observer-${toHex(publicKey.subarray(0, 4))}`,
+    key: files.REPLICA_KEY_FILE,
+    dataDir: files.DATA_DIRECTORY,
+    listen: options.listen ?? { host: LOOPBACK, port: await freePortRange(LOOPBACK, 1, [port]) },
+    http: { host: LOOPBACK, port, roles: { read: open, submit: open, metrics: open }, signWithNodeKey: true },
+    peers: {},
+    sources: {},
+    retainBlocks: 'all',
+    log: { format: options.init ? 'json' : 'pretty' },
+  };
+
+  const isExposed = listExposure(await applyOptions(file, document, options)).length > 0;
+  if (options.close || (isExposed && !options.leaveOpen)) {
+    requireTokens(document);
+
+    // If `--set` opens a role, the next run of the same command would undo the closing.
+    const reopened = listOpenFields(await applyOptions(file, structuredClone(document), options));
+    if (reopened.length > 0 && !options.close) throw openAccessError(file, reopened);
+    note('The HTTP API requires tokens, which `synod node token create` makes.');
+  }
+  return document;
 }
 
 async function createObserver(folder: string, { genesis, document }: LoadedGenesis, options: Options): Promise<void> {
-  const { port = DEFAULT_PORT, source = [] } = options;
   await files.refuseToOverwrite(resolve(folder));
-  if (source.length === 0 && genesis.initial.members.every(({ address }) => address === undefined))
-    throw usageError('the genesis document has no addresses', "Give a node's address with --source.");
   const secret = SecretKey.generate();
-  const open = { access: 'open' } as const;
-  const config = {
-    genesis: files.GENESIS_FILE,
-    member: `observer-${toHex(secret.publicKey.subarray(0, 4))}`,
-    key: files.REPLICA_KEY_FILE,
-    dataDir: files.DATA_DIRECTORY,
-    listen: { host: LOOPBACK, port: await freePortRange(LOOPBACK, 1, [port]) },
-    http: { host: LOOPBACK, port, roles: { read: open, submit: open, metrics: open }, signWithNodeKey: true },
-    peers: {},
-    sources: Object.fromEntries(source.map((url, index) => [`source-${index}`, url])),
-    retainBlocks: 'all',
-    log: { format: 'pretty' },
-  } satisfies NodeConfigDocument;
-  const checked = loadConfig(folder, JSON.stringify(config));
-  if ('refused' in checked) throw usageError(`--source: give ${checked.problem}`);
+  const config = await newConfig(join(folder, files.CONFIG_FILE), secret, options);
+
+  const hasGivenAddress = Object.keys({ ...config.peers, ...config.sources }).length > 0;
+  if (!hasGivenAddress && genesis.initial.members.every(({ address }) => address === undefined))
+    throw usageError('the genesis document has no addresses', "Give a node's address with --source.");
+
+  // The backups of a service leave its host, and hold the key.
+  const passphrase = options.init || options.passphraseFile ? await newPassphrase(options) : null;
   await fillFolder(resolve(folder), async (draft) => {
     const copy = join(draft, files.GENESIS_FILE);
     mkdirSync(join(draft, files.DATA_DIRECTORY), { mode: 0o700 });
     writeFileSync(copy, document);
     if (genesis.recoveries) writeFileSync(recoveriesFile(copy), `${genesis.recoveries.map(toHex).join('\n')}\n`);
     writeFileSync(join(draft, files.CONFIG_FILE), files.json(config));
-    await writeKeyFile(join(draft, files.REPLICA_KEY_FILE), secret, null);
+    await writeKeyFile(join(draft, files.REPLICA_KEY_FILE), secret, passphrase);
     await files.createSignState(dataPaths(join(draft, files.DATA_DIRECTORY)).signState, secret, genesis);
   });
 }

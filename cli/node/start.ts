@@ -27,7 +27,7 @@ import { announceDefault, findNode, namesNoTarget, nodeArgument } from '../share
 import { CONFIG_FILE } from '../shared/network-files.ts';
 import { collected } from '../shared/options.ts';
 
-interface Options extends Partial<Pick<NodeConfig, 'http'>> {
+interface Options {
   readonly app?: string;
   readonly appOption?: readonly string[];
   readonly appSocket?: string;

@@ -1,10 +1,13 @@
 // Changes a node's config for the commands. They edit the document, so defaults and relative paths stay as they are.
 
 import { realpathSync, statSync } from 'node:fs';
-import type { NodeConfigDocument } from '../../daemon/config.ts';
+import { Option } from 'commander';
+import { loadConfig, type NodeConfig, type NodeConfigDocument } from '../../daemon/config.ts';
 import { readTextFile } from '../../keys/text-file.ts';
 import { writeWhole } from '../../storage/files.ts';
+import { usageError } from './errors.ts';
 import { json } from './network-files.ts';
+import { collected } from './options.ts';
 
 /** The caller must have checked the file with `loadConfig`. */
 export const readConfigDocument = (file: string): NodeConfigDocument => JSON.parse(readTextFile(file));
@@ -12,3 +15,34 @@ export const readConfigDocument = (file: string): NodeConfigDocument => JSON.par
 /** Replaces the file atomically. Its mode, and a symbolic link to it, stay. */
 export const writeConfigDocument = (file: string, document: NodeConfigDocument): Promise<void> =>
   writeWhole(realpathSync(file), json(document), undefined, statSync(file).mode & 0o777);
+
+export const setOption = () =>
+  new Option(
+    '--set <field=value>',
+    'set a field of the config, such as retainBlocks=100000 or peers.west=ws://10.0.0.5:7000; repeat for several',
+  ).argParser(collected);
+
+/** Applies `FIELD=VALUE`. Dots in the field lead into objects. A value that is no JSON counts as a string. */
+export function applySetting(config: Record<string, unknown>, setting: string): void {
+  const [, field, separator, rest = ''] = /^([a-z0-9-]+)([.=])(.+)$/is.exec(setting) ?? [];
+  if (field === undefined) throw usageError(`--set ${setting}: FIELD=VALUE is required, such as log.level=debug`);
+  if (separator === '.') {
+    const inner = { ...Object(config[field]) };
+    config[field] = inner;
+    applySetting(inner, rest);
+    return;
+  }
+  try {
+    config[field] = JSON.parse(rest);
+  } catch {
+    config[field] = rest;
+  }
+}
+
+/** Returns the config that this document would give at this path. @throws Complaint if a setting is invalid */
+export function checkSettings(file: string, document: NodeConfigDocument): NodeConfig {
+  const config = loadConfig(file, JSON.stringify(document));
+  if ('refused' in config)
+    throw usageError(`--set ${config.field}: ${config.problem}`, 'See docs/reference/config.md.');
+  return config;
+}

@@ -108,3 +108,9 @@ export function futureTime(text: string): number {
   if (/^\d{4}-\d\d-\d\d/.test(text) && time > Date.now()) return time;
   throw new InvalidArgumentError('Give a future date, such as 2040-01-31.');
 }
+
+export function hostAndPort(text: string): Omit<HostAndPort, 'name'> {
+  if (/[,=]/.test(text)) throw new InvalidArgumentError('one host:port.');
+  const { host, port } = hostList(text)[0]!;
+  return { host, port };
+}

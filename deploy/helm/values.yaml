@@ -6,8 +6,16 @@ imagePullSecrets: []
 
 # True: the node does not run, and its container waits for `kubectl exec`. For founding, restore and repair.
 maintenance: false
-# True: follow the chain while this node is not a member.
+# True: follow the chain until this node becomes a member.
 observe: false
+# With a ConfigMap whose key `genesis.json` is the genesis document, the node is an observer, and makes its own files.
+observer:
+  genesisConfigMap: ""
+  # Further options of `synod observe`, word by word.
+  options: []
+# A Secret of the type kubernetes.io/tls, for the HTTP API. The node sees it in /etc/synod-tls, and follows renewals.
+# An observer uses it by itself. A member's config must name the files in `http.tls`.
+tlsSecret: ""
 # A Secret whose key `passphrase` opens the node's keys. Empty if they are not encrypted.
 passphraseSecret: ""
 

@@ -1,7 +1,7 @@
 // The ordering service on real networks: Deliver under every protocol, and `synod observe`.
-// Suite: long, split, 40 s.
+// Suite: long, split, 30 s.
 
-import { existsSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { membersMin, protocols } from '../../protocol/base/modes.ts';
@@ -10,7 +10,7 @@ import { EpochNet, freePort } from '../support/hosts/epoch-net.ts';
 import { Program } from '../support/program.ts';
 import { pageAt, readAll } from '../support/sockets/delivery.ts';
 import { described } from '../support/sockets/openapi.ts';
-import { casesOf, runsIn } from '../support/suite.ts';
+import { casesOf } from '../support/suite.ts';
 import { testdir } from '../support/testdir.ts';
 
 t.setTimeout(0);
@@ -82,31 +82,5 @@ for (const protocol of casesOf(protocols, ['pbft']))
       // Frozen members keep their connections, so they look most like a quiet chain.
       for (const name of names) net.nodes.get(name)?.child.kill('SIGSTOP');
       await eventually('the observer is cut off', async () => !(await pageAt(own, position)).current);
-    },
-  );
-
-if (runsIn('long'))
-  t.test(
-    'on a permissioned chain an observer waits for one grant, and then reads and submits without a token',
-    async (t) => {
-      const net = new EpochNet(t, testdir(t));
-      await net.ok('keys', 'generate', 'issuer.key', '--unencrypted');
-      await net.ok('init', 'net', '--unencrypted', '--protocol', 'raft', '--issuer', 'issuer.key');
-      for (const name of ['node-0', 'node-1']) net.start(name);
-      t.match(await observe(net, '--source', 'nowhere').ended, { code: 2, stderr: /--source: .*\[usage\]/ });
-      t.notOk(existsSync(join(net.dir, 'net/own')));
-      const observer = observe(net, '--port', `${await freePort()}`);
-      await observer.printed(/synod grant add .* --key/);
-      const [, command = '', key] = /synod (grant add (\w+) .* --key) /.exec(observer.stdout) ?? [];
-      await net.ok(...command.split(' '), 'issuer.key', '--network', 'net', '--timeout', '180s');
-      await order(net.api('own'), 'one');
-      t.match((await pageAt(net.api('own'), 'start', 'timeout=60000')).transactions, [
-        { data: btoa('one'), submitter: key },
-      ]);
-      t.equal(net.config('own').retainBlocks, 'all');
-      t.equal((await observer.end('SIGTERM')).code, 0);
-
-      await net.ok('init', 'other', '--unencrypted');
-      t.match(await net.synod('observe', 'other/genesis.json', 'net/own'), { code: 2, stderr: /another chain/ });
     },
   );

@@ -55,9 +55,9 @@ t.test('a starved machine causes no false finding', async (t) => {
   }
 });
 
-t.test('any twenty consecutive seeds have every day', async (t) => {
+t.test('any 21 consecutive seeds have every day', async (t) => {
   for (const first of [1, 1_000]) {
-    const drawn = Array.from({ length: 20 }, (_, i) => daysOf('1', first + i, new Random(i)));
+    const drawn = Array.from({ length: 21 }, (_, i) => daysOf('1', first + i, new Random(i)));
     t.strictSame([...new Set(drawn.flat())].sort(), Object.keys(badDays).sort());
     t.notOk(
       drawn.some(([day]) => day === 'member-removed'),

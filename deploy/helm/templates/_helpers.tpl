@@ -19,3 +19,15 @@ resources: { requests: { storage: {{ .size | quote }} } }
 storageClassName: {{ . | quote }}
 {{- end }}
 {{- end }}
+
+{{/* The node's own files and secrets. A Secret is mounted as a folder, because a single file would get no renewals. */}}
+{{- define "synod.mounts" -}}
+- { name: node, mountPath: /var/lib/synod }
+- { name: node-tmp, mountPath: /tmp }
+{{- if .Values.passphraseSecret }}
+- { name: passphrase, mountPath: /etc/synod, readOnly: true }
+{{- end }}
+{{- if .Values.tlsSecret }}
+- { name: tls, mountPath: /etc/synod-tls, readOnly: true }
+{{- end }}
+{{- end }}

@@ -1,5 +1,5 @@
 {{- if .Values.networkPolicy.enabled }}
-# Members and clients may come from anywhere, since they prove their keys. The other ports have no TLS.
+# Members and clients may come from anywhere, since they prove their keys. The other ports have no TLS by default.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

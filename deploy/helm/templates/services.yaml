@@ -12,7 +12,7 @@ spec:
   ports:
     - { name: listen, port: {{ .Values.ports.listen }}, targetPort: listen }
 ---
-# The HTTP API has no TLS, so it stays inside the cluster.
+# The HTTP API has no TLS by default, so it stays inside the cluster.
 apiVersion: v1
 kind: Service
 metadata:

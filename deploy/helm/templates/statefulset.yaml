@@ -1,5 +1,7 @@
 {{- $image := required "image: name the image that you built from the release folder" .Values.image }}
 {{- $app := .Values.app }}
+{{- /* An upgrade with --reuse-values has no defaults for newer values. */}}
+{{- $observer := .Values.observer | default dict }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -33,6 +35,38 @@ spec:
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: { type: RuntimeDefault }
+      {{- if and $observer.genesisConfigMap (not .Values.maintenance) }}
+      {{- $service := printf "%s-http" .Release.Name }}
+      # Makes the observer's files on an empty volume. Later it only saves changed options in the config.
+      initContainers:
+        - name: observer
+          image: {{ $image | quote }}
+          securityContext: {{- include "synod.rights" 10001 | nindent 12 }}
+          resources: {{ toJson .Values.resources }}
+          args:
+            - observe
+            - /etc/synod-genesis/genesis.json
+            - /var/lib/synod
+            - --init
+            - --listen=0.0.0.0:{{ .Values.ports.listen }}
+            - --http=0.0.0.0:{{ .Values.ports.http }}
+            - --host-name={{ $service }}
+            {{- range list "" ".svc" ".svc.cluster.local" }}
+            - --host-name={{ $service }}.{{ $.Release.Namespace }}{{ . }}
+            {{- end }}
+            - '--set=http.roles.metrics={"access":"open","port":{{ .Values.ports.metrics }},"tls":false}'
+            - {{ if .Values.passphraseSecret }}--passphrase-file=/etc/synod/passphrase{{ else }}--unencrypted{{ end }}
+            {{- if .Values.tlsSecret }}
+            - --tls-cert=/etc/synod-tls/tls.crt
+            - --tls-key=/etc/synod-tls/tls.key
+            {{- end }}
+            {{- range $observer.options }}
+            - {{ . | quote }}
+            {{- end }}
+          volumeMounts:
+            {{- include "synod.mounts" . | nindent 12 }}
+            - { name: genesis, mountPath: /etc/synod-genesis, readOnly: true }
+      {{- end }}
       containers:
         - name: node
           image: {{ $image | quote }}
@@ -43,11 +77,7 @@ spec:
             - { name: http, containerPort: {{ .Values.ports.http }} }
             - { name: metrics, containerPort: {{ .Values.ports.metrics }} }
           volumeMounts:
-            - { name: node, mountPath: /var/lib/synod }
-            - { name: node-tmp, mountPath: /tmp }
-            {{- if .Values.passphraseSecret }}
-            - { name: passphrase, mountPath: /etc/synod, readOnly: true }
-            {{- end }}
+            {{- include "synod.mounts" . | nindent 12 }}
             {{- if .Values.backup.claim }}
             - { name: backups, mountPath: /var/backups/synod }
             {{- end }}
@@ -60,7 +90,7 @@ spec:
           args:
             - start
             - config.json
-            {{- if .Values.observe }}
+            {{- if or .Values.observe $observer.genesisConfigMap }}
             - --observe
             {{- end }}
             {{- if .Values.passphraseSecret }}
@@ -116,6 +146,12 @@ spec:
         - { name: socket, emptyDir: { medium: Memory, sizeLimit: 1Mi } }
         {{- with .Values.passphraseSecret }}
         - { name: passphrase, secret: { secretName: {{ . | quote }}, defaultMode: 288 } } # mode 0440
+        {{- end }}
+        {{- with .Values.tlsSecret }}
+        - { name: tls, secret: { secretName: {{ . | quote }}, defaultMode: 288 } }
+        {{- end }}
+        {{- with $observer.genesisConfigMap }}
+        - { name: genesis, configMap: { name: {{ . | quote }} } }
         {{- end }}
         {{- with .Values.backup.claim }}
         - { name: backups, persistentVolumeClaim: { claimName: {{ . | quote }} } }

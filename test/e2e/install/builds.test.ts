@@ -9,7 +9,11 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import t from 'tap';
 import { parseAllDocuments } from 'yaml';
+import { freePortRange } from '../../../cli/shared/ports.ts';
+import { fetchBounded } from '../../../client/net/fetch-bounded.ts';
 import { projectPath } from '../../../daemon/own-files.ts';
+import { PrivateCa } from '../../support/certificates.ts';
+import { Program } from '../../support/program.ts';
 
 t.setTimeout(0);
 
@@ -59,3 +63,45 @@ t.test('Helm accepts the chart, and refuses wrong values by name', { skip: noHel
   await t.rejects(podOf('replicas=2'), { code: 1, stderr: /replicas/ });
   t.match((await podOf('observe=true')).containers, { length: 1, 0: { args: ['start', 'config.json', '--observe'] } });
 });
+
+t.test(
+  "the chart's observer starts from an empty volume, with TLS and tokens",
+  { skip: noHelm, timeout: 0 },
+  async (t) => {
+    const port = await freePortRange('127.0.0.1', 3);
+    const ports = `ports.http=${port},ports.metrics=${port + 1},ports.listen=${port + 2}`;
+    const pod = await podOf(`observer.genesisConfigMap=genesis,tlsSecret=tls,passphraseSecret=words,${ports}`);
+    const [init] = pod.initContainers;
+    const [node] = pod.containers;
+    t.notOk(
+      (await podOf('observer.genesisConfigMap=genesis,maintenance=true')).initContainers,
+      'a restore needs no files',
+    );
+
+    // Folders stand for the volumes.
+    const root = join(scratch, 'pod');
+    const volume = join(root, 'var/lib/synod');
+    const executable = join(release, 'bin/synod');
+    const inPod = (args: string[]) =>
+      args.map((arg) => arg.replace(/(^|=)\//, `$1${root}/`).replace('0.0.0.0', '127.0.0.1'));
+    for (const { name, mountPath } of init.volumeMounts) {
+      t.ok(name === 'node' || pod.volumes.some((each: { name: string }) => each.name === name), name);
+      fs.mkdirSync(join(root, mountPath), { recursive: true });
+    }
+    await run(executable, 'init', join(root, 'etc/synod-genesis'), '--unencrypted');
+    fs.writeFileSync(join(root, 'etc/synod/passphrase'), 'a long passphrase', { mode: 0o440 });
+    const ca = new PrivateCa(join(root, 'etc/synod-tls'));
+    ca.issue('tls', { hosts: 'DNS:north-http' });
+
+    const key = await run(executable, ...inPod(init.args));
+    t.equal(await run(executable, ...inPod(init.args)), key, 'the next pod keeps the key');
+    const observer = new Program(inPod(node.args), { executable, cwd: volume });
+    t.teardown(() => observer.end());
+    await observer.printed('observing');
+
+    await t.resolves(run(executable, ...node.livenessProbe.exec.command.slice(1), volume));
+    const request = { ca: ca.pem, headers: { host: 'north-http' }, signal: AbortSignal.timeout(60_000) };
+    t.match(await fetchBounded(`https://127.0.0.1:${port}/v1/deliver`, request, 1 << 20), { status: 401 });
+    t.match(await fetchBounded(`http://127.0.0.1:${port + 1}/metrics`, request, 1 << 20), { status: 200 });
+  },
+);

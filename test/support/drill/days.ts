@@ -8,6 +8,7 @@ import { disksDamaged } from './disks.ts';
 import { hostTakenOver, memberFaulty } from './faulty.ts';
 import { allHostsBurnt, hostAndBackupBurnt, hostBurnt, twoHostsBurnt } from './fires.ts';
 import { keyStolen, memberAdded, memberMoved, memberRemoved } from './members.ts';
+import { observerBurnt } from './observer.ts';
 import { crowdComes, diskFull, wrongClocks } from './troubles.ts';
 import { applicationUpgraded, rollingRestart, synodUpgraded } from './upgrades.ts';
 
@@ -33,6 +34,7 @@ export const badDays = {
   'application-upgraded': applicationUpgraded,
   'crowd-comes': crowdComes,
   'host-taken-over': hostTakenOver,
+  'observer-burnt': observerBurnt,
 } satisfies Record<string, (net: Consortium) => Promise<void>>;
 
 export type Day = keyof typeof badDays;

@@ -18,6 +18,7 @@ const files = {
   found: 'how-to/found-a-network',
   install: 'how-to/install',
   kubernetes: 'how-to/run-in-kubernetes',
+  observer: 'how-to/run-an-observer',
   recover: 'how-to/recover',
   serve: 'how-to/serve-users',
   takeover: 'how-to/end-a-takeover',
