@@ -12,6 +12,7 @@ import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { DATA_DIRECTORY } from '../../cli/shared/network-files.ts';
 import { DamageRecord } from '../../daemon/damage.ts';
+import { NO_DEBUGGER } from '../../daemon/signals.ts';
 import { isTable } from '../../storage/damage/engine-files.ts';
 import { directoryBytes } from '../../storage/files.ts';
 import type { Backend } from '../../storage/open.ts';
@@ -145,7 +146,7 @@ class AgedMember {
 
   async backUp(): Promise<Cost> {
     const args = [daemon, 'backup', MEMBER, '--out', 'backups', '--keep', '3', '--check'];
-    const child = spawn(process.execPath, args, {
+    const child = spawn(process.execPath, [NO_DEBUGGER, ...args], {
       cwd: this.#cluster.directory,
       stdio: ['ignore', 'ignore', 'inherit'],
     });
