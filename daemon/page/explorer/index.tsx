@@ -20,7 +20,7 @@
 
 import { visible } from '../../../crypto/exact-text.ts';
 import './explorer.css';
-import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { toHex } from '../../../crypto/bytes.ts';
 import { TokenForm } from '../console/cards.tsx';
 import { Drop } from '../console/receipt.tsx';
@@ -104,7 +104,8 @@ function Visit({ isFirst, trust }: { isFirst: boolean; trust(more: Partial<typeo
   const failure = failureTitle(wantsToken, isFalse);
   const title = value?.title ?? (error ? failure : 'Checking…');
   const heading = useRef<HTMLHeadingElement>(null);
-  useEffect(() => {
+  // The focus moves before the page is painted. Later, it would leave a search that the visitor has begun to type.
+  useLayoutEffect(() => {
     document.title = `${title} · synod explorer`;
     if (!isFirst && (value ?? error)) heading.current?.focus();
   }, [title]);
