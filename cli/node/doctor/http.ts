@@ -6,14 +6,24 @@ import {
   isValidAt,
   loadKeyPair,
   needsRenewalAt,
+  TlsFileError,
   type TlsFiles,
 } from '../../../daemon/http/certificate.ts';
+import { complaints } from '../../shared/errors.ts';
 import { describeOpenFields } from '../anonymous-access.ts';
 import { type DoctorFinding, fail, ok, warn } from './finding.ts';
 
-/** @throws TlsFileError */
+/** Checks that the files hold a matching pair, and that the certificate needs no renewal. */
 export async function checkCertificate(files: TlsFiles, now: number): Promise<DoctorFinding> {
-  const pair = await loadKeyPair(files);
+  const pair = await loadKeyPair(files).catch((error: unknown) => {
+    if (error instanceof TlsFileError) return error;
+    throw error;
+  });
+  if (pair instanceof TlsFileError) {
+    const [, remedy] = complaints[pair.code];
+    return fail(pair.message, remedy);
+  }
+
   const validity = describeValidity(pair);
   if (!needsRenewalAt(pair, now)) return ok(validity);
 

@@ -151,3 +151,9 @@ t.test('the doctor warns before a certificate expires, and fails afterwards', as
   const resultIn = async (days: number) => (await checkCertificate(second, Date.now() + days * 86_400_000)).result;
   t.strictSame(await Promise.all([20, 25, 31].map(resultIn)), ['ok', 'warn', 'fail']);
 });
+
+t.test('the doctor gives an invalid file and a missing file their own remedies', async (t) => {
+  const checkWith = (keyFile: string) => checkCertificate({ ...second, keyFile }, Date.now());
+  t.match(await checkWith(second.certFile), { result: 'fail', remedy: /give a certificate and its unencrypted key/ });
+  t.match(await checkWith(`${second.keyFile}.missing`), { result: 'fail', remedy: /check its path/ });
+});
