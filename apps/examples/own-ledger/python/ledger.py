@@ -21,16 +21,16 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 PAYMENT = re.compile(r'(([a-z]{1,32}) ([a-z0-9-]{1,64}) ([a-z]{1,32}) ([0-9]{1,9})) ([0-9a-f]{128})')
 
 
-def call(url, data=None):
+def call(url, data=None, headers=None):
     """Returns the status and the JSON of the answer. The status is 0 if no answer has come."""
     try:
         try:
-            answer = urlopen(Request(url, data, {'content-type': 'application/octet-stream'}), timeout=30)
+            answer = urlopen(Request(url, data, headers or {'content-type': 'application/octet-stream'}), timeout=30)
         except HTTPError as error:
             answer = error
         return answer.status, json.load(answer)
-    except (OSError, ValueError, http.client.HTTPException):
-        return 0, {}
+    except (OSError, ValueError, http.client.HTTPException) as error:
+        return 0, {'cause': str(error)}
 
 
 def submit(urls, data):
@@ -45,8 +45,8 @@ def submit(urls, data):
         time.sleep(1)
 
 
-def apply(db, data):
-    """Applies a payment. Anybody can have any bytes ordered, so all other bytes are ignored."""
+def apply(db, data, ledger='own-ledger'):
+    """Applies a new payment, and returns its effect. Anybody can have any bytes ordered, so all other bytes are ignored."""
     match = PAYMENT.fullmatch(data.decode('latin-1'))
     if not match:
         return
@@ -56,7 +56,7 @@ def apply(db, data):
         return
     try:
         key = Ed25519PublicKey.from_public_bytes(bytes.fromhex(account[0]))
-        key.verify(bytes.fromhex(signature), f'own-ledger {payment}'.encode())
+        key.verify(bytes.fromhex(signature), f'{ledger} {payment}'.encode())
     except InvalidSignature:
         return
     credit = 'UPDATE accounts SET balance = balance + ? WHERE name = ?'
@@ -67,14 +67,20 @@ def apply(db, data):
     # A refusal uses the id too. Otherwise a replay could pay later.
     db.execute('INSERT INTO payments VALUES (?, ?, ?)', [signer, id, outcome])
     print(outcome, payment, flush=True)
+    return outcome, signer, id, payee
 
 
-def run(url, path):
+def open_database(path):
     db = sqlite3.connect(path)
     db.executescript(Path('schema.sql').read_text())
     with db:
         for line in Path('accounts.txt').read_text().splitlines():
             db.execute('INSERT OR IGNORE INTO accounts VALUES (?, ?, ?)', line.split())
+    return db
+
+
+def run(url, path):
+    db = open_database(path)
     while True:
         [position] = db.execute('SELECT position FROM reader').fetchone()
         status, page = call(f'{url}/v1/deliver?after={position}')
@@ -91,11 +97,12 @@ def run(url, path):
             db.execute('UPDATE reader SET position = ?', [page['next']])
 
 
-match sys.argv[1:]:
-    case ['run', url, path]:
-        run(url, path)
-    case ['send', *urls] if urls:
-        for line in sys.stdin:
-            print('ordered in block', submit(urls, line.strip().encode()), flush=True)
-    case _:
-        sys.exit(__doc__)
+if __name__ == '__main__':
+    match sys.argv[1:]:
+        case ['run', url, path]:
+            run(url, path)
+        case ['send', *urls] if urls:
+            for line in sys.stdin:
+                print('ordered in block', submit(urls, line.strip().encode()), flush=True)
+        case _:
+            sys.exit(__doc__)

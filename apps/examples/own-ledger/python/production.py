@@ -1,0 +1,196 @@
+"""The ledger of ledger.py, with a name, a token, batches and compared hashes. docs/learn/production.md explains it.
+
+    production.py send LEDGER        submits the lines of standard input in batches, and prints their positions
+    production.py key LEDGER-COPY    writes a copy's key, and prints its line for copies.txt
+    production.py run LEDGER-COPY    applies the log to data/LEDGER-COPY.db
+    production.py check LEDGER-COPY  says which copies agree with this one; the exit code is 1 if any differs
+
+The file LEDGER.token has the observer's URL and a token. SSL_CERT_FILE can name a private CA.
+"""
+import base64
+import hashlib
+import itertools
+import json
+import os
+import re
+import sqlite3
+import sys
+import time
+from pathlib import Path
+
+from cryptography.exceptions import InvalidSignature
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
+
+from ledger import apply, call, open_database
+
+BATCH_SIZE = 250
+TRANSACTIONS_PER_HASH = 100
+SECONDS_BETWEEN_REPORTS = 5
+REPORT = re.compile(r'(hash:([a-z0-9.-]{1,99}) ([0-9]{1,18}) ([0-9a-f]{64})) ([0-9a-f]{128})')
+TABLES = """
+    CREATE TABLE IF NOT EXISTS positions (signer TEXT, id TEXT, position TEXT NOT NULL, PRIMARY KEY (signer, id));
+    CREATE TABLE IF NOT EXISTS running AS SELECT 0 AS count, '' AS hash;
+    CREATE TABLE IF NOT EXISTS hashes (count INTEGER PRIMARY KEY, hash TEXT NOT NULL);
+    CREATE TABLE IF NOT EXISTS reports (copy TEXT PRIMARY KEY, count INTEGER NOT NULL, hash TEXT NOT NULL);
+"""
+
+
+def ledger_of(copy):
+    return copy.rpartition('-')[0]
+
+
+def request(ledger, path, body=None):
+    """Returns the JSON of a 200, or None if the caller should retry. A final error ends the program with code 2."""
+    url, token = Path(f'{ledger}.token').read_text().split()
+    headers = {'authorization': f'Bearer {token}', 'content-type': 'application/json'}
+    status, answer = call(url + path, body, headers)
+    if status == 200:
+        return answer
+
+    print(url, status, answer, file=sys.stderr)
+    # Only the errors of a submission have `retryable`. A reader goes by the status.
+    is_retryable = answer.get('error', {}).get('retryable', status == 408 or not 400 <= status < 500)
+    if not is_retryable:
+        sys.exit(2)
+    time.sleep(1)
+    return None
+
+
+def try_submit(ledger, lines):
+    """Returns the positions of the lines, or None if the caller should send the same lines again."""
+    batch = {'encoding': 'base64', 'transactions': [base64.b64encode(line.encode()).decode() for line in lines]}
+    answer = request(ledger, '/v1/transactions?receipts=none&timeout=20000', json.dumps(batch).encode())
+    # A node that is short of memory leaves the positions out, but the batch is ordered.
+    return answer and answer.get('positions', ['ordered'] * len(lines))
+
+
+def send(ledger):
+    lines = filter(None, map(str.strip, sys.stdin))
+    while batch := list(itertools.islice(lines, BATCH_SIZE)):
+        positions = None
+        while positions is None:
+            positions = try_submit(ledger, batch)
+        print(*positions, sep='\n', flush=True)
+
+
+def apply_and_hash(db, ledger, payment, position):
+    """Applies a payment, and adds its effect to the running hash."""
+    effect = 'ignored'
+    if applied := apply(db, payment, ledger):
+        outcome, signer, id, payee = applied
+        db.execute('INSERT INTO positions VALUES (?, ?, ?)', [signer, id, position])
+        rows = db.execute('SELECT name, balance FROM accounts WHERE name IN (?, ?) ORDER BY name', [signer, payee])
+        effect = ' '.join([outcome, signer, id, *(f'{name}={balance}' for name, balance in rows)])
+
+    # Ignored transactions count too. So copies save their hashes at the same points, even if they disagree on validity.
+    count, hash = db.execute('SELECT count + 1, hash FROM running').fetchone()
+    hash = hashlib.sha256(f'{hash} {effect}'.encode()).hexdigest()
+    db.execute('UPDATE running SET count = ?, hash = ?', [count, hash])
+    if count % TRANSACTIONS_PER_HASH == 0:
+        db.execute('INSERT INTO hashes VALUES (?, ?)', [count, hash])
+
+
+def read_copies(ledger):
+    """Returns the public key of each copy of this ledger, by the copy's name."""
+    rows = map(str.split, Path('copies.txt').read_text().splitlines())
+    return {copy: bytes.fromhex(key) for copy, key in rows if ledger_of(copy) == ledger}
+
+
+def reported_count(db, copy):
+    return db.execute('SELECT coalesce(max(count), 0) FROM reports WHERE copy = ?', [copy]).fetchone()[0]
+
+
+def record_report(db, copies, report):
+    """Keeps the newest report of each copy. Forged and replayed reports are ignored."""
+    signed, copy, count, hash, signature = report.groups()
+    if copy not in copies or int(count) <= reported_count(db, copy):
+        return
+
+    try:
+        Ed25519PublicKey.from_public_bytes(copies[copy]).verify(bytes.fromhex(signature), signed.encode())
+    except InvalidSignature:
+        return
+    db.execute('REPLACE INTO reports VALUES (?, ?, ?)', [copy, int(count), hash])
+
+
+def maybe_report(db, copy):
+    """Submits the newest saved hash, unless the log has that report. The next call repeats a lost report."""
+    count, hash = db.execute('SELECT count, hash FROM hashes ORDER BY count DESC').fetchone() or (0, '')
+    if count <= reported_count(db, copy):
+        return
+
+    report = f'hash:{copy} {count} {hash}'
+    key = Ed25519PrivateKey.from_private_bytes(Path(f'{copy}.key').read_bytes())
+    try_submit(ledger_of(copy), [f'{report} {key.sign(report.encode()).hex()}'])
+
+
+def apply_page(db, ledger, page):
+    copies = read_copies(ledger)
+    for transaction in page['transactions']:
+        data = base64.b64decode(transaction['data'])
+        name, _, payment = data.partition(b' ')
+        if name == ledger.encode():
+            apply_and_hash(db, ledger, payment, transaction['position'])
+        elif report := REPORT.fullmatch(data.decode('latin-1')):
+            record_report(db, copies, report)
+    db.execute('UPDATE reader SET position = ?', [page['next']])
+
+
+def run(copy):
+    ledger = ledger_of(copy)
+    db = open_database(f'data/{copy}.db')
+    db.executescript(TABLES)
+    next_report = time.monotonic()
+
+    while True:
+        [position] = db.execute('SELECT position FROM reader').fetchone()
+        page = request(ledger, f'/v1/deliver?after={position}')
+        if page is None:
+            continue
+        with db:  # The state, the hashes and the position change together, or not at all.
+            apply_page(db, ledger, page)
+
+        if not page['current']:
+            print('the observer is cut off or behind', file=sys.stderr)
+        elif time.monotonic() >= next_report:
+            maybe_report(db, copy)
+            next_report = time.monotonic() + SECONDS_BETWEEN_REPORTS
+
+
+def check(copy):
+    """Prints how each copy's newest report compares with this copy's hash. Returns True if none differs."""
+    db = sqlite3.connect(f'file:data/{copy}.db?mode=ro', uri=True)
+    query = 'SELECT copy, count, reports.hash = hashes.hash FROM reports LEFT JOIN hashes USING (count)'
+    reports = {other: (count, agrees) for other, count, agrees in db.execute(query)}
+
+    all_agree = True
+    for other in read_copies(ledger_of(copy)):
+        if other not in reports:
+            print(other, 'has not reported')
+            continue
+        count, agrees = reports[other]
+        print(other, 'agrees' if agrees else 'DIFFERS', 'after', count, 'transactions')
+        all_agree = all_agree and agrees
+    return all_agree
+
+
+def create_key(copy):
+    seed = os.urandom(32)
+    os.umask(0o027)
+    with open(f'{copy}.key', 'xb') as file:
+        file.write(seed)
+    print(copy, Ed25519PrivateKey.from_private_bytes(seed).public_key().public_bytes(Encoding.Raw, PublicFormat.Raw).hex())
+
+
+match sys.argv[1:]:
+    case ['send', ledger]:
+        send(ledger)
+    case ['key', copy] if ledger_of(copy):
+        create_key(copy)
+    case ['run', copy] if ledger_of(copy):
+        run(copy)
+    case ['check', copy] if ledger_of(copy):
+        sys.exit(0 if check(copy) else 1)
+    case _:
+        sys.exit(__doc__)
