@@ -5,6 +5,9 @@
 // wait* is the (f+1)th shortest of those, which f fast liars cannot lower. Open bundles count too, so an overload or a
 // view change raises the usual wait at once.
 //
+// A lone user would stay with one carrier, which could then never be compared. So an idle carrier without a recent
+// measurement gets the next bundle that is free to choose, and its old measurements are dropped.
+//
 // A bundle's *patience* is three usual waits, and at least a view timeout and a second. A bundle is late if
 //   - its carrier's queue has not advanced for that long, or
 //   - it has waited for that long beyond the time that the bundles ahead of it need on the least uplink, or
@@ -30,6 +33,8 @@ const SLOW = { bundles: 4, usualWaits: 4, marginMs: 100 };
 const AVOID_BACKOFF = { firstMs: 5_000, maxMs: 60_000 };
 /** For this long after the answer `queued`, a carrier's uplink counts as full. */
 const SATURATED_MS = 10_000;
+/** After this time without a decided bundle, a carrier is measured anew. */
+const STALE_MS = 10_000;
 /** The weight of a new measurement in a moving average. */
 const SAMPLE_WEIGHT = 1 / 4;
 const BYTES_PER_MS_OF_MBIT = 125;
@@ -50,6 +55,7 @@ class CarrierStats {
   openBytes = 0;
   /** The moving averages of a bundle's wait, and of the open bytes that included the bundle. */
   mean: { ms: number; bytes: number } | null = null;
+  measuredAt = Number.NEGATIVE_INFINITY;
   slowBundles = 0;
   /** When the carrier's oldest bundle was last decided. */
   advancedAt = 0;
@@ -90,7 +96,13 @@ export class Balancer {
   /** Returns the carrier with the fewest open bytes that is not avoided. A faster carrier thus gets more bundles. */
   leastLoaded(carriers: readonly ReplicaConnection[]): ReplicaConnection | undefined {
     const usable = carriers.filter((carrier) => !this.isAvoided(carrier));
-    return usable.sort((a, b) => this.#statsOf(a).openBytes - this.#statsOf(b).openBytes)[0];
+    return this.findIdle(usable) ?? usable.sort((a, b) => this.#statsOf(a).openBytes - this.#statsOf(b).openBytes)[0];
+  }
+
+  /** [RLY-8] Returns the first carrier without open bundles, and prefers one that has no recent measurement. */
+  findIdle(carriers: readonly ReplicaConnection[]): ReplicaConnection | undefined {
+    const idle = carriers.filter((carrier) => this.#statsOf(carrier).open.size === 0);
+    return idle.find((carrier) => this.#isStale(carrier)) ?? idle[0];
   }
 
   assign(carrier: ReplicaConnection, bytes: number): Assignment {
@@ -116,7 +128,8 @@ export class Balancer {
 
     const ms = now - sentAt;
     const bytes = assignment.bytesAhead + assignment.bytes;
-    stats.mean ??= { ms, bytes };
+    if (stats.mean === null || this.#isStale(carrier)) stats.mean = { ms, bytes };
+    stats.measuredAt = now;
     stats.mean.ms += SAMPLE_WEIGHT * (ms - stats.mean.ms);
     stats.mean.bytes += SAMPLE_WEIGHT * (bytes - stats.mean.bytes);
 
@@ -168,8 +181,8 @@ export class Balancer {
     return this.#parts.now() < this.#statsOf(carrier).avoidedUntil;
   }
 
-  isIdle(carrier: ReplicaConnection): boolean {
-    return this.#statsOf(carrier).open.size === 0;
+  #isStale(carrier: ReplicaConnection): boolean {
+    return this.#parts.now() > this.#statsOf(carrier).measuredAt + STALE_MS;
   }
 
   noteQueued(carrier: ReplicaConnection): void {

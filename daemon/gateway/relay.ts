@@ -301,7 +301,7 @@ export class Relay {
     if (previous !== undefined && usable.includes(previous)) return previous;
 
     // The rank alone spreads many sessions well, but a few sessions would often share a carrier.
-    return usable.find((carrier) => this.#balancer.isIdle(carrier)) ?? ranked[0];
+    return this.#balancer.findIdle(usable) ?? ranked[0];
   }
 
   #withPrimaryFirst(carriers: ReplicaConnection[]): ReplicaConnection[] {

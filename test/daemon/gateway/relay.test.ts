@@ -272,6 +272,33 @@ t.test('[RLY-8] a refusal counts against a member only if the bundle is then ord
   t.strictSame(membersInUse(), [1, 2, 3]);
 });
 
+for (const own of [OWN, undefined])
+  t.test(`[RLY-8] a slow member cannot keep all bundles of a lone ${own ? 'HTTP' : 'SDK'} user`, async (t) => {
+    const { relay, carriersOf, submit, pass } = loaded(t);
+    let session = 100;
+    /** Sends one bundle after another, each of which prefers member 0. Returns how many that member has delayed. */
+    const countDelayed = () => {
+      let delayed = 0;
+      for (let count = 0; count < 20; count++, session += 4) {
+        const bundle = largeBundle(session);
+        relay.submit(bundle, own);
+        const isDelayed = carriersOf(bundle).includes(0);
+        delayed += Number(isDelayed);
+        pass(isDelayed ? 900 : 100);
+        relay.decided([bundle]);
+      }
+      return delayed;
+    };
+    t.ok(countDelayed() <= 5, 'the others have never been measured');
+
+    pass(60_000);
+    const stalled = submit(4);
+    pass(9_000);
+    relay.decided(stalled);
+    pass(10_100);
+    t.ok(countDelayed() <= 5, 'the others were last measured during a view change');
+  });
+
 t.test('[RLY-4] no refusal by members ends a bundle for certain, and retransmission ends', async (t) => {
   const { relay, heard, copies, say, pass } = relayed(t);
   const bundle = bundleOf(1);
