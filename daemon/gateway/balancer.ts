@@ -28,7 +28,7 @@ import { quorumsOf } from '../../protocol/base/modes.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 
 const PATIENCE = { usualWaits: 3, minMs: 1_000, maxMs: 10_000 };
-/** A carrier is slow if so many bundles in a row take this many usual waits, and the margin. */
+/** A carrier is slow if so many bundles take this many usual waits and the margin, before its average recovers. */
 const SLOW = { bundles: 4, usualWaits: 4, marginMs: 100 };
 const AVOID_BACKOFF = { firstMs: 5_000, maxMs: 60_000 };
 /** For this long after the answer `queued`, a carrier's uplink counts as full. */
@@ -133,9 +133,10 @@ export class Balancer {
     stats.mean.ms += SAMPLE_WEIGHT * (ms - stats.mean.ms);
     stats.mean.bytes += SAMPLE_WEIGHT * (bytes - stats.mean.bytes);
 
-    const usualMs = this.#usualMs(carrier, bytes);
-    const isSlow = usualMs !== undefined && ms > SLOW.usualWaits * usualMs + SLOW.marginMs;
-    stats.slowBundles = isSlow ? stats.slowBundles + 1 : 0;
+    const usualMs = this.#usualMs(carrier, bytes) ?? Number.POSITIVE_INFINITY;
+    const slowMs = SLOW.usualWaits * usualMs + SLOW.marginMs;
+    if (ms > slowMs) stats.slowBundles += 1;
+    else if (stats.mean.ms <= slowMs) stats.slowBundles = 0;
     if (stats.slowBundles >= SLOW.bundles) this.avoid(carrier);
   }
 

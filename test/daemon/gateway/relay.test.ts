@@ -299,6 +299,18 @@ for (const own of [OWN, undefined])
     t.ok(countDelayed() <= 5, 'the others were last measured during a view change');
   });
 
+t.test('[RLY-8] a slow member is not excused by a fast bundle now and then', async (t) => {
+  const { relay, submit, carriersOf, membersInUse, pass } = loaded(t);
+  for (const delayMs of [800, 800, 800, 0, 800]) {
+    const bundles = submit(4);
+    pass(100);
+    relay.decided(bundles.filter((bundle) => !carriersOf(bundle).includes(0)));
+    pass(delayMs);
+    relay.decided(bundles);
+  }
+  t.strictSame(membersInUse(), [1, 2, 3]);
+});
+
 t.test('[RLY-4] no refusal by members ends a bundle for certain, and retransmission ends', async (t) => {
   const { relay, heard, copies, say, pass } = relayed(t);
   const bundle = bundleOf(1);
