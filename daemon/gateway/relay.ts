@@ -83,8 +83,8 @@ interface Relayed {
   /** Null if the bundle was hedged from the start. */
   assignment: Assignment | null;
   isHedged: boolean;
-  /** The assigned carrier, if it has refused the bundle. */
-  refusedBy: ReplicaConnection | null;
+  /** The assigned carrier, if it has refused or lost the bundle. */
+  failedCarrier: ReplicaConnection | null;
   /** When the last carrier got its first copy. */
   sentAt: number;
   retryAt: number;
@@ -202,7 +202,7 @@ export class Relay {
 
       this.#window.committed(payload.length, relayed.bytesAhead, now - relayed.since);
       // [RLY-8] Only the block shows that a refusal was not the user's fault.
-      if (relayed.refusedBy !== null) this.#balancer.avoid(relayed.refusedBy);
+      if (relayed.failedCarrier !== null) this.#balancer.avoid(relayed.failedCarrier);
       else if (relayed.assignment !== null) this.#balancer.noteDecided(relayed.assignment);
       this.#forget(digest);
     }
@@ -260,7 +260,7 @@ export class Relay {
       backoff,
       assignment: null,
       isHedged: false,
-      refusedBy: null,
+      failedCarrier: null,
       sentAt: now,
       retryAt: now + backoff.takePauseMs(),
     };
@@ -420,7 +420,9 @@ export class Relay {
     // first block.
     if (predecessorOf(relayed) !== undefined) return;
     const mayBeBehind = answer?.code === 'sequence-gap' && bundle.sequence === 2;
-    if (isRefused && !mayBeBehind) relayed.refusedBy = carrier;
+    const hasEpochEnded = answers.size === 0;
+    const hasFailed = isRefused ? !mayBeBehind : isLost && !hasEpochEnded;
+    if (hasFailed) relayed.failedCarrier = carrier;
     if (isLate) this.#balancer.avoid(carrier);
   }
 

@@ -311,6 +311,22 @@ t.test('[RLY-8] a slow member is not excused by a fast bundle now and then', asy
   t.strictSame(membersInUse(), [1, 2, 3]);
 });
 
+t.test('[RLY-8] a member cannot attract bundles by losing them and coming back', async (t) => {
+  const { relay, nodes, submit, membersInUse, pass } = loaded(t);
+  const lost = submit(1);
+  nodes[0]!.claim.quarantined = true;
+  pass(100);
+  nodes[0]!.claim.quarantined = false;
+  relay.decided(lost);
+  t.strictSame(membersInUse(), [1, 2, 3], 'after a claim of quarantine');
+
+  const bundles = submit(3);
+  nodes[3]!.serial = 9;
+  pass(100);
+  relay.decided(bundles);
+  t.strictSame(membersInUse(), [1, 2], 'after a new connection');
+});
+
 t.test('[RLY-4] no refusal by members ends a bundle for certain, and retransmission ends', async (t) => {
   const { relay, heard, copies, say, pass } = relayed(t);
   const bundle = bundleOf(1);
