@@ -319,6 +319,9 @@ export class Relay {
   #completeHedge(relayed: Relayed, now: number): void {
     const { answers, bundle, sentAt } = relayed;
     const mayAnswer = now - sentAt < SILENCE_MS + broadcastMs(this.#document, bundle.payload.length);
+    // No block takes a blocked bundle out of the send window, so one liar's `queued` must not keep the bundle there.
+    const believesQueued = !this.#isBlocked(relayed) || this.#areUplinksFull();
+
     const untried: ReplicaConnection[] = [];
     const refusing: ReplicaConnection[] = [];
     let missing = this.#oneHonest;
@@ -326,7 +329,7 @@ export class Relay {
       const answer = answers.get(carrier.serial);
       if (answer === undefined) untried.push(carrier);
       else if (answer !== null && isRefusal(answer)) refusing.push(carrier);
-      else if (answer !== null || mayAnswer) missing -= 1;
+      else if (mayAnswer || (answer !== null && (believesQueued || isHolding(answer)))) missing -= 1;
     }
     if (missing <= 0) return;
 

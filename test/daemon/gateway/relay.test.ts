@@ -67,6 +67,7 @@ function relayed(t: Test) {
   relay.use(client as unknown as Client); // the relay uses only these parts
   return {
     relay,
+    chainState,
     nodes,
     heard,
     /** Returns the nodes that have got the bundle. */
@@ -325,6 +326,20 @@ t.test('[RLY-8] a member cannot attract bundles by losing them and coming back',
   pass(100);
   relay.decided(bundles);
   t.strictSame(membersInUse(), [1, 2], 'after a new connection');
+});
+
+t.test('[RLY-5] a member and a user cannot fill the send window with bundles that nobody can order', async (t) => {
+  const { relay, chainState, carriersOf, say, pass } = relayed(t);
+  chainState.nextSequence = () => 2;
+  const early = [3, 4, 5, 6, 7, 8].map((sequence) => largeBundle(0, sequence));
+  for (const bundle of early) relay.submit(bundle);
+  t.ok(relay.uplink().isFull);
+
+  pass(1_000, () => {
+    for (const bundle of early)
+      for (const node of carriersOf(bundle)) say(node, bundle, node === 0 ? 'queued' : 'pooled');
+  });
+  t.notOk(relay.uplink().isFull);
 });
 
 t.test('[RLY-4] no refusal by members ends a bundle for certain, and retransmission ends', async (t) => {
