@@ -13,8 +13,8 @@
 //   - Nothing is fetched while disk space is short, or after the retention has passed the gap.
 //
 // Users are told to retry while a gap may still be filled (gateway/finality.ts). A gap counts as *unavailable* if all
-// nodes say that they have pruned it. A node may be gone for ever, so several futile rounds count too, if some node has
-// said in each round that it lacks the blocks. The search goes on all the same.
+// nodes say that they have pruned it. A node may be gone for ever, so several futile rounds count too, if f+1 members
+// or one source have said in each round that they lack the blocks. The search goes on all the same.
 //
 // Example: the log lacks blocks 100 to 900. The first node has pruned everything below 500, and serves 500 to 900. The
 // gap is now 100 to 499, and the next node is asked for that.
@@ -23,6 +23,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { FollowChain } from '../../client/follow/follow-chain.ts';
 import { ClientError, type FollowedBlock } from '../../client/index.ts';
 import { native } from '../../crypto/native.ts';
+import { quorumsOf } from '../../protocol/base/modes.ts';
 import { asHeight, type Height } from '../../protocol/base/types.ts';
 import type { BlockHeader } from '../../protocol/chain/block.ts';
 import { gapAt } from '../../protocol/chain/gaps.ts';
@@ -33,7 +34,7 @@ import type { LogStore } from '../../storage/log-store.ts';
 import type { FilledBlock } from '../../storage/port.ts';
 import type { DamageRecord } from '../damage.ts';
 import type { UnavailableBlocks } from '../gateway/finality.ts';
-import type { Nodes } from '../nodes/nodes.ts';
+import type { KnownNode, Nodes } from '../nodes/nodes.ts';
 import { SourceFault, type Transfer, type Turn } from '../nodes/transfer.ts';
 import type { Logger } from '../ports.ts';
 
@@ -66,7 +67,7 @@ export class Backfill {
   readonly #parts: BackfillParts;
   readonly #closing = new AbortController();
   readonly #ended: Promise<void>;
-  /** The number of rounds in a row that have brought a denial, and no block. */
+  /** The number of rounds in a row that have brought credible denials, and no block. */
   #deniedRounds = 0;
 
   constructor(parts: BackfillParts) {
@@ -108,18 +109,32 @@ export class Backfill {
   async #runRound(transfer: Transfer, epochs: EpochChain): Promise<void> {
     const { log, nodes, unavailableBlocks } = this.#parts;
     const { gaps } = log;
-    const denials: Denial[] = [];
+    const denials = new Map<KnownNode, Denial>();
     await transfer.round(async (turn) => {
       const denial = await this.#ask(turn, epochs);
-      if (denial !== null) denials.push(denial);
+      if (denial !== null) denials.set(turn.node, denial);
       return !this.#isWanted;
     });
 
-    const isDenied = transfer.futileRounds > 0 && denials.length > 0;
+    const isDenied = transfer.futileRounds > 0 && this.#areCredible([...denials.keys()]);
     this.#deniedRounds = isDenied ? this.#deniedRounds + 1 : 0;
-    const haveAllPruned = isDenied && denials.filter((denial) => denial === 'pruned').length >= nodes.all.length;
+    const pruned = [...denials.values()].filter((denial) => denial === 'pruned');
+    const haveAllPruned = isDenied && pruned.length >= nodes.all.length;
     const isUnavailable = haveAllPruned || this.#deniedRounds >= DENIED_ROUNDS_MIN;
     if (unavailableBlocks) unavailableBlocks.gaps = isUnavailable ? gaps : [];
+  }
+
+  /** True for f+1 members, for one source, or for all nodes that can be asked. A former member is not a source. */
+  #areCredible(deniers: readonly KnownNode[]): boolean {
+    const { epochs, all } = this.#parts.nodes;
+    const names = new Set(deniers.map(({ name }) => name));
+    const wasMember = (name: string) =>
+      epochs.documents.some(({ members }) => members.some((each) => each.name === name));
+
+    const members = epochs.last.members.filter(({ name }) => names.has(name));
+    const includesSource = ![...names].every(wasMember);
+    const includesAll = deniers.length >= Math.max(1, all.length);
+    return members.length >= quorumsOf(epochs.last).oneHonest || includesSource || includesAll;
   }
 
   /** Takes the missing blocks that this node has. Returns null if the turn ends early. Rejects if the node fails. */

@@ -204,3 +204,33 @@ t.test('[FINAL-1] a gap is unavailable only while all nodes deny it', async (t) 
   pruned.lowest = () => 40;
   await eventually('the blocks arrive after all', () => unavailableBlocks.gaps.length === 0);
 });
+
+t.test('[FINAL-1] one member cannot make a gap unavailable while the others are away', async (t) => {
+  const { world, log, epochs, genesis } = await logWithGap();
+  const pruned = await serve(t, world);
+  pruned.lowest = () => 81;
+
+  const startBackfill = (deniers: string[]) => {
+    const list = () => [
+      ...deniers.map((name) => ({ name, url: `${pruned.url}?${name}` })),
+      { name: 'd', url: 'ws://127.0.0.1:1' },
+    ];
+    const nodes = new Nodes({ epochs, list });
+    const logger = { info() {}, warn() {}, debug() {} };
+    const transfer = Object.defineProperty(nodes.transfer({ what: 'blocks', logger }), 'pauseMs', { value: 0 });
+    nodes.transfer = () => transfer;
+
+    const unavailableBlocks = { gaps: [] };
+    const disk = { isShort: false, filled() {} };
+    const backfill = new Backfill({ log, genesis, unavailableBlocks, nodes, disk, logger });
+    t.teardown(() => backfill.close());
+    return { transfer, unavailableBlocks };
+  };
+
+  const runs = [['a'], ['a', 'b'], ['source']].map(startBackfill);
+  await eventually('six rounds have ended', () => runs.every(({ transfer }) => transfer.futileRounds > 6));
+  t.same(
+    runs.map(({ unavailableBlocks }) => unavailableBlocks.gaps.length),
+    [0, 1, 1],
+  );
+});
