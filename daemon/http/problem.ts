@@ -146,7 +146,7 @@ export const missingBlock = (code: ProblemCode, extent: Extent, height: number, 
 
 /** Returns the problem for a block above this node's head. */
 export const undecidedBlock = (head: number, field: string): Problem =>
-  problem('block-not-found', `the last decided block is ${head}`, { field });
+  problem('block-not-found', `the last decided block is ${head}`, { field, basis: 'chain' });
 
 /** True if the same request can succeed later or at another node, without any change. */
 export const isRetryable = ({ status, code }: Problem): boolean =>

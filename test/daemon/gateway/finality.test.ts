@@ -67,6 +67,9 @@ for (const cause of [null, 'observer-cut-off', 'catching-up'])
     const otherBlock = (epoch: number) => errorAt(`${url}/v1/deliver?after=${chain}-${epoch}-1-1-${'f'.repeat(64)}`);
     t.has(await otherBlock(0), { code: 'position-foreign' });
     t.has(await otherBlock(1), { code: cause ?? 'position-foreign' }, 'a recovery may have replaced the block');
+
+    for (const route of ['blocks/9', 'deliver?from=9', `receipts/${chain}-0-9-1-${'f'.repeat(64)}`])
+      t.has(await errorAt(`${url}/v1/${route}`), { code: cause ?? 'block-not-found' }, route);
   });
 
 t.test('a token is unknown only after a restored node has its tokens', async (t) => {
