@@ -19,7 +19,7 @@ import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { ClientMessage } from '../../protocol/wire/client-messages.ts';
 import type { ReplicaPort } from '../ports.ts';
-import { type AccessSettings, accessOf, isReadingClosed, watchSettings } from './openness.ts';
+import { type AccessSettings, accessOf, isReadingClosed, SettingsWatcher } from './openness.ts';
 import { OWN_TOKEN_PREFIX } from './own-reader.ts';
 import type { AccessRole } from './roles.ts';
 import { type Bearer, Tokens } from './tokens.ts';
@@ -71,7 +71,7 @@ interface Refusal {
 
 export class Access {
   readonly #config: Settings;
-  readonly #readFile: () => AccessSettings;
+  readonly #watcher: SettingsWatcher | null;
   readonly #replica: ReplicaPort;
   readonly #epochs: EpochChain;
   readonly #named: ReadonlySet<string>;
@@ -81,7 +81,7 @@ export class Access {
 
   constructor(config: Settings, replica: ReplicaPort, epochs: EpochChain) {
     this.#config = config;
-    this.#readFile = config.file === undefined ? () => config : watchSettings(config.file, config);
+    this.#watcher = config.file === undefined ? null : new SettingsWatcher(config.file, config);
     this.#replica = replica;
     this.#epochs = epochs;
     this.#named = new Set(Object.values(config.clients));
@@ -93,8 +93,16 @@ export class Access {
     return hasIssuers(this.#replica.document) || hasIssuers(this.#epochs.last);
   }
 
+  close(): void {
+    this.#watcher?.close();
+  }
+
+  get #settingsInFile(): AccessSettings {
+    return this.#watcher?.settings ?? this.#config;
+  }
+
   get #isClosed(): boolean {
-    return isReadingClosed(this.#config, this.#hasIssuers) || isReadingClosed(this.#readFile(), this.#hasIssuers);
+    return isReadingClosed(this.#config, this.#hasIssuers) || isReadingClosed(this.#settingsInFile, this.#hasIssuers);
   }
 
   /** [AUTH-5] [AUTH-11] True if the client may read now. */
@@ -135,7 +143,7 @@ export class Access {
 
   #isOpen(role: AccessRole): boolean {
     const isOpenIn = (settings: AccessSettings) => accessOf(settings, role, this.#hasIssuers) === 'open';
-    return isOpenIn(this.#config) && isOpenIn(this.#readFile());
+    return isOpenIn(this.#config) && isOpenIn(this.#settingsInFile);
   }
 }
 

@@ -31,26 +31,39 @@ export function listOpenFields({ reading, http }: AccessSettings): string[] {
   return [...open.map((role) => `http.roles.${role}`), ...(reading === 'open' ? ['reading'] : [])];
 }
 
-/** Returns a function that gives the settings of the config file. If the file is invalid, the last valid ones stay. */
-export function watchSettings(file: string, atStart: AccessSettings): () => AccessSettings {
-  let settings = atStart;
-  let loadedVersion = '';
-  let checkedAt = Number.NEGATIVE_INFINITY;
+/**
+ * Keeps the last valid settings of a config file.
+ * It also looks while no request comes, because a later mistake in the file must not hide that the node was closed.
+ */
+export class SettingsWatcher {
+  readonly #file: string;
+  readonly #timer = setInterval(() => this.#reload(), CONFIG_CHECK_MS).unref();
+  #settings: AccessSettings;
+  #loadedVersion = '';
 
-  return () => {
-    const now = performance.now();
-    if (now - checkedAt < CONFIG_CHECK_MS) return settings;
-    checkedAt = now;
+  constructor(file: string, atStart: AccessSettings) {
+    this.#file = file;
+    this.#settings = atStart;
+    this.#reload();
+  }
 
-    const version = readVersion(file);
-    if (version === null || version === loadedVersion) return settings;
+  get settings(): AccessSettings {
+    return this.#settings;
+  }
 
-    const config = loadConfig(file);
-    if ('refused' in config) return settings;
-    loadedVersion = version;
-    settings = config;
-    return settings;
-  };
+  close(): void {
+    clearInterval(this.#timer);
+  }
+
+  #reload(): void {
+    const version = readVersion(this.#file);
+    if (version === null || version === this.#loadedVersion) return;
+
+    const config = loadConfig(this.#file);
+    if ('refused' in config) return;
+    this.#loadedVersion = version;
+    this.#settings = config;
+  }
 }
 
 /** Returns a text that changes with each write to the file. Null unless the path leads to a regular file. */

@@ -158,7 +158,7 @@ export async function openServices(given: NodeContext, role: RoleParts): Promise
       isOpen ? (notReady(reporter.report(), replica.document)?.code ?? null) : 'starting',
     onTimerThrew: (): void => reporter.service.begin('application', 'outcome').end('timer-threw'),
   });
-  const access = new Access(config, replica, epochs);
+  const access = resources.use(new Access(config, replica, epochs));
   const { reporter, incidents } = await openReporter(context, role, app, (): Transport => transport);
   const onError = failureReporter({ meter: metrics, logger });
   const gateway: Gateway = resources.use(
