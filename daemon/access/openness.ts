@@ -31,6 +31,9 @@ export function listOpenFields({ reading, http }: AccessSettings): string[] {
   return [...open.map((role) => `http.roles.${role}`), ...(reading === 'open' ? ['reading'] : [])];
 }
 
+/** By the file's path. A node makes a new watcher for each role, and the file may be invalid at that time. */
+const lastValidSettings = new Map<string, AccessSettings>();
+
 /**
  * Keeps the last valid settings of a config file.
  * It also looks while no request comes, because a later mistake in the file must not hide that the node was closed.
@@ -38,17 +41,17 @@ export function listOpenFields({ reading, http }: AccessSettings): string[] {
 export class SettingsWatcher {
   readonly #file: string;
   readonly #timer = setInterval(() => this.#reload(), CONFIG_CHECK_MS).unref();
-  #settings: AccessSettings;
+  readonly #atStart: AccessSettings;
   #loadedVersion = '';
 
   constructor(file: string, atStart: AccessSettings) {
     this.#file = file;
-    this.#settings = atStart;
+    this.#atStart = atStart;
     this.#reload();
   }
 
   get settings(): AccessSettings {
-    return this.#settings;
+    return lastValidSettings.get(this.#file) ?? this.#atStart;
   }
 
   close(): void {
@@ -62,7 +65,7 @@ export class SettingsWatcher {
     const config = loadConfig(this.#file);
     if ('refused' in config) return;
     this.#loadedVersion = version;
-    this.#settings = config;
+    lastValidSettings.set(this.#file, config);
   }
 }
 

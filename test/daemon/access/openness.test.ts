@@ -36,9 +36,13 @@ t.test('[AUTH-14] a node that was closed while nobody called stays closed after 
   const config = loadConfig(file);
   if ('refused' in config) throw new Error(`${config.field}: ${config.problem}`);
   const epochs = new EpochChain({ genesis: fixture.genesisWith(), crypto: native });
-  const access = new Access({ ...config, ownToken: '' }, { document: epochs.last } as ReplicaPort, epochs);
+  const beginRole = () => new Access({ ...config, ownToken: '' }, { document: epochs.last } as ReplicaPort, epochs);
+  const access = beginRole();
 
   setReading('closed');
   setReading('a mistake');
   t.has(access.admit('read'), { code: 'token-missing' });
+
+  access.close();
+  t.has(beginRole().admit('read'), { code: 'token-missing' }, 'also in its next role');
 });
