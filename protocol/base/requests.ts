@@ -63,6 +63,11 @@ export class Requests {
     return undefined;
   }
 
+  /** True if the peer has answered, and has missed no deadline since. */
+  hasAnswered(peer: ReplicaId): boolean {
+    return (this.#sources.get(peer)?.answerMs ?? null) !== null;
+  }
+
   /** [PBFT-CU-10] Returns the peers that have answered and owe nothing, the fastest first. */
   idle(): { peer: ReplicaId; answerMs: number }[] {
     return [...this.#sources]

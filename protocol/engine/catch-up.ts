@@ -664,7 +664,7 @@ export class CatchUp {
       // A silent peer is tried with one chunk at a time.
       const busy = this.#chunkRequests.peers();
       const usable = peers.filter((peer) => !transfer.silent.has(peer) || !busy.includes(peer));
-      const source = this.#chunkRequests.withRoom(rotated(usable, chunk));
+      const source = this.#chunkRequests.withRoom(this.#rankSources(transfer, rotated(usable, chunk)));
       if (source === undefined) return;
       this.#chunkRequests.sent(source.peer, chunk, bytes, host.now);
       host.out.send.push({
@@ -672,6 +672,17 @@ export class CatchUp {
         message: { kind: 'fetch-state', height: transfer.certificate.height, chunk },
       });
     }
+  }
+
+  /**
+   * [PBFT-CU-3] After a miss, puts the peers that deliver first, and the silent ones last.
+   * A deadline can outlast a skip, so two silent peers could otherwise get the last chunk in turns for ever.
+   */
+  #rankSources({ silent }: Transfer, peers: readonly ReplicaId[]): readonly ReplicaId[] {
+    if (silent.size === 0) return peers;
+
+    const rank = (peer: ReplicaId): number => Number(silent.has(peer)) - Number(this.#chunkRequests.hasAnswered(peer));
+    return [...peers].sort((a, b) => rank(a) - rank(b));
   }
 
   /** Verifies a chunk against the checkpoint's digest, and installs the state when all chunks are here. */

@@ -152,6 +152,33 @@ t.test('PBFT-CU-3, A16: a checkpoint, chunk by chunk, past peers that withhold o
   t.equal(solo.core.explain().height, 9, 'the next block follows');
 });
 
+// In seed 3527456302 of Cheap Paxos, the last chunk went back and forth between two auxiliaries for ever.
+t.test('PBFT-CU-3: a withheld chunk goes to a peer that delivers, and not to the next silent one', async (t) => {
+  const ahead = { height: asHeight(8), stable: asHeight(8), lowest: asHeight(9) };
+  const early = [0, 1, 2];
+  for (const server of early) {
+    const solo = new Solo({ n: 7, self: 6, parameters: small }).connect(early);
+    const snapshot = snapshotsOf(solo, history(solo, 8)).at(-1)!;
+    solo.wait(T, { ahead, alive: early });
+
+    const withheld: number[] = [];
+    const serve = (out: Out) => {
+      const open = fetchesOf(out);
+      for (const { to, chunk } of open) {
+        if (to === server) open.push(...fetchesOf(solo.hear(to, snapshot.answer(chunk))));
+        else withheld.push(chunk);
+      }
+    };
+    serve(solo.hear(Number(solo.asked.get('fetch-checkpoint')), snapshot.proof()));
+
+    solo.connect([3, 4, 5]);
+    for (let round = 0; round < 100 && solo.core.explain().height === 0; round++) serve(solo.wait(T / 2, { ahead }));
+    t.equal(solo.core.explain().height, 8);
+    t.ok(withheld.length > 0);
+    t.strictSame(withheld, [...new Set(withheld)], 'no chunk is withheld twice');
+  }
+});
+
 /** A replica that has been given a stable checkpoint and asks for its chunks. */
 function transferring(): { solo: Solo; old: Snapshot; snapshot: Snapshot; ahead: Partial<Status>; fetches: Fetch[] } {
   const solo = new Solo({ n: 7, self: 6, parameters: small }).connect();
