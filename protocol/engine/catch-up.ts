@@ -133,7 +133,7 @@ interface Transfer {
   readonly chunks: Map<number, Bytes>;
   /** The size of the largest chunk of sessions so far. Null before the first. */
   chunkBytes: number | null;
-  /** The peers that left a request unanswered, and have sent no chunk since. */
+  /** The peers that left a request unanswered or sent a false chunk, and have sent no true chunk since. */
   readonly silent: Set<ReplicaId>;
 }
 
@@ -429,8 +429,19 @@ export class CatchUp {
       this.#shortfall = Math.max(0, this.#shortfall - 1);
       this.#shortfallAt = null;
       this.#announced ||= this.#mayTakeCheckpoint(host);
-      this.#askForCheckpoint(host, ahead[this.#rotation++ % ahead.length]!); // not empty
+      this.#askForCheckpoint(host, this.#rankAfterMiss(rotated(ahead, this.#rotation++))[0]!); // not empty
     }
+  }
+
+  /**
+   * [PBFT-CU-3] From a doubling of the deadlines until the next blocks, puts the least recently skipped peer first.
+   * The rotation alone could leave one peer out for ever, because each skip changes the list that rotates.
+   */
+  #rankAfterMiss(peers: readonly ReplicaId[]): readonly ReplicaId[] {
+    if (this.#backoff === 1 || this.#blockBytes !== null) return peers;
+
+    const skippedUntil = (peer: ReplicaId): number => this.#skippedUntil.get(peer) ?? 0;
+    return [...peers].sort((a, b) => skippedUntil(a) - skippedUntil(b));
   }
 
   /** Returns the lowest height whose block is still to be fetched. */
@@ -484,7 +495,8 @@ export class CatchUp {
       // unless the deadline has doubled.
       const awaitsFirst = this.#blockBytes === null && (hasDoubled || [...this.#ranges.values()].some(isYoung));
       if (from > next && (awaitsFirst || this.#ranges.size >= RANGES_MAX)) break;
-      const source = this.#blockRequests.withRoom(rotated(this.#serving(host, from), this.#rotation));
+      const candidates = this.#rankAfterMiss(rotated(this.#serving(host, from), this.#rotation));
+      const source = this.#blockRequests.withRoom(candidates);
       if (source === undefined) break;
       const bytes = Math.min(source.bytesMax / 2, FRAME_PART * PAYLOAD_BYTES_MAX);
       const count = isProbing ? 1 : Math.max(1, Math.min(BLOCKS_PER_REQUEST, Math.floor(bytes / blockBytes)));
@@ -664,7 +676,7 @@ export class CatchUp {
       // A silent peer is tried with one chunk at a time.
       const busy = this.#chunkRequests.peers();
       const usable = peers.filter((peer) => !transfer.silent.has(peer) || !busy.includes(peer));
-      const source = this.#chunkRequests.withRoom(this.#rankSources(transfer, rotated(usable, chunk)));
+      const source = this.#chunkRequests.withRoom(this.#rankChunkSources(transfer, rotated(usable, chunk)));
       if (source === undefined) return;
       this.#chunkRequests.sent(source.peer, chunk, bytes, host.now);
       host.out.send.push({
@@ -678,7 +690,7 @@ export class CatchUp {
    * [PBFT-CU-3] After a miss, puts the peers that deliver first, and the silent ones last.
    * A deadline can outlast a skip, so two silent peers could otherwise get the last chunk in turns for ever.
    */
-  #rankSources({ silent }: Transfer, peers: readonly ReplicaId[]): readonly ReplicaId[] {
+  #rankChunkSources({ silent }: Transfer, peers: readonly ReplicaId[]): readonly ReplicaId[] {
     if (silent.size === 0) return peers;
 
     const rank = (peer: ReplicaId): number => Number(silent.has(peer)) - Number(this.#chunkRequests.hasAnswered(peer));
@@ -700,6 +712,7 @@ export class CatchUp {
       // Move this peer's other requests to other peers, so that a liar costs one chunk.
       // A peer that is only late may still deliver.
       this.#chunkRequests.cancel(signed.sender);
+      transfer.silent.add(signed.sender);
     } else {
       transfer.chunks.set(chunk, Uint8Array.from(bytes));
       transfer.chunkBytes = Math.max(transfer.chunkBytes ?? 0, bytes.length);

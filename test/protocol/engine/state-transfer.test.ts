@@ -259,6 +259,40 @@ t.test('PBFT-CU-5: a transfer ends if no peer serves it, also if the peers fail 
   t.ok(solo.asked.has('fetch-checkpoint'), 'it asks for a newer checkpoint');
 });
 
+t.test('PBFT-CU-5: false chunks keep no transfer alive', async (t) => {
+  const { solo, snapshot, ahead, fetches } = transferring();
+  solo.asked.delete('fetch-checkpoint');
+  const liars = [0, 1];
+  const withholders = new Set<number>();
+
+  // Nobody serves chunk 0. When the deadlines have doubled, each liar answers just after the other's skip has ended.
+  let open = fetches;
+  for (let round = 0; round < 200 && !solo.asked.has('fetch-checkpoint'); round++) {
+    const replies = open.flatMap(({ to, chunk }) => {
+      if (chunk > 0) return [heard(to, snapshot.answer(chunk))];
+      if (liars.includes(to)) return [heard(to, snapshot.answer(chunk, text('lie')))];
+      withholders.add(to);
+      return [];
+    });
+    const delayMs = withholders.size === 4 ? 4 * T + 1 : 0;
+    const waited = solo.wait(replies.length > 0 ? delayMs : T / 2, { ahead });
+    open = [...fetchesOf(waited), ...fetchesOf(solo.all(...replies))];
+  }
+  t.ok(solo.asked.has('fetch-checkpoint'), 'it asks for a newer checkpoint');
+});
+
+t.test('PBFT-CU-3: after a long silence of all peers, each of them is still asked', async (t) => {
+  for (const lowest of [1, 9].map(asHeight)) {
+    const solo = new Solo({ n: 4, self: 3, parameters: small }).connect();
+    const ahead = { height: asHeight(8), stable: asHeight(8), lowest };
+    solo.wait(60 * T, { ahead });
+
+    const out = solo.wait(150 * T, { ahead });
+    const requests = [...sentKinds(out, 'fetch-blocks'), ...sentKinds(out, 'fetch-checkpoint')];
+    t.equal(new Set(requests.map(({ to }) => to)).size, 3, `if their blocks begin at ${lowest}`);
+  }
+});
+
 t.test('PBFT-CU-5: a checkpoint is refused if honest peers have deleted its state', async (t) => {
   for (const [index, isFetched] of [false, true, true].entries()) {
     const solo = new Solo({ n: 7, self: 6, parameters: small }).connect();
