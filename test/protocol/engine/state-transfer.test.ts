@@ -275,7 +275,7 @@ t.test('PBFT-CU-5: false chunks keep no transfer alive', async (t) => {
       return [];
     });
     const delayMs = withholders.size === 4 ? 4 * T + 1 : 0;
-    const waited = solo.wait(replies.length > 0 ? delayMs : T / 2, { ahead });
+    const waited = solo.wait(replies.length > 0 ? delayMs : T / 10, { ahead });
     open = [...fetchesOf(waited), ...fetchesOf(solo.all(...replies))];
   }
   t.ok(solo.asked.has('fetch-checkpoint'), 'it asks for a newer checkpoint');
