@@ -110,7 +110,8 @@ t.test('a proxy that drops tokens makes the status idle, and a timer that throws
   t.match(await says(/"well","service":{"code":"idle"/), { healthy: true, words });
   proxy = forwarding();
   await ok('ledger send {"later":true} --key net/client.key --network net/node-1');
-  t.match(await says(/timer-threw/), { level: 'warning' });
+  // The list of refusals has the code at once, and the warning follows.
+  t.match(await says(/the answer is `timer-threw`/), { level: 'warning' });
 });
 
 if (runsIn('release'))
