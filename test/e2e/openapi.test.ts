@@ -140,7 +140,7 @@ t.test('a network through two epochs', async (t) => {
   t.equal(stuck.status, 202);
   await ask(`/v1/explain/${stuck.body.bundle}`);
   // Without a quorum, this node's log and state may be old (FINAL-1).
-  await askAll({ '/v1/query/throw': 503, [`/v1/bundles/${unknown}`]: 503 });
+  await askAll({ '/v1/blocks/999': 503, '/v1/query/throw': 503, [`/v1/bundles/${unknown}`]: 503 });
 });
 
 t.test('the proofs of a ledger', async (t) => {
