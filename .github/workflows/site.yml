@@ -1,4 +1,4 @@
-# Publishes the playground and the reference of the SDK on GitHub Pages.
+# Publishes the documentation site on GitHub Pages.
 # In the repository's settings, the source of Pages must be "GitHub Actions".
 name: Site
 
@@ -9,6 +9,7 @@ on:
 
 permissions:
   contents: read
+  pages: read
 
 concurrency:
   group: site
@@ -25,7 +26,11 @@ jobs:
         with:
           node-version: 24
           cache: npm
-      - run: npm run site
+      - id: pages
+        uses: actions/configure-pages@v5
+      - run: npm run site -- --base "$BASE/"
+        env:
+          BASE: ${{ steps.pages.outputs.base_path }}
       - uses: actions/upload-pages-artifact@v4
         with:
           path: dist-site

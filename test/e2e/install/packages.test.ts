@@ -1,5 +1,5 @@
 // Packs both tarballs, installs each in an empty folder, and uses them from TypeScript, Node and Chromium.
-// It also runs the tools of tools/: the linters of packages, and TypeDoc.
+// It also runs the linters of packages, from tools/.
 // Suite: release, 70 s.
 
 import { execFile } from 'node:child_process';
@@ -46,10 +46,9 @@ await node(projectPath('tools/pack.mjs'), root);
 // The installed tools stay outside the repository too, because other tests read and copy its files meanwhile.
 const tools = join(root, 'tools');
 mkdirSync(tools);
-for (const file of ['package.json', 'package-lock.json', 'site.mjs'])
-  copyFileSync(projectPath(`tools/${file}`), join(tools, file));
+for (const file of ['package.json', 'package-lock.json']) copyFileSync(projectPath(`tools/${file}`), join(tools, file));
 await run('npm', ['ci', '--prefer-offline', '--ignore-scripts', '--no-audit', '--no-fund'], tools);
-const { version, exports } = JSON.parse(readFileSync(projectPath('package.json'), 'utf8'));
+const { version } = JSON.parse(readFileSync(projectPath('package.json'), 'utf8'));
 const samples: string[] = [];
 for (const [name, document] of Object.entries({ synod: 'README.md', 'synod-client': 'docs/reference/sdk.md' })) {
   const folder = join(root, name);
@@ -95,15 +94,6 @@ for (const name of ['synod', 'synod-client'])
     // .attw.json says that the packages have only ES modules.
     await t.resolves(tool('attw', tarball), 'Are the types wrong?');
   });
-
-t.test('the site has the playground, and a reference of every module that the packages export', async (t) => {
-  const site = join(root, 'site');
-  await run(process.execPath, [join(tools, 'site.mjs'), site], projectPath('.'));
-  const page = (path: string) => readFileSync(join(site, path), 'utf8');
-  t.equal(page('index.html'), readFileSync(projectPath('dist/playground.html'), 'utf8'));
-  for (const subpath of Object.keys(exports)) t.match(page('sdk/index.html'), `>${subpath.replace('.', 'synod')}</a>`);
-  t.match(page('sdk/classes/synod.Client.html'), 'submitBundle');
-});
 
 t.test('synod-client needs no native module, no daemon and no types of Node', async (t) => {
   const files = readdirSync(join(root, 'synod-client'), { recursive: true, encoding: 'utf8' });
