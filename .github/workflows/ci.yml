@@ -19,7 +19,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        node: [20, 22, 24]
+        node: [20, 22, 24, 26]
     runs-on: ubuntu-latest
     timeout-minutes: 15
     steps:
@@ -32,6 +32,7 @@ jobs:
           cache: npm
       - run: npm ci
       - run: npm start -- --once
+      - run: npm test
 
   test:
     runs-on: ubuntu-latest
