@@ -4,8 +4,8 @@
 // Writing never blocks the replica (log-output.ts), so a stalled reader costs log lines, not votes. The level is the
 // only setting that a running node reloads, on SIGHUP.
 
+import { createRequire } from 'node:module';
 import pino, { type Logger } from 'pino';
-import { prettyFactory } from 'pino-pretty';
 import { type LogFormat, type LogLevel, loadConfig } from '../config.ts';
 import { LogOutput } from './log-output.ts';
 
@@ -33,6 +33,13 @@ function renameReservedFields(fields: Record<string, unknown>): Record<string, u
   return Object.fromEntries(Object.entries(fields).map(([name, value]) => [toSafeName(name), value]));
 }
 
+/** Returns a function that formats a line of JSON for people. A node that logs JSON never loads the package. */
+function loadPrettyFormatter(): (line: string) => string {
+  const { prettyFactory }: typeof import('pino-pretty') = createRequire(import.meta.url)('pino-pretty');
+  const colorize = process.stdout.isTTY === true && !process.env.NO_COLOR;
+  return prettyFactory({ colorize, ignore: 'pid,hostname', translateTime: 'HH:MM:ss.l' });
+}
+
 export function createLogs({ level, format, member }: LoggingOptions): Logs {
   const output = new LogOutput(1);
   const options = {
@@ -43,9 +50,9 @@ export function createLogs({ level, format, member }: LoggingOptions): Logs {
     // Only a precaution: no caller logs a secret.
     redact: { paths: ['passphrase', 'secret', 'privateKey', '*.passphrase', '*.secret', '*.privateKey'] },
   };
-  const colorize = process.stdout.isTTY === true && !process.env.NO_COLOR;
-  const prettify = prettyFactory({ colorize, ignore: 'pid,hostname', translateTime: 'HH:MM:ss.l' });
-  const write = (line: string) => output.write(format === 'json' ? line : prettify(line));
+
+  const prettify = format === 'json' ? null : loadPrettyFormatter();
+  const write = (line: string) => output.write(prettify?.(line) ?? line);
   return { logger: pino(options, { write }), flush: () => output.flush() };
 }
 

@@ -14,3 +14,18 @@ t.test("a caller's fields never replace those of the logger", async (t) => {
 
   t.match(JSON.parse(stdout), { level: 'warn', member: 'north', 'fields.level': 'stopped', err: { message: 'why' } });
 });
+
+t.test('only the format `pretty` loads pino-pretty', async (t) => {
+  const script = `
+    import { createRequire } from 'node:module';
+    import { createLogs } from '${moduleUrl('daemon/telemetry/logging.ts')}';
+    for (const format of ['json', 'pretty']) {
+      const { logger, flush } = createLogs({ level: 'info', format, member: 'north' });
+      const modules = Object.keys(createRequire(process.execPath).cache);
+      logger.info('loaded: ' + modules.some((path) => path.includes('pino-pretty')));
+      flush();
+    }`;
+  const { stdout } = await new Program(['--input-type=module', '-e', script], { executable: process.execPath }).ended;
+
+  t.match(stdout, /"msg":"loaded: false"\}\n.* INFO: loaded: true/);
+});
