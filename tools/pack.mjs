@@ -34,7 +34,6 @@ const vendored = {
 const scratch = mkdtempSync(join(tmpdir(), 'synod-pack-'));
 try {
   mkdirSync(destination, { recursive: true });
-  run(process.execPath, ['node_modules/typescript/bin/tsc', '-p', 'client', '--outDir', join(scratch, 'dist')]);
   pack({
     manifest: { name: 'synod-client', description: 'The SDK and the verifier of synod, for Node and browsers' },
     // Only `synod-client/evm` loads these.
@@ -74,8 +73,8 @@ function pack({ manifest, readme, dependencies, optionalPeers = [], modules = []
   const folder = join(scratch, manifest.name);
   const { version, keywords, license, type, engines } = project;
   const entries = Object.values(project.exports);
-  copyModules('.', folder, [...entries, ...Object.values(browser), ...modules], (path) => path);
-  copyModules(scratch, folder, entries, typesOf);
+  copyModules(folder, [...entries, ...Object.values(browser), ...modules], (path) => path);
+  copyModules(folder, entries, typesOf);
   for (const file of ['LICENSE', ...files]) cpSync(file, join(folder, file));
   for (const file of files) if (file.endsWith('.md')) copyDocument(file, folder, file);
   copyDocument(readme, folder, 'README.md');
@@ -126,10 +125,10 @@ function copyDocument(from, folder, to) {
 }
 
 /** Copies the entries and all that they import. `fileOf` returns the file for an imported path. */
-function copyModules(from, to, entries, fileOf) {
+function copyModules(to, entries, fileOf) {
   const paths = new Set(entries.map((entry) => fileOf(join(entry))));
   for (const path of paths) {
-    const text = readFileSync(join(from, path), 'utf8').replace(IMPORT, (whole, keyword, target) => {
+    const text = readFileSync(path, 'utf8').replace(IMPORT, (whole, keyword, target) => {
       if (target.startsWith('.')) paths.add(fileOf(join(dirname(path), target)));
       if (!Object.hasOwn(vendored, target)) return whole;
       return `${keyword}'${relative(dirname(path), join('vendor', target, vendored[target].main))}'`;

@@ -124,6 +124,7 @@ function build() {
     rmSync(builtStamp, { force: true });
     rmSync(path);
     rmSync(`${path}.map`, { force: true });
+    rmSync(path.replace(/\.js$/, '.d.ts'), { force: true });
   }
   const complete = [...outputs].every((path) => existsSync(path));
   const built = timeOf(builtStamp);
@@ -140,11 +141,10 @@ function build() {
   // The incremental compiler trusts its cache and would not rewrite a lost file.
   if (!complete) rmSync(join(root, 'dist', '.tsbuildinfo'), { force: true });
   const startedAt = new Date();
-  run(
-    [process.execPath],
-    [join(root, 'node_modules', 'typescript', 'bin', 'tsc'), '-p', 'tsconfig.json'],
-    'the compiler',
-  );
+  const compiler = [process.execPath, join(root, 'node_modules', 'typescript', 'bin', 'tsc')];
+  run(compiler, ['-p', 'tsconfig.json'], 'the compiler');
+  // The declarations give a program that imports 'synod' its types.
+  run(compiler, ['-p', 'client'], 'the compiler');
   run([process.execPath], [join(root, 'daemon/page/build.mjs')], 'the bundler');
   if (hasLab) run([process.execPath], [join(root, 'lab/build.mjs')], 'the bundler');
   makeCommandsExecutable();
