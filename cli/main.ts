@@ -4,14 +4,28 @@
 // This file installs the signal handlers before it loads anything else. Loading takes a while, and Node would open its
 // debugger on a SIGUSR1 in that time. Through the debugger, any user of the host could read the keys in this process.
 
+import { allowRequestedDebugger, forbidDebugger } from '../daemon/debugger.ts';
 import { sizeHeap } from '../daemon/heap.ts';
 import { closeDebugger, takeSignals } from '../daemon/signals.ts';
+import { beforeSecretAccess } from '../keys/secret-access.ts';
 
 const args = process.argv.slice(2);
 const isNode = args[0] === 'start' || args[0] === 'observe';
+const isService = isNode || (args[0] === 'app' && args[1] === 'serve');
+const isDevReplica = args[0] === 'start' && args[1] === '--dev';
+
+// A command may have a debugger until it touches a secret. Only a replica of `synod dev` keeps one after that (KEY-6).
+if (isDevReplica || !isService) allowRequestedDebugger();
+if (!isDevReplica)
+  beforeSecretAccess(() => {
+    forbidDebugger();
+    closeDebugger();
+  });
 takeSignals({ hold: isNode });
+
 // Loading alone would let the heap outgrow its budget.
 if (isNode) sizeHeap();
+
 // Import only now, because loading takes a while and a signal may arrive meanwhile.
 const { run } = await import('./program.ts');
 closeDebugger();

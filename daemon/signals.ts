@@ -2,24 +2,14 @@
 // of the host can then read that memory. Most other signals end a process silently, and some also dump its memory to a
 // file.
 //
-// `takeSignals` gives these signals a listener, and closes any debugger that is already open. A node also defers the
-// signals that arrive while it starts, until `onSignals` names their handler. The program loads this file first, so the
-// file imports nothing of ours.
+// `takeSignals` gives these signals a listener, and closes a debugger that debugger.ts does not allow. A node also
+// defers the signals that arrive while it starts, until `onSignals` names their handler.
 
-import inspector from 'node:inspector';
 import { isatty } from 'node:tty';
+import { closeForbiddenDebugger } from './debugger.ts';
 
 /** `debugger`: one was open, and has been closed. */
 export type ProcessEvent = NodeJS.Signals | 'debugger';
-
-/** No host has this address (RFC 5737), so a debugger cannot listen on it. */
-const NOWHERE = '192.0.2.1';
-
-/**
- * [KEY-6] The option for every Node that synod starts.
- * It also covers the time before the first line of code, and overrides NODE_OPTIONS.
- */
-export const NO_DEBUGGER = `--inspect-port=${NOWHERE}:0`;
 
 /** Each of these asks a replica to end. */
 const ending: readonly NodeJS.Signals[] = ['SIGTERM', 'SIGINT', 'SIGQUIT', 'SIGABRT', 'SIGPWR', 'SIGXCPU'];
@@ -35,7 +25,7 @@ const ignored: readonly NodeJS.Signals[] = [
 export const asksToEnd = (event: ProcessEvent): boolean => event !== 'debugger' && ending.includes(event);
 
 export const describeProcessEvent = (event: ProcessEvent): string =>
-  event === 'debugger' ? 'a debugger was open and has been closed: synod allows none' : `${event} is ignored`;
+  event === 'debugger' ? 'a debugger was open and has been closed, to protect the keys' : `${event} is ignored`;
 
 /** Node handles a signal from before the listener on its own thread, which may run much later on a busy host. */
 const CHECK_MS = 250;
@@ -49,10 +39,12 @@ const held: ProcessEvent[] = [];
  */
 export function takeSignals({ hold }: { readonly hold: boolean }): void {
   if (hold) tell = (event) => void held.push(event);
+
   // Node opens no debugger on a signal that has a listener.
   listenTo('SIGUSR1');
   closeDebugger();
   setInterval(closeDebugger, CHECK_MS).unref();
+
   for (const signal of [...ending, ...ignored])
     if (hold) listenTo(signal);
     else if (signal !== 'SIGUSR1') process.removeAllListeners(signal);
@@ -66,25 +58,9 @@ function listenTo(signal: NodeJS.Signals): void {
   for (const listener of others) process.off(signal, listener);
 }
 
-/**
- * [KEY-6] Closes the debugger that an option opened, or a signal before `takeSignals`.
- * Node may act on such a signal a moment later.
- */
+/** [KEY-6] Closes a forbidden debugger, and reports that. An option or an early signal may have opened one. */
 export function closeDebugger(): void {
-  if (inspector.url() === undefined) return;
-  for (;;) {
-    inspector.close();
-    try {
-      // A pending signal would reopen the debugger. Make that fail.
-      inspector.open(0, NOWHERE);
-      break;
-    } catch (error) {
-      // Such a signal came first. The loop ends, because all new signals go to the listener.
-      if ((error as NodeJS.ErrnoException).code !== 'ERR_INSPECTOR_ALREADY_ACTIVATED') throw error;
-    }
-  }
-  inspector.close();
-  tell('debugger');
+  if (closeForbiddenDebugger()) tell('debugger');
 }
 
 /** Calls the listener for every signal since `takeSignals`, and for those to come. */

@@ -14,6 +14,7 @@ import { createFirst } from './first-file.ts';
 import { contextOf, type KeyFile, type LoadedKey, openKeyFile } from './key-file.ts';
 import { exportSeed, type SecretKey } from './keypair.ts';
 import { type PassphraseSource, readPassphrase } from './passphrase.ts';
+import { announceSecretAccess } from './secret-access.ts';
 import { textOf } from './text-file.ts';
 
 /** A key file has about 500 bytes. */
@@ -39,6 +40,7 @@ export type SaveKeyOptions = {
  * @throws KeyError key-file-exists, key-file-io, key-passphrase-missing
  */
 export async function saveKey(options: SaveKeyOptions): Promise<void> {
+  announceSecretAccess();
   const text = `${JSON.stringify(await keyFileOf(options), null, 2)}\n`;
   const { path } = options;
   try {
@@ -62,6 +64,7 @@ export interface LoadKeyOptions {
  * key-passphrase-missing, key-mismatch
  */
 export async function loadKey({ path, passphrase }: LoadKeyOptions): Promise<LoadedKey> {
+  announceSecretAccess();
   const { text, wasShared } = await readKeyFile(path);
   return { ...(await openKeyFile(text, path, passphrase && (() => readPassphrase(passphrase)))), wasShared };
 }

@@ -8,6 +8,7 @@ import { closeSync, openSync, readFileSync, writeSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { errnoOf, KeyError } from './errors.ts';
 import type { AskPassphrase } from './key-file.ts';
+import { announceSecretAccess } from './secret-access.ts';
 import { textOf } from './text-file.ts';
 
 export type PassphraseSource =
@@ -28,6 +29,7 @@ const passphraseBytesMax = 4096;
  * @throws KeyError key-passphrase-missing, key-passphrase-encoding, key-file-io
  */
 export async function readPassphrase(source: PassphraseSource): Promise<string> {
+  announceSecretAccess();
   const passphrase = await read(source);
   if (!passphrase || passphrase.length > passphraseBytesMax)
     throw new KeyError('key-passphrase-missing', { from: source.from });

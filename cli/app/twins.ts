@@ -232,7 +232,9 @@ export class Twins {
 
   async #start(name: keyof typeof copies = 'twin', chain = this.#twinChain): Promise<AppProcess> {
     const options = { module: this.#fileOf(name), options: this.#plan.options, chain };
-    const copy = await AppProcess.start(options, (listener) => launchChild(listener, copies[name].variables));
+    const copy = await AppProcess.start(options, (listener) =>
+      launchChild(listener, { variables: copies[name].variables }),
+    );
     this.#running.add(copy);
     return copy;
   }

@@ -16,7 +16,8 @@
 // Example: `synod dev --app ledger.js --watch` starts four replicas, each with its own process of ledger.js. After each
 // edit of the file, they execute the chain again under the new code (dev-watch.ts).
 //
-// The other files: dev-driver.ts helps with geth and ABCI, and demo.ts is a scripted demonstration.
+// The other files: dev-driver.ts helps with geth and ABCI, dev-inspect.ts opens a debugger, and demo.ts is a scripted
+// demonstration.
 
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -35,6 +36,7 @@ import { CONFIG_FILE, createLocalNetwork, GENESIS_FILE } from '../shared/network
 import { type OptionsOf, protocolOption, replicasHelp, replicasOf, wholeNumber } from '../shared/options.ts';
 import { note, paletteFor, ReaderGone, writeLine } from '../shared/output.ts';
 import { devSettingsOf, welcome, withPorts } from './dev-driver.ts';
+import { chooseDebugTarget, DEFAULT_INSPECT_PORT, printDebuggerAddresses } from './dev-inspect.ts';
 import { replayOnEdits } from './dev-watch.ts';
 
 const define = () =>
@@ -71,6 +73,15 @@ const define = () =>
       '--watch',
       "whenever the application's code is edited, delete its state and execute all blocks again with the new code",
     )
+    .option(
+      '--inspect [replica]',
+      "open Node's debugger in this replica and in its application (default: the first replica)",
+    )
+    .option(
+      '--inspect-port <port>',
+      `the port of the replica's debugger; the application uses the next port (default: ${DEFAULT_INSPECT_PORT})`,
+      wholeNumber(1024, 65_534),
+    )
     .addHelpText(
       'after',
       `
@@ -81,6 +92,7 @@ Examples:
   $ synod dev --network net --replicas 7
   $ synod dev --protocol multi-paxos
   $ synod dev --app ledger.js --watch
+  $ synod dev --app ledger.js --inspect
   $ synod dev --app evm
   $ synod dev --app abci -- abci-cli kvstore --address {socket} --persist {dir}`,
     );
@@ -107,7 +119,7 @@ async function dev(args: string[], options: Options): Promise<void> {
       const plan = { directory, name: 'dev', protocol, parameters, app: await foundedApp(options, local) };
       await createLocalNetwork(plan, replicasOf(options), basePort);
     }
-    await runReplicas(directory, module, args, options.watch === true);
+    await runReplicas(directory, module, args, options);
   } finally {
     if (given === undefined) rmSync(dirname(directory), { recursive: true, force: true });
   }
@@ -120,7 +132,7 @@ async function runReplicas(
   directory: string,
   module: string | undefined,
   args: readonly string[],
-  isWatched: boolean,
+  options: Options,
 ): Promise<void> {
   const { replicas } = findNetwork({ network: directory });
   const configOf = (name: string) => join(directory, name, CONFIG_FILE);
@@ -135,10 +147,12 @@ async function runReplicas(
   const executing = module === undefined ? [] : names.filter((name) => auxiliaries.every((each) => each.name !== name));
   const given = executing.map((_, index) => argumentsFor(index, args));
   const local = setup === undefined ? given : await withPorts(setup, settings, given, replicas);
+  const debugTarget = await chooseDebugTarget(options, names, executing);
   const members = names.map((name) => {
     const own = local[executing.indexOf(name)]?.map((arg) => `--app-option=${arg}`);
     const program = [modulePath('cli/main.ts'), 'start', '--dev', ...(own ? [`--app=${module}`, ...own] : [])];
-    return { name, program, config: configOf(name), logFile: null };
+    const debuggerPort = name === debugTarget?.replica ? debugTarget.port : undefined;
+    return { name, program, config: configOf(name), debuggerPort, logFile: null };
   });
   const paint = prefixes(names);
   const { promise: ended, resolve: end } = deferred<Complaint | null>();
@@ -156,12 +170,14 @@ async function runReplicas(
   for (const signal of END_SIGNALS) process.on(signal, () => end(null));
   announce(directory, replicas);
   if (module !== undefined && setup === undefined) announceLedger(directory);
+  if (debugTarget !== null) printDebuggerAddresses(debugTarget);
   cluster.startAll();
   if (setup !== undefined) void welcome(setup, settings, local).then((lines) => print(lines.join('\n')));
   const stopping = new AbortController();
   const opens = () => codeOf(module!, settings, argumentsFor(0, args));
   const watching =
-    isWatched && replayOnEdits(module!, cluster, opens, stopping.signal).catch((error) => end(outputFailure(error)));
+    options.watch &&
+    replayOnEdits(module!, cluster, opens, stopping.signal).catch((error) => end(outputFailure(error)));
   const complaint = await ended;
   stopping.abort();
   await watching;

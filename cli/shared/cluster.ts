@@ -8,8 +8,8 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createWriteStream, openSync } from 'node:fs';
 import { createInterface } from 'node:readline';
+import { debuggerOption } from '../../daemon/debugger.ts';
 import { modulePath } from '../../daemon/own-files.ts';
-import { NO_DEBUGGER } from '../../daemon/signals.ts';
 
 const program = modulePath('cli/main.ts');
 /** Longer than a replica's drain time. A replica that still runs then is killed. */
@@ -25,6 +25,8 @@ export interface ClusterMember {
   readonly program?: readonly string[];
   /** A command that sets something up and then executes Node, such as `ip netns exec a`. */
   readonly launcher?: readonly string[];
+  /** If given, Node opens its debugger on this port. */
+  readonly debuggerPort?: number | undefined;
   /** If not null, the replica's log is also appended to this file. */
   readonly logFile: string | null;
 }
@@ -86,7 +88,7 @@ export class LocalCluster {
     const isDirect = file !== null && this.#events.line === undefined;
     const [command, ...before] = [...(member.launcher ?? []), process.execPath];
     // A process group of its own: Ctrl-C in a terminal goes to us alone, and we stop them in order.
-    const child = spawn(command, [...before, NO_DEBUGGER, ...args], {
+    const child = spawn(command, [...before, debuggerOption(member.debuggerPort), ...args], {
       stdio: ['pipe', isDirect ? file : 'pipe', 'pipe'],
       detached: true,
     });

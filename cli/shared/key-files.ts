@@ -14,6 +14,7 @@ import { KeyError } from '../../keys/errors.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import { loadKey, saveKey } from '../../keys/keystore.ts';
 import type { PassphraseSource } from '../../keys/passphrase.ts';
+import { announceSecretAccess } from '../../keys/secret-access.ts';
 import { textOf } from '../../keys/text-file.ts';
 import { usageError } from './errors.ts';
 import { bytesOf } from './input-files.ts';
@@ -23,6 +24,7 @@ const fileBytesMax = 8192;
 
 /** Returns the public key that the file states. Only opening the file would verify it. */
 export function inspectKeyFile(path: string): { readonly publicKey: string; readonly encrypted: boolean } {
+  announceSecretAccess();
   const schema = z.object({
     'synod-key': z.literal(1),
     publicKey: z.string().regex(/^[0-9a-f]{64}$/),

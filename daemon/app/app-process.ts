@@ -40,6 +40,8 @@ export interface AppProcessOptions {
   readonly pinned?: string | undefined;
   /** A call that takes longer counts as a hang. Default: 30 seconds. */
   readonly callMsMax?: number | undefined;
+  /** If given, a child process opens its debugger on this port. A supervisor's process never does. */
+  readonly debuggerPort?: number;
   /** Receives the application's output. Default: standard error. */
   readonly output?: (text: string) => void;
   /** Called when a supervisor answers, and when a long call, such as `open`, reports progress. */
@@ -142,7 +144,10 @@ export class AppProcess {
 
   private constructor(options: AppProcessOptions, launch: typeof launchChild) {
     const { callMsMax = 30_000, output = (text) => process.stderr.write(text), signal } = options;
-    this.#run = launch({ output, message: (message) => this.#receive(message, options) });
+    this.#run = launch(
+      { output, message: (message) => this.#receive(message, options) },
+      { debuggerPort: options.debuggerPort },
+    );
     const timer = setInterval(() => {
       const method = this.#calls[0]?.method;
       if (method === undefined || ++this.#ticks <= TICKS_PER_TIMEOUT) return;

@@ -12,6 +12,7 @@ import { PassThrough } from 'node:stream';
 import { pathToFileURL } from 'node:url';
 import { Worker } from 'node:worker_threads';
 import { toHex } from '../../crypto/bytes.ts';
+import { allowRequestedDebugger } from '../debugger.ts';
 import { codeSchema } from '../inspect/why/schema.ts';
 import { moduleUrl } from '../own-files.ts';
 import { takeSignals } from '../signals.ts';
@@ -30,6 +31,7 @@ type CallOf<Method> = Extract<Call, { method: Method }>;
 
 const PROGRESS_MS = 20;
 
+allowRequestedDebugger();
 takeSignals({ hold: false });
 offerOwnPackage();
 

@@ -37,6 +37,7 @@ import type { EpochChain, EpochDocument } from '../../protocol/verify/verify.ts'
 import { isDamage, reasonOf } from '../../storage/errors.ts';
 import type { NodeConfig } from '../config.ts';
 import type { DamageRecord } from '../damage.ts';
+import { allowedDebuggerPort, applicationDebuggerPort } from '../debugger.ts';
 import { LogReader } from '../gateway/log-reader.ts';
 import type { AppProgress, AppTrouble } from '../inspect/why/diagnosis.ts';
 import type { Logger, Meter, ReplicaPort } from '../ports.ts';
@@ -370,6 +371,7 @@ export class Executor {
     };
     const app = await host.start('state', {
       ...options,
+      ...debugOptions(),
       quorumTime,
       whyNotReady,
       submit: this.#parts.submitter.submit,
@@ -541,4 +543,13 @@ export class Executor {
     const { replica } = this.#parts;
     return replica.head().height === height ? replica.head().hash : blockHashIn(replica.log, height).catch(unread);
   }
+}
+
+/** A call that waits at a breakpoint must not count as a hang. */
+const DEBUGGED_CALL_MS_MAX = 24 * 3_600_000;
+
+/** [KEY-6] Returns the options that give the application a debugger, if this replica has one. */
+function debugOptions(): Partial<StartOptions> {
+  const port = allowedDebuggerPort();
+  return port === undefined ? {} : { debuggerPort: applicationDebuggerPort(port), callMsMax: DEBUGGED_CALL_MS_MAX };
 }

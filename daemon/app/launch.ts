@@ -7,8 +7,8 @@ import { spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import type { Duplex } from 'node:stream';
+import { debuggerOption } from '../debugger.ts';
 import { modulePath } from '../own-files.ts';
-import { NO_DEBUGGER } from '../signals.ts';
 import { type ToApp, WATCH_FD } from './calls.ts';
 import { ANSWER_JSON_MAX, readFrames, sendFrame } from './frames.ts';
 import { endProcessTree, PROCESS_TREE, REPORT_MS } from './process-tree.ts';
@@ -37,15 +37,25 @@ export interface AppListener {
   output(text: string): void;
 }
 
-export function launchChild(listener: AppListener, variables: Record<string, string> = {}): AppRun {
+interface LaunchOptions {
+  /** Added to the child's environment. */
+  readonly variables?: Record<string, string>;
+  readonly debuggerPort?: number | undefined;
+}
+
+export function launchChild(listener: AppListener, { variables, debuggerPort }: LaunchOptions = {}): AppRun {
   const mark = randomUUID();
   const env = Object.entries(process.env).filter(([name]) => !/^SYNOD_|PASSPHRASE|^CREDENTIALS_/i.test(name));
-  const child = spawn(process.execPath, [NO_DEBUGGER, modulePath('daemon/app/child.ts'), String(process.pid)], {
-    env: { ...Object.fromEntries(env), ...variables, [PROCESS_TREE]: mark },
-    // It leads a process group, and gets no signals from the terminal.
-    detached: true,
-    stdio: ['ignore', 'pipe', 'pipe', 'pipe', 'pipe'],
-  });
+  const child = spawn(
+    process.execPath,
+    [debuggerOption(debuggerPort), modulePath('daemon/app/child.ts'), String(process.pid)],
+    {
+      env: { ...Object.fromEntries(env), ...variables, [PROCESS_TREE]: mark },
+      // It leads a process group, and gets no signals from the terminal.
+      detached: true,
+      stdio: ['ignore', 'pipe', 'pipe', 'pipe', 'pipe'],
+    },
+  );
   // Without free file descriptors there are no pipes, and `once` rejects.
   const channel = child.stdio?.[3] as Duplex | undefined;
   let tail = '';

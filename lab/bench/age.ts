@@ -12,7 +12,7 @@ import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { DATA_DIRECTORY } from '../../cli/shared/network-files.ts';
 import { DamageRecord } from '../../daemon/damage.ts';
-import { NO_DEBUGGER } from '../../daemon/signals.ts';
+import { NO_DEBUGGER } from '../../daemon/debugger.ts';
 import { isTable } from '../../storage/damage/engine-files.ts';
 import { directoryBytes } from '../../storage/files.ts';
 import type { Backend } from '../../storage/open.ts';

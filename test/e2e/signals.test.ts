@@ -9,8 +9,8 @@ import { constants } from 'node:os';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import t, { type Test } from 'tap';
+import { NO_DEBUGGER } from '../../daemon/debugger.ts';
 import { modulePath, projectPath } from '../../daemon/own-files.ts';
-import { NO_DEBUGGER } from '../../daemon/signals.ts';
 import { LogOutput } from '../../daemon/telemetry/log-output.ts';
 import { eventually } from '../support/eventually.ts';
 import { freePort } from '../support/hosts/epoch-net.ts';
@@ -125,7 +125,7 @@ t.test('[KEY-6] every place that starts Node forbids the debugger', async (t) =>
   t.strictSame([...new Set(calls.map(({ path }) => path))], sources, 'each import has a call that this test finds');
   t.strictSame(
     calls
-      .filter(({ call }) => !call.includes('NO_DEBUGGER'))
+      .filter(({ call }) => !/NO_DEBUGGER|debuggerOption/.test(call))
       .map(({ command }) => command)
       .sort(),
     // `program` is the one that an application starts, with that application's rights, or that of --sign-with.

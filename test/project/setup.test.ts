@@ -5,8 +5,8 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync, unlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
+import { NO_DEBUGGER } from '../../daemon/debugger.ts';
 import { projectPath } from '../../daemon/own-files.ts';
-import { NO_DEBUGGER } from '../../daemon/signals.ts';
 import { Program } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
 
@@ -53,7 +53,7 @@ const launcherWith = (t: Test, setup: string, program: string): string =>
     tools: { 'run.mjs': readFileSync(projectPath('tools/run.mjs')), 'setup.mjs': setup },
     'package.json': '{ "type": "module" }',
     'program.js': program,
-    dist: { daemon: { 'signals.js': `export const NO_DEBUGGER = '${NO_DEBUGGER}';` } },
+    dist: { daemon: { 'debugger.js': `export const NO_DEBUGGER = '${NO_DEBUGGER}';` } },
   });
 
 const launch = (cwd: string, ...args: string[]) =>

@@ -12,8 +12,9 @@ import { buildSync } from 'esbuild';
 import { LedgerClient, verifyValueProof } from 'synod';
 import { findNetwork } from '../../../cli/shared/network.ts';
 import { freePortRange } from '../../../cli/shared/ports.ts';
+import { NO_DEBUGGER } from '../../../daemon/debugger.ts';
 import { modulePath, projectPath } from '../../../daemon/own-files.ts';
-import { NO_DEBUGGER, takeSignals } from '../../../daemon/signals.ts';
+import { takeSignals } from '../../../daemon/signals.ts';
 import type Accounts from './ledger.ts';
 import { users } from './users.ts';
 

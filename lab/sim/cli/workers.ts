@@ -7,8 +7,8 @@
 
 import { type ChildProcess, fork } from 'node:child_process';
 import { Complaint } from '../../../cli/shared/errors.ts';
+import { NO_DEBUGGER } from '../../../daemon/debugger.ts';
 import { moduleUrl } from '../../../daemon/own-files.ts';
-import { NO_DEBUGGER } from '../../../daemon/signals.ts';
 import type { RunResult, SimulationOptions } from '../run.ts';
 import { simulateWithLog } from '../trials/real-log.ts';
 
