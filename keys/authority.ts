@@ -49,6 +49,7 @@ export class Authority {
   async #sign(message: Bytes): Promise<Bytes> {
     const key = this.#key;
     if (key instanceof SecretKey) return signBytes(key, message);
+
     const signature = await signInDevice(key, message);
     if (signature.length === 64 && native.verify(key.publicKey, message, signature)) return signature;
     throw new KeyError('key-device', { program: key.program, problem: `no signature of ${toHex(key.publicKey)}` });

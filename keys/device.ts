@@ -36,6 +36,7 @@ function askProgram(program: string, input: Bytes): Bytes {
   });
   if (status === null && error !== undefined) throw error;
   if (status !== 0) throw new Error(`it has ended with ${signal ?? `exit code ${status}`}`);
+
   if (stdout.length === SIGNATURE_BYTES) return stdout;
   const text = `${stdout}`.replace(/\s/g, '');
   return Buffer.from(text, text.length === 2 * SIGNATURE_BYTES ? 'hex' : 'base64');
@@ -51,16 +52,19 @@ function sshString(...parts: Bytes[]): Buffer {
 async function askAgent(publicKey: Bytes, message: Bytes): Promise<Bytes> {
   const path = process.env.SSH_AUTH_SOCK;
   if (!path) throw new Error('SSH_AUTH_SOCK is not set');
-  // RFC 8709, section 4.
+
+  // The key has the encoding of RFC 8709, section 4.
   const key = sshString(sshString(Buffer.from('ssh-ed25519')), sshString(publicKey));
   const noFlags = Buffer.alloc(4);
   const socket = connect({ path });
   socket.write(sshString(Buffer.of(AGENT.signRequest), key, sshString(message), noFlags));
+
   let answer = Buffer.alloc(0);
   for await (const chunk of socket) {
     answer = Buffer.concat([answer, chunk]);
     if (answer.length > 4 && answer.length >= Math.min(ANSWER_BYTES_MAX, 4 + answer.readUInt32BE())) break;
   }
+
   if (answer[4] !== AGENT.signResponse) throw new Error('it lacks this key, or has refused; see `ssh-add -l`');
   return answer.subarray(-SIGNATURE_BYTES);
 }

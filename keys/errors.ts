@@ -112,9 +112,9 @@ const advice: Partial<Record<KeyErrorCode | GuardErrorCode, string>> = {
 };
 
 function sentence(code: KeyErrorCode | GuardErrorCode | GuardRefusalCode, fields: Fields): string {
-  const known = Object.entries(fields).map(([name, value]) => `${name} ${value}`);
+  const details = Object.entries(fields).map(([name, value]) => `${name} ${value}`);
   const hint = Object.entries(advice).find(([of]) => of === code)?.[1];
-  return [code, ...known, ...(hint === undefined ? [] : [hint])].join(', ');
+  return [code, ...details, ...(hint === undefined ? [] : [hint])].join(', ');
 }
 
 /** The code of a system error (`ENOENT`), or undefined. */

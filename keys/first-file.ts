@@ -41,6 +41,7 @@ export async function createFirst(path: string, content: string | Uint8Array): P
   } finally {
     await rm(draft, { force: true });
   }
+
   await syncDirectory(dirname(path));
 }
 

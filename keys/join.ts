@@ -1,5 +1,5 @@
 // A new replica key signs the epoch change that brings it in, which shows that somebody holds the key.
-// protocol/epoch/control.ts has the layout. The signature is no vote, so it needs no vote guard.
+// protocol/epoch/control.ts has the layout. The signature is not a vote, so it needs no vote guard.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Hash, Height } from '../protocol/base/types.ts';

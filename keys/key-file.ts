@@ -33,6 +33,7 @@ export async function openKeyFile(text: string, path: string, passphrase?: AskPa
   const file = parseKeyFile(text, path);
   const seed = 'unencrypted' in file ? fromHex(file.unencrypted) : await decrypt(file, path, passphrase);
   if (seed === undefined) throw new KeyError('key-file-invalid', { path });
+
   try {
     const secret = SecretKey.fromSeed(seed);
     const stated = fromHex(file.publicKey);
@@ -46,11 +47,12 @@ export async function openKeyFile(text: string, path: string, passphrase?: AskPa
 async function decrypt(
   file: Extract<KeyFile, { encrypted: unknown }>,
   path: string,
-  source: AskPassphrase | undefined,
+  askPassphrase: AskPassphrase | undefined,
 ): Promise<Uint8Array> {
-  if (source === undefined) throw new KeyError('key-passphrase-missing', { path });
-  const opened = await open(file.encrypted, { passphrase: await source(), context: contextOf(file.publicKey) });
+  if (askPassphrase === undefined) throw new KeyError('key-passphrase-missing', { path });
+  const opened = await open(file.encrypted, { passphrase: await askPassphrase(), context: contextOf(file.publicKey) });
   if ('secret' in opened) return opened.secret;
+
   const { refused } = opened;
   throw new KeyError(refused === 'decrypt-wrong-passphrase-or-damaged' ? 'key-passphrase' : 'key-file-invalid', {
     path,
@@ -70,6 +72,7 @@ function parseKeyFile(text: string, path: string): KeyFile {
   } catch {
     throw new KeyError('key-file-invalid', { path });
   }
+
   const parsed = keyFileSchema.safeParse(value);
   if (!parsed.success) throw new KeyError('key-file-invalid', { path });
   return parsed.data;

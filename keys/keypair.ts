@@ -63,9 +63,11 @@ export class SecretKey {
    */
   static fromSeed(seed: Bytes): SecretKey {
     if (seed.length !== SEED_BYTES) throw new KeyError('key-seed-invalid', { length: seed.length });
+
     const der = Buffer.allocUnsafeSlow(pkcs8Prefix.length + SEED_BYTES);
     der.set(pkcs8Prefix);
     der.set(seed, pkcs8Prefix.length);
+
     try {
       const key = createPrivateKey({ key: der, format: 'der', type: 'pkcs8' });
       // The last 32 bytes of the SubjectPublicKeyInfo are the key (RFC 8410 section 4).

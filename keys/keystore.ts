@@ -73,11 +73,13 @@ async function keyFileOf(options: SaveKeyOptions): Promise<KeyFile> {
   const publicKey = toHex(options.secret.publicKey);
   // Read the passphrase first, so that no seed is in memory during the prompt.
   const passphrase = options.protection === 'encrypted' ? await readPassphrase(options.passphrase) : undefined;
+
   const seed = exportSeed(options.secret);
   try {
     if (options.protection === 'none' || passphrase === undefined) {
       return { 'synod-key': 1, publicKey, unencrypted: toHex(seed) };
     }
+
     const cost = options.cost === undefined ? {} : { cost: options.cost };
     const encrypted = await encrypt({ secret: seed, passphrase, context: contextOf(publicKey), ...cost });
     return { 'synod-key': 1, publicKey, encrypted: { ...encrypted } };
@@ -95,11 +97,13 @@ async function readKeyFile(path: string): Promise<{ text: string; wasShared: boo
     if (errnoOf(error) === 'ENOENT') throw new KeyError('key-file-missing', { path });
     throw new KeyError('key-file-io', { path, errno: errnoOf(error) ?? 'unknown' });
   }
+
   try {
     // Check the open file and not its path, so that the same file is checked and read.
     const { mode, uid, gid, size } = await file.stat();
     if ((mode & constants.S_IFMT) !== constants.S_IFREG || size > fileBytesMax)
       throw new KeyError('key-file-invalid', { path });
+
     // Windows has no user ids.
     const self = process.geteuid?.();
     // Containers get a secret as a file of root that one group may read and nobody may write.
@@ -110,8 +114,10 @@ async function readKeyFile(path: string): Promise<{ text: string; wasShared: boo
     if (wasShared) await file.chmod(0o600);
     else if ((mode & 0o077) !== 0 && !isSecret)
       throw new KeyError('key-file-mode', { path, mode: `0${(mode & 0o777).toString(8)}` });
-    if (self !== undefined && uid !== self && !(isSecret && uid === 0))
-      throw new KeyError('key-file-owner', { path, owner: uid, self });
+
+    const hasTrustedOwner = self === undefined || uid === self || (isSecret && uid === 0);
+    if (!hasTrustedOwner) throw new KeyError('key-file-owner', { path, owner: uid, self });
+
     return { text: textOf(await file.readFile()), wasShared };
   } finally {
     await file.close();

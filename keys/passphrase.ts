@@ -1,5 +1,5 @@
 // Reads the passphrase of a key file: from a file, from an environment variable, or from a prompt. A command-line
-// argument is no source, since every user of the host can see it.
+// argument is not a source, since every user of the host can see it.
 //
 // A variable is erased as it is read, so that no child process inherits it. A second read then finds nothing: use
 // `readOnce` if several keys share the passphrase.
@@ -33,6 +33,7 @@ export async function readPassphrase(source: PassphraseSource): Promise<string> 
   const passphrase = await read(source);
   if (!passphrase || passphrase.length > passphraseBytesMax)
     throw new KeyError('key-passphrase-missing', { from: source.from });
+
   // [EXACT-1] Every invalid byte has become this character, so other passphrases would open the key too.
   if (passphrase.includes('\uFFFD')) throw new KeyError('key-passphrase-encoding', { from: source.from });
   return passphrase;
@@ -71,6 +72,7 @@ function eraseInitial(name: string): void {
     // proc(5): `env_start` is the 50th field. The second one may hold spaces.
     const stat = readFileSync('/proc/self/stat', 'latin1');
     let at = Number(stat.slice(stat.lastIndexOf(')') + 2).split(' ')[50 - 3]);
+
     const memory = openSync('/proc/self/mem', 'r+');
     try {
       for (const entry of entries) {

@@ -39,8 +39,10 @@ export function sponsorOf(
   isKnown: (key: Bytes) => boolean,
 ): Bytes | null {
   if (passes.length === 0 || passes.length % PASS_BYTES !== 0) return null;
+
   let at = passes.length - PASS_BYTES;
   while (at > 0 && !isKnown(passes.subarray(at, at + 32))) at -= PASS_BYTES;
+
   const key = passes.slice(at, at + 32);
   return crypto.verify(key, concat(tag, chainId, reader), passes.slice(at + 32, at + PASS_BYTES)) ? key : null;
 }

@@ -25,13 +25,16 @@ function der(tag: number, ...parts: readonly Uint8Array[]): Buffer {
  */
 export function makeTlsIdentity(): { readonly key: string; readonly cert: string } {
   const { publicKey, privateKey } = generateKeyPairSync('ed25519');
+
   const ed25519 = der(SEQUENCE, der(OID, Uint8Array.of(43, 101, 112)));
   const commonName = der(SEQUENCE, der(OID, Uint8Array.of(85, 4, 3)), der(TEXT, Buffer.from('synod')));
   const name = der(SEQUENCE, der(SET, commonName));
   const validity = der(SEQUENCE, der(TIME, Buffer.from('700101000000Z')), der(TIME, Buffer.from('491231235959Z')));
   const key = publicKey.export({ type: 'spki', format: 'der' });
+
   const body = der(SEQUENCE, der(INTEGER, Uint8Array.of(1)), ed25519, name, validity, name, key);
   const certificate = der(SEQUENCE, body, ed25519, der(BITS, Uint8Array.of(0), sign(null, body, privateKey)));
+
   return {
     key: privateKey.export({ type: 'pkcs8', format: 'pem' }).toString(),
     cert: new X509Certificate(certificate).toString(),

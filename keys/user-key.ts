@@ -34,7 +34,7 @@ export interface UserEnvelope {
 export const isId = (id: unknown): boolean =>
   typeof id === 'string' && id !== '' && isWellFormed(id) && encodeUtf8(id).length <= ID_BYTES_MAX;
 
-/** [FATE-1] */
+/** [FATE-1] True if both times are whole numbers, in order, and at most the longest lifetime apart. */
 export const isSpan = ({ start, expires }: UserEnvelope): boolean =>
   [start, expires, expires - start].every((each) => Number.isSafeInteger(each) && each >= 0) &&
   expires - start <= LIFETIME_MS.max;
@@ -78,6 +78,7 @@ export class UserKey {
     } = Object(envelope);
     if (!isId(id) || !isSpan({ id, start, expires }))
       throw new TypeError('sign(chainId, body, { id, start, expires }) needs an id, and times at most an hour apart');
+
     const name = encodeUtf8(id);
     const fields = new LayoutWriter(ID_AT - ENVELOPE_AT).u64(start).u64(expires).u8(name.length);
     const content = concat(fields.done(), name, encodeUtf8(stringifyPortable(body)));

@@ -1,5 +1,4 @@
-// The vote guard: the only way to get a replica's signature on a protocol message. Read this
-// file first in keys/guard/.
+// The vote guard: the only way to get a replica's signature on a protocol message. Read this file first in keys/guard/.
 //
 // The problem. A replica that signs two different votes at one position (epoch, view, height and phase) is Byzantine,
 // whether the cause is a crash, a restored backup or a bug in a core. So the guard holds the key, and checks every
@@ -85,55 +84,69 @@ export interface GuardOptions {
 export interface Guard {
   /** 32 bytes. */
   readonly publicKey: Bytes;
+
   /** Rebuilt at each access. For recovery and tests. */
   readonly state: GuardState;
+
   /** The position that the log must have reached at the next start. As durable as the marks. */
   readonly floor: LogPosition;
+
   /**
    * For the loop, which records pledges first and then waits for `settle`.
    * @throws GuardError guard-poisoned, guard-closed
    */
   readonly rules: Pick<VoteGuard, 'rememberAllowed' | 'leadIfAllowed' | 'readmit' | 'endQuarantine'>;
+
   /** Resolves when every change until now is durable. @throws GuardError guard-poisoned */
   settle(): Promise<void>;
+
   /**
    * All or nothing: checks every pledge, then makes the marks durable with one write and one data sync. Calls may
    * overlap; the waiting calls share the next write.
    * @throws GuardRefusal (nothing has changed), GuardError guard-poisoned or guard-closed
    */
   remember(batch: PledgeBatch): Promise<void>;
+
   /**
    * Returns the signature, 64 bytes. May be repeated: the same pledge has the same signature.
    * @throws GuardRefusal guard-not-promised unless exactly this pledge was remembered since the start, and is durable
    */
   sign(pledge: ReplicaPledge, payload: Bytes): Bytes;
+
   /**
    * Records durably that this replica leads `view`. It may propose in that view until it restarts. @throws GuardRefusal
    */
   lead(view: View): Promise<void>;
+
   /** Signs at once (64 bytes). No mark is needed, because the view is burned at the next start. @throws GuardRefusal */
   signProposal(position: ProposalPosition): Bytes;
+
   /**
    * Signs at once (64 bytes) that a block is decided, in crash-fault mode (CFT-PR-1). Signs only one block per height
    * since the process started.
    * @throws GuardRefusal guard-conflict
    */
   signDecided(position: Omit<ProposalPosition, 'view'>): Bytes;
+
   /** Signs this key's no-op bundle for a height (64 bytes). A no-op binds nobody, so a quarantine allows it. */
   signNoOp(height: Height, cause?: NoOpCause): Bytes;
+
   /** Signs a non-binding message (64 bytes). @throws GuardRefusal guard-binding-kind, guard-unknown-kind */
   signStatement(kind: string, payload: Bytes): Bytes;
+
   /**
    * Records durably that nothing is signed at or below `view` or `height`. For a replica that has lost its memory.
    * Repair passes the highest view and height that any peer has seen from this key. @throws GuardError
    */
   abstain(options: { readonly view: View; readonly height: Height }): Promise<void>;
+
   /**
    * [REC-4] Like `abstain`. The same write also forbids a view-change for the next view,
    * ends the quarantine and sets the lock.
    * @throws GuardError; GuardRefusal guard-lock-too-large
    */
   readmit(options: { readonly view: View; readonly height: Height; readonly lock: Bytes }): Promise<void>;
+
   /**
    * [GRD-10] Moves to a later epoch. Drops the lock, the led view, and all marks except those of checkpoints. The
    * change becomes durable with the epoch's first mark. Until then nothing binding is signed, and opening the file for
@@ -141,10 +154,13 @@ export interface Guard {
    * @throws GuardError guard-epoch-passed if the guard is already in that epoch or a later one
    */
   beginEpoch(epoch: Epoch): void;
+
   /** Returns the `state` that `beginEpoch` would produce now. Changes nothing. @throws GuardError guard-epoch-passed */
   stateIn(epoch: Epoch): GuardState;
+
   /** Replaces the floor after a repair of the log. Otherwise the floor only rises. @throws GuardError */
   resetFloor(log: LogPosition): Promise<void>;
+
   /** Waits for pending writes, then closes and unlocks the file. The guard signs nothing more. */
   close(): Promise<void>;
 }
@@ -157,17 +173,20 @@ export interface Guard {
 export async function openGuard(options: GuardOptions): Promise<Guard> {
   const { path, create, chainId } = options;
   const owner = { publicKey: options.secret.publicKey, chainId };
+
   let opened = await openSignState(path, owner);
   if (opened === undefined && create) {
     await SlotFile.create(path, encodeSignState(firstState(owner, options.epoch ?? asEpoch(0), false)));
     opened = await openSignState(path, owner);
   }
   if (opened === undefined) throw new GuardError('guard-missing', { path });
+
   const { file, state } = opened;
   try {
     if (!isBound(state)) throw new GuardError('guard-unbound', { path });
     const epoch = options.epoch ?? state.marks.epoch;
     if (epoch < state.marks.epoch) throw new GuardError('guard-epoch-passed', { path, epoch, file: state.marks.epoch });
+
     const guard = new FileGuard(options, file, epoch === state.marks.epoch ? state : beginEpoch(state, epoch));
     await guard.settle();
     return guard;
@@ -193,6 +212,7 @@ class FileGuard implements Guard {
   constructor(options: GuardOptions, file: SlotFile, state: SignState) {
     this.publicKey = options.secret.publicKey;
     this.#options = options;
+
     const { chainId, checkpointSigningBytes, frameSigningBytes: frameBytes } = options;
     const layouts = {
       chainId,
@@ -274,6 +294,7 @@ class FileGuard implements Guard {
   async close(): Promise<void> {
     if (this.#ended === 'guard-closed') return;
     this.#ended = 'guard-closed';
+
     // A failed write is reported to its own caller.
     await Promise.allSettled([this.#writing, this.#waiting]);
     await this.#file.close();
@@ -292,6 +313,7 @@ class FileGuard implements Guard {
   #flush(): Promise<void> {
     if (this.#waiting !== null) return this.#waiting;
     if (this.#writing === null) return this.#write();
+
     this.#waiting = this.#writing.then(() => {
       this.#waiting = null;
       return this.#write();
@@ -324,8 +346,8 @@ class FileGuard implements Guard {
 
   #assertLater(epoch: Epoch): void {
     const { path } = this.#options;
-    const file = this.#rules.content.marks.epoch;
-    if (epoch <= file) throw new GuardError('guard-epoch-passed', { path, epoch, file });
+    const fileEpoch = this.#rules.content.marks.epoch;
+    if (epoch <= fileEpoch) throw new GuardError('guard-epoch-passed', { path, epoch, file: fileEpoch });
   }
 
   /** Returns the rules if this guard may still sign. @throws GuardError guard-poisoned, guard-closed */

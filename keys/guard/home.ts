@@ -22,14 +22,16 @@ const clockTickMs = 20;
  * @throws GuardError guard-copied if the file was copied or restored
  */
 export async function assertAtHome(path: string): Promise<void> {
-  const home = homeFileOf(path);
-  const here = await positionOf(path);
-  const noted = await readNote(home);
-  if (noted === undefined) return note(home, here);
-  const [inode, born] = noted.trim().split(' ');
+  const notePath = homeFileOf(path);
+  const actual = await positionOf(path);
+  const recorded = await readNote(notePath);
+  if (recorded === undefined) return note(notePath, actual);
+
   // Prefer the birth time, in nanoseconds. Inodes are reused, and some file systems assign new ones at each mount.
-  const isKnown = born !== '0' && here.born !== '0';
-  if (isKnown ? born !== here.born : inode !== here.inode) throw new GuardError('guard-copied', { path });
+  const [inode, born] = recorded.trim().split(' ');
+  const hasBirthTimes = born !== '0' && actual.born !== '0';
+  const isSameFile = hasBirthTimes ? born === actual.born : inode === actual.inode;
+  if (!isSameFile) throw new GuardError('guard-copied', { path });
 }
 
 /**
@@ -49,20 +51,22 @@ interface FileIdentity {
 
 async function positionOf(path: string): Promise<FileIdentity> {
   const first = await stat(path, { bigint: true });
-  // A new file or copy has equal times too, and may reuse the original's inode.
-  // A later change reveals a true birth time.
+
+  // Equal times may mean that the file system has no birth times. But a new file or copy has equal times too, and may
+  // reuse the original's inode. A harmless change, one tick later, tells the two cases apart.
   if (first.birthtimeNs === first.ctimeNs) {
     await sleep(clockTickMs);
-    await chmod(path, Number(first.mode) & 0o7777).catch(() => undefined); // then the inode decides
+    await chmod(path, Number(first.mode) & 0o7777).catch(() => undefined); // if this fails, the inode decides
   }
+
   const { ino, birthtimeNs, ctimeNs } = await stat(path, { bigint: true });
   // A file system without birth times reports the time of the last change instead, which moves with every write.
   return { inode: String(ino), born: birthtimeNs === ctimeNs ? '0' : String(birthtimeNs) };
 }
 
-async function readNote(home: string): Promise<string | undefined> {
+async function readNote(notePath: string): Promise<string | undefined> {
   try {
-    const text = await readFile(home, 'utf8');
+    const text = await readFile(notePath, 'utf8');
     return text.length > bytesMax ? '' : text;
   } catch (error) {
     if (errnoOf(error) === 'ENOENT') return undefined;
@@ -70,4 +74,5 @@ async function readNote(home: string): Promise<string | undefined> {
   }
 }
 
-const note = (home: string, { inode, born }: FileIdentity): Promise<void> => createFirst(home, `${inode} ${born}\n`);
+const note = (notePath: string, { inode, born }: FileIdentity): Promise<void> =>
+  createFirst(notePath, `${inode} ${born}\n`);

@@ -171,6 +171,7 @@ export class MarksDraft {
     assert(position.digest.length === 32, 'a position is taken for a digest of 32 bytes');
     if ('view' in position) assertCount(position.view, 'view');
     if ('height' in position) assertCount(position.height, 'height');
+
     switch (position.kind) {
       case 'prepare':
       case 'commit':
@@ -206,6 +207,7 @@ export class MarksDraft {
   lead(view: View): void {
     assertCount(view, 'view');
     assertVotable(this.#marks, this.#incarnation, view);
+
     this.#raiseView(view);
     if (this.#marks.led !== view) this.#marks = { ...this.#marks, led: view, request: null };
   }
@@ -214,6 +216,7 @@ export class MarksDraft {
   abstain(view: View, height: Height): void {
     assertCount(view, 'view');
     assertCount(height, 'height');
+
     const { abstainedView, abstainedHeight } = this.#marks;
     this.#marks = {
       ...this.#marks,
@@ -225,6 +228,7 @@ export class MarksDraft {
   /** [REC-4] Like `abstain`, and also forbids a view-change for the next view: a forgotten one may be in transit. */
   readmit(view: View, height: Height): void {
     this.abstain(view, height);
+
     const entered = asView(view + 1);
     if (entered <= this.#marks.view) return;
     this.#raiseView(entered);
@@ -233,27 +237,33 @@ export class MarksDraft {
 
   #vote(phase: VotePhase, view: View, height: Height, digest: Bytes): void {
     assertVotable(this.#marks, this.#incarnation, view);
+
     // Check the marks first: a prepare that contradicts a mark must count as a conflict, and burn the view (GRD-17).
     if (assertVoteFree(this.#marks, phase, view, height, digest) === 'held') return;
     if (phase === 'prepare') this.#incarnation.proposals.assertAgrees(view, height, digest);
+
     this.#raiseView(view);
     this.#copyVotes();
     if (this.#marks.request !== null) this.#marks = { ...this.#marks, request: null };
-    const held = this.#votes.get(height) ?? { prepare: null, commit: null };
-    const other = phase === 'prepare' ? held.commit : held.prepare;
+
+    const marked = this.#votes.get(height) ?? { prepare: null, commit: null };
+    const other = phase === 'prepare' ? marked.commit : marked.prepare;
     // If both phases have the same hash, share one array, so that sign-state.ts writes it once.
-    const kept = other !== null && equalBytes(other, digest) ? other : new Uint8Array(digest);
-    this.#votes.set(height, phase === 'prepare' ? { ...held, prepare: kept } : { ...held, commit: kept });
+    const storedHash = other !== null && equalBytes(other, digest) ? other : new Uint8Array(digest);
+    this.#votes.set(
+      height,
+      phase === 'prepare' ? { ...marked, prepare: storedHash } : { ...marked, commit: storedHash },
+    );
     this.#dropLowestHeights();
   }
 
   /**
    * [GRD-5] Drops the marks of heights that the log holds as decided, and refuses further votes there. So a write
-   * contains only the window. Ballots and terms have no such marks:
-   * then nothing changes, and no write is needed (GRD-19).
+   * contains only the window. Ballots and terms have no such marks, so they cause no write here (GRD-19).
    */
   forget(decided: Height): void {
     if (decided <= this.#marks.heightFloor || this.#marks.votes.size === 0) return;
+
     this.#copyVotes();
     for (const height of this.#votes.keys()) if (height <= decided) this.#votes.delete(height);
     this.#marks = { ...this.#marks, heightFloor: decided };
@@ -282,16 +292,17 @@ export class MarksDraft {
    */
   #checkpoint(height: Height, digest: Bytes): void {
     const { checkpoints, abstainedHeight } = this.#marks;
-    const held = checkpoints.find((mark) => mark.height === height);
-    if (held !== undefined && !equalBytes(held.digest, digest))
+    const marked = checkpoints.find((mark) => mark.height === height);
+    if (marked !== undefined && !equalBytes(marked.digest, digest))
       throw new GuardRefusal('guard-conflict', { kind: 'checkpoint', height });
+
     const highest = checkpoints.at(-1)?.height ?? -1;
-    if (height <= abstainedHeight || (held === undefined && height <= highest)) {
-      throw new GuardRefusal('guard-height-passed', { kind: 'checkpoint', height });
-    }
-    if (held !== undefined) return;
-    const risen = [...checkpoints, { height, digest: new Uint8Array(digest) }];
-    this.#marks = { ...this.#marks, checkpoints: risen.slice(-checkpointsMax) };
+    const isPassed = height <= abstainedHeight || (marked === undefined && height <= highest);
+    if (isPassed) throw new GuardRefusal('guard-height-passed', { kind: 'checkpoint', height });
+
+    if (marked !== undefined) return;
+    const extended = [...checkpoints, { height, digest: new Uint8Array(digest) }];
+    this.#marks = { ...this.#marks, checkpoints: extended.slice(-checkpointsMax) };
   }
 
   /**
@@ -300,17 +311,20 @@ export class MarksDraft {
    * @param request the payload to retransmit after a restart (GRD-18)
    */
   #viewMark(field: 'viewChange' | 'newView', { kind, view, digest }: ViewPosition, request: Bytes | null): void {
-    const held = this.#marks[field];
+    const existing = this.#marks[field];
     const { abstainedView } = this.#marks;
     if (abstainedView !== null && view <= abstainedView) throw new GuardRefusal('guard-view-burned', { kind, view });
-    if (held !== null && held.view === view) {
-      if (equalBytes(held.digest, digest)) return;
+
+    if (existing !== null && existing.view === view) {
+      if (equalBytes(existing.digest, digest)) return;
       throw new GuardRefusal('guard-conflict', { kind, view });
     }
+
     if (view < this.#marks.view) throw new GuardRefusal('guard-view-passed', { kind, view, marked: this.#marks.view });
+
     this.#raiseView(view);
-    const kept = request === null ? null : new Uint8Array(request);
-    this.#marks = { ...this.#marks, [field]: { view, digest: new Uint8Array(digest) }, request: kept };
+    const requestCopy = request === null ? null : new Uint8Array(request);
+    this.#marks = { ...this.#marks, [field]: { view, digest: new Uint8Array(digest) }, request: requestCopy };
   }
 
   /**
@@ -328,6 +342,7 @@ export class MarksDraft {
   #raiseView(view: View): void {
     assert(view >= this.#marks.view, 'the view of the marks only rises');
     if (view === this.#marks.view) return;
+
     this.#votes = new Map();
     this.#votesCopied = true;
     this.#marks = { ...this.#marks, view, heightFloor: asHeight(0), votes: this.#votes, request: null };
@@ -351,6 +366,7 @@ export class Proposals {
 
   start(view: View): void {
     if (this.#view === view) return;
+
     this.#view = view;
     this.#lowest = Number.POSITIVE_INFINITY;
     this.#highest = -1;
@@ -363,10 +379,14 @@ export class Proposals {
    */
   assertAgrees(view: View, height: Height, hash: Bytes): void {
     if (view !== this.#view) return;
+
     const proposed = this.#hashes.get(height);
     if (proposed !== undefined && !equalBytes(proposed, hash))
       throw new GuardRefusal('guard-conflict', { kind: 'proposal', view, height });
-    if (proposed === undefined && height >= this.#lowest && height <= this.#highest)
+
+    // The hash at a height among the proposals may have been evicted, so a prepare there could contradict it.
+    const isAmongProposals = height >= this.#lowest && height <= this.#highest;
+    if (proposed === undefined && isAmongProposals)
       throw new GuardRefusal('guard-height-passed', { kind: 'proposal', view, height });
   }
 
@@ -380,9 +400,11 @@ export class Proposals {
   add(height: Height, hash: Bytes): void {
     if (this.#hashes.has(height)) return;
     assert(height > this.#highest, 'the heights of proposals rise');
+
     this.#lowest = Math.min(this.#lowest, height);
     this.#highest = height;
     this.#hashes.set(height, new Uint8Array(hash));
+
     // Heights are inserted in rising order, so the first key is the lowest. Dropped heights are refused.
     for (const lowest of this.#hashes.keys()) {
       if (this.#hashes.size <= heightsMax) break;
@@ -404,6 +426,7 @@ export class SignedDecisions {
     if (signed !== undefined && !equalBytes(signed, hash))
       throw new GuardRefusal('guard-conflict', { kind: 'decided', height });
     if (signed === undefined) this.#hashes.set(height, new Uint8Array(hash));
+
     for (const oldest of this.#hashes.keys()) {
       if (this.#hashes.size <= heightsMax) break;
       this.#hashes.delete(oldest);
@@ -463,11 +486,13 @@ export function assertVoteFree(
   const fields = { kind: phase, view, height };
   if (height <= marks.abstainedHeight) throw new GuardRefusal('guard-height-passed', fields);
   if (view !== marks.view) return 'free';
-  const held = marks.votes.get(height)?.[phase] ?? null;
-  if (held !== null) {
-    if (equalBytes(held, hash)) return 'held';
+
+  const marked = marks.votes.get(height)?.[phase] ?? null;
+  if (marked !== null) {
+    if (equalBytes(marked, hash)) return 'held';
     throw new GuardRefusal('guard-conflict', fields);
   }
+
   if (height <= marks.heightFloor) throw new GuardRefusal('guard-height-passed', fields);
   return 'free';
 }
@@ -475,12 +500,13 @@ export function assertVoteFree(
 /** Returns the marked votes as positions, by rising height. */
 export function votesOf({ view, votes }: Marks): Omit<VotePosition, 'epoch'>[] {
   const marks: Omit<VotePosition, 'epoch'>[] = [];
-  for (const [height, held] of [...votes].sort(([a], [b]) => a - b)) {
+  for (const [height, marked] of [...votes].sort(([a], [b]) => a - b)) {
     for (const phase of ['prepare', 'commit'] as const) {
-      const hash = held[phase];
+      const hash = marked[phase];
       // The marks of votes are the hashes of blocks; the brand was lost on the way through the file.
       if (hash !== null) marks.push({ phase, view, height, hash: hash as Hash });
     }
   }
+
   return marks;
 }

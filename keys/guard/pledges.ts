@@ -29,11 +29,12 @@ export interface ReadPledge {
 
 export function readPledge(pledge: ReplicaPledge, payload: Bytes, layouts: PledgeLayouts): ReadPledge {
   const { chainId, checkpointSigningBytes } = layouts;
-  const frameBytes = (kind: ReplicaPledge['kind']) => {
+  const checkedFrameBytes = (kind: ReplicaPledge['kind']) => {
     const signingBytes = layouts.frameSigningBytes(kind, payload);
     assertFrame(kind, signingBytes);
     return signingBytes;
   };
+
   switch (pledge.kind) {
     case 'prepare':
     case 'commit': {
@@ -50,17 +51,20 @@ export function readPledge(pledge: ReplicaPledge, payload: Bytes, layouts: Pledg
     case 'view-change':
     case 'new-view': {
       const { kind, epoch, view } = pledge;
-      return { position: { kind, epoch, view, digest: sha256(payload), payload }, signingBytes: frameBytes(kind) };
+      return {
+        position: { kind, epoch, view, digest: sha256(payload), payload },
+        signingBytes: checkedFrameBytes(kind),
+      };
     }
     case 'vote': {
       const { kind, epoch, term, candidate } = pledge;
       const position = { kind, epoch, view: term, digest: votedDigest(candidate) } as const;
-      return { position, signingBytes: frameBytes(kind), of: sha256(payload) };
+      return { position, signingBytes: checkedFrameBytes(kind), of: sha256(payload) };
     }
     case 'appended': {
       const { kind, epoch, term } = pledge;
       const position = { kind, epoch, view: term, digest: PROMISED } as const;
-      return { position, signingBytes: frameBytes(kind), of: sha256(payload) };
+      return { position, signingBytes: checkedFrameBytes(kind), of: sha256(payload) };
     }
     case 'promise':
     case 'accepted':
@@ -68,7 +72,7 @@ export function readPledge(pledge: ReplicaPledge, payload: Bytes, layouts: Pledg
     case 'fast-accepted': {
       const { kind, epoch, ballot } = pledge;
       const position = { kind, epoch, view: ballot, digest: PROMISED } as const;
-      return { position, signingBytes: frameBytes(kind), of: sha256(payload) };
+      return { position, signingBytes: checkedFrameBytes(kind), of: sha256(payload) };
     }
   }
 }

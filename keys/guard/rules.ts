@@ -17,8 +17,7 @@
 // again, which checks it against the marks. The proposals of a led view are lost too, so a restart burns that view: the
 // key never votes in it again (GRD-7).
 //
-// A key in quarantine has lost its marks, and records no pledge until it is
-// readmitted.
+// A key in quarantine has lost its marks, and records no pledge until it is readmitted.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -109,6 +108,8 @@ interface Promised {
   /** The number of the state change that records the pledge. */
   readonly change: number;
 }
+
+type MarkedPledge = readonly [positionName: string, pledge: Omit<Promised, 'change'>];
 
 /** A position to give up: nothing is signed at or below either. */
 export interface GivenUp {
@@ -202,35 +203,53 @@ export class VoteGuard {
     const floor = this.#risenFloor(log);
     if (lock !== null && lock.length > lockBytesMax)
       throw new GuardRefusal('guard-lock-too-large', { bytes: lock.length });
+
+    // Every check runs on a draft, so that a refusal leaves the marks unchanged.
     const draft = this.#draft();
     if (decided !== undefined) draft.forget(decided);
-    const promised: [string, Omit<Promised, 'change'>][] = [];
+    const marked = this.#markPledges(draft, pledges);
+    if (!fits({ marks: draft.marks, lock: lock ?? this.#state.lock })) throw new GuardRefusal('guard-lock-too-large');
+
+    this.#adoptDraft(draft, lock, floor);
+
+    for (const [key, { digest, signingBytes }] of marked)
+      this.#keepSignable(key, { digest, signingBytes, change: this.#changes });
+    while (this.#promised.size > Math.max(promisedMax, keep))
+      this.#promised.delete(this.#promised.keys().next().value!); // not empty
+  }
+
+  /** [GRD-1] Marks each pledge in the draft. Returns what to sign, by the name of its position. @throws GuardRefusal */
+  #markPledges(draft: MarksDraft, pledges: readonly PledgePayload[]): MarkedPledge[] {
+    const marked: MarkedPledge[] = [];
     for (const { pledge, payload } of pledges) {
-      const read = readPledge(pledge, payload, this.#layouts);
-      const { position, signingBytes } = read;
+      const { position, signingBytes, of } = readPledge(pledge, payload, this.#layouts);
       try {
         draft.mark(position);
       } catch (error) {
         if (position.kind === 'prepare' || position.kind === 'commit') this.#burnOnConflict(position.view, error);
         throw error;
       }
-      promised.push([positionName(read.position, read.of), { digest: new Uint8Array(position.digest), signingBytes }]);
+
+      marked.push([positionName(position, of), { digest: new Uint8Array(position.digest), signingBytes }]);
     }
-    if (!fits({ marks: draft.marks, lock: lock ?? this.#state.lock })) throw new GuardRefusal('guard-lock-too-large');
-    // The batch is accepted. Existing marks need no write. The floor still needs an occasional write, since it protects
-    // the log records on which earlier pledges depend.
+
+    return marked;
+  }
+
+  /** [GRD-1] Makes an accepted batch part of the state, and counts a change if the batch needs a write. */
+  #adoptDraft(draft: MarksDraft, lock: Bytes | null, floor: LogPosition): void {
+    const hasNewMarks = draft.marks !== this.#state.marks;
     const isLockNew = lock !== null && (this.#state.lock === null || !equalBytes(lock, this.#state.lock));
-    // [GRD-19] With a floor of 0, a lost log would look like a new one.
+
+    // The floor needs an occasional write of its own, since it protects the log records on which earlier pledges
+    // depend. The first one is due at once: with a floor of 0, a lost log would look like a new one (GRD-19).
     const isFloorFar = floor.sequence - this.#floor.sequence >= (this.#floor.sequence === 0 ? 1 : floorLagMax);
-    if (draft.marks !== this.#state.marks || isLockNew || isFloorFar) this.#changes += 1;
-    // No spread: a copy of a copy takes V8's slow path, and this runs for every vote.
+    if (hasNewMarks || isLockNew || isFloorFar) this.#changes += 1;
+
+    // The fields are listed because spreading a copy takes V8's slow path, and this runs for every vote.
     const { publicKey, chainId, quarantined, replaced } = this.#state;
-    const kept = isLockNew ? new Uint8Array(lock) : this.#state.lock;
-    this.#state = { publicKey, chainId, marks: draft.marks, floor, lock: kept, quarantined, replaced };
-    for (const [key, { digest, signingBytes }] of promised)
-      this.#keepSignable(key, { digest, signingBytes, change: this.#changes });
-    while (this.#promised.size > Math.max(promisedMax, keep))
-      this.#promised.delete(this.#promised.keys().next().value!); // not empty
+    const nextLock = isLockNew ? new Uint8Array(lock) : this.#state.lock;
+    this.#state = { publicKey, chainId, marks: draft.marks, floor, lock: nextLock, quarantined, replaced };
   }
 
   /**
@@ -239,24 +258,27 @@ export class VoteGuard {
    */
   rememberAllowed<P extends PledgePayload>(
     batch: PledgeBatch<P>,
-    refused: (pledge: P, why: GuardRefusal) => void,
+    onRefused: (pledge: P, refusal: GuardRefusal) => void,
     keep = batch.pledges.length,
   ): readonly P[] {
     const { pledges, lock } = batch;
     if (pledges.length === 0 && lock === null) return [];
+
     try {
       this.remember(batch, keep);
       return pledges;
     } catch (error) {
       if (!(error instanceof GuardRefusal) || pledges.length === 0) throw error;
       if (pledges.length === 1 && lock === null) {
-        refused(pledges[0]!, error);
+        onRefused(pledges[0]!, error);
         return [];
       }
     }
+
+    // Some part of the batch was refused. Store the lock alone, and then try the pledges one by one.
     if (lock !== null) this.remember({ ...batch, pledges: [] });
     return pledges.filter(
-      (one) => this.rememberAllowed({ ...batch, pledges: [one], lock: null }, refused, keep).length > 0,
+      (pledge) => this.rememberAllowed({ ...batch, pledges: [pledge], lock: null }, onRefused, keep).length > 0,
     );
   }
 
@@ -274,15 +296,16 @@ export class VoteGuard {
    * @throws GuardRefusal guard-not-promised unless exactly this pledge was remembered since the start, and is durable
    */
   pledgeBytes(pledge: ReplicaPledge, payload: Bytes): Bytes {
-    const read = readPledge(pledge, payload, this.#layouts);
-    const { position, signingBytes } = read;
-    const promised = this.#promised.get(positionName(read.position, read.of));
+    const { position, signingBytes, of } = readPledge(pledge, payload, this.#layouts);
+    const promised = this.#promised.get(positionName(position, of));
+
     const isPromised =
       promised !== undefined &&
       promised.change <= this.#durable &&
       equalBytes(promised.digest, position.digest) &&
       equalBytes(promised.signingBytes, signingBytes);
     if (!isPromised) throw new GuardRefusal('guard-not-promised', { kind: position.kind });
+
     return promised.signingBytes;
   }
 
@@ -293,6 +316,7 @@ export class VoteGuard {
     this.#assertRemembers();
     const draft = this.#draft();
     draft.lead(view);
+
     if (this.#proposals.view !== view) {
       this.#changes += 1;
       this.#leadChange = this.#changes;
@@ -304,13 +328,13 @@ export class VoteGuard {
   /**
    * True if this replica leads `view` once that is durable. False if the view has passed, or was led before the start.
    */
-  leadIfAllowed(view: View, refused: (why: GuardRefusal) => void): boolean {
+  leadIfAllowed(view: View, onRefused: (refusal: GuardRefusal) => void): boolean {
     try {
       this.lead(view);
       return true;
     } catch (error) {
       if (!(error instanceof GuardRefusal)) throw error;
-      refused(error);
+      onRefused(error);
       return false;
     }
   }
@@ -323,20 +347,23 @@ export class VoteGuard {
     const { marks } = this.#state;
     assertEpoch(marks, epoch);
     assertVotable(marks, { burned: this.#burned, proposals: this.#proposals }, view);
-    if (this.#proposals.view !== view || this.#leadChange > this.#durable) {
-      throw new GuardRefusal('guard-not-leading', { view });
-    }
+
+    const isLeadDurable = this.#proposals.view === view && this.#leadChange <= this.#durable;
+    if (!isLeadDurable) throw new GuardRefusal('guard-not-leading', { view });
+
     try {
       assertVoteFree(marks, 'prepare', view, height, hash);
       this.#proposals.assertAgrees(view, height, hash);
     } catch (error) {
-      // A proposal is its primary's prepare (PBFT-PP-5).
-      // The next proposal on top would also cover the conflicting block.
+      // A proposal is its primary's prepare, so a conflict burns the view here too. Otherwise the next proposal would
+      // cover the conflicting block (PBFT-PP-5).
       this.#burnOnConflict(view, error);
       throw error;
     }
+
     this.#proposals.assertRises(view, height);
     this.#proposals.add(height, hash);
+
     const position = { phase: 'prepare', epoch, view, height, hash } as const;
     return voteSigningBytes(this.#layouts.chainId, position);
   }
@@ -386,12 +413,13 @@ export class VoteGuard {
   }
 
   #giveUp(
-    mark: (draft: MarksDraft) => void,
+    updateDraft: (draft: MarksDraft) => void,
     view: View,
     changes: Partial<Pick<SignState, 'lock' | 'quarantined'>>,
   ): void {
     const draft = this.#draft();
-    mark(draft);
+    updateDraft(draft);
+
     this.#burned = Math.max(this.#burned, view);
     this.#promised.clear();
     this.#changes += 1;

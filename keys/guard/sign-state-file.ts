@@ -48,12 +48,15 @@ export async function openSignState(
 ): Promise<{ readonly file: SlotFile; readonly state: SignState } | undefined> {
   const opened = await SlotFile.open(path);
   if (opened === undefined) return undefined;
+
   const { file, content } = opened;
   try {
     const state = decodeSignState(content);
     if (state === undefined) throw new GuardError('guard-damaged', { path });
-    if (!equalBytes(state.publicKey, publicKey) || (isBound(state) && !equalBytes(state.chainId, chainId)))
-      throw new GuardError('guard-wrong-owner', { path });
+
+    const isOfOtherChain = isBound(state) && !equalBytes(state.chainId, chainId);
+    if (!equalBytes(state.publicKey, publicKey) || isOfOtherChain) throw new GuardError('guard-wrong-owner', { path });
+
     return { file, state };
   } catch (error) {
     await file.close();
@@ -91,11 +94,13 @@ export async function createUnbound(path: string, publicKey: Bytes): Promise<voi
 export async function bindSignState({ path, owner }: SignStateLocation, hasRun: boolean): Promise<boolean> {
   const opened = await openSignState(path, owner);
   if (opened === undefined) return false;
+
   const { file, state } = opened;
   try {
     if (isBound(state)) return false;
     if (hasRun) throw new GuardError('guard-copied', { path });
     await assertAtHome(path);
+
     await file.write(encodeSignState({ ...state, chainId: owner.chainId }));
     return true;
   } finally {
@@ -129,8 +134,10 @@ export interface SignStateSummary {
 export async function inspectSignState(path: string, owner: SignStateOwner): Promise<SignStateSummary | undefined> {
   const opened = await openSignState(path, owner);
   if (opened === undefined) return undefined;
+
   const { file, state } = opened;
   await file.close();
+
   const { quarantined, marks, floor } = state;
   const digest = digestOf(state);
   const abstained = { view: marks.abstainedView };
@@ -157,11 +164,13 @@ export async function inspectSignState(path: string, owner: SignStateOwner): Pro
 export async function undoQuarantine({ path, owner }: SignStateLocation, aside: readonly string[]): Promise<boolean> {
   const opened = await openSignState(path, owner);
   if (opened === undefined) throw new GuardError('guard-missing', { path });
+
   const { file, state } = opened;
   try {
     const { quarantined, replaced } = state;
     if (!quarantined || replaced === null) return false;
     await assertAtHome(path);
+
     for (const candidate of aside) {
       const earlier = await memoryIn(candidate, owner, replaced);
       if (earlier === null) continue;
@@ -188,9 +197,11 @@ async function memoryIn(path: string, owner: SignStateOwner, digest: Bytes): Pro
     throw error;
   }
   if (opened === undefined) return null;
+
   const { file, state } = opened;
   try {
     if (!equalBytes(digestOf(state), digest)) return null;
+
     // The note was written at the first start, or when the file was replaced. Without it, the file may be a copy.
     if (!existsSync(homeFileOf(path))) throw new GuardError('guard-copied', { path });
     await assertAtHome(path);
@@ -215,6 +226,7 @@ export async function giveUpLog(files: readonly SignStateLocation[], moveAside: 
       if (each !== undefined) opened.push(each);
     }
     if (opened.length === 0) throw new GuardError('guard-missing', { path: files[0]?.path ?? '' });
+
     await moveAside();
     for (const { file, state } of opened) await file.write(encodeSignState(withoutLog(state)));
   } finally {
@@ -234,15 +246,18 @@ export async function freezeEpoch(
 ): Promise<Bytes | null | 'forgotten'> {
   const opened = await openSignState(path, owner);
   if (opened === undefined) return 'forgotten';
+
   const { file, state } = opened;
   try {
     if (state.quarantined) return 'forgotten';
     await assertAtHome(path);
+
     const { marks } = state;
     if (marks.epoch > epoch) throw new GuardError('guard-epoch-passed', { path, epoch, file: marks.epoch });
-    const after = frozen(state, epoch);
-    await file.write(encodeSignState(after));
-    return after.lock;
+
+    const frozenState = frozen(state, epoch);
+    await file.write(encodeSignState(frozenState));
+    return frozenState.lock;
   } finally {
     await file.close();
   }

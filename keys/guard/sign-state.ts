@@ -102,8 +102,8 @@ export const isFrozen = ({ abstained }: { readonly abstained: { readonly view: V
 /** True if this state shows that the key has signed anything binding. */
 export function hasSigned({ marks, lock, floor }: SignState): boolean {
   const { view, led, votes, viewChange, newView, checkpoints, heightFloor } = marks;
-  const marked = [led, viewChange, newView, lock].some((mark) => mark !== null);
-  return marked || view > 0 || votes.size > 0 || checkpoints.length > 0 || heightFloor > 0 || floor.sequence > 0;
+  const hasMark = [led, viewChange, newView, lock].some((mark) => mark !== null);
+  return hasMark || view > 0 || votes.size > 0 || checkpoints.length > 0 || heightFloor > 0 || floor.sequence > 0;
 }
 
 /** Identifies the layout of the marks that follow. Another layout gets another number. */
@@ -147,12 +147,14 @@ export function encodeSignState(state: SignState): Bytes {
   const votes = encodeVotes(marks.votes);
   const { request } = marks;
   assert(request === null || !quarantined, 'a replica in quarantine asks for nothing');
+
   const requestBytes = request === null ? 0 : 4 + request.length;
   // The digest is dropped when the quarantine ends.
   const replaced = quarantined ? state.replaced : null;
   const tailBytes = requestBytes + (replaced?.length ?? 0);
   const size =
     FIXED_BYTES + marks.checkpoints.length * CHECKPOINT_BYTES + votes.length + (lock?.length ?? 0) + tailBytes;
+
   const out = new LayoutWriter(size)
     .u8(layoutOf(state))
     .bytes(publicKey, 32)
@@ -166,14 +168,18 @@ export function encodeSignState(state: SignState): Bytes {
   out.u64(marks.abstainedHeight).u64(marks.heightFloor);
   writeViewMark(out, marks.viewChange);
   writeViewMark(out, marks.newView);
+
   out.u8(marks.checkpoints.length);
   for (const { height, digest } of marks.checkpoints) out.u64(height).bytes(digest, 32);
+
   out
     .u8(marks.votes.size >> 8)
     .u8(marks.votes.size & 0xff)
     .bytes(votes, votes.length);
+
   out.u8(lock === null ? 0 : 1).u32(lock?.length ?? 0);
   if (lock !== null) out.bytes(lock, lock.length);
+
   if (request !== null) out.u32(request.length).bytes(request, request.length);
   if (replaced !== null) out.bytes(replaced, 32);
   return out.done();
@@ -193,10 +199,12 @@ export function decodeSignState(content: Bytes): SignState | undefined {
 function readSignState(input: LayoutReader): SignState | undefined {
   const layout = input.u8();
   if (layout < MARKS_PBFT || layout > MARKS_PBFT_REPLACING) return undefined;
+
   const publicKey = input.bytes(32);
   const chainId = asHash(input.bytes(32));
   const epoch = asEpoch(input.u64());
   const floor = { sequence: input.u64(), hash: input.bytes(32) };
+
   const view = asView(input.u64());
   const led = readView(input);
   const abstainedView = readView(input);
@@ -204,23 +212,28 @@ function readSignState(input: LayoutReader): SignState | undefined {
   const heightFloor = asHeight(input.u64());
   const viewChange = readViewMark(input);
   const newView = readViewMark(input);
+
   const checkpoints: CheckpointMark[] = [];
   for (let left = input.u8(); left > 0; left--) {
     checkpoints.push({ height: asHeight(input.u64()), digest: input.bytes(32) });
   }
+
   const votes = new Map<Height, HeightMarks>();
   for (let left = input.u8() * 256 + input.u8(); left > 0; left--) {
     const height = asHeight(input.u64());
     votes.set(height, readHeightMarks(input));
   }
+
   const hasLock = input.u8() === 1;
   const lockLength = input.u32();
   const lockBytes = input.bytes(lockLength);
   // At the end of the input, `bytes` returns less and does not throw.
   if (lockBytes.length !== lockLength) return undefined;
+
   const requestLength = layout === MARKS_PBFT_ASKING ? input.u32() : null;
   const request = requestLength === null ? null : input.bytes(requestLength);
   if (request !== null && request.length !== requestLength) return undefined;
+
   const marks = {
     epoch,
     view,
@@ -234,6 +247,7 @@ function readSignState(input: LayoutReader): SignState | undefined {
     request,
     checkpoints,
   };
+
   const replaced = layout === MARKS_PBFT_REPLACING ? input.bytes(32) : null;
   const quarantined = layout === MARKS_PBFT_QUARANTINED || replaced !== null;
   return { publicKey, chainId, marks, floor, lock: hasLock ? lockBytes : null, quarantined, replaced };
@@ -247,14 +261,15 @@ function readHeightMarks(input: LayoutReader): HeightMarks {
 }
 
 /**
- * Writes directly to memory, since this part is the longest and every vote waits for it. Measured:
- * 5 us less than LayoutWriter.
+ * Writes directly to memory, since this part is the longest and every vote waits for it.
+ * That was measured to take 5 us less than LayoutWriter.
  */
 function encodeVotes(votes: ReadonlyMap<Height, HeightMarks>): Bytes {
   const length = votes.size * (voteBytes.empty + 2 * voteBytes.hash);
   // Buffer's pool saves an allocation, but browsers have none.
   const out = globalThis.Buffer?.allocUnsafe(length) ?? new Uint8Array(length);
   const view = new DataView(out.buffer, out.byteOffset, length);
+
   let at = 0;
   for (const [height, { prepare, commit }] of votes) {
     // Compare by identity: marks.ts shares one array for equal hashes.
@@ -263,6 +278,7 @@ function encodeVotes(votes: ReadonlyMap<Height, HeightMarks>): Bytes {
     view.setUint32(at + 4, height >>> 0);
     out[at + 8] = (prepare === null ? 0 : hasPrepare) | (commit === null ? 0 : hasCommit) | (shared ? isShared : 0);
     at += voteBytes.empty;
+
     if (prepare !== null) {
       out.set(prepare, at);
       at += voteBytes.hash;
@@ -272,6 +288,7 @@ function encodeVotes(votes: ReadonlyMap<Height, HeightMarks>): Bytes {
       at += voteBytes.hash;
     }
   }
+
   return out.subarray(0, at);
 }
 

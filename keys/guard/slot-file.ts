@@ -46,8 +46,10 @@ export class SlotFile {
   static async open(path: string): Promise<{ readonly file: SlotFile; readonly content: Bytes } | undefined> {
     const fd = await openForWriting(path);
     if (fd === undefined) return undefined;
+
     try {
       await lockDescriptor(fd, path);
+
       // Read only under the lock, since another process may have been writing until now. Sync first: a killed process
       // may have left a generation only in memory, and the next write overwrites the one before it.
       await fsyncAsync(fd);
@@ -65,6 +67,7 @@ export class SlotFile {
     // Zeros are written, not left as a hole, so that later writes find their blocks allocated.
     const image = Buffer.alloc(FILE_BYTES);
     image.set(encodeSlot({ number: 1, content }), offsetOf(1));
+
     try {
       await createFirst(path, image);
     } catch (error) {
@@ -109,6 +112,7 @@ async function readAll(fd: number, path: string): Promise<Bytes> {
         else resolve(bytesRead);
       });
     });
+
     filled += count;
     if (count === 0 || filled === buffer.length) return buffer.subarray(0, filled);
   }
@@ -140,12 +144,14 @@ const EXIT_HELD = 1;
  */
 async function lockDescriptor(fd: number, path: string): Promise<void> {
   if (hasOpenLocked) return;
+
   const outcome = await new Promise<number | string>((resolve) => {
     // The descriptor is the child's number 3.
     const child = spawn(lockCommand, ['-n', '3'], { stdio: ['ignore', 'ignore', 'ignore', fd] });
     child.once('error', (error) => resolve(error.message));
     child.once('close', (code, signal) => resolve(code ?? signal ?? 'unknown'));
   });
+
   if (outcome === EXIT_HELD) throw new GuardError('guard-locked', { path });
   if (outcome !== 0) throw new GuardError('guard-lock-unavailable', { path, outcome });
 }

@@ -57,32 +57,41 @@ export function encodeSlot({ number, content }: Generation): Bytes {
   const sectors = Math.ceil((PREFIX_BYTES + content.length) / SECTOR_DATA_BYTES);
   const out = Buffer.alloc(sectors * SECTOR_BYTES);
   const prefix = prefixOf(number, content);
+
   for (let i = 0; i < sectors; i++) {
     const at = i * SECTOR_BYTES;
     writeGeneration(out, at + 4, number);
+
     const from = i * SECTOR_DATA_BYTES - PREFIX_BYTES;
     if (i === 0) out.set(prefix, at + SECTOR_HEADER_BYTES);
     const data = content.subarray(Math.max(from, 0), from + SECTOR_DATA_BYTES);
     out.set(data, at + SECTOR_HEADER_BYTES + (i === 0 ? PREFIX_BYTES : 0));
+
     out.writeUInt32BE(sectorCrc(out, at, positionOf(number, i)), at);
   }
+
   return out;
 }
 
 /** [GRD-15] Returns the newest generation that was certainly durable, or undefined if the file is damaged. */
 export function decodeFile(file: Bytes): Generation | undefined {
   if (file.length !== FILE_BYTES) return undefined;
+
   const buffer = Buffer.from(file.buffer, file.byteOffset, file.length);
-  const slots = [readSlot(buffer, 0), readSlot(buffer, 1)] as const;
-  const [first, second] = slots;
+  const first = readSlot(buffer, 0);
+  const second = readSlot(buffer, 1);
   if (first.is === 'damaged' || second.is === 'damaged') return undefined;
+
+  // Two whole slots must come from consecutive writes.
   if (first.is === 'whole' && second.is === 'whole') {
     const newer = first.generation.number > second.generation.number ? first.generation : second.generation;
     const older = newer === first.generation ? second.generation : first.generation;
     return newer.number === older.number + 1 ? newer : undefined;
   }
+
   const [whole, other] = first.is === 'whole' ? [first, second] : [second, first];
   if (whole.is !== 'whole') return undefined;
+
   // The other slot must hold an interrupted write of the next generation. Before the second write it may also be empty,
   // since the first sync of the file covered both slots.
   if (other.is === 'torn') return other.highest === whole.generation.number + 1 ? whole.generation : undefined;
@@ -91,13 +100,15 @@ export function decodeFile(file: Bytes): Generation | undefined {
 
 type Slot =
   | { readonly is: 'whole'; readonly generation: Generation }
-  | { readonly is: 'torn' /** The highest generation of any sector. */; readonly highest: number }
+  /** `highest` is the highest generation of any sector. */
+  | { readonly is: 'torn'; readonly highest: number }
   | { readonly is: 'empty' }
   | { readonly is: 'damaged' };
 
 function readSlot(file: Buffer, slot: 0 | 1): Slot {
   const start = slot * SLOT_BYTES;
   const first = readSector(file, start, slot, 0);
+
   // Without a first sector the length is unknown, so check the whole slot.
   let sectors = sectorsPerSlot;
   if (first > 0) {
@@ -106,12 +117,15 @@ function readSlot(file: Buffer, slot: 0 | 1): Slot {
     if (!equalBytes(file.subarray(at, at + 8), magic) || length > contentBytesMax) return { is: 'damaged' };
     sectors = Math.ceil((PREFIX_BYTES + length) / SECTOR_DATA_BYTES);
   }
+
   const generations = [first];
   for (let i = 1; i < sectors; i++) generations.push(readSector(file, start + i * SECTOR_BYTES, slot, i));
   if (generations.includes(INVALID)) return { is: 'damaged' };
+
   const highest = Math.max(...generations);
   if (highest === EMPTY) return { is: 'empty' };
   if (generations.some((generation) => generation !== highest)) return { is: 'torn', highest };
+
   const content = joinContent(file, start, sectors);
   const prefix = file.subarray(start + SECTOR_HEADER_BYTES, start + SECTOR_HEADER_BYTES + PREFIX_BYTES);
   // Valid sectors of one generation with a wrong digest come from two interrupted attempts,
@@ -126,11 +140,11 @@ const INVALID = -1;
 /** The generation of a sector, EMPTY if it was never written, or INVALID. */
 function readSector(file: Buffer, at: number, slot: 0 | 1, index: number): number {
   if (file.subarray(at, at + SECTOR_BYTES).every((byte) => byte === 0)) return EMPTY;
+
   const generation = file.readUInt32BE(at + 4) * 0x1_0000_0000 + file.readUInt32BE(at + 8);
   const hasValidCrc = file.readUInt32BE(at) === sectorCrc(file, at, slot * sectorsPerSlot + index);
-  return hasValidCrc && Number.isSafeInteger(generation) && generation > 0 && generation % 2 === slot
-    ? generation
-    : INVALID;
+  const belongsInSlot = Number.isSafeInteger(generation) && generation > 0 && generation % 2 === slot;
+  return hasValidCrc && belongsInSlot ? generation : INVALID;
 }
 
 function joinContent(file: Buffer, start: number, sectors: number): Bytes {
@@ -140,6 +154,7 @@ function joinContent(file: Buffer, start: number, sectors: number): Bytes {
     const at = start + i * SECTOR_BYTES;
     joined.set(file.subarray(at + SECTOR_HEADER_BYTES, at + SECTOR_BYTES), i * SECTOR_DATA_BYTES);
   }
+
   return joined.subarray(PREFIX_BYTES, PREFIX_BYTES + length);
 }
 
@@ -147,6 +162,7 @@ function prefixOf(number: number, content: Bytes): Bytes {
   const out = Buffer.alloc(PREFIX_BYTES);
   out.set(magic);
   out.writeUInt32BE(content.length, 8);
+
   // The last 32 bytes hold the digest of generation, length and content.
   const digested = Buffer.alloc(12 + content.length);
   writeGeneration(digested, 0, number);
