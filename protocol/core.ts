@@ -6,8 +6,8 @@
 // the same Readys, bit for bit. That is why the daemon, the simulator, the flight recorder and `synod why` all run the
 // same code.
 //
-// Clients sign their transactions in bundles. A bundle waits in the mempool until a block holds it. An
-// epoch is a stretch of the chain with fixed members and parameters, and each epoch has its own core.
+// Clients sign their transactions in bundles. A bundle waits in the mempool until a block holds it. An epoch is a
+// stretch of the chain with fixed members and parameters, and each epoch has its own core.
 //
 // A pledge is a message that binds this replica, such as a vote. A replica that forgot a pledge in a crash could
 // contradict itself. So the vote guard, which signs pledges, first records them on disk.
@@ -71,73 +71,99 @@ import type { FetchRequest, ReplicaMessage, ReplicaPledge, Verified } from './wi
 export type StepObserver = (signed: Verified<ReplicaMessage>, isRequested: boolean) => () => void;
 
 export interface Core {
+  // ---- running ------------------------------------------------------------------------------------------------------
+
   /**
    * Processes the inputs in order, and returns what the caller must do. `now` must never decrease between calls.
    * Throws InvariantViolation on a bug. Reports invalid messages from peers in `Ready.refusals`.
    */
   step(inputs: readonly Input[], now: Millis, observer?: StepObserver): Ready;
+
   /** If the last step threw, the evidence that it had found and could not return. Otherwise empty. */
   readonly found: readonly Evidence[];
+
+  // ---- changing the epoch -------------------------------------------------------------------------------------------
+
   /**
    * [EPO-12] The chain state as of this core's last records, only for the core of the next epoch.
    * Null until the epoch has ended.
    */
   readonly successor: ChainState | null;
+
   /**
    * [EPO-15] [PBFT-VC-8] Takes over waiting times, suspicions and clocks from the core of the previous epoch.
    * Call it before the first step.
    */
-  takeOver(before: Core): void;
-  /**
-   * [SES-11] If the session table is full, the decided height, for which the caller submits a no-op. Otherwise null.
-   */
-  readonly noOpHeight: Height | null;
-  /** The time of the last decided block, in ms. */
-  readonly chainTime: number;
-  /** [BLK-9] The quorum's clock minus `now`, in ms. Null if fewer than a quorum of clocks are known. */
-  readonly quorumAheadMs: number | null;
+  takeOver(previous: Core): void;
+
+  // ---- scheduling messages before a step ----------------------------------------------------------------------------
+
   /**
    * True if the message is worth the cost of verifying its signatures. A late vote often is not.
    * `others` are the senders of equal messages that are already verified and queued for the next step.
    */
   wants(message: ReplicaMessage, sender: ReplicaId, others?: ReadonlySet<ReplicaId>): boolean;
+
   /**
-   * [LOOP-1] True if a wanted message, or this replica's own pledge, can change anything and so needs a step now.
+   * [LOOP-1] True if a peer's message, or this replica's own pledge, can change anything and so needs a step now.
    * `others` are the senders of equal messages that the core has not counted yet.
    * If this returns false, the caller may postpone the message, unverified, until the next step.
    * If the method is absent, postpone nothing.
    */
   presses?(message: ReplicaMessage, sender: ReplicaId, others: ReadonlySet<ReplicaId>): boolean;
+
   /**
    * The primary of the last view that this replica has entered or asked for.
    * Absent in crash-fault mode, which trusts every peer and so has no shares (daemon/loop/shares.ts).
    */
   readonly primary?: ReplicaId;
+
   /**
    * [SHARE-1] Returns, for each peer, how many of its batches have waited here for longer than the view timeout.
    * Every step visits those batches. Absent in crash-fault mode.
    */
   countOldBatches?(): ReadonlyMap<ReplicaId, number>;
+
+  // ---- reading the state --------------------------------------------------------------------------------------------
+
+  /** [SES-11] If the session table is full, the decided height, for which the caller submits a no-op. Else null. */
+  readonly noOpHeight: Height | null;
+
+  /** The time of the last decided block, in ms. */
+  readonly chainTime: number;
+
+  /** [BLK-9] The quorum's clock minus `now`, in ms. Null if fewer than a quorum of clocks are known. */
+  readonly quorumAheadMs: number | null;
+
   /** Returns the bundle if it waits in the mempool. */
   pooled(digest: Hash): SignedBundle | undefined;
+
+  /** [LINK-5] Returns the load of this replica's uplink. Takes constant time, so the APIs may ask for each request. */
+  uplink(): UplinkLoad;
+
+  /** Returns the grants after the last decided block. */
+  grants(): Grants;
+
+  // ---- diagnostics --------------------------------------------------------------------------------------------------
+
   /**
    * Returns the replica's status for `synod why`, /readyz, the dashboard and the metrics.
    * The explain methods change nothing.
    */
   explain(): Explanation;
+
   /** Returns the progress of one height at this replica, and its voters. */
   explainHeight(height: Height): HeightExplanation;
+
   /**
    * Returns the status of an undecided bundle.
    * `digest` is the bundle's digest, or the SHA-256 of one of its transactions.
    */
   explainBundle(digest: Hash): BundleExplanation;
+
   /** Returns what waits in the mempool, for the console. */
   explainMempool(): MempoolExplanation;
-  /** [LINK-5] Returns the load of this replica's uplink. Takes constant time, so the APIs may ask for each request. */
-  uplink(): UplinkLoad;
-  /** Returns the grants after the last decided block. */
-  grants(): Grants;
+
   /**
    * Returns the core's whole state as bytes (recording/keyframe.ts), and changes nothing.
    * The same state gives the same bytes, and a restored core behaves exactly like this one.
@@ -213,6 +239,7 @@ export interface Stall {
 }
 
 export interface Ready {
+  // ---- to persist, and only then to sign (duties 2 and 3)
   /** Records to append to the log, in this order and in one synced write. */
   readonly records: readonly LogRecord[];
   /** Unsigned messages to send after the write. Only the guard can sign them, once it has recorded them. */
@@ -229,30 +256,39 @@ export interface Ready {
    * and record that it will never sign a vote at or below this view or height.
    */
   readonly readmit: { readonly view: View; readonly height: Height; readonly prepared: Certificate } | null;
+
+  // ---- to send at any time (duty 1)
   /** Messages that may be sent at once. The type excludes pledges, so no vote can leave before the write. */
   readonly send: readonly Outgoing<Exclude<ReplicaMessage, ReplicaPledge>>[];
   /** Messages to retransmit. Their signers have already made them durable, so they may be sent at any time. */
   readonly resend: readonly { readonly to: Audience; readonly signed: Verified<ReplicaMessage> }[];
   /** Catch-up requests for which the budget has room. A peer's next request waits for the `answered` input. */
   readonly serve: readonly Serving[];
+
+  // ---- for the application (duty 4), and for clients
   /** Newly decided blocks, in ascending height without gaps. */
   readonly deliver: readonly Decided[];
   /** The answer to each submitted bundle, and to each pooled bundle that can no longer be ordered. */
   readonly admissions: readonly Admission[];
   /** Answers to `read` inputs. If the epoch ends before a read is answered, the caller must ask the next core. */
   readonly reads: readonly ReadAnswer[];
+
+  // ---- for the operator
   /** Messages from peers that the core refused. The caller counts them and may close the connection. */
   readonly refusals: readonly PeerRefusal[];
   /** Proofs of misbehaviour: pairs of contradicting statements, signed with the same key. */
   readonly evidence: readonly Evidence[];
   /** Events to show to the operator. */
   readonly events: readonly CoreEvent[];
+
+  // ---- the next step (duties 5 and 6)
   /** Set if the last block of `deliver` ends the epoch (EPO-12). This is then the core's last Ready. */
   readonly ended: EpochEnd | null;
   /** The deadline for the next call of `step`. */
   readonly wakeAt: Millis;
 }
 
+/** A peer's catch-up request, which the caller answers from the log. */
 export interface Serving {
   readonly to: ReplicaId;
   readonly request: FetchRequest;
@@ -273,6 +309,7 @@ export interface EpochEnd {
   readonly endsQuarantine?: true;
 }
 
+/** A pledge with its recipients. */
 export interface Pledged {
   readonly pledge: ReplicaPledge;
   /**
@@ -301,6 +338,7 @@ export interface Decided {
   readonly certificate: Certificate | null;
 }
 
+/** The mempool's answer to one bundle. */
 export interface Admission {
   readonly digest: Hash;
   readonly code: AdmissionCode;

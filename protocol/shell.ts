@@ -3,17 +3,17 @@
 //
 // A step has four parts:
 //   1. Account for this replica's own stalls, so that no timer blames a peer for them (STALL-1).
-//   2. Take all inputs in order. The shell handles bundles, checkpoints and catch-up. The
-//      protocol gets the other inputs through `onInput`, `onMessage` and `onPledge`.
+//   2. Take all inputs in order. The shell handles bundles, checkpoints and catch-up. The protocol gets the other
+//      inputs through `onInput`, `onMessage` and `onPledge`.
 //   3. Run the protocol's rules once (`runRules`). So the votes of one step cause only one search for a quorum.
 //   4. Turn the output into the Ready, and compute the time of the next step.
 //
-// After the last block of an epoch is decided, the shell takes no further input. A message of another epoch is no
+// After the last block of an epoch is decided, the shell takes no further input. A message of another epoch is not an
 // offence, because its sender may only be ahead or behind.
 //
 // The parts in engine/ share the state of engine/state.ts. A bundle passes through them in this order:
 //
-//   mempool.ts                 the mempool admits the bundle, or refuses it with a code
+//   mempool.ts              the mempool admits the bundle, or refuses it with a code
 //   send-queue.ts, paths.ts the bundle leaves in a batch, through the send window
 //   pacing.ts               the proposer decides whether a small block leaves now
 //   chain-state.ts          the block is built and validated, with client-sessions.ts and grants.ts
@@ -61,16 +61,23 @@ export abstract class Shell {
 
   /** [STALL-1] Gives every peer `ms` more time, because this replica has stalled for so long. */
   protected abstract blameSelf(ms: number): void;
+
   protected abstract onInput(input: ProtocolInput): void;
+
   /** Takes a status, a batch, or a message that the shell does not handle. All count in this epoch. */
   protected abstract onMessage(signed: Verified<ReplicaMessage>, via?: ReplicaId): void;
+
   /** Takes this replica's own pledge, which is durable and signed. */
   protected abstract onPledge(signed: Verified<ReplicaPledge>): void;
+
   /** Applies the protocol's rules, after all inputs. */
   protected abstract runRules(): void;
+
   /** Returns when the next step is due. `s.out` is already the output of that step. */
   protected abstract endStep(): Millis;
+
   protected abstract wantsMessage(message: ReplicaMessage, sender: ReplicaId, others?: ReadonlySet<ReplicaId>): boolean;
+
   protected abstract peer(replica: ReplicaId): SharedPeer;
 
   /** The protocol's state outside `s`, for keyframes. */
@@ -136,19 +143,23 @@ export abstract class Shell {
   step(inputs: readonly Input[], now: Millis, observer?: StepObserver): Ready {
     const { s } = this;
     assert(now >= s.now, 'time never runs back');
-    // [STALL-1] If the step is late, this replica stalled, and no peer is to blame (docs/explain/adversary.md, A32).
-    const late = now - this.#wakeAt;
     s.now = now;
     this.beginStep();
     payDebts(s);
+
+    // [STALL-1] If the step is late, this replica stalled, and no peer is to blame (docs/explain/adversary.md, A32).
+    const lateMs = now - this.#wakeAt;
     const loopMs = stalledMs(inputs, 'loop');
-    this.#noteStall('loop', late > s.parameters.heartbeatMs ? Math.max(late, loopMs) : loopMs);
+    this.#noteStall('loop', lateMs > s.parameters.heartbeatMs ? Math.max(lateMs, loopMs) : loopMs);
     this.#noteStall('disk', stalledMs(inputs, 'disk'));
+
     for (const input of inputs) if (!this.isOver) this.#take(input, observer);
+
     resumeProposing(s);
     tendPaths(s);
     this.runRules();
     if (!this.isOver) serveRequests(s, (request) => this.mustWait(request));
+
     const { out } = s;
     s.out = new CoreOutput();
     this.#wakeAt = asMillis(Math.min(this.endStep(), s.pacing.proposeAt, out.awaitedAt));
@@ -167,18 +178,21 @@ export abstract class Shell {
    * are, with their clocks. Otherwise one operator could restart every transfer and every clock as often as it liked.
    * [BLK-9] Always takes over the peers' wall clocks, because the first proposal may precede their first statuses.
    */
-  takeOver(before: Core): void {
-    if (!(before instanceof Shell)) return;
-    const earlier = before.s;
+  takeOver(previous: Core): void {
+    if (!(previous instanceof Shell)) return;
+
+    const earlier = previous.s;
     const { members, ownChanges } = this.s.chainState.document;
     for (const [id, peer] of this.s.peers) {
-      const same = earlier.chainState.document.members.find(({ name }) => name === members[id]?.name);
-      peer.wallAheadMs = (same && earlier.peers.get(same.id)?.wallAheadMs) ?? null;
+      const sameMember = earlier.chainState.document.members.find(({ name }) => name === members[id]?.name);
+      peer.wallAheadMs = (sameMember && earlier.peers.get(sameMember.id)?.wallAheadMs) ?? null;
     }
+
     if (ownChanges === undefined) return;
     const { mempool, queue, paths, uplink, budget, pacing } = earlier;
     Object.assign(this.s, { mempool, queue, paths, uplink, budget, pacing });
-    // Those answers are reported to the old core.
+
+    // The pending `answered` inputs go to the previous core, so this core must not wait for them.
     budget.reading.clear();
   }
 
@@ -245,19 +259,24 @@ export abstract class Shell {
   protected receive(signed: Verified<ReplicaMessage>, via?: ReplicaId): void {
     const { s } = this;
     const { kind, sender, message } = signed;
-    // [LIVE-1] This replica's own log has answered.
+
+    // Of this replica's own messages only two count: a block from its own log (LIVE-1), and a batch that a peer relays.
     if (sender === s.self && signed.kind === 'block-data') return s.catchUp.onBlockData(s, signed);
-    if (sender === s.self && (kind !== 'batch' || via === undefined)) return;
+    const isRelayedBatch = kind === 'batch' && via !== undefined;
+    if (sender === s.self && !isRelayedBatch) return;
+
     const peer = this.peer(via ?? sender);
     peer.heardAt = s.now;
     peer.heard = kind;
     if (kind === 'status') peer.wallAheadMs = message.time - s.now;
+
     // [EPO-13] A peer in another epoch is not faulty. Only the height in its status counts.
     if ('epoch' in message && !countsIn(s.epoch, message.epoch, kind)) {
       if (kind === 'status')
         peer.status = { ...message, view: asView(0), active: false, suspects: false, stable: asHeight(0) };
       return;
     }
+
     switch (kind) {
       case 'status':
         peer.status = message;
@@ -290,8 +309,10 @@ export abstract class Shell {
   wants(message: ReplicaMessage, sender: ReplicaId, others?: ReadonlySet<ReplicaId>): boolean {
     const { s } = this;
     if (this.isOver) return false;
+
     // Another epoch may have other members, so its signatures cannot be checked.
     if ('epoch' in message && !countsIn(s.epoch, message.epoch, message.kind)) return message.kind === 'status';
+
     switch (message.kind) {
       case 'checkpoint':
         return s.checkpoints.wants(message);
