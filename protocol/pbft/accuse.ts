@@ -1,5 +1,5 @@
-// Finds evidence: two conflicting statements that one key has signed. verify/conflict.ts
-// defines a conflict. The other files of this folder call these functions for each vote, certificate and view-change.
+// Finds evidence: two conflicting statements that one key has signed. verify/conflict.ts defines a conflict. The other
+// files of this folder call these functions for each vote, certificate and view-change.
 //
 // A replica keeps no history of all messages. It compares each new message with those that it still holds, which
 // include the primaries' prepares at the last 128 decided or abandoned heights:
@@ -48,17 +48,20 @@ export function accuse(s: PbftState, first: Verified<PbftMessage>, second: Verif
   const culprit = second.sender;
   s.out.evidence.push({ culprit, first, second });
   s.accused.add(culprit);
-  // If this replica's own key is used elsewhere, the operator must act.
+
+  // There is no peer to refuse if this replica's own key is used elsewhere. The operator must act on that evidence.
   if (culprit !== s.self) s.out.refuse(culprit, second.message.kind, 'equivocation');
-  // Two votes are small enough to be shown to the other members.
+
+  // Two conflicting votes are small enough to forward to the other members (ACC-6).
   const [one, other] = [first, second].map((each) => (each.kind === 'pre-prepare' ? voteOfProposal(each) : each));
   if ((one?.kind !== 'prepare' && one?.kind !== 'commit') || other?.kind !== one.kind) return;
   const { kind: phase, epoch, view, height } = one.message;
   if (!lacksProof(s, culprit, view)) return;
+
   const votes = [one, other].map(({ message, signature }) => ({ hash: message.hash, signature }));
   const proof = { kind: 'shown-votes', epoch, signer: culprit, phase, view, height, votes } as const;
   s.proofs.set(culprit, proof);
-  show(s, [...s.peers.keys()], proof); // ACC-6
+  show(s, [...s.peers.keys()], proof);
 }
 
 /**
@@ -72,26 +75,28 @@ function lacksProof(s: PbftState, member: ReplicaId, view: View): boolean {
 
 /** Sends votes to those of the peers that are connected. The signer has them already. */
 export function show(s: PbftState, peers: readonly ReplicaId[], shown: ShownVotes): void {
-  const able = connectedPeers(s).filter((peer) => peers.includes(peer) && peer !== shown.signer);
-  if (able.length > 0) s.out.say(able, shown);
+  const recipients = connectedPeers(s).filter((peer) => peers.includes(peer) && peer !== shown.signer);
+  if (recipients.length > 0) s.out.say(recipients, shown);
 }
 
 /** Returns the primary's prepare at this view and height, if this replica still has it. */
 function proposalAt(s: PbftState, view: View, height: Height): ShownVotes | undefined {
   const signer = primaryOf(s, view);
-  const cast = view === s.view.number ? s.view.votes.of('prepare', height, signer) : undefined;
-  if (cast === undefined) return s.proposedBefore.findLast((each) => each.view === view && each.height === height);
-  return { kind: 'shown-votes', epoch: s.epoch, signer, phase: 'prepare', view, height, votes: [cast] };
+  const counted = view === s.view.number ? s.view.votes.of('prepare', height, signer) : undefined;
+  if (counted === undefined) return s.proposedBefore.findLast((each) => each.view === view && each.height === height);
+  return { kind: 'shown-votes', epoch: s.epoch, signer, phase: 'prepare', view, height, votes: [counted] };
 }
 
 /**
  * [ACC-5] Keeps the primary's prepares up to this height, before the votes are forgotten.
- * A deceived peer may be heard late.
+ * The vote of a peer that got another proposal may arrive late.
  */
 export function keepProposals(s: PbftState, upTo: number): void {
   const heights = s.view.votes.heights().filter((height) => height <= upTo);
-  const kept = heights.slice(0, PROPOSED_BEFORE_MAX).flatMap((height) => proposalAt(s, s.view.number, height) ?? []);
-  if (kept.length > 0) s.proposedBefore = [...s.proposedBefore, ...kept].slice(-PROPOSED_BEFORE_MAX);
+  const proposals = heights
+    .slice(0, PROPOSED_BEFORE_MAX)
+    .flatMap((height) => proposalAt(s, s.view.number, height) ?? []);
+  if (proposals.length > 0) s.proposedBefore = [...s.proposedBefore, ...proposals].slice(-PROPOSED_BEFORE_MAX);
 }
 
 /** [ACC-5] Returns the primary's prepare if this vote is for another block, and if a proof or an answer is due. */
@@ -103,6 +108,8 @@ export function proposalAgainst(
   const proposal = proposalAt(s, view, height);
   if (proposal === undefined || equalBytes(proposal.votes[0]!.hash, hash)) return undefined; // it has one vote
   if (voter === s.self || proposal.signer === s.self) return undefined;
+
+  // A second prepare of the primary is evidence at once. Any other voter gets at most one answer in a heartbeat.
   const shownAt = s.peers.get(voter)?.proposalShownAt ?? Number.NEGATIVE_INFINITY;
   const isDue = voter === proposal.signer ? phase === 'prepare' : s.now - shownAt >= s.parameters.heartbeatMs;
   return isDue && lacksProof(s, proposal.signer, view) ? proposal : undefined;
@@ -117,6 +124,7 @@ export function compareWithProposal(s: PbftState, vote: VotePosition, voter: Rep
   const proposal = proposalAgainst(s, vote, voter);
   if (proposal === undefined) return;
   if (voter === proposal.signer) return onShownVotes(s, { ...proposal, votes: [{ hash: vote.hash, signature }] });
+
   peerOf(s, voter).proposalShownAt = s.now;
   show(s, [voter], proposal);
 }
@@ -125,9 +133,12 @@ export function compareWithProposal(s: PbftState, vote: VotePosition, voter: Rep
  * [ACC-6] Returns two conflicting votes, if the shown ones and this replica's own knowledge make a proof that it lacks.
  */
 export function proofIn(s: PbftState, { signer, phase, view, height, votes }: ShownVotes): ShownVotes['votes'] | null {
-  const known = phase === 'prepare' && signer === primaryOf(s, view) ? proposalAt(s, view, height)?.votes : undefined;
-  const [one, other] = [...votes, ...(known ?? [])];
-  return one && other && !equalBytes(one.hash, other.hash) && lacksProof(s, signer, view) ? [one, other] : null;
+  const isPrimaryPrepare = phase === 'prepare' && signer === primaryOf(s, view);
+  const knownVotes = isPrimaryPrepare ? proposalAt(s, view, height)?.votes : undefined;
+
+  const [one, other] = [...votes, ...(knownVotes ?? [])];
+  const isConflict = one && other && !equalBytes(one.hash, other.hash);
+  return isConflict && lacksProof(s, signer, view) ? [one, other] : null;
 }
 
 /** [ACC-6] Accuses the signer if the shown votes complete a proof. */
@@ -148,16 +159,16 @@ export function countedVote(
   height: Height,
   replica: ReplicaId,
 ): Verified<Vote> | undefined {
-  const cast = s.view.votes.of(phase, height, replica);
-  if (cast === undefined) return undefined;
+  const counted = s.view.votes.of(phase, height, replica);
+  if (counted === undefined) return undefined;
   return voteAsSigned(
-    { kind: phase, epoch: s.epoch, view: s.view.number, height, hash: cast.hash },
+    { kind: phase, epoch: s.epoch, view: s.view.number, height, hash: counted.hash },
     replica,
-    cast.signature,
+    counted.signature,
   );
 }
 
-// Only for votes whose signatures were verified, singly or in a certificate.
+/** Rebuilds a signed vote. The signature must have been verified, singly or in a certificate. */
 function voteAsSigned(message: Vote, sender: ReplicaId, signature: Bytes) {
   return asVerified({ sender, message, payload: encodePayload(message), signature });
 }
@@ -175,9 +186,10 @@ export function compareVotes(s: PbftState, certificate: Certificate | null): voi
   if (certificate === null) return;
   const { phase, epoch, view, height, hash, signatures } = certificate;
   assert(phase !== 'decided', 'a certificate of this protocol is one of votes');
+
   for (const { replica, signature } of signatures) {
-    const cast = view === s.view.number ? s.view.votes.of(phase, height, replica) : undefined;
-    if (cast !== undefined && !equalBytes(cast.hash, hash)) {
+    const counted = view === s.view.number ? s.view.votes.of(phase, height, replica) : undefined;
+    if (counted !== undefined && !equalBytes(counted.hash, hash)) {
       const other = voteAsSigned({ kind: phase, epoch, view, height, hash }, replica, signature);
       accuse(s, countedVote(s, phase, height, replica)!, other); // one was counted
     }
@@ -191,9 +203,10 @@ export function compareVotes(s: PbftState, certificate: Certificate | null): voi
  */
 export function compareViewChange(s: PbftState, signed: Verified<ViewChange>): void {
   const { message, sender, payload } = signed;
-  const before = s.viewChanges.get(sender);
-  if (before !== undefined && before.message.view === message.view && !equalBytes(before.payload, payload))
-    accuse(s, before, signed);
+  const previous = s.viewChanges.get(sender);
+  if (previous !== undefined && previous.message.view === message.view && !equalBytes(previous.payload, payload))
+    accuse(s, previous, signed);
+
   // A view-change must cover its sender's commits in lower views.
   const heights = message.view > s.view.number ? s.view.votes.heights() : [];
   for (const height of heights) {
@@ -202,6 +215,7 @@ export function compareViewChange(s: PbftState, signed: Verified<ViewChange>): v
     accuse(s, commit, signed);
     break; // one is enough
   }
+
   compareVotes(s, message.commit);
   compareVotes(s, message.prepared);
 }
@@ -215,15 +229,15 @@ export function compareNewView(s: PbftState, signed: Verified<NewView>): void {
 /** True if the primary of the current view has sent a second, different new-view. */
 export function isOtherNewView(s: PbftState, { view, viewChanges }: NewView, sender: ReplicaId): boolean {
   if (s.view.newView === null || s.view.newView.sender !== sender || s.view.newView.message.view !== view) return false;
-  const known = s.view.newView.message.viewChanges;
-  return (
-    viewChanges.length !== known.length ||
-    viewChanges.some((each, i) => {
-      const other = known[i]!; // of the same length
-      const isSame = each.sender === other.sender && equalBytes(each.payload, other.payload);
-      return !isSame || !equalBytes(each.signature, other.signature);
-    })
-  );
+
+  const openedWith = s.view.newView.message.viewChanges;
+  if (viewChanges.length !== openedWith.length) return true;
+
+  return viewChanges.some((each, i) => {
+    const other = openedWith[i]!; // both lists have the same length
+    const isSame = each.sender === other.sender && equalBytes(each.payload, other.payload);
+    return !isSame || !equalBytes(each.signature, other.signature);
+  });
 }
 
 /**

@@ -67,7 +67,7 @@ const BURST = 3;
 type LivePeer = { readonly peer: ReplicaId; readonly binding: readonly ReplicaId[] };
 export type ReportedNames = Pick<LaneReport, 'held' | 'passed' | 'wanted'>;
 
-/** [PACE-6] True if some member says that its uplink was full lately. */
+/** [PACE-6] True if some member reports that its uplink was full lately. */
 export const isSomeoneFull = (s: PbftState): boolean =>
   wasFull(s) || [...s.peers.values()].some(({ connected, status }) => connected && status?.report?.wasFull);
 
@@ -86,20 +86,26 @@ export function sendOwn(s: PbftState): void {
   const lane = laneOf(s, self);
   const blocksMax = Math.max(LANE_SIZE.blocksMin, (LANE_SIZE.windowsOfAll * s.parameters.window) / s.members.length);
   for (const bundle of s.mempool.takeFresh()) enqueue(s, bundle);
+
   while (nextToLeave(s) !== undefined && seesQuorum(s)) {
     const { filled, blocks } = sizeOf(s, directBatchesOf(s, self));
     if (blocks >= blocksMax && queue.urgent.length === 0) return;
+
     const isSmall = queue.waitingBytes < WORTHWHILE_BYTES;
     if (!isSmall && wasFull(s) && yieldsUplink(s)) return;
+
     const isPaced = isSmall && (blocks > 0 || isSomeoneFull(s));
     if (isPaced && !s.out.hasCome(lane.pacedAt, s.now)) return;
+
     const bundles = takeBatch(s, filled, batchBlocksMax(s));
     if (bundles.length === 0) return;
+
     // The wall clock keeps the numbers rising across a restart.
     const number = Math.max(lanes.number + 1, ownWall(s));
     const flight = sendBatch(s, connectedPeers(s), bundles, number);
     store(s, { name: nameOf(s, self, { number, bundles }), owner: self, signed: null, number, flight, bundles });
     lanes.number = number;
+
     // Each batch costs every member a signature check, so a busy processor makes fewer.
     lane.pacedAt = paced(s, lane.pacedAt, overheadOf(s), 1 / 6) + s.paths.lagMs;
   }
@@ -136,7 +142,9 @@ export function isMissingRelay(s: PbftState, { sender: owner, message }: Verifie
 export function onBatch(s: PbftState, signed: Verified<BundleBatch>, isRelay: boolean): void {
   const { sender: owner, message } = signed;
   const { number, bundles } = message;
-  if (bundles.length === 0 || (bundles.length > 1 && blocksIn(s, bundles) > batchBlocksMax(s))) return;
+  const isTooLarge = bundles.length > 1 && blocksIn(s, bundles) > batchBlocksMax(s);
+  if (bundles.length === 0 || isTooLarge) return;
+
   const name = nameOf(s, owner, message);
   if (!hasRoomFor(s, owner, name, isRelay)) return;
 
@@ -165,44 +173,53 @@ function maybeConfirm(s: PbftState, relay: HeldBatch): boolean {
 
 // ---- reports --------------------------------------------------------------------------------------------------------
 
-/** Puts the batch into the next report. A pass says that the batch is held too. */
+/** Puts the batch into the next report. A pass implies that the batch is held. */
 function tell({ lanes: { news }, self }: PbftState, { name, passers, bytes }: HeldBatch): void {
   news.held.delete(name);
   (passers.has(self) ? news.passed : news.held).add(name);
   news.bytes += bytes;
 }
 
-/** [LANE-3] Returns the news for a status to all, and forgets them. */
+/** [LANE-3] Removes the pending entries, and returns them for a status to all. */
 export function takeNews({ lanes: { news } }: PbftState): ReportedNames {
-  const take = (names: Set<BatchName>, max = NAMES_MAX) =>
+  const drainNames = (names: Set<BatchName>, max = NAMES_MAX) =>
     [...names].slice(0, max).filter((name) => names.delete(name));
+
   news.bytes = 0;
-  return { held: take(news.held), passed: take(news.passed), wanted: take(news.wanted, REPORTED_MAX.wanted) };
+  return {
+    held: drainNames(news.held),
+    passed: drainNames(news.passed),
+    wanted: drainNames(news.wanted, REPORTED_MAX.wanted),
+  };
 }
 
 /** [LANE-3] Returns all open entries, for a new connection. */
 export function allNews(s: PbftState): ReportedNames {
   const batches = allBatches(s).slice(0, NAMES_MAX);
-  const names = (isPassed: boolean) =>
+  const selectNames = (isPassed: boolean) =>
     batches.flatMap(({ name, passers }) => (passers.has(s.self) === isPassed ? name : []));
-  return { held: names(false), passed: names(true), wanted: [...s.lanes.wants.keys()].slice(0, REPORTED_MAX.wanted) };
+  return {
+    held: selectNames(false),
+    passed: selectNames(true),
+    wanted: [...s.lanes.wants.keys()].slice(0, REPORTED_MAX.wanted),
+  };
 }
 
 /** [LANE-3] At each heartbeat: reports a few batches again that have been unsettled or due for a while. */
 export function repeatNews(s: PbftState): void {
-  const old = allBatches(s).filter(
+  const stale = allBatches(s).filter(
     (batch) => isOlder(s, batch.toldAt, 1) && (batch.dueAt !== null || !isSettled(s, batch)),
   );
-  for (const batch of old.sort((a, b) => a.toldAt - b.toldAt).slice(0, REPORTED_MAX.repeated)) {
+  stale.sort((a, b) => a.toldAt - b.toldAt);
+
+  for (const batch of stale.slice(0, REPORTED_MAX.repeated)) {
     batch.toldAt = s.now;
     tell(s, batch);
-    // [LANE-4] With so few holders, nobody may want the batch.
-    if (
-      batch.owner === s.self &&
-      batch.open.size > 0 &&
-      batch.holders.size < s.quorums.quorum &&
-      isOlder(s, batch.at, 1)
-    )
+
+    // With few holders, perhaps no peer requests the batch. So its owner sends it again without a request (LANE-4).
+    const isOwnAndUndecided = batch.owner === s.self && batch.open.size > 0;
+    const hasFewHolders = batch.holders.size < s.quorums.quorum;
+    if (isOwnAndUndecided && hasFewHolders && isOlder(s, batch.at, 1))
       for (const peer of livePeers(s)) if (!batch.holders.has(peer)) owe(s, batch, peer);
   }
 }
@@ -212,56 +229,69 @@ export function onReport(s: PbftState, peer: ReplicaId, { held, passed, wanted }
   const { lanes, now } = s;
   const lane = laneOf(s, peer);
   for (const name of [...held, ...passed]) {
-    const spread = spreadOf(s, name, peer);
+    const reports = spreadOf(s, name, peer);
     const isMissing = lanes.missing.has(name);
-    if (isMissing) spread.at = now;
-    spread.holders.add(peer);
+    if (isMissing) reports.at = now;
+    reports.holders.add(peer);
     lane.wanted.delete(name);
 
     const batch = lanes.held.get(name);
-    if (isMissing || batch?.confirmedBy === null) spread.reportedAt.set(peer, now);
+    if (isMissing || batch?.confirmedBy === null) reports.reportedAt.set(peer, now);
     if (batch?.confirmedBy === null) maybeConfirm(s, batch);
 
-    // [LANE-4] The batch is probably on its way.
-    if (isMissing && spread.holders.size > s.quorums.f) want(s, name, now + s.parameters.viewTimeoutMs / 4 + busyMs(s));
+    // An honest member holds the batch. It is probably on its way here too, so the request waits a little (LANE-4).
+    const hasHonestHolder = reports.holders.size > s.quorums.f;
+    if (isMissing && hasHonestHolder) want(s, name, now + s.parameters.viewTimeoutMs / 4 + busyMs(s));
   }
+
   for (const name of passed) spreadOf(s, name, peer).passers.add(peer);
+
   for (const name of wanted) {
     spreadOf(s, name, peer).wanters.add(peer);
     const batch = lanes.held.get(name);
     if (batch !== undefined) owe(s, batch, peer);
   }
+
   lanes.reviewAt = 0;
   s.mayPropose ||= passed.length > 0;
 }
 
 /**
- * [LANE-2] Returns the reports about a batch that the peer names. Forgets the peer's oldest name if it has too many.
+ * [LANE-2] Records that the peer has named a batch, and returns the reports about that batch.
+ * If the peer has named too many missing batches, evicts its oldest name.
  */
 export function spreadOf(s: PbftState, name: BatchName, peer: ReplicaId): Spread {
   const { held, missing, all } = s.lanes;
   const batch = held.get(name);
   if (batch !== undefined) return batch;
+
   const { named } = laneOf(s, peer);
   const [oldest = name] = named;
-  if (named.add(name).size > NAMES_MAX && named.delete(oldest) && !all.some((each) => each.named.has(oldest)))
-    forgetMissing(s, oldest);
-  const spread = missing.get(name) ?? {
+  named.add(name);
+  if (named.size > NAMES_MAX) {
+    named.delete(oldest);
+    const isNamedByOthers = all.some((lane) => lane.named.has(oldest));
+    if (!isNamedByOthers) forgetMissing(s, oldest);
+  }
+
+  const reports = missing.get(name) ?? {
     holders: new Set(),
     passers: new Set(),
     wanters: new Set(),
     reportedAt: new Map(),
     at: s.now,
   };
-  missing.set(name, spread);
-  return spread;
+  missing.set(name, reports);
+  return reports;
 }
 
-/** [LANE-4] Wants a missing batch from this time on, unless it is wanted sooner. */
+/** [LANE-4] Schedules the first request for a missing batch, unless one is scheduled sooner or was already sent. */
 export function want({ lanes }: PbftState, name: BatchName, at: number): void {
   lanes.reviewAt = 0;
-  const known = lanes.wants.get(name);
-  if (known === undefined || (known.pauseMs === 0 && at < known.at)) lanes.wants.set(name, { at, pauseMs: 0 });
+
+  const scheduled = lanes.wants.get(name);
+  const isSooner = scheduled === undefined || (scheduled.pauseMs === 0 && at < scheduled.at);
+  if (isSooner) lanes.wants.set(name, { at, pauseMs: 0 });
 }
 
 /** Forgets which batches the peer holds and wants, because it may have restarted. */
@@ -290,63 +320,100 @@ const wantedBy = (s: PbftState, peer: ReplicaId): HeldBatch[] =>
 /** [LANE-5] Returns the f lanes in which the peer wants the most bytes. */
 function bindingFor(s: PbftState, peer: ReplicaId): ReplicaId[] {
   if (laneOf(s, peer).wanted.size === 0) return [];
-  const sums = new Map<ReplicaId, number>();
-  for (const { owner, bytes } of wantedBy(s, peer)) sums.set(owner, (sums.get(owner) ?? 0) + bytes);
-  const largest = [...sums].sort((a, b) => b[1] - a[1]).slice(0, s.quorums.f);
+
+  const bytesByOwner = new Map<ReplicaId, number>();
+  for (const { owner, bytes } of wantedBy(s, peer)) bytesByOwner.set(owner, (bytesByOwner.get(owner) ?? 0) + bytes);
+
+  const largest = [...bytesByOwner].sort((a, b) => b[1] - a[1]).slice(0, s.quorums.f);
   return largest.map(([owner]) => owner);
 }
 
 /** [LANE-4] Returns the batch at which this holder's part of a list begins. So the rates of all holders add up. */
 function ownPartOf({ self }: PbftState, batches: readonly HeldBatch[]): HeldBatch | undefined {
-  const others = [...(batches[0]?.holders ?? [])].filter((id) => id !== self && id !== batches[0]?.owner);
-  return batches[Math.floor((batches.length * others.filter((id) => id < self).length) / (others.length + 1))];
+  const otherRelayers = [...(batches[0]?.holders ?? [])].filter((id) => id !== self && id !== batches[0]?.owner);
+  const ownRank = otherRelayers.filter((id) => id < self).length;
+  return batches[Math.floor((batches.length * ownRank) / (otherRelayers.length + 1))];
 }
 
 /** [LANE-4] Sends the relays that the budget allows: first for ordered batches, and then the binding lanes in turn. */
 function relayTo(s: PbftState, peer: ReplicaId, binding: readonly ReplicaId[]): void {
-  const { wanted, served } = laneOf(s, peer);
+  const { wanted } = laneOf(s, peer);
   while (wanted.size > 0) {
     const batches = wantedBy(s, peer);
     const blocking = batches.find((batch) => holdsUpChain(s, batch));
     const lent = batches.filter((batch) => batch.isLent && !isSettled(s, batch) && binding.includes(batch.owner));
     const urgent = blocking ?? ownPartOf(s, lent);
+
     // The chain must not wait for long, so its relays may run ahead of the budget by the credit of f lanes.
     const isUrgent = urgent !== undefined && hasBudget(s, peer, 'urgent', blocking && s.quorums.f * creditOf(s));
     if (!isUrgent && !hasBudget(s, peer, 'relay')) return;
-    const turns = [...served];
-    const byPriority = (a: HeldBatch, b: HeldBatch) =>
-      Number(a.relayedAt.has(peer)) - Number(b.relayedAt.has(peer)) ||
-      Number(binding.includes(b.owner)) - Number(binding.includes(a.owner)) ||
-      turns.indexOf(a.owner) - turns.indexOf(b.owner) ||
-      Number(isSettled(s, a)) - Number(isSettled(s, b)) ||
-      a.number - b.number;
-    const batch = isUrgent ? urgent : batches.reduce((a, b) => (byPriority(a, b) <= 0 ? a : b));
-    const { name, owner, signed, number, bundles, relayedAt } = batch;
-    if (signed === null) s.out.say(peer, { kind: 'batch', epoch: s.epoch, number, flight: 0, bundles });
-    else s.out.resend.push({ to: peer, signed });
-    const paidAt = spend(s, peer, isUrgent ? 'urgent' : 'relay', batch.bytes);
-    if (!relayedAt.has(peer) && !s.out.hasCome(paidAt, s.now)) relayedAt.set(peer, paidAt);
-    wanted.delete(name);
-    served.delete(owner);
-    served.add(owner);
+
+    if (isUrgent) sendRelay(s, peer, urgent, 'urgent');
+    else sendRelay(s, peer, chooseNextRelay(s, peer, batches, binding), 'relay');
   }
 }
 
-/** [LANE-5] True if a pass need not wait for this peer any longer. */
+/**
+ * [LANE-4] Returns the batch to relay next. The criteria, in order: not relayed before, in a binding lane, in the lane
+ * that was served longest ago, unsettled, and oldest.
+ */
+function chooseNextRelay(
+  s: PbftState,
+  peer: ReplicaId,
+  batches: readonly HeldBatch[],
+  binding: readonly ReplicaId[],
+): HeldBatch {
+  const turns = [...laneOf(s, peer).served];
+  const comparePriority = (a: HeldBatch, b: HeldBatch) =>
+    Number(a.relayedAt.has(peer)) - Number(b.relayedAt.has(peer)) ||
+    Number(binding.includes(b.owner)) - Number(binding.includes(a.owner)) ||
+    turns.indexOf(a.owner) - turns.indexOf(b.owner) ||
+    Number(isSettled(s, a)) - Number(isSettled(s, b)) ||
+    a.number - b.number;
+
+  return batches.reduce((a, b) => (comparePriority(a, b) <= 0 ? a : b));
+}
+
+/** [LANE-4] Sends a batch to a peer that wants it, and charges this part of the budget. */
+function sendRelay(s: PbftState, peer: ReplicaId, batch: HeldBatch, budgetPart: 'urgent' | 'relay'): void {
+  const { name, owner, signed, number, bundles, relayedAt } = batch;
+  if (signed === null) s.out.say(peer, { kind: 'batch', epoch: s.epoch, number, flight: 0, bundles });
+  else s.out.resend.push({ to: peer, signed });
+
+  // The first relay counts as delivered when the budget has paid for its bytes.
+  const paidAt = spend(s, peer, budgetPart, batch.bytes);
+  if (!relayedAt.has(peer) && !s.out.hasCome(paidAt, s.now)) relayedAt.set(peer, paidAt);
+
+  // The owner's lane has had its turn, and moves to the end.
+  const { wanted, served } = laneOf(s, peer);
+  wanted.delete(name);
+  served.delete(owner);
+  served.add(owner);
+}
+
+/**
+ * [LANE-5] Returns true if a pass need not wait for this peer any longer.
+ * Otherwise schedules a step for the end of the wait, or queues a relay.
+ */
 function isServed(s: PbftState, batch: HeldBatch, peer: ReplicaId, isBinding: boolean): boolean {
   if (batch.holders.has(peer)) return true;
+
   const { viewTimeoutMs } = s.parameters;
   const lane = laneOf(s, peer);
   const relayedAt = batch.relayedAt.get(peer);
   if (relayedAt !== undefined) return s.out.hasCome(relayedAt, s.now);
+
+  // The peer has reported nothing about the batch. Wait for its report, unless it has lately missed such a deadline.
   if (!batch.wanters.has(peer) && s.now >= lane.silentUntil) {
     const reportMs = viewTimeoutMs + Math.min(ROUND_TRIP_MS_MAX, pathTo(s, peer).baseMs);
     if (!s.out.hasCome((batch.quorumAt ?? s.now) + reportMs, s.now)) return false;
     lane.silentUntil = s.now + SILENT_TIMEOUTS * viewTimeoutMs;
   }
-  // In a binding lane, silence counts as a want.
+
+  // In a binding lane the peer gets a relay even without a request.
   if (isBinding) owe(s, batch, peer);
-  // Otherwise the owner's copy is on its way, and gets its time.
+
+  // In any other lane the owner's copy is on its way, and the pass waits as long as the owner's copies take.
   const copiesMs = batch.wanters.has(peer) ? (batch.bytes * s.peers.size) / leastRate(s) : 0;
   return !isBinding && s.out.hasCome((batch.quorumAt ?? s.now) + copiesMs, s.now);
 }
@@ -354,54 +421,79 @@ function isServed(s: PbftState, batch: HeldBatch, peer: ReplicaId, isBinding: bo
 /** [LANE-5] Passes the batches of one lane. Returns true if the lane waits for reports. */
 function passLane(s: PbftState, owner: ReplicaId, peers: readonly LivePeer[], slowMs: number): boolean {
   const lane = laneOf(s, owner);
-  const mayPass = (batch: HeldBatch) =>
+  const isPassDueOrSchedule = (batch: HeldBatch) =>
     peers.every(({ peer, binding }) => isServed(s, batch, peer, binding.includes(owner))) &&
-    // [PACE-6] Many tiny batches would fill the uplinks with reports.
+    // Many tiny batches would fill the uplinks with reports, so their passes are paced (PACE-6).
     (batch.bytes >= WORTHWHILE_BYTES || !isSomeoneFull(s) || s.out.hasCome(lane.pacedAt, s.now));
+
   // Passes keep the order of the lane, because a bundle often needs the one before it.
-  let isNext = true;
+  let isNextInLane = true;
   let credit = s.now < lane.creditAt ? 0 : creditOf(s) / 2;
-  let isWaiting = false;
+  let awaitsReports = false;
+
   for (const batch of batchesOf(s, owner)) {
     if (batch.holders.size >= s.quorums.quorum) batch.quorumAt ??= s.now;
+
     if (!batch.passers.has(s.self)) {
-      const isVouched = batch.passers.size > s.quorums.f;
-      if (!isVouched && batch.quorumAt !== null) isNext &&= mayPass(batch);
-      if (isVouched || (batch.quorumAt !== null && isNext)) {
-        lane.pacedAt = paced(s, lane.pacedAt, overheadOf(s), 1 / 2);
-        batch.passers.add(s.self);
-        tell(s, batch);
-        s.mayPropose = true;
-      }
+      const hasHonestPasser = batch.passers.size > s.quorums.f;
+      const isHeldByQuorum = batch.quorumAt !== null;
+      if (!hasHonestPasser && isHeldByQuorum) isNextInLane &&= isPassDueOrSchedule(batch);
+      if (hasHonestPasser || (isHeldByQuorum && isNextInLane)) markBatchPassed(s, batch);
     }
+
+    // The lane depends on reports if it exceeds its credit, or if the primary is slow to order a batch on credit.
     const isUnordered = batch.open.size > 0 && batch.orderedAt === null;
     if (isUnordered || !isSettled(s, batch)) credit -= batch.bytes;
-    isWaiting ||= credit < 0 || (isUnordered && s.out.hasCome(batch.toldAt + slowMs, s.now));
+    awaitsReports ||= credit < 0 || (isUnordered && s.out.hasCome(batch.toldAt + slowMs, s.now));
   }
-  return isWaiting;
+
+  return awaitsReports;
+}
+
+/** [LANE-5] Records this replica's pass, and puts it into the next report. */
+function markBatchPassed(s: PbftState, batch: HeldBatch): void {
+  const lane = laneOf(s, batch.owner);
+  lane.pacedAt = paced(s, lane.pacedAt, overheadOf(s), 1 / 2);
+
+  batch.passers.add(s.self);
+  tell(s, batch);
+  s.mayPropose = true;
+}
+
+/** [LANE-4] Puts the due requests for missing batches into the next report, with exponential backoff. */
+function queueDueBatchRequests(s: PbftState): void {
+  const { lanes, now } = s;
+
+  // A replica that is far behind needs its part of the peers' budgets for blocks.
+  const isNear = lanes.wants.size > 0 && s.catchUp.believed(s) <= s.chainState.height + AHEAD_BLOCKS;
+  if (!isNear) return;
+
+  for (const [name, { at, pauseMs }] of lanes.wants) {
+    if (!s.out.hasCome(at, now)) continue;
+
+    const backoffMs = Math.max(s.parameters.viewTimeoutMs, 2 * pauseMs);
+    lanes.wants.set(name, { at: now + backoffMs, pauseMs: backoffMs });
+    lanes.news.wanted.add(name);
+  }
 }
 
 /** Wants, relays and passes batches. [LANE-3] Returns true if a status should leave now, before its heartbeat. */
 export function spreadBatches(s: PbftState): boolean {
   const { lanes, now } = s;
   const { news } = lanes;
-  // A replica that is far behind needs its part of the peers' budgets for blocks.
-  const isNear = lanes.wants.size > 0 && s.catchUp.believed(s) <= s.chainState.height + AHEAD_BLOCKS;
-  for (const [name, { at, pauseMs }] of isNear ? lanes.wants : []) {
-    if (!s.out.hasCome(at, now)) continue;
-    const nextMs = Math.max(s.parameters.viewTimeoutMs, 2 * pauseMs);
-    lanes.wants.set(name, { at: now + nextMs, pauseMs: nextMs });
-    news.wanted.add(name);
-  }
+  queueDueBatchRequests(s);
+
   const peers = livePeers(s).map((peer) => ({ peer, binding: bindingFor(s, peer) }));
-  // A batch within its credit is proposed in this time.
+  // The primary proposes a batch within `slowMs`, if the lane's credit covers that batch.
   const slowMs = s.parameters.viewTimeoutMs / 8 + 2 * bareTripMs(s) + busyMs(s);
-  const waiting = s.members.filter(({ id }) => passLane(s, id, peers, slowMs));
+  const waitingLanes = s.members.filter(({ id }) => passLane(s, id, peers, slowMs));
   for (const { peer, binding } of peers) relayTo(s, peer, binding);
   timeLanes(s);
-  lanes.awaitsReports = waiting.length > 0;
+
+  lanes.awaitsReports = waitingLanes.length > 0;
   const isAwaited = lanes.awaitsReports && news.held.size + news.passed.size > 0;
   if (!isAwaited && news.wanted.size === 0) return false;
+
   // Beside the bytes of large batches, a status costs little.
   const isCheap = news.bytes >= WORTHWHILE_BYTES * s.members.length && !wasFull(s);
   return isCheap || s.out.hasCome(lanes.reportedAt, now);

@@ -61,34 +61,76 @@ const FETCH_REFILL_TIMEOUTS = 60;
 /** [LANE-7] Returns the proposals whose batches are all here, and within the credit. */
 export function rebuildCompactBlocks(s: PbftState): Verified<PrePrepare>[] {
   const rebuilt: Verified<PrePrepare>[] = [];
-  for (const [height, { copies }] of s.view.compactBlocks)
+  for (const [height, { copies }] of s.view.compactBlocks) {
     for (const [from, signed] of copies) {
-      if (signed === null || !signed.message.batches.every((name) => s.lanes.held.has(name))) continue;
-      const { message, sender } = signed;
-      const batches = message.batches.map((name) => s.lanes.held.get(name)!); // as just checked
-      const isEarlier = message.view < s.view.number;
-      if (!isEarlier && !isWithinCredit(s, batches) && s.view.votes.quorumHash('prepare', height) === undefined)
-        continue;
+      if (signed === null) continue;
+      const batches = usableBatchesOf(s, height, signed.message);
+      if (batches === null) continue;
+
+      // Each copy is tried only once, and the first one that matches its header is enough.
       copies.set(from, null);
-      const all = batches.flatMap((batch) => batch.bundles.map((bundle) => ({ batch, bundle })));
-      const picked = message.picks.flatMap((index) => all[index] ?? []);
-      // A needless name would charge a lane's credit for a batch that is in no block.
-      const isExact = new Set(picked.map(({ batch }) => batch)).size === batches.length;
-      const block = blockOf(message.headerBytes, isExact ? picked.map(({ bundle }) => bundle) : [], s, 'compact-block');
-      if (isRefusal(block)) {
-        if (from === sender && !isEarlier) requestWholeBlock(s, signed);
-        continue;
-      }
-      if (isEarlier) {
-        if (leadsToBase(s, message)) rememberBlock(s, block);
-        continue;
-      }
-      for (const batch of batches) noteOrdered(s, batch);
-      keepForRelays(s, signed);
-      rebuilt.push(proposalOf(signed, block));
+      const proposal = tryRebuildProposal(s, signed, from, batches);
+      if (proposal === null) continue;
+
+      rebuilt.push(proposal);
       break;
     }
+  }
+
   return rebuilt;
+}
+
+/** [LANE-7] Returns the batches that a compact block names. Null while one is missing, or the credit is too small. */
+function usableBatchesOf(s: PbftState, height: Height, message: CompactBlock): HeldBatch[] | null {
+  if (!message.batches.every((name) => s.lanes.held.has(name))) return null;
+  const batches = message.batches.map((name) => s.lanes.held.get(name)!); // as just checked
+
+  // A block of an earlier view needs no credit, and neither does a height that a quorum has prepared.
+  const isOfEarlierView = message.view < s.view.number;
+  if (isOfEarlierView || isWithinCredit(s, batches)) return batches;
+  const isPrepared = s.view.votes.quorumHash('prepare', height) !== undefined;
+  return isPrepared ? batches : null;
+}
+
+/**
+ * [LANE-7] Rebuilds the block from one peer's copy, and returns it as a proposal.
+ * Returns null if the copy does not match its header, or belongs to an earlier view.
+ */
+function tryRebuildProposal(
+  s: PbftState,
+  signed: Verified<CompactBlock>,
+  from: ReplicaId,
+  batches: readonly HeldBatch[],
+): Verified<PrePrepare> | null {
+  const { message, sender: primary } = signed;
+  const isOfEarlierView = message.view < s.view.number;
+
+  const block = blockOf(message.headerBytes, pickedBundlesOf(message, batches), s, 'compact-block');
+  if (isRefusal(block)) {
+    // Even an honest primary's copy fails if two batches have the same name (LANE-12).
+    if (from === primary && !isOfEarlierView) requestWholeBlock(s, signed);
+    return null;
+  }
+
+  // A block of an earlier view is not a proposal, but may lie on the path to this view's base (LANE-10).
+  if (isOfEarlierView) {
+    if (leadsToBase(s, message)) rememberBlock(s, block);
+    return null;
+  }
+
+  for (const batch of batches) noteOrdered(s, batch);
+  keepForRelays(s, signed);
+  return proposalOf(signed, block);
+}
+
+/** Returns the bundles that a compact block picks from its batches. Returns none if it names an unused batch. */
+function pickedBundlesOf({ picks }: CompactBlock, batches: readonly HeldBatch[]): SignedBundle[] {
+  const offered = batches.flatMap((batch) => batch.bundles.map((bundle) => ({ batch, bundle })));
+  const picked = picks.flatMap((index) => offered[index] ?? []);
+
+  // A needless name would charge a lane's credit for a batch that is in no block.
+  const usesEveryBatch = new Set(picked.map(({ batch }) => batch)).size === batches.length;
+  return usesEveryBatch ? picked.map(({ bundle }) => bundle) : [];
 }
 
 /** Returns the pre-prepare for a compact block and the block that has its header. */
@@ -111,21 +153,22 @@ export function isFetchingFrom(s: PbftState, peer: ReplicaId, { header, hash }: 
   return fetching?.sender === peer && equalBytes(fetching.message.hash, hash);
 }
 
-/** [LANE-12] Charges a block that this replica is fetching, and returns it as a proposal. Null if no credit covers it. */
+/** [LANE-12] Charges a block that this replica is fetching, and returns it as a proposal. Null without credit. */
 export function tryChargeFetchedBlock(s: PbftState, block: Block): Verified<PrePrepare> | null {
   const pending = s.view.compactBlocks.get(block.header.height)!; // see `isFetchingFrom`
   const signed = pending.fetching!;
   pending.fetching = null;
 
   // A client can sign one bundle twice, and only the block's signature rebuilds the block.
-  const keyOf = ({ digest, signature }: SignedBundle) => hexOf(digest) + toHex(signature);
-  const inBlock = new Set(block.bundles.map(keyOf));
+  const bundleKeyOf = ({ digest, signature }: SignedBundle) => hexOf(digest) + toHex(signature);
+  const inBlock = new Set(block.bundles.map(bundleKeyOf));
   const named = [...new Set(signed.message.batches)].flatMap((name) => s.lanes.held.get(name) ?? []);
-  const used = named.filter(({ bundles }) => bundles.some((bundle) => inBlock.has(keyOf(bundle))));
+  const used = named.filter(({ bundles }) => bundles.some((bundle) => inBlock.has(bundleKeyOf(bundle))));
   const credited = isWithinCredit(s, used) ? used : [];
 
-  const inBatches = new Set(credited.flatMap(({ bundles }) => bundles.map(keyOf)));
-  const others = block.bundles.filter((bundle) => !inBatches.has(keyOf(bundle)));
+  // The other bundles take the view's room for fetched blocks. If that is too small, the primary's credit must pay.
+  const inBatches = new Set(credited.flatMap(({ bundles }) => bundles.map(bundleKeyOf)));
+  const others = block.bundles.filter((bundle) => !inBatches.has(bundleKeyOf(bundle)));
   const fetchedBlocks = s.view.fetchedBlocks + Math.max(BLOCK_SHARE_MIN, blocksIn(s, others));
   if (fetchedBlocks <= batchBlocksMax(s)) s.view.fetchedBlocks = fetchedBlocks;
   else if (!takesWhole(s, block)) return null;
@@ -148,7 +191,9 @@ export const isBeingWritten = ({ view }: PbftState, height: Height): boolean =>
 /** [LANE-7] True if each lane stays within twice its credit. A batch that an honest member has passed needs none. */
 function isWithinCredit(s: PbftState, named: readonly HeldBatch[]): boolean {
   const needsCredit = ({ passers }: HeldBatch) => !passers.has(s.self) && passers.size <= s.quorums.f;
-  return [...new Set(named.filter(needsCredit).map(({ owner }) => owner))].every((owner) => {
+  const ownersOnCredit = new Set(named.filter(needsCredit).map(({ owner }) => owner));
+
+  return [...ownersOnCredit].every((owner) => {
     const lent = [...batchesOf(s, owner), ...unconfirmedOf(s, owner)].filter(
       (batch) => needsCredit(batch) && (batch.isLent || named.includes(batch)),
     );
@@ -164,6 +209,7 @@ export function takesWhole(s: PbftState, { header }: Block): boolean {
   const { view, now } = s;
   const creditMs = 2 * s.parameters.viewTimeoutMs;
   if (view.wholeAt > now + 2 * creditMs) return false;
+
   view.wholeAt = Math.max(now, view.wholeAt) + (creditMs * header.payloadBytes) / creditOf(s);
   return true;
 }
@@ -171,16 +217,15 @@ export function takesWhole(s: PbftState, { header }: Block): boolean {
 /** [LANE-7] True while the batches of this block are expected, so that fetching the block would send them twice. */
 export function awaitsBodies(s: PbftState, height: Height, hash?: Block['hash']): boolean {
   const pending = s.view.compactBlocks.get(height);
-  return (
-    pending !== undefined &&
-    height > (s.view.base?.certificate.height ?? 0) &&
-    !isOlder(s, pending.since, AWAITED_TIMEOUTS) &&
-    equalBytes(pending.hash, hash ?? pending.hash)
-  );
+  if (pending === undefined) return false;
+
+  const isAboveBase = height > (s.view.base?.certificate.height ?? 0);
+  return isAboveBase && !isOlder(s, pending.since, AWAITED_TIMEOUTS) && equalBytes(pending.hash, hash ?? pending.hash);
 }
 
 function keepForRelays({ rebuilt }: PbftState, signed: Verified<CompactBlock>): void {
   rebuilt.set(signed.message.header.height, signed);
+
   const [oldest = 0] = rebuilt.keys();
   if (rebuilt.size > AHEAD_BLOCKS) rebuilt.delete(oldest);
 }
@@ -197,11 +242,16 @@ export function noticeLacking(s: PbftState): void {
   const { view, now } = s;
   const { viewTimeoutMs } = s.parameters;
   const height = plus.height(tip(s).height, 1);
-  const isVoted = (hash: Block['hash']) => view.votes.voters('prepare', height, hash).length > s.quorums.f;
-  const isLacking = view.base !== null || (!view.proposed.has(height) && view.votes.hashes(height).some(isVoted));
+
+  const hasHonestVoter = (hash: Block['hash']) => view.votes.voters('prepare', height, hash).length > s.quorums.f;
+  const isLacking =
+    view.base !== null || (!view.proposed.has(height) && view.votes.hashes(height).some(hasHonestVoter));
   view.lackingSince = isLacking ? (view.lackingSince ?? now) : null;
+
   const waitMs = busyMs(s) + (view.compactBlocks.has(height) ? viewTimeoutMs : viewTimeoutMs / 8);
   if (view.lackingSince === null || !s.out.hasCome(view.lackingSince + waitMs, now)) return;
+
+  // The request is a flag in this replica's status. If the flag is new, the status leaves at once.
   if (now >= view.lackingUntil) s.heartbeatAt = now;
   view.lackingUntil = now + LACKING_TIMEOUTS * viewTimeoutMs;
 }
@@ -237,12 +287,14 @@ export function wantRelayedNames(s: PbftState): void {
 export function relayCompactBlocks(s: PbftState): void {
   const { relayedTo, number } = s.view;
   for (const [peer, { status, connected }] of s.peers) {
-    if (!connected || status?.report?.lacksCompactBlocks !== true || status.view !== number || s.view.mode !== 'active')
-      continue;
+    const wantsRelays = connected && status?.report?.lacksCompactBlocks === true;
+    if (!wantsRelays || status.view !== number || s.view.mode !== 'active') continue;
+
     for (let height = Math.max(status.height, relayedTo.get(peer) ?? 0) + 1; ; height++) {
       const signed = s.rebuilt.get(height);
-      // Compact blocks may run further ahead than batches, which could otherwise take the whole part.
+      // Compact blocks may overdraw the budget further than batches, which could otherwise use all of it.
       if (signed === undefined || !hasBudget(s, peer, 'urgent', 2 * s.quorums.f * creditOf(s))) break;
+
       repeat(s, peer, signed, 'urgent');
       relayedTo.set(peer, height);
     }

@@ -21,25 +21,29 @@ function stageOf(s: PbftState, height: Height, candidates: readonly Candidate[])
   if (height < s.lowest) return 'pruned';
   if (height <= s.chainState.height) return 'decided';
   if (height <= (s.headCertificate?.height ?? 0)) return 'committed';
-  const prepared = candidates.some(
+
+  const isPrepared = candidates.some(
     ({ prepares, preparedAt }) => preparedAt !== null || prepares.length >= s.quorums.quorum,
   );
-  if (prepared) return 'prepared';
+  if (isPrepared) return 'prepared';
   return candidates.length > 0 ? 'proposed' : 'unknown';
 }
 
 function candidatesAt(s: PbftState, height: Height): Candidate[] {
   const accepted = acceptedAt(s, height)?.block;
   const proposed = s.view.proposed.get(height)?.message.block;
+
   const hashes: Hash[] = [];
   for (const hash of [accepted?.hash, proposed?.hash, ...s.view.votes.hashes(height)])
     if (hash !== undefined && !hashes.some((other) => equalBytes(other, hash))) hashes.push(hash);
+
   return hashes.map((hash) => {
     const isAccepted = accepted !== undefined && equalBytes(accepted.hash, hash);
     const block =
       [accepted, proposed].find((each) => each !== undefined && equalBytes(each.hash, hash)) ??
       s.known.get(hexOf(hash))?.block;
     const phases = isAccepted ? s.view.phases.get(height) : undefined;
+
     return {
       hash,
       accepted: isAccepted,
@@ -63,6 +67,6 @@ const rising = (replicas: readonly ReplicaId[]): ReplicaId[] => [...replicas].so
 /** Returns the progress of a bundle that is accepted, proposed, pooled or in a lane. */
 export function explainUndecided(s: PbftState, digest: Hash): BundleExplanation {
   const proposals = [...s.view.proposals.values()].map(({ message }) => message.block);
-  const open = allBatches(s).flatMap(({ bundles, open }) => [...open.values()].map((index) => bundles[index]!)); // its own
+  const open = allBatches(s).flatMap(({ bundles, open }) => [...open.values()].map((index) => bundles[index]!));
   return explainBundle(s, digest, [...s.chain.map(({ block }) => block), ...proposals], open);
 }

@@ -3,8 +3,8 @@
 // bundles.
 //
 // The waits are derived from the state on request, and nothing is changed. So asking cannot affect the protocol. A wait
-// is no fault: a healthy replica waits for votes on each undecided block, and daemon/inspect/why/ judges by the age of
-// the wait.
+// is not a fault: a healthy replica waits for votes on each undecided block, and daemon/inspect/why/ judges by the age
+// of the wait.
 
 import { PROPOSED_INTERVALS } from '../base/bounds.ts';
 import { asMillis, asView, type Height, type Millis, plus, type ReplicaId } from '../base/types.ts';
@@ -53,6 +53,7 @@ function clockOf(s: PbftState): ClockView {
 function paceOf(s: PbftState): PaceView | null {
   const { lateMs, allowedMs, since } = s.suspicion;
   if (s.view.mode !== 'active' || isPrimary(s)) return null;
+
   const owedSince = since === null ? null : asMillis(Math.min(s.now, Math.round(since)));
   return { lateMs: Math.round(lateMs), lateMsMax: lateMsMax(s), allowedMs: Math.round(allowedMs), owedSince };
 }
@@ -70,9 +71,11 @@ function waitInQuarantine(s: PbftState, quarantine: Quarantine): Wait {
   const { answered, since, terms } = quarantine;
   const bound = boundOf(s, quarantine);
   const height = plus.height(bound === null || s.chainState.height > bound ? s.chainState.height : bound, 1);
+
   if (terms !== null)
     return { ...waitFor(s, { what: 'new-view', height, missing: [], since }), view: asView(terms.view + 1) };
   if (bound !== null) return waitFor(s, { what: 'readmission', height, missing: [], since });
+
   const answers = wait(s, { what: 'standing', height, have: [...answered], need: s.quorums.quorum, since });
   return { ...answers, missing: answers.missing.filter((replica) => replica !== s.self) };
 }
@@ -83,13 +86,16 @@ function waitsForView(s: PbftState): Wait[] {
   const next = plus.height(tip(s).height, 1);
   const askers = askersOf(s);
   const primary = primaryOf(s, s.view.number);
+
   if (askers.length < quorum)
     return [wait(s, { what: 'view-change', height: next, have: askers, need: quorum, since: s.view.since })];
+
   const since = s.view.quorumAskedAt ?? s.view.since;
   // The primary can use only view-changes for exactly this view.
   const asking = s.viewChanges.withKey(String(s.view.number)).map(([replica]) => replica);
   if (isPrimary(s) && asking.length < quorum)
     return [wait(s, { what: 'view-change', height: next, have: asking, need: quorum, since })];
+
   return [waitFor(s, { what: 'new-view', height: next, missing: [primary], since })];
 }
 
@@ -99,38 +105,55 @@ function waitsInView(s: PbftState): Wait[] {
   const primary = primaryOf(s, s.view.number);
   const next = plus.height(tip(s).height, 1);
   const waits: Wait[] = [];
-  const silentFor = s.now - s.primaryHeardAt;
-  if (!isPrimary(s) && silentFor > HEARTBEATS_MISSED_MAX * heartbeatMs)
+
+  const silentMs = s.now - s.primaryHeardAt;
+  if (!isPrimary(s) && silentMs > HEARTBEATS_MISSED_MAX * heartbeatMs)
     waits.push(waitFor(s, { what: 'heartbeat', height: next, missing: [primary], since: s.primaryHeardAt }));
+
   for (const { height, holders, since } of s.catchUp.wanted())
     waits.push(waitFor(s, { what: 'block', height, missing: holders, since }));
-  for (const { block } of s.chain) {
-    const { height } = block.header;
-    const phases = s.view.phases.get(height);
-    // This replica does not vote below the view's base, or for blocks that a commit certificate covers.
-    if (phases === undefined || height <= (s.headCertificate?.height ?? 0)) continue;
-    const what = s.view.commitPledged.has(height) ? 'commit' : 'prepare';
-    const since = (what === 'commit' ? phases.preparedAt : null) ?? phases.acceptedAt;
-    const have = s.view.votes.voters(what, height, block.hash);
-    const otherwise = s.view.votes.votersAgainst(height, block.hash);
-    const waited = wait(s, { what, height, have, need: quorum, since });
-    waits.push(otherwise.length === 0 ? waited : { ...waited, otherwise });
-  }
-  // PBFT-PP-7
-  const checkpoint =
-    next > s.checkpoints.anchorHeight + PROPOSED_INTERVALS * checkpointInterval ? s.checkpoints.awaited() : null;
+
+  waits.push(...describeVoteWaits(s));
+
+  // Above the high water mark, no block is proposed until the next checkpoint is stable (PBFT-PP-7).
+  const isAboveWaterMark = next > s.checkpoints.anchorHeight + PROPOSED_INTERVALS * checkpointInterval;
+  const checkpoint = isAboveWaterMark ? s.checkpoints.awaited() : null;
   if (checkpoint !== null) {
     const { height, voters } = checkpoint;
     waits.push(wait(s, { what: 'checkpoint', height, have: voters, need: quorum, since: s.decidedAt }));
   }
+
+  // If bundles are pooled and nothing else is in the way, the next proposal is missing.
   const { oldestAt } = s.mempool;
-  if (s.chain.length > 0 || s.view.base !== null || oldestAt === null || checkpoint !== null) return waits;
+  const isOrdering = s.chain.length > 0 || s.view.base !== null;
+  if (isOrdering || oldestAt === null || checkpoint !== null) return waits;
+
   if (!isPrimary(s)) {
     const since = latest(s.decidedAt, s.view.since, oldestAt);
     waits.push(waitFor(s, { what: 'pre-prepare', height: next, missing: [primary], since }));
   } else if (!s.view.leading) {
     waits.push(waitFor(s, { what: 'lead', height: next, missing: [s.self], since: latest(s.view.since, oldestAt) }));
   }
+  return waits;
+}
+
+/** Returns a wait for the prepares or the commits of each accepted block. */
+function describeVoteWaits(s: PbftState): Wait[] {
+  const waits: Wait[] = [];
+  for (const { block } of s.chain) {
+    const { height } = block.header;
+    const phases = s.view.phases.get(height);
+    // This replica does not vote below the view's base, or for blocks that a commit certificate covers.
+    if (phases === undefined || height <= (s.headCertificate?.height ?? 0)) continue;
+
+    const what = s.view.commitPledged.has(height) ? 'commit' : 'prepare';
+    const since = (what === 'commit' ? phases.preparedAt : null) ?? phases.acceptedAt;
+    const have = s.view.votes.voters(what, height, block.hash);
+    const otherwise = s.view.votes.votersAgainst(height, block.hash);
+    const voteWait = wait(s, { what, height, have, need: s.quorums.quorum, since });
+    waits.push(otherwise.length === 0 ? voteWait : { ...voteWait, otherwise });
+  }
+
   return waits;
 }
 

@@ -36,13 +36,16 @@ const ascending = (values: readonly number[]): number[] => [...values].sort((a, 
  */
 export function receiptTimes({ trips, quorum }: Geography, primary: number): number[] {
   const proposedAt = trips[primary]!.map((trip) => trip / 2); // a member's id, as are all indexes in this file
+
   /** Each member votes at its own time. Returns when each member has the proposal and a quorum of those votes. */
-  const quorumAt = (votedAt: readonly number[]) =>
+  const quorumArrivalTimes = (votedAt: readonly number[]) =>
     trips.map((row, member) => {
       const arrivals = ascending(row.map((trip, voter) => votedAt[voter]! + trip / 2));
       return Math.max(proposedAt[member]!, arrivals[quorum - 1]!);
     });
-  return quorumAt(quorumAt(proposedAt)).map((decidedAt, member) => proposedAt[member]! + decidedAt);
+
+  const preparedAt = quorumArrivalTimes(proposedAt);
+  return quorumArrivalTimes(preparedAt).map((decidedAt, member) => proposedAt[member]! + decidedAt);
 }
 
 /** [PLACE-2] Returns the mean of `receiptTimes` over all users. */
@@ -69,11 +72,14 @@ export function betterPrimary(
     const gains = trips.map((row, member) => weights[member]! * (row[primary]! - row[candidate]! + commonGain));
     return sum(ascending(gains).slice(0, gains.length - f)) > 0;
   };
+
   const nearer = candidates.filter(isNearer);
   if (nearer.length === 0) return null;
+
   const means = nearer.map((candidate) => meanReceiptMs(geography, candidate));
   const bestMs = Math.min(...means);
   if (bestMs > (1 - GAIN_SHARE_MIN) * meanReceiptMs(geography, primary)) return null;
+
   // Of nearly equal candidates the first one wins, so that replicas with slightly different figures agree.
   return nearer[means.findIndex((ms) => ms <= bestMs + noiseMs)]!;
 }

@@ -31,6 +31,7 @@ const FIXED_BYTES = 1 + 8 + 8 + 1 + 4 + 4 + 4 + SIGNATURE_BYTES;
 export function encodeHardState(state: PbftHardState): Bytes {
   const viewChange = state.viewChange ?? new Uint8Array(0);
   const newView = state.newView?.payload ?? new Uint8Array(0);
+
   return new LayoutWriter(FIXED_BYTES + viewChange.length + newView.length)
     .u8(VERSION)
     .u64(state.epoch)
@@ -49,6 +50,7 @@ export function encodeHardState(state: PbftHardState): Bytes {
 export function decodeHardState(bytes: Bytes): PbftHardState | undefined {
   const reader = new LayoutReader(bytes);
   if (reader.u8() !== VERSION) return undefined;
+
   const epoch = asEpoch(reader.u64());
   const view = asView(reader.u64());
   const mode = reader.u8() === 1 ? 'active' : 'changing';
@@ -56,6 +58,7 @@ export function decodeHardState(bytes: Bytes): PbftHardState | undefined {
   const newView = reader.bytes(reader.u32());
   const sender = asReplicaId(reader.u32());
   const signature = reader.bytes(SIGNATURE_BYTES);
+
   return {
     epoch,
     view,

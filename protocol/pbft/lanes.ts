@@ -252,6 +252,7 @@ export function sizeOf(s: PbftState, batches: readonly HeldBatch[]): { filled: n
     if (!isSettled(s, batch)) used.unsettled += 1;
     if (batch.open.size > 0 && batch.stuckAt === null) used.blocks += batch.blocks;
   }
+
   const filled = Math.max(partOfShare(s, used), (used.unsettled * s.members.length) / UNSETTLED_MAX);
   return { filled, blocks: used.blocks };
 }
@@ -270,8 +271,9 @@ export function store(s: PbftState, fields: BatchFields): void {
 export function hold(s: PbftState, fields: BatchFields): HeldBatch {
   const { lanes, now } = s;
   const { name, owner, signed, number, flight, bundles } = fields;
-  const known = lanes.missing.get(name);
+  const earlierReports = lanes.missing.get(name);
   const cost = bundles.reduce((sum, bundle) => sum + costOf(bundle), 0);
+
   const batch: HeldBatch = {
     name,
     owner,
@@ -280,10 +282,10 @@ export function hold(s: PbftState, fields: BatchFields): HeldBatch {
     flight,
     bundles,
     confirmedBy: null,
-    holders: new Set(known?.holders),
-    passers: new Set(known?.passers),
-    wanters: new Set(known?.wanters),
-    reportedAt: new Map(known?.reportedAt),
+    holders: new Set(earlierReports?.holders),
+    passers: new Set(earlierReports?.passers),
+    wanters: new Set(earlierReports?.wanters),
+    reportedAt: new Map(earlierReports?.reportedAt),
     at: now,
     bytes: batchBytes(bundles),
     cost,
@@ -299,7 +301,8 @@ export function hold(s: PbftState, fields: BatchFields): HeldBatch {
     stuckAt: null,
     isLent: false,
   };
-  if (known !== undefined) forgetMissing(s, name);
+
+  if (earlierReports !== undefined) forgetMissing(s, name);
   lanes.held.set(name, batch);
   lanes.reviewAt = 0;
   return batch;
@@ -310,6 +313,7 @@ export function enterLane(s: PbftState, batch: HeldBatch, confirmedBy: 'owner' |
   const { lanes } = s;
   const { name, owner, number } = batch;
   batch.confirmedBy = confirmedBy;
+
   // [LANE-11] A member whose pass is old may have dropped the batch, which would then be due here alone.
   for (const [peer, at] of batch.reportedAt) if (isOlder(s, at, FRESH_TIMEOUTS.settles)) batch.passers.delete(peer);
   batch.holders.add(owner).add(s.self);
@@ -358,10 +362,14 @@ export function noteOrdered(s: PbftState, batch: HeldBatch): void {
 
 /** [LANE-6] Notes that the batch's block is decided or discarded. A lane that has held it up loses its credit. */
 export function endOrder(s: PbftState, batch: HeldBatch): void {
-  const lane = laneOf(s, batch.owner);
-  const ms = NO_CREDIT.factor * s.quorums.f * (s.now - (batch.orderedAt ?? s.now));
-  if (batch.isLent && batch.wanters.size > 0 && holdsUpChain(s, batch))
-    lane.creditAt = Math.max(lane.creditAt, s.now + Math.min(ms, NO_CREDIT.timeoutsMax * s.parameters.viewTimeoutMs));
+  const hasDelayedBlock = batch.isLent && batch.wanters.size > 0 && holdsUpChain(s, batch);
+  if (hasDelayedBlock) {
+    const lane = laneOf(s, batch.owner);
+    const penaltyMs = NO_CREDIT.factor * s.quorums.f * (s.now - (batch.orderedAt ?? s.now));
+    const penaltyMsMax = NO_CREDIT.timeoutsMax * s.parameters.viewTimeoutMs;
+    lane.creditAt = Math.max(lane.creditAt, s.now + Math.min(penaltyMs, penaltyMsMax));
+  }
+
   batch.orderedAt = null;
   // A dropped batch gives its credit back. The primary must not drop it before the backups, which got it later.
   if (batch.isLent) batch.at = s.now;
@@ -392,6 +400,7 @@ export function closeDecided(s: PbftState, bundles: readonly SignedBundle[]): vo
       if (!decided.has(digest)) continue;
       batch.open.delete(digest);
       endOrder(s, batch);
+
       if (!uncounted.delete(digest)) continue;
       batch.surplus.bundles -= 1;
       batch.surplus.cost -= costOf(batch.bundles[index]!); // an index of the batch
@@ -401,6 +410,7 @@ export function closeDecided(s: PbftState, bundles: readonly SignedBundle[]): vo
     for (const relay of unconfirmedOf(s, id))
       for (const digest of relay.open.keys())
         if (decided.has(digest) && relay.open.delete(digest)) relay.orderedAt = null;
+
   timeLanes(s);
 }
 
@@ -410,8 +420,9 @@ export function closeDecided(s: PbftState, bundles: readonly SignedBundle[]): vo
 function closeRuledOut({ chainState, queue }: PbftState, { open, bundles }: HeldBatch): void {
   for (const [digest, index] of open) {
     const bundle = bundles[index]!; // an index of the batch
-    const isPassed = bundle.sequence < chainState.nextSequence([], bundle, bundle.validUntil);
-    if (!isPassed && !hasExpired(bundle, chainState.head.header)) continue;
+    const isSequenceUsed = bundle.sequence < chainState.nextSequence([], bundle, bundle.validUntil);
+    if (!isSequenceUsed && !hasExpired(bundle, chainState.head.header)) continue;
+
     open.delete(digest);
     queue.sent.delete(digest);
   }
@@ -421,13 +432,17 @@ function closeRuledOut({ chainState, queue }: PbftState, { open, bundles }: Held
 export function timeLanes(s: PbftState): void {
   const { lanes, now } = s;
   lanes.dueSince = null;
+
   for (const { id } of s.members) {
     let blocks = 0;
     for (const batch of batchesOf(s, id)) {
       if (isSettled(s, batch) && batch.open.size === 0) finishBatch(s, batch);
+
+      // The first waiting batch is always due. The next ones are due as far as they fit the lane's part of a window.
       const isWaiting = isSettled(s, batch) && batch.open.size > 0 && batch.stuckAt === null;
       const isDue = isWaiting && (blocks === 0 || blocks + batch.blocks <= dueBlocks(s));
       if (isWaiting) blocks += batch.blocks;
+
       // One bundle can exceed the lane's part of a window, and then needs several windows.
       if (isDue) batch.dueAt ??= now + s.suspicion.allowedMs * Math.max(0, batch.blocks / dueBlocks(s) / 2 - 1);
       else batch.dueAt = null;
@@ -458,16 +473,23 @@ function finishBatch(s: PbftState, batch: HeldBatch): void {
 export function sweepLanes(s: PbftState): void {
   const { lanes } = s;
   lanes.reviewAt = 0;
-  // To a replica that is behind, good bundles look too early.
-  const isLevel = s.catchUp.believed(s) <= s.chainState.height + s.parameters.window;
-  if (isLevel) for (const { id } of s.members) findStuck(s, id);
+
+  // To a replica that is behind, valid bundles look too early. So only a replica that has caught up judges them.
+  const isCaughtUp = s.catchUp.believed(s) <= s.chainState.height + s.parameters.window;
+  if (isCaughtUp) for (const { id } of s.members) findStuck(s, id);
+
   for (const [name, { at }] of lanes.missing) if (isOlder(s, at, KEPT_TIMEOUTS.unsettled)) forgetMissing(s, name);
+
   for (const batch of lanes.held.values()) {
     if (isOlder(s, batch.toldAt, 1)) closeRuledOut(s, batch);
+    if (batch.confirmedBy !== null && !isSettled(s, batch) && isBatchInTransit(s, batch)) batch.at = s.now;
     if (!isNeedless(s, batch)) continue;
-    if (batch.stuckAt !== null && batch.open.size > 0 && isSettled(s, batch)) retire(s, batch);
+
+    const hasHadItsTurn = batch.stuckAt !== null && batch.open.size > 0 && isSettled(s, batch);
+    if (hasHadItsTurn) retire(s, batch);
     drop(s, batch);
   }
+
   unpark(s);
   timeLanes(s);
 }
@@ -491,56 +513,74 @@ const gapBefore = ({ chainState }: PbftState, bundle: SignedBundle): number =>
  * A gap is below 4,096, so closing it slowly earns a client at most 12 more copies.
  */
 function unpark(s: PbftState): void {
-  const isOrderable = drafting(s);
+  const tryDraftBundle = drafting(s);
   for (const [digest, { bundle, at, gap }] of s.lanes.parked) {
     const isPooled = s.mempool.has(bundle.digest);
-    const hasTurn = isPooled && isOlder(s, at, STUCK_TIMEOUTS.expected) && isOrderable(bundle);
-    const isNear = gap > 0 && isOlder(s, at, STUCK_TIMEOUTS.proposed) && gapBefore(s, bundle) <= gap / 2;
-    if (isPooled && !hasTurn && !isNear) continue;
+    const hasTurn = isPooled && isOlder(s, at, STUCK_TIMEOUTS.expected) && tryDraftBundle(bundle);
+    const hasGapHalved = gap > 0 && isOlder(s, at, STUCK_TIMEOUTS.proposed) && gapBefore(s, bundle) <= gap / 2;
+    if (isPooled && !hasTurn && !hasGapHalved) continue;
+
     s.lanes.parked.delete(digest);
     s.queue.sent.delete(digest);
     if (isPooled) enqueue(s, bundle);
   }
 }
 
-/** Returns a function that tells whether blocks could hold a bundle, after those for which it has returned true. */
+/** Returns a function that adds a bundle to a draft of the next blocks, and returns true if the bundle is valid. */
 function drafting({ chainState, mempool }: PbftState): (bundle: SignedBundle) => boolean {
-  const tryNext = chainState.draft([], { isOneBlock: false });
-  return (bundle) => !mempool.isPaused(bundle) && tryNext(bundle) === null;
+  const tryAddBundle = chainState.draft([], { isOneBlock: false });
+  return (bundle) => !mempool.isPaused(bundle) && tryAddBundle(bundle) === null;
 }
 
 /** [LANE-9] Tries the due batches of a lane against the chain state. A batch without an orderable bundle is stuck. */
 function findStuck(s: PbftState, owner: ReplicaId): void {
-  const isOrderable = drafting(s);
+  const tryDraftBundle = drafting(s);
   for (const batch of batchesOf(s, owner)) {
     const { open, bundles, stuckAt, dueAt } = batch;
-    if (stuckAt === null ? dueAt === null : isOlder(s, stuckAt, STUCK_TIMEOUTS.expected)) continue;
+    const isStuck = stuckAt !== null;
+
+    // A batch that got stuck lately still enters the draft, because later batches may build on it.
+    const isExpected = isStuck ? !isOlder(s, stuckAt, STUCK_TIMEOUTS.expected) : dueAt !== null;
+    if (!isExpected) continue;
+
     // A bundle that becomes orderable later is not owed. Otherwise its client could keep the clock running.
-    const tried = [...open].filter(([digest]) => stuckAt !== null || (batch.owed?.includes(digest) ?? true));
-    batch.owed = tried.flatMap(([digest, index]) => (isOrderable(bundles[index]!) ? digest : [])); // its own index
-    if (stuckAt === null && (batch.owed.length === 0 || isOlder(s, dueAt, DUE_TIMEOUTS_MAX))) giveUp(s, batch);
+    const candidates = [...open].filter(([digest]) => isStuck || (batch.owed?.includes(digest) ?? true));
+    batch.owed = candidates.flatMap(([digest, index]) => (tryDraftBundle(bundles[index]!) ? digest : []));
+
+    if (!isStuck && (batch.owed.length === 0 || isOlder(s, dueAt, DUE_TIMEOUTS_MAX))) giveUp(s, batch);
   }
 }
 
+/** True if the batch has been stored for as long as its state requires. */
 function isNeedless(s: PbftState, batch: HeldBatch): boolean {
-  const { name, at, open, stuckAt, flight } = batch;
-  if (isSettled(s, batch))
-    return open.size === 0 ? isOlder(s, at, KEPT_TIMEOUTS.done) : isOlder(s, stuckAt, STUCK_TIMEOUTS.kept);
-  const isTravelling =
-    // After a partition, the backups still need the batches of this primary's open proposals.
-    (s.view.leading && batch.orderedAt !== null && open.size > 0) ||
-    s.paths.awaited.has(flight) ||
-    (batch.quorumAt !== null && !batch.passers.has(s.self)) ||
-    // A liar's want must not keep a lane's credit here, while the primary gets that credit back.
-    (!batch.isLent && s.members.some(({ id }) => laneOf(s, id).wanted.has(name) && !batch.relayedAt.has(id)));
-  if (isTravelling && batch.confirmedBy !== null) batch.at = s.now;
-  return isOlder(s, batch.at, KEPT_TIMEOUTS[open.size === 0 ? 'decided' : 'unsettled']);
+  const { at, open, stuckAt } = batch;
+  const isDecided = open.size === 0;
+
+  if (!isSettled(s, batch)) return isOlder(s, at, isDecided ? KEPT_TIMEOUTS.decided : KEPT_TIMEOUTS.unsettled);
+  return isDecided ? isOlder(s, at, KEPT_TIMEOUTS.done) : isOlder(s, stuckAt, STUCK_TIMEOUTS.kept);
+}
+
+/** True if an unsettled batch is still spreading, so that it must not expire. */
+function isBatchInTransit(s: PbftState, batch: HeldBatch): boolean {
+  const { name, open, flight } = batch;
+
+  // After a partition, the backups still need the batches of this primary's open proposals.
+  const isInOwnProposal = s.view.leading && batch.orderedAt !== null && open.size > 0;
+  if (isInOwnProposal || s.paths.awaited.has(flight)) return true;
+
+  const awaitsOwnPass = batch.quorumAt !== null && !batch.passers.has(s.self);
+  if (awaitsOwnPass) return true;
+
+  // A liar's want must not keep a lane's credit here, while the primary gets that credit back.
+  return !batch.isLent && s.members.some(({ id }) => laneOf(s, id).wanted.has(name) && !batch.relayedAt.has(id));
 }
 
 /** [LANE-9] Ends the batch's clock for good. Its owner parks the bundles, to send them again later. */
 function giveUp(s: PbftState, batch: HeldBatch): void {
   batch.stuckAt = s.now;
-  for (const [digest, index] of batch.owner === s.self ? batch.open : []) {
+  if (batch.owner !== s.self) return;
+
+  for (const [digest, index] of batch.open) {
     const bundle = batch.bundles[index]!; // an index of the batch
     s.lanes.parked.set(digest, { bundle, at: s.now, gap: gapBefore(s, bundle) });
   }

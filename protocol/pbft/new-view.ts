@@ -37,7 +37,9 @@ import { acceptBase, decideFetched, dropBase, enterView } from './voting.ts';
 export function onNewView(s: PbftState, signed: Verified<NewView>): void {
   const { message, sender } = signed;
   compareNewView(s, signed);
-  if (message.view < s.view.number || (message.view === s.view.number && s.view.mode === 'active')) return;
+
+  const hasBegunOrEnded = message.view < s.view.number || (message.view === s.view.number && s.view.mode === 'active');
+  if (hasBegunOrEnded) return;
   if (sender !== primaryOf(s, message.view)) return s.out.refuse(sender, message.kind, 'not-primary');
   enterView(s, signed);
 }

@@ -50,9 +50,11 @@ import { noteCommitCertificate, recordProposal, recordVote } from './voting.ts';
 export function onPrePrepare(s: PbftState, signed: Verified<PrePrepare>, isRebuilt = false): void {
   const { message, sender } = signed;
   const { header, hash } = message.block;
+
   if (message.view < s.view.number || header.height <= s.chainState.height) return;
   if (sender !== primaryOf(s, message.view)) return s.out.refuse(sender, message.kind, 'not-primary'); // PBFT-PP-1
-  if (message.view > s.view.number || s.view.mode !== 'active') return keepForLater(s, signed);
+  if (isViewStillAhead(s, message.view)) return keepForLater(s, signed);
+
   if (sender === s.self) return;
   if (header.proposer !== sender) return s.out.refuse(sender, message.kind, 'wrong-proposer');
   if (header.height > horizonOf(s)) return;
@@ -64,30 +66,65 @@ export function onPrePrepare(s: PbftState, signed: Verified<PrePrepare>, isRebui
     accuse(s, first, signed);
     return startViewChange(s, next.view(s.view.number), 'the primary proposed two blocks for one height');
   }
+
+  // A rebuilt block was charged to its lanes. A block that came with its bundles needs the primary's credit (LANE-7).
   if (!isRebuilt && !takesWhole(s, message.block)) return;
-  // From now on this replica waits for something to be decided.
+
+  // If no block was waiting, the wait for a decision begins now.
   if (!isWaiting(s)) s.movedAt = s.now;
   s.view.compactBlocks.delete(header.height);
   recordProposal(s, signed);
   count(s, voteOfProposal(signed)); // PBFT-PP-5
 }
 
-/** [LANE-7] Keeps a compact block until its batches are here. Its signature counts as the primary's prepare at once. */
+/**
+ * [LANE-7] Buffers a compact block until its batches are here. Its signature counts as the primary's prepare at once.
+ * @param from the peer that has sent this copy: the signer itself, or a backup that relays it
+ */
 export function onCompactBlock(s: PbftState, signed: Verified<CompactBlock>, from: ReplicaId): void {
   const { message, sender } = signed;
   const { height } = message.header;
-  const isEarlier = message.view < s.view.number;
-  if ((isEarlier && !leadsToBase(s, message)) || height <= s.chainState.height) return;
-  // PBFT-PP-1. Any prepare has the signature of a compact block, so the peer that brings it is to blame.
+  const isRelayed = from !== sender;
+  const isOfEarlierView = message.view < s.view.number;
+
+  // A block of an earlier view is useful only on the path to this view's base (LANE-10).
+  if (isOfEarlierView && !leadsToBase(s, message)) return;
+  if (height <= s.chainState.height) return;
+
+  // Any member's prepare can be passed off as a compact block, because both have the same signature. So the peer that
+  // has sent the copy is to blame, and not the signer (PBFT-PP-1).
   if (sender !== primaryOf(s, message.view)) return s.out.refuse(from, message.kind, 'not-primary');
-  if (message.view > s.view.number || s.view.mode !== 'active')
-    return from === sender ? keepForLater(s, signed) : undefined;
-  if (!isEarlier) {
-    // The primary's prepare for the base is not a proposal.
-    if (from !== sender && (s.view.lackingUntil === 0 || height <= baseHeightOf(s.view))) return;
+
+  // The buffer for later views does not record who relayed a message, so it takes only the primary's own copy.
+  if (isViewStillAhead(s, message.view)) {
+    if (!isRelayed) keepForLater(s, signed);
+    return;
+  }
+
+  if (!isOfEarlierView) {
+    if (isRelayed && !expectsRelayedProposal(s, height)) return;
     if (height > horizonOf(s)) return keepAhead(s, height, signed, from);
     onVote(s, voteOfProposal(signed));
   }
+
+  bufferCompactBlock(s, signed, from);
+}
+
+/** True if this replica is between views, or has not reached this view yet. */
+const isViewStillAhead = (s: PbftState, view: View): boolean => view > s.view.number || s.view.mode !== 'active';
+
+/** [LANE-10] True if a relayed compact block of the current view counts at this height. */
+function expectsRelayedProposal({ view }: PbftState, height: Height): boolean {
+  const hasRequestedRelays = view.lackingUntil !== 0;
+
+  // The primary's prepare for the base is not a proposal, although a peer could relay it as one.
+  return hasRequestedRelays && height > baseHeightOf(view);
+}
+
+/** [LANE-7] Stores each peer's first copy of a compact block, unless the height already has its proposal. */
+function bufferCompactBlock(s: PbftState, signed: Verified<CompactBlock>, from: ReplicaId): void {
+  const { message, sender } = signed;
+  const { height } = message.header;
   const pending = s.view.compactBlocks.get(height) ?? {
     hash: message.hash,
     since: s.now,
@@ -96,13 +133,23 @@ export function onCompactBlock(s: PbftState, signed: Verified<CompactBlock>, fro
     fetching: null,
   };
   if (s.view.proposed.has(height) || pending.copies.has(from)) return;
+
+  // If no block was waiting, the wait for a decision begins now.
   if (!isWaiting(s)) s.movedAt = s.now;
   pending.copies.set(from, signed);
   s.view.compactBlocks.set(height, pending);
-  for (const name of from === sender ? message.batches : []) {
+
+  // A relayed copy may name invented batches, so `wantRelayedNames` handles those copies later.
+  if (from === sender) requestMissingBatches(s, signed);
+}
+
+/** [LANE-4] Schedules a request for each missing batch that the primary's own copy names. */
+function requestMissingBatches(s: PbftState, { message, sender }: Verified<CompactBlock>): void {
+  for (const name of message.batches) {
     if (s.lanes.held.has(name)) continue;
     spreadOf(s, name, sender);
-    // [LANE-4] A batch usually travels beside its proposal.
+
+    // A batch usually travels beside its proposal, so the request leaves it some time to arrive.
     want(s, name, s.now + s.parameters.viewTimeoutMs / 8 + busyMs(s) + roundTrips(s).quorumMs / 2);
   }
 }
@@ -114,34 +161,42 @@ export function onFetchedProposal(s: PbftState, { message: { block }, sender }: 
 }
 
 /**
- * [LANE-10] Keeps a message from above the horizon. A replica that has waited for relays then needs no whole blocks.
+ * [LANE-10] Buffers a message from above the horizon. A replica that has waited for relays then needs no whole blocks.
  */
 function keepAhead(s: PbftState, height: Height, signed: Verified<CompactBlock | Vote>, from: ReplicaId): void {
   if (height > s.chainState.height + AHEAD_BLOCKS) return;
-  s.view.ahead.set(height, (s.view.ahead.get(height) ?? new Map()).set(`${signed.kind} ${from}`, { signed, from }));
+
+  const buffered = s.view.ahead.get(height) ?? new Map();
+  buffered.set(`${signed.kind} ${from}`, { signed, from });
+  s.view.ahead.set(height, buffered);
 }
 
-/** [LANE-10] Takes the kept messages that the horizon has reached, as if they arrived now. */
+/** [LANE-10] Handles the buffered messages that the horizon has reached, as if they arrived now. */
 export function takeAhead(s: PbftState): void {
-  for (const [height, kept] of s.view.ahead) {
+  for (const [height, buffered] of s.view.ahead) {
     if (height > horizonOf(s)) continue;
+
     s.view.ahead.delete(height);
-    for (const { signed, from } of kept.values())
+    for (const { signed, from } of buffered.values())
       if (signed.kind === 'compact-block') onCompactBlock(s, signed, from);
       else onVote(s, signed);
   }
 }
 
 /**
- * Counts a prepare or commit of the active view. Keeps one of a later view, and checks an old one only for evidence.
+ * Counts a prepare or commit of the active view. Buffers one of a later view, and checks an old one only for evidence.
  */
 export function onVote(s: PbftState, signed: Verified<Vote>): void {
   const { message, sender, signature } = signed;
-  if (message.view === s.view.number) s.turnout.heard(message, sender, s.now); // Also a late one.
-  if (message.view < s.view.number || message.height <= s.chainState.height)
-    return compareWithProposal(s, { ...message, phase: message.kind }, sender, signature);
-  if (message.view > s.view.number || s.view.mode !== 'active') return keepForLater(s, signed);
+
+  // Even a late vote shows that its sender takes part.
+  if (message.view === s.view.number) s.turnout.heard(message, sender, s.now);
+
+  const isOutdated = message.view < s.view.number || message.height <= s.chainState.height;
+  if (isOutdated) return compareWithProposal(s, { ...message, phase: message.kind }, sender, signature);
+  if (isViewStillAhead(s, message.view)) return keepForLater(s, signed);
   if (message.height > horizonOf(s)) return keepAhead(s, message.height, signed, sender);
+
   count(s, signed);
 }
 
@@ -157,8 +212,8 @@ function count(s: PbftState, signed: Verified<Vote>): void {
   // [ACC-5] The votes for another block may have come before the proposal.
   const isProposal = phase === 'prepare' && sender === primaryOf(s, number);
   for (const voter of isProposal ? votes.votersAgainst(height, hash) : [sender]) {
-    const cast = votes.of(phase, height, voter);
-    if (cast) compareWithProposal(s, { ...message, phase, hash: cast.hash }, voter, cast.signature);
+    const counted = votes.of(phase, height, voter);
+    if (counted) compareWithProposal(s, { ...message, phase, hash: counted.hash }, voter, counted.signature);
   }
 }
 
@@ -167,11 +222,13 @@ function count(s: PbftState, signed: Verified<Vote>): void {
 /** [PBFT-PP-2] [PBFT-PP-3] Accepts proposals in order of height. Each must extend the previous one. */
 export function acceptProposals(s: PbftState): void {
   for (;;) {
-    const at = tip(s);
-    const height = plus.height(at.height, 1);
+    const height = plus.height(tip(s).height, 1);
     const block = s.view.proposals.get(height)?.message.block ?? certifiedButUnproposed(s, height);
+
     if (block === undefined || s.view.mode !== 'active' || s.chain.length >= ACCEPTED_MAX) return; // PBFT-B-2
-    // [PBFT-PP-7] Allow one more interval, because the primary may see a stable checkpoint first.
+
+    // A backup's high water mark is one interval above the primary's, because the primary may see a stable checkpoint
+    // first (PBFT-PP-7).
     if (height > s.checkpoints.anchorHeight + ACCEPTED_INTERVALS * s.parameters.checkpointInterval) return;
     if (timeProblemOf(s, block) !== 0) return;
 
@@ -199,8 +256,9 @@ function isOffence(s: PbftState, problem: BlockProblem): boolean {
  * block. A misdated block may become acceptable later. Nobody is accused, because more than f clocks may be wrong.
  */
 export function timeProblemOf(s: PbftState, { header, hash }: Block): number {
-  const judged = s.view.votes.quorumHash('prepare', header.height);
-  if (judged !== undefined && equalBytes(judged, hash)) return 0;
+  const preparedHash = s.view.votes.quorumHash('prepare', header.height);
+  if (preparedHash !== undefined && equalBytes(preparedHash, hash)) return 0;
+
   // [BLK-10] The block may be older by the time for which this replica was cut off.
   const heldUpMs = s.cutOff !== null && s.now <= s.cutOff.until ? s.now - s.cutOff.since : 0;
   return timeProblem(s, header.time, { parent: parentOf(s).header.time, heldUpMs });
@@ -213,6 +271,7 @@ export function timeProblemOf(s: PbftState, { header, hash }: Block): number {
 function certifiedButUnproposed(s: PbftState, height: Height): Block | undefined {
   const hash = s.view.votes.quorumHash('prepare', height);
   if (hash === undefined) return undefined;
+
   const known = s.known.get(hexOf(hash));
   if (known === undefined && !awaitsBodies(s, height, hash))
     s.catchUp.want(s, height, hash, s.view.votes.voters('prepare', height, hash), true);
@@ -226,14 +285,18 @@ function certifiedButUnproposed(s: PbftState, height: Height): Block | undefined
  */
 export function fetchWithheld(s: PbftState): void {
   if (s.view.mode !== 'active' || s.view.base !== null) return;
-  const { height: accepted } = tip(s);
-  const movedAt = Math.max(s.view.phases.get(accepted)?.acceptedAt ?? 0, s.decidedAt, s.view.since);
-  if (s.now - movedAt < s.parameters.viewTimeoutMs / 2 || awaitsBodies(s, plus.height(accepted, 1))) return;
+
+  const { height: tipHeight } = tip(s);
+  const movedAt = Math.max(s.view.phases.get(tipHeight)?.acceptedAt ?? 0, s.decidedAt, s.view.since);
+  if (s.now - movedAt < s.parameters.viewTimeoutMs / 2 || awaitsBodies(s, plus.height(tipHeight, 1))) return;
+
   for (const height of s.view.votes.heights()) {
-    if (height <= accepted || s.view.proposals.has(height)) continue;
+    if (height <= tipHeight || s.view.proposals.has(height)) continue;
+
     for (const hash of s.view.votes.hashes(height)) {
       const holders = s.view.votes.voters('prepare', height, hash);
-      if (holders.length >= s.quorums.oneHonest && !s.known.has(hexOf(hash)) && !awaitsBodies(s, height, hash))
+      const hasHonestHolder = holders.length >= s.quorums.oneHonest;
+      if (hasHonestHolder && !s.known.has(hexOf(hash)) && !awaitsBodies(s, height, hash))
         s.catchUp.want(s, height, hash, holders);
     }
   }
@@ -244,25 +307,35 @@ export function noticeCommitQuorums(s: PbftState): void {
   for (const height of s.view.votes.heights().reverse()) {
     const hash = s.view.votes.quorumHash('commit', height);
     if (hash === undefined) continue;
+
     const certificate = s.view.votes.certificate('commit', s.view.number, height, hash);
     assert(certificate !== undefined, 'a quorum makes a certificate');
-    const acceptedAt = height > (s.headCertificate?.height ?? 0) ? s.view.phases.get(height)?.acceptedAt : undefined;
+
+    const isNewlyCertified = height > (s.headCertificate?.height ?? 0);
+    const acceptedAt = isNewlyCertified ? s.view.phases.get(height)?.acceptedAt : undefined;
     if (acceptedAt !== undefined) noteVotingTime(s, s.now - acceptedAt);
+
     noteCommitCertificate(s, certificate);
     return;
   }
 }
 
 /**
- * Samples one height at a time, for which every vote is wanted.
- * The height is above all known ones, so no vote was dropped yet.
+ * Measures which members vote. Samples one height at a time, for which even needless votes are verified.
+ * That height is above all known ones, so none of its votes was dropped yet.
  */
 export function countTurnout(s: PbftState): void {
   const { turnout, chainState, now, quorums, parameters } = s;
   turnout.decided(chainState.height, now, { quorum: quorums.quorum, primary: primaryOf(s, s.view.number) });
+
   if (s.view.mode !== 'active' || s.view.base !== null || !turnout.isDue(now, parameters.viewTimeoutMs)) return;
-  const known = [tip(s).height, s.headCertificate?.height ?? 0, ...s.view.votes.heights(), ...s.view.proposals.keys()];
-  turnout.begin(plus.height(asHeight(Math.max(...known)), 1));
+  const knownHeights = [
+    tip(s).height,
+    s.headCertificate?.height ?? 0,
+    ...s.view.votes.heights(),
+    ...s.view.proposals.keys(),
+  ];
+  turnout.begin(plus.height(asHeight(Math.max(...knownHeights)), 1));
 }
 
 // ---- messages of views to come ------------------------------------------------------------------------------------
@@ -270,15 +343,16 @@ export function countTurnout(s: PbftState): void {
 const EARLY_MESSAGES_MAX = 64;
 const EARLY_PROPOSALS_MAX = 8;
 
-/** Keeps a bounded number of each sender's newest messages for views not yet entered. */
+/** Buffers a bounded number of each sender's newest messages for views not yet entered. */
 export function keepForLater(s: PbftState, signed: Verified<PbftMessage & { readonly view: View }>): void {
   // No replica stays more than one rotation of primaries ahead for long.
   if (signed.message.view > s.view.number + s.quorums.n) return;
-  const kept = s.early.get(signed.sender) ?? [];
-  kept.push(signed);
-  if (kept.filter(isProposal).length > EARLY_PROPOSALS_MAX) kept.splice(kept.findIndex(isProposal), 1);
-  if (kept.length > EARLY_MESSAGES_MAX) kept.shift();
-  s.early.set(signed.sender, kept);
+
+  const buffered = s.early.get(signed.sender) ?? [];
+  buffered.push(signed);
+  if (buffered.filter(isProposal).length > EARLY_PROPOSALS_MAX) buffered.splice(buffered.findIndex(isProposal), 1);
+  if (buffered.length > EARLY_MESSAGES_MAX) buffered.shift();
+  s.early.set(signed.sender, buffered);
 }
 
 const isProposal = (signed: Verified<PbftMessage>): boolean =>

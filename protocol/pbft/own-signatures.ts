@@ -1,6 +1,6 @@
 // Stops a replica that finds a signature of its own key which it does not remember. Either the whole disk was rolled
-// back, or a second process has the key. After a rollback the log and the vote guard are old
-// but consistent, so only messages from peers can reveal it.
+// back, or a second process has the key. After a rollback the log and the vote guard are old but consistent, so only
+// messages from peers can reveal it.
 //
 // The replica keeps upper bounds on the views and heights that it may have signed. voting.ts compares
 // certificates and view-changes with those bounds. The check is no guarantee: a certificate holds only a quorum of the
@@ -38,9 +38,9 @@ export function noticeOwnViewChange(s: PbftState, view: number): void {
 const knownView = (s: PbftState): number => Math.max(s.view.number, s.ownSignatures.view);
 
 /** Stops the replica, because its next signature could contradict a forgotten one. */
-function assertKnown(known: boolean): void {
+function assertKnown(isRemembered: boolean): void {
   assert(
-    known,
+    isRemembered,
     'guard-behind: this key signed a vote that the guard does not remember. The disk was rolled back, or a second process has the key: stop that, then synod node repair CONFIG --readmit',
   );
 }

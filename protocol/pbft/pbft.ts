@@ -72,7 +72,7 @@ import { Tally } from '../engine/votes.ts';
 import type { BundleExplanation, Explanation, HeightExplanation } from '../explanation.ts';
 import type { KeyframeRefusal } from '../recording/keyframe.ts';
 import { type ProtocolInput, Shell } from '../shell.ts';
-import type { FetchRequest, ReplicaMessage, ReplicaPledge, Verified } from '../wire/replica-messages.ts';
+import type { FetchRequest, ReplicaMessage, ReplicaPledge, Status, Verified } from '../wire/replica-messages.ts';
 import { isOtherNewView, isOtherViewChange, onShownVotes, proofIn, show } from './accuse.ts';
 import { forgetPeer, hasRoomFor, isMissingRelay, onBatch, onReport, sendOwn } from './broadcast.ts';
 import {
@@ -132,15 +132,18 @@ export class Pbft extends Shell implements Core {
     recover(s, recovery);
   }
 
-  override takeOver(before: Core): void {
-    super.takeOver(before);
-    if (!(before instanceof Pbft)) return;
+  override takeOver(previous: Core): void {
+    super.takeOver(previous);
+    if (!(previous instanceof Pbft)) return;
+
     const { s } = this;
-    inheritSuspicion(s, before.s);
-    inheritPlacement(s, before.s);
+    inheritSuspicion(s, previous.s);
+    inheritPlacement(s, previous.s);
+
+    // After an own change the members are the same, so the lanes and their clocks go on (EPO-15).
     if (s.chainState.document.ownChanges === undefined) return;
-    Object.assign(s, { lanes: before.s.lanes, probed: before.s.probed, turnout: before.s.turnout });
-    dropOutdatedBatches(s, before.s.chainState.document);
+    Object.assign(s, { lanes: previous.s.lanes, probed: previous.s.probed, turnout: previous.s.turnout });
+    dropOutdatedBatches(s, previous.s.chainState.document);
     s.turnout.beginEpoch(s.chainState.height);
   }
 
@@ -155,7 +158,7 @@ export class Pbft extends Shell implements Core {
   /** Runs each rule once. The reasons to leave a view at once come before `advance`, which votes. */
   protected runRules(): void {
     const { s } = this;
-    for (const rule of [
+    const rules = [
       heedDisks,
       leaveGuiltyPrimary,
       tick,
@@ -172,8 +175,10 @@ export class Pbft extends Shell implements Core {
       sendOwn,
       propose,
       answerReads,
-    ])
-      if (s.chainState.ended === null) rule(s); // EPO-12
+    ];
+
+    // Any rule may decide the epoch's last block, and no rule runs after that (EPO-12).
+    for (const runRule of rules) if (s.chainState.ended === null) runRule(s);
   }
 
   protected endStep(): Millis {
@@ -190,6 +195,7 @@ export class Pbft extends Shell implements Core {
     if (signed.kind === 'status' && signed.message.report !== undefined && signed.sender !== this.s.self)
       onReport(this.s, signed.sender, signed.message.report);
     if (signed.kind === 'block-data') onFetchedProposal(this.s, signed);
+
     super.receive(signed, via);
   }
 
@@ -224,13 +230,18 @@ export class Pbft extends Shell implements Core {
 
   #onConnected(replica: ReplicaId): void {
     const { s } = this;
-    // The primary could not reach this replica until now.
+
+    // The primary could not reach this replica until now, so its silence does not count.
     if (replica === primaryOf(s, s.view.number)) s.primaryHeardAt = s.now;
+
     s.out.say(replica, statusOf(s));
-    // [LINK-3] A connection that is full from the start would never show its bare round trip.
+
+    // Measure the round trip now: a connection that is full from the start would never show it later (LINK-3).
     probe(s, [replica]);
+
     // [EPO-15] A new epoch announces the old connections again, which must not stop the clocks of the lanes.
     if (this.peer(replica).status !== null) forgetPeer(s, replica);
+
     this.peer(replica).owed.add('reports').add('votes');
     for (const proof of s.proofs.values()) show(s, [replica], proof); // ACC-6
   }
@@ -261,15 +272,7 @@ export class Pbft extends Shell implements Core {
         return;
       }
       case 'status':
-        s.turnout.status(sender, message, s.view.number, {
-          now: s.now,
-          height: s.chainState.height,
-          window: trailingBlocksMax(s),
-        });
-        if (sender === primaryOf(s, s.view.number) && message.view === s.view.number && message.active)
-          s.primaryHeardAt = s.now;
-        if (message.report?.newViewFrom === s.self) this.peer(sender).owed.add('new-view'); // PBFT-NV-5
-        return;
+        return this.#onStatus(message, sender);
       case 'fetch-standing':
         return onFetchStanding(s, signed);
       case 'standing':
@@ -282,6 +285,21 @@ export class Pbft extends Shell implements Core {
       default:
         throw new InvariantViolation('a message of another protocol passed verification (CFT-W-1)');
     }
+  }
+
+  #onStatus(status: Status, sender: ReplicaId): void {
+    const { s } = this;
+    s.turnout.status(sender, status, s.view.number, {
+      now: s.now,
+      height: s.chainState.height,
+      window: trailingBlocksMax(s),
+    });
+
+    const isPrimaryHeartbeat = sender === primaryOf(s, s.view.number) && status.view === s.view.number && status.active;
+    if (isPrimaryHeartbeat) s.primaryHeardAt = s.now;
+
+    // The peer has missed the new-view, and asks this replica for it (PBFT-NV-5).
+    if (status.report?.newViewFrom === s.self) this.peer(sender).owed.add('new-view');
   }
 
   /**
@@ -312,13 +330,14 @@ export class Pbft extends Shell implements Core {
   /** Processes the messages that arrived before their view was entered. */
   #replayEarly(): void {
     const { s } = this;
-    const kept = [...s.early.values()].flat();
+    const buffered = [...s.early.values()].flat();
     s.early.clear();
-    for (const signed of kept) this.receive(signed);
+    for (const signed of buffered) this.receive(signed);
   }
 
   override wants(message: ReplicaMessage, sender: ReplicaId, others?: ReadonlySet<ReplicaId>): boolean {
     if (message.kind === 'block-data' && !this.isOver && isFetchingFrom(this.s, sender, message.block)) return true;
+
     // [LANE-4] After a restart, a member needs its own batches back.
     return (sender !== this.s.self || message.kind === 'batch') && super.wants(message, sender, others);
   }
@@ -334,11 +353,10 @@ export class Pbft extends Shell implements Core {
         return wantsProposal(s, message);
       case 'batch':
         return message.bundles.length === 0 || hasRoomFor(s, sender, nameOf(s, sender, message), false);
-      case 'view-change':
-        return (
-          message.view > (s.viewChanges.get(sender)?.message.view ?? -1) ||
-          (!s.accused.has(sender) && isOtherViewChange(s, message, sender))
-        );
+      case 'view-change': {
+        const isSendersHighest = message.view > (s.viewChanges.get(sender)?.message.view ?? -1);
+        return isSendersHighest || (!s.accused.has(sender) && isOtherViewChange(s, message, sender));
+      }
       case 'new-view':
         if (message.view !== s.view.number) return message.view > s.view.number;
         return s.view.mode === 'changing' || (!s.accused.has(sender) && isOtherNewView(s, message, sender));
@@ -377,7 +395,7 @@ export class Pbft extends Shell implements Core {
     switch (message.kind) {
       case 'prepare':
       case 'commit':
-        // [LANE-12] An own vote says that its block is in the log, for which a request may wait.
+        // An own vote shows that its block is now in the log, and a peer's request may wait for that block (LANE-12).
         if (sender === s.self && s.budget.requests.size > 0) return true;
         return s.view.mode !== 'active' || message.view !== s.view.number || mayComplete(s, message, sender, others);
       case 'status':
@@ -406,31 +424,39 @@ export class Pbft extends Shell implements Core {
    * For inspection only, never for a replica that votes.
    */
   static restore(options: CoreOptions, keyframe: Bytes): Pbft | KeyframeRefusal {
-    const nothing: CoreRecovery = { log: null, guard: { view: asView(0), led: null, lock: null } };
-    return new Pbft(options, nothing, asMillis(0)).restored(keyframe);
+    const emptyRecovery: CoreRecovery = { log: null, guard: { view: asView(0), led: null, lock: null } };
+    return new Pbft(options, emptyRecovery, asMillis(0)).restored(keyframe);
   }
 }
 
-const tick = (s: CoreState): void =>
-  s.catchUp.tick(s, awaitsBodies(s, asHeight(s.chainState.height + s.chain.length + 1)));
+/** Runs catch-up, which need not fetch the next block while that block's batches are expected. */
+function tick(s: CoreState): void {
+  const nextHeight = asHeight(s.chainState.height + s.chain.length + 1);
+  s.catchUp.tick(s, awaitsBodies(s, nextHeight));
+}
 
 /** Reaches the base, accepts proposals, prepares and decides, as far as possible. */
 function advance(s: PbftState): void {
   takeAhead(s);
   for (const signed of rebuildCompactBlocks(s)) onPrePrepare(s, signed, true);
+
   if (s.view.mode === 'active') {
     reachBase(s);
     if (s.view.base === null) acceptProposals(s);
     voting.commitPreparedBlocks(s);
     noticeCommitQuorums(s);
   }
+
   const wasFull = s.chain.length >= ACCEPTED_MAX;
   voting.decideCovered(s);
   if (s.chainState.ended !== null) return;
   reachDecided(s);
   if (s.chainState.ended !== null) return;
+
   leaveContradicted(s);
-  if (wasFull && s.view.base === null) acceptProposals(s); // PBFT-B-2: there is room again
+
+  // The decisions may have made room in a full chain (PBFT-B-2).
+  if (wasFull && s.view.base === null) acceptProposals(s);
 }
 
 function newState(options: CoreOptions, inherited: ChainState | null, now: Millis): CoreState {
@@ -439,6 +465,7 @@ function newState(options: CoreOptions, inherited: ChainState | null, now: Milli
     decideFetched: (block, certificate) => voting.decideFetched(s, block, certificate),
     install: (state) => voting.installCheckpoint(s, state),
   });
+
   const shared = newSharedState(options, inherited, now, catchUp);
   const { members, self, chainState } = shared;
   const s: CoreState = {
@@ -464,6 +491,7 @@ function newState(options: CoreOptions, inherited: ChainState | null, now: Milli
     movedAt: now,
     probed: { at: now, height: chainState.document.start.height },
   };
+
   for (const member of members) if (member.id !== self) peerOf(s, member.id);
   return s;
 }

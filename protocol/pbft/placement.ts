@@ -97,11 +97,13 @@ export function wantsDistance({ placement, now }: PbftState, message: Distances 
 export function onDistance(s: PbftState, message: Distances | Echo, sender: ReplicaId): void {
   const { placement, now } = s;
   if (!wantsDistance(s, message, sender)) return;
+
   if (message.kind === 'distances') {
     const { tripsMs, load, mayLead, challenge } = message;
     placement.reports.set(sender, { tripsMs, load, mayLead, at: now });
     return s.out.say(sender, { kind: 'echo', epoch: s.epoch, challenge });
   }
+
   const { at, answered } = placement.probe!; // the echo is wanted
   answered.add(sender);
   placement.shortestMs.set(sender, Math.min(now - at, placement.shortestMs.get(sender) ?? TRIP_MS_UNKNOWN));
@@ -110,8 +112,8 @@ export function onDistance(s: PbftState, message: Distances | Echo, sender: Repl
 /** Returns the round trip to each member, by id. Null for a peer that is silent or not measured yet. */
 function ownTrips(s: PbftState): (number | null)[] {
   const live = livePeers(s);
-  const tripTo = (peer: ReplicaId) => (live.includes(peer) ? (s.placement.shortestMs.get(peer) ?? null) : null);
-  return s.members.map(({ id }) => (id === s.self ? 0 : tripTo(id)));
+  const roundTripTo = (peer: ReplicaId) => (live.includes(peer) ? (s.placement.shortestMs.get(peer) ?? null) : null);
+  return s.members.map(({ id }) => (id === s.self ? 0 : roundTripTo(id)));
 }
 
 /** [PLACE-1] Sends this member's figures with a new challenge. */
@@ -123,23 +125,28 @@ function report(s: PbftState, secret: Bytes): void {
     mayLead: now >= placement.declinesUntil && !wasFull(s) && !s.diskLow,
   };
   queue.submitted = 0;
+
   const challenge = s.sha256(concat(secret, placement.probe?.challenge ?? secret));
   placement.probe = { challenge, at: now, answered: new Set() };
   placement.reports.set(s.self, { ...figures, at: now });
   placement.reportAt = now + REPORT.everyMs;
+
   s.out.say('all', { kind: 'distances', epoch: s.epoch, challenge, ...figures });
 }
 
 function freshReportOf({ placement, now }: PbftState, member: ReplicaId) {
-  const known = placement.reports.get(member);
-  return known !== undefined && now - known.at <= FRESH_REPORTS * REPORT.everyMs ? known : undefined;
+  const latest = placement.reports.get(member);
+  return latest !== undefined && now - latest.at <= FRESH_REPORTS * REPORT.everyMs ? latest : undefined;
 }
 
 function geographyOf(s: PbftState): Geography {
   const reports = s.members.map(({ id }) => freshReportOf(s, id));
-  const reported = (from: number, to: number) => reports[from]?.tripsMs[to] ?? TRIP_MS_UNKNOWN;
+  const reportedTripMs = (from: number, to: number) => reports[from]?.tripsMs[to] ?? TRIP_MS_UNKNOWN;
+
   return {
-    trips: reports.map((_, a) => reports.map((_, b) => (a === b ? 0 : Math.max(reported(a, b), reported(b, a))))),
+    trips: reports.map((_, a) =>
+      reports.map((_, b) => (a === b ? 0 : Math.max(reportedTripMs(a, b), reportedTripMs(b, a)))),
+    ),
     weights: reports.map((each) => (each === undefined ? 0 : each.load + LOAD.least)),
     quorum: s.quorums.quorum,
     f: s.quorums.f,
@@ -153,6 +160,7 @@ function isFit(s: PbftState, member: ReplicaId, at: number): boolean {
   const { placement } = s;
   if ((placement.bars.get(member)?.until ?? 0) > at || s.accused.has(member)) return false;
   if (member === s.self) return s.quarantine === null;
+
   const status = livePeers(s).includes(member) ? s.peers.get(member)?.status : null;
   const votes = s.turnout.of(member, s.now, s.parameters.viewTimeoutMs);
   return status?.voting === true && status.height >= placement.heightBefore && votes.silentSince === null;
@@ -171,13 +179,17 @@ function review(s: PbftState): void {
   const primary = primaryOf(s, view.number);
   const receiptMs = receiptTimes(geography, primary)[s.self]!; // a member
   placement.receiptMs = receiptMs < TRIP_MS_UNKNOWN / 2 ? Math.round(receiptMs) : null;
+
   // A move that is under way keeps its target.
   if (view.mode !== 'active' || (isMoving(s) && now - view.since < REPORT.everyMs)) return;
+
+  // The lead moves one view at a time, so it cannot get past a member that is unfit to lead.
   const since = placement.move?.since ?? now;
   const successors = s.members.slice(1).map((_, i) => primaryOf(s, asView(view.number + 1 + i)));
-  const unfit = successors.findIndex((member) => !isFit(s, member, Math.max(now, since + STEADY_MS)));
-  const reachable = unfit < 0 ? successors : successors.slice(0, unfit);
+  const firstUnfit = successors.findIndex((member) => !isFit(s, member, Math.max(now, since + STEADY_MS)));
+  const reachable = firstUnfit < 0 ? successors : successors.slice(0, firstUnfit);
   const candidates = reachable.filter((member) => freshReportOf(s, member)?.mayLead);
+
   const better = betterPrimary(geography, primary, candidates, noiseMs(s));
   const steps = better === null ? 0 : 1 + successors.indexOf(asReplicaId(better));
   placement.move = steps === 0 ? null : { from: view.number, to: asView(view.number + steps), since };
@@ -197,17 +209,22 @@ export const isMoving = ({ placement: { move }, view, now }: PbftState): boolean
  */
 export function tendPlacement(s: PbftState): ReplicaId | null {
   const { placement, view, now } = s;
-  const isReviewed = placement.secret !== null && now >= placement.reportAt;
-  if (isReviewed) {
+  const isReportDue = placement.secret !== null && now >= placement.reportAt;
+  if (isReportDue) {
     report(s, placement.secret!); // just checked
     review(s);
   }
+
   const { move } = placement;
-  if (move === null || !isPrimary(s) || !isMoving(s) || !isFit(s, primaryOf(s, next.view(view.number)), now))
-    return null;
+  if (move === null || !isPrimary(s) || !isMoving(s)) return null;
+  const nextPrimary = primaryOf(s, next.view(view.number));
+  if (!isFit(s, nextPrimary, now)) return null;
+
   // The first primary of a move waits until the figures are steady. Each later one leads for one allowance.
   const isDue =
-    view.number === move.from ? isReviewed && now - move.since >= STEADY_MS : now - view.since >= s.suspicion.allowedMs;
+    view.number === move.from
+      ? isReportDue && now - move.since >= STEADY_MS
+      : now - view.since >= s.suspicion.allowedMs;
   return isDue ? primaryOf(s, move.to) : null;
 }
 
@@ -220,12 +237,18 @@ export function declineLead({ placement, now }: PbftState): void {
 export function barPrimary(s: PbftState, isBlamed: boolean): void {
   const { placement, view, now } = s;
   const { move, bars } = placement;
-  const isStep = move !== null && !isBlamed && isMoving(s);
-  if (!isStep || next.view(view.number) === move.to) placement.move = null;
-  if (isStep && view.number > move.from) return;
+
+  // A move ends when it reaches its target, or when the view changes for another reason.
+  const isStepOfMove = move !== null && !isBlamed && isMoving(s);
+  if (!isStepOfMove || next.view(view.number) === move.to) placement.move = null;
+
+  const isIntermediatePrimary = isStepOfMove && view.number > move.from;
+  if (isIntermediatePrimary) return;
+
   const primary = primaryOf(s, view.number);
-  const before = bars.get(primary);
-  const doubledMs = before !== undefined && now - before.until < BAR.longestMs ? 2 * before.ms : 0;
+  const previousBar = bars.get(primary);
+  const wasBarredLately = previousBar !== undefined && now - previousBar.until < BAR.longestMs;
+  const doubledMs = wasBarredLately ? 2 * previousBar.ms : 0;
   // With a long view timeout, the time for which the primary was late can exceed the first bar.
   const ms = Math.min(BAR.longestMs, Math.max(BAR.firstMs, doubledMs, 2 * Math.round(s.suspicion.lateMs)));
   bars.set(primary, { until: now + ms, ms });
@@ -235,11 +258,12 @@ export function barPrimary(s: PbftState, isBlamed: boolean): void {
  * [PLACE-5] Takes over the bars from the core of the previous epoch.
  * Members keep their names across epochs, and may get other ids.
  */
-export function inheritPlacement({ placement, members }: PbftState, before: PbftState): void {
-  const { secret, probe, declinesUntil, bars } = before.placement;
+export function inheritPlacement({ placement, members }: PbftState, previous: PbftState): void {
+  const { secret, probe, declinesUntil, bars } = previous.placement;
   Object.assign(placement, { secret, probe, declinesUntil, reportAt: (probe?.at ?? 0) + REPORT.soonestMs });
-  for (const [old, bar] of bars) {
-    const member = members.find(({ name }) => name === before.members[old]?.name);
+
+  for (const [previousId, bar] of bars) {
+    const member = members.find(({ name }) => name === previous.members[previousId]?.name);
     if (member !== undefined) placement.bars.set(member.id, bar);
   }
 }

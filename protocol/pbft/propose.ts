@@ -1,9 +1,8 @@
 // The primary's part: which bundles go into the next block, and when the block leaves (PBFT-PP-2, LANE-6, PACE-3). A
-// bundle is a client's signed list of transactions. `propose` is the last rule of each step.
+// bundle is a client's signed list of transactions. `propose` runs near the end of each step.
 //
-// A primary proposes only after its vote guard has recorded that it leads the view. After a
-// restart it never leads that view again. So a proposal can leave at once, without waiting for a write, and still never
-// has a rival.
+// A primary proposes only after its vote guard has recorded that it leads the view. After a restart it never leads that
+// view again. So a proposal can leave at once, without waiting for a write, and still never has a rival.
 //
 // The lanes (lanes.ts) get equal shares of each block, and take turns in being first. A lane offers its settled
 // batches, and unsettled ones within its credit. Each bundle is tried against the chain state, so the block is always
@@ -58,19 +57,26 @@ interface Choice {
 export function propose(s: PbftState): void {
   const { view } = s;
   if (!view.leading || view.mode !== 'active' || view.base !== null) return;
+
   const { window, checkpointInterval } = s.parameters;
   while (s.mayPropose && s.chain.length < window && !s.chainState.endsEpoch(s.chain)) {
     const height = plus.height(tip(s).height, 1);
-    if (height > s.checkpoints.anchorHeight + PROPOSED_INTERVALS * checkpointInterval) return;
+    const highWaterMark = s.checkpoints.anchorHeight + PROPOSED_INTERVALS * checkpointInterval;
+    if (height > highWaterMark) return;
+
     const { bundles, share } = choose(s);
-    const [first] = bundles.values();
-    s.mayPropose = first !== undefined && (share >= 1 / 2 || maySendSmall(s));
-    if (!s.mayPropose || first === undefined) return;
+    const [firstBatch] = bundles.values();
+    s.mayPropose = firstBatch !== undefined && (share >= 1 / 2 || maySendSmall(s));
+    if (!s.mayPropose || firstBatch === undefined) return;
+
     const block = proposeBlock(s, [...bundles.keys()], blockClock(s));
     if (block === null) return;
-    s.lanes.first = first.owner + 1;
+
+    // The lanes take turns in being first (LANE-6).
+    s.lanes.first = firstBatch.owner + 1;
     s.pacing.proposedAt = s.now;
     view.pacedAt = paced(s, view.pacedAt, BLOCK_BYTES, wasFull(s, 1) ? 1 / 8 : 1 / 4);
+
     view.sent.set(height, compactBlockFor(s, block, bundles));
     sayProposal(s, block, 'all');
   }
@@ -82,16 +88,19 @@ function compactBlockFor(
   block: Block,
   chosen: Choice['bundles'],
 ): Pick<CompactBlock, 'batches' | 'picks'> {
+  // A pick is an index into the bundles of all named batches, in the order in which the block first uses the batches.
   const offsets = new Map<HeldBatch, number>();
-  let count = 0;
+  let bundleCount = 0;
   const picks = block.bundles.map((bundle) => {
     const batch = chosen.get(bundle)!; // the block has only chosen bundles
-    const offset = offsets.get(batch) ?? count;
+    const offset = offsets.get(batch) ?? bundleCount;
     offsets.set(batch, offset);
-    count = Math.max(count, offset + batch.bundles.length);
+    bundleCount = Math.max(bundleCount, offset + batch.bundles.length);
+
     noteOrdered(s, batch);
-    return offset + batch.open.get(hexOf(bundle.digest))!; // it is open
+    return offset + batch.open.get(hexOf(bundle.digest))!; // only open bundles are chosen
   });
+
   return { batches: [...offsets.keys()].map(({ name }) => name), picks };
 }
 
@@ -111,12 +120,16 @@ function maySendSmall(s: PbftState): boolean {
 function readyIn(s: PbftState, owner: ReplicaId): HeldBatch[] {
   const batches = batchesOf(s, owner).filter(({ stuckAt }) => !isOlder(s, stuckAt, STUCK_TIMEOUTS.proposed));
   const ready = batches.filter((batch) => isSettled(s, batch));
-  const unsettled = s.now < laneOf(s, owner).creditAt ? [] : batches.filter((batch) => !isSettled(s, batch));
+
+  // The batches that are already ordered on credit stay ready. The others share the rest of the credit, in their order.
+  const isCreditSuspended = s.now < laneOf(s, owner).creditAt;
+  const unsettled = isCreditSuspended ? [] : batches.filter((batch) => !isSettled(s, batch));
   let credit = unsettled.reduce((rest, { isLent, bytes }) => (isLent ? rest - bytes : rest), creditOf(s));
   for (const batch of unsettled) {
     if (!batch.isLent && batch.open.size > 0) credit -= batch.bytes;
     if (batch.isLent || credit >= 0) ready.push(batch);
   }
+
   return ready;
 }
 
@@ -149,41 +162,41 @@ function releaseRefused(
 function choose(s: PbftState): Choice {
   const { parameters, members } = s;
   const choice: Choice = { bundles: new Map(), share: 0 };
-  const tryNext = s.chainState.draft(s.chain);
+  const tryAddToDraft = s.chainState.draft(s.chain);
   let used = { bytes: 0, transactions: 0, openings: 0 };
   /** Bundles that came before their predecessors. A client may spread its session over the members. */
-  const early = new Map<string, Parameters<typeof take>>();
+  const earlyBundles = new Map<string, Parameters<typeof offerBundle>>();
   const readyByOwner = members.map(({ id }) => readyIn(s, id));
-  const chosen = new Set<Hex>();
+  const chosenDigests = new Set<Hex>();
   const invalidCounts = new Map<ReplicaId, number>();
 
-  /** Notes when to try an invalid bundle again. */
-  function noteInvalid(batch: HeldBatch, bundle: SignedBundle, problem: BlockProblem | 'disk-low'): void {
+  /** Records when to try an invalid bundle again: after its predecessor, or after the next heartbeat. */
+  function deferInvalidBundle(batch: HeldBatch, bundle: SignedBundle, problem: BlockProblem | 'disk-low'): void {
     const count = (invalidCounts.get(batch.owner) ?? 0) + 1;
     invalidCounts.set(batch.owner, count);
 
     // The check of a control transaction is expensive, so even the first one waits. A copy of a chosen bundle must not
     // hold that bundle up, because this block may not leave yet.
     const digest = hexOf(bundle.digest);
-    const mustWait = problem === 'block-control' || (count > RETRIES_MAX && !chosen.has(digest));
+    const mustWait = problem === 'block-control' || (count > RETRIES_MAX && !chosenDigests.has(digest));
     if (mustWait) s.view.refused.add(digest);
     if (problem !== 'block-bundle-out-of-sequence') return;
 
     const key = `${sessionKey(bundle)}:${bundle.sequence}`;
-    early.set(key, [batch, bundle]);
+    earlyBundles.set(key, [batch, bundle]);
     if (mustWait) s.view.refusedEarly.set(key, { name: batch.name, digest });
   }
 
   /** Returns the next bundle of the session, if it was tried too early, and ends its wait. */
-  function releaseSuccessor(bundle: SignedBundle): Parameters<typeof take> | undefined {
-    if (early.size + s.view.refusedEarly.size === 0) return undefined;
+  function releaseNextInSession(bundle: SignedBundle): Parameters<typeof offerBundle> | undefined {
+    if (earlyBundles.size + s.view.refusedEarly.size === 0) return undefined;
     const key = `${sessionKey(bundle)}:${bundle.sequence + 1}`;
     const released = releaseRefused(s, key, readyByOwner);
-    return early.get(key) ?? released;
+    return earlyBundles.get(key) ?? released;
   }
 
   /** Adds the bundle if it is valid. Returns false if the block has no room for it. */
-  function take(batch: HeldBatch, bundle: SignedBundle): boolean {
+  function offerBundle(batch: HeldBatch, bundle: SignedBundle): boolean {
     const bytes = used.bytes + bundle.payload.length;
     const transactions = used.transactions + bundle.transactions.length;
     const openings = used.openings + Number(bundle.sequence === 1);
@@ -197,32 +210,38 @@ function choose(s: PbftState): Choice {
       choice.share = 1;
       return false;
     }
-    const problem = s.mempool.isPaused(bundle) ? 'disk-low' : tryNext(bundle);
+
+    const problem = s.mempool.isPaused(bundle) ? 'disk-low' : tryAddToDraft(bundle);
     if (problem !== null) {
-      noteInvalid(batch, bundle, problem);
+      deferInvalidBundle(batch, bundle, problem);
       return true;
     }
+
     choice.bundles.set(bundle, batch);
-    chosen.add(hexOf(bundle.digest));
+    chosenDigests.add(hexOf(bundle.digest));
     choice.share = Math.max(choice.share, share);
     used = { bytes, transactions, openings };
-    const successor = releaseSuccessor(bundle);
-    return successor === undefined || take(...successor);
+
+    const successor = releaseNextInSession(bundle);
+    return successor === undefined || offerBundle(...successor);
   }
 
   const owners = members.map(({ id }) => asReplicaId((id + s.lanes.first) % members.length));
   const lanes = owners
     .map((owner) => ({ ready: readyByOwner[owner]!.filter((batch) => hasCandidate(s, batch)), blocks: 0 }))
     .filter(({ ready }) => ready.length > 0);
+
   while (lanes.length > 0) {
     const lane = lanes.reduce((a, b) => (b.blocks < a.blocks ? b : a));
     const batch = lane.ready.shift()!; // an empty lane is removed
-    const before = choice.bundles.size;
+    const countBefore = choice.bundles.size;
     const open = [...batch.open].filter(([digest]) => isCandidate(s, digest));
-    const fits = open.every(([, index]) => take(batch, batch.bundles[index]!)); // an index of the batch
-    if (choice.bundles.size > before) lane.blocks += batch.blocks;
+    const fits = open.every(([, index]) => offerBundle(batch, batch.bundles[index]!)); // an index of the batch
+
+    if (choice.bundles.size > countBefore) lane.blocks += batch.blocks;
     if (!fits || lane.ready.length === 0) lanes.splice(lanes.indexOf(lane), 1);
   }
+
   return choice;
 }
 

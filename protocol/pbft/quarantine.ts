@@ -10,8 +10,8 @@
 //      bound and the view of that decision are the *terms* of its return (REC-4).
 //   3. Waiting for a view. The replica's status asks for a view above the terms, and the others change the view for it.
 //      The replica sends no view-change itself, because it may have sent a different one before (REC-5).
-//   4. Readmission. The vote guard records the terms, and takes the prepared certificate as
-//      the lock. Then the replica votes again.
+//   4. Readmission. The vote guard records the terms, and takes the prepared certificate as the lock. Then the replica
+//      votes again.
 //
 // Invariants:
 //   - In quarantine the output drops every pledge, and the replica counts among the f faulty ones.
@@ -101,9 +101,10 @@ import { maybeSetTerms, noteCommitCertificate, recordAnswer, requestReadmission,
  */
 export function tracesIn({ hardState, accepted }: RecoveredLog, epoch: Epoch): Readmission {
   const hard = hardState === null ? undefined : decodeHardState(hardState);
-  // Views restart in each epoch.
-  if (hard?.epoch !== epoch) return { view: asView(0), height: accepted.at(-1)?.height ?? asHeight(0) };
-  return { view: hard.view, height: accepted.at(-1)?.height ?? asHeight(0) };
+  const height = accepted.at(-1)?.height ?? asHeight(0);
+
+  // Views restart in each epoch, so the view of another epoch does not count.
+  return { view: hard?.epoch === epoch ? hard.view : asView(0), height };
 }
 
 /**
@@ -120,8 +121,11 @@ export function onQuarantineTime(s: PbftState, quarantine: Quarantine): void {
 
   maybeSetTerms(s);
   const { terms } = quarantine;
-  // [REC-5] Send no view-change: if nobody received it, another loss of memory would leave no trace of it.
-  if (terms === null || quarantine.asked || s.view.number <= terms.view || isPrimary(s)) return;
+  if (terms === null || quarantine.asked) return;
+
+  // Wait until the others have entered a view above the terms. This replica sends no view-change for that: if nobody
+  // received it, another loss of memory would leave no trace of it (REC-5).
+  if (s.view.number <= terms.view || isPrimary(s)) return;
   requestReadmission(s);
 }
 
@@ -132,10 +136,14 @@ export function onQuarantineTime(s: PbftState, quarantine: Quarantine): void {
 export function onStanding(s: PbftState, signed: Verified<StandingMessage>): void {
   const { quarantine } = s;
   const { message, sender } = signed;
-  if (message.commit !== null && quarantine === null) noteCommitCertificate(s, message.commit); // PBFT-HB-3
+
+  // Outside a quarantine, the answer brings a commit certificate that this backup has missed (PBFT-HB-3).
+  if (message.commit !== null && quarantine === null) noteCommitCertificate(s, message.commit);
+
   if (quarantine === null || quarantine.terms !== null || !equalBytes(message.nonce, quarantine.nonce)) return;
   if (quarantine.answered.has(sender)) return;
-  // A liar could otherwise answer last, with the block that ends the epoch (REC-14).
+
+  // Only the first quorum counts. A liar could otherwise answer last, with the block that ends the epoch (REC-14).
   if (quarantine.answered.size >= s.quorums.quorum) return;
 
   recordAnswer(s, signed);
@@ -150,9 +158,11 @@ export function onStanding(s: PbftState, signed: Verified<StandingMessage>): voi
 export function onFetchStanding(s: PbftState, { message, sender }: Verified<FetchStanding>): void {
   const peer = peerOf(s, sender);
   if (s.quarantine !== null) return;
+
   // Limit the rate: the answer is large, and the sender may be faulty.
-  if (peer.standingShownAt !== null && s.now - peer.standingShownAt < s.parameters.heartbeatMs) return;
-  if (!hasBudget(s, sender, 'repeat')) return;
+  const wasAnsweredLately = peer.standingShownAt !== null && s.now - peer.standingShownAt < s.parameters.heartbeatMs;
+  if (wasAnsweredLately || !hasBudget(s, sender, 'repeat')) return;
+
   spend(s, sender, 'repeat', 3 * certificateBytesMax(s.quorums.quorum));
   peer.standingShownAt = s.now;
   showLock(s, sender, message.nonce);

@@ -29,8 +29,8 @@ export interface PendingRead {
  */
 function coveredHeight({ prepared, view, chainState }: PbftState): Height {
   let height = prepared?.height ?? 0;
-  if (prepared !== null && view.newView !== null && view.number > prepared.view)
-    height = Math.min(height, baseHeightOf(view));
+  const isLockOfEarlierView = prepared !== null && view.newView !== null && view.number > prepared.view;
+  if (isLockOfEarlierView) height = Math.min(height, baseHeightOf(view));
   return asHeight(Math.max(height, chainState.height));
 }
 
@@ -44,11 +44,13 @@ export function onRead(s: PbftState, id: number): void {
 /** [FRESH-1] Answers the reads whose height is decided, and refuses late ones. Must not run after the epoch's end. */
 export function answerReads(s: PbftState): void {
   if (s.reads.length === 0) return;
+
   const covered = coveredHeight(s);
   const tooLate = s.now - READ_TIMEOUTS_MAX * s.parameters.viewTimeoutMs;
   for (const read of s.reads.splice(0)) {
     const { id, since } = read;
     if (covered < read.height) read.height = covered;
+
     if (read.height <= s.chainState.height) s.out.reads.push({ id, height: read.height });
     else if (since <= tooLate) s.out.reads.push({ id, refused: 'read-unconfirmed' });
     else s.reads.push(read);

@@ -9,7 +9,7 @@
 //   asking for a view                      pledges the same view-change again, byte for byte
 //   leading a view                         asks for the next view, because its last proposals may not be on disk
 //   in a view that only the guard knows    repeats the guard's view-change if there is one, or asks for the next view
-//   in quarantine    restores only the decided blocks, and pledges nothing
+//   in quarantine                          restores only the decided blocks, and pledges nothing
 //
 // A proposal leaves before its write, and only the right to lead the view is durable. That is why a primary never
 // continues its view after a restart (PBFT-PP-6).

@@ -36,7 +36,7 @@ export interface PbftPeer extends SharedPeer {
   askedAt: number;
   /** When the peer was last sent a `standing` message. */
   standingShownAt: Millis | null;
-  /** When the peer was last shown a primary's prepare (ACC-5). */
+  /** When the peer was last sent a primary's prepare (ACC-5). */
   proposalShownAt: Millis | null;
 }
 

@@ -14,9 +14,9 @@
 // A replica's own reasons are mainly these: the primary is silent, decides nothing, does not open its view, or is late
 // too often. A primary is *late* while something has waited for longer than the *allowance*. That is either an
 // undecided block, or a batch of bundles that is due in some member's lane (lanes.ts).
-// One delay counter adds up the late time, and subtracts half of the other time. A full delay counter is a suspicion.
-// So no batch waits longer than the allowance and the delay counter together, and a primary is on time for two thirds
-// of its reign.
+// A *delay counter* adds up the late time, and subtracts half of the other time. If the counter reaches its limit, the
+// replica suspects the primary. So no batch waits longer than the allowance plus that limit, and a primary is on time
+// for two thirds of its view.
 //
 // The allowance follows from the round trips to the other backups, and from this replica's own processor. The primary
 // can at most make it follow a farther backup. The delay counter belongs to the primary and not to the epoch, so a new
@@ -42,7 +42,7 @@ import { isPrimary, isWaiting, type PbftState, primaryOf, seesQuorum } from './s
  * the way of a bundle, a block before it, and a fetch.
  */
 const ALLOWED = { timeoutsMin: 0.6, timeoutsMax: 4, roundTrips: 3.5 } as const;
-/** The allowance and a full delay counter are this many T together. */
+/** The allowance and the limit of the delay counter are this many T together. */
 const PATIENCE_TIMEOUTS = 15;
 /** [PBFT-VC-1] If a member lacks a batch of an undecided block, the relays get this many T. */
 const RELAY_TIMEOUTS = 2;
@@ -86,7 +86,7 @@ export class Suspicion {
 }
 
 /**
- * [PACE-2] Returns the full delay counter, in ms.
+ * [PACE-2] Returns the limit of the delay counter, in ms.
  * It grows with the timeout, so that a network whose rounds take longer than 15 T still decides.
  */
 export const lateMsMax = (s: PbftState): number => PATIENCE_TIMEOUTS * timeoutOf(s) - s.suspicion.allowedMs;
@@ -123,8 +123,8 @@ function neededTripMs(s: PbftState): number {
 /** [PACE-1] Returns the allowance that follows from the round trips and this replica's processor, in whole ms. */
 function measuredAllowanceOf(s: PbftState): number {
   const { viewTimeoutMs } = s.parameters;
-  const ms =
-    Math.max(ALLOWED.timeoutsMin * viewTimeoutMs, viewTimeoutMs / 4 + ALLOWED.roundTrips * neededTripMs(s)) + busyMs(s);
+  const networkMs = viewTimeoutMs / 4 + ALLOWED.roundTrips * neededTripMs(s);
+  const ms = Math.max(ALLOWED.timeoutsMin * viewTimeoutMs, networkMs) + busyMs(s);
   return Math.min(ALLOWED.timeoutsMax * viewTimeoutMs, Math.ceil(ms));
 }
 
@@ -133,32 +133,34 @@ const allowanceOf = (s: PbftState): number =>
   hasDeposedHonest(s) ? ALLOWED.timeoutsMax * s.parameters.viewTimeoutMs : measuredAllowanceOf(s);
 
 /**
- * [PACE-2] Delay counters for the time since the last step.
+ * [PACE-2] Updates the delay counter for the time since the last step.
  * Runs before the inputs, while the state is still that of the elapsed time.
  */
 export function keepAccount(s: PbftState): void {
   const { suspicion, now } = s;
-  const passed = now - suspicion.keptTo;
-  const late = Math.max(0, Math.min(passed, now - (suspicion.since ?? now) - suspicion.allowedMs));
-  const earned = (passed - late) / 2;
-  suspicion.lateMs = Math.max(0, Math.min(PATIENCE_TIMEOUTS * timeoutOf(s), suspicion.lateMs + late - earned));
+  const elapsedMs = now - suspicion.keptTo;
+  const overdueMs = Math.max(0, Math.min(elapsedMs, now - (suspicion.since ?? now) - suspicion.allowedMs));
+  const earnedMs = (elapsedMs - overdueMs) / 2;
+
+  suspicion.lateMs = Math.max(0, Math.min(PATIENCE_TIMEOUTS * timeoutOf(s), suspicion.lateMs + overdueMs - earnedMs));
   suspicion.keptTo = now;
 }
 
 /** [STALL-1] Moves every clock that blames the primary on by this replica's own stall. */
 export function forgive(s: PbftState, ms: number): void {
-  const later = (at: number) => Math.min(s.now, at + ms) as Millis; // a time
+  const shiftByStall = (at: number) => Math.min(s.now, at + ms) as Millis; // a time
   const { view, suspicion, lanes } = s;
-  s.primaryHeardAt = later(s.primaryHeardAt);
-  s.movedAt = later(s.movedAt);
-  lanes.excusedUntil = later(Math.max(lanes.excusedUntil, suspicion.since ?? 0));
+
+  s.primaryHeardAt = shiftByStall(s.primaryHeardAt);
+  s.movedAt = shiftByStall(s.movedAt);
+  lanes.excusedUntil = shiftByStall(Math.max(lanes.excusedUntil, suspicion.since ?? 0));
   suspicion.lateMs = Math.max(0, suspicion.lateMs - ms);
-  if (view.quorumAskedAt !== null) view.quorumAskedAt = later(view.quorumAskedAt);
+  if (view.quorumAskedAt !== null) view.quorumAskedAt = shiftByStall(view.quorumAskedAt);
 }
 
 /**
- * [PACE-1] Returns since when this replica waits for the primary.
- * Null if nothing waits, or if this replica cannot tell.
+ * [PACE-1] Returns since when this replica waits for the primary, or null if nothing waits.
+ * If this replica cannot judge the primary, restarts the clocks of that wait, and returns null too.
  */
 function waitingSince(s: PbftState): number | null {
   // [PBFT-CU-9] A replica that is far behind cannot know which of its bundles are decided.
@@ -168,24 +170,28 @@ function waitingSince(s: PbftState): number | null {
     s.movedAt = s.now;
     return null;
   }
-  const owed = s.lanes.dueSince === null ? null : Math.max(s.lanes.dueSince, s.lanes.excusedUntil);
-  if (isWaiting(s)) return Math.min(s.movedAt, owed ?? s.now);
-  return owed;
+
+  const batchDueSince = s.lanes.dueSince === null ? null : Math.max(s.lanes.dueSince, s.lanes.excusedUntil);
+  if (isWaiting(s)) return Math.min(s.movedAt, batchDueSince ?? s.now);
+  return batchDueSince;
 }
 
 /** [PBFT-VC-1] Returns this replica's own reason to suspect the primary, or null. */
 function faultOf(s: PbftState): string | null {
   const { view, suspicion, now } = s;
   const timeout = timeoutOf(s);
+
   if (view.mode === 'changing') {
-    const isOver = now > (view.quorumAskedAt ?? now) + timeout + roundTrips(s).quorumMs + newViewMs(s);
-    return isOver ? 'the new primary did not open its view in time' : null;
+    const deadline = (view.quorumAskedAt ?? now) + timeout + roundTrips(s).quorumMs + newViewMs(s);
+    return now > deadline ? 'the new primary did not open its view in time' : null;
   }
+
   if (isPrimary(s)) return null;
   if (now - s.primaryHeardAt > timeout) return 'no heartbeat of the primary';
   if (suspicion.lateMs >= lateMsMax(s)) return 'the primary is too often late';
-  const stillMs = now - Math.max(s.movedAt, suspicion.since ?? now);
-  if (stillMs <= timeout + suspicion.allowedMs) return null;
+
+  const standstillMs = now - Math.max(s.movedAt, suspicion.since ?? now);
+  if (standstillMs <= timeout + suspicion.allowedMs) return null;
 
   // An allowance that depositions have raised already covers the relays. Both together would take 7 T, and a standstill
   // must end within 6 T for each primary (SECURITY.md).
@@ -193,27 +199,29 @@ function faultOf(s: PbftState): string | null {
   const awaitsRelays =
     [...view.compactBlocks.values()].some(({ copies, fetching }) => [fetching, ...copies.values()].some(Boolean)) ||
     allBatches(s).some(({ orderedAt, wanters }) => orderedAt !== null && wanters.size > 0);
-  return awaitsRelays && stillMs <= relayedMs ? null : 'something waits and nothing is decided';
+  return awaitsRelays && standstillMs <= relayedMs ? null : 'something waits and nothing is decided';
+}
+
+/** [PBFT-VC-6] Starts or stops the clock for members that need a later view to vote again. */
+function updateReadmissionClock(s: PbftState): void {
+  const { suspicion, now } = s;
+  const isAwaited = [...s.peers.values()].some(({ status }) => status?.voting === false && status.view > s.view.number);
+  suspicion.waitingSince = isAwaited && s.view.mode === 'active' ? (suspicion.waitingSince ?? now) : null;
 }
 
 /** [PBFT-VC-6] True if a member has waited long enough for the later view in which it can vote again. */
-function isReadmissionDue(s: PbftState): boolean {
-  const { suspicion, now } = s;
-  const waits = [...s.peers.values()].some(({ status }) => status?.voting === false && status.view > s.view.number);
-  suspicion.waitingSince = waits && s.view.mode === 'active' ? (suspicion.waitingSince ?? now) : null;
-  return (
-    now >= suspicion.readmitAt &&
-    now - (suspicion.waitingSince ?? now) > READMISSION.waitTimeouts * s.parameters.viewTimeoutMs
-  );
+function isReadmissionDue({ suspicion, parameters, now }: PbftState): boolean {
+  const waitedMs = now - (suspicion.waitingSince ?? now);
+  return now >= suspicion.readmitAt && waitedMs > READMISSION.waitTimeouts * parameters.viewTimeoutMs;
 }
 
 /** Returns how many peers suspect the primary of this view, or have left the view. */
 export function suspecting(s: PbftState): number {
   let count = 0;
   for (const [id, { status, heardAt }] of s.peers) {
-    const says =
+    const reportsSuspicion =
       status?.suspects === true && status.view === s.view.number && s.now - (heardAt ?? 0) <= 2 * timeoutOf(s);
-    if (says || (s.viewChanges.get(id)?.message.view ?? 0) > s.view.number) count += 1;
+    if (reportsSuspicion || (s.viewChanges.get(id)?.message.view ?? 0) > s.view.number) count += 1;
   }
   return count;
 }
@@ -224,7 +232,10 @@ function reasonWithoutFault(s: PbftState, primary: ReplicaId): string | null {
   const isBarred =
     view.isBarred || (suspicion.isPassing && [...suspicion.deposed.keys()].slice(-quorums.f).includes(primary));
   if (isBarred) return 'its primary was deposed before';
+
+  updateReadmissionClock(s);
   if (isReadmissionDue(s)) return 'a member needs a later view to vote again';
+
   const others = suspecting(s);
   return others >= quorums.oneHonest ? `${others} replicas suspect the primary` : null;
 }
@@ -234,20 +245,28 @@ export function judgePrimary(s: PbftState): void {
   const { view, suspicion, now } = s;
   if (now >= s.heartbeatAt || suspicion.allowedMs === 0) suspicion.allowedMs = allowanceOf(s);
   suspicion.since = waitingSince(s);
+
   if (s.quarantine !== null) return; // REC-1
   if (!seesQuorum(s)) return restTimers(s);
+
   const primary = primaryOf(s, view.number);
   const fault = faultOf(s);
   if (fault !== null) suspicion.faultAt = now;
   const reason = fault ?? reasonWithoutFault(s, primary);
+
   if (reason === null && view.mode === 'active') {
     suspicion.isPassing = false;
     suspicion.deposed.delete(primary);
   }
-  // A suspicion outlasts its reason by the timeout, so that the suspicions of several replicas overlap.
-  if (reason !== null && view.suspected === null) s.heartbeatAt = now;
-  if (reason !== null) view.suspected = { reason, at: now };
-  else if (view.suspected !== null && now - view.suspected.at > timeoutOf(s)) view.suspected = null;
+
+  if (reason !== null) {
+    // The status with a new suspicion leaves at once.
+    if (view.suspected === null) s.heartbeatAt = now;
+    view.suspected = { reason, at: now };
+  } else if (view.suspected !== null && now - view.suspected.at > timeoutOf(s)) {
+    // A suspicion outlasts its reason by the timeout, so that the suspicions of several replicas overlap.
+    view.suspected = null;
+  }
 }
 
 /**
@@ -257,29 +276,42 @@ export function judgePrimary(s: PbftState): void {
 export function noteViewEnds(s: PbftState): void {
   const { suspicion, now } = s;
   const primary = primaryOf(s, s.view.number);
-  const isSilent = s.view.mode === 'active' && !isPrimary(s) && now - s.primaryHeardAt > timeoutOf(s) / 2;
-  // On long paths a standstill is often over before the suspicions have met.
-  const isRecent = suspicion.faultAt !== null && now - suspicion.faultAt <= 2 * timeoutOf(s);
-  const isBlamed =
-    isSilent || isRecent || faultOf(s) !== null || suspicion.lateMs > lateMsMax(s) / 4 || s.accused.has(primary);
+
+  const isBlamed = isPrimaryToBlame(s, primary);
   if (isBlamed) {
     suspicion.failed = Math.min(suspicion.failed + 1, s.quorums.f + DOUBLINGS_MAX);
     suspicion.deposed.delete(primary);
     suspicion.deposed.set(primary, now);
   } else if (suspecting(s) >= s.quorums.oneHonest && !isMoving(s)) {
-    // A faulty member may have told only a few others that it waits.
-    // So any view change without a fault counts as one for it.
+    // A faulty member may have reported to only a few others that it needs a later view. So every view change without
+    // a fault counts against the rate limit for readmissions.
     suspicion.readmitAt = now + READMISSION.gapTimeouts * s.parameters.viewTimeoutMs;
     suspicion.isPassing = true;
   }
+
   const isOusted = isPrimary(s) && suspecting(s) >= s.quorums.oneHonest && !isMoving(s);
   if (isOusted) suspicion.oustedAt = now;
-  const fallen = new Map(suspicion.deposed);
-  if (suspicion.oustedAt !== null) fallen.set(s.self, suspicion.oustedAt);
-  if ((isBlamed || isOusted) && hasDeposedHonest(s, fallen)) forgetShortestTrips(s);
+
+  // If an honest primary has lost its view, the measured round trips were too short for this network (LINK-3).
+  const deposedWithSelf = new Map(suspicion.deposed);
+  if (suspicion.oustedAt !== null) deposedWithSelf.set(s.self, suspicion.oustedAt);
+  if ((isBlamed || isOusted) && hasDeposedHonest(s, deposedWithSelf)) forgetShortestTrips(s);
+
   barPrimary(s, isBlamed);
   s.lanes.excusedUntil = now;
   Object.assign(suspicion, { lateMs: 0, since: null, faultAt: null, waitingSince: null });
+}
+
+/** [PBFT-VC-4] True if this replica has itself seen signs of a fault in the primary whose view ends. */
+function isPrimaryToBlame(s: PbftState, primary: ReplicaId): boolean {
+  const { suspicion, now } = s;
+  const isSilent = s.view.mode === 'active' && !isPrimary(s) && now - s.primaryHeardAt > timeoutOf(s) / 2;
+  const isOftenLate = suspicion.lateMs > lateMsMax(s) / 4;
+
+  // On long paths a standstill is often over before a quorum suspects the primary, so a recent fault counts too.
+  const hadRecentFault = suspicion.faultAt !== null && now - suspicion.faultAt <= 2 * timeoutOf(s);
+
+  return isSilent || hadRecentFault || faultOf(s) !== null || isOftenLate || s.accused.has(primary);
 }
 
 /** [PBFT-VC-4] Halves the failed views. Call it when a block is decided, and at each heartbeat while nothing waits. */
@@ -292,28 +324,33 @@ export function noteProgress({ view, suspicion }: PbftState): void {
  */
 function restTimers(s: PbftState): void {
   forgive(s, s.now);
+
+  // A proposal from the time without a quorum may still arrive, and its block may be that much older (BLK-10).
   const since = s.cutOff !== null && s.now <= s.cutOff.until ? s.cutOff.since : s.now;
-  s.cutOff = { since, until: (s.now + 2 * timeoutOf(s)) as Millis }; // BLK-10; a time
+  s.cutOff = { since, until: (s.now + 2 * timeoutOf(s)) as Millis };
 }
 
 /**
  * [PBFT-VC-8] Takes over what the core of the previous epoch knew of the primaries.
  * Members keep their names across epochs.
  */
-export function inheritSuspicion(s: PbftState, before: PbftState): void {
-  const idOf = (id: ReplicaId) => s.members.find(({ name }) => name === before.members[id]?.name)?.id;
-  const { lateMs, failed, readmitAt, deposed } = before.suspicion;
-  const isSame = idOf(primaryOf(before, before.view.number)) === primaryOf(s, s.view.number);
-  Object.assign(s.suspicion, { failed, readmitAt, lateMs: isSame ? lateMs : 0 });
+export function inheritSuspicion(s: PbftState, previous: PbftState): void {
+  const currentIdOf = (id: ReplicaId) => s.members.find(({ name }) => name === previous.members[id]?.name)?.id;
+  const { lateMs, failed, readmitAt, deposed } = previous.suspicion;
+  const isSamePrimary = currentIdOf(primaryOf(previous, previous.view.number)) === primaryOf(s, s.view.number);
+  Object.assign(s.suspicion, { failed, readmitAt, lateMs: isSamePrimary ? lateMs : 0 });
+
   for (const [member, at] of deposed) {
-    const id = idOf(member);
+    const id = currentIdOf(member);
     if (id !== undefined) s.suspicion.deposed.set(id, at);
   }
+
   // The first primary has proposed the last block.
   // If this replica has left that primary's view since, the primary gets no second term.
   const { proposer } = s.chainState.head.header;
   const hasLeft =
-    before.view.number >= (before.headCertificate?.view ?? 0) && proposer !== primaryOf(before, before.view.number);
-  s.view.isBarred = hasLeft && !isSame && idOf(proposer) !== undefined;
+    previous.view.number >= (previous.headCertificate?.view ?? 0) &&
+    proposer !== primaryOf(previous, previous.view.number);
+  s.view.isBarred = hasLeft && !isSamePrimary && currentIdOf(proposer) !== undefined;
   s.suspicion.isPassing = s.view.isBarred;
 }

@@ -39,9 +39,11 @@ export function onTime(s: PbftState): void {
 /** [LANE-3] Spreads the batches, and sends a status early if they wait for it. Such statuses get a tenth of U. */
 export function reportEarly(s: PbftState): void {
   if (s.now < s.heartbeatAt && !s.out.hasCome(s.lanes.reviewAt, s.now)) return;
+
   const isAwaited = spreadBatches(s);
   s.lanes.reviewAt = s.out.awaitedAt;
   if (!isAwaited || s.now >= s.heartbeatAt) return;
+
   s.out.say('all', withReport(s, takeNews(s)));
   s.lanes.reportedAt = paced(s, s.lanes.reportedAt, SMALL_BYTES, wasFull(s, 1) ? 1 / 40 : 1 / 10);
 }
@@ -60,6 +62,7 @@ function withReport(
     lacksCompactBlocks: s.now < s.view.lackingUntil,
     newViewFrom,
   };
+
   const isEmpty = held.length + passed.length + wanted.length === 0 && newViewFrom === null;
   return isEmpty && !report.wasFull && !report.lacksCompactBlocks ? statusOf(s) : { ...statusOf(s), report };
 }
@@ -69,11 +72,16 @@ function measurePaths(s: PbftState): void {
   const { viewTimeoutMs } = s.parameters;
   const sinceMs = s.now - s.probed.at;
   if (sinceMs < Math.min(viewTimeoutMs, roundTrips(s).quorumMs + QUEUE_MS)) return;
+
   const isBusy =
     s.suspicion.since !== null ||
     s.paths.awaited.size + s.budget.debts.size > 0 ||
     (s.chainState.height > s.probed.height && s.now - s.decidedAt < viewTimeoutMs);
-  if (!adaptBudget(s) && !(isBusy && sinceMs >= viewTimeoutMs)) return;
+
+  const needsBudgetProbe = adaptBudget(s);
+  const isRegularProbeDue = isBusy && sinceMs >= viewTimeoutMs;
+  if (!needsBudgetProbe && !isRegularProbeDue) return;
+
   s.probed = { at: s.now, height: s.chainState.height };
   probe(s, connectedPeers(s));
 }
@@ -82,30 +90,43 @@ function measurePaths(s: PbftState): void {
 function heartbeat(s: PbftState): void {
   if (s.now < s.heartbeatAt) return;
   s.heartbeatAt = plus.millis(s.now, s.parameters.heartbeatMs);
+
   sweepLanes(s);
   repeatNews(s);
   wantRelayedNames(s);
   refillFetchRoom(s);
+
   s.out.say('all', withReport(s, takeNews(s), askForNewView(s)));
+
   if (s.suspicion.since === null && isViewWorking(s)) noteProgress(s);
   measurePaths(s);
-  // [PBFT-HB-3] Faulty members may have sent their commits to the primary alone.
-  const primary = primaryOf(s, s.view.number);
-  const isAhead = (s.peers.get(primary)?.status?.height ?? 0) > (s.headCertificate?.height ?? s.chainState.height);
-  if (isAhead && isWaiting(s) && s.now - s.movedAt > s.suspicion.allowedMs / 2)
-    s.out.say(primary, { kind: 'fetch-standing', epoch: s.epoch, nonce: new Uint8Array(32) });
-  // Time alone can make bundles ready.
+  maybeRequestCommitCertificate(s);
+
+  // Time alone can make bundles valid, so the primary tries the refused ones again.
   s.view.refused.clear();
   s.view.refusedEarly.clear();
   s.mayPropose = true;
+
   fetchWithheld(s);
   resumeCheckpointVote(s);
+
   const better = tendPlacement(s);
   if (better !== null) transferLeadership(s, better, 'another member is nearer to the users');
 }
 
 /**
- * [PBFT-VC-4] True if the primary was heard lately.
+ * [PBFT-HB-3] If a block waits here and the primary is ahead, asks the primary for its commit certificate.
+ * Faulty members may have sent their commits to the primary alone.
+ */
+function maybeRequestCommitCertificate(s: PbftState): void {
+  const primary = primaryOf(s, s.view.number);
+  const isAhead = (s.peers.get(primary)?.status?.height ?? 0) > (s.headCertificate?.height ?? s.chainState.height);
+  if (isAhead && isWaiting(s) && s.now - s.movedAt > s.suspicion.allowedMs / 2)
+    s.out.say(primary, { kind: 'fetch-standing', epoch: s.epoch, nonce: new Uint8Array(32) });
+}
+
+/**
+ * [PBFT-VC-4] True if a message of the primary has arrived lately.
  * The primary enters even a view that fails, so it needs a quorum in its view.
  */
 function isViewWorking(s: PbftState): boolean {
@@ -116,14 +137,15 @@ function isViewWorking(s: PbftState): boolean {
 
 /** Returns the heartbeat message: this replica's view and heights, and whether it votes and suspects the primary. */
 export function statusOf(s: PbftState) {
-  const awaited = s.quarantine?.terms?.view ?? -1;
-  const isAlone = s.view.mode === 'changing' && s.view.quorumAskedAt === null;
+  const givenUpView = s.quarantine?.terms?.view ?? -1;
+  const isChangingAlone = s.view.mode === 'changing' && s.view.quorumAskedAt === null;
+
   return statusWith(s, {
     // [REC-5] In quarantine, report the awaited view: this replica takes no part in lower ones.
-    view: asView(Math.max(s.view.number, awaited + 1)),
+    view: asView(Math.max(s.view.number, givenUpView + 1)),
     // A primary in quarantine leads nobody.
-    active: s.view.mode === 'active' && s.view.number > awaited && !(s.quarantine !== null && isPrimary(s)),
-    voting: s.quarantine === null && !isAlone,
+    active: s.view.mode === 'active' && s.view.number > givenUpView && !(s.quarantine !== null && isPrimary(s)),
+    voting: s.quarantine === null && !isChangingAlone,
     suspects: s.view.suspected !== null,
   });
 }
@@ -141,16 +163,18 @@ function transferLeadership(s: PbftState, to: ReplicaId, reason: string): void {
   startViewChange(s, next.view(s.view.number), reason);
 }
 
-/** [PBFT-HB-2] Without progress, retransmits pledges and proposals, which a connection may have lost. */
+/** [PBFT-HB-2] Without progress, queues the pledges and proposals again, which a connection may have lost. */
 function retransmit(s: PbftState): void {
-  const stuck =
+  const awaitsVotes =
     s.view.mode === 'changing' ||
     s.chain.length > 0 ||
     s.view.base !== null ||
     s.checkpoints.ownVotes(s.self).length > 0;
-  const pause = Math.max(Math.min(timeoutOf(s) / 2, s.suspicion.allowedMs), s.parameters.heartbeatMs);
+
+  const pauseMs = Math.max(Math.min(timeoutOf(s) / 2, s.suspicion.allowedMs), s.parameters.heartbeatMs);
   const acceptedAt = s.view.phases.get(plus.height(s.chainState.height, 1))?.acceptedAt ?? 0;
-  if (!stuck || s.now - Math.max(s.view.resentAt, s.decidedAt, acceptedAt) < pause) return;
+  if (!awaitsVotes || s.now - Math.max(s.view.resentAt, s.decidedAt, acceptedAt) < pauseMs) return;
+
   s.view.resentAt = s.now;
   for (const { connected, owed } of s.peers.values()) if (connected) owed.add('votes');
 }
@@ -161,19 +185,23 @@ function retransmit(s: PbftState): void {
 function sendOwed(s: PbftState, to: ReplicaId, owed: PbftPeer['owed']): void {
   const { view } = s;
   if (owed.delete('new-view') && view.newView !== null) repeat(s, to, view.newView);
+
   if (owed.delete('reports') && s.lanes.held.size + s.lanes.wants.size > 0) {
     const status = withReport(s, allNews(s));
     s.out.say(to, status);
     spend(s, to, 'repeat', encodePayload(status).length);
   }
+
   if (!owed.delete('votes')) return;
   if (view.ownViewChange !== null) repeat(s, to, view.ownViewChange);
+
   // On a full uplink the messages are probably only late, and copies of a whole window would keep them late.
   const blocksMax = wasFull(s, 1) ? 1 : Number.POSITIVE_INFINITY;
   for (const { block } of s.chain.slice(0, blocksMax)) {
     const hasVoted = view.votes.of('prepare', block.header.height, to) !== undefined;
     if (!hasVoted && sayProposal(s, block, to)) spend(s, to, 'repeat', SMALL_BYTES + block.bundles.length);
   }
+
   const votes = [...view.pledged.values()].slice(0, blocksMax).flat();
   for (const signed of [...votes, ...s.checkpoints.ownVotes(s.self)]) repeat(s, to, signed);
 }

@@ -44,19 +44,23 @@ export function startViewChange(s: PbftState, view: View, reason: string): void 
  */
 export function leaveSuspected(s: PbftState): void {
   judgePrimary(s);
+
   const { suspected, mode, quorumAskedAt, number } = s.view;
-  if (suspected !== null && suspecting(s) + 1 >= s.quorums.quorum && (mode === 'active' || quorumAskedAt !== null))
-    startViewChange(s, next.view(number), suspected.reason);
+  const isSuspectedByQuorum = suspected !== null && suspecting(s) + 1 >= s.quorums.quorum;
+  const wasRequestedByQuorum = mode === 'active' || quorumAskedAt !== null;
+  if (isSuspectedByQuorum && wasRequestedByQuorum) startViewChange(s, next.view(number), suspected.reason);
 }
 
 /** [PBFT-VC-1] Starts a view change if this step found evidence against the primary. */
 export function leaveGuiltyPrimary(s: PbftState): void {
   if (s.view.mode !== 'active' || s.quarantine !== null) return; // REC-1
+
   const primary = primaryOf(s, s.view.number);
   // [ACC-6] The others have acted on votes of an earlier view long ago, so this replica would leave alone.
-  const isOld = ({ kind, message }: Evidence['first']) =>
+  const isVoteOfEarlierView = ({ kind, message }: Evidence['first']) =>
     (kind === 'prepare' || kind === 'commit') && message.view < s.view.number;
-  if (s.out.evidence.some(({ culprit, second }) => culprit === primary && !isOld(second)))
+
+  if (s.out.evidence.some(({ culprit, second }) => culprit === primary && !isVoteOfEarlierView(second)))
     startViewChange(s, next.view(s.view.number), 'there is evidence against the primary');
 }
 
@@ -81,8 +85,9 @@ export function onRefusedPledge(s: PbftState, pledge: ReplicaPledge): void {
 export function onViewChange(s: PbftState, signed: Verified<ViewChange>): void {
   const { message } = signed;
   compareViewChange(s, signed);
-  if (message.view < s.view.number || (message.view === s.view.number && s.view.mode === 'active')) return;
-  recordViewChange(s, signed);
+
+  const hasBegunOrEnded = message.view < s.view.number || (message.view === s.view.number && s.view.mode === 'active');
+  if (!hasBegunOrEnded) recordViewChange(s, signed);
 }
 
 /**
@@ -91,6 +96,8 @@ export function onViewChange(s: PbftState, signed: Verified<ViewChange>): void {
  */
 export function followViewChanges(s: PbftState): void {
   if (s.quarantine !== null) return; // REC-1
+
+  // If f+1 replicas ask for later views, an honest one does. Join the lowest of those views (PBFT-VC-3).
   for (;;) {
     const higher = s.viewChanges.entries().filter(([, vote]) => vote.message.view > s.view.number);
     if (higher.length < s.quorums.oneHonest) break;
@@ -98,11 +105,15 @@ export function followViewChanges(s: PbftState): void {
     startViewChange(s, smallest, `${higher.length} replicas asked for it`);
   }
   if (s.view.mode !== 'changing') return;
-  // Requests for later views count too, so that replicas whose requests are one view apart still time out.
+
+  // The new primary's time runs once a quorum has asked. Requests for later views count too, so that replicas whose
+  // requests are one view apart still time out (PBFT-VC-4).
   if (askersOf(s).length < s.quorums.quorum) return;
   s.view.quorumAskedAt ??= s.now;
-  const asking = s.viewChanges.withKey(String(s.view.number));
-  if (asking.length < s.quorums.quorum) return;
+
+  // The primary opens the view with a quorum of requests for exactly this view, once its own is durable (PBFT-NV-1).
+  const requests = s.viewChanges.withKey(String(s.view.number));
+  if (requests.length < s.quorums.quorum) return;
   if (!isPrimary(s) || s.view.newViewPledged || s.view.ownViewChange === null) return;
   pledgeNewView(s);
 }
@@ -113,16 +124,24 @@ export function followViewChanges(s: PbftState): void {
  */
 export function askForNewView(s: PbftState): ReplicaId | null {
   const { view, now } = s;
-  const lowest = view.mode === 'active' ? view.number + 1 : view.number;
-  const ahead = [...s.peers].filter(
-    ([, { connected, status }]) => connected && status?.active && status.view >= lowest,
+  const lowestUsefulView = view.mode === 'active' ? view.number + 1 : view.number;
+
+  const peersAhead = [...s.peers].filter(
+    ([, { connected, status }]) => connected && status?.active && status.view >= lowestUsefulView,
   );
-  const [first] = ahead.sort(([, a], [, b]) => a.askedAt - b.askedAt);
-  view.askAt = first === undefined ? null : (view.askAt ?? now + newViewMs(s));
-  if (first === undefined || now < (view.askAt ?? now)) return null;
+  const [leastRecentlyAsked] = peersAhead.sort(([, a], [, b]) => a.askedAt - b.askedAt);
+  if (leastRecentlyAsked === undefined) {
+    view.askAt = null;
+    return null;
+  }
+
+  view.askAt ??= now + newViewMs(s);
+  if (now < view.askAt) return null;
+
+  const [id, peer] = leastRecentlyAsked;
   view.askAt = now + s.parameters.heartbeatMs + roundTrips(s).quorumMs;
-  first[1].askedAt = now;
-  return first[0];
+  peer.askedAt = now;
+  return id;
 }
 
 /**
@@ -131,7 +150,8 @@ export function askForNewView(s: PbftState): ReplicaId | null {
  */
 export function followPrimary(s: PbftState): void {
   if (s.view.mode !== 'active' || isPrimary(s)) return;
-  const asked = s.viewChanges.get(primaryOf(s, s.view.number));
-  if (asked !== undefined && asked.message.view > s.view.number)
+
+  const request = s.viewChanges.get(primaryOf(s, s.view.number));
+  if (request !== undefined && request.message.view > s.view.number)
     startViewChange(s, next.view(s.view.number), 'the primary gave its view up');
 }

@@ -47,6 +47,7 @@ interface AnyView {
   /** When the view was asked for or entered. */
   readonly since: Millis;
   resentAt: Millis;
+
   /** The guard remembers that this replica leads the view, and the replica has not restarted since. */
   readonly leading: boolean;
   /**
@@ -54,10 +55,12 @@ interface AnyView {
    * The replica leaves the view before it votes again (PBFT-PP-9).
    */
   readonly contradicted: boolean;
+
   /** Proposals of this view that are not yet accepted, by height: they came early, or wait for their time. */
   readonly proposals: ReadonlyMap<Height, Verified<PrePrepare>>;
   /** The primary's proposals in this view, by height, to detect a second one. */
   readonly proposed: ReadonlyMap<Height, Verified<PrePrepare>>;
+
   /** [LANE-7] Compact blocks that wait for batches, by height. */
   readonly compactBlocks: Map<Height, PendingCompactBlock>;
   /** [LANE-10] Messages that came from above the horizon, by height, and then by their kind and peer. */
@@ -65,7 +68,7 @@ interface AnyView {
     Height,
     Map<string, { readonly signed: Verified<CompactBlock | Vote>; readonly from: ReplicaId }>
   >;
-  /** [LANE-7] The time at which the proposals that came with their bundles are paid. */
+  /** [LANE-7] The time at which the primary's credit has paid for the proposals that came with their bundles. */
   wholeAt: number;
   /** [LANE-12] The share of a block that fetched proposals have brought beside their batches. */
   fetchedBlocks: number;
@@ -74,8 +77,10 @@ interface AnyView {
   lackingUntil: number;
   /** [LANE-10] The height of the last compact block that each peer was sent. */
   readonly relayedTo: Map<ReplicaId, number>;
+
   /** [PBFT-NV-5] When this replica next asks for a new-view. Null while no peer has one that it lacks. */
   askAt: number | null;
+
   /** At the primary: the compact blocks of the undecided blocks, and the digests of their bundles. */
   readonly sent: Map<Height, Pick<CompactBlock, 'batches' | 'picks'>>;
   readonly taken: Set<Hex>;
@@ -87,10 +92,12 @@ interface AnyView {
   pacedAt: number;
   /** [PACE-3] At the primary: the short rounds, less the others. */
   nearRounds: number;
+
   /** [PBFT-VC-7] Why this replica suspects the primary, and when that was last true. Null if it does not. */
   suspected: { readonly reason: string; readonly at: Millis } | null;
   /** [PBFT-VC-8] True if this replica had left this primary when the previous epoch ended. */
   isBarred: boolean;
+
   readonly votes: ReadonlyVoteBox;
   /** Heights of this view for which a commit was pledged. */
   readonly commitPledged: ReadonlySet<Height>;
@@ -186,6 +193,7 @@ export function baseOf(newView: NewView): ViewBase | null {
     if (prepared !== null && (base === null || isLater(prepared, base.certificate)))
       base = { kind: 'prepared', certificate: prepared };
   }
+
   return base;
 }
 

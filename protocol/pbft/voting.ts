@@ -129,8 +129,8 @@ function isLockAboveCommits({ view, prepared }: PbftState): boolean {
 export function recordViewChange(state: PbftState, signed: Verified<ViewChange>): void {
   const s = writable(state);
   const { message, sender } = signed;
-  const before = s.viewChanges.get(sender);
-  if (before === undefined || message.view > before.message.view)
+  const previous = s.viewChanges.get(sender);
+  if (previous === undefined || message.view > previous.message.view)
     s.viewChanges.set(sender, String(message.view), signed);
 }
 

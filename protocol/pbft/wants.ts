@@ -24,10 +24,13 @@ export function wantsVote(
   others?: ReadonlySet<ReplicaId>,
 ): boolean {
   if (proposalAgainst(s, { phase: kind, epoch: s.epoch, view, height, hash }, sender) !== undefined) return true;
-  // Between views votes are kept for later, a few of each replica: nobody knows which of them will count.
+
+  // Between views, a few votes of each replica are buffered, because any of them may count later.
   if (view !== s.view.number || s.view.mode !== 'active') return view >= s.view.number;
+
   const counted = s.view.votes.of(kind, height, sender);
   if (counted !== undefined && !equalBytes(counted.hash, hash)) return true;
+
   if (s.turnout.wants(kind, height, sender)) return true;
   return isShort(s, { kind, height, hash }, others ?? nobody) || tellsOfAnother(s, { kind, height, hash }, sender);
 }
@@ -41,6 +44,7 @@ type Cast = Pick<Vote, 'kind' | 'height' | 'hash'>;
 function tellsOfAnother(s: PbftState, { kind, height, hash }: Cast, sender: ReplicaId): boolean {
   if (kind !== 'prepare' || height <= s.chainState.height || s.view.votes.of(kind, height, sender) !== undefined)
     return false;
+
   const prepared = s.view.commitPledged.has(height) ? s.view.votes.quorumHash(kind, height) : undefined;
   return prepared !== undefined && !equalBytes(prepared, hash);
 }
@@ -58,7 +62,9 @@ export function mayComplete(s: PbftState, vote: Vote, sender: ReplicaId, others:
   const { kind, height, hash } = vote;
   const counted = s.view.votes.of(kind, height, sender);
   if (counted !== undefined) return !equalBytes(counted.hash, hash);
-  if (!isShort(s, vote, nobody)) return false; // It is wanted, and changes nothing.
+
+  // A vote may be worth verifying although its quorum is complete. Such a vote changes nothing.
+  if (!isShort(s, vote, nobody)) return false;
   const count = s.view.votes.count(kind, height, hash, others) + (others.has(sender) ? 0 : 1);
   return count >= s.quorums.quorum;
 }
@@ -75,6 +81,7 @@ export function tellsNews(
   const known = s.peers.get(sender)?.status;
   if (known === null || known === undefined || s.view.mode !== 'active' || s.quarantine !== null) return true;
   if (report && (awaitsLanes(s) || report.wanted.length > 0 || report.lacksCompactBlocks)) return true;
+
   const isAhead = height > s.chainState.height || stable > s.checkpoints.stableHeight;
   const isChanged = active !== known.active || lowest !== known.lowest || suspects !== known.suspects;
   return epoch !== s.epoch || view !== s.view.number || isChanged || isAhead;
@@ -88,9 +95,11 @@ export function wantsProposal(s: PbftState, proposal: PrePrepare | CompactBlock)
   const { view } = proposal;
   const block = proposal.kind === 'compact-block' ? proposal : proposal.block;
   const { height } = block.header;
+
   if (height <= s.chainState.height) return false;
   if (view < s.view.number) return proposal.kind === 'compact-block' && leadsToBase(s, proposal);
   if (view > s.view.number || s.view.mode !== 'active') return true;
+
   const known = s.view.proposed.get(height);
   const heightMax = proposal.kind === 'compact-block' ? s.chainState.height + AHEAD_BLOCKS : horizonOf(s);
   return height <= heightMax && (known === undefined || !equalBytes(known.message.block.hash, block.hash));
