@@ -35,7 +35,6 @@ import {
   directBatchesOf,
   enterLane,
   forgetMissing,
-  type HeldBatch,
   hasFreshReports,
   hold,
   holdsUpChain,
@@ -44,11 +43,11 @@ import {
   keepUnconfirmed,
   laneOf,
   nameOf,
-  type Spread,
   sizeOf,
   store,
   timeLanes,
 } from './lanes.ts';
+import type { HeldBatch, Spread } from './lanes-state.ts';
 import { AHEAD_BLOCKS, type PbftState, seesQuorum } from './state.ts';
 
 /**

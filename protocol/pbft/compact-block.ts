@@ -36,16 +36,8 @@ import {
   type Verified,
 } from '../wire/replica-messages.ts';
 import { spreadOf, want } from './broadcast.ts';
-import {
-  batchBlocksMax,
-  batchesOf,
-  blocksIn,
-  creditOf,
-  type HeldBatch,
-  isOlder,
-  noteOrdered,
-  unconfirmedOf,
-} from './lanes.ts';
+import { batchBlocksMax, batchesOf, blocksIn, creditOf, isOlder, noteOrdered, unconfirmedOf } from './lanes.ts';
+import type { HeldBatch } from './lanes-state.ts';
 import { AHEAD_BLOCKS, type PbftState, primaryOf, tip } from './state.ts';
 import { rememberBlock } from './voting.ts';
 

@@ -39,11 +39,11 @@
 // node-0 and node-1 hold the batch, and wants it. They relay it, and pass it. Only then does the primary propose it.
 //
 // This file has the store and the clock. broadcast.ts has the reports and relays, propose.ts the primary's choice, and
-// compact-block.ts the backup's check.
+// compact-block.ts the backup's check. lanes-state.ts has the data.
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { LayoutWriter } from '../base/layout.ts';
-import { type Hex, hexOf, type Millis, plus, type ReplicaId } from '../base/types.ts';
+import { hexOf, plus, type ReplicaId } from '../base/types.ts';
 import { hasExpired, type SignedBundle } from '../chain/bundle.ts';
 import { costOf } from '../engine/mempool-limits.ts';
 import { batchBytes, leastRate } from '../engine/paths.ts';
@@ -53,7 +53,8 @@ import type { EpochDocument } from '../epoch/document.ts';
 import { judgeAuthority, judgeControl } from '../epoch/successor.ts';
 import { controlIn } from '../verify/epoch-chain.ts';
 import { NAME_BYTES } from '../wire/limits.ts';
-import type { BatchName, BundleBatch, Verified } from '../wire/replica-messages.ts';
+import type { BatchName, BundleBatch } from '../wire/replica-messages.ts';
+import type { HeldBatch, Lane, Spread } from './lanes-state.ts';
 import type { PbftState } from './state.ts';
 
 /**
@@ -81,113 +82,6 @@ const RETIRED_MAX = 8_192;
 const FRESH_TIMEOUTS = { confirms: 20, settles: 10 } as const;
 /** [LANE-6] A lane that has held up a block has no credit for this many times f times the block's wait, up to 120 T. */
 const NO_CREDIT = { factor: 12, timeoutsMax: 120 } as const;
-
-/** The members' reports about one batch. */
-export interface Spread {
-  readonly holders: Set<ReplicaId>;
-  readonly passers: Set<ReplicaId>;
-  readonly wanters: Set<ReplicaId>;
-  /** [LANE-11] When each holder last reported the batch. Kept only until the batch is in its lane. */
-  readonly reportedAt: Map<ReplicaId, number>;
-  /** The time of the last news. */
-  at: number;
-}
-
-export interface HeldBatch extends Spread, Pick<BundleBatch, 'number' | 'flight' | 'bundles'> {
-  readonly name: BatchName;
-  readonly owner: ReplicaId;
-  /** The owner's message, for relays. Null in this replica's own lane. */
-  readonly signed: Verified<BundleBatch> | null;
-  /** [LANE-11] Who says that the batch is current: its owner, or the reports of f+1 members. Null for a mere relay. */
-  confirmedBy: 'owner' | 'reports' | null;
-  /** The size on the uplink, in memory, and as a share of a block. */
-  readonly bytes: number;
-  readonly cost: number;
-  readonly blocks: number;
-  /** [LANE-2] The count and the memory of the bundles that have not been decided through this batch. */
-  readonly surplus: { bundles: number; cost: number };
-  /** The index of each bundle that a block may still hold, by its digest. */
-  readonly open: Map<Hex, number>;
-  /** [LANE-9] The bundles that have been orderable at each check since the batch is due. Null before the first. */
-  owed: Hex[] | null;
-  /** By peer: when this replica's relay has had the time to arrive. */
-  readonly relayedAt: Map<ReplicaId, number>;
-  /** When the batch arrived, or was last reported again. */
-  toldAt: number;
-  /** Since when a quorum holds the batch, an undecided block names it, it is due, and it is stuck. */
-  quorumAt: Millis | null;
-  orderedAt: Millis | null;
-  dueAt: number | null;
-  stuckAt: Millis | null;
-  /** True if the batch was ordered on credit. */
-  isLent: boolean;
-}
-
-/** One member's lane, and this replica's broadcast with that member. */
-interface Lane {
-  /** The batches that are undecided or unsettled, by their numbers. */
-  names: BatchName[];
-  /** [LANE-11] The unconfirmed relays of the member's batches, oldest first. They are not in the lane. */
-  readonly unconfirmed: Set<BatchName>;
-  /** [LANE-2] The stored batches that have left the lane with a surplus, oldest first, and the sum of their surplus. */
-  readonly finished: Set<BatchName>;
-  readonly surplus: { bundles: number; cost: number };
-  /** [LANE-11] The member's batches that were settled, and then dropped undecided, oldest first. */
-  readonly retired: Set<BatchName>;
-  /** [LANE-6] The lane has no credit until then. */
-  creditAt: number;
-  /** [PACE-6] The pace of the lane's batches: of sending them in the own lane, and otherwise of passing them. */
-  pacedAt: number;
-  /** [LANE-4] The batches that the member waits for, and the lanes in the order in which their relays left. */
-  readonly wanted: Set<BatchName>;
-  readonly served: Set<ReplicaId>;
-  /** [LANE-2] The missing batches that the member has named, oldest first. */
-  readonly named: Set<BatchName>;
-  /** [LANE-5] Until then, no pass waits for the member's report. */
-  silentUntil: number;
-}
-
-export class Lanes {
-  /** By member. */
-  all: Lane[];
-  held = new Map<BatchName, HeldBatch>();
-  missing = new Map<BatchName, Spread>();
-  /** [LANE-4] When each missing batch is wanted next, and the pause after that. */
-  wants = new Map<BatchName, { readonly at: number; readonly pauseMs: number }>();
-  /** [LANE-3] The content of the next report, and the bytes of the batches in it. */
-  news = { held: new Set<BatchName>(), passed: new Set<BatchName>(), wanted: new Set<BatchName>(), bytes: 0 };
-  /** [LANE-3] The pace of early statuses. */
-  reportedAt = 0;
-  /** The number of the last own batch. */
-  number = 0;
-  /** [LANE-9] Own bundles of stuck or lost batches, with the time and their session's gap when they got stuck. */
-  parked = new Map<Hex, { readonly bundle: SignedBundle; readonly at: Millis; readonly gap: number }>();
-  /** When the batches must be looked at again. Any news sets this to 0. */
-  reviewAt = 0;
-  /** [LOOP-1] True if some batch waited for reports at the last review. */
-  awaitsReports = false;
-  /** [LANE-8] Since when some batch is due, and the time before which no clock counts. */
-  dueSince: number | null = null;
-  excusedUntil = 0;
-  /** [LANE-6] The lane that the next block serves first. */
-  first = 0;
-
-  constructor(members: number) {
-    this.all = Array.from({ length: members }, () => ({
-      names: [],
-      unconfirmed: new Set(),
-      finished: new Set(),
-      surplus: { bundles: 0, cost: 0 },
-      retired: new Set(),
-      creditAt: 0,
-      pacedAt: 0,
-      wanted: new Set(),
-      served: new Set(),
-      named: new Set(),
-      silentUntil: 0,
-    }));
-  }
-}
 
 export const laneOf = (s: PbftState, member: ReplicaId): Lane => s.lanes.all[member]!; // each member has one
 

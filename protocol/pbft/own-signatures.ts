@@ -10,18 +10,6 @@ import { assert } from '../base/assert.ts';
 import type { Certificate } from '../base/certificate.ts';
 import type { PbftState } from './state.ts';
 
-/** Upper bounds on what this key has signed, as far as this replica knows. They only rise. */
-export interface OwnSignatures {
-  /**
-   * Up to this view, votes may be forgotten and nothing more is signed (GRD-7, GRD-12). -1 if there is no such view.
-   */
-  givenUp: number;
-  /** The highest view of any mark at the start. The current view bounds all later pledges. */
-  view: number;
-  /** The highest height that this replica has accepted, decided or voted for. */
-  height: number;
-}
-
 /** [REC-9] Throws if a verified certificate holds a vote of this key that the replica does not remember. */
 export function noticeOwnVote(s: PbftState, { view, height, signatures }: Certificate): void {
   if (s.quarantine !== null || view <= s.ownSignatures.givenUp) return;

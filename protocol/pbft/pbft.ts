@@ -39,7 +39,7 @@
 //
 // THE FILES
 //
-//   state.ts, view.ts               the state
+//   state.ts, view.ts               the state; its larger parts have files of their own, such as lanes-state.ts
 //   voting.ts                       the only writer of the voting state, with the steps of the proof
 //   voting-effects.ts               how the lanes and timers follow those steps
 //   chain.ts                        validates a block before it is accepted
@@ -85,7 +85,8 @@ import {
 } from './compact-block.ts';
 import { explain } from './explain.ts';
 import { explainHeight, explainUndecided } from './explain-subject.ts';
-import { countOldBatches, dropOutdatedBatches, Lanes, nameOf } from './lanes.ts';
+import { countOldBatches, dropOutdatedBatches, nameOf } from './lanes.ts';
+import { Lanes } from './lanes-state.ts';
 import { onNewView, reachBase, reachDecided } from './new-view.ts';
 import {
   acceptProposals,
@@ -97,13 +98,15 @@ import {
   onVote,
   takeAhead,
 } from './normal-case.ts';
-import { inheritPlacement, onDistance, Placement, remeasure, wantsDistance } from './placement.ts';
+import { inheritPlacement, onDistance, remeasure, wantsDistance } from './placement.ts';
+import { Placement } from './placement-state.ts';
 import { propose } from './propose.ts';
 import { onFetchStanding, onStanding } from './quarantine.ts';
 import { answerReads, onRead } from './reads.ts';
 import { recover } from './recover.ts';
 import { isPrimary, type PbftPeer, type PbftState, peerOf, primaryOf } from './state.ts';
-import { forgive, inheritSuspicion, keepAccount, Suspicion } from './suspicion.ts';
+import { forgive, inheritSuspicion, keepAccount } from './suspicion.ts';
+import { Suspicion } from './suspicion-state.ts';
 import { onTime, onTransferRequest, reportEarly, statusOf, wakeAt } from './timers.ts';
 import { activeView } from './view.ts';
 import {

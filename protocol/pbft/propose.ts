@@ -21,16 +21,8 @@ import { blockClock } from '../engine/wall-clock.ts';
 import type { CompactBlock } from '../wire/replica-messages.ts';
 import { isSomeoneFull, paced } from './broadcast.ts';
 import { proposeBlock } from './chain.ts';
-import {
-  batchesOf,
-  creditOf,
-  type HeldBatch,
-  isOlder,
-  isSettled,
-  laneOf,
-  noteOrdered,
-  STUCK_TIMEOUTS,
-} from './lanes.ts';
+import { batchesOf, creditOf, isOlder, isSettled, laneOf, noteOrdered, STUCK_TIMEOUTS } from './lanes.ts';
+import type { HeldBatch } from './lanes-state.ts';
 import { type PbftState, tip } from './state.ts';
 import { sendProposal } from './voting.ts';
 import { NEAR } from './voting-effects.ts';

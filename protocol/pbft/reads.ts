@@ -11,16 +11,9 @@
 //     epoch could answer as a quorum, and hide all writes of the next epoch.
 
 import { READ_TIMEOUTS_MAX, READS_PENDING_MAX } from '../base/bounds.ts';
-import { asHeight, type Height, type Millis } from '../base/types.ts';
+import { asHeight, type Height } from '../base/types.ts';
 import type { PbftState } from './state.ts';
 import { baseHeightOf } from './view.ts';
-
-export interface PendingRead {
-  readonly id: number;
-  readonly since: Millis;
-  /** Covers every decided block for which this replica had sent a commit when the read arrived. Never rises. */
-  height: Height;
-}
 
 /**
  * Returns a height that covers every decided block for which this replica has sent a commit.

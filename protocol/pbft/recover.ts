@@ -24,8 +24,7 @@ import type { EngineState } from '../engine/state.ts';
 import { decodePayload } from '../wire/codec.ts';
 import { asVerified, type NewView, type Verified, type ViewChange } from '../wire/replica-messages.ts';
 import { decodeHardState, type PbftHardState } from './hard-state.ts';
-import type { OwnSignatures } from './own-signatures.ts';
-import { isPrimary, type PbftState, peerOf, primaryOf } from './state.ts';
+import { isPrimary, type OwnSignatures, type PbftState, peerOf, primaryOf } from './state.ts';
 import * as voting from './voting.ts';
 
 type GuardMarks = CoreRecovery['guard'];

@@ -21,12 +21,10 @@ import type { Turnout } from '../engine/turnout.ts';
 import type { ReadonlyTally } from '../engine/votes.ts';
 import { primaryIn } from '../epoch/document.ts';
 import type { CompactBlock, PbftMessage, ShownVotes, Verified, ViewChange } from '../wire/replica-messages.ts';
-import type { Lanes } from './lanes.ts';
-import type { OwnSignatures } from './own-signatures.ts';
-import type { Placement } from './placement.ts';
+import type { Lanes } from './lanes-state.ts';
+import type { Placement } from './placement-state.ts';
 import type { Quarantine } from './quarantine-state.ts';
-import type { PendingRead } from './reads.ts';
-import type { Suspicion } from './suspicion.ts';
+import type { Suspicion } from './suspicion-state.ts';
 import type { ViewState } from './view.ts';
 
 export interface PbftPeer extends SharedPeer {
@@ -38,6 +36,26 @@ export interface PbftPeer extends SharedPeer {
   standingShownAt: Millis | null;
   /** When the peer was last sent a primary's prepare (ACC-5). */
   proposalShownAt: Millis | null;
+}
+
+/** Upper bounds on what this key has signed, as far as this replica knows. They only rise. */
+export interface OwnSignatures {
+  /**
+   * Up to this view, votes may be forgotten and nothing more is signed (GRD-7, GRD-12). -1 if there is no such view.
+   */
+  givenUp: number;
+  /** The highest view of any mark at the start. The current view bounds all later pledges. */
+  view: number;
+  /** The highest height that this replica has accepted, decided or voted for. */
+  height: number;
+}
+
+/** A read that waits for a decision (reads.ts). */
+export interface PendingRead {
+  readonly id: number;
+  readonly since: Millis;
+  /** Covers every decided block for which this replica had sent a commit when the read arrived. Never rises. */
+  height: Height;
 }
 
 export interface PbftState extends SharedState {

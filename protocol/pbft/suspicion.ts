@@ -56,35 +56,6 @@ const MEMORY_TIMEOUTS = 120;
  */
 const READMISSION = { waitTimeouts: 8, gapTimeouts: 64 } as const;
 
-export class Suspicion {
-  /** [PACE-2] The delay counter of the current primary, in ms, and the time of its last update. */
-  lateMs = 0;
-  keptTo: Millis;
-  /** [PACE-1] The allowance in ms, and since when something waits. Both are as of the last step. */
-  allowedMs = 0;
-  since: number | null = null;
-  /** [PBFT-VC-4] When this replica last had its own reason to suspect the current primary. */
-  faultAt: Millis | null = null;
-  /** [PBFT-VC-4] Views that have failed in a row. */
-  failed = 0;
-  /** When each member was last deposed, the latest last. */
-  deposed = new Map<ReplicaId, Millis>();
-  /** [LINK-3] When suspicions last ended a view of this replica. A primary rarely sees their reason. */
-  oustedAt: Millis | null = null;
-  /** [PBFT-VC-8] True while views change for another reason than a fault, so that deposed members are skipped. */
-  isPassing = false;
-  /**
-   * [PBFT-VC-6] Since when a member has waited for a later view,
-   * and the earliest time of the next view change for such a member.
-   */
-  waitingSince: Millis | null = null;
-  readmitAt = 0;
-
-  constructor(now: Millis) {
-    this.keptTo = now;
-  }
-}
-
 /**
  * [PACE-2] Returns the limit of the delay counter, in ms.
  * It grows with the timeout, so that a network whose rounds take longer than 15 T still decides.

@@ -54,9 +54,18 @@ import type {
 } from '../wire/replica-messages.ts';
 import { compareVotes } from './accuse.ts';
 import { encodeHardState, hardStateOf, viewChangeOf } from './hard-state.ts';
-import { noticeOwnViewChange, noticeOwnVote, type OwnSignatures } from './own-signatures.ts';
+import { noticeOwnViewChange, noticeOwnVote } from './own-signatures.ts';
 import { boundOf, type Quarantine, type Readmission } from './quarantine-state.ts';
-import { acceptedAt, askersOf, horizonOf, isPrimary, type PbftState, parentOf, pathFromHead } from './state.ts';
+import {
+  acceptedAt,
+  askersOf,
+  horizonOf,
+  isPrimary,
+  type OwnSignatures,
+  type PbftState,
+  parentOf,
+  pathFromHead,
+} from './state.ts';
 import { activeView, baseOf, changingView, type ViewState } from './view.ts';
 import * as effects from './voting-effects.ts';
 
