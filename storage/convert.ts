@@ -16,20 +16,12 @@ import { existsSync } from 'node:fs';
 import { readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { withBulk } from './bulk.ts';
+import type { Backend, EngineLocation } from './engine-location.ts';
 import { StorageError } from './errors.ts';
 import { syncDirectory } from './files.ts';
 import type { KeyValueStore, KvEntry, KvOp } from './kv.ts';
 import { type LogOptions, openLogStore } from './log-store.ts';
-import {
-  assertAvailable,
-  type Backend,
-  type EngineLocation,
-  findEngine,
-  isBackend,
-  lockEngine,
-  openEngine,
-  writeMark,
-} from './open.ts';
+import { assertAvailable, findEngine, isBackend, lockEngine, openEngine, writeMark } from './open.ts';
 
 const BATCH_BYTES_MAX = 4 << 20;
 const BATCH_RECORDS_MAX = 16_384;

@@ -100,9 +100,8 @@ import { type HeightRange, intersect, overlaps } from './segments/names.ts';
 import { Sealer } from './segments/sealer.ts';
 import { keepsStateAt, type LogState, newestCheckpoint } from './state.ts';
 
-export type { CheckpointRead, LogOptions, LogStore } from './port.ts';
+export type { CheckpointRead, LogOptions, LogStore, RetainBlocks } from './port.ts';
 export type { DecidedRange, DecidedRangeQuery, StoredHeader } from './reader.ts';
-export type { RetainBlocks } from './retention.ts';
 
 /** Subtrees of the log tree whose root is kept in memory, in some 200 bytes each. */
 const rootsMax = 4096;

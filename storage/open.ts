@@ -9,14 +9,13 @@ import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { withBulk } from './bulk.ts';
 import { openClassic } from './classic.ts';
+import type { Backend, EngineLocation } from './engine-location.ts';
 import { reasonOf, StorageError } from './errors.ts';
 import { makeDirectory, writeWhole } from './files.ts';
 import type { KeyValueStore } from './kv.ts';
 import { checkFormat, FORMAT_VERSION } from './layout.ts';
 import { openRocks } from './rocks.ts';
 import { tryLoadRocks } from './rocks-binary.ts';
-
-export type Backend = 'rocksdb' | 'classic-level';
 
 export interface StoreOptions {
   /** The engine for a new directory. If an existing directory has another engine, opening fails. */
@@ -25,14 +24,6 @@ export interface StoreOptions {
   readonly onFallback?: (warning: string) => void;
   /** Bodies go to separate files if one write batch has this many bytes of them (bulk.ts). Default: 2 MiB. */
   readonly bulkBytesMin?: number;
-}
-
-export interface EngineLocation {
-  readonly backend: Backend;
-  /**
-   * The folder of the engine's files: the log's directory, or after a conversion a folder in it with the engine's name.
-   */
-  readonly folder: string;
 }
 
 /** The file that names the engine. A slash after the name says that the engine has its own folder. */

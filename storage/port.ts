@@ -20,7 +20,6 @@ import type {
 import type { StorageError } from './errors.ts';
 import type { Tile, TileRead } from './log-tree.ts';
 import type { DecidedRange, DecidedRangeQuery } from './reader.ts';
-import type { RetainBlocks } from './retention.ts';
 import type { PinOwner } from './retention-pins.ts';
 import type { HeightRange } from './segments/names.ts';
 
@@ -34,6 +33,9 @@ export interface FilledBlock extends StoredBlock {
  * `unlinked`: the log has refused all blocks, because they are not of its chain.
  */
 export type FillResult = 'stored' | 'unprovable' | 'unlinked';
+
+/** Decided blocks to keep below the head. */
+export type RetainBlocks = number | 'all';
 
 export interface LogOptions {
   readonly sha256: Sha256;

@@ -35,9 +35,6 @@ const checkpointsMax = 512;
 export const journalEntriesMin = 256;
 export const journalEntriesMax = 16_384;
 
-/** Decided blocks to keep below the head. */
-export type RetainBlocks = number | 'all';
-
 /** [LOG-8] Returns the height below which blocks may be deleted. */
 export function lowestWanted(state: LogState, retainBlocks: number, keepsStable: boolean): number {
   const checkpoint = keepsStable ? state.stable : newestCheckpoint(state);

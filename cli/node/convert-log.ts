@@ -7,7 +7,7 @@ import { existsSync } from 'node:fs';
 import { Command, Option } from 'commander';
 import { native } from '../../crypto/native.ts';
 import { type ConversionProgress, convertLog } from '../../storage/convert.ts';
-import type { Backend } from '../../storage/open.ts';
+import type { Backend } from '../../storage/engine-location.ts';
 import { Complaint } from '../shared/errors.ts';
 import { announceDefault, nodeArgument } from '../shared/network.ts';
 import { note, writeLine } from '../shared/output.ts';

@@ -36,7 +36,7 @@ import { Command, Option } from 'commander';
 import { END_SIGNALS } from '../../cli/shared/cluster.ts';
 import { wholeNumber } from '../../cli/shared/options.ts';
 import { membersMin, type Protocol, protocols } from '../../protocol/base/modes.ts';
-import type { Backend } from '../../storage/open.ts';
+import type { Backend } from '../../storage/engine-location.ts';
 import { measureAge } from './age.ts';
 import { measureBaselines } from './baselines.ts';
 import { measureCapacity } from './capacity.ts';

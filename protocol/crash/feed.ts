@@ -11,30 +11,14 @@
 // Also, a follower that is far behind gets no new values (`recipients`), and catches up from any peer. All of this
 // affects only speed, and never which value is chosen.
 
-import { hasLeader, mainsOf } from '../base/modes.ts';
-import { QUEUE_MS, SendWindow, transferMs } from '../base/send-window.ts';
-import { asHeight, asMillis, type Height, type Hex, type Millis, type ReplicaId } from '../base/types.ts';
+import { hasLeader } from '../base/modes.ts';
+import { QUEUE_MS, transferMs } from '../base/send-window.ts';
+import { asMillis, type ReplicaId } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import { noteVotingTime } from '../engine/pacing.ts';
-import type { EpochDocument } from '../epoch/document.ts';
 import type { UplinkLoad } from '../explanation.ts';
 import type { CrashState } from './state.ts';
-
-export interface ProposerFeed {
-  /** The keys are slots. They are negative for values whose delay says nothing about the link. */
-  readonly window: SendWindow;
-  /** The replicas that keep the log, without this one. */
-  readonly followers: readonly ReplicaId[];
-  /** When the last value arrived. */
-  deliveredAt: Millis;
-  /** Recent bytes, and the time for which they kept the uplink busy. Older ones count less. */
-  busy: { readonly bytes: number; readonly ms: number };
-  /** The decided heights at the last two marks, which are 2 T apart. */
-  marks: { readonly at: Millis; readonly last: Height; readonly before: Height };
-  /** Paxos, by slot: the last value that was sent, and the peers that have been sent its hash since. */
-  readonly sent: Map<Height, { readonly hash: Hex; readonly probed: Set<ReplicaId> }>;
-}
 
 /** The weight of the earlier values in the measured rate. */
 const MEMORY = 7 / 8;
@@ -44,17 +28,6 @@ const RATE_SHARE = 1 / 4;
 const WINDOW_BLOCKS = 3;
 /** The bytes that a value has on the wire besides its payloads: for each bundle's signature, and for the header. */
 const OVERHEAD_BYTES = { bundle: 64, value: 512 } as const;
-
-export function newFeed(document: EpochDocument, self: ReplicaId, now: Millis): ProposerFeed {
-  return {
-    window: new SendWindow(),
-    followers: mainsOf(document).filter((id) => id !== self),
-    deliveredAt: now,
-    busy: { bytes: 0, ms: 0 },
-    marks: { at: now, last: asHeight(0), before: asHeight(0) },
-    sent: new Map(),
-  };
-}
 
 export const payloadBytes = (bundles: readonly SignedBundle[]): number =>
   bundles.reduce((sum, { payload }) => sum + payload.length, 0);

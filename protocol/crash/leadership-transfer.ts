@@ -9,7 +9,7 @@
 // the successor like any candidate, and no flag in a vote request can unseat a leader. If the message to the successor
 // is lost, an election follows without the usual timeout.
 
-import { asReplicaId, type Millis, type ReplicaId } from '../base/types.ts';
+import { asReplicaId, type ReplicaId } from '../base/types.ts';
 import { trailingBlocksMax } from '../engine/pacing.ts';
 import type { CrashState } from './state.ts';
 
@@ -21,12 +21,6 @@ export interface Lead {
   holdsAll(replica: ReplicaId): boolean;
   /** Tells `replica` to start an election, and steps down. */
   yieldTo(replica: ReplicaId): void;
-}
-
-/** A transfer in progress. */
-export interface LeadershipTransfer {
-  readonly to: ReplicaId;
-  readonly since: Millis;
 }
 
 /**

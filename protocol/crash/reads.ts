@@ -24,9 +24,9 @@
 import { READ_TIMEOUTS_MAX, READS_PENDING_MAX } from '../base/bounds.ts';
 import { asReplicaId, type Height, type Millis, plus, type ReplicaId, type View } from '../base/types.ts';
 import type { Parameters } from '../chain/genesis.ts';
+import type { EngineState } from '../engine/state.ts';
 import type { ReadMessage, ReadQuery, ReadReply } from '../wire/replica-messages.ts';
 import { countedMs } from './lease.ts';
-import type { CrashState } from './state.ts';
 
 /** The protocol's current state, as reads need it. */
 export interface ReadContext {
@@ -82,20 +82,20 @@ export class Reads {
   /**
    * [CFT-RP-4] Queues a local client's read. Refuses it at once if this replica serves no reads, or if too many wait.
    */
-  ask(s: CrashState, id: number, reading: ReadContext | null): void {
+  ask(s: EngineState, id: number, reading: ReadContext | null): void {
     if (reading === null) s.out.reads.push({ id, refused: 'reads-unsupported' });
     else if (this.#own.length >= READS_PENDING_MAX) s.out.reads.push({ id, refused: 'reads-full' });
     else this.#own.push({ id, since: s.now, round: 0, height: null });
   }
 
-  onMessage(s: CrashState, message: ReadMessage, from: ReplicaId, reading: ReadContext | null): void {
+  onMessage(s: EngineState, message: ReadMessage, from: ReplicaId, reading: ReadContext | null): void {
     if (reading === null) return;
     if (message.kind === 'read-query') this.#onQuery(s, message, from, reading);
     else this.#onReply(s, message, from);
   }
 
   /** Confirms a leader's query, or queues a follower's query. The owner of the ballot is the leader. */
-  #onQuery(s: CrashState, { ballot, round }: ReadQuery, from: ReplicaId, reading: ReadContext): void {
+  #onQuery(s: EngineState, { ballot, round }: ReadQuery, from: ReplicaId, reading: ReadContext): void {
     if (ballot % s.members.length === from) {
       if (!reading.back(ballot)) return;
       return s.out.say(from, { kind: 'read-reply', epoch: s.epoch, ballot, round, height: reading.held });
@@ -107,7 +107,7 @@ export class Reads {
       this.#others.set(from, { theirs: round, ballot, round: 0 });
   }
 
-  #onReply(s: CrashState, { ballot, round, height }: ReadReply, from: ReplicaId): void {
+  #onReply(s: EngineState, { ballot, round, height }: ReadReply, from: ReplicaId): void {
     const asked = this.#asked;
     if (asked === null || asked.round !== round || asked.ballot !== ballot) return;
     // A query in this replica's own ballot went to all peers.
@@ -124,7 +124,7 @@ export class Reads {
   }
 
   /** Runs once per step, after all inputs. */
-  tick(s: CrashState, reading: ReadContext | null): void {
+  tick(s: EngineState, reading: ReadContext | null): void {
     if (reading === null) return;
     const ballot = reading.leads ?? reading.follows;
     if (this.#ballot !== ballot) this.#begin(ballot);
@@ -148,7 +148,7 @@ export class Reads {
   }
 
   /** [CFT-RP-2] [PXS-R-1] Gives out read points once replies or a lease confirm this leader. */
-  #lead(s: CrashState, ballot: View, reading: ReadContext): void {
+  #lead(s: EngineState, ballot: View, reading: ReadContext): void {
     const asked = this.#asked;
     if (asked !== null && reading.confirms(new Set([s.self, ...asked.backers]))) {
       this.#confirmed = { ballot, round: asked.round };
@@ -161,12 +161,12 @@ export class Reads {
   }
 
   /** [PXS-R-2] True if this leader's lease is still valid. The lease counts from the time of the request. */
-  #holdsLease({ now, parameters }: CrashState, ballot: View): boolean {
+  #holdsLease({ now, parameters }: EngineState, ballot: View): boolean {
     const { leaseMs } = parameters;
     return this.#confirmed?.ballot === ballot && now - this.#confirmed.round < countedMs(leaseMs);
   }
 
-  #tell(s: CrashState, height: Height, of: (round: number) => boolean): void {
+  #tell(s: EngineState, height: Height, of: (round: number) => boolean): void {
     for (const [replica, { theirs, ballot, round }] of this.#others) {
       if (!of(round)) continue;
       s.out.say(replica, { kind: 'read-reply', epoch: s.epoch, ballot, round: theirs, height });
@@ -175,7 +175,7 @@ export class Reads {
   }
 
   /** [CFT-RP-2] [CFT-RP-3] Sends one query at a time for all waiting reads, and retransmits it at each heartbeat. */
-  #question(s: CrashState, ballot: View, reading: ReadContext): void {
+  #question(s: EngineState, ballot: View, reading: ReadContext): void {
     const { now, parameters } = s;
     if (this.#asked === null) {
       if (!this.#isQuestionDue(s, reading) || now <= this.#lastRound) return;
@@ -198,7 +198,7 @@ export class Reads {
   }
 
   /** True if reads wait, or if the lease needs its renewal, which is due at each heartbeat. */
-  #isQuestionDue({ now, parameters }: CrashState, { leads }: ReadContext): boolean {
+  #isQuestionDue({ now, parameters }: EngineState, { leads }: ReadContext): boolean {
     if (this.#waits) return true;
     if (leads === null || parameters.leaseMs === 0) return false;
     return this.#confirmed?.ballot !== leads || now - this.#confirmed.round >= parameters.heartbeatMs;
@@ -210,7 +210,7 @@ export class Reads {
   }
 
   /** [CFT-RP-1] Answers reads whose height is decided here. [CFT-RP-4] Refuses those that have waited too long. */
-  #answer({ now, chainState, out, parameters }: CrashState): void {
+  #answer({ now, chainState, out, parameters }: EngineState): void {
     if (this.#own.length === 0) return;
     const tooLate = plus.millis(now, -READ_TIMEOUTS_MAX * parameters.viewTimeoutMs);
     this.#own = this.#own.filter(({ id, since, height }) => {

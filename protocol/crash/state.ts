@@ -5,13 +5,14 @@
 // voted for. Here `chain` is only a prediction, which binds nobody and may be dropped at any time.
 
 import { horizonAbove } from '../base/bounds.ts';
-import type { Hash, Height, Millis, ReplicaId } from '../base/types.ts';
+import { mainsOf } from '../base/modes.ts';
+import { SendWindow } from '../base/send-window.ts';
+import { asHeight, type Hash, type Height, type Hex, type Millis, type ReplicaId } from '../base/types.ts';
 import type { CatchUp } from '../engine/catch-up.ts';
 import type { ChainState, Extension } from '../engine/chain-state.ts';
 import type { CoreOptions } from '../engine/start.ts';
 import { type EngineState, newPeer, newSharedState, type SharedPeer } from '../engine/state.ts';
-import { newFeed, type ProposerFeed } from './feed.ts';
-import type { LeadershipTransfer } from './leadership-transfer.ts';
+import type { EpochDocument } from '../epoch/document.ts';
 import { Reads } from './reads.ts';
 
 export interface CrashState extends EngineState {
@@ -42,6 +43,28 @@ export interface CrashState extends EngineState {
   idleAt: Millis;
 }
 
+/** A leadership transfer in progress (leadership-transfer.ts). */
+export interface LeadershipTransfer {
+  readonly to: ReplicaId;
+  readonly since: Millis;
+}
+
+/** A proposer's measurements of its uplink (feed.ts). */
+export interface ProposerFeed {
+  /** The keys are slots. They are negative for values whose delay says nothing about the link. */
+  readonly window: SendWindow;
+  /** The replicas that keep the log, without this one. */
+  readonly followers: readonly ReplicaId[];
+  /** When the last value arrived. */
+  deliveredAt: Millis;
+  /** Recent bytes, and the time for which they kept the uplink busy. Older ones count less. */
+  busy: { readonly bytes: number; readonly ms: number };
+  /** The decided heights at the last two marks, which are 2 T apart. */
+  marks: { readonly at: Millis; readonly last: Height; readonly before: Height };
+  /** Paxos, by slot: the last value that was sent, and the peers that have been sent its hash since. */
+  readonly sent: Map<Height, { readonly hash: Hex; readonly probed: Set<ReplicaId> }>;
+}
+
 export function newState(
   options: CoreOptions,
   inherited: ChainState | null,
@@ -59,6 +82,17 @@ export function newState(
     reads: new Reads(),
     resentAt: now,
     idleAt: now,
+  };
+}
+
+function newFeed(document: EpochDocument, self: ReplicaId, now: Millis): ProposerFeed {
+  return {
+    window: new SendWindow(),
+    followers: mainsOf(document).filter((id) => id !== self),
+    deliveredAt: now,
+    busy: { bytes: 0, ms: 0 },
+    marks: { at: now, last: asHeight(0), before: asHeight(0) },
+    sent: new Map(),
   };
 }
 

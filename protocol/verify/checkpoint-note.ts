@@ -7,53 +7,14 @@
 // The text names the chain, the height and the log root, then the epoch, the block, the members and the state digest.
 // Parsing accepts only the canonical text, so a checkpoint has one text and a text has one meaning.
 
-import { ascii, type Bytes, equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
-import {
-  checkpointText,
-  formatNote,
-  type NoteSignature,
-  noteKeyId,
-  parseCheckpointText,
-  parseNote,
-} from '../../crypto/note.ts';
+import { ascii, equalBytes, fromHex } from '../../crypto/bytes.ts';
+import { formatNote, type NoteSignature, noteKeyId, parseCheckpointText, parseNote } from '../../crypto/note.ts';
 import { assert } from '../base/assert.ts';
 import type { SignatureOf } from '../base/certificate.ts';
 import { asEpoch, asHash, asHeight, type Hash, type Member } from '../base/types.ts';
 import type { CheckpointCertificate, CheckpointContent } from '../wire/replica-messages.ts';
+import { checkpointOrigin, checkpointSigningText } from './checkpoint-text.ts';
 import type { SignerSet } from './verify-certificate.ts';
-
-/** Returns the first line, which names the log. */
-export function checkpointOrigin(chainId: Hash): string {
-  return `synod/${toHex(chainId)}`;
-}
-
-/**
- * [WIRE-15] Returns the text that a checkpoint vote signs. Its lines are the origin, the height, the log root, the
- * epoch, the block hash, the member set hash and the state digest.
- * @throws Error if the height is not an integer from 0 to 2^53 - 1, or if the log root does not have 32 bytes
- */
-export function checkpointSigningText(chainId: Hash, position: CheckpointContent): string {
-  return checkpointText({
-    origin: checkpointOrigin(chainId),
-    // One leaf per block, so the size of the log tree is the height.
-    size: position.height,
-    root: position.logRoot,
-    extensions: [
-      `epoch ${position.epoch}`,
-      `block ${toHex(position.hash)}`,
-      `members ${toHex(position.memberSetHash)}`,
-      `state ${toHex(position.stateDigest)}`,
-    ],
-  });
-}
-
-/**
- * Returns `checkpointSigningText` as ASCII bytes.
- * @throws Error if the height is not an integer from 0 to 2^53 - 1, or if the log root does not have 32 bytes
- */
-export function checkpointSigningBytes(chainId: Hash, position: CheckpointContent): Bytes {
-  return ascii(checkpointSigningText(chainId, position));
-}
 
 /** Returns the name under which a member signs this chain's notes. */
 export function noteKeyName(chainId: Hash, member: Member): string {

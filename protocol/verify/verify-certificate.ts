@@ -24,7 +24,7 @@ import { type BlockHeader, type EpochInclusion, memberSetHash } from '../chain/b
 import type { Kind } from '../wire/kinds.ts';
 import type { StoredKind, WireCode } from '../wire/refusal.ts';
 import type { CheckpointCertificate } from '../wire/replica-messages.ts';
-import { checkpointSigningBytes } from './checkpoint-note.ts';
+import { checkpointSigningBytes } from './checkpoint-text.ts';
 import { type EndBlock, isIncluded } from './inclusion.ts';
 
 /** [EPO-29] The heights at which the signatures of an epoch count: above `start`, and not above `end`. */

@@ -43,7 +43,7 @@ import {
 } from '../wire/replica-messages.ts';
 import { decodeReplicaPayload } from '../wire/replica-payloads.ts';
 import { signedPart } from '../wire/signed-part.ts';
-import { checkpointSigningBytes } from './checkpoint-note.ts';
+import { checkpointSigningBytes } from './checkpoint-text.ts';
 import {
   headerMarks,
   refuseVerify,

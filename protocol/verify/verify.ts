@@ -44,11 +44,10 @@ export {
   type Successor,
 } from '../epoch/successor.ts';
 export {
-  checkpointSigningBytes,
-  checkpointSigningText,
   exportCheckpointNote,
   importCheckpointNote,
 } from './checkpoint-note.ts';
+export { checkpointSigningBytes, checkpointSigningText } from './checkpoint-text.ts';
 export type { Conflict, Offence } from './conflict.ts';
 export { EpochChain } from './epoch-chain.ts';
 export { decodeEpochProof, type EpochProof, encodeEpochProof } from './epoch-proof.ts';

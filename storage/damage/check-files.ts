@@ -8,8 +8,8 @@
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type Bytes, compareBytes } from '../../crypto/bytes.ts';
+import type { EngineLocation } from '../engine-location.ts';
 import { column } from '../layout.ts';
-import type { EngineLocation } from '../open.ts';
 import {
   batchRecords,
   footerOf,

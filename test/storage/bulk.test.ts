@@ -13,10 +13,11 @@ import type { LogPosition } from '../../protocol/chain/log-records.ts';
 import { BodyFile, type FileSpan, makeStage, readParts } from '../../storage/body-file.ts';
 import { withBulk } from '../../storage/bulk.ts';
 import { openClassic } from '../../storage/classic.ts';
+import type { Backend } from '../../storage/engine-location.ts';
 import type { KeyValueStore } from '../../storage/kv.ts';
 import { bodyHashIn, keys } from '../../storage/layout.ts';
 import { openLogStore } from '../../storage/log-store.ts';
-import { type Backend, openStore } from '../../storage/open.ts';
+import { openStore } from '../../storage/open.ts';
 import { openRocks } from '../../storage/rocks.ts';
 import { backends } from '../support/backends.ts';
 import {

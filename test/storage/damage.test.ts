@@ -24,8 +24,9 @@ import {
 } from '../../storage/damage/engine-files.ts';
 import { takeDecided, takePromises } from '../../storage/damage/rebuild.ts';
 import { openSalvage } from '../../storage/damage/salvage.ts';
+import type { Backend } from '../../storage/engine-location.ts';
 import { type LogOptions, type LogStore, openLogStore } from '../../storage/log-store.ts';
-import { type Backend, openStore } from '../../storage/open.ts';
+import { openStore } from '../../storage/open.ts';
 import { RecentBlocks } from '../../storage/recent.ts';
 import { backends } from '../support/backends.ts';
 import { harms } from '../support/chaos/damage-net.ts';

@@ -2,7 +2,7 @@
 // RocksDB fails the tests, and does not skip them.
 
 import { existsSync } from 'node:fs';
-import type { Backend } from '../../storage/open.ts';
+import type { Backend } from '../../storage/engine-location.ts';
 
 const hasRocks = process.platform === 'linux' && process.arch === 'x64' && !existsSync('/etc/alpine-release');
 

@@ -19,7 +19,7 @@ import type { LogRecord } from '../../../protocol/chain/log-records.ts';
 import { checkpointContentOf } from '../../../protocol/engine/checkpoints.ts';
 import { Observer } from '../../../protocol/engine/observer.ts';
 import { known } from '../../../protocol/engine/recover.ts';
-import { checkpointSigningBytes } from '../../../protocol/verify/checkpoint-note.ts';
+import { checkpointSigningBytes } from '../../../protocol/verify/checkpoint-text.ts';
 import { decodeBundle, encodeBundlePayload, encodeCheckpointCertificate } from '../../../protocol/wire/codec.ts';
 import { type LogOptions, openLogStore } from '../../../storage/log-store.ts';
 import { openStore, type StoreOptions } from '../../../storage/open.ts';

@@ -17,7 +17,7 @@ import type { Certificate } from '../../../protocol/base/certificate.ts';
 import { asEpoch, type Epoch } from '../../../protocol/base/types.ts';
 import type { LogPosition } from '../../../protocol/chain/log-records.ts';
 import type { CoreRecovery, QuarantineStart } from '../../../protocol/engine/start.ts';
-import { checkpointSigningBytes } from '../../../protocol/verify/checkpoint-note.ts';
+import { checkpointSigningBytes } from '../../../protocol/verify/checkpoint-text.ts';
 import { frameSigningBytes } from '../../../protocol/wire/frame.ts';
 import type { PrePrepare, ReplicaPledge } from '../../../protocol/wire/replica-messages.ts';
 

@@ -9,7 +9,7 @@ import { toHex } from '../../../crypto/bytes.ts';
 import { setField } from '../../../lab/bench/harness/cluster.ts';
 import { copyForgedLog, forgeBlocks } from '../../../lab/bench/harness/forge.ts';
 import { protocols } from '../../../protocol/base/modes.ts';
-import type { Backend } from '../../../storage/open.ts';
+import type { Backend } from '../../../storage/engine-location.ts';
 import { fileNameOf, parseFileNames } from '../../../storage/segments/names.ts';
 import { DamageNet, filesIn, harms } from '../../support/chaos/damage-net.ts';
 import { eventually } from '../../support/eventually.ts';

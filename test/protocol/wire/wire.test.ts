@@ -23,7 +23,7 @@ import {
 import { bundleSigningBytes, type SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { FRAME_BYTES_MAX, parseGenesis } from '../../../protocol/chain/genesis.ts';
 import { genesisBlock } from '../../../protocol/engine/chain-state.ts';
-import { checkpointSigningText } from '../../../protocol/verify/checkpoint-note.ts';
+import { checkpointSigningText } from '../../../protocol/verify/checkpoint-text.ts';
 import { certificate as certificateField } from '../../../protocol/wire/certificate.ts';
 import { followedPayload } from '../../../protocol/wire/client-payloads.ts';
 import {

@@ -34,7 +34,7 @@ import { bundleSigningBytes, type SignedBundle } from '../../../protocol/chain/b
 import type { EpochSettings, Genesis, Parameters } from '../../../protocol/chain/genesis.ts';
 import type { Explanation } from '../../../protocol/explanation.ts';
 import { nameOf } from '../../../protocol/pbft/lanes.ts';
-import { checkpointSigningBytes } from '../../../protocol/verify/checkpoint-note.ts';
+import { checkpointSigningBytes } from '../../../protocol/verify/checkpoint-text.ts';
 import { firstSpan, genesisEpoch, signingBytes, type VerifyContext } from '../../../protocol/verify/verify.ts';
 import type { WireReceipt } from '../../../protocol/wire/client-messages.ts';
 import {
