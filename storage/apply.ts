@@ -132,32 +132,42 @@ class Run {
   finish(): Applied {
     this.#assertProvable();
     const { accepted, head, pending } = this.#state;
+
+    // A decided height no longer needs its acceptance.
     for (const height of accepted) {
       if (height > head) continue;
       this.#batch.del(keys.accepted(height));
       accepted.delete(height);
     }
+
+    // A new acceptance is written only if this write batch has not decided its height too.
     for (const { height, hash, view } of this.#accepted.values()) {
       if (height <= head) continue;
       assert(pending.get(height, hash) !== undefined, 'an accepted block is in the log');
       this.#batch.put(keys.accepted(height), encodeAccepted(hash, view));
       accepted.add(height);
     }
+
     if (this.#hardState !== null) this.#batch.put(keys.hardState, this.#hardState);
     return { batch: this.#batch, decided: [...this.#decided.values()], certified: new Map() };
   }
 
   /** Keeps all blocks of one height until one is decided. A shared body is stored once. */
   #block({ height, hash, bytes }: Of<'block'>): void {
-    if (height <= this.#state.head || this.#state.pending.get(height, hash) !== undefined) return;
+    const isDecidedOrStored = height <= this.#state.head || this.#state.pending.get(height, hash) !== undefined;
+    if (isDecidedOrStored) return;
+
     const header = this.#header(bytes.header, height);
     assert(header !== undefined, 'a block of this chain and of the height it is filed under');
     assert(equalBytes(blockHash(this.#context.sha256, bytes.header), hash), 'a block is filed under its own hash');
+
+    // A later view may propose the same bundles under another header. Both blocks then share one stored body.
     const { body } = bytes;
     const sibling = this.#state.pending.withBody(height, header.bodyHash);
     const bodyCrc = sibling?.bodyCrc ?? this.#batch.putBody(height, header.bodyHash, body);
-    const record = { header: bytes.header, bodyBytes: body.length, bodyCrc };
     assert((sibling?.bodyBytes ?? body.length) === body.length, 'a body hash is that of one body');
+
+    const record = { header: bytes.header, bodyBytes: body.length, bodyCrc };
     this.#batch.putHeader(height, hash, record);
     this.#state.pending.add(height, { hash, ...record, body });
   }
@@ -172,11 +182,12 @@ class Run {
     const block = state.pending.get(height, hash);
     assert(block !== undefined, `a decided block is in the log: ${height}`);
     const parent = this.#header(block.header, height)?.parent;
-    const links = state.headHash === null || (parent !== undefined && equalBytes(parent, state.headHash));
-    assert(links, `a decided block names the one before as its parent: ${height}`);
-    const kept = bodyHashIn(block.header);
+    const extendsHead = state.headHash === null || (parent !== undefined && equalBytes(parent, state.headHash));
+    assert(extendsHead, `a decided block names the one before as its parent: ${height}`);
+
+    const decidedBodyHash = bodyHashIn(block.header);
     for (const sibling of state.pending.take(height))
-      if (!equalBytes(sibling.hash, hash)) this.#dropBlock(height, sibling, kept);
+      if (!equalBytes(sibling.hash, hash)) this.#dropBlock(height, sibling, decidedBodyHash);
     this.#batch.put(keys.decided(height), ...decidedParts(hash, certificate));
     this.#batch.putBundles(height, bundles);
     state.head = height;
@@ -185,20 +196,22 @@ class Run {
   }
 
   /**
-   * Deletes undecided blocks and acceptances up to `height`.
+   * Deletes undecided blocks and acceptances up to a height.
    * Others have decided those heights, and this replica only helped.
    */
-  #forgetAccepted(height: number): void {
+  #forgetAccepted(upTo: number): void {
     const { accepted, pending, head } = this.#state;
-    for (const known of this.#accepted.keys()) if (known <= height) this.#accepted.delete(known);
-    for (const known of accepted) {
-      if (known > height) continue;
-      this.#batch.del(keys.accepted(known));
-      accepted.delete(known);
+    for (const height of this.#accepted.keys()) if (height <= upTo) this.#accepted.delete(height);
+
+    for (const height of accepted) {
+      if (height > upTo) continue;
+      this.#batch.del(keys.accepted(height));
+      accepted.delete(height);
     }
-    for (const known of pending.heights()) {
-      if (known <= head || known > height) continue;
-      for (const block of pending.take(known)) this.#dropBlock(known, block);
+
+    for (const height of pending.heights()) {
+      if (height <= head || height > upTo) continue;
+      for (const block of pending.take(height)) this.#dropBlock(height, block);
     }
   }
 
@@ -307,8 +320,8 @@ export async function admit(context: ReaderContext, offered: readonly FilledBloc
   const above = await stored(next, next + CERTIFIED_RUN_MAX);
   const chain = [...(await stored(first - 1, first - 1)), ...blocks, ...above];
   const isLinked = chain.slice(1).every(({ height, bytes }, i) => {
-    const before = chain[i]!;
-    const header = decodeHeader(bytes.header); // `i` is one behind
+    const before = chain[i]!; // the slice begins at index 1
+    const header = decodeHeader(bytes.header);
     return height === before.height + 1 && header !== undefined && equalBytes(header.parent, before.hash);
   });
   if (!isLinked) return null;
@@ -330,7 +343,7 @@ async function readSoundDecision(context: ReaderContext, block: FilledBlock): Pr
   try {
     if (catalog === undefined || gapAt(view.sealed, height) === undefined) return await readDecision(kv, height);
 
-    // A file that does not link to its neighbours is a gap, and has no say against a certified block.
+    // A file that does not link to its neighbours counts as a gap, so a certified block overrules that file.
     const [head] = await catalog.readHeads({ from: height, to: height });
     return head !== undefined && lacks(view, height) && !equalBytes(head.hash, block.hash) ? undefined : head;
   } catch (error) {

@@ -30,6 +30,11 @@ export class Batch {
   readonly ops: KvOp[] = [];
   readonly items: JournalItem[] = [];
 
+  /** The size of the values that the journal lists. */
+  get journaledBytes(): number {
+    return this.items.reduce((sum, { length }) => sum + length, 0);
+  }
+
   /** Adds a value, followed by its checksum. */
   put(key: Bytes, ...parts: readonly Bytes[]): void {
     const { value, crc } = addChecksum(key, ...parts);

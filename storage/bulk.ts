@@ -174,18 +174,23 @@ class BulkStore implements KeyValueStore {
   }
 
   async #write(ops: readonly KvOp[]): Promise<void> {
-    const forget = this.#gone.splice(0).map((file): KvOp => ({ type: 'del', key: fileKey(file) }));
+    const staleFileRecords = this.#gone.splice(0).map((file): KvOp => ({ type: 'del', key: fileKey(file) }));
     const bodies = ops.flatMap((op) => (op.type === 'put' && isBody(op.key) ? [op] : []));
-    const bytes = bodies.reduce((sum, { value }) => sum + value.length, 0);
-    if (bytes === 0 || bytes < this.#bytesMin) {
-      await this.#engine.write([...this.#withLocations(ops), ...forget]);
+    const bodyBytes = bodies.reduce((sum, { value }) => sum + value.length, 0);
+
+    // A file costs a second sync, so a small write batch keeps its bodies in the engine.
+    if (bodyBytes === 0 || bodyBytes < this.#bytesMin) {
+      await this.#engine.write([...this.#withLocations(ops), ...staleFileRecords]);
       return;
     }
-    // The bodies are durable before their references.
+
+    // The bodies must be durable before the engine refers to them.
     const { file, start } = await this.#append(bodies.map(({ value }) => value));
+
+    // The engine gets the location of each body instead of its bytes.
     let at = start;
     let heights = this.#known.get(file.number);
-    const located = this.#withLocations(ops, true).map((op) => {
+    const engineOps = this.#withLocations(ops, true).map((op) => {
       if (op.type === 'del' || !isBody(op.key)) return op;
       const location = { file: file.number, at, bytes: op.value.length };
       at += op.value.length;
@@ -194,8 +199,9 @@ class BulkStore implements KeyValueStore {
     });
     assert(heights !== undefined, 'a batch of bodies has a body');
     this.#known.set(file.number, heights);
+
     // The file's record comes first: a file without a record is deleted as an orphan.
-    await this.#engine.write([putFile(file.number, heights), ...located, ...forget]);
+    await this.#engine.write([putFile(file.number, heights), ...engineOps, ...staleFileRecords]);
     if (file.bytes >= fileBytesMax) await this.#leaveFile();
   }
 

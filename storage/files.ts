@@ -63,7 +63,7 @@ export async function writeWhole(path: string, content: Uint8Array, modified?: D
   }
 }
 
-/** Like `writeWhole`, for a text that is no secret. Follows a link. */
+/** Like `writeWhole`, for a text that is not secret. Follows a symbolic link. */
 export const replaceText = (path: string, text: string): Promise<void> =>
   writeWhole(existsSync(path) ? realpathSync(path) : path, Buffer.from(text), undefined, 0o666);
 

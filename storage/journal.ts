@@ -130,15 +130,17 @@ export async function readJournal(
     const entry = decodeEntry(key, payload);
     if (start === 0) start = sequence;
     else if (sequence !== position.sequence + 1) throw damaged(keys.journal(position.sequence + 1), 'missing');
-    const linked = start !== sequence || sequence === 1 ? equalBytes(entry.previous, position.hash) : true;
-    if (!linked) throw damaged(key, 'chain');
+
+    // The oldest entry of a trimmed journal has no predecessor left to compare with.
+    const isPreviousKnown = start !== sequence || sequence === 1;
+    if (isPreviousKnown && !equalBytes(entry.previous, position.hash)) throw damaged(key, 'chain');
     position = { sequence, hash: entryHash(chain.sha256, chain.chainId, sequence, payload) };
     claimedFirst = entry.first;
     hashes.set(sequence, position.hash);
     for (const item of entry.items) latest.set(textOf(item.key), { ...item, sequence });
   }
   if (start !== claimedFirst) throw damaged(keys.journal(claimedFirst), 'missing');
-  // Only the guard's floor keeps the journal from being trimmed.
+  // Only the guard's floor keeps the journal from being trimmed, so `lastWrite` is checked only if its entry is left.
   for (const floor of floorsOf(chain))
     if (floor === chain.floor || floor.sequence >= start)
       checkFloor(floor, position, start, hashes.get(floor.sequence));

@@ -33,12 +33,12 @@
 //   - The journal is never trimmed past the floor, so a start can always compare the two (LOG-3, LOG-4).
 //
 // AFTER A CRASH, recover.ts checks the journal, compares it with the floor, and checks every value that it lists:
-//   the process died before the sync      The write batch is there completely or not at all. No vote was signed for it.
-//   it died after writing a body file     Bytes that no key refers to stay behind, and are never read.
-//   the disk lost a tail above the floor  The log opens, shorter. The guard's own file prevents a contradicting vote.
-//   it lost the floor's write batch or more     `storage-lost-writes`. So does an old backup, even if written to since.
-//   it lost a write batch in the middle         `storage-damaged`: the journal has a hole.
-//   it changed a value                    `storage-damaged`: at the start if the journal lists the key, or on a read.
+//   the process died before the sync         The write batch is whole or absent. No vote was signed for it.
+//   it died after writing a body file        Bytes that no key refers to stay behind, and are never read.
+//   the disk lost a tail above the floor     The log opens, shorter. The guard's file prevents a contradicting vote.
+//   it lost the floor's write batch or more  `storage-lost-writes`. So does an old backup, even if written to since.
+//   it lost a write batch in the middle      `storage-damaged`: the journal has a hole.
+//   it changed a value                       `storage-damaged`: at the start if the journal lists it, or on a read.
 // The log never repairs itself by guessing. A damaged block becomes a gap, which peers fill (DMG-3). After any other
 // damage the node builds a new log from the sound records (damage/rebuild.ts).
 //
@@ -286,7 +286,8 @@ class Log implements LogStore {
     if (records.length === 0) return this.#position;
     this.#isWriting = true;
     try {
-      // No vote waits here: its write holds a promise.
+      // During catch-up a write waits for pruning and sealing. A write with a promise never waits, because a vote
+      // depends on that write.
       const hasPromise = records.some(({ type }) => type === 'accepted' || type === 'hard-state');
       if (this.#isCatchingUp && !hasPromise) await this.#awaitHousekeeping();
       return await this.#enqueue(() => this.#write(records));
@@ -295,9 +296,13 @@ class Log implements LogStore {
     }
   }
 
-  /** Lets pruning and sealing make room for the next blocks. If they fail, the write meets the same cause or none. */
+  /** Lets pruning and sealing make room for the next blocks. Ignores their errors: a lasting cause fails the write. */
   async #awaitHousekeeping(): Promise<void> {
-    for (let batches = 0; batches < PURGES_PER_WRITE_MAX && (await this.#purgeNext().catch(() => false)); ) batches++;
+    for (let batches = 0; batches < PURGES_PER_WRITE_MAX; batches++) {
+      const hasPurged = await this.#purgeNext().catch(() => false);
+      if (!hasPurged) break;
+    }
+
     await this.#sealer?.catchUp();
     this.#assertUsable();
   }
@@ -467,13 +472,13 @@ class Log implements LogStore {
   }
 
   /** Runs the write batch after the earlier ones, and at once if there are none. */
-  #enqueue<Result>(batch: () => Promise<Result>): Promise<Result> {
-    const run = async (): Promise<Result> => {
+  #enqueue<Result>(writeBatch: () => Promise<Result>): Promise<Result> {
+    const runBatch = async (): Promise<Result> => {
       try {
         if (this.#failed) throw this.#failure;
-        return await batch();
+        return await writeBatch();
       } catch (error) {
-        // [LOG-12] The first failure is final.
+        // The first failure is final, because nobody knows what is durable after it. [LOG-12]
         this.#failed = true;
         this.#failure = error;
         if (isDamage(error)) this.#options.onDamage?.(error, false);
@@ -482,7 +487,10 @@ class Log implements LogStore {
         this.#queued -= 1;
       }
     };
-    const result = this.#queued++ === 0 ? run() : this.#lastBatch.then(run);
+
+    const isIdle = this.#queued === 0;
+    this.#queued += 1;
+    const result = isIdle ? runBatch() : this.#lastBatch.then(runBatch);
     this.#lastBatch = result.catch(() => undefined);
     return result;
   }
@@ -639,11 +647,11 @@ class Log implements LogStore {
     await this.#commit(applied.batch, applied);
 
     this.#keepHouse();
-    this.#sealer?.countWritten(
-      applied.decided.length,
-      applied.batch.items.reduce((sum, { length }) => sum + length, 0),
-    );
-    if (newestCheckpoint(this.#state) > checkpointBefore || this.#sealer?.hasPrunedFiles) this.#sealer?.wake();
+    this.#sealer?.countWritten(applied.decided.length, applied.batch.journaledBytes);
+
+    // A new checkpoint allows the blocks below it to be sealed.
+    const hasNewCheckpoint = newestCheckpoint(this.#state) > checkpointBefore;
+    if (hasNewCheckpoint || this.#sealer?.hasPrunedFiles) this.#sealer?.wake();
     return this.#position;
   }
 
@@ -658,6 +666,8 @@ class Log implements LogStore {
     // The entry comes first: should an engine ever keep only the front of a write batch, the entry names what is
     // missing.
     await this.#kv.write([entry, ...batch.ops]);
+
+    // The write batch is durable now, so readers may see its blocks.
     this.#remember(applied);
     this.#view.gaps = this.#wanted;
     this.#view.sealed = this.#state.sealed.heights;
@@ -674,6 +684,8 @@ class Log implements LogStore {
     this.#purge = undefined;
     const { bounds } = this.#state;
     if (purge === undefined || purge.to <= bounds.purged) return;
+
+    // A pin or the application may have asked for these blocks since the plan was made.
     if (purge.to > this.#retainedFrom) return;
     for (const key of purge.deletes) batch.delUnlisted(key);
     const gaps = without(bounds.gaps, { from: 0, to: purge.to - 1 });
@@ -698,7 +710,10 @@ class Log implements LogStore {
     const sequence = state.position.sequence + 1;
     const trimTo = Math.min(journalWanted(state, this.#floor), state.journalFirst + journalDeletesMax);
     for (; state.journalFirst < trimTo; state.journalFirst++) batch.delUnlisted(keys.journal(state.journalFirst));
-    const items = [...new Set([...batch.items, ...notePromises(state.promises, batch.items).values()])];
+
+    // Every entry lists all current promises too, so that a rebuild needs only the last entry (DMG-6).
+    const promises = notePromises(state.promises, batch.items);
+    const items = [...new Set([...batch.items, ...promises.values()])];
     const payload = encodeEntry({ previous: state.position.hash, first: state.journalFirst, head: state.head, items });
     const key = keys.journal(sequence);
     const hash = entryHash(this.#options.sha256, this.#options.chainId, sequence, payload);
@@ -710,22 +725,24 @@ class Log implements LogStore {
       if (body !== null) this.#recent.set({ height, hash, certificate, bytes: { header, body } });
     }
     for (const [height, certificate] of applied.certified) {
-      const known = this.#recent.get(height);
-      if (known !== undefined) this.#recent.set({ ...known, certificate });
+      const cached = this.#recent.get(height);
+      if (cached !== undefined) this.#recent.set({ ...cached, certificate });
     }
   }
 
   /** Plans the next deletions and frees disk space, in the background. Never throws: an error only delays this work. */
   #keepHouse(): void {
     if (this.#housekeeping !== undefined || this.#closing !== undefined) return;
-    const wantPurge = this.#purge === undefined && this.#state.bounds.purged < this.#retainedFrom;
-    const wantReclaim = this.#unreclaimed.bytes >= this.#options.segmentBytes;
-    if (!wantPurge && !wantReclaim) return;
-    const work = async (): Promise<void> => {
-      if (wantReclaim) await this.#reclaim(['body']);
-      if (wantPurge) await this.#planPurge();
+
+    const isPurgeDue = this.#purge === undefined && this.#state.bounds.purged < this.#retainedFrom;
+    const isReclaimDue = this.#unreclaimed.bytes >= this.#options.segmentBytes;
+    if (!isPurgeDue && !isReclaimDue) return;
+
+    const runHousekeeping = async (): Promise<void> => {
+      if (isReclaimDue) await this.#reclaim(['body']);
+      if (isPurgeDue) await this.#planPurge();
     };
-    this.#housekeeping = work()
+    this.#housekeeping = runHousekeeping()
       .catch(() => {
         // Pruning waits. If the engine cannot read, the next read that matters reports the error.
       })

@@ -51,7 +51,7 @@ export async function openStore(directory: string, options: StoreOptions = {}): 
   const wanted = position ?? { backend: chosen, folder: directory };
   const raiseFormat = () => writeLine(directory, FORMAT, `${FORMAT_VERSION} ${FORMAT_VERSION}`);
   if (position === undefined) await raiseFormat();
-  // Before the first use, so that not even a power cut leaves files of an unknown engine.
+  // The mark is written before the engine starts, so that not even a power cut leaves files of an unknown engine.
   if (!(await namesIn(directory)).includes(MARK)) await writeMark(directory, wanted);
 
   const engine = await lockEngine(directory, wanted);

@@ -58,7 +58,7 @@ export interface LogOptions {
   readonly segmentBytes?: number;
   /** If true, the log changes no segment file. For commands that open a stopped node's log, or a backup's. */
   readonly keepsSegments?: boolean;
-  /** Decided blocks kept in memory, in bytes. Default: 32 MiB. */
+  /** Decided blocks kept in memory, in bytes. Default: `MEMORY_BUDGET.recentBlocks`. */
   readonly recentBytesMax?: number;
   /** The clock of the retention pins, in ms. Default: the process's. */
   readonly now?: () => number;

@@ -105,20 +105,25 @@ export async function readDecided(context: ReaderContext, height: Height): Promi
 
 export async function readDecidedRange(context: ReaderContext, query: DecidedRangeQuery): Promise<DecidedRange> {
   const headersOnly = query.headersOnly === true;
-  const within = await findWithin(context, query, headersOnly);
+  const entries = await findWithin(context, query, headersOnly);
+
   let proof: readonly Found[] = [];
-  if (query.toCertificate === true && within.length > 0) {
-    const last = within.findLastIndex((found) => found.certificate !== null);
-    if (last >= 0) within.length = last + 1;
-    else proof = await findProof(context, within.at(-1)!);
-    const lost = unprovable(within, proof).at(-1);
-    if (lost !== undefined && lacks(context.view, lost.height)) return { blocks: [], proof: [] };
-    if (lost !== undefined) throw damaged(keys.decided(lost.height), 'unprovable'); // LOG-22
+  if (query.toCertificate === true && entries.length > 0) {
+    // The answer ends at its last certified block. If it has none, the following headers prove its blocks.
+    const lastCertified = entries.findLastIndex((entry) => entry.certificate !== null);
+    if (lastCertified >= 0) entries.length = lastCertified + 1;
+    else proof = await findProof(context, entries.at(-1)!);
+
+    // A block without a proof is damage, unless the log has dropped that block during the read (LOG-22).
+    const unproven = unprovable(entries, proof).at(-1);
+    if (unproven !== undefined && lacks(context.view, unproven.height)) return { blocks: [], proof: [] };
+    if (unproven !== undefined) throw damaged(keys.decided(unproven.height), 'unprovable');
   }
-  const blocks = headersOnly ? within.map(headerOnly) : await withBodies(context, within);
+
+  const blocks = headersOnly ? entries.map(headerOnly) : await withBodies(context, entries);
   // If a block was pruned during the read, the answer ends before it.
-  const cut = blocks.length < within.length;
-  return { blocks, proof: cut ? [] : proof.map(plain) };
+  const isTruncated = blocks.length < entries.length;
+  return { blocks, proof: isTruncated ? [] : proof.map(plain) };
 }
 
 /** A block's bytes by height and hash, decided or not. */
@@ -207,25 +212,31 @@ async function findBundleInEngine({ kv, view }: ReaderContext, digest: Hash): Pr
 }
 
 async function findWithin(context: ReaderContext, query: DecidedRangeQuery, headersOnly: boolean): Promise<Found[]> {
-  const out: Found[] = [];
-  let bytes = 0;
+  const entries: Found[] = [];
   const to = Math.min(query.to, endFrom(context, query.from));
-  let heights = windowHeightsMin;
+  let bytes = 0;
+  let windowHeights = windowHeightsMin;
+
   for (let at: number = query.from; at <= to; ) {
-    const end = Math.min(to, at + heights - 1);
+    const end = Math.min(to, at + windowHeights - 1);
     const window = await find(context, at, end);
-    for (const found of window) {
-      const body = headersOnly ? 0 : (found.block?.bytes.body.length ?? (found.record ?? found.sealed)?.bodyBytes ?? 0);
-      bytes += found.header.length + body + (found.certificate?.length ?? 0);
-      if (bytes > query.bytesMax && out.length > 0) return out;
-      checkParent(context, out.at(-1), found);
-      out.push(found);
+    for (const entry of window) {
+      bytes += entry.header.length + (headersOnly ? 0 : bodyBytesOf(entry)) + (entry.certificate?.length ?? 0);
+      if (bytes > query.bytesMax && entries.length > 0) return entries;
+      checkParent(context, entries.at(-1), entry);
+      entries.push(entry);
     }
-    if (window.length < end - at + 1) return out;
+
+    const isIncomplete = window.length < end - at + 1;
+    if (isIncomplete) return entries;
     at = end + 1;
-    heights = Math.min(2 * heights, windowHeightsMax);
+    windowHeights = Math.min(2 * windowHeights, windowHeightsMax);
   }
-  return out;
+  return entries;
+}
+
+function bodyBytesOf({ block, record, sealed }: Found): number {
+  return block?.bytes.body.length ?? (record ?? sealed)?.bodyBytes ?? 0;
 }
 
 async function findProof(context: ReaderContext, after: Found): Promise<readonly Found[]> {
@@ -265,42 +276,43 @@ async function find(context: ReaderContext, from: number, to: number): Promise<r
 
 async function findInEngine(context: ReaderContext, { from, to }: HeightRange): Promise<readonly Found[]> {
   const { kv, recent, view } = context;
-  const out: (Found | undefined)[] = [];
-  const wanted: number[] = [];
+  const entries: (Found | undefined)[] = [];
+  const uncached: number[] = [];
   for (let height = from; height <= to; height++) {
     const block = recent.get(height);
-    out.push(block === undefined ? undefined : foundInMemory(block));
-    if (block === undefined) wanted.push(height);
+    entries.push(block === undefined ? undefined : foundInMemory(block));
+    if (block === undefined) uncached.push(height);
   }
-  if (wanted.length > 0) {
-    const entries = await kv.getMany(wanted.map((height) => keys.decided(height)));
-    const decided = wanted.map((height, i) => {
+
+  if (uncached.length > 0) {
+    // The decisions are read first, because the key of a header includes the decided hash.
+    const values = await kv.getMany(uncached.map((height) => keys.decided(height)));
+    const decisions = uncached.map((height, i) => {
       const key = keys.decided(height);
-      const value = entries[i];
+      const value = values[i];
       if (value !== undefined) return decodeDecided(key, value);
       if (height < view.lowest) return undefined;
       throw damaged(key, 'missing');
     });
-    const headers = await kv.getMany(wanted.map((height, i) => keys.header(height, decided[i]?.hash ?? noBody)));
-    for (const [i, height] of wanted.entries()) {
-      const entry = decided[i];
-      if (entry === undefined) return [];
+
+    const headers = await kv.getMany(uncached.map((height, i) => keys.header(height, decisions[i]?.hash ?? noBody)));
+    for (const [i, height] of uncached.entries()) {
+      const decision = decisions[i];
+      if (decision === undefined) return [];
+      const { hash, certificate } = decision;
+
+      // A missing header is damage, unless the block was pruned between the two reads.
       const value = headers[i];
       if (value === undefined && height < view.lowest) return [];
-      if (value === undefined) throw damaged(keys.header(height, entry.hash), 'missing');
-      const record = checkedHeader(context, height, entry.hash, value);
-      const { hash, certificate } = entry;
-      out[height - from] = {
-        height: asHeight(height),
-        hash,
-        header: record.header,
-        certificate,
-        record,
-        block: undefined,
-      };
+      if (value === undefined) throw damaged(keys.header(height, hash), 'missing');
+
+      const record = checkedHeader(context, height, hash, value);
+      const { header } = record;
+      entries[height - from] = { height: asHeight(height), hash, header, certificate, record, block: undefined };
     }
   }
-  return out.filter((found) => found !== undefined);
+
+  return entries.filter((entry) => entry !== undefined);
 }
 
 /** Returns none if a block was pruned meanwhile. */
@@ -325,28 +337,23 @@ async function withBodies(context: ReaderContext, found: readonly Found[]): Prom
   return blocks.sort((a, b) => a.height - b.height);
 }
 
-async function withEngineBodies(context: ReaderContext, found: readonly Found[]): Promise<readonly StoredBlock[]> {
-  const missing = found.filter((one) => one.block === undefined);
-  const bodyKeys = missing.map((one) => keys.body(one.height, bodyHashIn(one.header)));
+async function withEngineBodies(context: ReaderContext, entries: readonly Found[]): Promise<readonly StoredBlock[]> {
+  const uncached = entries.filter(({ block }) => block === undefined);
+  const bodyKeys = uncached.map(({ height, header }) => keys.body(height, bodyHashIn(header)));
   const bodies = await context.kv.getMany(bodyKeys);
-  const byHeight = new Map(missing.map((one, i) => [one.height, { key: bodyKeys[i]!, value: bodies[i] }] as const));
-  const out: StoredBlock[] = [];
-  for (const one of found) {
-    const { height, hash, header, certificate, record } = one;
-    if (one.block !== undefined || record === undefined) {
-      if (one.block !== undefined) out.push(one.block);
-      continue;
-    }
-    const { key, value } = byHeight.get(height)!; // it was missing
-    if (value === undefined && height < context.view.lowest) return [];
-    out.push({
-      height,
-      hash,
-      certificate,
-      bytes: { header, body: checkedBody(key, record, value) },
-    });
+  const byHeight = new Map(uncached.map(({ height }, i) => [height, { key: bodyKeys[i]!, value: bodies[i] }] as const));
+
+  const blocks: StoredBlock[] = [];
+  for (const { height, hash, header, certificate, record, block } of entries) {
+    if (block !== undefined) blocks.push(block);
+    if (block !== undefined || record === undefined) continue;
+
+    const { key, value } = byHeight.get(height)!; // the map has every uncached block
+    const wasPruned = value === undefined && height < context.view.lowest;
+    if (wasPruned) return [];
+    blocks.push({ height, hash, certificate, bytes: { header, body: checkedBody(key, record, value) } });
   }
-  return out;
+  return blocks;
 }
 
 function checkedHeader(context: ReaderContext, height: number, hash: Bytes, value: Bytes): HeaderRecord {
@@ -363,7 +370,7 @@ function checkedBody(key: Bytes, record: HeaderRecord, body: Bytes | undefined):
   return body;
 }
 
-/** A decided block names the one before it. */
+/** Throws `storage-damaged` unless `after` names `before` as its parent. */
 function checkParent(context: ReaderContext, before: StoredHeader | undefined, after: StoredHeader): void {
   if (before === undefined) return;
   const header = decodeHeader(after.header);

@@ -18,7 +18,7 @@ const openOptions = {
   createIfMissing: true,
   errorIfExists: false,
   compression: false,
-  // 16 MiB each: measured, 64 MiB cost 40 MiB more of resident memory at full load and gained nothing.
+  // Both stay small: measured, 64 MiB instead of 16 cost 40 MiB of resident memory at full load and gained nothing.
   writeBufferSize: MEMORY_BUDGET.writeBuffer,
   cacheSize: MEMORY_BUDGET.engineCache,
   blockSize: 4096,
@@ -45,7 +45,7 @@ const bindingOf = (db: RocksDatabase): Binding => ({
   name: 'rocksdb',
   getMany: (keys) => called<(Buffer | undefined)[]>((done) => db.getMany(keys.map(asBuffer), { asBuffer: true }, done)),
   write(ops) {
-    // A chained write batch: measured at 500 small puts, a third of the main-thread time of batch(array).
+    // Measured at 500 small puts, a chained batch takes a third of the main-thread time of `batch(array)`.
     const batch = db.batch();
     for (const op of ops) {
       if (op.type === 'put') batch.put(asBuffer(op.key), asBuffer(op.value));

@@ -7,9 +7,9 @@
 //
 //   bundles in the mempool ──▶ proposed value ──(the protocol)──▶ chosen ──all lower slots are decided──▶ decided block
 //
-// A bundle is a client's list of transactions. A subclass implements the abstract
-// members below, and calls `decideValue` for each chosen value, in the order of the slots. After the inputs of a step,
-// the rules run in a fixed order: catch up, decide, check the timers, forward bundles, propose, and answer reads.
+// A bundle is a client's list of transactions. A subclass implements the abstract members below, and calls
+// `decideValue` for each chosen value, in the order of the slots. After the inputs of a step, the rules run in a fixed
+// order: catch up, decide, check the timers, forward bundles, propose, and answer reads.
 //
 // Invariants:
 //   - A block follows from its value and the blocks below it. So replicas that agree on the values have the same chain.
@@ -71,7 +71,7 @@ export abstract class CrashCore extends Shell implements Core {
     this.s = newState(options, inherited?.chainState ?? null, now, catchUp);
   }
 
-  // ---- what each protocol is ----------------------------------------------------------------------------------------
+  // ---- implemented by each protocol ---------------------------------------------------------------------------------
 
   /** The current ballot or term, as reported in the status. Never decreases, even across a restart. */
   protected abstract get ballot(): View;
@@ -96,7 +96,7 @@ export abstract class CrashCore extends Shell implements Core {
   /** Forgets the slots up to this height, which are decided. */
   protected abstract forget(height: Height): void;
   /**
-   * Retransmits messages that may have been lost. [LINK-11] One peer gets whole values. `all` get only what names them.
+   * Retransmits messages that may have been lost. [LINK-11] One peer gets whole values, and `all` get only references.
    */
   protected abstract retransmit(to: ReplicaId | 'all'): void;
   /** True if there is unfinished work that a retransmission may help. */
@@ -235,7 +235,7 @@ export abstract class CrashCore extends Shell implements Core {
     );
   }
 
-  // ---- decided ------------------------------------------------------------------------------------------------------
+  // ---- deciding blocks ----------------------------------------------------------------------------------------------
 
   /** [CFT-V-2] Makes the block from the value that was chosen for the next slot, and decides that block. */
   protected decideValue(value: Block): void {
@@ -324,7 +324,7 @@ export abstract class CrashCore extends Shell implements Core {
     return horizonOf(this.s);
   }
 
-  // ---- time ---------------------------------------------------------------------------------------------------------
+  // ---- timers -------------------------------------------------------------------------------------------------------
 
   /** [PBFT-HB-1] If a heartbeat is due, sends this replica's status to all. */
   #heartbeat(): void {
@@ -353,13 +353,14 @@ export abstract class CrashCore extends Shell implements Core {
       return;
     }
     const { viewTimeoutMs: timeout, heartbeatMs } = s.parameters;
-    if (s.now - Math.max(s.resentAt, s.decidedAt, s.idleAt) < Math.max(timeout / 2, heartbeatMs)) return;
+    const stalledMs = s.now - Math.max(s.resentAt, s.decidedAt, s.idleAt);
+    if (stalledMs < Math.max(timeout / 2, heartbeatMs)) return;
     s.resentAt = s.now;
     for (const signed of votes) s.out.resend.push({ to: 'all', signed });
     this.retransmit('all');
   }
 
-  // ---- who is there -------------------------------------------------------------------------------------------------
+  // ---- peers --------------------------------------------------------------------------------------------------------
 
   protected peer(replica: ReplicaId): SharedPeer {
     return peerOf(this.s, replica);
@@ -379,7 +380,7 @@ export abstract class CrashCore extends Shell implements Core {
     return asReplicaId(ballot % this.members);
   }
 
-  // ---- explained ----------------------------------------------------------------------------------------------------
+  // ---- diagnostics --------------------------------------------------------------------------------------------------
 
   explain(): Explanation {
     const { ballot, active, elections } = this;

@@ -181,17 +181,13 @@ export const patienceMs = ({ parameters, feed }: CrashState, failed: number): nu
 
 /** Returns this replica and the peers that recently reported having no leader. */
 export function leaderless({ now, self, peers, parameters, epoch }: CrashState): ReplicaId[] {
-  const found = [self];
-  for (const [replica, { connected, status, heardAt }] of peers)
-    if (
-      connected &&
-      status?.active === false &&
-      status.epoch === epoch &&
-      heardAt !== null &&
-      now - heardAt <= 2 * parameters.viewTimeoutMs
-    )
-      found.push(replica);
-  return found;
+  const replicas = [self];
+  for (const [replica, { connected, status, heardAt }] of peers) {
+    const reportsNoLeader = status?.active === false && status.epoch === epoch;
+    const isRecent = heardAt !== null && now - heardAt <= 2 * parameters.viewTimeoutMs;
+    if (connected && reportsNoLeader && isRecent) replicas.push(replica);
+  }
+  return replicas;
 }
 
 /** True if a majority has no leader. Otherwise an election would only disrupt a working leader. */

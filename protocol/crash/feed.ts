@@ -60,7 +60,7 @@ export function noteChosen(s: CrashState, { header, bundles }: Block): void {
   feed.busy = { bytes: MEMORY * busy.bytes + flight.bytes, ms: MEMORY * busy.ms + ms };
   feed.deliveredAt = now;
   noteVotingTime(s, now - flight.sentAt);
-  // A value's own transfer is no queue. It counts only if it is long, and a smaller block would shorten it.
+  // A value's own transfer time is not queueing delay. It counts only if it is long, and a smaller block would help.
   const ownFrom = bundles.length > 1 ? now - parameters.viewTimeoutMs / 2 : 0;
   const firstByteAt = Math.max(flight.sentAt + (window.baseMs ?? ms), deliveredAt, ownFrom);
   window.slackMs = uplink.slackMs; // LINK-4

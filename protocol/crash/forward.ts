@@ -51,7 +51,7 @@ function repeatOldest(s: CrashState): void {
   s.forwarded.repeatAt = s.now + Math.max(ms, heartbeatMs);
 }
 
-/** [LINK-2] Mempools a peer's bundles, within that peer's share. */
+/** [LINK-2] Admits a peer's bundles to the mempool, within that peer's share. */
 export function mempoolForwarded(s: CrashState, peer: ReplicaId, bundles: readonly SignedBundle[]): void {
   for (const bundle of bundles) if (partOfShare(s, s.mempool.usedBy(peer)) < 1) s.mempool.admit(bundle, s, peer);
   s.mayPropose = true;

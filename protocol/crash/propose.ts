@@ -26,10 +26,14 @@ const WORTHWHILE_BYTES = 48 << 10;
 export function bundlesFor(s: CrashState, slot: Height): readonly SignedBundle[] | null {
   const { window, checkpointInterval } = s.parameters;
   if (!s.mayPropose || s.chain.length >= window) return null;
-  if (s.transfer !== null) return null; // CFT-H-1
-  if (s.chainState.endsEpoch(s.chain)) return null; // EPO-9
-  if (slot > s.checkpoints.anchorHeight + PROPOSED_INTERVALS * checkpointInterval) return null; // PBFT-PP-7
-  if (s.chain.length > 0 && s.feed.window.room <= 0) return null; // LINK-10
+
+  // Nothing new is proposed during a leadership transfer (CFT-H-1), or above the block that ends the epoch (EPO-9).
+  if (s.transfer !== null) return null;
+  if (s.chainState.endsEpoch(s.chain)) return null;
+
+  // Proposals wait at the high water mark (PBFT-PP-7), and while the send window is full (LINK-10).
+  if (slot > s.checkpoints.anchorHeight + PROPOSED_INTERVALS * checkpointInterval) return null;
+  if (s.chain.length > 0 && s.feed.window.room <= 0) return null;
   const bundles = pickBundles(s);
   if (bundles.length === 0) {
     s.mayPropose = false;

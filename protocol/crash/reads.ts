@@ -183,7 +183,7 @@ export class Reads {
       for (const read of this.#own) if (read.height === null) read.round = now;
       for (const other of this.#others.values()) other.round = now;
       this.#asked = { round: now, ballot, saidAt: now, backers: new Set(), top: reading.top };
-      // A leader may need nobody else.
+      // A leader that is a quorum by itself confirms its query at once, and sends nothing.
       if (reading.leads !== null) this.#lead(s, ballot, reading);
       if (this.#asked === null) return;
     } else if (now - this.#asked.saidAt < parameters.heartbeatMs) return;

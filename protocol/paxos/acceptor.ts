@@ -172,7 +172,8 @@ export class Acceptor {
     const held = this.#accepted.get(slot);
     const number = this.#numberOf(ballot, fast);
     // In a fast round the first of many proposals wins. It never replaces the value of the classic round.
-    if (held !== undefined && (fast ? held.ballot >= number : held.ballot > number)) {
+    const isTaken = held !== undefined && (fast ? held.ballot >= number : held.ballot > number);
+    if (isTaken) {
       if (held.ballot !== number || !equalBytes(held.value.hash, value.hash)) return 'passed';
       return this.#again(value, fast);
     }

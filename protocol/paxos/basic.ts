@@ -168,12 +168,13 @@ export class BasicPaxos extends CrashCore {
     // The bundles were ordered in the meantime.
     if (bound === undefined && bundles.length === 0) return this.#rest();
     const value = bound === undefined ? this.makeValue(slot, bundles) : this.valueOf(bound.hash);
-    if (value === undefined) return s.catchUp.want(s, slot, bound!.hash, bound!.holders); // it is bound, and not here
+    // Only a value that the promises require can be missing. It is fetched from the acceptors that reported it.
+    if (value === undefined) return s.catchUp.want(s, slot, bound!.hash, bound!.holders);
     this.#proposer.bounds = null;
     this.#proposer.proposals.set(slot, value);
     this.hold(value);
     sayProposal(s, { kind: 'accept', epoch: s.epoch, ballot: this.#proposer.ballot, value });
-    // [LINK-15] The next prepare would wait in the queue that the value fills.
+    // Repeat the prepare now, because a later one would wait in the queue that the value fills. [LINK-15]
     if (flightMs(s) > 0) this.#sayPrepare();
     if (this.#acceptor.accept(s, this.#proposer.ballot, value) === 'passed') this.#rest();
   }
@@ -198,7 +199,7 @@ export class BasicPaxos extends CrashCore {
     if (this.#proposer.phase !== 'idle' && ballot > this.#proposer.ballot) this.#rest();
   }
 
-  // ---- what comes in ------------------------------------------------------------------------------------------------
+  // ---- incoming messages --------------------------------------------------------------------------------------------
 
   protected wantsOwn(message: ReplicaMessage, sender: ReplicaId): boolean {
     const { height } = this.s.chainState;
@@ -261,7 +262,8 @@ export class BasicPaxos extends CrashCore {
     switch (kind) {
       case 'promise':
         if (this.#proposer.phase !== 'preparing' || message.ballot !== this.#proposer.ballot) return;
-        this.#sayPrepare(); // PXS-P-3
+        // The prepare leaves only now, when this replica's own promise is durable (PXS-P-3).
+        this.#sayPrepare();
         return this.#onPromise(message, sender);
       case 'accepted':
         this.#acceptor.said(signed, this.s.chainState.height);
@@ -303,7 +305,7 @@ export class BasicPaxos extends CrashCore {
     this.#learner.onAccepted(slot, { ballot, hash }, from, ({ length }) => length >= quorum);
   }
 
-  // ---- moving on ----------------------------------------------------------------------------------------------------
+  // ---- deciding and proposing ---------------------------------------------------------------------------------------
 
   protected advance(): void {
     this.#proposeValue();
@@ -328,7 +330,7 @@ export class BasicPaxos extends CrashCore {
     this.#failed = 0;
   }
 
-  // ---- time ---------------------------------------------------------------------------------------------------------
+  // ---- timers -------------------------------------------------------------------------------------------------------
 
   protected onTime(): void {
     if (this.#proposer.phase === 'idle') return;
@@ -336,7 +338,7 @@ export class BasicPaxos extends CrashCore {
     else if (this.s.now >= this.#remindsAt) this.#sayPrepare();
   }
 
-  /** [LINK-13] Each of the two phases takes a round trip. */
+  /** [LINK-13] When the ballot is abandoned. Each of its two phases takes a round trip. */
   get #givesUpAt(): number {
     const { s } = this;
     return this.#begunAt + patienceMs(s, this.#failed) + flightMs(s) + 1;
@@ -370,7 +372,7 @@ export class BasicPaxos extends CrashCore {
     this.#acceptor.repeat(this.s, to);
   }
 
-  // ---- explained ----------------------------------------------------------------------------------------------------
+  // ---- diagnostics --------------------------------------------------------------------------------------------------
 
   protected waits(): Wait[] {
     const { s } = this;

@@ -118,7 +118,7 @@ export class CheapPaxos extends MultiPaxos {
     if (!this.#isAuxiliary) super.learn(slot, ballot, hash, from);
   }
 
-  // ---- who counts ---------------------------------------------------------------------------------------------------
+  // ---- quorums ------------------------------------------------------------------------------------------------------
 
   /**
    * [CHP-2] Requires a majority that includes a member of the latest reported working set.
@@ -254,14 +254,18 @@ export class CheapPaxos extends MultiPaxos {
     const missing = !this.#inForce
       ? members.filter((member) => !noted.has(member) && (isUnanswered || this.#isGone(member)))
       : members.filter((member) => member !== s.self && (isSilent(member) || (isLate && !accepted().includes(member))));
-    if (missing.includes(s.self) || (isLate && this.#inForce && !accepted().includes(s.self))) return this.giveUp();
+
+    // A leader cannot leave itself out of the working set, so it steps down instead.
+    const isSelfLate = missing.includes(s.self) || (isLate && this.#inForce && !accepted().includes(s.self));
+    if (isSelfLate) return this.giveUp();
     for (const member of missing) this.#drop(member);
     if (missing.length > 0) return this.campaign('a main of the working set is missing');
-    if (this.#inForce && this.#mains.some((main) => !members.includes(main) && this.#isWell(main)))
-      this.campaign('a main is back');
+
+    const isMainBack = this.#inForce && this.#mains.some((main) => !members.includes(main) && this.#isWell(main));
+    if (isMainBack) this.campaign('a main is back');
   }
 
-  // ---- as in Multi-Paxos, but for these -----------------------------------------------------------------------------
+  // ---- other overrides of Multi-Paxos -------------------------------------------------------------------------------
 
   protected override wantsOwn(message: ReplicaMessage, sender: ReplicaId): boolean {
     switch (message.kind) {

@@ -87,7 +87,7 @@ export class FastPaxos extends MultiPaxos {
     return new Acceptor(roundOf);
   }
 
-  // ---- who counts ---------------------------------------------------------------------------------------------------
+  // ---- quorums ------------------------------------------------------------------------------------------------------
 
   /** [FST-Q-1] A majority in a classic round, in a fast one a fast quorum. */
   protected override chooses(voters: readonly ReplicaId[], _slot: Height, { ballot }: Cast): boolean {
@@ -207,7 +207,7 @@ export class FastPaxos extends MultiPaxos {
     for (const { slot, hash } of positions) super.learn(slot, roundOf(ballot, true), hash, from);
   }
 
-  // ---- its leader ---------------------------------------------------------------------------------------------------
+  // ---- the leader of an open ballot ---------------------------------------------------------------------------------
 
   protected override advance(): void {
     super.advance();
@@ -251,7 +251,7 @@ export class FastPaxos extends MultiPaxos {
     const { viewTimeoutMs: timeout, heartbeatMs } = s.parameters;
     const enough = this.heardWithin(timeout) >= this.#quorum;
     if (this.#openFrom === null) {
-      // [LINK-14] Under such a load, values would collide at once.
+      // The ballot stays closed while the uplink is full, because values would collide at once. [LINK-14]
       if (this.uplink().isFull) this.#closedUntil = asMillis(Math.max(this.#closedUntil, s.now + 2 * timeout));
       if (enough && this.isFree && s.now >= this.#closedUntil) this.#openRound();
       return;
@@ -313,7 +313,7 @@ export class FastPaxos extends MultiPaxos {
     return [...waits.filter(({ what }) => what !== 'pre-prepare'), ...fast];
   }
 
-  // ---- as in Multi-Paxos, but for these -----------------------------------------------------------------------------
+  // ---- other overrides of Multi-Paxos -------------------------------------------------------------------------------
 
   protected override wantsOwn(message: ReplicaMessage, sender: ReplicaId): boolean {
     switch (message.kind) {

@@ -110,7 +110,7 @@ export class MultiPaxos extends CrashCore {
     return slot > this.s.chainState.height && slot <= this.horizon;
   }
 
-  // ---- who leads ----------------------------------------------------------------------------------------------------
+  // ---- leadership ---------------------------------------------------------------------------------------------------
 
   protected get ballot(): View {
     return asView(Math.max(this.acceptor.promised, this.election.followed));
@@ -202,7 +202,8 @@ export class MultiPaxos extends CrashCore {
    * [PXS-P-3] The prepare is sent once its own promise is durable.
    */
   protected campaign(reason: string): void {
-    if (this.#lease.binds(this.s.self, this.s.now)) return; // PXS-R-2: a lease also forbids a promise to itself
+    // Another proposer's lease also forbids this replica's promise to itself (PXS-R-2).
+    if (this.#lease.binds(this.s.self, this.s.now)) return;
     const ballot = ownBallotAbove(Math.max(this.#seen, this.acceptor.promised), this.s.self, this.members);
     this.#seen = ballot;
     this.election.begin(this.s);
@@ -237,7 +238,7 @@ export class MultiPaxos extends CrashCore {
     if (ballot === this.election.followed && ballot === this.ballot) this.campaign('the leader transfers leadership');
   }
 
-  // ---- what comes in ------------------------------------------------------------------------------------------------
+  // ---- incoming messages --------------------------------------------------------------------------------------------
 
   protected wantsOwn(message: ReplicaMessage, sender: ReplicaId): boolean {
     const { height } = this.s.chainState;
@@ -368,7 +369,7 @@ export class MultiPaxos extends CrashCore {
     this.learner.onAccepted(slot, { ballot, hash }, from, this.isChosen);
   }
 
-  // ---- moving on ----------------------------------------------------------------------------------------------------
+  // ---- deciding and proposing ---------------------------------------------------------------------------------------
 
   protected advance(): void {
     this.#proposeBound();
@@ -395,7 +396,8 @@ export class MultiPaxos extends CrashCore {
       if (value !== undefined) this.put(value);
       else {
         complete = false;
-        this.s.catchUp.want(this.s, slot, bound!.hash, bound!.holders); // it is bound, and not here
+        // Only a value that the promises require can be missing. It is fetched from the acceptors that reported it.
+        this.s.catchUp.want(this.s, slot, bound!.hash, bound!.holders);
       }
       if (!this.leads) return;
     }
@@ -448,21 +450,21 @@ export class MultiPaxos extends CrashCore {
     this.learner.forget(height);
   }
 
-  // ---- time ---------------------------------------------------------------------------------------------------------
+  // ---- timers -------------------------------------------------------------------------------------------------------
 
   protected onTime(): void {
     const { s } = this;
     const { viewTimeoutMs: timeout } = s.parameters;
     if (this.proposer.phase === 'idle') return this.#runForLeader();
     // [PXS-M-4] Step down if no majority is reachable, or if the promises do not arrive.
-    const cutOff = this.heardWithin(timeout) < s.quorums.quorum && s.now - this.election.since > timeout;
-    const unanswered = this.proposer.phase === 'preparing' && this.election.isOverdue(s);
+    const isCutOff = this.heardWithin(timeout) < s.quorums.quorum && s.now - this.election.since > timeout;
+    const isUnanswered = this.proposer.phase === 'preparing' && this.election.isOverdue(s);
     // [PXS-M-7] A required value or a decided block cannot be fetched. The next ballot's acceptors may have it.
-    const bound =
+    const isFetchOverdue =
       this.proposer.bounds !== null &&
       !this.isFree &&
       s.now - this.election.since > FETCH_TIMEOUTS * timeout + flightMs(s);
-    if (cutOff || unanswered || bound) this.giveUp();
+    if (isCutOff || isUnanswered || isFetchOverdue) this.giveUp();
   }
 
   protected deadline(): Millis {
@@ -493,7 +495,7 @@ export class MultiPaxos extends CrashCore {
     this.acceptor.repeat(this.s, to);
   }
 
-  // ---- explained ----------------------------------------------------------------------------------------------------
+  // ---- diagnostics --------------------------------------------------------------------------------------------------
 
   protected waits(): Wait[] {
     const { s, ballot, active, proposer, election } = this;

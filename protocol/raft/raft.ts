@@ -99,7 +99,7 @@ export class Raft extends CrashCore {
     this.#election = new Election(now);
   }
 
-  // ---- who leads ----------------------------------------------------------------------------------------------------
+  // ---- leadership ---------------------------------------------------------------------------------------------------
 
   get #term(): Term {
     return this.#r.term;
@@ -224,7 +224,7 @@ export class Raft extends CrashCore {
     if (this.#election.followed === this.#viewOf(term, sender)) this.#campaign('the leader transfers leadership');
   }
 
-  // ---- what comes in ------------------------------------------------------------------------------------------------
+  // ---- incoming messages --------------------------------------------------------------------------------------------
 
   protected wantsOwn(message: ReplicaMessage): boolean {
     switch (message.kind) {
@@ -251,7 +251,8 @@ export class Raft extends CrashCore {
           this.#election.heard(this.s, message.view);
         // The leader reports that it has stepped down.
         else if (!message.active && this.#election.leader === message.view) this.#election.lost(this.s);
-        // [LINK-16] The commit index may wait behind large entries, and catch-up would fetch what this log holds.
+        // Commit up to the height in the leader's status. Its commit index may wait behind large entries, and
+        // catch-up would meanwhile fetch what this log holds. [LINK-16]
         if (message.active && message.view === this.#viewOf(this.#term.number, sender))
           this.#commit(asHeight(Math.min(message.height, this.#term.matched)));
         return;
@@ -294,7 +295,8 @@ export class Raft extends CrashCore {
   #onRequestVote({ message, sender }: Verified<RequestVote>): void {
     const { s } = this;
     const { term } = message;
-    if (this.active && !(this.#election.hears(s) && this.ownerOf(this.#election.leader) === sender)) return;
+    const hasOtherLeader = this.active && !(this.#election.hears(s) && this.ownerOf(this.#election.leader) === sender);
+    if (hasOtherLeader) return;
     if (term < this.#term.number) return this.#reject(sender, this.#log.last);
     this.#enterTerm(term);
     if (this.#term.votedFor !== null && this.#term.votedFor !== sender) return;
@@ -319,8 +321,10 @@ export class Raft extends CrashCore {
     const view = this.#viewOf(term, sender);
     if (this.#election.leader !== view) s.out.events.push({ type: 'view-entered', view, primary: sender });
     this.#election.heard(s, view);
-    if (entry !== null && (entry.value.header.height !== prev + 1 || entry.term > term || !isValue(entry.value)))
-      return s.out.refuse(sender, message.kind, 'not-an-entry');
+
+    const isMalformed =
+      entry !== null && (entry.value.header.height !== prev + 1 || entry.term > term || !isValue(entry.value));
+    if (isMalformed) return s.out.refuse(sender, message.kind, 'not-an-entry');
     if (prev > this.#log.last || !this.#log.matches(prev, prevTerm)) return this.#backUp(prev, sender);
     // Beyond the horizon, rely on catch-up. [RAFT-L-3] But take a no-op:
     // older entries may reach that far, and cannot commit without it.
@@ -331,10 +335,10 @@ export class Raft extends CrashCore {
       this.#r.dirty = true;
     }
     const match = entry === null ? prev : next.height(prev);
-    const isNews = match > this.#term.matched;
-    if (isNews) this.#term.matched = match;
-    if (entry !== null || isNews || this.#term.ack === null)
-      this.#term.toAck = asHeight(Math.max(this.#term.toAck ?? 0, match));
+    const hasAdvanced = match > this.#term.matched;
+    if (hasAdvanced) this.#term.matched = match;
+    const needsAck = entry !== null || hasAdvanced || this.#term.ack === null;
+    if (needsAck) this.#term.toAck = asHeight(Math.max(this.#term.toAck ?? 0, match));
     this.#commit(asHeight(Math.min(message.decided, this.#term.matched)));
   }
 
@@ -356,8 +360,8 @@ export class Raft extends CrashCore {
     // Decided entries have left this log. The follower fetches them as blocks from any peer.
     if (message.last < this.#log.decided) return;
     const { now, parameters } = this.s;
-    if (!this.#progress.backUp(sender, message.last, { now, pauseMs: parameters.heartbeatMs + flightMs(this.s) }))
-      return;
+    const pauseMs = parameters.heartbeatMs + flightMs(this.s);
+    if (!this.#progress.backUp(sender, message.last, { now, pauseMs })) return;
     replicate(this.#replicating, sender);
   }
 
@@ -388,7 +392,7 @@ export class Raft extends CrashCore {
     if (height > this.#r.committed) this.#r.committed = height;
   }
 
-  // ---- moving on ----------------------------------------------------------------------------------------------------
+  // ---- deciding and proposing ---------------------------------------------------------------------------------------
 
   protected advance(): void {
     while (!this.isOver) {
@@ -461,8 +465,8 @@ export class Raft extends CrashCore {
   }
 
   /**
-   * [RAFT-E-2] [RAFT-L-4] The term,
-   * the vote and the end of the log become durable in the same write as the pledges that depend on them.
+   * [RAFT-E-2] [RAFT-L-4] Acknowledges the appends of this step. The term, the vote and the end of the log become
+   * durable in the same write as the pledges that depend on them.
    */
   protected flush(): void {
     const { s } = this;
@@ -486,7 +490,7 @@ export class Raft extends CrashCore {
     this.s.out.records.push({ type: 'hard-state', bytes });
   }
 
-  // ---- time ---------------------------------------------------------------------------------------------------------
+  // ---- timers -------------------------------------------------------------------------------------------------------
 
   protected onTime(): void {
     const { s } = this;
@@ -524,14 +528,14 @@ export class Raft extends CrashCore {
         this.#progress.send(to, plus.height(this.#progress.matchOf(to) ?? this.#log.decided, 1));
         replicate(this.#replicating, to);
       }
-      // [LINK-11] A follower that lacks an entry rejects this message.
+      // Probe with an empty append. A follower that lacks an entry rejects the probe, and gets that entry. [LINK-11]
       else if (this.#log.last > this.#log.decided) sayAppend(this.#replicating, to, this.#log.last, null);
       sayAppend(this.#replicating, to, this.#log.decided, null);
     } else if (this.#term.ack !== null && this.forwardTo !== null)
       s.out.resend.push({ to: this.forwardTo, signed: this.#term.ack });
   }
 
-  // ---- explained ----------------------------------------------------------------------------------------------------
+  // ---- diagnostics --------------------------------------------------------------------------------------------------
 
   protected waits(): Wait[] {
     const runs = this.#term.role === 'candidate';

@@ -151,8 +151,9 @@ function verifySpan(
   { height, hash }: BlockPosition,
   { span: { start, end } }: Pick<SignerSet, 'span'>,
 ): VerifyRefusal | null {
-  if (height <= start || (end !== null && height > end.height))
-    return refuseVerify('certificate-span', 'certificate', 'height');
+  const isOutsideEpoch = height <= start || (end !== null && height > end.height);
+  if (isOutsideEpoch) return refuseVerify('certificate-span', 'certificate', 'height');
+
   const isRival = height === end?.height && !equalBytes(hash, end.hash);
   return isRival ? refuseVerify('epoch-fork', 'certificate', 'hash') : null;
 }
@@ -254,12 +255,13 @@ function verifySignatures(
   message: Bytes,
   { crypto, members, quorum, seen }: SignerSet,
 ): VerifyRefusal | null {
-  let last = -1;
+  // The ids must rise strictly, so that no member counts twice.
+  let previousId = -1;
   for (const { replica } of signatures) {
-    if (!(replica > last)) return refuseVerify('certificate-order', 'certificate', 'signatures.replica');
+    if (!(replica > previousId)) return refuseVerify('certificate-order', 'certificate', 'signatures.replica');
     if (members[replica] === undefined)
       return refuseVerify('certificate-signer-unknown', 'certificate', 'signatures.replica');
-    last = replica;
+    previousId = replica;
   }
   if (signatures.length < quorum) return refuseVerify('certificate-below-quorum', 'certificate', 'signatures');
   // [PBFT-B-1] Refuse extra signatures, because the certificate must fit into the messages that relay it.

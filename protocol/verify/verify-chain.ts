@@ -156,23 +156,27 @@ export class ChainVerifier {
     const hash = 'block' in block ? block.block.hash : blockHash(this.#options.crypto.sha256, headerBytes);
     const inclusion = ('inclusion' in block ? block.inclusion : null) ?? null;
     const head: Head = { header, headerBytes, hash, certificate: block.certificate, inclusion };
-    const refused = this.#misfit(head);
-    if (refused !== null) return refused;
-    const standing = this.#standingOf(head);
-    if (typeof standing !== 'string') return { ...standing, kind: 'chain' };
-    const opened = this.#open(block, head);
-    if (isRefusal(opened)) return opened;
-    const next = this.#endEpoch(opened);
-    if (next !== null && isRefusal(next)) return { ...next, kind: 'chain' };
 
-    this.#pending.push(opened);
-    if (standing === 'waits') return [];
-    this.#lacksInclusion = standing === 'lacks-inclusion';
-    const out = this.#pending;
+    const mismatch = this.#misfit(head);
+    if (mismatch !== null) return mismatch;
+    const status = this.#standingOf(head);
+    if (typeof status !== 'string') return { ...status, kind: 'chain' };
+
+    const decoded = this.#open(block, head);
+    if (isRefusal(decoded)) return decoded;
+    const nextEpoch = this.#endEpoch(decoded);
+    if (nextEpoch !== null && isRefusal(nextEpoch)) return { ...nextEpoch, kind: 'chain' };
+
+    this.#pending.push(decoded);
+    if (status === 'waits') return [];
+
+    // This block's proof covers all pending blocks, through their parent hashes.
+    this.#lacksInclusion = status === 'lacks-inclusion';
+    const proven = this.#pending;
     this.#pending = [];
     this.#head = { height: header.height, hash, epoch: header.epoch };
-    if (next !== null) this.#enter(next);
-    return out;
+    if (nextEpoch !== null) this.#enter(nextEpoch);
+    return proven;
   }
 
   /** Returns null if the block follows the previous one and matches its certificate. */

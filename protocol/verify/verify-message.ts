@@ -277,6 +277,8 @@ function verifyOf(phase: ProofPhase, certificate: Certificate | null, context: V
 function verifyBlocks({ blocks, tail, kind }: Blocks, context: VerifyContext): VerifyRefusal | null {
   const marks = headerMarks(context);
   const { phase } = proofOf(context);
+
+  // The blocks must form a chain, and each certificate must name its own block.
   let previous: { readonly height: number; readonly hash: Hash } | undefined;
   for (const { block, certificate } of blocks) {
     const { header, hash } = block;
@@ -288,6 +290,8 @@ function verifyBlocks({ blocks, tail, kind }: Blocks, context: VerifyContext): V
       return refuseVerify('certificate-position', kind, 'certificate');
     previous = { height: header.height, hash };
   }
+
+  // The tail's headers must continue that chain up to the tail's certificate.
   if (tail !== null) {
     for (const bytes of tail.links) {
       const header = decodeHeader(bytes);

@@ -61,6 +61,7 @@ import { isProofTooLarge } from './proof-size.ts';
 import {
   canDecide,
   firstSpan,
+  type HeaderMarks,
   headerMarks,
   refuseVerify,
   type SignerSet,
@@ -146,33 +147,58 @@ export function verifyDecided(
   const marks = headerMarks(signers);
   const foreign = verifyMarks(header, marks, 'receipt');
   if (foreign !== null) return foreign;
+
+  // The links must lead from the block to the block that the certificate names.
   if (links.length > LINKS_MAX) return refuseVerify('receipt-malformed', 'receipt', 'links');
   const hash = blockHash(crypto.sha256, headerBytes);
-  let tip = { height: header.height, hash };
-  for (const bytes of links) {
-    const link = decodeHeader(bytes);
-    if (link === undefined) return refuseVerify('receipt-malformed', 'receipt', 'links');
-    const foreignProof = verifyMarks(link, marks, 'receipt', 'links');
-    if (foreignProof !== null) return foreignProof;
-    if (link.height !== tip.height + 1 || !equalBytes(link.parent, tip.hash))
-      return refuseVerify('chain-broken', 'receipt', 'links');
-    tip = { height: link.height, hash: blockHash(crypto.sha256, bytes) };
-  }
+  const tip = verifyLinks(crypto.sha256, { height: header.height, hash }, links, marks);
+  if ('refused' in tip) return tip;
   if (!canDecide(certificate, signers)) return refuseVerify('certificate-phase', 'receipt', 'certificate.phase');
   if (certificate.height !== tip.height || !equalBytes(certificate.hash, tip.hash))
     return refuseVerify('certificate-position', 'receipt', 'certificate');
+
+  // The keys of an ended epoch may have been stolen. So a block below the end needs an inclusion proof, or links that
+  // lead to the end itself (EPO-28).
   const notIncluded = verifyEpochInclusion({ height: header.height, hash }, null, signers);
-  const isUnproven = notIncluded?.refused === 'inclusion-unproven';
+  const isBelowEnd = notIncluded?.refused === 'inclusion-unproven';
   const hasInclusion = provesInclusion(decided, context);
-  const isInEpoch = notIncluded === null || (isUnproven && (hasInclusion || !verifyEpochInclusion(tip, null, signers)));
-  const lasts = isUnproven && isSaved && epochs && certificateLasts(epochs, certificate);
-  if (!isInEpoch && !lasts) return { ...notIncluded, kind: 'receipt' };
-  // [PRF-1] The holder of a file with an inclusion proof believes that the file lasts for ever.
+  const isInEpoch = notIncluded === null || (isBelowEnd && (hasInclusion || !verifyEpochInclusion(tip, null, signers)));
+
+  // A saved proof needs neither while the keys of its signers are in force (PRF-5).
+  const areKeysInForce = isBelowEnd && isSaved && epochs && certificateLasts(epochs, certificate);
+  if (!isInEpoch && !areKeysInForce) return { ...notIncluded, kind: 'receipt' };
+
+  // A false inclusion proof is refused even if it is not needed yet, because the file's holder relies on it. [PRF-1]
   if (isSaved && inclusion && !hasInclusion)
     return refuseVerify(signers.span.end ? 'inclusion-unproven' : 'certificate-epoch', 'receipt', 'inclusion');
+
+  // The signatures come last, because they cost the most.
   const problem = verifyVotes(certificate, signers);
   if (problem !== null) return { ...problem, kind: 'receipt' };
-  return { header, hash, restsOn: lasts && !isInEpoch ? epochs.last.epoch : header.epoch };
+  return { header, hash, restsOn: areKeysInForce && !isInEpoch ? epochs.last.epoch : header.epoch };
+}
+
+type BlockPosition = Pick<Certificate, 'height' | 'hash'>;
+
+/** [WIRE-25] Returns the last block of these headers, if they form a chain on top of `block` within its epoch. */
+function verifyLinks(
+  sha256: Sha256,
+  block: BlockPosition,
+  links: readonly Bytes[],
+  marks: HeaderMarks,
+): BlockPosition | VerifyRefusal {
+  let tip = block;
+  for (const bytes of links) {
+    const link = decodeHeader(bytes);
+    if (link === undefined) return refuseVerify('receipt-malformed', 'receipt', 'links');
+    const foreign = verifyMarks(link, marks, 'receipt', 'links');
+    if (foreign !== null) return foreign;
+
+    if (link.height !== tip.height + 1 || !equalBytes(link.parent, tip.hash))
+      return refuseVerify('chain-broken', 'receipt', 'links');
+    tip = { height: link.height, hash: blockHash(sha256, bytes) };
+  }
+  return tip;
 }
 
 /** True if the epoch's end is known, and the inclusion proof puts the block or the certified block below that end. */
@@ -471,12 +497,15 @@ function learnEpochs(
   const first = (inclusion ? certificate.epoch + 1 : epochNeeded(certificate)) - links.length;
   if (first < 0) return refuseVerify('receipt-malformed', 'receipt', 'epochs');
   if (epochs === undefined) return refuseVerify('certificate-epoch', 'receipt', 'epochs');
-  for (const [before, link] of links.entries()) {
+
+  for (const [index, link] of links.entries()) {
     const bytes = bytesOf(link);
-    if (equalBytes(bytes, epochs.proofs[first + before] ?? new Uint8Array(0))) continue;
-    const known = epochs.add(bytes);
-    if ('refused' in known) return { ...known, kind: 'receipt', field: `epochs.${known.field}` };
-    if (known.epoch !== first + before + 1) return refuseVerify('certificate-epoch', 'receipt', `epochs.${before}`);
+    const isKnown = equalBytes(bytes, epochs.proofs[first + index] ?? new Uint8Array(0));
+    if (isKnown) continue;
+
+    const proven = epochs.add(bytes);
+    if ('refused' in proven) return { ...proven, kind: 'receipt', field: `epochs.${proven.field}` };
+    if (proven.epoch !== first + index + 1) return refuseVerify('certificate-epoch', 'receipt', `epochs.${index}`);
   }
   return null;
 }
@@ -520,6 +549,7 @@ export function inclusionFromRange({ sha256, leaves, start, size, proof, index }
   let lo = start;
   let at = index;
   for (let width = size; width > 1; width = half(width + 1)) {
+    // The proof supplies the missing sibling at each edge of the range.
     const hi = lo + level.length;
     const nodes = [...level];
     if (lo % 2 === 1) nodes.unshift(taken(proof[nextLeft++]));

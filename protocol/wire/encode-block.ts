@@ -143,8 +143,8 @@ export function blockOf(
   const headerBytes = own(headerPart);
   const header = decodeHeader(headerBytes);
   if (header === undefined) return refuse('payload-malformed', kind, 'block.header');
-  const wrong = refusedSizes(header, items, parameters);
-  if (wrong !== undefined) return refuse(wrong.code, kind, wrong.field);
+  const sizeProblem = refusedSizes(header, items, parameters);
+  if (sizeProblem !== undefined) return refuse(sizeProblem.code, kind, sizeProblem.field);
 
   // Check the body hash first, so that a forged body costs no leaf hashes.
   const digests = items.map((item) =>
@@ -162,7 +162,10 @@ export function blockOf(
     if (transactions > header.transactionCount) return refuse('block-body-mismatch', kind, 'transactionCount');
   }
   if (transactions !== header.transactionCount) return refuse('block-body-mismatch', kind, 'transactionCount');
-  if (!valueKinds.has(kind) && !equalBytes(transactionRoot(sha256, bundles), header.transactionRoot))
+
+  // The Merkle root costs the most. In crash-fault mode the proposer's root is trusted (CFT-V-4).
+  const isRootTrusted = valueKinds.has(kind);
+  if (!isRootTrusted && !equalBytes(transactionRoot(sha256, bundles), header.transactionRoot))
     return refuse('block-body-mismatch', kind, 'transactionRoot');
   if (header.transactionTotal < header.transactionCount)
     return refuse('field-out-of-range', kind, 'block.header.transactionTotal');
@@ -189,7 +192,7 @@ function refusedSizes(
   parameters: Parameters,
 ): { readonly code: WireCode; readonly field: string } | undefined {
   const { blockBundlesMax, blockBytesMax, bundleBytesMax } = parameters;
-  // BLK-8
+  // Each transaction costs a leaf hash, so their number is limited apart from their bytes (BLK-8).
   if (header.transactionCount > blockTransactionsMax(parameters))
     return { code: 'field-out-of-range', field: 'block.transactionCount' };
   if (items.length > blockBundlesMax) return { code: 'field-out-of-range', field: 'block.bundles' };

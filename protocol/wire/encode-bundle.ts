@@ -108,8 +108,13 @@ function parse(payload: Bytes, { bundleTransactionsMax, transactionBytesMax }: P
   const sequence = cursor.uint();
   const validUntil = cursor.uint();
   const count = cursor.array();
-  if (fields < 5 || fields > 6 || client === undefined || session < 0 || sequence < 0 || validUntil < 0 || count < 0)
+
+  // The cursor returns -1 for a number that it cannot read. The sixth field, `expiresAt`, is optional.
+  const hasWrongLength = fields < 5 || fields > 6;
+  const hasUnreadableNumber = session < 0 || sequence < 0 || validUntil < 0 || count < 0;
+  if (hasWrongLength || client === undefined || hasUnreadableNumber)
     return refuse('payload-malformed', 'bundle', 'bundle');
+
   if (client.length !== 32) return refuse('field-out-of-range', 'bundle', 'client');
   if (sequence < 1) return refuse('field-out-of-range', 'bundle', 'sequence');
   if (count < 1 || count > bundleTransactionsMax) return refuse('field-out-of-range', 'bundle', 'transactions');

@@ -266,7 +266,7 @@ export class Handshake {
     const refused = message.kind === 'hello' ? this.#judgeHello(message, sender) : this.#judgeAuth(message, sender);
     if (refused !== undefined) return { refused };
     const { crypto, chainId } = this.#options;
-    // Last, since it is the only expensive part.
+    // The signature is checked last, since that is the only expensive part.
     if (!crypto.verify(sender, frameSigningBytes(chainId, kind, payload), signature))
       return { refused: 'handshake-signature' };
     return message.kind === 'hello' ? this.#helloCame(message, frame) : this.#authCame();

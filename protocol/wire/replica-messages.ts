@@ -13,8 +13,7 @@ import type { Epoch, Hash, Height, ReplicaId, View, WallTime } from '../base/typ
 import type { Block } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 
-// ---- shared: mempool, heads, catch-up, checkpoints
-// ---------------------------------------------------------------------
+// ---- shared: mempool, heads, catch-up, checkpoints ------------------------------------------------------------------
 
 /** Sent at every heartbeat and on connecting, so that replicas constantly compare heads (PBFT-CU-1). Not binding. */
 export interface Status {
@@ -190,7 +189,7 @@ export interface PrePrepare {
   readonly epoch: Epoch;
   readonly view: View;
   readonly block: Block;
-  /** Only in a core's output. If set, the caller signs the proposal as usual, and sends `compactBlockOf` it instead. */
+  /** Only in a core's output. If set, the caller signs the proposal as usual, and sends its compact block instead. */
   readonly compactBlock?: Pick<CompactBlock, 'batches' | 'picks'>;
 }
 

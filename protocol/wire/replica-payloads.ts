@@ -88,10 +88,8 @@ export function encodeReplicaPayload(message: ReplicaMessage): Bytes {
       return encodeMsgpack(compactBlock.write(message));
     case 'batch': {
       const head = encodeMsgpack(batchHead.write(message));
-      return writeBody(
-        new Writer(1 + head.length + bodyBytes(message.bundles)).array(2).raw(head),
-        message.bundles,
-      ).done();
+      const writer = new Writer(1 + head.length + bodyBytes(message.bundles)).array(2).raw(head);
+      return writeBody(writer, message.bundles).done();
     }
     case 'blocks':
       return encodeBlocks(message);

@@ -112,7 +112,11 @@ export async function fillGap(log: LogStore, salvage: Salvage, from: number, to:
     run.push(...certifiedRun);
     height += Math.max(1, certifiedRun.length);
     for (const found of certifiedRun) bytes += found.bytes.body.length;
-    if (certifiedRun.at(-1)?.certificate && height <= to && bytes < WRITE_BYTES && run.length < WRITE_BLOCKS) continue;
+
+    const isProven = Boolean(certifiedRun.at(-1)?.certificate);
+    const hasRoom = bytes < WRITE_BYTES && run.length < WRITE_BLOCKS;
+    if (isProven && height <= to && hasRoom) continue;
+
     if (run.length > 0) await log.fill(run.splice(0));
     bytes = 0;
   }

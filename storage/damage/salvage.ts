@@ -211,10 +211,10 @@ export class Salvage {
     const [lowest] = floors;
     let position = floors.at(-1);
     if (lowest === undefined || position === undefined) return null;
+
+    const newestFirst = await this.records(keys.journal(lowest.sequence), keys.end('journal'));
     let last: JournalEntry | null = null;
-    for (const { key, number, payload } of (
-      await this.records(keys.journal(lowest.sequence), keys.end('journal'))
-    ).reverse()) {
+    for (const { key, number, payload } of newestFirst.reverse()) {
       const hash = entryHash(sha256, chainId, number, payload);
       const same = [lowest, position].filter(({ sequence }) => sequence === number);
       if (same.some((each) => !equalBytes(each.hash, hash))) return null;
