@@ -181,6 +181,7 @@ class Run {
     assert(height === state.head + 1, `the decided chain grows by one block: ${height} after ${state.head}`);
     const block = state.pending.get(height, hash);
     assert(block !== undefined, `a decided block is in the log: ${height}`);
+
     const parent = this.#header(block.header, height)?.parent;
     const extendsHead = state.headHash === null || (parent !== undefined && equalBytes(parent, state.headHash));
     assert(extendsHead, `a decided block names the one before as its parent: ${height}`);
@@ -188,8 +189,10 @@ class Run {
     const decidedBodyHash = bodyHashIn(block.header);
     for (const sibling of state.pending.take(height))
       if (!equalBytes(sibling.hash, hash)) this.#dropBlock(height, sibling, decidedBodyHash);
+
     this.#batch.put(keys.decided(height), ...decidedParts(hash, certificate));
     this.#batch.putBundles(height, bundles);
+
     state.head = height;
     state.headHash = hash;
     this.#decided.set(height, { height, hash, certificate, header: block.header, body: block.body });
@@ -255,12 +258,14 @@ class Run {
     assert(this.#header(header, height) !== undefined, 'a checkpoint of this chain and of its height');
     assert(height > state.head, `a checkpoint from peers lies above the head: ${height}`);
     this.#assertProvable();
+
     this.#forgetAccepted(height);
     const gaps = withGap(state.bounds.gaps, { from: state.head + 1, to: height });
     state.bounds = { ...state.bounds, gaps, chunkFloor: height };
     state.head = height;
     state.headHash = blockHash(this.#context.sha256, header);
     this.#batch.putBounds(state.bounds);
+
     this.#batch.put(keys.checkpoint(height), encodeCheckpoint({ header, content, certificate }));
     state.stable = certificate === null ? 0 : height;
     state.stableSequence = state.position.sequence + 1;
@@ -313,9 +318,11 @@ export async function admit(context: ReaderContext, offered: readonly FilledBloc
     const query = { from: asHeight(from), to: asHeight(to), bytesMax: Number.POSITIVE_INFINITY, headersOnly: true };
     return (await readDecidedRange(context, query)).blocks;
   };
+
   const blocks = offered.filter(({ height }) => height <= context.view.head);
   const first = blocks[0]?.height;
   if (first === undefined) return [];
+
   const next = first + blocks.length;
   const above = await stored(next, next + CERTIFIED_RUN_MAX);
   const chain = [...(await stored(first - 1, first - 1)), ...blocks, ...above];
@@ -325,9 +332,11 @@ export async function admit(context: ReaderContext, offered: readonly FilledBloc
     return height === before.height + 1 && header !== undefined && equalBytes(header.parent, before.hash);
   });
   if (!isLinked) return null;
+
   // A sound decision stays, even that of a damaged block, because the blocks below may need its certificate.
   const decisions = await Promise.all(blocks.map((block) => readSoundDecision(context, block)));
   if (blocks.some(({ hash }, i) => !equalBytes(hash, decisions[i]?.hash ?? hash))) return null;
+
   const merged = blocks.map((block, i) => ({
     ...block,
     certificate: decisions[i]?.certificate ?? block.certificate,
@@ -371,6 +380,7 @@ export function addFilled(
   let { gaps } = state.bounds;
   const sealedBefore = state.sealed;
   const certified = new Map<number, Bytes>();
+
   for (const { height, hash, bytes, certificate, bundles, hasNewCertificate } of blocks) {
     const isWanted = gapAt(wanted, height) !== undefined;
     if (!isWanted && (!hasNewCertificate || lacks(state.bounds, height))) continue;

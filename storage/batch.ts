@@ -62,9 +62,11 @@ export class Batch {
   putBundles(height: number, digests: readonly Bytes[]): void {
     if (digests.length === 0) return;
     this.put(keys.bundles(height), concat(...digests));
+
     const heightBytes = encodeHeight(height);
     const slab = new Uint8Array(digests.length * INDEX_ENTRY_BYTES);
     const view = new DataView(slab.buffer);
+
     for (const [i, digest] of digests.entries()) {
       const at = i * INDEX_ENTRY_BYTES;
       slab[at] = column.bundle;

@@ -56,6 +56,7 @@ export class BodyFile {
   async append(values: readonly Bytes[]): Promise<number> {
     const start = this.#bytes;
     const stage = this.#stage;
+
     let filled = 0;
     for (const value of values)
       for (let from = 0; from < value.length; ) {
@@ -67,6 +68,7 @@ export class BodyFile {
         await this.#write(filled);
         filled = 0;
       }
+
     const end = Math.ceil(filled / blockBytes) * blockBytes;
     stage.fill(0, filled, end);
     await this.#write(end);
@@ -92,6 +94,7 @@ async function openDirect(path: string, flags: number, stage: Bytes): Promise<Fi
   // Some platforms lack this flag.
   const { O_DIRECT } = constants;
   if (O_DIRECT === undefined) return null;
+
   let handle: FileHandle | null = null;
   try {
     handle = await open(path, flags | O_DIRECT, 0o600);
@@ -125,6 +128,7 @@ export async function readParts(path: string, parts: readonly FileSpan[]): Promi
     if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return undefined;
     throw error;
   }
+
   try {
     const { size } = await handle.stat();
     const out: Bytes[] = [];
@@ -148,6 +152,7 @@ function spansOf(parts: readonly FileSpan[], size: number): readonly Span[] {
   for (const { at, bytes } of parts) {
     const part = { at: Math.min(at, size), bytes: Math.max(0, Math.min(bytes, size - at)) };
     const last = out.at(-1);
+
     const joins = last !== undefined && last.at + last.bytes === part.at && last.bytes + part.bytes <= spanBytesMax;
     if (joins) out[out.length - 1] = { at: last.at, bytes: last.bytes + part.bytes, parts: [...last.parts, part] };
     else out.push({ ...part, parts: [part] });

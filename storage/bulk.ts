@@ -71,6 +71,7 @@ export async function withBulk(parts: BulkParts): Promise<KeyValueStore> {
       const { file, heights } = decodeFile(key, value);
       known.set(file, heights);
     }
+
     const found = (await readdir(directory)).flatMap((name) => fileNamePattern.exec(name)?.[1] ?? []).map(Number);
     const orphans = new Set(found.filter((file) => !known.has(file)));
     return new BulkStore(parts, known, orphans);
@@ -120,8 +121,10 @@ class BulkStore implements KeyValueStore {
     return this.#underWay.track(async () => {
       const values = await this.#engine.getMany(keys);
       if (this.#known.size === 0) return values;
+
       const missing = keys.filter((key, i) => values[i] === undefined && isBody(key)).map(locationKey);
       if (missing.length === 0) return values;
+
       const locations = await this.#engine.getMany(missing);
       const bodies = await this.#read(locations.map((value, i) => value && decodeLocation(missing[i]!, value)));
       const next = bodies.values();
@@ -131,6 +134,7 @@ class BulkStore implements KeyValueStore {
 
   async write(ops: readonly KvOp[]): Promise<void> {
     assert(!this.#writing, 'one batch in flight at a time');
+
     this.#writing = true;
     try {
       await this.#underWay.track(() => this.#write(ops));
@@ -232,12 +236,15 @@ class BulkStore implements KeyValueStore {
       await this.#unlink(file);
       this.#orphans.delete(file);
     }
+
     // Each start begins a new file.
     // Without this call, a node that restarts often would keep files that retention has emptied.
     await this.#dropFiles(0);
+
     const number = this.#next++;
     this.#stage ??= makeStage();
     const file = await BodyFile.create(this.#pathOf(number), number, this.#stage);
+
     try {
       await syncDirectory(this.#directory);
       return file;
@@ -262,6 +269,7 @@ class BulkStore implements KeyValueStore {
       if (group === undefined) files.set(location.file, [i]);
       else group.push(i);
     }
+
     for (const [file, group] of files) {
       const parts = group.map((i) => locations[i]!);
       const bodies = await readParts(this.#pathOf(file), parts).catch((error: unknown) => {

@@ -38,6 +38,7 @@ export async function openClassic(directory: string): Promise<KeyValueStore> {
   await makeDirectory(directory);
   const { ClassicLevel } = await import('classic-level');
   const db: Level = new ClassicLevel(directory, { ...openOptions, maxOpenFiles: engineFilesMax() });
+
   try {
     await db.open();
   } catch (error) {
@@ -46,6 +47,7 @@ export async function openClassic(directory: string): Promise<KeyValueStore> {
     const code = cause instanceof Error && 'code' in cause ? cause.code : undefined;
     throw openError(directory, cause, code === 'LEVEL_LOCKED' || /LOCK: /.test(String(cause)));
   }
+
   return new EngineStore(bindingOf(db), directory);
 }
 

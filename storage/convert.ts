@@ -46,13 +46,16 @@ export interface ConvertOptions extends Pick<LogOptions, 'sha256' | 'chainId'> {
 export async function convertLog(directory: string, options: ConvertOptions): Promise<Backend | undefined> {
   const from = existsSync(directory) ? await findEngine(directory) : undefined;
   if (from === undefined) return undefined;
+
   await assertAvailable(directory, from.backend);
   await assertAvailable(directory, options.to);
+
   const source = await lockEngine(directory, from);
   let target: KeyValueStore | undefined;
   try {
     await removeAllBut(directory, from);
     if (from.backend === options.to) return from.backend;
+
     // The oldest directories have no mark, and with two engines they need one.
     await writeMark(directory, from);
     const to = { backend: options.to, folder: join(directory, options.to) };
@@ -65,9 +68,11 @@ export async function convertLog(directory: string, options: ConvertOptions): Pr
       await removeAllBut(directory, from);
       throw error;
     }
+
     await syncDirectory(to.folder);
     options.progress({ phase: 'switching' });
     await writeMark(directory, to);
+
     await source.close();
     options.progress({ phase: 'cleaning' });
     await removeAllBut(directory, to);
@@ -98,6 +103,7 @@ async function verify(directory: string, to: EngineLocation, digest: string, opt
   try {
     if ((await scan(engine, async (_, count) => progress({ phase: 'verifying', ...count }))) !== digest)
       throw new StorageError('storage-write-failed', { directory, reason: 'the copy differs from the log' });
+
     const kv = await withBulk({ engine, directory, bytesMin: undefined });
     const { log } = await openLogStore(kv, { sha256, chainId, floor: null, retainBlocks: 'all', keepsSegments: true });
     await log.close();
@@ -116,15 +122,18 @@ async function scan(
   let records = 0;
   let bytes = 0;
   let taken = 0;
+
   for await (const { key, value } of engine.range(everyKey)) {
     hash.update(`${key.length},${value.length};`).update(key).update(value);
     batch.push({ key, value });
     records += 1;
     bytes += key.length + value.length;
+
     if (bytes - taken < BATCH_BYTES_MAX && batch.length < BATCH_RECORDS_MAX) continue;
     taken = bytes;
     await take(batch.splice(0), { records, bytes });
   }
+
   await take(batch, { records, bytes });
   return hash.digest('hex');
 }

@@ -57,6 +57,7 @@ export class EngineStore implements KeyValueStore {
   async write(ops: readonly KvOp[]): Promise<void> {
     assert(!this.#writing, 'one batch in flight at a time');
     if (ops.length === 0) return;
+
     this.#writing = true;
     try {
       await this.#underWay.track(() => this.#db.write(ops));
@@ -78,6 +79,7 @@ export class EngineStore implements KeyValueStore {
       limit: range.limit ?? -1,
       values,
     });
+
     const end = this.#underWay.begin();
     try {
       for (;;) {
@@ -102,6 +104,7 @@ export class EngineStore implements KeyValueStore {
       this.#underWay.assertOpen();
       return [...this.#db.listTables().matchAll(/^ (\d+):\d/gm)].map(([, number]) => Number(number));
     };
+
     const { damage, isComplete } = yield* checkWriteAhead(this.#directory, this.#lastKey);
     // The engine still has those records in memory, so a new table saves them.
     if (damage !== null || !isComplete) await this.#underWay.track(() => this.#db.flush());

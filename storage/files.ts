@@ -71,6 +71,7 @@ async function replaceFile(path: string, content: Uint8Array, mode: number, modi
   const draft = `${path}.partial`;
   // The draft of a crash may belong to another user.
   await rm(draft, { force: true });
+
   const file = await open(draft, 'wx', mode);
   try {
     await file.writeFile(content);
@@ -79,6 +80,7 @@ async function replaceFile(path: string, content: Uint8Array, mode: number, modi
   } finally {
     await file.close();
   }
+
   await rename(draft, path);
   await syncDirectory(dirname(path));
 }
@@ -118,6 +120,7 @@ export async function fillFolder(folder: string, fill: (draft: string) => Promis
     await writeFile(witness, '');
     await fill(draft);
     await unlink(witness);
+
     await finish(draft, folder);
     if (contentOf(folder).length > 0)
       throw Object.assign(new Error(`${folder} is not empty`), { code: 'ENOTEMPTY', syscall: 'rename', path: folder });
@@ -127,6 +130,7 @@ export async function fillFolder(folder: string, fill: (draft: string) => Promis
     if (isNew) await rmdir(folder).catch(() => undefined);
     throw error;
   }
+
   await settleFolder(folder);
 }
 
@@ -136,6 +140,7 @@ export async function newDraft(folder: string, mode = 0o700): Promise<string> {
   if (first !== undefined) await syncDirectory(dirname(first));
   await settleFolder(folder);
   await dropDrafts(folder);
+
   const draft = join(folder, `${DRAFT}${randomUUID().slice(0, 8)}`);
   await mkdir(draft, { mode: 0o700 });
   return draft;
@@ -174,12 +179,14 @@ export async function settleFolder(folder: string): Promise<void> {
   const next = join(folder, NEXT);
   const arriving = join(folder, ARRIVING);
   if (existsSync(join(folder, LEAVING))) await leave(folder);
+
   if (existsSync(next)) {
     await syncDirectory(folder);
     for (const name of contentOf(folder)) await rm(join(folder, name), { recursive: true });
     await syncDirectory(folder);
     await rename(next, arriving);
   }
+
   if (!existsSync(arriving)) return;
   const names = (await readdir(arriving)).sort((a, b) => arriveLast.indexOf(a) - arriveLast.indexOf(b));
   await move(names, arriving, folder);
@@ -211,6 +218,7 @@ async function finish(draft: string, folder: string): Promise<void> {
     const handle = await open(at, 'r');
     await handle.sync().finally(() => handle.close());
   };
+
   await visit(draft, await stat(draft));
 }
 
@@ -240,9 +248,11 @@ export function openError(directory: string, error: unknown, lock: boolean): Sto
     const denied = /permission denied|read-only/i.test(reason);
     return new StorageError(denied ? 'storage-not-writable' : 'storage-locked', fields, error);
   }
+
   if (/permission denied|read-only file system|no space left/i.test(reason)) {
     return new StorageError('storage-not-writable', fields, error);
   }
+
   if (unreadable.test(reason)) {
     return new StorageError('storage-damaged', { kind: 'engine', ...fields }, error);
   }

@@ -60,6 +60,7 @@ const WRITTEN = 1;
 export function encodeEntry(entry: JournalEntry): Bytes {
   let size = 32 + 8 + 8 + 4;
   for (const item of entry.items) size += 2 + item.key.length + (item.crc === TOMBSTONE ? 0 : 8);
+
   const out = new LayoutWriter(size).bytes(entry.previous, 32).u64(entry.first).u64(entry.head).u32(entry.items.length);
   for (const { key, length, crc } of entry.items) {
     out
@@ -78,6 +79,7 @@ export function decodeEntry(key: Bytes, payload: Bytes): JournalEntry {
     const previous = reader.bytes(32);
     const first = reader.u64();
     const head = reader.u64();
+
     const items: JournalItem[] = [];
     for (let left = reader.u32(); left > 0; left--) {
       const written = reader.u8() === WRITTEN;
@@ -124,6 +126,7 @@ export async function readJournal(
   let start = 0;
   let claimedFirst = 0;
   const hashes = new Map<number, Bytes>();
+
   for await (const { key, value } of kv.range({ gte: keys.start('journal'), lt: keys.end('journal') })) {
     const sequence = parseKey(key)?.number ?? Number.NaN;
     const payload = verifyChecksum(key, value);
@@ -134,12 +137,15 @@ export async function readJournal(
     // The oldest entry of a trimmed journal has no predecessor left to compare with.
     const isPreviousKnown = start !== sequence || sequence === 1;
     if (isPreviousKnown && !equalBytes(entry.previous, position.hash)) throw damaged(key, 'chain');
+
     position = { sequence, hash: entryHash(chain.sha256, chain.chainId, sequence, payload) };
     claimedFirst = entry.first;
     hashes.set(sequence, position.hash);
     for (const item of entry.items) latest.set(textOf(item.key), { ...item, sequence });
   }
+
   if (start !== claimedFirst) throw damaged(keys.journal(claimedFirst), 'missing');
+
   // Only the guard's floor keeps the journal from being trimmed, so `lastWrite` is checked only if its entry is left.
   for (const floor of floorsOf(chain))
     if (floor === chain.floor || floor.sequence >= start)
@@ -182,6 +188,7 @@ export async function checkValues(kv: KeyValueStore, journal: Journal, extent: E
     group = [];
     bytes = 0;
   };
+
   for (const item of journal.latest.values()) {
     if (hasLeftEngine(item.key, extent)) continue;
     group.push(item);
@@ -207,12 +214,15 @@ async function checkValue(kv: KeyValueStore, item: JournalItem, value: Bytes | u
     if (value !== undefined) throw damaged(key, 'undeleted');
     return;
   }
+
   if (value === undefined) throw damaged(key, 'missing');
   if (value.length !== length) throw damaged(key, 'length');
+
   if (key[0] === column.body) {
     if (checksum(key, value) !== crc) throw damaged(key, 'checksum');
     return;
   }
+
   const payload = verifyChecksum(key, value);
   if (crcOf(value) !== crc) throw damaged(key, 'stale');
   if (key[0] === column.bundles) await checkIndex(kv, [{ key, value: payload }]);
@@ -232,6 +242,7 @@ export async function checkIndex(
     const height = parseKey(key)?.number ?? Number.NaN;
     for (let at = 0; at < list.length; at += 32) entries.push({ key: keys.bundle(list.subarray(at, at + 32)), height });
   }
+
   const values = await kv.getMany(entries.map(({ key }) => key));
   for (const [i, { key, height }] of entries.entries()) {
     const value = values[i];

@@ -108,9 +108,11 @@ export interface DecodedKey {
 export function parseKey(key: Bytes): DecodedKey | undefined {
   const kind = key.length === 0 ? undefined : columnNames.get(key[0]!);
   if (kind === undefined) return undefined;
+
   const none = { kind, number: -1, chunk: -1, hash: key.subarray(key.length) };
   if (['meta', 'hardState', 'bounds', 'sealed'].includes(kind)) return key.length === 1 ? none : undefined;
   if (kind === 'bundle') return key.length === 33 ? { ...none, hash: key.subarray(1) } : undefined;
+
   const reader = new LayoutReader(key);
   reader.u8();
   if (kind === 'chunk') return key.length === 13 ? { ...none, chunk: reader.u32(), number: reader.u64() } : undefined;
@@ -247,11 +249,13 @@ export function encodeCheckpoint({ header, content, certificate }: CheckpointRec
 export function decodeCheckpoint(key: Bytes, value: Bytes): CheckpointRecord {
   const payload = verifyChecksum(key, value);
   if (payload.length < CHECKPOINT_PREFIX_BYTES) throw damaged(key, 'length');
+
   const reader = new LayoutReader(payload);
   const flags = reader.u8();
   const contentBytes = reader.u32();
   const headerBytes = flags & HAS_HEADER ? HEADER_BYTES : 0;
   if (payload.length < CHECKPOINT_PREFIX_BYTES + headerBytes + contentBytes) throw damaged(key, 'length');
+
   return {
     header: headerBytes === 0 ? null : reader.bytes(headerBytes),
     content: reader.bytes(contentBytes),
@@ -280,6 +284,7 @@ export function decodeBounds(value: Bytes): LogBounds {
   const payload = verifyChecksum(keys.bounds, value);
   const gapCount = (payload.length - 24) / 16;
   if (!Number.isInteger(gapCount) || gapCount < 0) throw damaged(keys.bounds, 'length');
+
   const reader = new LayoutReader(payload);
   const bounds = { lowest: reader.u64(), purged: reader.u64(), chunkFloor: reader.u64() };
   return { ...bounds, gaps: Array.from({ length: gapCount }, () => ({ from: reader.u64(), to: reader.u64() })) };
@@ -337,9 +342,11 @@ export function checkFormat(found: number): void {
 export function checkMeta(value: Bytes, chainId: Bytes, hex: (bytes: Bytes) => string): number {
   const payload = verifyChecksum(keys.meta, value);
   if (payload.length < 4) throw damaged(keys.meta, 'length');
+
   const reader = new LayoutReader(payload);
   const format = reader.u32();
   checkFormat(format);
+
   if (payload.length !== 36) throw damaged(keys.meta, 'length');
   const chain = hex(reader.bytes(32));
   if (chain !== hex(chainId)) throw new StorageError('storage-wrong-chain', { expected: hex(chainId), found: chain });

@@ -201,6 +201,7 @@ class Log implements LogStore {
     this.#position = state.position;
     // Sequence 0 means that no signature depends on this log, so no floor limits the trimming of the journal.
     this.#floor = options.floor?.sequence || Number.POSITIVE_INFINITY;
+
     const { head, stable, bounds } = state;
     this.#view = {
       lowest: bounds.lowest,
@@ -284,6 +285,7 @@ class Log implements LogStore {
     this.#assertUsable();
     assert(!this.#isWriting, 'one write in flight at a time');
     if (records.length === 0) return this.#position;
+
     this.#isWriting = true;
     try {
       // During catch-up a write waits for pruning and sealing. A write with a promise never waits, because a vote
@@ -321,6 +323,7 @@ class Log implements LogStore {
     const blocks = await this.#read((reader) => admit(reader, offered));
     if (blocks === null) return 'unlinked';
     if (blocks.length === 0) return 'unprovable';
+
     const heights = { from: blocks[0]!.height, to: blocks.at(-1)!.height }; // not empty
     const repairs = intersect(this.#damage.blocks, heights);
 
@@ -328,6 +331,7 @@ class Log implements LogStore {
     const sealedBefore = this.#view.sealed;
     const isNew = overlaps(sealedBefore, heights) || blocks.some(({ height }) => lacks(this.#state.bounds, height));
     const frontiers = isNew ? await this.#read((reader) => frontiersWith(reader, blocks)) : [];
+
     this.#assertUsable();
     await this.#enqueue(async () => {
       const batch = new Batch();
@@ -365,12 +369,14 @@ class Log implements LogStore {
         return current.lowest;
       },
     };
+
     try {
       for (let next = from; next <= to; ) next = await checkBlocks({ ...this.#reader(), view }, next, false);
     } catch (error) {
       if (isDamage(error)) this.#options.onDamage?.(error, false);
       throw error;
     }
+
     await this.#forgetDamage({ from, to });
   }
 
@@ -601,11 +607,13 @@ class Log implements LogStore {
     return this.#read(async (reader) => {
       const at = height ?? asHeight(this.#view.stable);
       if (at === 0) return undefined;
+
       const value = await this.#kv.get(keys.checkpoint(at));
       if (value === undefined) {
         if (height === undefined) throw damaged(keys.checkpoint(at), 'missing');
         return undefined;
       }
+
       const stored = decodeCheckpoint(keys.checkpoint(at), value);
       return { ...stored, height: at, header: stored.header ?? (await readDecided(reader, at))?.bytes.header ?? null };
     });
@@ -616,6 +624,7 @@ class Log implements LogStore {
       const { chunkFloor } = this.#view;
       const isKept = keepsStateAt(this.#state, checkpointHeight, this.#pins.heights(this.#state.head));
       if (!isKept || checkpointHeight < chunkFloor) return undefined;
+
       const range = { gte: keys.chunk(chunk, chunkFloor), lt: keys.chunk(chunk, checkpointHeight + 1) };
       for await (const { key, value } of kv.range({ ...range, reverse: true, limit: 1 }))
         return verifyChecksum(key, value);
@@ -642,6 +651,7 @@ class Log implements LogStore {
     const { sha256, chainId } = this.#options;
     const context = { kv: this.#kv, sha256, chainId, state: this.#state, pins: this.#pins };
     const checkpointBefore = newestCheckpoint(this.#state);
+
     const applied = await applyRecords(context, records);
     this.#addPurge(applied.batch);
     await this.#commit(applied.batch, applied);
@@ -660,9 +670,11 @@ class Log implements LogStore {
     this.#addChunkDeletes(batch);
     const { entry, position } = this.#makeEntry(batch);
     this.#state.position = position;
+
     // Readers must stop reading below `lowest` before anything there is deleted.
     this.#view.lowest = this.#state.bounds.lowest;
     this.#view.chunkFloor = this.#state.bounds.chunkFloor;
+
     // The entry comes first: should an engine ever keep only the front of a write batch, the entry names what is
     // missing.
     await this.#kv.write([entry, ...batch.ops]);
@@ -687,6 +699,7 @@ class Log implements LogStore {
 
     // A pin or the application may have asked for these blocks since the plan was made.
     if (purge.to > this.#retainedFrom) return;
+
     for (const key of purge.deletes) batch.delUnlisted(key);
     const gaps = without(bounds.gaps, { from: 0, to: purge.to - 1 });
     this.#state.bounds = { ...bounds, lowest: Math.max(bounds.lowest, purge.to), purged: purge.to, gaps };
@@ -708,6 +721,7 @@ class Log implements LogStore {
   #makeEntry(batch: Batch): { readonly entry: KvOp; readonly position: LogPosition } {
     const state = this.#state;
     const sequence = state.position.sequence + 1;
+
     const trimTo = Math.min(journalWanted(state, this.#floor), state.journalFirst + journalDeletesMax);
     for (; state.journalFirst < trimTo; state.journalFirst++) batch.delUnlisted(keys.journal(state.journalFirst));
 
@@ -715,6 +729,7 @@ class Log implements LogStore {
     const promises = notePromises(state.promises, batch.items);
     const items = [...new Set([...batch.items, ...promises.values()])];
     const payload = encodeEntry({ previous: state.position.hash, first: state.journalFirst, head: state.head, items });
+
     const key = keys.journal(sequence);
     const hash = entryHash(this.#options.sha256, this.#options.chainId, sequence, payload);
     return { entry: { type: 'put', key, value: addChecksum(key, payload).value }, position: { sequence, hash } };
@@ -724,6 +739,7 @@ class Log implements LogStore {
     for (const { height, hash, certificate, header, body } of applied.decided) {
       if (body !== null) this.#recent.set({ height, hash, certificate, bytes: { header, body } });
     }
+
     for (const [height, certificate] of applied.certified) {
       const cached = this.#recent.get(height);
       if (cached !== undefined) this.#recent.set({ ...cached, certificate });

@@ -48,12 +48,14 @@ export async function readInclusionProof(
   end: Height,
 ): Promise<EpochInclusion | undefined> {
   if (lacks(context.view, height) || height >= end || end > context.view.head) return undefined;
+
   // Block h + 1 is the leaf with index h.
   const next = asHeight(height + 1);
   const [{ blocks }, path] = await Promise.all([
     readDecidedRange(context, { from: next, to: next, bytesMax: 0, headersOnly: true }),
     sparseInclusionProof(treeOf(context, roots), { index: height, size: end }),
   ]);
+
   const header = blocks[0] === undefined ? undefined : decodeHeader(blocks[0].bytes.header);
   return header === undefined || path === null ? undefined : { nextLeaf: logLeafData(header), path: path.map(asHash) };
 }
@@ -78,14 +80,17 @@ export async function readTile(context: ReaderContext, roots: Roots, { level, in
   const span = level === 'entries' ? 1 : TILE_WIDTH ** level;
   const start = index * TILE_WIDTH * span;
   const end = start + width * span;
+
   if (end > context.view.head) return 'undecided';
   // The headers below `lowest` may still await their deletion.
   if (start + span < context.view.lowest) return 'pruned';
+
   const tree = treeOf(context, roots);
   if (span === 1) {
     const leaves = await (level === 'entries' ? leavesIn(context, start, end) : tree.leaves(start, end));
     return leaves.length === width ? leaves : 'pruned';
   }
+
   const hashes: Bytes[] = [];
   // One read at a time, so that the log's writes never queue behind a tile.
   for (let at = start; at < end; at += span) {
@@ -114,9 +119,11 @@ export async function frontiersWith(context: ReaderContext, blocks: readonly Sto
       if (isFrontierKept(frontier.size)) found.push(frontier.state());
     }
   };
+
   // A damaged block may have taken this frontier with it.
   if (isFrontierKept(start)) found.push(frontier.state());
   append(headers.map(logLeafData));
+
   for (;;) {
     const due = lastKept(frontier.size + FRONTIER_INTERVAL);
     if (due > context.view.head || (await readFrontier(context, due)).size === due) return found;

@@ -46,10 +46,12 @@ export async function openStore(directory: string, options: StoreOptions = {}): 
   const { backend } = options;
   if (found !== undefined && backend !== undefined && backend !== found)
     throw new StorageError('storage-open-failed', { directory, reason: `it was made by ${found}, not by ${backend}` });
+
   const chosen = found ?? backend ?? (await chooseDefaultBackend(options));
   await assertAvailable(directory, chosen);
   const wanted = position ?? { backend: chosen, folder: directory };
   const raiseFormat = () => writeLine(directory, FORMAT, `${FORMAT_VERSION} ${FORMAT_VERSION}`);
+
   if (position === undefined) await raiseFormat();
   // The mark is written before the engine starts, so that not even a power cut leaves files of an unknown engine.
   if (!(await namesIn(directory)).includes(MARK)) await writeMark(directory, wanted);
@@ -84,6 +86,7 @@ export async function findEngine(directory: string): Promise<EngineLocation | un
   const damaged = (why: string) => new StorageError('storage-damaged', { kind: 'engine', directory, why });
   const names = await namesIn(directory);
   if (names.includes(FORMAT)) await checkFormatFile(directory);
+
   if (!names.includes(MARK)) {
     if (names.some(isBackend)) throw damaged(`${MARK} is missing`);
     // RocksDB's directory has IDENTITY from its beginning on.
@@ -91,16 +94,19 @@ export async function findEngine(directory: string): Promise<EngineLocation | un
       backendByFiles(names) ?? (names.some((name) => /^MANIFEST-/.test(name)) ? 'classic-level' : undefined);
     return backend && { backend, folder: directory };
   }
+
   const text = (await attempt(directory, () => readFile(join(directory, MARK), 'utf8'))).trim();
   const says = `${MARK} says ${JSON.stringify(text.slice(0, 40))}`;
   const backend = text.replace(/\/$/, '');
   if (!isBackend(backend)) throw damaged(says);
   if (backend !== text && !names.includes(backend)) throw damaged(`${says}, and that folder is missing`);
+
   const folder = backend === text ? directory : join(directory, backend);
   const files = await namesIn(folder);
   // Without this file, an engine would begin a new database, and delete the tables.
   if (!files.includes('CURRENT') && files.some((name) => /\.(ldb|sst)$/.test(name)))
     throw damaged('CURRENT is missing');
+
   const byFiles = backendByFiles(files);
   if (byFiles !== undefined && byFiles !== backend) throw damaged(`${says}, the files ${byFiles}`);
   return { backend, folder };

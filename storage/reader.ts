@@ -140,6 +140,7 @@ export async function readBlock(context: ReaderContext, height: Height, hash: Ha
   const header = await context.kv.get(headerKey);
   if (header === undefined) return undefined;
   const record = checkedHeader(context, height, hash, header);
+
   const bodyKey = keys.body(height, bodyHashIn(record.header));
   const body = await context.kv.get(bodyKey);
   // The block was pruned except for its header, or dropped during the read.
@@ -244,6 +245,7 @@ async function findProof(context: ReaderContext, after: Found): Promise<readonly
   const headers = await find(context, after.height + 1, to);
   const end = headers.findIndex((found) => found.certificate !== null);
   if (end < 0) return [];
+
   const proof = headers.slice(0, end + 1);
   for (const [i, found] of proof.entries()) checkParent(context, i === 0 ? after : proof[i - 1], found);
   return proof;

@@ -32,6 +32,7 @@ export class RecentBlocks {
     if (known !== undefined) this.#bytes -= sizeOf(known);
     this.#blocks.set(block.height, block);
     this.#bytes += sizeOf(block);
+
     for (const [height, oldest] of this.#blocks) {
       if (this.#bytes <= this.#bytesMax) break;
       this.#blocks.delete(height);
@@ -72,6 +73,7 @@ export class PendingBlocks {
       blocks = new Map();
       this.#heights.set(height, blocks);
     }
+
     const keep = body !== null && this.#bytes + body.length <= this.#bytesMax;
     if (keep) this.#bytes += body.length;
     blocks.set(toHex(hash), { hash, header: unpinned(header), body: keep ? unpinned(body) : null, bodyBytes, bodyCrc });

@@ -78,6 +78,7 @@ export async function load(
     readChunkVersions(kv),
     kv.get(keys.hardState),
   ]);
+
   const head = Math.max(decidedHead?.height ?? 0, contiguousFrom(bounds) - 1, sealed.heights.at(-1)?.to ?? 0);
   const found = await readCheckpoints(kv, bounds, head);
 
@@ -86,9 +87,11 @@ export async function load(
   const checkpoint = await completed(context, found.newest);
   const lowest = contiguousFrom(bounds);
   if (checkpoint === null && lowest > 1) throw damaged(keys.checkpoint(lowest - 1), 'missing');
+
   const base = checkpoint === null ? null : blockHash(options.sha256, checkpoint.header);
   const decided = await loadDecided(context, checkpoint?.height ?? 0, base);
   for (const block of decided) recent.set(block);
+
   const state: LogState = {
     position: journal.position,
     journalFirst: journal.first,
@@ -108,10 +111,12 @@ export async function load(
     chunkVersions,
     chunkGarbage: [],
   };
+
   await readPending(kv, state);
   const accepted = await readAccepted(context, state);
   const chunks = checkpoint === null ? null : await readChunks(kv, state, checkpoint.height);
   retireChunks(state);
+
   return {
     state,
     recovered: {
@@ -137,6 +142,7 @@ async function claim(kv: KeyValueStore, { chainId, floor }: LogOptions): Promise
   for await (const { key } of kv.range({ gte: Uint8Array.of(0), lt: Uint8Array.of(0xff), values: false, limit: 1 })) {
     throw damaged(keys.meta, `missing, but there is a ${parseKey(key)?.kind ?? 'foreign'} record`);
   }
+
   if (floor !== null && floor.sequence > 0)
     throw new StorageError('storage-lost-writes', { expected: floor.sequence, found: noPosition.sequence });
   await kv.write([{ type: 'put', key: keys.meta, value: addChecksum(keys.meta, encodeMeta(chainId)).value }]);
@@ -155,6 +161,7 @@ async function readExtent(
   // Segments that were deleted while the engine was closed are pruned, and not lost (SEG-6).
   const note = catalog?.pruned.findLast((file) => overlaps(sealed.heights, file));
   if (note === undefined) return { bounds, sealed };
+
   const pruned = { from: 0, to: note.to };
   return {
     bounds: { ...bounds, lowest: Math.max(bounds.lowest, note.to + 1), gaps: without(bounds.gaps, pruned) },
@@ -200,6 +207,7 @@ async function readCheckpoints(kv: KeyValueStore, bounds: LogBounds, head: numbe
     const record = decodeCheckpoint(key, value);
     newest ??= { ...record, height };
     if (heights.length < RECENT_CHECKPOINTS) heights.push(height);
+
     if (record.certificate === null) continue;
     if (stable !== null) return { newest, stable, heights, previousStable: height };
     stable = { height, content: record.content, certificate: record.certificate };
@@ -233,11 +241,13 @@ async function loadDecided(context: ReaderContext, from: number, base: Hash | nu
     const { blocks } = await readDecidedRange(context, { from: at, to: asHeight(head), bytesMax: loadBytes });
     const first = blocks[0];
     if (first === undefined) throw damaged(keys.decided(at), 'missing');
+
     const parent = decodeHeader(first.bytes.header)?.parent;
     const before = out.at(-1)?.hash ?? base;
     if (before !== null && (parent === undefined || !equalBytes(parent, before))) {
       throw damaged(keys.header(at, first.hash), 'parent');
     }
+
     out.push(...blocks);
   }
   return out;
@@ -271,10 +281,12 @@ async function readAccepted(context: ReaderContext, state: LogState): Promise<Re
     const height = asHeight(parseKey(key)?.number ?? 0);
     state.accepted.add(height);
     if (height <= state.head) continue;
+
     const { hash, view } = decodeAccepted(key, value);
     const known = state.pending.get(height, hash);
     const bytes = await readBlock(context, height, hash);
     if (known === undefined || bytes === undefined) throw damaged(keys.header(height, hash), 'missing');
+
     state.pending.add(height, { ...known, body: bytes.body });
     out.push({ height, hash, view, bytes });
   }
@@ -287,6 +299,7 @@ async function readChunks(kv: KeyValueStore, state: LogState, height: number): P
     const version = versions.findLast((v) => v <= height && v >= state.bounds.chunkFloor);
     if (version !== undefined) wanted.push({ chunk, key: keys.chunk(chunk, version) });
   }
+
   const out = new Map<number, Bytes>();
   const values = await kv.getMany(wanted.map(({ key }) => key));
   for (const [i, { chunk, key }] of wanted.entries()) {

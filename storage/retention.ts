@@ -101,6 +101,7 @@ export async function findBlockKeys(kv: KeyValueStore, from: number, limit: numb
     const parsed = parseKey(key);
     if (parsed === undefined) continue;
     headers.push(key);
+
     const record = undamaged(() => decodeHeaderRecord(key, value));
     if (record !== undefined) deletes.push(keys.body(parsed.number, bodyHashIn(record.header)));
     else deletes.push(...(await bodiesAt(kv, parsed.number)));

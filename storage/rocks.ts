@@ -33,11 +33,13 @@ export async function openRocks(directory: string): Promise<KeyValueStore> {
   // Import only here: loading an unchecked binary may abort the process.
   const { default: rocksdb } = await import('rocksdb');
   const db = rocksdb(directory);
+
   try {
     await called((done) => db.open({ ...openOptions, maxOpenFiles: engineFilesMax() }, done));
   } catch (error) {
     throw openError(directory, error, /lock (file|hold)/i.test(reasonOf(error)));
   }
+
   return new EngineStore(bindingOf(db), directory);
 }
 

@@ -82,6 +82,7 @@ export function retireChunks(state: LogState, pinned: readonly number[] = []): v
       (height, i) => (i >= keepFrom || needed.includes(i)) && height >= state.bounds.chunkFloor,
     );
     if (kept.length === versions.length) continue;
+
     for (const height of versions) if (!kept.includes(height)) state.chunkGarbage.push({ chunk, height });
     if (kept.length === 0) state.chunkVersions.delete(chunk);
     else state.chunkVersions.set(chunk, kept);
@@ -95,6 +96,7 @@ export function addChunkVersion(state: LogState, chunk: number, height: number):
     versions.push(height);
     versions.sort((a, b) => a - b);
   }
+
   // A version that is rewritten before its deletion is no longer garbage.
   if (state.chunkGarbage.length > 0) {
     state.chunkGarbage = state.chunkGarbage.filter((old) => old.chunk !== chunk || old.height !== height);

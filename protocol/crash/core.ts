@@ -133,9 +133,11 @@ export abstract class CrashCore extends Shell implements Core {
   } {
     const { s } = this;
     assert(!quarantine, 'a replica that has forgotten its votes cannot start in crash-fault mode (CFT-R-1)');
+
     for (const id of connected) Object.assign(this.peer(id), { connected: true, heardAt: s.now, heard: 'handshake' });
     if (inherited) inherit(s, inherited);
     if (log === null) return { hardState: null, accepted: [] };
+
     recoverChainState(s, log, () => {});
     const accepted = log.accepted.flatMap(({ height, view, bytes }) => {
       if (isOfOtherEpoch(s, bytes)) return [];
@@ -242,6 +244,7 @@ export abstract class CrashCore extends Shell implements Core {
     const { s } = this;
     assert(value.header.height === s.chainState.height + 1, 'slots are decided in order');
     noteChosen(s, value);
+
     const guess = s.chainOf[0];
     if (guess === undefined || !equalBytes(guess, value.hash)) this.dropChain();
     s.chainOf.shift();
@@ -252,6 +255,7 @@ export abstract class CrashCore extends Shell implements Core {
   #decideFetched(block: Block): void {
     const { s } = this;
     this.fetched(block);
+
     const guess = s.chain[0];
     if (guess === undefined || !equalBytes(guess.block.hash, block.hash)) {
       this.dropChain();
@@ -259,6 +263,7 @@ export abstract class CrashCore extends Shell implements Core {
       assert(!('refused' in extension), () => `a decided block is valid: ${JSON.stringify(extension)}`);
       return this.#decide(extension);
     }
+
     s.chain.shift();
     s.chainOf.shift();
     this.#decide(guess);
@@ -270,8 +275,10 @@ export abstract class CrashCore extends Shell implements Core {
     const { height } = block.header;
     const bytes = encodeStoredBlock(block);
     s.out.records.push({ type: 'block', height, hash: block.hash, bytes });
+
     deliver(s, extension, null);
     this.#passed(height);
+
     if (this.isOver) return endEpoch(s, block, null);
     s.checkpoints.sayResumed(s);
     if (height % s.parameters.checkpointInterval === 0) s.checkpoints.take(s, block);
@@ -352,9 +359,11 @@ export abstract class CrashCore extends Shell implements Core {
       s.idleAt = s.now;
       return;
     }
+
     const { viewTimeoutMs: timeout, heartbeatMs } = s.parameters;
     const stalledMs = s.now - Math.max(s.resentAt, s.decidedAt, s.idleAt);
     if (stalledMs < Math.max(timeout / 2, heartbeatMs)) return;
+
     s.resentAt = s.now;
     for (const signed of votes) s.out.resend.push({ to: 'all', signed });
     this.retransmit('all');

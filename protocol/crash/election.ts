@@ -133,6 +133,7 @@ export class Election {
     const backoff = 2 ** Math.min(this.#failed, DOUBLINGS_MAX);
     const { first, round } = last;
     const rank = this.#failed === 0 ? last.rank : (self + round) % members.length;
+
     // [LINK-13] The candidate's victory is known only after a round trip.
     const since = Math.max(
       this.#since + (this.#hasVoted ? timeout : 0),

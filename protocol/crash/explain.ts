@@ -106,6 +106,7 @@ export function explainHeight(
         : { proposer: header.proposer, bundles: header.bundleCount, transactions: header.transactionCount };
     return { hash, accepted: block !== null, block, prepares: [], commits: by, acceptedAt: null, preparedAt: null };
   });
+
   return { height, stage: stageOf(s, height, candidates), view: ballot, candidates };
 }
 

@@ -56,10 +56,12 @@ export function noteChosen(s: CrashState, { header, bundles }: Block): void {
   const { window, busy, deliveredAt } = feed;
   const flight = window.flights.get(header.height);
   if (flight === undefined || header.proposer !== self) return;
+
   const ms = now - Math.max(deliveredAt, flight.sentAt);
   feed.busy = { bytes: MEMORY * busy.bytes + flight.bytes, ms: MEMORY * busy.ms + ms };
   feed.deliveredAt = now;
   noteVotingTime(s, now - flight.sentAt);
+
   // A value's own transfer time is not queueing delay. It counts only if it is long, and a smaller block would help.
   const ownFrom = bundles.length > 1 ? now - parameters.viewTimeoutMs / 2 : 0;
   const firstByteAt = Math.max(flight.sentAt + (window.baseMs ?? ms), deliveredAt, ownFrom);
@@ -92,6 +94,7 @@ export function recipients(s: CrashState): 'all' | ReplicaId[] {
   const sinceMs = now - feed.marks.at;
   const periodMs = 2 * s.parameters.viewTimeoutMs;
   if (sinceMs >= periodMs) feed.marks = { at: now, last: s.chainState.height, before: feed.marks.last };
+
   const lags = (id: ReplicaId) =>
     (peers.get(id)?.status?.height ?? feed.marks.before) < feed.marks.before && feed.followers.includes(id);
   return feed.followers.some(lags) ? [...peers.keys()].filter((id) => !lags(id)) : 'all';

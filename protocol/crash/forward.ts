@@ -18,8 +18,10 @@ export function forwardBundles(s: CrashState, leader: ReplicaId | null): void {
   s.forwarded.to = leader;
   if (isNew) Object.assign(s.queue, new SendQueue());
   if (leader === null || leader === s.self) return;
+
   for (const bundle of isNew ? s.mempool.waiting() : fresh) sendAgain(s, bundle);
   if (s.now >= s.forwarded.repeatAt) repeatOldest(s);
+
   while (nextToLeave(s) !== undefined) {
     let cost = 0;
     for (const { bundle } of s.queue.sent.values()) cost += costOf(bundle);
@@ -40,6 +42,7 @@ function repeatOldest(s: CrashState): void {
   // A bundle in an open flight is still on its way.
   const [flight] = s.uplink.flights.values();
   const before = Math.min(s.now - viewTimeoutMs / 2, flight?.sentAt ?? s.now);
+
   let ms = 0;
   for (const [digest, { bundle, at }] of s.queue.sent) {
     if (!s.mempool.has(bundle.digest)) s.queue.sent.delete(digest);
@@ -48,6 +51,7 @@ function repeatOldest(s: CrashState): void {
       ms += (16 * batchBytes([bundle])) / leastRate(s);
     }
   }
+
   s.forwarded.repeatAt = s.now + Math.max(ms, heartbeatMs);
 }
 

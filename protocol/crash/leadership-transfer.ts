@@ -28,6 +28,7 @@ export interface Lead {
  */
 export function beginTransfer(s: CrashState, lead: Lead | null): void {
   if (lead === null || s.transfer !== null) return;
+
   const n = s.members.length;
   for (let distance = 1; distance < n; distance++) {
     const to = asReplicaId((s.self + distance) % n);
@@ -44,6 +45,7 @@ export function transferLeadership(s: CrashState, lead: Lead | null): void {
   const { to, since } = s.transfer;
   const isLate = s.now - since > s.parameters.viewTimeoutMs;
   if (lead !== null && !isLate && !lead.holdsAll(to)) return;
+
   s.transfer = null;
   s.mayPropose = true;
   if (lead !== null && !isLate) lead.yieldTo(to);

@@ -34,15 +34,18 @@ export function bundlesFor(s: CrashState, slot: Height): readonly SignedBundle[]
   // Proposals wait at the high water mark (PBFT-PP-7), and while the send window is full (LINK-10).
   if (slot > s.checkpoints.anchorHeight + PROPOSED_INTERVALS * checkpointInterval) return null;
   if (s.chain.length > 0 && s.feed.window.room <= 0) return null;
+
   const bundles = pickBundles(s);
   if (bundles.length === 0) {
     s.mayPropose = false;
     return null;
   }
+
   const isSmall = payloadBytes(bundles) < Math.min(WORTHWHILE_BYTES, blockBytes(s) / 2);
   const { window: sent } = s.feed;
   const bareRoundMs = 2 * sent.bytes < sent.bytesMax ? (sent.baseMs ?? 0) : 0; // PACE-4
   if (isSmall && !isSmallBlockDue(s, { eagerDepth: EAGER_DEPTH, bareRoundMs })) return null;
+
   s.pacing.proposedAt = s.now;
   return bundles;
 }

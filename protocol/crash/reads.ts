@@ -100,6 +100,7 @@ export class Reads {
       if (!reading.back(ballot)) return;
       return s.out.say(from, { kind: 'read-reply', epoch: s.epoch, ballot, round, height: reading.held });
     }
+
     if (ballot !== reading.leads) return;
     // Ignore a retransmission: the query is already pending.
     const before = this.#others.get(from);
@@ -110,6 +111,7 @@ export class Reads {
   #onReply(s: EngineState, { ballot, round, height }: ReadReply, from: ReplicaId): void {
     const asked = this.#asked;
     if (asked === null || asked.round !== round || asked.ballot !== ballot) return;
+
     // A query in this replica's own ballot went to all peers.
     // No single reply settles it, even if its sender leads by now (GEN-3).
     if (ballot % s.members.length === s.self) asked.backers.add(from);
@@ -128,6 +130,7 @@ export class Reads {
     if (reading === null) return;
     const ballot = reading.leads ?? reading.follows;
     if (this.#ballot !== ballot) this.#begin(ballot);
+
     if (reading.leads === null) this.#others.clear();
     else this.#lead(s, reading.leads, reading);
     if (ballot !== null) this.#question(s, ballot, reading);
@@ -155,6 +158,7 @@ export class Reads {
       this.#settle(asked.round, asked.top);
       this.#tell(s, asked.top, (round) => round === asked.round);
     }
+
     if (!this.#holdsLease(s, ballot)) return;
     for (const read of this.#own) read.height ??= reading.top;
     this.#tell(s, reading.top, () => true);
@@ -179,14 +183,17 @@ export class Reads {
     const { now, parameters } = s;
     if (this.#asked === null) {
       if (!this.#isQuestionDue(s, reading) || now <= this.#lastRound) return;
+
       this.#lastRound = now;
       for (const read of this.#own) if (read.height === null) read.round = now;
       for (const other of this.#others.values()) other.round = now;
       this.#asked = { round: now, ballot, saidAt: now, backers: new Set(), top: reading.top };
+
       // A leader that is a quorum by itself confirms its query at once, and sends nothing.
       if (reading.leads !== null) this.#lead(s, ballot, reading);
       if (this.#asked === null) return;
     } else if (now - this.#asked.saidAt < parameters.heartbeatMs) return;
+
     this.#asked.saidAt = now;
     const { round } = this.#asked;
     const to = reading.leads === null ? asReplicaId(ballot % s.members.length) : 'all';

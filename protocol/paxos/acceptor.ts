@@ -123,6 +123,7 @@ export class Acceptor {
     this.#promised = { ballot: hard?.promised ?? asView(0), fresh: [] };
     this.#working = hard?.working ?? null;
     if (marked > this.promised) this.#raise(host, marked);
+
     const highest = this.#numberOf(this.promised, false);
     for (const { height, ballot, value } of accepted) {
       assert(ballot <= highest, 'nothing is accepted above what was promised');
@@ -138,6 +139,7 @@ export class Acceptor {
   prepare(host: AcceptorHost, ballot: View, proposer: ReplicaId): boolean {
     if (ballot < this.promised) return false;
     this.#raise(host, ballot);
+
     const working = this.#working;
     const decided = asHeight(Math.max(host.chainState.height, working?.cutoff ?? 0));
     const accepted = [...this.#accepted]
@@ -145,6 +147,7 @@ export class Acceptor {
       .sort(([a], [b]) => a - b)
       .slice(0, PROMISED_SLOTS_MAX)
       .map(([slot, held]) => ({ slot, ballot: held.ballot, hash: held.value.hash }));
+
     const promise: PaxosPromise = {
       kind: 'promise',
       epoch: host.epoch,
@@ -168,6 +171,7 @@ export class Acceptor {
     { fast = false }: { readonly fast?: boolean } = {},
   ): 'accepted' | 'again' | 'passed' {
     if (ballot < this.promised) return 'passed';
+
     const slot = value.header.height;
     const held = this.#accepted.get(slot);
     const number = this.#numberOf(ballot, fast);
@@ -181,6 +185,7 @@ export class Acceptor {
       assert(equalBytes(held.value.hash, value.hash), 'a proposer proposes one value in a slot of its ballot');
       return this.#again(value, fast);
     }
+
     this.#raise(host, ballot);
     const { hash } = value;
     if (held === undefined || !equalBytes(held.value.hash, hash)) {
@@ -188,6 +193,7 @@ export class Acceptor {
       host.out.records.push({ type: 'block', height: slot, hash, bytes });
     }
     host.out.records.push({ type: 'accepted', height: slot, hash, view: number });
+
     this.#accepted.set(slot, { ballot: number, value });
     this.#untold.delete(slot);
     this.#promised.fresh.push({ slot, hash, fast });
@@ -228,10 +234,12 @@ export class Acceptor {
   configure(host: AcceptorHost, { ballot, cutoff, members }: WorkingSet, leader: ReplicaId): boolean {
     if (ballot < this.promised) return false;
     this.#raise(host, ballot);
+
     if (this.#working?.ballot !== ballot) {
       this.#working = { ballot, cutoff, members };
       this.#write(host);
     }
+
     const to = leader === host.self ? { broadcast: false } : { to: leader };
     host.out.pledge({ kind: 'configured', epoch: host.epoch, ballot }, to);
     return true;
@@ -241,6 +249,7 @@ export class Acceptor {
   flush(host: AcceptorHost): void {
     const { ballot, fresh: all } = this.#promised;
     if (all.length === 0) return;
+
     this.#promised = { ballot, fresh: [] };
     all.sort((a, b) => a.slot - b.slot);
     for (const kind of ['accepted', 'fast-accepted'] as const) {

@@ -91,6 +91,7 @@ export class BasicPaxos extends CrashCore {
     const hard = hardState === null ? null : decodeHardState(hardState);
     assert(hard !== undefined, 'the hard state is of a version and a protocol that this program knows');
     this.#acceptor.restore(this.s, hard, recovery.guard.view, accepted);
+
     this.#seen = this.#acceptor.promised;
     this.#begunAt = now;
     this.#preparedAt = now;
@@ -145,8 +146,10 @@ export class BasicPaxos extends CrashCore {
     const { s } = this;
     if (this.#proposer.phase !== 'idle' || s.now < this.#restsUntil || !this.active) return;
     if (this.#slot > s.checkpoints.anchorHeight + PROPOSED_INTERVALS * s.parameters.checkpointInterval) return;
+
     const isAbandoned = this.#acceptor.open > 0 && s.now - s.decidedAt > s.parameters.viewTimeoutMs;
     if (!isAbandoned && s.mempool.pick([], s.chainState, s.parameters).length === 0) return;
+
     const ballot = ownBallotAbove(Math.max(this.#seen, this.#acceptor.promised), s.self, this.members); // PXS-P-1
     this.#seen = ballot;
     this.#begunAt = s.now;
@@ -162,14 +165,17 @@ export class BasicPaxos extends CrashCore {
     if (bounds === null) return;
     // A peer has decided the slot, so catch-up will fetch it.
     if (bounds.decided >= this.#slot) return this.#rest();
+
     const slot = this.#slot;
     const bound = bounds.slots.get(slot);
     const bundles = bound === undefined ? pickBundles(s) : [];
     // The bundles were ordered in the meantime.
     if (bound === undefined && bundles.length === 0) return this.#rest();
+
     const value = bound === undefined ? this.makeValue(slot, bundles) : this.valueOf(bound.hash);
     // Only a value that the promises require can be missing. It is fetched from the acceptors that reported it.
     if (value === undefined) return s.catchUp.want(s, slot, bound!.hash, bound!.holders);
+
     this.#proposer.bounds = null;
     this.#proposer.proposals.set(slot, value);
     this.hold(value);
@@ -188,6 +194,7 @@ export class BasicPaxos extends CrashCore {
     const { ballot } = this.#proposer;
     this.#proposer.resign();
     this.#failed += 1;
+
     const drawn = s.sha256(new LayoutWriter(16).u64(ballot).u64(s.self).done());
     const share = ((drawn[0]! << 8) | drawn[1]!) / 0x1_0000; // from 0 to just below 1
     const longest = BACK_OFF.heartbeats * s.parameters.heartbeatMs * 2 ** Math.min(this.#failed, BACK_OFF.doublingsMax);
@@ -230,6 +237,7 @@ export class BasicPaxos extends CrashCore {
         const isRepeated = message.ballot === this.#acceptor.promised;
         this.#saw(message.ballot);
         if (!this.#acceptor.prepare(this.s, message.ballot, sender)) return this.#reject(sender);
+
         // [PXS-B-2] Give the other proposer time to finish.
         const pause = plus.millis(this.s.now, (isRepeated ? 2 : 1) * this.s.parameters.heartbeatMs);
         if (this.#restsUntil < pause) this.#restsUntil = pause;
@@ -282,8 +290,10 @@ export class BasicPaxos extends CrashCore {
   #onAccept({ ballot, value }: Accept, sender: ReplicaId): void {
     if (value.header.height !== this.#slot) return;
     if (!isValue(value)) return this.s.out.refuse(sender, 'accept', 'not-a-value');
+
     this.#saw(ballot);
     if (this.#acceptor.contradicts(ballot, value)) return this.s.out.refuse(sender, 'accept', 'two-values');
+
     const result = this.#acceptor.accept(this.s, ballot, value);
     if (result === 'passed') return this.#reject(sender);
     this.hold(value);
@@ -380,8 +390,10 @@ export class BasicPaxos extends CrashCore {
     const slot = this.#slot;
     const since = this.#begunAt;
     if (phase === 'idle') return [];
+
     if (phase === 'preparing')
       return [waitOf(s, this.ballot, { what: 'phase-1', height: slot, have: promisers, since })];
+
     const among = s.members.map(({ id }) => id);
     const { quorum: need } = s.quorums;
     return [waitForAcceptance(s, this.ballot, this.acceptedBy(slot), { slot, need, among, since })];

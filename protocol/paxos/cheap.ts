@@ -126,9 +126,11 @@ export class CheapPaxos extends MultiPaxos {
    */
   protected override isPromised(promises: Promises): boolean {
     if (!super.isPromised(promises)) return false;
+
     let latest: WorkingSet | null = null;
     for (const { working } of promises.values())
       if (working !== null && (latest === null || working.ballot > latest.ballot)) latest = working;
+
     if (latest === null || latest.members.some((member) => promises.has(member))) return true;
     this.#lacks = { members: latest.members, since: this.#lacks?.since ?? this.s.now };
     return false;
@@ -175,6 +177,7 @@ export class CheapPaxos extends MultiPaxos {
   #ask(): void {
     const { s } = this;
     if (!this.isFree || this.proposer.proposals.size > 0) return;
+
     const members = this.#mains.filter((main) => main === s.self || this.#isWell(main));
     const { ballot } = this.proposer;
     this.#lastAsked = { ballot, cutoff: s.chainState.height, members, noted: new Set(), inForce: false };
@@ -188,6 +191,7 @@ export class CheapPaxos extends MultiPaxos {
     if (this.#asked === null || this.#inForce) return;
     const { ballot, cutoff, members, noted } = this.#asked;
     const membersNoted = members.every((member) => noted.has(member));
+
     // An auxiliary forgets its values when it records the set, so ask it only after all members have confirmed.
     const missing = s.members.map(({ id }) => id).filter((id) => id !== s.self && !noted.has(id));
     const to = missing.filter((id) => membersNoted || members.includes(id));
@@ -198,11 +202,13 @@ export class CheapPaxos extends MultiPaxos {
   #onNoted(ballot: View, from: ReplicaId): void {
     const asked = this.#asked;
     if (asked?.ballot !== ballot || asked.noted.has(from)) return;
+
     const isNoted = () => asked.members.every((member) => asked.noted.has(member));
     const before = isNoted();
     asked.noted.add(from);
     if (!isNoted()) return;
     if (!before) this.#sayAsked();
+
     if (asked.inForce || asked.noted.size < this.s.quorums.quorum) return;
     asked.inForce = true;
     this.#openSince = this.s.now;
@@ -216,8 +222,10 @@ export class CheapPaxos extends MultiPaxos {
     // A member records the set only when it has decided up to the cutoff. Until then the leader retransmits.
     if (message.members.includes(s.self) && s.chainState.height < message.cutoff) return;
     if (!acceptor.configure(s, message, sender)) return this.reject(sender);
+
     this.heardLeader(message.ballot);
     this.learner.recount(this.isChosen);
+
     if (!this.#isAuxiliary) return;
     acceptor.forsake(s, message.cutoff);
     for (const [key, { block }] of s.known) if (block.header.height <= message.cutoff) s.known.delete(key);
@@ -242,6 +250,7 @@ export class CheapPaxos extends MultiPaxos {
     const { s } = this;
     const { viewTimeoutMs: timeout } = s.parameters;
     if (this.#asked === null) return this.#ask();
+
     const { members, noted } = this.#asked;
     if (this.proposer.proposals.size === 0) this.#openSince = s.now;
     const isLate = s.now - Math.max(this.#openSince, s.decidedAt) > timeout + flightMs(s);
@@ -251,6 +260,7 @@ export class CheapPaxos extends MultiPaxos {
     };
     const isUnanswered = s.now - this.#askedAt > timeout + flightMs(s);
     const accepted = () => this.acceptedBy(plus.height(s.chainState.height, 1)).flatMap(({ by }) => by);
+
     const missing = !this.#inForce
       ? members.filter((member) => !noted.has(member) && (isUnanswered || this.#isGone(member)))
       : members.filter((member) => member !== s.self && (isSilent(member) || (isLate && !accepted().includes(member))));
@@ -258,6 +268,7 @@ export class CheapPaxos extends MultiPaxos {
     // A leader cannot leave itself out of the working set, so it steps down instead.
     const isSelfLate = missing.includes(s.self) || (isLate && this.#inForce && !accepted().includes(s.self));
     if (isSelfLate) return this.giveUp();
+
     for (const member of missing) this.#drop(member);
     if (missing.length > 0) return this.campaign('a main of the working set is missing');
 
@@ -323,6 +334,7 @@ export class CheapPaxos extends MultiPaxos {
       const { members: missing, since } = this.#lacks;
       waits.push(waitOf(this.s, this.ballot, { what: 'working-set', height: nextOf(this.s), missing, since }));
     }
+
     if (!this.leads || this.#asked === null || this.#inForce) return waits;
     const { members, noted } = this.#asked;
     const have = [...noted].sort((a, b) => a - b);
@@ -372,6 +384,7 @@ export class CheapPaxos extends MultiPaxos {
     const isInForce = (ballot: View) => last?.ballot === ballot && last.inForce;
     const isProposal = message.kind === 'accept' || message.kind === 'accept-again';
     if (FOR_ALL.has(message.kind) || (isProposal && !isInForce(message.ballot))) return to;
+
     const mains = this.#mains.filter((main) => main !== this.s.self);
     if (to === 'all') return mains;
     return (typeof to === 'number' ? [to] : to).filter((one) => mains.includes(one));

@@ -102,15 +102,18 @@ export class FastPaxos extends MultiPaxos {
   protected override pick(reports: readonly PromisedValue[], asked: number): Bound {
     const last = highest(reports, asked);
     if (!isFast(last.ballot)) return last;
+
     const found = new Map<string, PromisedValue[]>();
     for (const report of reports) {
       if (report.ballot !== last.ballot) continue;
       const name = toHex(report.hash);
       found.set(name, [...(found.get(name) ?? []), report]);
     }
+
     // Most votes first. The hash breaks a tie, so that the order of the reports does not matter.
     const byVotes = [...found].sort(([a, x], [b, y]) => y.length - x.length || (a < b ? -1 : 1));
     const votes = byVotes[0]![1];
+
     // The votes that a value needs among these acceptors to have a fast quorum with all the others.
     const mayBeChosen = asked + this.#quorum - this.members;
     assert((byVotes[1]?.[1].length ?? 0) < mayBeChosen, 'of one slot and fast round one value at most may be chosen');
@@ -149,15 +152,18 @@ export class FastPaxos extends MultiPaxos {
   protected override propose(): void {
     const from = this.#openFrom;
     if (from === null) return super.propose();
+
     const { s } = this;
     this.#followAccepted();
     for (;;) {
       const slot = asHeight(s.chainState.height + s.chain.length + 1);
       const bundles = slot < from ? null : bundlesFor(s, slot);
       if (bundles === null) return;
+
       const value = this.makeValue(slot, bundles);
       const { promised: ballot } = this.acceptor;
       sayProposal(s, { kind: 'fast-accept', epoch: s.epoch, ballot, value });
+
       this.hold(value);
       const result = this.acceptor.accept(s, ballot, value, { fast: true });
       assert(result === 'accepted', 'nothing was accepted in this slot');
@@ -172,6 +178,7 @@ export class FastPaxos extends MultiPaxos {
     const { s } = this;
     const at = (index: number) => this.acceptor.acceptedIn(asHeight(s.chainState.height + 1 + index))?.value;
     if (s.chainOf.some((hash, index) => toHex(hash) !== toHex(at(index)?.hash ?? NOTHING))) this.dropChain();
+
     while (!s.chainState.endsEpoch(s.chain)) {
       const value = at(s.chain.length);
       if (value === undefined) return;
@@ -184,6 +191,7 @@ export class FastPaxos extends MultiPaxos {
     if (ballot < this.acceptor.promised) return this.reject(sender);
     this.sawBallot(ballot);
     this.heardLeader(ballot);
+
     if (this.#open?.ballot === ballot) return;
     this.#open = { ballot, from };
     this.s.mayPropose = true;
@@ -198,6 +206,7 @@ export class FastPaxos extends MultiPaxos {
     if (!isValue(value)) return this.s.out.refuse(sender, message.kind, 'not-a-value');
     if (ballot < this.acceptor.promised) return this.reject(sender);
     if (this.#open?.ballot !== ballot || slot < this.#open.from) return; // the proposer will retransmit
+
     this.hold(value);
     if (this.acceptor.accept(this.s, ballot, value, { fast: true }) === 'again') this.acceptor.repeat(this.s, sender);
   }
@@ -225,16 +234,19 @@ export class FastPaxos extends MultiPaxos {
     for (let at = s.chainState.height + 1; at <= s.chainState.height + s.parameters.window; at++) {
       const slot = asHeight(at);
       if (this.proposer.proposals.has(slot) || this.learner.chosen(slot) !== undefined) continue;
+
       const reports = this.learner
         .votes(slot)
         .flatMap(([by, cast]): PromisedValue[] => (cast.ballot === round ? [{ slot, ...cast, by }] : []));
       if (reports.length < s.quorums.quorum) continue;
+
       const since = this.#patience.get(slot) ?? s.now;
       this.#patience.set(slot, since);
       const bound = this.pick(reports, reports.length);
       // No value can reach a fast quorum any more, even with all acceptors that have not answered.
       const collided = bound.holders.length + this.members - reports.length < this.#quorum;
       if (!collided && s.now - since <= s.parameters.viewTimeoutMs / 4) continue;
+
       const value = this.valueOf(bound.hash);
       if (value === undefined) s.catchUp.want(s, slot, bound.hash, bound.holders);
       else {
@@ -247,6 +259,7 @@ export class FastPaxos extends MultiPaxos {
   protected override onTime(): void {
     super.onTime();
     if (!this.leads) return;
+
     const { s } = this;
     const { viewTimeoutMs: timeout, heartbeatMs } = s.parameters;
     const enough = this.heardWithin(timeout) >= this.#quorum;
@@ -256,14 +269,17 @@ export class FastPaxos extends MultiPaxos {
       if (enough && this.isFree && s.now >= this.#closedUntil) this.#openRound();
       return;
     }
+
     if (s.now - this.#openedAt > CALM_TIMEOUTS * timeout) this.#closings = 0;
     if (this.acceptor.open === 0) this.#busySince = s.now;
+
     const why = this.#reasonToClose(enough);
     if (why !== null) {
       this.#closings += 1;
       this.#closedUntil = plus.millis(s.now, timeout * 2 ** Math.min(this.#closings, DOUBLINGS_MAX));
       return this.campaign(why);
     }
+
     if (s.now - this.#saidOpenAt >= heartbeatMs) this.#sayOpen('all');
   }
 
@@ -281,10 +297,12 @@ export class FastPaxos extends MultiPaxos {
     const { s, proposer } = this;
     const top = Math.max(s.chainState.height, proposer.bounds?.decided ?? 0, ...proposer.proposals.keys());
     this.#open = { ballot: proposer.ballot, from: asHeight(top + 1) };
+
     this.#openedAt = s.now;
     this.#busySince = s.now;
     this.#collisions = 0;
     this.#patience.clear();
+
     s.mayPropose = true;
     this.#sayOpen('all');
   }
@@ -300,6 +318,7 @@ export class FastPaxos extends MultiPaxos {
     const { s, ballot, acceptor, proposer } = this;
     const waits = super.waits();
     if (this.#openFrom === null || !this.active) return waits;
+
     const all = s.members.map(({ id }) => id);
     const fast: Wait[] = [];
     for (let at = s.chainState.height + 1; at <= s.chainState.height + s.parameters.window; at++) {
@@ -310,6 +329,7 @@ export class FastPaxos extends MultiPaxos {
       const among = all.filter((id) => held || id !== s.self); // the value may not have arrived here
       fast.push(waitForAcceptance(s, ballot, casts, { slot, need: this.#quorum, among, since: openSince(s) }));
     }
+
     return [...waits.filter(({ what }) => what !== 'pre-prepare'), ...fast];
   }
 

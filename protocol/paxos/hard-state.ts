@@ -30,6 +30,7 @@ export function encodeHardState({ epoch, promised, working }: PaxosHardState): B
   const size = PLAIN_BYTES + (working === null ? 0 : WORKING_BYTES + working.members.length);
   const writer = new LayoutWriter(size).u8(VERSION).u64(epoch).u64(promised);
   if (working === null) return writer.done();
+
   writer.u64(working.ballot).u64(working.cutoff);
   for (const member of working.members) writer.u8(member);
   return writer.done();
@@ -40,9 +41,11 @@ export function decodeHardState(bytes: Bytes): PaxosHardState | undefined {
   if (bytes.length !== PLAIN_BYTES && bytes.length <= PLAIN_BYTES + WORKING_BYTES) return undefined;
   const reader = new LayoutReader(bytes);
   if (reader.u8() !== VERSION) return undefined;
+
   const epoch = asEpoch(reader.u64());
   const promised = asView(reader.u64());
   if (bytes.length === PLAIN_BYTES) return { epoch, promised, working: null };
+
   const ballot = asView(reader.u64());
   const cutoff = asHeight(reader.u64());
   const members = Array.from({ length: bytes.length - PLAIN_BYTES - WORKING_BYTES }, () => asReplicaId(reader.u8()));

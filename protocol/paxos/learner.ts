@@ -41,6 +41,7 @@ export class Learner {
       tally = new Tally();
       this.#slots.set(slot, tally);
     }
+
     const before = tally.get(replica);
     if (before !== undefined && before.ballot >= cast.ballot) return;
     tally.set(replica, keyOf(cast), cast);
@@ -50,6 +51,7 @@ export class Learner {
   #settle(slot: Height, cast: Cast, tally: Tally<Cast>, isQuorum: IsQuorum): void {
     const equal = tally.withKey(keyOf(cast)).map(([id]) => id);
     if (!isQuorum(equal, slot, cast)) return;
+
     const chosen = this.#chosen.get(slot);
     assert(
       chosen === undefined || equalBytes(chosen.hash, cast.hash),

@@ -75,6 +75,7 @@ export class MultiPaxos extends CrashCore {
     const hard = hardState === null ? null : decodeHardState(hardState);
     assert(hard !== undefined, 'the hard state is of a version and a protocol that this program knows');
     this.acceptor.restore(this.s, hard, recovery.guard.view, accepted);
+
     this.#seen = this.acceptor.promised;
     this.election = new Election(now);
     this.#lease = new Lease(now, this.s.parameters.leaseMs);
@@ -204,11 +205,13 @@ export class MultiPaxos extends CrashCore {
   protected campaign(reason: string): void {
     // Another proposer's lease also forbids this replica's promise to itself (PXS-R-2).
     if (this.#lease.binds(this.s.self, this.s.now)) return;
+
     const ballot = ownBallotAbove(Math.max(this.#seen, this.acceptor.promised), this.s.self, this.members);
     this.#seen = ballot;
     this.election.begin(this.s);
     this.dropChain();
     this.proposer.begin(ballot);
+
     this.s.out.events.push({ type: 'view-change-started', view: ballot, reason });
     const promised = this.acceptor.prepare(this.s, ballot, this.s.self);
     assert(promised, 'a number above all that were promised');
@@ -275,6 +278,7 @@ export class MultiPaxos extends CrashCore {
         }
         // The leader reports that it has stepped down.
         else if (isOwner && this.election.leader === message.view && message.view !== 0) this.election.lost(this.s);
+
         if (message.view > this.#seen) this.#seen = message.view;
         return;
       }
@@ -324,9 +328,11 @@ export class MultiPaxos extends CrashCore {
   #onPrepare({ message, sender }: Verified<PaxosPrepare>): void {
     const { ballot } = message;
     if (ballot > this.#seen) this.#seen = ballot;
+
     if (this.election.hears(this.s) && this.ownerOf(this.election.leader) !== sender) return;
     if (this.#lease.binds(sender, this.s.now)) return; // PXS-R-2
     if (this.leads && this.proposer.ballot >= ballot) return this.reject(sender);
+
     this.sawBallot(ballot);
     if (!this.acceptor.prepare(this.s, ballot, sender)) return this.reject(sender);
     this.election.wait(this.s);
@@ -336,6 +342,7 @@ export class MultiPaxos extends CrashCore {
     const isQuorum = (promises: Promises) => this.isPromised(promises);
     const bounds = this.proposer.onPromise(promise, from, isQuorum, (reports, asked) => this.pick(reports, asked));
     if (bounds === null) return;
+
     this.proposer.bounds = bounds;
     this.election.won(this.s, promise.ballot);
     this.s.out.events.push({ type: 'view-entered', view: promise.ballot, primary: this.s.self });
@@ -347,11 +354,14 @@ export class MultiPaxos extends CrashCore {
     const slot = value.header.height;
     if (kind !== 'accept' || !this.takes(slot)) return;
     if (!isValue(value)) return this.s.out.refuse(sender, 'accept', 'not-a-value');
+
     this.sawBallot(ballot);
     if (this.acceptor.contradicts(ballot, value)) return this.s.out.refuse(sender, 'accept', 'two-values');
+
     const entered = ballot > this.election.leader;
     const result = this.acceptor.accept(this.s, ballot, value);
     if (result === 'passed') return this.reject(sender);
+
     if (entered) this.s.out.events.push({ type: 'view-entered', view: ballot, primary: sender });
     this.hold(value);
     this.heardLeader(ballot);
@@ -387,10 +397,12 @@ export class MultiPaxos extends CrashCore {
   #proposeBound(): void {
     const { bounds } = this.proposer;
     if (bounds === null) return;
+
     let complete = true;
     for (let at = Math.max(bounds.decided, this.s.chainState.height) + 1; at <= bounds.top; at++) {
       const slot = asHeight(at);
       if (this.proposer.proposals.has(slot)) continue;
+
       const bound = bounds.slots.get(slot);
       const value = bound === undefined ? this.#noOp(slot) : this.valueOf(bound.hash);
       if (value !== undefined) this.put(value);
@@ -401,6 +413,7 @@ export class MultiPaxos extends CrashCore {
       }
       if (!this.leads) return;
     }
+
     if (complete) this.proposer.bounds = { ...bounds, top: bounds.decided, slots: new Map() };
   }
 
@@ -429,6 +442,7 @@ export class MultiPaxos extends CrashCore {
   protected propose(): void {
     const { s } = this;
     if (!this.isFree) return;
+
     const valueAt = (slot: Height) => this.proposer.proposals.get(slot);
     extendChain(s, valueAt);
     while (this.leads) {

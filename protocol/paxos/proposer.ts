@@ -108,6 +108,7 @@ export class Proposer {
   ): SlotBindings | null {
     const { ballot, phase, promises } = this.#attempt;
     if (phase !== 'preparing' || promise.ballot !== ballot) return null;
+
     promises.set(from, promise);
     if (!isQuorum(promises)) return null;
     this.#attempt.phase = 'proposing';
@@ -148,6 +149,7 @@ export function boundsOf(promises: Promises, pick: Pick = highest): SlotBindings
     for (const report of promise.accepted)
       reports.set(report.slot, [...(reports.get(report.slot) ?? []), { ...report, by: replica }]);
   }
+
   const slots = new Map<Height, Bound>();
   for (const [slot, found] of reports) if (slot > decided) slots.set(slot, pick(found, promises.size));
   const top = Math.max(decided, ...slots.keys());

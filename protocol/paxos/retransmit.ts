@@ -19,6 +19,7 @@ export function sayProposal(s: CrashState, proposal: PaxosProposal): void {
   const wasSent = s.feed.sent.get(header.height)?.hash === hexOf(hash);
   noteSent(s, proposal.value, !wasSent);
   if (wasSent) return proposeAgain(s, 'all', [proposal]);
+
   s.feed.sent.set(header.height, { hash: hexOf(hash), probed: new Set() });
   s.out.say(recipients(s), proposal);
 }

@@ -43,6 +43,7 @@ export function decodeHardState(bytes: Bytes): RaftHardState | undefined {
   if (bytes.length !== HARD_STATE_BYTES) return undefined;
   const reader = new LayoutReader(bytes);
   if (reader.u8() !== VERSION) return undefined;
+
   const epoch = asEpoch(reader.u64());
   const term = asView(reader.u64());
   const votedFor = reader.u32();

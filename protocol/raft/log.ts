@@ -108,13 +108,16 @@ export class EntryLog {
     const { height } = entry.value.header;
     if (height <= this.#decided) return false;
     assert(height <= this.last + 1, 'a log has no gaps');
+
     const before = this.at(height);
     if (before !== undefined && before.term === entry.term) {
       assert(equalBytes(before.value.hash, entry.value.hash), 'one leader makes one entry at an index of its term');
       return false;
     }
+
     this.#entries.length = height - this.#decided - 1;
     this.#entries.push(entry);
+
     const { hash, headerBytes: header, bundles } = entry.value;
     records.push({ type: 'block', height, hash, bytes: { header, body: encodeBody(bundles) } });
     records.push({ type: 'accepted', height, hash, view: entry.term });

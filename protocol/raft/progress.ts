@@ -74,6 +74,7 @@ export class Progress {
     const to = asHeight(Math.max(last, this.#match.get(replica) ?? 0) + 1);
     const before = this.#backedUp.get(replica);
     if (to >= this.nextOf(replica) || (before?.to === to && now - before.when < pauseMs)) return false;
+
     this.#backedUp.set(replica, { to, when: now });
     this.#next.set(replica, to);
     return true;

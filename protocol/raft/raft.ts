@@ -89,6 +89,7 @@ export class Raft extends CrashCore {
     const { hardState, accepted } = this.recoverDecided(recovery);
     const hard = hardState === null ? null : decodeHardState(hardState);
     assert(hard !== undefined, 'the hard state is of a version and a protocol that this program knows');
+
     this.#log.restore(this.s.chainState.height, hard?.last ?? asHeight(0), accepted);
     this.#r = newState(this.s.chainState.height, hard);
     if (recovery.guard.view > this.#term.number) {
@@ -96,6 +97,7 @@ export class Raft extends CrashCore {
       this.#r.term = newTerm(recovery.guard.view, this.s.self);
       this.#persist();
     }
+
     this.#election = new Election(now);
   }
 
@@ -174,6 +176,7 @@ export class Raft extends CrashCore {
     this.#election.begin(s);
     this.#term.role = 'candidate';
     this.#term.votedFor = s.self;
+
     s.out.events.push({ type: 'view-change-started', view: this.#term.number, reason });
     s.out.pledge({ kind: 'vote', epoch: s.epoch, term: this.#term.number, candidate: s.self }, { broadcast: false });
   }
@@ -197,9 +200,11 @@ export class Raft extends CrashCore {
     this.#term.role = 'leader';
     const view = this.#viewOf(this.#term.number, s.self);
     this.#election.won(s, view);
+
     const followers = s.members.map(({ id }) => id).filter((id) => id !== s.self);
     this.#progress.start(followers, plus.height(this.#log.last, 1));
     s.out.events.push({ type: 'view-entered', view, primary: s.self });
+
     this.#term.first = plus.height(this.#log.last, 1);
     this.#append(this.makeValue(this.#term.first, []));
     this.sayStatusSoon();
@@ -251,6 +256,7 @@ export class Raft extends CrashCore {
           this.#election.heard(this.s, message.view);
         // The leader reports that it has stepped down.
         else if (!message.active && this.#election.leader === message.view) this.#election.lost(this.s);
+
         // Commit up to the height in the leader's status. Its commit index may wait behind large entries, and
         // catch-up would meanwhile fetch what this log holds. [LINK-16]
         if (message.active && message.view === this.#viewOf(this.#term.number, sender))
@@ -279,11 +285,13 @@ export class Raft extends CrashCore {
   protected onPledge(signed: Verified<ReplicaPledge>): void {
     const { kind, message } = signed;
     if ((kind !== 'vote' && kind !== 'appended') || message.term !== this.#term.number) return;
+
     if (kind === 'vote') {
       if (this.#term.role !== 'candidate' || message.candidate !== this.s.self) return;
       this.#requestVotes('all');
       return this.#onVote(message.term, message.candidate, this.s.self);
     }
+
     if (this.leads) this.#matches(this.s.self, message.match);
     else this.#term.ack = signed;
   }
@@ -298,9 +306,11 @@ export class Raft extends CrashCore {
     const hasOtherLeader = this.active && !(this.#election.hears(s) && this.ownerOf(this.#election.leader) === sender);
     if (hasOtherLeader) return;
     if (term < this.#term.number) return this.#reject(sender, this.#log.last);
+
     this.#enterTerm(term);
     if (this.#term.votedFor !== null && this.#term.votedFor !== sender) return;
     if (!isUpToDate(message, this.#log.end)) return;
+
     this.#term.votedFor = sender;
     this.#r.dirty = true;
     this.#election.wait(s);
@@ -315,9 +325,11 @@ export class Raft extends CrashCore {
     const { s } = this;
     const { term, prev, prevTerm, entry } = message;
     if (term < this.#term.number) return this.#reject(sender, this.#log.last);
+
     this.#enterTerm(term);
     if (this.leads) return s.out.refuse(sender, message.kind, 'two-leaders');
     this.#follow();
+
     const view = this.#viewOf(term, sender);
     if (this.#election.leader !== view) s.out.events.push({ type: 'view-entered', view, primary: sender });
     this.#election.heard(s, view);
@@ -326,6 +338,7 @@ export class Raft extends CrashCore {
       entry !== null && (entry.value.header.height !== prev + 1 || entry.term > term || !isValue(entry.value));
     if (isMalformed) return s.out.refuse(sender, message.kind, 'not-an-entry');
     if (prev > this.#log.last || !this.#log.matches(prev, prevTerm)) return this.#backUp(prev, sender);
+
     // Beyond the horizon, rely on catch-up. [RAFT-L-3] But take a no-op:
     // older entries may reach that far, and cannot commit without it.
     if (prev + 1 > this.horizon && entry !== null && entry.value.bundles.length > 0) return;
@@ -334,11 +347,13 @@ export class Raft extends CrashCore {
       this.#r.unsure = asHeight(0);
       this.#r.dirty = true;
     }
+
     const match = entry === null ? prev : next.height(prev);
     const hasAdvanced = match > this.#term.matched;
     if (hasAdvanced) this.#term.matched = match;
     const needsAck = entry !== null || hasAdvanced || this.#term.ack === null;
     if (needsAck) this.#term.toAck = asHeight(Math.max(this.#term.toAck ?? 0, match));
+
     this.#commit(asHeight(Math.min(message.decided, this.#term.matched)));
   }
 
@@ -359,6 +374,7 @@ export class Raft extends CrashCore {
     if (!this.leads || message.term !== this.#term.number) return;
     // Decided entries have left this log. The follower fetches them as blocks from any peer.
     if (message.last < this.#log.decided) return;
+
     const { now, parameters } = this.s;
     const pauseMs = parameters.heartbeatMs + flightMs(this.s);
     if (!this.#progress.backUp(sender, message.last, { now, pauseMs })) return;
@@ -373,6 +389,7 @@ export class Raft extends CrashCore {
     this.#log.put({ term: this.#term.number, value }, s.out.records);
     this.#r.dirty = true;
     this.#term.toAck = this.#log.last;
+
     noteSent(s, value);
     replicateLast(this.#replicating);
   }
@@ -402,6 +419,7 @@ export class Raft extends CrashCore {
       this.decideValue(entry.value);
       this.#r.deciding = false;
     }
+
     // [EPO-12] The epoch's last message tells the followers that it has ended.
     if (this.isOver) this.#tellDecided();
   }
@@ -427,6 +445,7 @@ export class Raft extends CrashCore {
     const { height } = block.header;
     const entry = this.#log.at(height);
     if (entry === undefined || equalBytes(chained(this.s.chainState, [], entry.value).block.hash, block.hash)) return;
+
     // A leader has every entry committed before its term (Raft, section 5.4). So if the leader of this term made the
     // entry, or kept it, a later one has been elected.
     const isOver = this.leads || this.#term.matched >= height;
@@ -443,6 +462,7 @@ export class Raft extends CrashCore {
     const entry = this.#log.at(header.height);
     // [LINK-16] A leader's status must not count a checkpoint that may have replaced its entries.
     if (this.leads) this.#follow();
+
     if (this.#log.last <= header.height) return;
     const isSame = entry !== undefined && equalBytes(entry.value.header.bodyHash, header.bodyHash);
     if (!isSame || entry.value.header.proposer !== header.proposer) this.#r.unsure = this.#log.last;
@@ -453,6 +473,7 @@ export class Raft extends CrashCore {
   protected propose(): void {
     const { s } = this;
     if (!this.leads) return;
+
     const valueAt = (slot: Height) => this.#log.at(slot)?.value;
     extendChain(s, valueAt);
     for (;;) {
@@ -478,6 +499,7 @@ export class Raft extends CrashCore {
       else if (to !== null) s.out.pledge(pledge, { to });
       this.#term.toAck = null;
     }
+
     if (this.#r.dirty) this.#persist();
     this.#tellDecided();
   }
@@ -496,6 +518,7 @@ export class Raft extends CrashCore {
     const { s } = this;
     const { viewTimeoutMs: timeout } = s.parameters;
     if (this.#term.role === 'follower') return this.#runForLeader();
+
     const waited = this.#election.isOverdue(s);
     // [RAFT-E-5] Check-quorum: step down if no majority answers.
     if (!waited || (this.leads && this.heardWithin(timeout) >= s.quorums.quorum)) return;

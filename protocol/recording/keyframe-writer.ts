@@ -71,14 +71,17 @@ class KeyframeWriter {
   write(root: unknown): Bytes {
     const out = this.#out.array(5).uint(KEYFRAME_VERSION);
     this.#value(root);
+
     // Encode blocks first, because they may add bundles to the list.
     const blocks = new GrowingWriter().array(this.#blocks.length);
     for (const { headerBytes, bundles } of this.#blocks) {
       blocks.array(2).bin(headerBytes).array(bundles.length);
       for (const bundle of bundles) blocks.uint(this.#bundle(bundle));
     }
+
     out.raw(blocks.done()).array(this.#bundles.length);
     for (const { payload, signature } of this.#bundles) out.array(2).bin(payload).bin(signature);
+
     out.array(this.#shapes.length);
     for (const keys of this.#shapes) {
       out.array(keys.length);
@@ -167,13 +170,16 @@ class KeyframeWriter {
     const prototype: unknown = Object.getPrototypeOf(value);
     if (prototype !== Object.prototype && prototype !== null)
       throw new InvariantViolation(`a keyframe cannot hold a ${value.constructor.name}`);
+
     const found = Object.keys(value);
     for (const shape of this.#known) if (isSame(shape.found, found)) return shape;
+
     const keys = [...found].sort();
     const sorted = keys.join();
     const sort = SPECIAL.get(sorted) ?? 'object';
     let at = this.#shapes.findIndex((other) => isSame(other, keys));
     if (sort === 'object' && at < 0) at = this.#shapes.push(keys) - 1;
+
     const shape = { sort, found, keys, at };
     this.#known.push(shape);
     return shape;
@@ -187,6 +193,7 @@ class KeyframeWriter {
     // Two signatures of one payload are two bundles.
     const same = known?.find((at) => isEqual(this.#bundles[at]!, digest, signature));
     if (same !== undefined) return same;
+
     const at = this.#bundles.push(bundle) - 1;
     if (known === undefined) this.#bundlesOf.set(start, [at]);
     else known.push(at);

@@ -59,6 +59,7 @@ export function decodeKeyframe(bytes: Bytes, context: WireContext): { readonly v
   const limits = { bytesMax: bytes.length, depthMax: DEPTH_MAX, valuesMax };
   const decoded = decodeMsgpack(bytes, limits);
   if ('refused' in decoded) return malformed(decoded.refused);
+
   try {
     return { value: new KeyframeReader(decoded.value, context).read() };
   } catch (error) {
@@ -86,6 +87,7 @@ class KeyframeReader {
     const [version, root, blocks, bundles, shapes, ...rest] = list(value);
     if (version !== KEYFRAME_VERSION || root === undefined || rest.length > 0)
       throw new Malformed(`not a keyframe of version ${KEYFRAME_VERSION}`);
+
     this.#shapes = list(shapes).map(keysIn);
     this.#bundles = list(bundles).map((item) => this.#bundleIn(item));
     this.#blocks = list(blocks).map((item) => this.#blockIn(item));
@@ -160,6 +162,7 @@ class KeyframeReader {
     }
     if (this.#bodyBytes > BODY_BYTES_MAX || this.#transactions > TRANSACTIONS_MAX)
       throw new Malformed('more in its blocks than a core holds');
+
     return orMalformed(decodeStoredBlock({ header: bin(header), body: encodeBody(inside) }, this.#context));
   }
 
@@ -170,12 +173,14 @@ class KeyframeReader {
     const [from, signed, third, fourth] = fields;
     const sender = asReplicaId(uint(from));
     const signature = bin(signed, 64);
+
     if (sort === SORT.proposal) {
       const block = at(this.#blocks, fourth);
       const view = asView(uint(third));
       const message = { kind: 'pre-prepare', epoch: block.header.epoch, view, block } as const;
       return { sender, message, payload: encodePayload(message), signature };
     }
+
     const payload = bin(fourth);
     return { sender, message: messageIn(uint(third), payload, this.#context), payload, signature };
   }

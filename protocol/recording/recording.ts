@@ -76,6 +76,7 @@ export function encodeStep({ now, inputs }: RecordedStep): readonly Bytes[] {
     .array(1 + inputs.length)
     .uint(now);
   for (const input of inputs) writeInput(input, writer, large);
+
   const step = writer.done();
   new DataView(step.buffer).setUint32(0, step.length - LENGTH_TO_COME.length);
   return [step, ...large];
@@ -122,12 +123,15 @@ export function decodeStep(bytes: Bytes, context: WireContext): RecordedStep | R
   const refuse = (problem: string): RecordingRefusal => ({ refused: 'recording-malformed', problem });
   const end = bytes.length < 4 ? 0 : 4 + new LayoutReader(bytes).u32();
   if (end > bytes.length) return refuse('a step is longer than its record');
+
   const step = bytes.subarray(Math.min(4, end), end);
   const decoded = decodeMsgpack(step, { bytesMax: step.length, depthMax: 2, valuesMax: VALUES_MAX });
   if ('refused' in decoded) return refuse(decoded.refused);
   if (!isList(decoded.value)) return refuse('a step is not a list');
+
   const [now, ...items] = decoded.value;
   if (typeof now !== 'number') return refuse('a step has no time');
+
   const inputs: Input[] = [];
   const behind = { bytes, at: end, otherBytes: 0 };
   for (const item of items) {
@@ -135,6 +139,7 @@ export function decodeStep(bytes: Bytes, context: WireContext): RecordedStep | R
     if (input === undefined) return refuse(`input ${inputs.length + 1} is unknown to this version`);
     inputs.push(input);
   }
+
   if (behind.at !== bytes.length) return refuse('extra bytes after a step');
   return { now: asMillis(now), inputs };
 }
@@ -320,6 +325,7 @@ function hashObject(value: object): number {
     return mix(mix(TYPE.bundle, hashOf(fields.digest)), hashOf(fields.signature));
   // A stored block: the header contains the hash of the body.
   if ('header' in fields && 'body' in fields) return mix(TYPE.storedBlock, hashOf(fields.header));
+
   const isSigned = 'payload' in fields && 'message' in fields;
   let hash = SEED;
   for (const key in fields)

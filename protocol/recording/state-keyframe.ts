@@ -84,6 +84,7 @@ function partIn(value: unknown): KeyframePart | undefined {
   if (value instanceof Map || value instanceof Set || value instanceof Uint8Array) return undefined;
   if (Object.getPrototypeOf(value) !== Object.prototype) return value;
   if (!Object.values(value).some(partIn)) return undefined;
+
   return {
     dump: () => dumpFields(value),
     load: (fields) => {
@@ -104,6 +105,7 @@ export function loadKeyframe(s: KeyframeHost, bytes: Bytes, own?: KeyframePart):
   const decoded = decodeKeyframe(bytes, s);
   if ('refused' in decoded) return decoded;
   const { value } = decoded;
+
   const ofOwn = own === undefined ? [] : [fieldsOf(own)];
   const odd = [
     ...oddNames(value, [...Object.keys(stateFields(s)), 'wakeAt', ...ofOwn.map(() => 'own')]),
@@ -111,6 +113,7 @@ export function loadKeyframe(s: KeyframeHost, bytes: Bytes, own?: KeyframePart):
     ...ofOwn.flatMap((fields) => oddNames(isObject(value) ? value.own : null, namesIn(fields))),
   ];
   if (odd.length > 0) return { refused: 'keyframe-other-software', problem: `fields ${odd.join(', ')}` };
+
   // The cast: the field names were just checked. Their types depend on the software that wrote them.
   const { wakeAt, own: ownFields, ...fields } = value as { readonly wakeAt: Millis } & Record<string, unknown>;
   try {

@@ -185,10 +185,12 @@ export class Audit {
   statement(signed: Verified<ReplicaMessage>, epochs = this.#context.epochs): void {
     const pledge = asPledge(signed);
     if (pledge === null) return;
+
     this.#add(pledge, epochs);
     const { message } = pledge;
     if (message.kind === 'view-change') this.#carried(message, epochs);
     if (message.kind !== 'new-view') return;
+
     const views = this.#newViews.get(message.epoch) ?? new Set();
     this.#newViews.set(message.epoch, views.add(message.view));
     for (const each of message.viewChanges) {
@@ -217,6 +219,7 @@ export class Audit {
     const header = decodeHeader(headerBytes);
     const document = header === undefined ? undefined : documentOf({ ...this.#context, epochs }, header.epoch);
     if (header === undefined || document === undefined) return;
+
     const hash = blockHash(crypto.sha256, headerBytes);
     if (isRefusal(epochAfter(crypto, document, { header, hash, control }))) return;
     this.#continuations.push({ ...continuation, epoch: document.epoch });
@@ -230,9 +233,11 @@ export class Audit {
     const branches = fork?.branches ?? [];
     for (const { certificates, epochs } of branches)
       for (const certificate of certificates) this.certificate(certificate, epochs);
+
     this.#matchDenials();
     this.#matchContinuations();
     if (fork !== null) this.#matchSplits(fork);
+
     const { genesis, epochs } = this.#context;
     const epoch = fork === null ? (epochs?.last.epoch ?? asEpoch(0)) : epochOf(fork);
     const members = (branches[0]?.epochs ?? epochs)?.at(epoch)?.members ?? genesis.initial.members;
@@ -240,6 +245,7 @@ export class Audit {
     const culprits = [...this.#guilt.values()]
       .sort((a, b) => a.epoch - b.epoch || a.member.id - b.member.id)
       .map(({ proofs, ...whose }): Culprit => ({ ...whose, proofs: [...proofs.values()] }));
+
     const found = { epoch, f, n: members.length, fork, culprits };
     if (fork === null) return { ...found, verdict: culprits.length > 0 ? 'guilty' : 'clean', needs: [] };
     const isEnough = culprits.filter((each) => each.epoch === epoch).length >= oneHonest;
@@ -264,8 +270,10 @@ export class Audit {
     const position = `${key} ${positionName(message)}`;
     const before = this.#said.get(position);
     if (before !== undefined && equalBytes(before.payload, payload)) return;
+
     if (before === undefined) this.#said.set(position, stated);
     else this.#prove(positionName(message), before, stated);
+
     if (message.kind === 'commit' || message.kind === 'prepare') listed(this.#votes, key).push({ ...stated, message });
     if (message.kind === 'view-change') listed(this.#viewChanges, key).push({ ...stated, message });
   }
@@ -287,15 +295,18 @@ export class Audit {
     const positions = new Map<string, { readonly branch: number; readonly index: number }>();
     for (const [branch, { headers }] of branches.entries())
       for (const [index, bytes] of headers.entries()) positions.set(toHex(blockHash(sha256, bytes)), { branch, index });
+
     for (const votes of this.#votes.values()) {
       const located = votes.flatMap((vote) => {
         const position = positions.get(toHex(vote.message.hash));
         return position === undefined ? [] : { vote, ...position };
       });
+
       for (const [i, a] of located.entries())
         for (const b of located.slice(i + 1)) {
           if (a.branch === b.branch || votesOfOneView(a.vote, b.vote) === null) continue;
           if (positionName(a.vote.message) === positionName(b.vote.message)) continue; // proved already
+
           const [low, high] = a.index <= b.index ? [a, b] : [b, a];
           if (high.index - low.index > LINKS_MAX) continue;
           // The index came from `branches`.
@@ -314,6 +325,7 @@ export class Audit {
         const count = positions.get(toHex(vote.message.hash));
         const name = afterEndName(vote.message);
         if (count === undefined || vote.message.epoch !== epoch || this.#isProved(name, vote)) continue;
+
         const { control } = end;
         const piece = evidenceAfterEnd(this.#signersOf(vote), vote, { control, headers: chain.slice(0, count) });
         // The proof fails only if the vote is from another history, with other members in this epoch.
@@ -374,11 +386,13 @@ export class Audit {
         const one = a.certificates[0]!;
         const other = b.certificates[0]!; // never empty
         const [low, high] = inOrder(one.view, other.view);
+
         // Ask for blocks first: with them one vote may be enough, regardless of the views (EVD-6).
         if ((a.headers.length === 0 || b.headers.length === 0) && one.height !== other.height) {
           const [from, to] = inOrder(one.height, other.height);
           needs.set(`blocks ${from} ${to}`, { what: 'blocks', epoch, from: asHeight(from), to: asHeight(to) });
         }
+
         if (low !== high) {
           const given = this.#given(epoch, low, high);
           needs.set(`${low} ${high}`, { what: 'new-views', epoch, from: asView(low + 1), to: asView(high), given });

@@ -66,6 +66,7 @@ export function importCheckpointNote(
   if ('refused' in parsed) return { refused: 'note-malformed' };
   const position = parseCheckpointPosition(parsed.text, chainId);
   if ('refused' in position) return position;
+
   const message = ascii(parsed.text);
   const signatures: SignatureOf[] = [];
   for (const member of members) {
@@ -76,6 +77,7 @@ export function importCheckpointNote(
     if (!crypto.verify(member.publicKey, message, line.signature)) return { refused: 'note-signature' };
     signatures.push({ replica: member.id, signature: line.signature });
   }
+
   if (signatures.length < quorum) return { refused: 'note-below-quorum' };
   // [EPO-30] As in verifyCheckpoint, refuse a checkpoint of another epoch or of an ended epoch.
   if (position.epoch !== epoch || position.height < span.start || span.end !== null)
@@ -88,15 +90,18 @@ function parseCheckpointPosition(text: string, chainId: Hash): CheckpointContent
   const parsed = parseCheckpointText(text);
   if ('refused' in parsed) return { refused: 'checkpoint-malformed' };
   if (parsed.origin !== checkpointOrigin(chainId)) return { refused: 'checkpoint-origin' };
+
   const [epoch, block, members, state, ...more] = parsed.extensions;
   const number = /^epoch (0|[1-9][0-9]{0,15})$/.exec(epoch ?? '')?.[1];
   const hash = digestLine(block, 'block');
   const memberSetHash = digestLine(members, 'members');
   const stateDigest = digestLine(state, 'state');
+
   if (number === undefined || !Number.isSafeInteger(Number(number)) || more.length > 0 || parsed.size < 1)
     return { refused: 'checkpoint-malformed' };
   if (hash === undefined || memberSetHash === undefined || stateDigest === undefined)
     return { refused: 'checkpoint-malformed' };
+
   return {
     epoch: asEpoch(Number(number)),
     height: asHeight(parsed.size),

@@ -81,6 +81,7 @@ export function conflictOf(a: Said, b: Said): Conflict | null {
     const { epoch, view, height } = one;
     return { offence: 'commit-denied', epoch, view, height };
   }
+
   if (positionName(one) !== positionName(other) || equalBytes(a.payload, b.payload)) return null;
   const { epoch, view, height } = positionOf(one);
   return { offence: offences[one.kind], epoch, view, height };
@@ -111,6 +112,7 @@ export function votesOfOneView(a: Said, b: Said): readonly [Vote, Vote] | null {
 export function splitOf(a: Said, b: Said, links: readonly ChainedBlock[]): Conflict | null {
   const votes = votesOfOneView(a, b);
   if (votes === null) return null;
+
   const [low, high] = votes;
   if (links.length !== high.height - low.height) return null;
   const below = parentUnder(links, high);

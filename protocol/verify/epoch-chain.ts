@@ -214,12 +214,15 @@ export class EpochChain {
     if (header === undefined) return refuseVerify('payload-malformed', 'epoch-link', 'header');
     const epoch = this.#documents[epochEndedBy(this.#crypto.sha256, proof) ?? header.epoch];
     if (epoch === undefined) return refuseVerify('certificate-epoch', 'epoch-link', 'header.epoch');
+
     const next = this.#verify(epoch, header, proof);
     if ('refused' in next) return next;
+
     const recovery = recoveryOf(this.#crypto.sha256, proof.control)?.control.digest;
     const handover = handoverTo(next, epoch, recovery !== undefined);
     if (!equalBytes(proof.handover ?? handover, handover))
       return refuseVerify('epoch-control', 'epoch-link', 'handover');
+
     const known = this.#documents[next.epoch];
     if (known === undefined) {
       if (this.#beyond !== null && !equalBytes(this.#beyond.hash, next.hash))
@@ -231,6 +234,7 @@ export class EpochChain {
       this.#push(next, encodeEpochProof({ ...proof, handover }), header, recovery);
       return next;
     }
+
     // Two certified ends of one epoch: more than f of its members are faulty.
     if (!equalBytes(known.hash, next.hash)) return refuseVerify('epoch-fork', 'epoch-link', 'header');
     return known;
@@ -257,11 +261,13 @@ export class EpochChain {
     const { headerBytes, certificate, control } = proof;
     const hash = blockHash(sha256, headerBytes);
     const recovery = recoveryOf(sha256, control);
+
     // [REC-31] The members of an earlier epoch have certified the block that began this one.
     const earlier = recovery !== null && equalBytes(hash, epoch.start.hash) ? this.signersOf(header.epoch) : undefined;
     const signers = earlier ?? signersOf(epoch, this.#crypto, this.#seen);
     const foreign = verifyMarks(header, headerMarks(signers), 'epoch-link');
     if (foreign !== null) return foreign;
+
     const isPreparedBase = recovery !== null && earlier === undefined && certificate.phase === 'prepare';
     if (!canDecide(certificate, signers) && !isPreparedBase)
       return refuseVerify('certificate-phase', 'epoch-link', 'certificate.phase');
@@ -269,7 +275,9 @@ export class EpochChain {
       return refuseVerify('certificate-position', 'epoch-link', 'certificate');
     const problem = verifyCertificate(certificate, signers);
     if (problem !== null) return { ...problem, kind: 'epoch-link' };
+
     if (recovery === null) return epochAfter(this.#crypto, epoch, { header, hash, control });
+
     if (!equalBytes(recovery.header, headerBytes)) return refuseVerify('epoch-control', 'epoch-link', 'header');
     const next = epochRecovered(this.#crypto, epoch, recovery.control, { header, hash });
     // Check acceptance last, so that users are never asked about a recovery that no quorum of operators signed.
@@ -327,11 +335,13 @@ export function epochAfter(
   // The transaction is alone in the block, so the root equals its leaf hash.
   if (header.transactionCount !== 1 || !equalBytes(leafHash(crypto.sha256, transaction), header.transactionRoot))
     return refuseVerify('epoch-control', 'epoch-link', 'control');
+
   const control: Control | WireRefusal = decodeControl(crypto.sha256, transaction);
   if ('refused' in control) return control;
   // Honest members checked all this before they voted, but a verifier does not rely on that.
   const successor = verifyControl(crypto, epoch, control, header.height);
   if ('refused' in successor) return refuseVerify('epoch-control', 'epoch-link', `control.${successor.field}`);
+
   const next = nextEpoch(crypto.sha256, epoch, successor, { header, hash });
   const isNamed = equalBytes(header.handoverHash, crypto.sha256(handoverTo(next, epoch, false))); // PRF-2
   return isNamed ? next : refuseVerify('epoch-control', 'epoch-link', 'header.handoverHash');

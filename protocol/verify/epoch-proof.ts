@@ -61,9 +61,11 @@ export function decodeEpochProof(sha256: Sha256, bytes: Bytes): SentEpochProof |
   const controlBytes = bytes.length - controlAt;
   if (controlBytes < 1 || controlBytes > CONTROL_BYTES_MAX || bytes.length > EPOCH_PROOF_BYTES_MAX)
     return refuse('payload-malformed', 'epoch-link', '(size)');
+
   const headerBytes = own(bytes.subarray(0, HEADER_BYTES));
   const header = decodeHeader(headerBytes);
   if (header === undefined) return refuse('payload-malformed', 'epoch-link', 'header');
+
   const votes = new LayoutReader(own(bytes.subarray(votesAt, controlAt)));
   const phase = PHASES[votes.u8() - 1];
   const view = asView(votes.u64());
@@ -73,6 +75,7 @@ export function decodeEpochProof(sha256: Sha256, bytes: Bytes): SentEpochProof |
     replica: asReplicaId(votes.u8()),
     signature: votes.bytes(64),
   }));
+
   const { epoch, height } = header;
   return {
     headerBytes,

@@ -150,9 +150,11 @@ export function evidenceOf(
   assert(a.sender === b.sender, 'evidence is against one key');
   const member = members[a.sender];
   assert(member !== undefined, 'evidence is against a member');
+
   const one = asPledge(a);
   const other = asPledge(b);
   assert(one !== null && other !== null, 'evidence is of pledges and proposals');
+
   const [first, second] = [statementOf(one), statementOf(other)].sort(compareStatements);
   assert(first !== undefined && second !== undefined, 'two statements');
   return { chainId, epoch: one.message.epoch, key: member.publicKey, first, second, links };
@@ -241,10 +243,12 @@ export function documentOf({ genesis, crypto, epochs }: EvidenceContext, epoch: 
 function verifyPiece(piece: EvidencePiece, context: EvidenceContext): ProvenEvidence | VerifyRefusal {
   const { genesis, crypto } = context;
   if (!equalBytes(piece.chainId, genesis.chainId)) return refuseVerify('chain-mismatch', 'evidence', 'chainId');
+
   const document = documentOf(context, piece.epoch);
   if (document === undefined) return refuseVerify('evidence-epoch', 'evidence', 'epoch');
   const culprit = document.members.find(({ publicKey }) => equalBytes(publicKey, piece.key));
   if (culprit === undefined) return refuseVerify('sender-unknown', 'evidence', 'key');
+
   return piece.second instanceof Uint8Array
     ? verifyAfterEnd(piece, { control: piece.second, culprit, document, crypto })
     : verifyPair(piece, { other: piece.second, culprit, document, crypto });
@@ -262,14 +266,17 @@ function verifyPair(
   { other, ...accused }: Accused & { readonly other: Statement },
 ): ProvenEvidence | VerifyRefusal {
   if (compareStatements(piece.first, other) >= 0) return refuseVerify('evidence-order', 'evidence', 'second');
+
   const first = openStatement(piece.first, 'first', accused);
   if (isRefusal(first)) return first;
   const second = openStatement(other, 'second', accused);
   if (isRefusal(second)) return second;
+
   // Headers prove only `two-chains`. Other pairs must have none, so that each pair has one encoding.
   const links = linksOf(accused.crypto.sha256, piece.links);
   const conflict = (piece.links.length === 0 ? conflictOf(first, second) : null) ?? splitOf(first, second, links);
   if (conflict === null || links.length < piece.links.length) return refuseVerify('evidence-no-conflict', 'evidence');
+
   const forged = signatureProblem(first, 'first', accused) ?? signatureProblem(second, 'second', accused);
   return forged ?? { culprit: accused.culprit, conflict, first, second };
 }
@@ -284,16 +291,19 @@ function verifyAfterEnd(
   const { culprit, document, crypto } = accused;
   const vote = openStatement(piece.first, 'first', accused);
   if (isRefusal(vote)) return vote;
+
   const links = linksOf(crypto.sha256, piece.links);
   const conflict = afterEndOf(vote, links);
   const header = piece.links[0] === undefined ? undefined : decodeHeader(piece.links[0]);
   if (conflict === null || header === undefined || links.length < piece.links.length)
     return refuseVerify('evidence-no-conflict', 'evidence');
+
   const { chainId, epoch, hash: memberSetHash } = document;
   const foreign = verifyMarks(header, { chainId, epoch, memberSetHash }, 'evidence', 'links');
   if (foreign !== null) return foreign;
   const forged = signatureProblem(vote, 'first', accused);
   if (forged !== null) return forged;
+
   const next = epochAfter(crypto, document, { header, hash: links[0]!.hash, control }); // a header was there
   return isRefusal(next) ? next : { culprit, conflict, first: vote, second: null };
 }

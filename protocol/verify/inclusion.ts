@@ -34,6 +34,7 @@ export function isIncluded(
   if (height >= end.height) return height === end.height && equalBytes(hash, end.hash);
   if (inclusion === null || inclusion.nextLeaf.length !== LOG_LEAF_BYTES) return false;
   if (!equalBytes(parentInLogLeaf(inclusion.nextLeaf), hash)) return false;
+
   // Block h + 1 is the leaf with index h.
   const claim = { leaf: leafHash(sha256, inclusion.nextLeaf), index: height, size: end.height };
   return verifyInclusion({ sha256, ...claim, proof: inclusion.path, root: end.logRoot });

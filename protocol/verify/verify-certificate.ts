@@ -178,10 +178,12 @@ export function verifyVotes(certificate: Certificate, signers: SignerSet): Verif
   if (!areCounts(epoch, view, height) || hash.length !== 32)
     return refuseVerify('certificate-malformed', 'certificate');
   if (epoch !== signers.epoch) return refuseVerify('certificate-epoch', 'certificate', 'epoch');
+
   // [CFT-PR-1] Crash-fault mode accepts only `decided` statements, and Byzantine mode accepts only votes.
   const isCrashProof = certificate.phase === 'decided';
   if (isCrashProof === isByzantine(signers.protocol)) return refuseVerify('certificate-phase', 'certificate', 'phase');
   if (isCrashProof && view !== 0) return refuseVerify('certificate-malformed', 'certificate', 'view');
+
   const outsideSpan = verifySpan(certificate, signers);
   if (outsideSpan !== null) return outsideSpan;
   const needed = isCrashProof ? { ...signers, quorum: 1 } : signers;
@@ -201,9 +203,11 @@ export function verifyCheckpoint(checkpoint: CheckpointCertificate, signers: Sig
   const { epoch, height, hash, logRoot, memberSetHash, stateDigest } = checkpoint;
   if (!areCounts(epoch, height) || [hash, logRoot, memberSetHash, stateDigest].some(({ length }) => length !== 32))
     return refuseVerify('certificate-malformed', 'checkpoint-certificate');
+
   if (epoch !== signers.epoch) return refuseVerify('certificate-epoch', 'checkpoint-certificate', 'epoch');
   if (height < Math.max(1, signers.span.start) || signers.span.end !== null)
     return refuseVerify('certificate-span', 'checkpoint-certificate', 'height');
+
   const needed = { ...signers, quorum: checkpointQuorum(signers, signers.quorum) };
   return verifySignatures(checkpoint.signatures, checkpointSigningBytes(signers.chainId, checkpoint), needed);
 }
@@ -263,9 +267,11 @@ function verifySignatures(
       return refuseVerify('certificate-signer-unknown', 'certificate', 'signatures.replica');
     previousId = replica;
   }
+
   if (signatures.length < quorum) return refuseVerify('certificate-below-quorum', 'certificate', 'signatures');
   // [PBFT-B-1] Refuse extra signatures, because the certificate must fit into the messages that relay it.
   if (signatures.length > quorum) return refuseVerify('certificate-above-quorum', 'certificate', 'signatures');
+
   for (const { replica, signature } of signatures) {
     if (!verifyOnce(crypto, seen, members[replica]!.publicKey, message, signature))
       return refuseVerify('certificate-signature', 'certificate', `signatures.${replica}`);

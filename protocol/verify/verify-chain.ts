@@ -153,6 +153,7 @@ export class ChainVerifier {
     const header = decodeHeader(headerBytes);
     if (header === undefined) return refuseVerify('payload-malformed', 'chain', 'header');
     this.#enterEpochOf(header);
+
     const hash = 'block' in block ? block.block.hash : blockHash(this.#options.crypto.sha256, headerBytes);
     const inclusion = ('inclusion' in block ? block.inclusion : null) ?? null;
     const head: Head = { header, headerBytes, hash, certificate: block.certificate, inclusion };
@@ -183,18 +184,22 @@ export class ChainVerifier {
   #misfit({ header, hash, certificate }: Head): VerifyRefusal | null {
     const foreign = this.#forked ?? verifyMarks(header, this.#marks, 'chain');
     if (foreign !== null) return foreign;
+
     const last = this.#pending.at(-1);
     const tip = last === undefined ? this.#head : { height: last.header.height, hash: last.hash };
     if (tip !== null && header.height !== tip.height + 1) return refuseVerify('chain-broken', 'chain', 'header.height');
+
     // If the epoch has ended, an inclusion proof will show whether this block or the trusted head is wrong.
     const canTell = last === undefined && this.#signers.span.end !== null && !this.#options.inclusionLater;
     if (tip !== null && !equalBytes(header.parent, tip.hash) && !canTell)
       return refuseVerify('chain-broken', 'chain', 'header.parent');
+
     if (certificate === null) {
       // Certified blocks that lack their inclusion proof are no fault of the source.
       const hasRoom = this.pending < this.#options.pendingMax || this.lacksInclusionProof;
       return hasRoom ? null : refuseVerify('chain-uncertified', 'chain', 'certificate');
     }
+
     if (!canDecide(certificate, this.#signers)) return refuseVerify('certificate-phase', 'chain', 'certificate.phase');
     if (certificate.height !== header.height || !equalBytes(certificate.hash, hash))
       return refuseVerify('certificate-position', 'chain', 'certificate');
@@ -214,13 +219,16 @@ export class ChainVerifier {
     const { pendingMax, inclusionLater } = this.#options;
     const notIncluded = verifyEpochInclusion({ height: header.height, hash }, inclusion, this.#signers);
     if (notIncluded !== null && notIncluded.refused !== 'inclusion-unproven') return notIncluded;
+
     const problem = certificate === null ? null : verifyVotes(certificate, this.#signers);
     if (problem !== null) return problem;
+
     // [LOG-22] An inclusion proof cannot replace the certificate, because a log stores only certificates.
     if (notIncluded !== null || certificate === null) {
       if (inclusionLater === true && certificate !== null) return 'lacks-inclusion';
       return this.pending < pendingMax ? 'waits' : refuseVerify('inclusion-unproven', 'chain', 'inclusion');
     }
+
     if (this.#signers.span.end === null) return 'proven';
     const { parent } = this.#pending[0]?.header ?? header;
     const isContinued = this.#head === null || equalBytes(parent, this.#head.hash);
@@ -234,16 +242,19 @@ export class ChainVerifier {
   #endEpoch({ header, headerBytes, hash, bundles, certificate }: ProvenBlock): EpochDocument | VerifyRefusal | null {
     const { epochs, goesPastEnd } = this.#options;
     if (goesPastEnd === true) return null;
+
     const { start, end } = this.#signers.span;
     const isEnd = header.height === end?.height;
     const control = bundles === null ? null : controlIn(bundles);
     if (control === null && !isEnd) return null;
+
     // [EPO-9] No block of an epoch extends its last block, so that block needs its own certificate.
     if (certificate === null) return refuseVerify('chain-uncertified', 'chain', 'certificate');
     if (epochs !== undefined)
       return control === null || isEnd
         ? (epochs.at(asEpoch(header.epoch + 1)) ?? null)
         : epochs.addEnd({ headerBytes, certificate, control });
+
     // The only followed epoch has ended.
     const { height, logRoot } = header;
     this.#signers = { ...this.#signers, span: { start, end: { height, hash, logRoot } } };

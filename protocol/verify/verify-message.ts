@@ -103,8 +103,10 @@ export function openFrame(frame: Frame, context: OpenContext): SignedMessage<Rep
   const { kind, sender, signature } = frame;
   if (!isReplicaKind(kind)) return refuseVerify('kind-not-allowed', kind);
   if (!isKindOf(context.protocol, kind)) return refuseVerify('kind-not-allowed', kind);
+
   const member = memberOf(sender, context.members);
   if (member === undefined) return refuseVerify('sender-unknown', kind, 'sender');
+
   // Copy small payloads: votes are kept for long, and a small frame is often a slice of a large socket buffer (WIRE-5).
   const payload = frame.payload.length <= ownedPayloadBytesMax ? own(frame.payload) : frame.payload;
   const message = decodeReplicaPayload(kind, payload, wireContext(context));
@@ -157,9 +159,11 @@ export function verifyMessage(
   const { sender, message, payload, signature } = signed;
   const member = context.members[sender];
   if (member === undefined || under === undefined) return refuseVerify('sender-unknown', message.kind, 'sender');
+
   const { crypto, seen, chainId } = context;
   if (!verifyOnce(crypto, seen, under, signingBytes(chainId, message, payload), signature))
     return refuseVerify('signature-invalid', message.kind, 'signature');
+
   const problem = verifyInside(message, context);
   return problem ?? asVerified(signed);
 }
@@ -306,12 +310,14 @@ function verifyBlocks({ blocks, tail, kind }: Blocks, context: VerifyContext): V
       if (foreign !== null) return foreign;
       previous = { height: header.height, hash: blockHash(context.crypto.sha256, bytes) };
     }
+
     const { height, hash } = tail.certificate;
     if (previous === undefined || previous.height !== height || !equalBytes(previous.hash, hash))
       return refuseVerify('certificate-position', kind, 'tail.certificate');
     const problem = verifyOf(phase, tail.certificate, context);
     if (problem !== null) return { ...problem, kind };
   }
+
   if (unprovableIn({ blocks, tail }).length > 0) return refuseVerify('chain-uncertified', kind, 'certificate');
   for (const { certificate } of blocks) {
     const problem = verifyOf(phase, certificate, context);
@@ -331,6 +337,7 @@ export function verifyCheckpointProof(
 ): VerifyRefusal | null {
   const header = decodeHeader(headerBytes);
   if (header === undefined) return refuseVerify('checkpoint-header', kind, 'headerBytes');
+
   // An epoch's starting block belongs to the previous epoch.
   const isOfEpoch =
     header.height === context.span.start
@@ -342,6 +349,7 @@ export function verifyCheckpointProof(
     header.height === checkpoint.height &&
     equalBytes(header.logRoot, checkpoint.logRoot);
   if (!agrees) return refuseVerify('checkpoint-header', kind, 'headerBytes');
+
   const problem = verifyCheckpoint(checkpoint, context);
   return problem && { ...problem, kind };
 }
@@ -363,6 +371,7 @@ function verifyNewView({ epoch, view, viewChanges, kind }: NewView, context: Ver
     senders.add(sender);
   }
   if (senders.size < context.quorum) return refuseVerify('new-view-below-quorum', kind, 'viewChanges');
+
   for (const viewChange of viewChanges) {
     const problem = verifySignedViewChange(viewChange, context);
     if (problem !== null) return { ...problem, kind, field: `viewChanges.${problem.field}` };
@@ -390,6 +399,7 @@ function verifyStanding(
     verifyOf('prepare', prepared, context) ??
     (stable === null ? null : verifyCheckpoint(stable, context));
   if (inside !== null) return { ...inside, kind };
+
   if (asked === null) return null;
   if (asked.message.epoch !== epoch) return refuseVerify('view-change-position', kind, 'asked.epoch');
   if (context.members[asked.sender] === undefined) return refuseVerify('sender-unknown', kind, 'asked.sender');
@@ -405,6 +415,7 @@ function verifyShownVotes(
   const { crypto, seen, chainId, members } = context;
   const key = members[signer]?.publicKey;
   if (key === undefined) return refuseVerify('sender-unknown', kind, 'signer');
+
   for (const { hash, signature } of votes)
     if (!verifyOnce(crypto, seen, key, voteSigningBytes(chainId, { ...position, hash }), signature))
       return refuseVerify('certificate-signature', kind, 'votes.signature');

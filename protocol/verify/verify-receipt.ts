@@ -96,10 +96,12 @@ function verifyTransactions(
   { crypto: { sha256 } }: Pick<ReceiptContext, 'crypto'>,
 ): VerifyRefusal | null {
   if (transactions.length !== transactionCount) return refuseVerify('receipt-range', 'receipt', 'transactionCount');
+
   const leaves = transactions.map((transaction) => leafHash(sha256, transaction));
   const { transactionCount: size, transactionRoot: root } = header;
   if (!verifyRange({ sha256, leaves, start, size, proof, root }))
     return refuseVerify('receipt-range', 'receipt', 'proof');
+
   return endFlaw(transactions, header, links);
 }
 
@@ -142,6 +144,7 @@ export function verifyDecided(
   const { crypto, epochs, isSaved } = context;
   const header = decodeHeader(headerBytes);
   if (header === undefined) return refuseVerify('receipt-malformed', 'receipt', 'header');
+
   // All headers up to the certificate belong to one epoch, because an epoch's last block has its own certificate.
   const signers = epochs?.signersOf(header.epoch) ?? genesisSigners(context);
   const marks = headerMarks(signers);
@@ -205,6 +208,7 @@ function verifyLinks(
 function provesInclusion({ headerBytes, links, certificate, inclusion }: DecidedHeader, context: ReceiptBasis) {
   const end = inclusion && context.epochs?.endOf(certificate.epoch);
   if (!end) return false;
+
   const { sha256 } = context.crypto;
   const block = { height: asHeight(certificate.height - links.length), hash: blockHash(sha256, headerBytes) };
   return [block, certificate].some((each) => each.height < end.height && isIncluded(sha256, each, inclusion, end));
@@ -226,6 +230,7 @@ export function genesisSigners({ genesis, crypto, seen }: ReceiptContext): Signe
   const epoch = asEpoch(0);
   const { sha256 } = crypto;
   const signers = { crypto, chainId, members, protocol, epoch, span: firstSpan, quorum, seen };
+
   if (createdAt === undefined) return signers;
   const marks = { genesis: { chainId, createdAt }, memberSetHash: memberSetHash(sha256, epoch, members) };
   return { ...signers, start: { height: firstSpan.start, hash: genesisBlock({ sha256, ...marks }).hash } };
@@ -301,6 +306,7 @@ export function transactionReceipt(
   if (problem !== null) return problem;
   const transaction = transactions[index];
   if (transaction === undefined) return refuseVerify('receipt-range', 'receipt', 'index');
+
   const { sha256 } = context.crypto;
   const { firstTransaction, proof } = receipt;
   const path = inclusionFromRange({
@@ -311,6 +317,7 @@ export function transactionReceipt(
     proof,
     index: firstTransaction + index,
   });
+
   const shared = receiptBase(receipt, context);
   return { ...shared, index: firstTransaction + index, proof: path.map(toHex), transaction: toBase64(transaction) };
 }
@@ -327,6 +334,7 @@ export function receiptBase(decided: DecidedHeader, context: ReceiptBasis, known
   const inclusion = provesInclusion(decided, context) && decided.inclusion;
   const proofs = epochs?.proofs.slice(known, inclusion ? certificate.epoch + 1 : epochNeeded(certificate)) ?? [];
   const recoveries = epochs?.recoveriesUpTo(epochNeeded(certificate)) ?? [];
+
   return {
     kind: 'receipt' as const,
     chainId: toHex(decodeHeader(headerBytes)!.chainId), // a decided header is well-formed
@@ -401,12 +409,14 @@ export const receiptSchema = z.strictObject({
  */
 export function parseReceipt(text: string): TransactionReceipt | VerifyRefusal {
   if (isProofTooLarge(text)) return refuseVerify('receipt-malformed', 'receipt', '(size)');
+
   let json: unknown;
   try {
     json = parseExact(text);
   } catch {
     return refuseVerify('receipt-malformed', 'receipt', '(json)');
   }
+
   const parsed = receiptSchema.safeParse(json);
   if (parsed.success) return parsed.data;
   return refuseVerify('receipt-malformed', 'receipt', parsed.error.issues[0]?.path.join('.') ?? '');
@@ -440,17 +450,20 @@ export function verifyTransactionReceipt(text: string, context: ReceiptContext):
   if ('refused' in receipt) return receipt;
   const transaction = fromBase64(receipt.transaction);
   if (transaction === undefined) return refuseVerify('receipt-malformed', 'receipt', 'transaction');
+
   // The proof below does not cover this field, but a receipt that names the wrong chain must not be passed on.
   if (receipt.chainId !== toHex(context.genesis.chainId)) return refuseVerify('chain-mismatch', 'receipt', 'chainId');
   const epoch = asEpoch(receipt.certificate.epoch);
   const foreign = learnEpochs(receipt, context.epochs);
   if (foreign !== null) return foreign;
+
   // [CFT-PR-1] A receipt must state exactly the trust that its chain requires.
   const trust = trustOf(context, epoch);
   if ((receipt.trust ?? 'byzantine') !== trust) return refuseVerify('receipt-trust', 'receipt', 'trust');
   const recoveries = context.epochs?.recoveriesUpTo(epochNeeded(receipt.certificate)) ?? [];
   if ((receipt.recoveries ?? []).join() !== recoveries.map(toHex).join())
     return refuseVerify('receipt-trust', 'receipt', 'recoveries');
+
   const decided = verifyDecided(
     {
       headerBytes: bytesOf(receipt.header),
@@ -461,6 +474,7 @@ export function verifyTransactionReceipt(text: string, context: ReceiptContext):
     { ...context, isSaved: true },
   );
   if ('refused' in decided) return decided;
+
   const { sha256 } = context.crypto;
   const { transactionCount: size, transactionRoot: root } = decided.header;
   const claim = {
@@ -471,9 +485,11 @@ export function verifyTransactionReceipt(text: string, context: ReceiptContext):
     root,
   };
   if (!verifyInclusion({ sha256, ...claim })) return refuseVerify('receipt-range', 'receipt', 'proof');
+
   const { header } = decided;
   const flaw = endFlaw([transaction], header, receipt.links);
   if (flaw !== null) return flaw;
+
   return {
     height: header.height,
     time: header.time,
@@ -540,10 +556,12 @@ export interface RangeLeaf {
 export function inclusionFromRange({ sha256, leaves, start, size, proof, index }: RangeLeaf): Bytes[] {
   if (index < start || index >= start + leaves.length || start + leaves.length > size)
     throw new RangeError('inclusionFromRange: index');
+
   // Siblings on the left come first in the proof: one for each odd left edge.
   let nextRight = 0;
   for (let lo = start; lo > 0; lo = half(lo)) nextRight += lo % 2;
   let nextLeft = 0;
+
   const path: Bytes[] = [];
   let level: readonly Bytes[] = leaves;
   let lo = start;
@@ -554,10 +572,12 @@ export function inclusionFromRange({ sha256, leaves, start, size, proof, index }
     const nodes = [...level];
     if (lo % 2 === 1) nodes.unshift(taken(proof[nextLeft++]));
     if (hi % 2 === 1 && hi < width) nodes.push(taken(proof[nextRight++]));
+
     const first = lo - (lo % 2);
     const sibling = nodes[(at % 2 === 1 ? at - 1 : at + 1) - first];
     // The last node of an odd level has no sibling, and moves up unchanged.
     if (sibling !== undefined) path.push(sibling);
+
     level = parents(sha256, nodes);
     lo = half(lo);
     at = half(at);

@@ -62,6 +62,7 @@ export function encodeCertificate({ epoch, phase, view, height, hash, signatures
   let size = 2 + uintBytes(epoch) + uintBytes(view) + uintBytes(height) + binBytes(hash.length);
   size += arrayBytes(signatures.length);
   for (const { replica, signature } of signatures) size += 1 + uintBytes(replica) + binBytes(signature.length);
+
   const writer = new Writer(size).array(certificate.length).uint(epoch).uint(numberOfPhase[phase]).uint(view);
   writer.uint(height).bin(hash).array(signatures.length);
   for (const { replica, signature } of signatures) writer.array(2).uint(replica).bin(signature);

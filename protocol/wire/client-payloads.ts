@@ -27,9 +27,11 @@ export function followedPayload(blocks: readonly StreamedBlock[]): UnwrittenPayl
     certificate === null ? nil : encodeCertificate(certificate),
     proof ? encodeInclusion(proof) : nil,
   ]);
+
   let size = 1 + arrayBytes(blocks.length);
   for (const [index, { bundles }] of blocks.entries())
     size += 1 + binBytes(HEADER_BYTES) + (bundles === null ? 1 : bodyBytes(bundles)) + lengthOf(proofs[index]!);
+
   return {
     bytes: size,
     write(writer) {

@@ -65,6 +65,7 @@ export class Cursor {
       this.#fail();
       return undefined;
     }
+
     const start = this.#at;
     this.#at += length;
     return this.#bytes.subarray(start, this.#at);
@@ -80,9 +81,11 @@ export class Cursor {
     const start = this.#at + 1;
     const end = start + width;
     if (this.#failed || end > this.#bytes.length) return this.#fail();
+
     let number = 0;
     for (let i = start; i < end; i++) number = number * 256 + this.#bytes[i]!;
     if (number < least || number > Number.MAX_SAFE_INTEGER) return this.#fail();
+
     this.#at = end;
     return number;
   }

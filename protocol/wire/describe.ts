@@ -11,6 +11,7 @@ export function describeMessage(message: ReplicaMessage): string {
   if ('view' in message) parts.push(`view ${message.view}`);
   if ('ballot' in message) parts.push(`ballot ${message.ballot}`);
   if ('term' in message) parts.push(`term ${message.term}`);
+
   if (message.kind === 'pre-prepare' || message.kind === 'block-data') {
     const { height, bundleCount } = message.block.header;
     parts.push(`height ${height}, ${bundleCount} bundles`, short(message.block.hash));
@@ -25,6 +26,7 @@ export function describeMessage(message: ReplicaMessage): string {
   if (message.kind === 'fetch-blocks') parts.push(`${message.from} to ${message.to}`);
   if (message.kind === 'fetch-state' || message.kind === 'state-chunk') parts.push(`chunk ${message.chunk}`);
   if (message.kind === 'checkpoint-proof') parts.push(`height ${message.checkpoint.height}`);
+
   const value = valueIn(message);
   if (value !== null) parts.push(`slot ${value.header.height}, ${value.header.bundleCount} bundles`, short(value.hash));
   if (message.kind === 'accepted' || message.kind === 'fast-accepted')
@@ -32,11 +34,13 @@ export function describeMessage(message: ReplicaMessage): string {
   if (message.kind === 'promise') parts.push(`decided ${message.decided}, ${message.accepted.length} accepted above`);
   if (message.kind === 'configure') parts.push(`members ${message.members.join(', ')} above ${message.cutoff}`);
   if (message.kind === 'open-round') parts.push(`from slot ${message.from}`);
+
   if (message.kind === 'request-vote') parts.push(`log ends at ${message.last} of term ${message.lastTerm}`);
   if (message.kind === 'vote') parts.push(`for ${message.candidate}`);
   if (message.kind === 'append-entries') parts.push(`after ${message.prev}, decided ${message.decided}`);
   if (message.kind === 'appended') parts.push(`up to ${message.match}`);
   if (message.kind === 'read-query' || message.kind === 'read-reply') parts.push(`round ${message.round}`);
+
   if (message.kind === 'view-change')
     parts.push(`prepared ${positionOf(message.prepared)}, decided ${positionOf(message.commit)}`);
   return parts.join(' ');

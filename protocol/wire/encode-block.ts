@@ -55,9 +55,11 @@ export function bodyOf(bundles: readonly BundleBytes[]): Bytes {
 function bodyAround(bundles: readonly BundleBytes[]): Bytes | undefined {
   const last = bundles.at(-1)?.signature;
   if (last === undefined) return undefined;
+
   const size = bodyBytes(bundles);
   const start = last.byteOffset + last.length - size;
   if (start < 0) return undefined;
+
   const body = new Uint8Array(last.buffer, start, size);
   const items = splitBody(body, bundles.length);
   if (isRefusal(items) || items.length !== bundles.length) return undefined;
@@ -94,6 +96,7 @@ export function splitBody(body: Bytes, bundlesMax: number): readonly BundleBytes
   const cursor = new Cursor(body);
   const count = cursor.array();
   if (count > bundlesMax) return refuse('field-out-of-range', 'body', 'bundles');
+
   const items: BundleBytes[] = [];
   for (let i = 0; i < count; i++) {
     const fields = cursor.array();
@@ -197,6 +200,7 @@ function refusedSizes(
     return { code: 'field-out-of-range', field: 'block.transactionCount' };
   if (items.length > blockBundlesMax) return { code: 'field-out-of-range', field: 'block.bundles' };
   if (items.length !== header.bundleCount) return { code: 'block-body-mismatch', field: 'bundleCount' };
+
   let bytes = 0;
   for (const { payload } of items) {
     if (payload.length > bundleBytesMax) return { code: 'bundle-too-large', field: 'block.bundles.payload' };

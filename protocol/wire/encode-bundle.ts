@@ -40,9 +40,11 @@ export function encodeBundlePayload({ client, session, sequence, validUntil, exp
     transactions.length >= 1 && transactions.every(({ length }) => length >= 1),
     'at least one transaction, none empty',
   );
+
   let size = 1 + binBytes(32) + uintBytes(session) + uintBytes(sequence) + uintBytes(validUntil);
   size += arrayBytes(transactions.length) + (expiresAt === undefined ? 0 : uintBytes(expiresAt));
   for (const transaction of transactions) size += binBytes(transaction.length);
+
   const writer = new Writer(size).array(expiresAt === undefined ? 5 : 6);
   writer.bin(client).uint(session).uint(sequence).uint(validUntil).array(transactions.length);
   for (const transaction of transactions) writer.bin(transaction);
@@ -65,6 +67,7 @@ export function bundleOf(bytes: BundleBytes, digest: Hash, context: WireContext)
   const payload = plain(bytes.payload);
   const bundle = parse(payload, context.parameters);
   if (isRefusal(bundle)) return bundle;
+
   const { client, session, sequence, validUntil, expiresAt, transactions } = bundle;
   const { sha256 } = context;
   let leaves: Bytes | null = null;
@@ -118,6 +121,7 @@ function parse(payload: Bytes, { bundleTransactionsMax, transactionBytesMax }: P
   if (client.length !== 32) return refuse('field-out-of-range', 'bundle', 'client');
   if (sequence < 1) return refuse('field-out-of-range', 'bundle', 'sequence');
   if (count < 1 || count > bundleTransactionsMax) return refuse('field-out-of-range', 'bundle', 'transactions');
+
   const transactions: Bytes[] = [];
   for (let i = 0; i < count; i++) {
     const transaction = cursor.bin();
@@ -126,6 +130,7 @@ function parse(payload: Bytes, { bundleTransactionsMax, transactionBytesMax }: P
       return refuse('field-out-of-range', 'bundle', 'transactions.transaction');
     transactions.push(transaction);
   }
+
   const expiresAt = fields === 6 ? cursor.uint() : undefined;
   if ((expiresAt ?? 0) < 0 || !cursor.done()) return refuse('payload-malformed', 'bundle', 'bundle');
   return { client, session, sequence, validUntil: asHeight(validUntil), expiresAt, transactions };

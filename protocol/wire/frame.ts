@@ -68,6 +68,7 @@ export function writeFrame(frame: Omit<Frame, 'payload'> & { readonly payload: U
   const { kind, payload, sender, signature } = frame;
   assert(sender.length === 32 && signature.length === 64, 'a key and a signature');
   assert(payload.bytes <= PAYLOAD_BYTES_MAX, `a ${kind} of ${payload.bytes} bytes does not fit into a frame`);
+
   const number = kindNumbers[kind];
   const writer = new Writer(2 + uintBytes(number) + binBytes(payload.bytes) + binBytes(32) + binBytes(64))
     .array(5)
@@ -91,14 +92,17 @@ const UINT8 = 0xcc;
 /** [WIRE-7] Decodes a frame that fills `bytes` exactly. Returns views, and does not check the payload. */
 export function decodeFrame(bytes: Bytes): Frame | WireRefusal {
   if (bytes.length > FRAME_BYTES_MAX) return refuse('frame-too-large', null);
+
   const cursor = new Cursor(plain(bytes));
   if (cursor.array() !== 5) return refuse('frame-malformed', null);
   const version = cursor.uint();
   // Check the version first, to distinguish a newer frame from garbage.
   if (version !== FRAME_VERSION) return refuse(version < 0 ? 'frame-malformed' : 'frame-version', null, 'version');
+
   const number = cursor.uint();
   const kind = kindOf(number);
   if (kind === undefined) return refuse(number < 0 ? 'frame-malformed' : 'frame-kind-unknown', null, 'kind');
+
   const payload = cursor.bin();
   const sender = cursor.bin();
   const signature = cursor.bin();

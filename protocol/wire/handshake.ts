@@ -132,6 +132,7 @@ function readHello(value: Parameters<typeof Fields.of>[0], problem: FirstError):
   const wireMin = f.uint('wireMin');
   const [number, passes] = Array.isArray(value) ? value.slice(HELLO_FIELDS) : [];
   const boundTo = (['session', 'tls'] as const).find((each) => numberOfBinding[each] === number);
+
   return {
     kind: 'hello',
     chainId: f.hash('chainId'),
@@ -263,8 +264,10 @@ export class Handshake {
     const message = decodeHandshakePayload(kind, payload);
     if (isRefusal(message)) return { refused: message.refused };
     if (message.kind === 'rekey') return { refused: 'handshake-order' };
+
     const refused = message.kind === 'hello' ? this.#judgeHello(message, sender) : this.#judgeAuth(message, sender);
     if (refused !== undefined) return { refused };
+
     const { crypto, chainId } = this.#options;
     // The signature is checked last, since that is the only expensive part.
     if (!crypto.verify(sender, frameSigningBytes(chainId, kind, payload), signature))
@@ -277,6 +280,7 @@ export class Handshake {
     if (!equalBytes(chainId, this.#options.chainId)) return 'handshake-chain';
     if (equalBytes(sender, key)) return 'handshake-self';
     if (expected !== null && !equalBytes(sender, expected)) return 'handshake-unexpected-peer';
+
     // Clients dial replicas, and nobody dials a client.
     if (side === 'initiator' && role !== 'replica') return 'handshake-not-a-replica';
     if (role !== 'replica' || members === null || memberWith(members, sender) !== undefined) return undefined;
@@ -297,6 +301,7 @@ export class Handshake {
     const client = [this.#hello, hello].find((each) => each.role === 'client');
     // [VER-3] Builds without a common format may bind differently, and must still finish the handshake.
     const boundTo = wire === null ? null : (client?.boundTo ?? null);
+
     // Copy the bytes, because they outlive the frame.
     this.#theirs = {
       peer: { role, key: new Uint8Array(sender), replica, epoch, build, wire, boundTo, ...(passes && { passes }) },
@@ -324,6 +329,7 @@ export class Handshake {
     const { key: theirKey, role: theirRole, boundTo } = this.#theirs!.peer;
     const theirHello = this.#theirs!.payload;
     const ourHello = encodeHandshakePayload(this.#hello);
+
     const unbound = transcript(
       crypto.sha256,
       direction,
@@ -331,6 +337,7 @@ export class Handshake {
         ? { chainId, initiatorKey: key, responderKey: theirKey, initiatorHello: ourHello, responderHello: theirHello }
         : { chainId, initiatorKey: theirKey, responderKey: key, initiatorHello: theirHello, responderHello: ourHello },
     );
+
     const signsTls = boundTo === 'tls' || (role === 'replica' && theirRole === 'replica');
     return binding === null || !signsTls ? unbound : asHash(crypto.sha256(concat(unbound, binding)));
   }

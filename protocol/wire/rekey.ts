@@ -107,14 +107,17 @@ export class ConnectionKeys {
     const message = decodeHandshakePayload(kind, payload);
     if (isRefusal(message)) return { refused: message.refused };
     if (message.kind !== 'rekey') return { refused: 'rekey-kind' };
+
     const { epoch, transcript } = message;
     if (equalBytes(sender, this.#peer.key) || equalBytes(sender, this.#own.key)) return { refused: 'rekey-key' };
     // Epochs must increase, so that no rekey can be replayed, even if an old key returns.
     if (epoch <= this.#peer.epoch) return { refused: 'rekey-epoch' };
+
     const expected = this.#transcript(this.#direction('peer'), { epoch, oldKey: this.#peer.key, newKey: sender });
     if (!equalBytes(transcript, expected)) return { refused: 'rekey-transcript' };
     if (!crypto.verify(sender, frameSigningBytes(chainId, kind, payload), signature))
       return { refused: 'rekey-signature' };
+
     this.#peer = { key: new Uint8Array(sender), epoch }; // a copy, because the key outlives the frame
     return null;
   }

@@ -117,6 +117,7 @@ function encodeProposal(view: number, block: Block): Bytes {
 
 function encodeAppend({ epoch, term, prev, prevTerm, decided, entry }: AppendEntries): Bytes {
   if (entry === null) return encodeMsgpack([epoch, term, prev, prevTerm, decided, null]);
+
   const counts = [epoch, term, prev, prevTerm, decided];
   const size = counts.reduce((sum: number, count) => sum + uintBytes(count), 2 + uintBytes(entry.term));
   const writer = new Writer(size + blockBytesOnWire(entry.value)).array(6);
@@ -136,8 +137,10 @@ function encodeBlocks({ blocks, tail }: Blocks): Bytes {
   const nil = encodeMsgpack(null);
   const certificates = blocks.map(({ certificate }) => (certificate === null ? nil : encodeCertificate(certificate)));
   const end = encodeMsgpack(blocksTail.write(tail));
+
   let size = 1 + (blocks.length < 0x10 ? 1 : 3) + end.length;
   for (const [index, { block }] of blocks.entries()) size += 1 + blockBytesOnWire(block) + certificates[index]!.length;
+
   const writer = new Writer(size).array(2).array(blocks.length);
   for (const [index, { block }] of blocks.entries()) writeBlock(writer.array(2), block).raw(certificates[index]!);
   return writer.raw(end).done();
@@ -220,6 +223,7 @@ function fastVote(kind: Vote['kind'], payload: Bytes): Vote | undefined {
   const view = asView(cursor.uint());
   const height = asHeight(cursor.uint());
   const hash = cursor.bin();
+
   if (fields !== 4 || height < 1 || hash?.length !== 32 || !cursor.done()) return undefined;
   return { kind, epoch, view, height, hash: asHash(own(hash)) };
 }
@@ -232,6 +236,7 @@ function readBatch(f: Fields, context: WireContext): BundleBatch | WireRefusal {
   const kind = 'batch';
   const head = batchHead.read(f, 'head');
   const items = readBundleItems(f, BATCH_BUNDLES_MAX);
+
   const bundles: SignedBundle[] = [];
   let transactions = 0;
   for (const item of f.problem.found === undefined ? items : []) {
@@ -251,6 +256,7 @@ function readCompactBlock(f: Fields, context: WireContext): CompactBlock | WireR
   if (header === undefined) return refuse('payload-malformed', 'compact-block', 'headerBytes');
   if (header.bundleCount !== fields.picks.length || fields.batches.length > fields.picks.length)
     return refuse('block-body-mismatch', 'compact-block', 'bundleCount');
+
   return {
     ...fields,
     kind: 'compact-block',
@@ -267,6 +273,7 @@ function readBlocks(f: Fields, context: WireContext): ReplicaMessage | WireRefus
   }));
   const tail = blocksTail.read(f, 'tail', null);
   if (f.problem.found !== undefined) return { kind: 'blocks', blocks: [], tail: null };
+
   const blocks: CertifiedBlock[] = [];
   for (const { header, bundles, certificate } of parts) {
     const block = blockOf(header, bundles, context, 'blocks');
@@ -291,6 +298,7 @@ function readAppend(f: Fields, context: WireContext): AppendEntries | WireRefusa
     prevTerm: f.view('prevTerm'),
     decided: f.height('decided'),
   } as const;
+
   const entry = f.optional('entry', 2, (item) => ({
     term: item.view('term', 1),
     value: readBlock(item.tuple('value', 2), head.kind, context),
@@ -302,6 +310,7 @@ function readAppend(f: Fields, context: WireContext): AppendEntries | WireRefusa
 function decodeNewView(payload: Bytes): NewView | WireRefusal {
   const message = newView.decode('new-view', payload, newViewLimits, { kind: 'new-view' });
   if (isRefusal(message)) return message;
+
   const viewChanges: SignedMessage<ViewChange>[] = [];
   for (const item of message.viewChanges) {
     const viewChange = openViewChange(item, 'new-view', 'viewChanges');

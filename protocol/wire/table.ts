@@ -92,6 +92,7 @@ export function decodeFields<T>(
 ): T | WireRefusal {
   const decoded = decodeMsgpack(encoded, limits);
   if ('refused' in decoded) return refuse('payload-malformed', kind, '', decoded.refused);
+
   const problem = new FirstError();
   const value = read(Fields.of(decoded.value, count, '', problem));
   return problem.found === undefined ? value : refuse(problem.found.code, kind, problem.found.field);

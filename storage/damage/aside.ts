@@ -51,9 +51,11 @@ export async function demandSoundTables(directory: string): Promise<void> {
 export async function keepFiles(directory: string, isSuspect: boolean): Promise<boolean> {
   const engine = existsSync(directory) ? await findEngine(directory) : undefined;
   if (engine === undefined) return true;
+
   const why = await checkBeforeOpening(engine);
   if (why !== null) throw new StorageError('storage-damaged', { kind: 'engine', why });
   if (isSuspect || existsSync(openingOf(directory))) await demandSoundTables(directory);
+
   const isFirst = contentOf(openingOf(directory)).length === 0;
   // If the directory is not writable, the engine reports that.
   await linkAll(directory).catch(() => undefined);
@@ -79,9 +81,11 @@ export async function setLogAside(directory: string): Promise<void> {
   const aside = join(directory, `${DAMAGED}${new Date().toISOString().replaceAll(':', '')}`);
   await linkAll(directory);
   await rename(openingOf(directory), aside);
+
   for (const name of logFilesIn(directory))
     if (!existsSync(join(aside, basename(name)))) await rename(join(directory, name), join(aside, basename(name)));
   for (const folder of [aside, directory]) await syncDirectory(folder);
+
   for (const name of entriesBesideSegments(directory)) await rm(join(directory, name), { recursive: true });
 }
 

@@ -49,12 +49,15 @@ function* areSound(units: Iterable<Unit>, see = (_: Unit) => {}): Generator<void
  */
 export async function* checkWriteAhead(folder: string, lastKey: Bytes | undefined) {
   const found = (damage: string) => ({ damage, isComplete: false });
+
   const manifest = await manifestIn(folder);
   if (manifest === undefined) return found('CURRENT');
   const edits = await readOrEmpty(join(folder, manifest));
   if (edits.length === 0 || !(yield* areSound(logUnits(edits)))) return found(manifest);
+
   const names = (await namesIn(folder)).filter(isWriteAhead).sort();
   if (names.length === 0) return found('no write-ahead log');
+
   let isComplete = lastKey === undefined;
   let batches = 0;
   const see = (unit: Unit) => {
@@ -62,10 +65,12 @@ export async function* checkWriteAhead(folder: string, lastKey: Bytes | undefine
     for (const { key } of batchRecords(unit))
       isComplete ||= key[0] === column.journal && compareBytes(key, lastKey ?? key) >= 0;
   };
+
   for (const name of names) {
     batches = 0;
     if (!(yield* areSound(logUnits(await readOrEmpty(join(folder, name))), see))) return found(name);
   }
+
   return batches > 0 && !isComplete ? found(`${names.at(-1)} ends early`) : { damage: null, isComplete };
 }
 
@@ -76,6 +81,7 @@ export async function* checkWriteAhead(folder: string, lastKey: Bytes | undefine
 export async function* checkTables(folder: string, inUse?: () => number[]): AsyncGenerator<void, string | null> {
   const wanted = inUse?.();
   const names = new Map((await namesIn(folder)).filter(isTable).map((name) => [Number.parseInt(name, 10), name]));
+
   for (const number of wanted ?? names.keys()) {
     const name = names.get(number) ?? `table ${number}`;
     const file = await readOrEmpty(join(folder, name));
@@ -100,6 +106,7 @@ export async function checkBeforeOpening({ folder, backend }: EngineLocation): P
       if (isBroken && bytes.length > 0) return name;
     }
   }
+
   const manifest = backend === 'classic-level' ? await manifestIn(folder) : undefined;
   const last = manifest && [...logUnits(await readOrEmpty(join(folder, manifest)))].at(-1);
   const needed = last ? writeAheadIn(last) : 0;

@@ -37,16 +37,19 @@ export async function checkRecords({ kv, view }: ReaderContext, gte: Bytes): Pro
   let next: Bytes | null = null;
   let bytes = 0;
   const lists: KvEntry[] = [];
+
   for await (const { key, value } of kv.range({ gte, lt: keys.end('journal'), limit: STEP_RECORDS })) {
     const kind = parseKey(key)?.kind ?? 'unknown';
     const payload = value.subarray(0, -4);
     // The error names no height, because the key itself may be damaged.
     if (checksum(key, payload) !== crcOf(value)) throw new StorageError('storage-damaged', { kind, why: 'record' });
+
     if (kind === 'bundles') lists.push({ key, value: payload });
     next = concat(key, Uint8Array.of(0));
     bytes += value.length * (kind === 'bundles' ? LIST_WEIGHT : 1);
     if (bytes > STEP_BYTES) break;
   }
+
   await checkIndex(kv, lists, view);
   return next;
 }

@@ -57,6 +57,7 @@ function checked(bytes: Buffer, stored: number): Unit {
   const crc = crc32c(bytes);
   const wrongBits = masked(crc) ^ stored;
   if ((wrongBits & (wrongBits - 1)) === 0) return { isSound: wrongBits === 0, bytes };
+
   const difference = crc ^ rotated(stored - MASK, 17);
   for (let bit = 8 * bytes.length - 1, effect = 1; bit >= 0; bit--) {
     effect = effect & 1 ? CASTAGNOLI ^ (effect >>> 1) : effect >>> 1;
@@ -110,6 +111,7 @@ export function* logUnits(file: Buffer): Generator<Unit> {
       const [type] = part.bytes;
       parts = type === fragment.whole || type === fragment.first ? [part] : [...parts, part];
       if (part !== lost && type !== fragment.whole && type !== fragment.last) continue;
+
       const bytes = Buffer.concat(parts.map((each) => each.bytes.subarray(1)));
       yield parts.includes(lost) ? lost : { isSound: parts.every(({ isSound }) => isSound), bytes };
       parts = [lost];
@@ -122,11 +124,13 @@ function* fragmentsOf(page: Buffer): Generator<Unit> {
     const length = page.readUInt16LE(at + 4);
     const withLength = (bytes: number) => page.subarray(at + TYPE_AT, at + TYPE_AT + 1 + bytes);
     let found = withLength(length).length > length ? checked(withLength(length), stored) : lost;
+
     // The checksum does not cover the length.
     for (let bit = 0; found === lost && bit < 16; bit++) {
       const bytes = withLength(length ^ (1 << bit));
       if (masked(crc32c(bytes)) === stored) found = { isSound: false, bytes };
     }
+
     const type = page[at + TYPE_AT]!;
     at += TYPE_AT + (found.bytes.length || 1 + length);
     if (at > page.length && at <= PAGE_BYTES) return;
@@ -176,13 +180,16 @@ export function* tableUnits(file: Buffer): Generator<Unit> {
       ? lost
       : checked(file.subarray(at, at + bytes + 1), file.readUInt32LE(at + bytes + 1));
   const located = (reader: VarintReader) => unitAt(reader.number(), reader.number());
+
   const footer = footerOf(file);
   const locations = new VarintReader(file.subarray(file.length - (footer?.bytes ?? 0)));
   const meta = located(locations);
   const index = located(locations);
   const others = [...entriesOf(meta.bytes)].map(({ value }) => located(new VarintReader(value)));
   yield { ...lost, isSound: [meta, index, ...others].every(({ isSound }) => isSound) };
+
   for (const { value } of entriesOf(index.bytes, footer?.hasIndexLengths)) yield located(new VarintReader(value));
+
   for (let at = 0; index === lost; ) {
     const entries = [...entriesOf(file.subarray(at))];
     const bytes = (entries.at(-1)?.end ?? 0) + 4 * Math.ceil(entries.length / RESTART_INTERVAL) + 4;
@@ -201,6 +208,7 @@ function* entriesOf(bytes: Buffer, hasLengths = true) {
     const own = reader.number();
     // The list of offsets begins with zeros.
     if (own === 0 || shared > key.length) return;
+
     const length = hasLengths ? reader.number() : 0;
     key = concat(key.subarray(0, shared), reader.bytes(own));
     const start = reader.at;

@@ -59,6 +59,7 @@ export async function takeDecided(log: LogStore, salvage: Salvage, context: Rebu
   const { epochs } = context;
   const { lowest, head } = await salvage.extent();
   await log.write(await salvage.checkpointAbove(log.head));
+
   const observer = new Observer(context, await log.recover());
   for (;;) {
     await log.write(observer.recover(epochs));
@@ -66,6 +67,7 @@ export async function takeDecided(log: LogStore, salvage: Salvage, context: Rebu
     const first = certifiedRun[0]?.block.header;
     if (first?.epoch !== observer.document.epoch || !equalBytes(first.parent, observer.hash)) break;
     if (certifiedRun.at(-1)?.certificate === null) break;
+
     const records = certifiedRun.flatMap((next) => {
       const certificate = next.certificate && known(decodeCertificate(next.certificate));
       return observer.take(next.block, certificate, epochs.recoveredAt(first.epoch, next));
@@ -76,6 +78,7 @@ export async function takeDecided(log: LogStore, salvage: Salvage, context: Rebu
   // The gaps come last, because the blocks above a checkpoint may prove those below it.
   await log.adoptSegments(lowest);
   for (const { from, to } of log.gaps) await fillGap(log, salvage, Math.max(from, lowest), Math.min(to, head));
+
   // [DMG-4] A new view may need an undecided block that only this node has. Storing a block promises nothing.
   const end = horizonAbove(
     asHeight(log.head + observer.document.parameters.checkpointInterval),
@@ -85,6 +88,7 @@ export async function takeDecided(log: LogStore, salvage: Salvage, context: Rebu
     const found = await salvage.block(number, key.subarray(-32));
     if (found !== undefined) await log.write([recordOf(found)]);
   }
+
   return observer.document;
 }
 
@@ -133,6 +137,7 @@ export async function takePromises(
 ): Promise<'taken' | 'lost' | number> {
   const last = await salvage.lastEntry(floors);
   if (last === null) return 'lost';
+
   const records: LogRecord[] = [];
   let highest = last.head;
   // Above another head, an entry of Raft might not extend the decided blocks (RAFT-L-5).
@@ -144,6 +149,7 @@ export async function takePromises(
       records.push({ type: 'hard-state', bytes: stored.payload });
       continue;
     }
+
     const height = asHeight(parseKey(key)?.number ?? 0);
     const accepted = stored && decodeAccepted(key, stored.value);
     const found = accepted && (await salvage.block(height, accepted.hash));
@@ -151,8 +157,10 @@ export async function takePromises(
     isExact &&= found !== undefined;
     highest = Math.max(highest, height);
   }
+
   const needed = isExact ? last.head : highest;
   if (log.head < needed) return needed;
+
   // No other acceptance may stay. The log ignores those of heights that it has decided.
   const stale = (await log.recover()).accepted.at(-1)?.height ?? asHeight(0);
   await log.write([{ type: 'forget-accepted', height: stale }, ...records]);

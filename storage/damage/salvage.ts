@@ -75,6 +75,7 @@ export async function openSalvage(folder: string, chain: Chain): Promise<Salvage
     const records = isTable(name)
       ? [...tableUnits(file)].flatMap((unit) => [...tableRecords(unit)])
       : [...logUnits(file)].flatMap((unit) => [...batchRecords(unit)]);
+
     // A corrected unit and a joined write batch are copies, and have no location in the file.
     const locate = ({ buffer, byteOffset, length }: Bytes) =>
       length > INLINE_BYTES_MAX && buffer === file.buffer ? `${name} ${byteOffset - file.byteOffset} ${length}` : null;
@@ -89,8 +90,10 @@ export function indexed({ key, value, sequence }: EngineRecord, location: string
     { type: 'put', key: concat(at, encodeHeight(sequence)), value: bytes },
   ];
   const located = (text: string) => put(bodyKey(key), concat(Uint8Array.of(LOCATED), Buffer.from(text)));
+
   if (isBody(key)) return location === null ? put(key, concat(Uint8Array.of(INLINE), value)) : located(location);
   if (key[0] === column.bundle || checksum(key, value.subarray(0, -4)) !== crcOf(value)) return [];
+
   if (!isLocation(key)) return put(key, value);
   const { file, at, bytes } = decodeLocation(key, value);
   return located(`${bodyFileName(file)} ${at} ${bytes}`);
@@ -136,6 +139,7 @@ export class Salvage {
     const { sha256, chainId } = this.#chain;
     const [stored] = await this.records(keys.header(height, hash));
     if (stored === undefined) return undefined;
+
     const { header } = decodeHeaderRecord(stored.key, stored.value);
     for (const { value } of await this.records(keys.body(height, bodyHashIn(header)))) {
       const bytes = { header, body: value[0] === INLINE ? value.subarray(1) : await this.#bodyAt(value.subarray(1)) };
@@ -173,14 +177,17 @@ export class Salvage {
     for (const stored of await this.records(keys.checkpoint(head + 1), keys.end('checkpoint'), CHECKPOINTS_MAX)) {
       const height = asHeight(stored.number);
       const { header, content, certificate } = decodeCheckpoint(stored.key, stored.value);
+
       const chunks: Bytes[] = [];
       for (let chunk = 0; chunk < STATE_CHUNKS; chunk++) {
         const [newest] = await this.records(keys.chunk(chunk, chunkFloor), keys.chunk(chunk, height + 1), 1);
         chunks.push(newest?.payload ?? new Uint8Array(0));
       }
+
       const leaves = chunks.map((bytes) => leafHash(sha256, bytes));
       const { stateDigest } = known(decodeCheckpointContent(content));
       if (header === null || !equalBytes(merkleRoot(sha256, leaves), stateDigest)) continue;
+
       const records: LogRecord[] = [];
       for (const [chunk, bytes] of chunks.entries())
         if (bytes.length > 0) records.push({ type: 'state-chunk', height, chunk, bytes });
@@ -218,11 +225,13 @@ export class Salvage {
       const hash = entryHash(sha256, chainId, number, payload);
       const same = [lowest, position].filter(({ sequence }) => sequence === number);
       if (same.some((each) => !equalBytes(each.hash, hash))) return null;
+
       if (number < position.sequence) continue;
       last = decodeEntry(key, payload);
       if (number > position.sequence && !equalBytes(last.previous, position.hash)) return null;
       position = { sequence: number, hash };
     }
+
     return last !== null && last.first <= lowest.sequence ? last : null;
   }
 }

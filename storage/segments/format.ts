@@ -113,6 +113,7 @@ export function decodeHead(bytes: Bytes): RecordHead | undefined {
   const digestsBytes = reader.u32();
   const frontierBytes = reader.u32();
   if (digestsBytes % DIGEST_BYTES !== 0) return undefined;
+
   return {
     bodyBytes: reader.u32(),
     bodyCrc: reader.u32(),
