@@ -99,8 +99,8 @@ export function splitByLocation({ view, catalog }: ReaderContext, heights: Heigh
 }
 
 export async function readDecided(context: ReaderContext, height: Height): Promise<StoredBlock | undefined> {
-  const [found] = await find(context, height, height);
-  return found === undefined ? undefined : (await withBodies(context, [found]))[0];
+  const [entry] = await find(context, height, height);
+  return entry === undefined ? undefined : (await withBodies(context, [entry]))[0];
 }
 
 export async function readDecidedRange(context: ReaderContext, query: DecidedRangeQuery): Promise<DecidedRange> {
@@ -243,11 +243,11 @@ function bodyBytesOf({ block, record, sealed }: Found): number {
 async function findProof(context: ReaderContext, after: Found): Promise<readonly Found[]> {
   const to = Math.min(endFrom(context, after.height), after.height + CERTIFIED_RUN_MAX - 1);
   const headers = await find(context, after.height + 1, to);
-  const end = headers.findIndex((found) => found.certificate !== null);
+  const end = headers.findIndex((entry) => entry.certificate !== null);
   if (end < 0) return [];
 
   const proof = headers.slice(0, end + 1);
-  for (const [i, found] of proof.entries()) checkParent(context, i === 0 ? after : proof[i - 1], found);
+  for (const [i, entry] of proof.entries()) checkParent(context, i === 0 ? after : proof[i - 1], entry);
   return proof;
 }
 

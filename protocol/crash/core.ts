@@ -78,7 +78,7 @@ export abstract class CrashCore extends Shell implements Core {
   /** True if this replica leads or has a live leader. Reported in the status. */
   protected abstract get active(): boolean;
   /** The operations for a leadership transfer. Null if this replica does not lead. */
-  protected get lead(): Lead | null {
+  protected get transferHooks(): Lead | null {
     return null;
   }
   /** The replica to which bundles are forwarded. Null if there is none, or if this replica proposes them itself. */
@@ -166,7 +166,7 @@ export abstract class CrashCore extends Shell implements Core {
     () => this.advance(),
     () => this.#heartbeat(),
     () => this.onTime(),
-    () => this.s.transfer !== null && transferLeadership(this.s, this.lead),
+    () => this.s.transfer !== null && transferLeadership(this.s, this.transferHooks),
     () => this.#repeat(),
     () => forwardBundles(this.s, this.forwardTo),
     () => this.s.budget.requests.size > 0 && this.#limitAnswers(),
@@ -209,7 +209,7 @@ export abstract class CrashCore extends Shell implements Core {
         for (const signed of s.checkpoints.ownVotes(s.self)) s.out.resend.push({ to: input.peer, signed });
         return this.retransmit(input.peer);
       case 'transfer-leadership':
-        return beginTransfer(s, this.lead);
+        return beginTransfer(s, this.transferHooks);
       // These protocols have no leader marks and no quarantine. A refused pledge was superseded by a higher ballot.
       case 'leading':
       case 'refused':
@@ -316,11 +316,11 @@ export abstract class CrashCore extends Shell implements Core {
   }
 
   /** A value that this replica holds: proposed here, accepted, or fetched. */
-  protected override valueOf(hash: Hash): Block | undefined {
+  protected findValue(hash: Hash): Block | undefined {
     return this.s.known.get(hexOf(hash))?.block;
   }
 
-  /** Keeps a value in memory until its slot is decided, so that `valueOf` finds it by its hash. */
+  /** Keeps a value in memory until its slot is decided, so that `findValue` finds it by its hash. */
   protected hold(value: Block): void {
     const key = hexOf(value.hash);
     if (!this.s.known.has(key)) this.s.known.set(key, { block: value, stored: false });

@@ -156,20 +156,29 @@ export class Election {
       leads: this.#leads,
       hasVoted: this.#hasVoted,
       since: this.#since,
-      failed: this.#failed,
-      begun: this.#begun,
+      failureCount: this.#failed,
+      startedCount: this.#begun,
     };
   }
 
-  load({ leader, followed, heardAt, leads, hasVoted, since, failed, begun }: ReturnType<Election['dump']>): void {
+  load({
+    leader,
+    followed,
+    heardAt,
+    leads,
+    hasVoted,
+    since,
+    failureCount,
+    startedCount,
+  }: ReturnType<Election['dump']>): void {
     this.#leader = leader;
     this.#followed = followed;
     this.#heardAt = heardAt;
     this.#leads = leads;
     this.#hasVoted = hasVoted;
     this.#since = since;
-    this.#failed = failed;
-    this.#begun = begun;
+    this.#failed = failureCount;
+    this.#begun = startedCount;
   }
 }
 

@@ -235,19 +235,19 @@ export class Reads {
 
   dump() {
     return {
-      own: this.#own,
-      others: this.#others,
-      asked: this.#asked,
+      localReads: this.#own,
+      followerQueries: this.#others,
+      query: this.#asked,
       ballot: this.#ballot,
       lastRound: this.#lastRound,
       confirmed: this.#confirmed,
     };
   }
 
-  load({ own, others, asked, ballot, lastRound, confirmed }: ReturnType<Reads['dump']>): void {
-    this.#own = own;
-    this.#others = others;
-    this.#asked = asked;
+  load({ localReads, followerQueries, query, ballot, lastRound, confirmed }: ReturnType<Reads['dump']>): void {
+    this.#own = localReads;
+    this.#others = followerQueries;
+    this.#asked = query;
     this.#ballot = ballot;
     this.#lastRound = lastRound;
     this.#confirmed = confirmed;

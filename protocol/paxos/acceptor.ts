@@ -290,16 +290,16 @@ export class Acceptor {
       promised: this.#promised,
       working: this.#working,
       accepted: this.#accepted,
-      said: this.#said,
-      untold: this.#untold,
+      sentAcceptances: this.#said,
+      unsentSlots: this.#untold,
     };
   }
 
-  load({ promised, working, accepted, said, untold }: ReturnType<Acceptor['dump']>): void {
+  load({ promised, working, accepted, sentAcceptances, unsentSlots }: ReturnType<Acceptor['dump']>): void {
     this.#promised = promised;
     this.#working = working;
     this.#accepted = accepted;
-    this.#said = said;
-    this.#untold = untold;
+    this.#said = sentAcceptances;
+    this.#untold = unsentSlots;
   }
 }

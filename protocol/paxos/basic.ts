@@ -172,7 +172,7 @@ export class BasicPaxos extends CrashCore {
     // The bundles were ordered in the meantime.
     if (bound === undefined && bundles.length === 0) return this.#rest();
 
-    const value = bound === undefined ? this.makeValue(slot, bundles) : this.valueOf(bound.hash);
+    const value = bound === undefined ? this.makeValue(slot, bundles) : this.findValue(bound.hash);
     // Only a value that the promises require can be missing. It is fetched from the acceptors that reported it.
     if (value === undefined) return s.catchUp.want(s, slot, bound!.hash, bound!.holders);
 
@@ -322,7 +322,7 @@ export class BasicPaxos extends CrashCore {
     while (!this.isOver) {
       const chosen = this.#learner.chosen(this.#slot);
       if (chosen === undefined) return;
-      const value = this.valueOf(chosen.hash);
+      const value = this.findValue(chosen.hash);
       if (value === undefined) return this.s.catchUp.want(this.s, this.#slot, chosen.hash, chosen.holders);
       this.decideValue(value);
     }
@@ -408,12 +408,12 @@ export class BasicPaxos extends CrashCore {
       acceptor: this.#acceptor.dump(),
       proposer: this.#proposer.dump(),
       learner: this.#learner.dump(),
-      seen: this.#seen,
+      highestBallot: this.#seen,
       begunAt: this.#begunAt,
       preparedAt: this.#preparedAt,
-      restsUntil: this.#restsUntil,
-      failed: this.#failed,
-      begun: this.#begun,
+      backoffUntil: this.#restsUntil,
+      failureCount: this.#failed,
+      ballotCount: this.#begun,
     };
   }
 
@@ -421,11 +421,11 @@ export class BasicPaxos extends CrashCore {
     this.#acceptor.load(fields.acceptor);
     this.#proposer.load(fields.proposer);
     this.#learner.load(fields.learner);
-    this.#seen = fields.seen;
+    this.#seen = fields.highestBallot;
     this.#begunAt = fields.begunAt;
     this.#preparedAt = fields.preparedAt;
-    this.#restsUntil = fields.restsUntil;
-    this.#failed = fields.failed;
-    this.#begun = fields.begun;
+    this.#restsUntil = fields.backoffUntil;
+    this.#failed = fields.failureCount;
+    this.#begun = fields.ballotCount;
   }
 }

@@ -124,8 +124,8 @@ export class CheapPaxos extends MultiPaxos {
    * [CHP-2] Requires a majority that includes a member of the latest reported working set.
    * That member holds all that the set chose.
    */
-  protected override isPromised(promises: Promises): boolean {
-    if (!super.isPromised(promises)) return false;
+  protected override isPromiseQuorum(promises: Promises): boolean {
+    if (!super.isPromiseQuorum(promises)) return false;
 
     let latest: WorkingSet | null = null;
     for (const { working } of promises.values())
@@ -148,8 +148,8 @@ export class CheapPaxos extends MultiPaxos {
   }
 
   /** [CHP-4] Requires a majority, or the ballot's whole working set if the slot is above its cutoff. */
-  protected override chooses(voters: readonly ReplicaId[], slot: Height, cast: Cast): boolean {
-    if (super.chooses(voters, slot, cast)) return true;
+  protected override isAcceptQuorum(voters: readonly ReplicaId[], slot: Height, cast: Cast): boolean {
+    if (super.isAcceptQuorum(voters, slot, cast)) return true;
     const { working } = this.acceptor;
     if (working === null || working.ballot !== cast.ballot || slot <= working.cutoff) return false;
     return working.members.every((member) => voters.includes(member));
@@ -393,21 +393,21 @@ export class CheapPaxos extends MultiPaxos {
   override dump() {
     return {
       ...super.dump(),
-      lastAsked: this.#lastAsked,
-      askedAt: this.#askedAt,
+      lastRequestedSet: this.#lastAsked,
+      requestedAt: this.#askedAt,
       openSince: this.#openSince,
-      lacks: this.#lacks,
-      dropped: this.#dropped,
+      unreachableSet: this.#lacks,
+      suspendedMains: this.#dropped,
     };
   }
 
   override load(fields: ReturnType<CheapPaxos['dump']>): void {
     super.load(fields);
-    this.#lastAsked = fields.lastAsked;
-    this.#askedAt = fields.askedAt;
+    this.#lastAsked = fields.lastRequestedSet;
+    this.#askedAt = fields.requestedAt;
     this.#openSince = fields.openSince;
-    this.#lacks = fields.lacks;
-    this.#dropped = fields.dropped;
+    this.#lacks = fields.unreachableSet;
+    this.#dropped = fields.suspendedMains;
   }
 }
 

@@ -16,8 +16,8 @@
 //
 // The danger is that the leader sees only a majority of the acceptances, while a value may already be chosen. But any
 // two fast quorums and a majority share an acceptor. So among a majority's reports at most one value can have had a
-// fast quorum, and that value has the most votes. The leader proposes the value with the most votes (`pick`), and so
-// does any later leader.
+// fast quorum, and that value has the most votes. The leader proposes the value with the most votes
+// (`pickRequiredValue`), and so does any later leader.
 //
 // In the paper a client proposes. Here its replica does, because a value needs a time and a proposer. So a client gains
 // nothing at the leader, or with three members.
@@ -90,7 +90,7 @@ export class FastPaxos extends MultiPaxos {
   // ---- quorums ------------------------------------------------------------------------------------------------------
 
   /** [FST-Q-1] A majority in a classic round, in a fast one a fast quorum. */
-  protected override chooses(voters: readonly ReplicaId[], _slot: Height, { ballot }: Cast): boolean {
+  protected override isAcceptQuorum(voters: readonly ReplicaId[], _slot: Height, { ballot }: Cast): boolean {
     return voters.length >= (isFast(ballot) ? this.#quorum : this.s.quorums.quorum);
   }
 
@@ -99,7 +99,7 @@ export class FastPaxos extends MultiPaxos {
    * classic round has only one value. After a fast round, picks the value that a fast quorum may have accepted. If
    * there is none, nothing was chosen and any value is safe.
    */
-  protected override pick(reports: readonly PromisedValue[], asked: number): Bound {
+  protected override pickRequiredValue(reports: readonly PromisedValue[], asked: number): Bound {
     const last = highest(reports, asked);
     if (!isFast(last.ballot)) return last;
 
@@ -242,12 +242,12 @@ export class FastPaxos extends MultiPaxos {
 
       const since = this.#patience.get(slot) ?? s.now;
       this.#patience.set(slot, since);
-      const bound = this.pick(reports, reports.length);
+      const bound = this.pickRequiredValue(reports, reports.length);
       // No value can reach a fast quorum any more, even with all acceptors that have not answered.
       const collided = bound.holders.length + this.members - reports.length < this.#quorum;
       if (!collided && s.now - since <= s.parameters.viewTimeoutMs / 4) continue;
 
-      const value = this.valueOf(bound.hash);
+      const value = this.findValue(bound.hash);
       if (value === undefined) s.catchUp.want(s, slot, bound.hash, bound.holders);
       else {
         if (collided) this.#collisions += 1;
@@ -396,27 +396,27 @@ export class FastPaxos extends MultiPaxos {
   override dump() {
     return {
       ...super.dump(),
-      open: this.#open,
-      patience: this.#patience,
+      openBallot: this.#open,
+      recoverableSince: this.#patience,
       collisions: this.#collisions,
       closings: this.#closings,
       closedUntil: this.#closedUntil,
       openedAt: this.#openedAt,
       busySince: this.#busySince,
-      saidOpenAt: this.#saidOpenAt,
+      openSentAt: this.#saidOpenAt,
     };
   }
 
   override load(fields: ReturnType<FastPaxos['dump']>): void {
     super.load(fields);
-    this.#open = fields.open;
-    this.#patience = fields.patience;
+    this.#open = fields.openBallot;
+    this.#patience = fields.recoverableSince;
     this.#collisions = fields.collisions;
     this.#closings = fields.closings;
     this.#closedUntil = fields.closedUntil;
     this.#openedAt = fields.openedAt;
     this.#busySince = fields.busySince;
-    this.#saidOpenAt = fields.saidOpenAt;
+    this.#saidOpenAt = fields.openSentAt;
   }
 }
 

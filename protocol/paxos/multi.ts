@@ -92,17 +92,17 @@ export class MultiPaxos extends CrashCore {
   }
 
   /** True if these promises are enough to propose. */
-  protected isPromised(promises: Promises): boolean {
+  protected isPromiseQuorum(promises: Promises): boolean {
     return promises.size >= this.s.quorums.quorum;
   }
 
   /** Returns the value that these reports require for a slot. */
-  protected pick(reports: readonly PromisedValue[], asked: number): Bound {
+  protected pickRequiredValue(reports: readonly PromisedValue[], asked: number): Bound {
     return highest(reports, asked);
   }
 
   /** True if the acceptances of these voters choose the value. */
-  protected chooses(voters: readonly ReplicaId[], _slot: Height, _cast: Cast): boolean {
+  protected isAcceptQuorum(voters: readonly ReplicaId[], _slot: Height, _cast: Cast): boolean {
     return voters.length >= this.s.quorums.quorum;
   }
 
@@ -223,7 +223,7 @@ export class MultiPaxos extends CrashCore {
   }
 
   /** [PXS-M-6] A transfer waits until all proposals are decided, so that the successor need not fetch any value. */
-  protected override get lead(): Lead | null {
+  protected override get transferHooks(): Lead | null {
     if (!this.leads) return null;
     return {
       mayLead: (replica) => this.mayLead(replica),
@@ -339,8 +339,10 @@ export class MultiPaxos extends CrashCore {
   }
 
   #onPromise(promise: PaxosPromise, from: ReplicaId): void {
-    const isQuorum = (promises: Promises) => this.isPromised(promises);
-    const bounds = this.proposer.onPromise(promise, from, isQuorum, (reports, asked) => this.pick(reports, asked));
+    const isQuorum = (promises: Promises) => this.isPromiseQuorum(promises);
+    const bounds = this.proposer.onPromise(promise, from, isQuorum, (reports, asked) =>
+      this.pickRequiredValue(reports, asked),
+    );
     if (bounds === null) return;
 
     this.proposer.bounds = bounds;
@@ -372,7 +374,7 @@ export class MultiPaxos extends CrashCore {
     this.s.out.say(to, { kind: 'reject', epoch: this.s.epoch, ballot: this.acceptor.promised });
   }
 
-  protected readonly isChosen: IsQuorum = (voters, slot, cast) => this.chooses(voters, slot, cast);
+  protected readonly isChosen: IsQuorum = (voters, slot, cast) => this.isAcceptQuorum(voters, slot, cast);
 
   protected learn(slot: Height, ballot: View, hash: Hash, from: ReplicaId): void {
     if (slot <= this.s.chainState.height || slot > this.horizon) return;
@@ -387,7 +389,7 @@ export class MultiPaxos extends CrashCore {
       const slot = plus.height(this.s.chainState.height, 1);
       const chosen = this.learner.chosen(slot);
       if (chosen === undefined) return;
-      const value = this.valueOf(chosen.hash);
+      const value = this.findValue(chosen.hash);
       if (value === undefined) return this.s.catchUp.want(this.s, slot, chosen.hash, chosen.holders);
       this.decideValue(value);
     }
@@ -404,7 +406,7 @@ export class MultiPaxos extends CrashCore {
       if (this.proposer.proposals.has(slot)) continue;
 
       const bound = bounds.slots.get(slot);
-      const value = bound === undefined ? this.#noOp(slot) : this.valueOf(bound.hash);
+      const value = bound === undefined ? this.#noOp(slot) : this.findValue(bound.hash);
       if (value !== undefined) this.put(value);
       else {
         complete = false;
@@ -470,6 +472,7 @@ export class MultiPaxos extends CrashCore {
     const { s } = this;
     const { viewTimeoutMs: timeout } = s.parameters;
     if (this.proposer.phase === 'idle') return this.#runForLeader();
+
     // [PXS-M-4] Step down if no majority is reachable, or if the promises do not arrive.
     const isCutOff = this.heardWithin(timeout) < s.quorums.quorum && s.now - this.election.since > timeout;
     const isUnanswered = this.proposer.phase === 'preparing' && this.election.isOverdue(s);
@@ -533,17 +536,17 @@ export class MultiPaxos extends CrashCore {
       acceptor: this.acceptor.dump(),
       proposer: this.proposer.dump(),
       learner: this.learner.dump(),
-      seen: this.#seen,
+      highestBallot: this.#seen,
       election: this.election.dump(),
       lease: this.#lease.dump(),
     };
   }
 
-  load({ acceptor, proposer, learner, seen, election, lease }: ReturnType<MultiPaxos['dump']>): void {
+  load({ acceptor, proposer, learner, highestBallot, election, lease }: ReturnType<MultiPaxos['dump']>): void {
     this.acceptor.load(acceptor);
     this.proposer.load(proposer);
     this.learner.load(learner);
-    this.#seen = seen;
+    this.#seen = highestBallot;
     this.election.load(election);
     this.#lease.load(lease);
   }

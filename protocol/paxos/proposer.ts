@@ -151,7 +151,7 @@ export function boundsOf(promises: Promises, pick: Pick = highest): SlotBindings
   }
 
   const slots = new Map<Height, Bound>();
-  for (const [slot, found] of reports) if (slot > decided) slots.set(slot, pick(found, promises.size));
+  for (const [slot, ofSlot] of reports) if (slot > decided) slots.set(slot, pick(ofSlot, promises.size));
   const top = Math.max(decided, ...slots.keys());
   return { decided: asHeight(decided), top: asHeight(top), slots };
 }
@@ -159,6 +159,6 @@ export function boundsOf(promises: Promises, pick: Pick = highest): SlotBindings
 /** Picks the reported value with the highest ballot. A classic ballot has one value in a slot, so there is no tie. */
 export const highest: Pick = (reports) => {
   const ballot = asView(Math.max(...reports.map((report) => report.ballot)));
-  const found = reports.filter((report) => report.ballot === ballot);
-  return { ballot, hash: found[0]!.hash, holders: found.map(({ by }) => by) };
+  const latest = reports.filter((report) => report.ballot === ballot);
+  return { ballot, hash: latest[0]!.hash, holders: latest.map(({ by }) => by) };
 };

@@ -81,12 +81,12 @@ export class Progress {
   }
 
   dump() {
-    return { match: this.#match, next: this.#next, backedUp: this.#backedUp };
+    return { match: this.#match, next: this.#next, lastRewind: this.#backedUp };
   }
 
-  load({ match, next, backedUp }: ReturnType<Progress['dump']>): void {
+  load({ match, next, lastRewind }: ReturnType<Progress['dump']>): void {
     this.#match = match;
     this.#next = next;
-    this.#backedUp = backedUp;
+    this.#backedUp = lastRewind;
   }
 }

@@ -211,7 +211,7 @@ export class Raft extends CrashCore {
   }
 
   /** [RAFT-E-6] Returns Raft's part of a leadership transfer. Normal replication brings the successor up to date. */
-  protected override get lead(): Lead | null {
+  protected override get transferHooks(): Lead | null {
     if (!this.leads) return null;
     return {
       mayLead: () => true,
@@ -584,15 +584,15 @@ export class Raft extends CrashCore {
       log: this.#log.dump(),
       election: this.#election.dump(),
       progress: this.#progress.dump(),
-      r: this.#r,
+      raftState: this.#r,
     };
   }
 
-  load({ log, election, progress, r }: ReturnType<Raft['dump']>): void {
+  load({ log, election, progress, raftState }: ReturnType<Raft['dump']>): void {
     this.#log.load(log);
     this.#election.load(election);
     this.#progress.load(progress);
-    this.#r = r;
+    this.#r = raftState;
   }
 }
 

@@ -63,7 +63,7 @@ export const paxos: Readonly<Record<string, readonly string[]>> = {
     "protocol/paxos/cheap.ts audience: typeof to === 'number' => true",
   ],
   'A ballot has one working set (CHP-3).': [
-    'protocol/paxos/cheap.ts isPromised: working.ballot > latest.ballot => working.ballot >= latest.ballot',
+    'protocol/paxos/cheap.ts isPromiseQuorum: working.ballot > latest.ballot => working.ballot >= latest.ballot',
   ],
   'The string "all" also passes the check of the length.': [
     "protocol/paxos/cheap.ts isSomebody: to === 'all' => false",
@@ -93,13 +93,13 @@ export const paxos: Readonly<Record<string, readonly string[]>> = {
     'protocol/paxos/fast.ts openRound: this.#patience.clear(); => nothing',
   ],
   'A classic round has one value, so counting the reports finds the same value and holders.': [
-    'protocol/paxos/fast.ts pick: !isFast(last.ballot) => false',
+    'protocol/paxos/fast.ts pickRequiredValue: !isFast(last.ballot) => false',
   ],
   'If two values have equally many reports, neither was chosen, and either may be proposed (FST-P-1).': [
-    'protocol/paxos/fast.ts pick: a < b => a <= b',
-    'protocol/paxos/fast.ts pick: a < b => false',
-    'protocol/paxos/fast.ts pick: a < b => true',
-    'protocol/paxos/fast.ts pick: a < b ? -1 : 1 => false',
+    'protocol/paxos/fast.ts pickRequiredValue: a < b => a <= b',
+    'protocol/paxos/fast.ts pickRequiredValue: a < b => false',
+    'protocol/paxos/fast.ts pickRequiredValue: a < b => true',
+    'protocol/paxos/fast.ts pickRequiredValue: a < b ? -1 : 1 => false',
   ],
   'Unreachable: `reading` of Multi-Paxos is never null.': ['protocol/paxos/fast.ts reading: reading === null => false'],
   'The acceptor and the learner hold nothing of the decided slot.': [

@@ -290,7 +290,7 @@ t.test('PXS-A-4: after a restart an acceptor keeps nothing of a slot that gets d
   );
   acceptor.forget(one);
   t.equal(acceptor.open, 1);
-  t.same([...acceptor.dump().untold], [2]);
+  t.same([...acceptor.dump().unsentSlots], [2]);
 });
 
 t.test(

@@ -87,7 +87,9 @@ t.test('FST-P-1: after a fast round, a value binds if a fast quorum may have acc
   const options = { genesis, epoch: asEpoch(0), self: asReplicaId(0), crypto: native };
   const core = new FastPaxos(options, { log: null, guard: { view: asView(0), led: null, lock: null } }, asMillis(0));
   // The method is for subclasses; it is the rule itself.
-  const { pick } = core as unknown as { pick(reports: readonly PromisedValue[], asked: number): Bound };
+  const { pickRequiredValue: pick } = core as unknown as {
+    pickRequiredValue(reports: readonly PromisedValue[], asked: number): Bound;
+  };
   const hashOf = (name: number) => asHash(new Uint8Array(32).fill(name));
   const bound = (asked: number, ...reports: (readonly [by: number, round: number, name: number])[]) =>
     pick.call(
@@ -247,7 +249,7 @@ t.test('FST-C-1: a leader waits T/4 after a majority if a fast quorum is still p
   t.notMatch(r.wait(T / 4), /accept 5/);
   t.equal(r.wait(1), 'accept 5 a1; accepted 5 a1');
   t.equal(r.hear([1, 2], 'accepted 5 a1'), 'decide a1');
-  t.equal(r.core instanceof FastPaxos && r.core.dump().patience.size, 0, 'no timer of the slot stays');
+  t.equal(r.core instanceof FastPaxos && r.core.dump().recoverableSince.size, 0, 'no timer of the slot stays');
 });
 
 t.test('FST-C-1: a leader fetches the value that it must propose, and leaves a chosen slot alone', async (t) => {

@@ -11,8 +11,8 @@ import { type PlantedBug, patched } from './pbft.ts';
 const { configure } = Acceptor.prototype;
 // The cast exposes protected methods.
 const multi = MultiPaxos.prototype as unknown as {
-  isPromised: object;
-  chooses: (voters: readonly ReplicaId[], slot: Height, cast: Cast) => boolean;
+  isPromiseQuorum: object;
+  isAcceptQuorum: (voters: readonly ReplicaId[], slot: Height, cast: Cast) => boolean;
 };
 const cheap = CheapPaxos as unknown as { readonly prototype: Record<string, unknown> };
 
@@ -28,13 +28,13 @@ const LOST: PlantedBug['by'] = [
 ];
 
 /** Too rare for seeded runs: the last main fails just as the dropped one returns (cheap.test.ts). */
-export const answersWithNoMain = patched(cheap, { isPromised: multi.isPromised });
+export const answersWithNoMain = patched(cheap, { isPromiseQuorum: multi.isPromiseQuorum });
 
 export const PLANTED_CHEAP: readonly PlantedBug[] = [
   {
     name: 'one main of the working set is enough',
     Replica: SimReplica,
-    plant: patched(cheap, { chooses: () => true }),
+    plant: patched(cheap, { isAcceptQuorum: () => true }),
     seed: 31,
     seedsMax: 40,
     by: ['everything-is-ordered', 'heads-agree', ...LOST],
@@ -43,9 +43,9 @@ export const PLANTED_CHEAP: readonly PlantedBug[] = [
     name: 'all of a working set but one are enough',
     Replica: SimReplica,
     plant: patched(cheap, {
-      chooses(this: { readonly acceptor: Acceptor }, voters: readonly ReplicaId[], slot: Height, cast: Cast) {
+      isAcceptQuorum(this: { readonly acceptor: Acceptor }, voters: readonly ReplicaId[], slot: Height, cast: Cast) {
         const { working } = this.acceptor;
-        if (multi.chooses.call(this, voters, slot, cast)) return true;
+        if (multi.isAcceptQuorum.call(this, voters, slot, cast)) return true;
         if (working === null || working.ballot !== cast.ballot || slot <= working.cutoff) return false;
         return working.members.filter((member) => !voters.includes(member)).length <= 1;
       },

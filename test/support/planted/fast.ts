@@ -23,7 +23,7 @@ export const PLANTED_FAST: readonly PlantedBug[] = [
   {
     name: 'a fast quorum is one acceptor',
     Replica: SimReplica,
-    plant: patched(fast, { chooses: () => true }),
+    plant: patched(fast, { isAcceptQuorum: () => true }),
     seedsMax: 20,
     by: FORKS,
   },
@@ -31,7 +31,7 @@ export const PLANTED_FAST: readonly PlantedBug[] = [
     name: 'a majority is enough in a fast round',
     Replica: SimReplica,
     plant: patched(fast, {
-      chooses(this: { readonly s: { readonly quorums: Quorums } }, voters: readonly ReplicaId[]) {
+      isAcceptQuorum(this: { readonly s: { readonly quorums: Quorums } }, voters: readonly ReplicaId[]) {
         return voters.length >= this.s.quorums.quorum;
       },
     }),
@@ -43,7 +43,7 @@ export const PLANTED_FAST: readonly PlantedBug[] = [
     name: 'a collision is settled by any value, also where one may have been chosen',
     Replica: SimReplica,
     plant: patched(fast, {
-      pick: (reports: Parameters<typeof highest>[0], asked: number) => {
+      pickRequiredValue: (reports: Parameters<typeof highest>[0], asked: number) => {
         const bound = highest(reports, asked);
         const last = reports.findLast(({ ballot }) => ballot === bound.ballot)!; // the highest is one of them
         return { ...bound, hash: last.hash, holders: [last.by] };

@@ -12,15 +12,15 @@ import { type PlantedBug, Wrong } from './pbft.ts';
 /** Patches the protected code for leadership transfer. */
 const patchedLead = (change: (found: Lead, core: CrashCore) => Lead) => (): (() => void) => {
   const takeOut = [Raft.prototype, MultiPaxos.prototype].map((prototype) => {
-    const before = Object.getOwnPropertyDescriptor(prototype, 'lead')!;
-    Object.defineProperty(prototype, 'lead', {
+    const before = Object.getOwnPropertyDescriptor(prototype, 'transferHooks')!;
+    Object.defineProperty(prototype, 'transferHooks', {
       configurable: true,
       get(this: CrashCore) {
         const found: Lead | null = before.get!.call(this);
         return found && change(found, this);
       },
     });
-    return () => Object.defineProperty(prototype, 'lead', before);
+    return () => Object.defineProperty(prototype, 'transferHooks', before);
   });
   return () => {
     for (const each of takeOut) each();
