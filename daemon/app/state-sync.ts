@@ -25,7 +25,7 @@ import { quorumsOf } from '../../protocol/base/modes.ts';
 import { contiguousFrom, type Extent } from '../../protocol/chain/gaps.ts';
 import { reasonOf } from '../../storage/errors.ts';
 import type { AppTrouble } from '../inspect/why/diagnosis.ts';
-import type { KnownNode } from '../nodes/nodes.ts';
+import type { KnownNode } from '../nodes/line.ts';
 import type { Turn } from '../nodes/transfer.ts';
 import type { AppProcess } from './app-process.ts';
 import { type ChunkVerifier, Download, downloadsFolder } from './download.ts';

@@ -22,7 +22,7 @@ import { Submitter } from '../http/submitter.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { SERVED, type ServiceMeter, WITHDRAWN } from '../telemetry/service-meter.ts';
 
-/** After this time the application hears `unknown`, and may go on. */
+/** After this time the application gets `unknown`, and may go on. */
 const ANSWER_MS_MAX = 30_000;
 const QUEUED_BYTES_MAX = 4 << 20;
 
@@ -53,7 +53,7 @@ export class AppSubmitter {
     const submission = this.#firstBundle(transactions);
     const { length: count } = submission.transactions;
     if (count === 0) return { count: 1, refused: this.#problemOf(transactions[0]) ?? 'too-large' };
-    // The users of a driver's own RPC stand here.
+    // In the metrics, this request stands for the users of a driver's own RPC.
     const counted = this.#parts.service().begin('application', 'receipt');
     const result = await this.#order(this.#submitterOf(gateway), submission);
     // A tick is no evidence that users are served.

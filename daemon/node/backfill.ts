@@ -34,7 +34,8 @@ import type { LogStore } from '../../storage/log-store.ts';
 import type { FilledBlock } from '../../storage/port.ts';
 import type { DamageRecord } from '../damage.ts';
 import type { UnavailableBlocks } from '../gateway/finality.ts';
-import type { KnownNode, Nodes } from '../nodes/nodes.ts';
+import type { KnownNode } from '../nodes/line.ts';
+import type { Nodes } from '../nodes/nodes.ts';
 import { SourceFault, type Transfer, type Turn } from '../nodes/transfer.ts';
 import type { Logger } from '../ports.ts';
 

@@ -19,7 +19,7 @@ import { readOrEmpty } from '../../storage/damage/check-files.ts';
 import { Tokens } from '../access/tokens.ts';
 import { loadConfig, loadGenesis } from '../config.ts';
 import { writeEpochs } from './epoch-files.ts';
-import type { NodeContext } from './services.ts';
+import type { NodeContext } from './node-context.ts';
 
 /** A file counts as damaged after this many failed checks, since a read may overlap a write. */
 const TRIES = 3;
@@ -31,14 +31,13 @@ const DECAYED_BYTES_MAX = 16;
 export function setupCheck(context: NodeContext, epochs: EpochChain, signStates: () => readonly string[]) {
   const { config, genesis, damage } = context;
   const firstFailing = async (paths: readonly string[], isSound: (path: string) => Promise<boolean> | boolean) => {
+    const passesCheck = (path: string) =>
+      Promise.resolve(path)
+        .then(isSound)
+        .catch(() => false);
+
     for (const path of paths)
-      for (
-        let tries = 1;
-        !(await Promise.resolve(path)
-          .then(isSound)
-          .catch(() => false));
-        tries++
-      ) {
+      for (let tries = 1; !(await passesCheck(path)); tries++) {
         if (tries === TRIES) return relative(dirname(config.file), path);
         await pause(RETRY_MS);
       }

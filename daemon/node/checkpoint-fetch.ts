@@ -50,7 +50,7 @@ export async function fetchCheckpoint(request: CheckpointRequest): Promise<Fetch
     for await (const proof of candidates(request, turn.line)) {
       draft = await Draft.open(request.folder, proof);
       if (!(await draft.fetch(turn))) continue;
-      // [EPO-30] The end of this epoch may have become known during the download.
+      // The end of this epoch may have become known during the download [EPO-30].
       return draft.chunks.size === STATE_CHUNKS && problemOf(proof, nodes.epochs, above) === null;
     }
     throw new SourceFault('state-gone');

@@ -35,7 +35,7 @@ import { Replica } from '../replica/replica.ts';
 import { folderAt } from '../replica/segment-files.ts';
 import { version } from '../version.ts';
 import type { LastWriteFile } from './last-write.ts';
-import type { NodeContext } from './services.ts';
+import type { NodeContext } from './node-context.ts';
 
 /** Signatures remembered as valid: a few windows of votes of a large cluster. */
 const SEEN_SIGNATURES_MAX = 8_192;
@@ -93,8 +93,10 @@ export function beginEpochRun(
   const { epoch } = own;
   const { quarantined, abstained } = state;
   if (isFrozen(state)) throw new GuardError('guard-frozen', { member: config.member, epoch });
-  // [CFT-R-1] A forgotten promise or accepted value would be missing from every quorum that includes this replica.
-  if (!isByzantine(own.protocol) && (quarantined || abstained.view !== null))
+
+  // A forgotten promise or accepted value would be missing from every quorum that includes this replica [CFT-R-1].
+  const hasLostMemory = quarantined || abstained.view !== null;
+  if (!isByzantine(own.protocol) && hasLostMemory)
     throw new GuardError('guard-memory-lost', { member: config.member, epoch });
   const core = makeCore(
     { genesis, document: own, self, crypto: native },

@@ -22,7 +22,7 @@
 //
 // The other files:
 //   both roles  services.ts (APIs, metrics), own-log.ts, node-keys.ts, epoch-files.ts, disk.ts, backfill.ts,
-//               sockets.ts, app-submitter.ts, backup-note.ts, history-error.ts
+//               node-context.ts, sockets.ts, app-submitter.ts, backup-note.ts, history-error.ts
 //   a member    epoch-run.ts, current-replica.ts, transfer-leadership.ts
 //   an observer observer-port.ts
 //   damage      log-healer.ts, scrubber.ts, check-setup.ts, last-write.ts
@@ -77,7 +77,7 @@ export class Life {
     if (await bindFounder(config, keys, genesis))
       logger.info({ chain: genesis.name }, 'the key is now bound to this chain');
     const { damage } = this.#healer;
-    // [DMG-9]
+    // After a recorded rollback the key may have forgotten votes, so the node must not start [DMG-9].
     if (damage.has('rollback')) throw new GuardError('guard-behind', { member: config.member });
     if (existsSync(config.epochsFile) && (await readEpochs(config.epochsFile, genesis, logger)) === null)
       await damage.found('epochs', 'invalid at a start');

@@ -252,7 +252,7 @@ export class LogHealer {
   ): Promise<AwaitedLog | null> {
     const latest = files[0]!; // there is a floor
     const write = ({ file }: OpenSignState, state: SignState) => file.write(encodeSignState(state));
-    // [DMG-9] The floor belongs to the first log that was set aside since the promises were last settled.
+    // The floor belongs to the first log that was set aside since the promises were last settled [DMG-9].
     const folder = asidesOf(this.#config.logDir).findLast((each) => !existsSync(join(each, SETTLED)));
     const first = (await this.#salvages.get(folder ?? '')?.journalFirst()) ?? 0;
     const floor = latest.state.floor.sequence;

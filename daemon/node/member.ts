@@ -64,10 +64,11 @@ import { EpochScout, knownAddresses } from './epoch-scout.ts';
 import { forkedHistory, recordEnd, unknownRules } from './history-error.ts';
 import { LastWriteFile } from './last-write.ts';
 import type { LogHealer } from './log-healer.ts';
+import { type NodeContext, openContext } from './node-context.ts';
 import { guardOf, listingIn, membershipIn, type OwnKey, openLatestGuard, openSpare, signStateOf } from './node-keys.ts';
 import { startBackfill } from './observer.ts';
 import { openNodeLog } from './own-log.ts';
-import { type NodeContext, openContext, openServices, type Services } from './services.ts';
+import { openServices, type Services } from './services.ts';
 import { watchTransferRequests } from './transfer-leadership.ts';
 
 /** How a member ends by itself. The cause of `fatal` is logged; daemon/loop/role.ts explains the others. */
@@ -173,7 +174,7 @@ export class MemberNode {
     if (role.kind === 'observer') return role;
     assert('refused' in membership === (role.kind === 'refuse'), 'a node is refused for a reason');
     if ('refused' in membership) return membership;
-    // [GRD-10]
+    // The log decides the epoch, so move the guard there [GRD-10].
     if (guard.state.epoch !== own.epoch) guard.beginEpoch(own.epoch);
     // Record this key's votes from the log now, because following the chain overwrites them.
     if (guard.state.quarantined) await guard.abstain(tracesIn(recovered, own.epoch));
@@ -289,7 +290,7 @@ export class MemberNode {
   async #enterEpoch(end: EpochEnd, written: Promise<boolean>): Promise<void> {
     const { config, keys, guards, epochs, logger } = this.#parts;
     const { next } = end;
-    // [VER-8] A later build goes on from the last block, so wait until that is written.
+    // A later build goes on from the last block, so wait until that block is written [VER-8].
     if (!knowsRules(next)) {
       if (await written) throw unknownRules(next);
       return;
@@ -311,8 +312,8 @@ export class MemberNode {
       return this.#end('epoch-ended');
     }
     assert(!('refused' in membership), 'a member is listed in its epoch');
-    // [EPO-12] The next epoch is prepared while the end of the last one is written.
-    // Until then nothing is sent, signed or marked.
+    // The next epoch is prepared while the end of the last one is written.
+    // Until that write is durable, nothing is sent, signed or marked [EPO-12].
     const isWritten = async () => {
       if ((await written) && !this.#stopping.signal.aborted) return true;
       await release();
@@ -383,8 +384,10 @@ export class MemberNode {
     const { transport } = this.#services;
     const { own, replica } = this.#run;
     const decided = firstBlock(replica, this.#stopping.signal);
-    // [EPO-24] Without newcomers there may be no block.
-    if (transport.connectedPeers().length + 1 < quorumsOf(own).quorum) transport.meet();
+
+    // If the quorum needs the new members, the first block cannot come before they are connected [EPO-24].
+    const lacksQuorum = transport.connectedPeers().length + 1 < quorumsOf(own).quorum;
+    if (lacksQuorum) transport.meet();
     else void decided.then(() => transport.meet());
     this.#finishing = Promise.all([this.#finishing, decided]).then(async () => {
       logger.info({ epoch: own.epoch, height: own.start.height }, 'the next epoch has begun');
@@ -397,7 +400,7 @@ export class MemberNode {
   /** Ends after a short wait for evidence and the recording. A disk that hangs must not keep the process alive. */
   #endFatally(error: Error): void {
     this.fatal ??= error;
-    // [DMG-3] The replica has stopped, but the process can go on with a new log.
+    // The replica has stopped, but the process can go on with a new log [DMG-3].
     if (isDamage(error)) return this.#fail(error);
     const { evidence, recorder, damage } = this.#parts;
     const kept = Promise.allSettled([evidence.settle(), recorder?.close(this.#newest.core), recordEnd(damage, error)]);

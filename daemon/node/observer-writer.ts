@@ -61,7 +61,7 @@ export class ObserverWriter {
       this.#writing = null;
       this.#startIfDue();
     });
-    // [DMG-3] The healer knows of the damage, and ends this role.
+    // The healer knows of the damage, and ends this role [DMG-3].
     this.#writing.catch((error) => isDamage(error) || Promise.reject(error));
   }
 }

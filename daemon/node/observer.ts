@@ -49,12 +49,13 @@ import { DiskWatch } from './disk.ts';
 import { keepEpochs, writeEpochs } from './epoch-files.ts';
 import { forkedHistory, unknownHistory, unknownRules } from './history-error.ts';
 import type { LogHealer } from './log-healer.ts';
+import { type NodeContext, openContext } from './node-context.ts';
 import { hasGuard, listingIn, type OwnKey, readingKey, withSignStates } from './node-keys.ts';
 import { monotonicNow, ObserverPort } from './observer-port.ts';
 import { ObserverWriter } from './observer-writer.ts';
 import { openNodeLog } from './own-log.ts';
 import { acceptedState, openState } from './recovery-state.ts';
-import { type NodeContext, openContext, openServices } from './services.ts';
+import { openServices } from './services.ts';
 
 /** The interval between progress messages. */
 const progressMs = 2_000;
@@ -98,7 +99,7 @@ export async function observe(options: ObserveOptions): Promise<boolean> {
       observer.height >= (healer?.awaited?.height ?? Number.POSITIVE_INFINITY) ||
       hasArrived(until, listingIn(observer.document, config, keys), epochs.last.epoch);
     if (isThere()) return true;
-    // [LOG-3] The member will look for its floor in the journal, and would take a trimmed one for a rollback.
+    // The member will look for its floor in the journal, and would take a trimmed one for a rollback [LOG-3].
     if (!healer?.awaited && listingIn(epochs.last, config, keys).isMember)
       await withSignStates(config, keys, genesis.chainId, async ([latest]) => {
         if (latest && latest.state.floor.sequence <= log.position.sequence) log.moveFloor(latest.state.floor);
@@ -296,7 +297,7 @@ function reachUnlessStopped(following: Following): Promise<Client | null> {
 async function follow(following: Following): Promise<boolean> {
   const { observer, port, isThere, until, config, epochs, logger, signal } = following;
   const awaited = following.healer?.awaited;
-  // [REC-34] No member can decide anything in an epoch that a recovery has left behind.
+  // No member can decide anything in an epoch that a recovery has left behind [REC-34].
   const givesUp = !awaited && mayGiveUp(until) && epochs.lastRecovered <= observer.document.epoch;
   const client = await reachUnlessStopped(following);
   if (client === null) {
@@ -320,7 +321,8 @@ async function follow(following: Following): Promise<boolean> {
     isIdle = givesUp && observer.height === reached;
     reached = observer.height;
     // The client may have only sources, because the members were away when it connected.
-    if (isIdle || (!givesUp && config.sources.length > 0 && port.reach().isCutOff)) return end();
+    const shouldReconnect = !givesUp && config.sources.length > 0 && port.reach().isCutOff;
+    if (isIdle || shouldReconnect) return end();
     learnAll(following).catch((error: unknown) => {
       doubt = error;
       end();
@@ -352,7 +354,7 @@ async function follow(following: Following): Promise<boolean> {
   return isIdle;
 }
 
-/** Says what the observer's key lacks, and pauses. */
+/** Logs that the observer's key needs a grant, and pauses. */
 async function awaitGrant({ config, logger, signal }: Following, client: Client): Promise<false> {
   const remedy = `synod grant add ${toHex(client.publicKey)} --name ${config.member} --key ISSUER-KEY`;
   logger.warn({ code: 'read-refused', remedy }, 'waiting for a grant, or for an entry in `clients` at the members');

@@ -26,7 +26,7 @@ import { pruneClosedLog, segmentBytesOf, spaceOf } from './disk.ts';
 import { readEpochs } from './epoch-files.ts';
 import { forkedHistory, unknownRules } from './history-error.ts';
 import { readLastWrite } from './last-write.ts';
-import type { NodeContext } from './services.ts';
+import type { NodeContext } from './node-context.ts';
 
 export interface OwnLogOptions extends Pick<LogOptions, 'lastWrite' | 'onDamage'> {
   readonly config: Pick<NodeConfig, 'epochsFile' | 'retainBlocks' | 'retainMiB' | 'app' | 'appSocket'>;
@@ -85,7 +85,7 @@ export async function openOwnLog(
     floor,
     retainBlocks: config.retainBlocks,
     segmentBytes: segmentBytesOf(config),
-    // [APP-2] The application's height is not known yet.
+    // The application's height is not known yet [APP-2].
     ...(hasApp(config) ? { retainFrom: 0 } : {}),
   });
   return recoverEpoch(opened, { config, genesis, logger });

@@ -24,7 +24,7 @@ import { reasonOf } from '../../storage/errors.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import { damagePartNames } from '../inspect/why/damage.ts';
 import { hostTime } from '../quorum-clock.ts';
-import type { NodeContext } from './services.ts';
+import type { NodeContext } from './node-context.ts';
 
 const LOOK_MS = 1_000;
 /** The first pass begins this long after a start, which has work of its own. A failed pass is repeated after it too. */

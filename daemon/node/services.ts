@@ -8,9 +8,7 @@
 // Attach a part that every node needs in `openServices`, and give it to `resources`. That closes all parts in reverse
 // order, after a stop and after a failed start.
 
-import { mkdir } from 'node:fs/promises';
 import { toHex } from '../../crypto/bytes.ts';
-import { native } from '../../crypto/native.ts';
 import { clientSigner } from '../../keys/client-key.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import type { Epoch } from '../../protocol/base/types.ts';
@@ -24,12 +22,10 @@ import { Tokens } from '../access/tokens.ts';
 import { AppService } from '../app/app-service.ts';
 import { appHostOf, hasApp } from '../app/host.ts';
 import { Peers } from '../app/peers.ts';
-import { type LoadedGenesis, loadGenesis, type NodeConfig } from '../config.ts';
-import type { DamageRecord } from '../damage.ts';
 import { deferred } from '../deferred.ts';
 import { ChainTime } from '../gateway/chain-time.ts';
 import { failureReporter } from '../gateway/failures.ts';
-import { Finality, type UnavailableBlocks } from '../gateway/finality.ts';
+import { Finality } from '../gateway/finality.ts';
 import { Gateway, type GatewayOptions } from '../gateway/gateway.ts';
 import { CertificateWatcher } from '../http/certificate.ts';
 import { HttpApi, type HttpApiOptions } from '../http/http-api.ts';
@@ -37,10 +33,9 @@ import type { RulesStatus } from '../http/status.ts';
 import { notReady } from '../http/status.ts';
 import { Why } from '../http/why.ts';
 import { Nodes } from '../nodes/nodes.ts';
-import type { Logger, ReplicaPort } from '../ports.ts';
+import type { ReplicaPort } from '../ports.ts';
 import { hostTime } from '../quorum-clock.ts';
 import { openIncidents } from '../telemetry/incident-file.ts';
-import { Metrics } from '../telemetry/metrics.ts';
 import { Reporter } from '../telemetry/reporter.ts';
 import { Transport, type TransportConfig, type TransportEpoch } from '../transport/peers.ts';
 import { formats, version } from '../version.ts';
@@ -48,66 +43,12 @@ import { AppSubmitter } from './app-submitter.ts';
 import { readNote } from './backup-note.ts';
 import { setupCheck } from './check-setup.ts';
 import { type DiskWatch, spaceOf } from './disk.ts';
-import { LogHealer } from './log-healer.ts';
+import type { NodeContext } from './node-context.ts';
 import { type OwnKey, readingKey } from './node-keys.ts';
 import { Scrubber } from './scrubber.ts';
 import { socketLimits } from './sockets.ts';
 
 const CLOCK_READING_MS = 1_000;
-
-/** The things that a node has opened. They are closed in reverse order, after a stop and after a failed start. */
-class Resources {
-  readonly #closers: (() => unknown)[] = [];
-
-  /** Returns the resource, and closes it later. */
-  use<T extends { close(): unknown }>(resource: T): T {
-    this.defer(() => resource.close());
-    return resource;
-  }
-
-  defer(close: () => unknown): void {
-    this.#closers.push(close);
-  }
-
-  /** Closes each resource once, even if another one fails. Then throws the first error. */
-  async close(): Promise<void> {
-    const errors: unknown[] = [];
-    for (const close of this.#closers.splice(0).reverse()) {
-      try {
-        await close();
-      } catch (error) {
-        errors.push(error);
-      }
-    }
-    if (errors.length > 0) throw errors[0];
-  }
-}
-
-/** The things that a node has before it opens its log. */
-export interface NodeContext extends LoadedGenesis {
-  readonly config: NodeConfig;
-  readonly logger: Logger;
-  readonly metrics: Metrics;
-  readonly resources: Resources;
-  readonly damage: DamageRecord;
-  readonly healer: LogHealer;
-  readonly unavailableBlocks: UnavailableBlocks;
-}
-
-/** Reads the genesis document and creates the data directory. The caller must close `resources`. */
-export async function openContext(
-  config: NodeConfig,
-  logger: Logger,
-  healer = new LogHealer(config, logger),
-): Promise<NodeContext> {
-  const loaded = loadGenesis(native, config.genesis);
-  if ('refused' in loaded) throw new Error(`${loaded.file}: ${loaded.field}: ${loaded.problem}`);
-  await mkdir(config.dataDir, { recursive: true, mode: 0o700 });
-  const resources = new Resources();
-  const { damage } = healer;
-  const metrics = resources.use(new Metrics());
-  return { ...loaded, config, logger, resources, damage, healer, metrics, unavailableBlocks: { gaps: [] } };
-}
 
 /** The parts that a member or an observer brings. */
 export interface RoleParts {

@@ -24,6 +24,14 @@ const CHALLENGES_MAX = 256;
 /** The blocks that a node may send ahead of the reader. */
 const CREDIT = 64;
 
+/** A node that can be dialled. */
+export interface KnownNode {
+  readonly name: string;
+  readonly url: string;
+  /** [AUTH-10] The key that must answer. Default: any. */
+  readonly expected?: Bytes | undefined;
+}
+
 /** Returns null if the node has no answer. */
 export type Ask = (what: QueryApp['what'], height: number, part?: number) => Promise<Bytes | null>;
 

@@ -19,28 +19,21 @@ import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
 import { isLate, type Learnt, learnEpochs, learnEpochsInTurn } from '../../client/net/epochs.ts';
 import { keyHintFor } from '../../client/net/key-hint.ts';
 import { type OpenSocket, openWebSocket } from '../../client/net/socket.ts';
-import { type Bytes, fromHex } from '../../crypto/bytes.ts';
+import { fromHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { clientSigner } from '../../keys/client-key.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { NodeConfig } from '../config.ts';
-import { Line } from './line.ts';
-import { type Lateness, Transfer, type TransferOptions } from './transfer.ts';
+import { type KnownNode, Line } from './line.ts';
+import { type Lateness, Transfer, type TransferOptions, type TransferSources } from './transfer.ts';
 
 /**
  * The time between two dials of one address.
  * It doubles while lines end early, but a question waits only for the minimum.
  */
 const REDIAL_BACKOFF = { firstMs: 250, maxMs: 8_000 };
-
-export interface KnownNode {
-  readonly name: string;
-  readonly url: string;
-  /** [AUTH-10] The key that must answer. Default: any. */
-  readonly expected?: Bytes | undefined;
-}
 
 export interface NodesParts {
   /** Returns the nodes that can be asked now. Absent if the caller names the node of each visit. */
@@ -72,7 +65,7 @@ function memberAt(name: string, peers: Addresses['peers'], epochs: EpochChain): 
 const sourcesOf = ({ sources }: Addresses): KnownNode[] =>
   sources.map(({ name, url, publicKey }) => ({ name, url, expected: publicKey ? fromHex(publicKey) : undefined }));
 
-export class Nodes {
+export class Nodes implements TransferSources {
   readonly epochs: EpochChain;
   readonly signal: AbortSignal | undefined;
   readonly #parts: NodesParts;

@@ -25,14 +25,21 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { backoffMs } from '../../client/net/backoff.ts';
 import { Deadline, LATE_MESSAGE } from '../../client/net/deadline.ts';
 import type { Logger } from '../ports.ts';
-import type { Line } from './line.ts';
-import type { KnownNode, Nodes } from './nodes.ts';
+import type { KnownNode, Line } from './line.ts';
 
 const TURN_MS = 10_000;
 const ANSWER_MS = 10_000;
 /** A node that is this many times slower than another one gets only this fraction of a turn. */
 const SLOW_FACTOR = 4;
 const ROUND_BACKOFF = { firstMs: 1_000, maxMs: 30_000 };
+
+/** The nodes among which a transfer chooses. */
+export interface TransferSources {
+  readonly all: KnownNode[];
+  readonly signal: AbortSignal | undefined;
+  /** Holds a new connection to the node while `use` runs. */
+  visit<Result>(node: KnownNode, use: (line: Line) => Promise<Result>, answerMs?: number): Promise<Result>;
+}
 
 export interface TransferOptions {
   /** Names the work in the log. */
@@ -80,13 +87,13 @@ export class Transfer {
   /** The length of the next turns, before the deadline's factor. */
   turnMs: number;
   readonly lateness: Lateness;
-  readonly #nodes: Pick<Nodes, 'all' | 'visit' | 'signal'>;
+  readonly #nodes: TransferSources;
   readonly #options: TransferOptions;
   /** By address: the gain for each millisecond of the node's last turn. */
   readonly #speeds = new Map<string, number>();
   #endedAt = 0;
 
-  constructor(nodes: Pick<Nodes, 'all' | 'visit' | 'signal'>, options: TransferOptions, lateness?: Lateness) {
+  constructor(nodes: TransferSources, options: TransferOptions, lateness?: Lateness) {
     this.#nodes = nodes;
     this.lateness = lateness ?? { deadline: new Deadline(options.answerMs ?? ANSWER_MS), lateUrls: new Set() };
     this.turnMs = options.turnMs ?? TURN_MS;
