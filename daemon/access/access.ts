@@ -123,8 +123,10 @@ export class Access {
     if (role === 'public') return null;
     const isOpen = this.#isOpen(role);
     const token = tokenIn(authorization);
-    // A submission with an operator's token must never be ordered under the anonymous key.
-    if (isOpen && (token === undefined || role !== 'submit' || token.startsWith(OWN_TOKEN_PREFIX))) return null;
+
+    // A submission with an operator's token must never be ordered under the anonymous key, even if the role is open.
+    const submitsWithToken = token !== undefined && role === 'submit' && !token.startsWith(OWN_TOKEN_PREFIX);
+    if (isOpen && !submitsWithToken) return null;
     const remedy = `ask this node's operator for a token with the role ${role} (synod node token create)`;
     if (token === undefined) return { code: 'token-missing', message: `send "Authorization: Bearer TOKEN"; ${remedy}` };
     const bearer = this.#tokens.find(token);
@@ -147,5 +149,5 @@ export class Access {
   }
 }
 
-/** Other credentials may be meant for a proxy. */
+/** Returns a token of synod, and ignores other credentials, which may be meant for a proxy. */
 const tokenIn = (authorization: string): string | undefined => /^Bearer +(synod_.*)$/i.exec(authorization)?.[1];

@@ -35,11 +35,11 @@
 //  3  transport/client-slots.ts (SDK)  slots for clients      known keys, then regulars, strangers    disconnected
 //  4  gateway/round-robin.ts (SDK)     the order of frames    one frame for each connection           waits
 //  5  access/budget.ts                 processor time         see above; handshakes pay too           waits
-//  6  gateway/mempool-shares.ts           memory, open requests  an address gets a part of what is free  `busy`
-//  7  app/fair-queue.ts                the application's time by the weights of the time accounts          waits, or `busy`
+//  6  gateway/mempool-shares.ts        memory, open requests  an address gets a part of what is free  `busy`
+//  7  app/fair-queue.ts                the application's time by the weights of the time accounts     waits, or `busy`
 //  8  http/request-queue.ts (HTTP)     room in a bundle       equal bytes for each address            waits, or `busy`
 //  9  gateway/uplink-queue.ts          the uplink, when full  equal bytes for each sender             waits
-// 10  protocol/engine/mempool.ts          the mempool     a quota for each key, and a total       refused
+// 10  protocol/engine/mempool.ts       the mempool            a quota for each key, and a total       refused
 //
 // HTTP counts its open requests and their bodies (6) before it asks for time (5). The traffic of members meets none of
 // 3 to 9: daemon/loop/shares.ts gives each peer its share. In this folder, access.ts, roles.ts and tokens.ts decide who
@@ -320,7 +320,10 @@ export class TimeAccount {
     const { owner } = this;
     const take = async (): Promise<Awaited<Result>> => await step();
     if (owner?.isGone) return Promise.reject(ABANDONED);
-    if (isSolvent(debt) && (debt.waiting.size === 0 || cost < 0)) return take();
+
+    // A job that has had its turn comes with a negative cost, and skips the queue.
+    const isNext = debt.waiting.size === 0 || cost < 0;
+    if (isSolvent(debt) && isNext) return take();
     this.#wakeSoon();
     return new Promise((resolve, abandon) =>
       debt.waiting.add({ cost, owner, abandon, goOn: () => resolve(take()) }, debt.limits.stepsMax),

@@ -15,9 +15,7 @@ export interface Prices {
   readonly frame: number;
   /** To admit a key that was never seen. */
   readonly key: number;
-  /**
-   * For one replica: to check, mempool and order a bundle, perhaps in a block of its own, and to keep its new session.
-   */
+  /** For one replica: to check, pool and order a bundle, perhaps in a block of its own, and to keep its new session. */
   readonly session: number;
   /** To look something up in the log. */
   readonly lookup: number;

@@ -8,9 +8,7 @@
 
 import { deferred } from '../deferred.ts';
 
-/**
- * Ends work whose owner has left, or for which a queue has no room. This is no bug, so it needs no stack of its own.
- */
+/** Ends work whose owner has left, or for which a queue has no room. This is not a bug, so one instance serves all. */
 export const ABANDONED = new Error('the work has no owner, or no place in its queue');
 
 export class Owner {

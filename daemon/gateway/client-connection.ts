@@ -160,7 +160,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   #open = true;
   /** By digest in hex: the bundles whose receipt is outstanding. */
   readonly #waiting = new Map<string, SignedBundle>();
-  /** The bundles of `#waiting` that wait for the uplink, oldest first, and the epoch that they were checked for. */
+  /** The bundles of `#waiting` that wait for the uplink, oldest first. */
   readonly #queued = new Map<string, SignedBundle>();
   /** The open submissions by digest. Those of a stranger do not count. */
   readonly #counted = new Map<string, OpenRequest | undefined>();
@@ -248,16 +248,15 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
 
   /** Handles one frame. Returns true if more are waiting. */
   step(): boolean {
-    // Stop reading from a client that does not read its answers. `drained` resumes.
-    if (!this.#open || !this.#writable()) {
-      if (this.#open) this.#pause();
-      return false;
-    }
-    if (this.account.defers(this.#goOn)) {
-      // Further frames wait in the sender's memory.
+    if (!this.#open) return false;
+
+    // Stop reading from a client that does not read its answers, or whose time account owes too much.
+    // Further frames wait in the client's memory, until `drained` resumes reading.
+    if (!this.#writable() || this.account.defers(this.#goOn)) {
       this.#pause();
       return false;
     }
+
     const bytes = this.#frames.shift();
     if (bytes === undefined) return false;
     this.#framesBytes -= bytes.length;
@@ -269,24 +268,35 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
 
   readonly #goOn = (): void => this.drained();
 
+  /** Charges for one frame, decodes and authenticates it, and passes it to its handler. */
   #take(bytes: Bytes): void {
     const { prices } = this.account;
     this.account.charge(prices.frame + bytes.length * prices.byte);
+
     const frame = decodeFrame(bytes);
     if (isRefusal(frame)) return this.#end(frame.refused);
     if (!isClientKind(frame.kind)) return this.#end('kind-not-for-replicas');
     this.#gateway.meter.count('synod_client_frames_total', { kind: frame.kind });
+
+    // Only bundles may be relayed. Other frames must come from the key that the connection has proved [WIRE-20].
     if (frame.kind === 'submit') return this.#submit(frame);
-    // [WIRE-20] Only bundles may be relayed. Other frames must come from the key that the connection has proved.
     if (!equalBytes(frame.sender, this.#socket.clientKey)) return this.#end('sender-not-the-client');
+
     const message = decodePayload(frame.kind, frame.payload, this.#gateway.wire);
     if (isRefusal(message)) return this.#end(message.refused);
+
     const { crypto, genesis } = this.#gateway.replica;
-    const signed = frameSigningBytes(genesis.chainId, frame.kind, this.#socket.signedPart(frame.payload));
-    if (!crypto.verify(frame.sender, signed, frame.signature)) return this.#end('frame-signature');
-    if (message.kind !== 'query-head' || !this.#isPoll()) this.account.surcharge(prices.frame);
-    if (needsReader[frame.kind] && message.kind !== 'query-bundle' && !this.#mayRead())
-      return this.#refuseReader(message.kind);
+    const signedBytes = frameSigningBytes(genesis.chainId, frame.kind, this.#socket.signedPart(frame.payload));
+    if (!crypto.verify(frame.sender, signedBytes, frame.signature)) return this.#end('frame-signature');
+
+    // Every client polls the head, so a poll at the usual rate pays no surcharge.
+    const isRegularPoll = message.kind === 'query-head' && this.#restartPollTimer() >= POLL_MS_MIN;
+    if (!isRegularPoll) this.account.surcharge(prices.frame);
+
+    // A query for a bundle is checked later, because any client may ask for its own bundles.
+    const needsReadAccess = needsReader[frame.kind] && message.kind !== 'query-bundle';
+    if (needsReadAccess && !this.#mayRead()) return this.#refuseReader(message.kind);
+
     switch (message.kind) {
       case 'follow':
         return this.#follow(message);
@@ -328,72 +338,103 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     return this.#gateway.mayRead(this.#socket);
   }
 
-  /** Every client polls the head. Returns true if this query is no more frequent than usual. */
-  #isPoll(): boolean {
-    const before = this.#polledAt;
+  /** Records a query for the head, and returns the milliseconds since the previous one. */
+  #restartPollTimer(): number {
+    const previousAt = this.#polledAt;
     this.#polledAt = this.#gateway.now();
-    return this.#polledAt - before >= POLL_MS_MIN;
+    return this.#polledAt - previousAt;
   }
 
+  /** Decodes a submitted bundle, and charges for that work. */
   #submit(frame: Frame): void {
-    const { replica, wire, limits } = this.#gateway;
-    const digestOf = () => asHash(replica.crypto.sha256(frame.payload));
-    const again = this.#checked.get(keyOf(frame.signature));
+    const { replica, wire, shares } = this.#gateway;
+    const hashPayload = () => asHash(replica.crypto.sha256(frame.payload));
+
     // A retransmission is compared with the first copy, and neither hashed nor verified again.
-    if (
-      again !== undefined &&
-      equalBytes(again.client, frame.sender) &&
-      Buffer.compare(again.payload, frame.payload) === 0
-    )
-      return this.#passOn(again, keyOf(again.digest));
-    if (!this.#gateway.shares.hasRoom(this.#shareOwner)) return this.#answer(digestOf(), 'busy');
+    const firstCopy = this.#checked.get(keyOf(frame.signature));
+    const isRetransmission =
+      firstCopy !== undefined &&
+      equalBytes(firstCopy.client, frame.sender) &&
+      Buffer.compare(firstCopy.payload, frame.payload) === 0;
+    if (isRetransmission) return this.#passOn(firstCopy, keyOf(firstCopy.digest));
+
+    if (!shares.hasRoom(this.#shareOwner)) return this.#answer(hashPayload(), 'busy');
+
     const { prices } = this.account;
-    if (!equalBytes(frame.sender, this.#socket.clientKey)) this.#chargeExtra(frame.sender, prices.key);
+    const isRelayed = !equalBytes(frame.sender, this.#socket.clientKey);
+    if (isRelayed) this.#chargeExtra(frame.sender, prices.key);
+
     const bundle = decodeBundle(frame, wire);
-    // The fault may have shown only after the last transaction, so charge for as many as fit.
-    const transactions = isRefusal(bundle)
-      ? Math.min(frame.payload.length / TRANSACTION_BYTES_MIN, wire.parameters.bundleTransactionsMax)
-      : bundle.transactions.length;
-    this.account.charge(transactions * prices.transaction);
     if (isRefusal(bundle)) {
+      // The fault may have shown only after the last transaction, so charge for as many as fit.
+      const transactionsThatFit = frame.payload.length / TRANSACTION_BYTES_MIN;
+      this.account.charge(Math.min(transactionsThatFit, wire.parameters.bundleTransactionsMax) * prices.transaction);
       this.#refused(bundle.refused);
-      // This verdict depends only on the bytes, not on the sender.
-      return this.#answer(digestOf(), 'bundle-invalid');
+
+      // This verdict depends only on the bytes, not on the sender, so it may be signed.
+      return this.#answer(hashPayload(), 'bundle-invalid');
     }
-    // Later faults are in the frame, not in the bundle. Do not sign a refusal of the digest:
-    // a relay could show it to the bundle's client.
+    this.account.charge(bundle.transactions.length * prices.transaction);
+
+    // A wrong sender or signature is a fault of the frame, not of the bundle. Do not sign a refusal of the digest:
+    // a relay could show that refusal to the bundle's client.
     if (!equalBytes(frame.sender, bundle.client)) return this.#end('bundle-sender');
-    if (this.#gateway.draining()) return this.#answer(bundle.digest, 'busy');
-    const key = keyOf(bundle.digest);
-    const known = this.#waiting.has(key);
-    const bundlesMax = Math.min(limits.connectionBundlesMax, this.#gateway.evenShare());
-    if (!known && this.#waiting.size + this.#judging >= bundlesMax) return this.#answer(bundle.digest, 'busy');
-    const signed = bundleSigningBytes(replica.genesis.chainId, bundle.digest);
-    // The check is as expensive as signing, and no honest client or relay sends a bad signature.
-    if (!replica.crypto.verify(bundle.client, signed, bundle.signature)) return this.#end('bundle-signature');
-    if (!this.#counted.has(key)) this.#counted.set(key, this.#begin('receipt', bundle.client));
-    const forbidden = writeProblem(replica, bundle); // only now, or a forged bundle would show which keys have grants
-    if (forbidden !== null) return this.#answer(bundle.digest, this.#isFinal('chain') ? forbidden : 'busy');
-    this.#chargeForOthers(bundle);
-    const control = controlVerdict(bundle, replica.crypto, replica.document);
-    if (control !== 'valid')
-      return this.#answer(bundle.digest, control === 'invalid' ? 'bundle-invalid' : 'control-refused');
-    const verdict = this.#gateway.app?.admit(bundle.transactions, this.account) ?? 'valid';
-    if (!(verdict instanceof Promise)) return this.#judged(bundle, key, verdict);
-    this.#judging += 1;
-    this.#gateway.shares.reserve(this.#shareOwner, roomOf(bundle));
-    const judged = verdict.finally(() => {
-      this.#judging -= 1;
-      this.#gateway.shares.reserve(this.#shareOwner, -roomOf(bundle));
-    });
-    judged.then((found) => this.#open && this.#judged(bundle, key, found)).catch(this.#failed);
+    this.#verifyAndAdmitBundle(bundle);
   }
 
-  /** Passes the bundle on if the application has admitted it. Otherwise tells the client why not. */
+  /** Checks the limits, the signature and the client's rights, and then asks the application. */
+  #verifyAndAdmitBundle(bundle: SignedBundle): void {
+    const { replica, limits } = this.#gateway;
+    const { digest } = bundle;
+    if (this.#gateway.draining()) return this.#answer(digest, 'busy');
+
+    const key = keyOf(digest);
+    const bundlesMax = Math.min(limits.connectionBundlesMax, this.#gateway.evenShare());
+    const isAtLimit = this.#waiting.size + this.#judging >= bundlesMax;
+    if (isAtLimit && !this.#waiting.has(key)) return this.#answer(digest, 'busy');
+
+    // A bad signature closes the connection: the check is expensive, and no honest client or relay fails it.
+    const signedBytes = bundleSigningBytes(replica.genesis.chainId, digest);
+    if (!replica.crypto.verify(bundle.client, signedBytes, bundle.signature)) return this.#end('bundle-signature');
+    if (!this.#counted.has(key)) this.#counted.set(key, this.#begin('receipt', bundle.client));
+
+    // The grant is checked after the signature. Otherwise a forged bundle would show which keys have grants.
+    const accessProblem = writeProblem(replica, bundle);
+    if (accessProblem !== null) return this.#answer(digest, this.#isFinal('chain') ? accessProblem : 'busy');
+    this.#chargeForOthers(bundle);
+
+    const control = controlVerdict(bundle, replica.crypto, replica.document);
+    if (control !== 'valid') return this.#answer(digest, control === 'invalid' ? 'bundle-invalid' : 'control-refused');
+
+    this.#requestAppVerdict(bundle, key);
+  }
+
+  #requestAppVerdict(bundle: SignedBundle, key: string): void {
+    const { app, shares } = this.#gateway;
+    const verdict = app?.admit(bundle.transactions, this.account) ?? 'valid';
+    if (!(verdict instanceof Promise)) return this.#judged(bundle, key, verdict);
+
+    // While the application checks the bundle, the bundle already counts against the client's limits.
+    this.#judging += 1;
+    shares.reserve(this.#shareOwner, roomOf(bundle));
+    const releaseRoom = () => {
+      this.#judging -= 1;
+      shares.reserve(this.#shareOwner, -roomOf(bundle));
+    };
+
+    verdict
+      .finally(releaseRoom)
+      .then((result) => this.#open && this.#judged(bundle, key, result))
+      .catch(this.#failed);
+  }
+
+  /** Passes the bundle on if the application has admitted it. Otherwise sends the refusal to the client. */
   #judged(bundle: SignedBundle, key: string, verdict: AppVerdict): void {
-    if (verdict !== 'valid') this.#count(key, verdict === 'busy' ? 'app-unavailable' : resultOfApp(verdict.refused));
-    if (verdict === 'valid') this.#passOn(bundle, key);
-    else this.#answer(bundle.digest, verdict !== 'busy' && this.#isFinal('application') ? 'app-refused' : 'busy');
+    if (verdict === 'valid') return this.#passOn(bundle, key);
+
+    this.#count(key, verdict === 'busy' ? 'app-unavailable' : resultOfApp(verdict.refused));
+    const isRefusedForGood = verdict !== 'busy' && this.#isFinal('application');
+    this.#answer(bundle.digest, isRefusedForGood ? 'app-refused' : 'busy');
   }
 
   #isFinal(basis: RefusalBasis): boolean {
@@ -438,19 +479,22 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   /** Charges the sender for what all replicas spend on a new session or on tiny transactions, which cost it little. */
   #chargeForOthers({ client, sequence, payload, transactions }: SignedBundle): void {
     const { prices } = this.account;
-    if (sequence === 1) this.#sessions += 1;
-    const opening = sequence === 1 && this.#sessions > SESSIONS_FREE ? prices.session : 0;
-    const tiny = Math.max(0, transactions.length - payload.length / TRANSACTION_BYTES_USUAL);
-    const { members } = this.#gateway.replica.document;
-    this.#chargeExtra(client, members.length * (opening + 2 * tiny * prices.transaction));
+    const opensSession = sequence === 1;
+    if (opensSession) this.#sessions += 1;
+    const sessionMicros = opensSession && this.#sessions > SESSIONS_FREE ? prices.session : 0;
+
+    const tinyTransactions = Math.max(0, transactions.length - payload.length / TRANSACTION_BYTES_USUAL);
+    const microsPerMember = sessionMicros + 2 * tinyTransactions * prices.transaction;
+    this.#chargeExtra(client, this.#gateway.replica.document.members.length * microsPerMember);
   }
 
+  /** Registers for the bundle's receipt, and gives the bundle to the replica, or queues it for the uplink. */
   #passOn(bundle: SignedBundle, key: string): void {
     const { replica, tracker, uplink } = this.#gateway;
     // Register with the tracker first, because the verdict may come before submit returns.
     if (!tracker.wait(bundle, this)) return this.#answer(bundle.digest, 'busy');
     if (this.#waiting.has(key)) {
-      // If the replica is busy, the connection keeps waiting for the first copy.
+      // This is a retransmission. If the replica is busy, the connection keeps waiting for the first copy.
       if (!this.#queued.has(key) && !replica.submit(bundle)) this.#answer(bundle.digest, 'busy');
       return;
     }
@@ -461,7 +505,8 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
       if (!replica.submit(bundle)) this.#giveBack(bundle);
       return;
     }
-    // [LINK-35] A refusal would make the client send the bundle again. A socket that is not read would look dead to it.
+    // The uplink is full, so the bundle waits here. A refusal would make the client send the bundle again, and a
+    // socket that is not read would look dead to the client [LINK-35].
     this.#queued.set(key, bundle);
     uplink.join(this);
     this.#answer(bundle.digest, 'queued');
@@ -507,7 +552,9 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
       const { found, lowest, height } = await tracker.answerQuery(digest, this.account);
       this.#queriesOpen -= 1;
       if (!this.#open) return;
-      if (found !== null && !equalBytes(found.bundle.client, this.#socket.clientKey) && !this.#mayRead())
+
+      const isOfOtherClient = found !== null && !equalBytes(found.bundle.client, this.#socket.clientKey);
+      if (isOfOtherClient && !this.#mayRead())
         return this.#sendQueue.unsearched({ kind: 'query-bundle', question, digest }, height);
       this.#sendQueue.answer({ question, digest, lowest, height }, found?.receipt ?? null);
       if (found !== null) this.#gateway.meter.count('synod_receipts_sent_total', { source: 'query' });
@@ -543,7 +590,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
       if (!this.#mayRead()) return this.#end('read-refused');
       this.#sendAsked(answer, account);
     };
-    // These run jobs of their own, which would wait for this one forever.
+    // These queries run jobs of their own. A time account runs one job at a time, so a nested job would never start.
     const isBatch = question.kind === 'query-app' && question.what === 'outcomes';
     const hasJobs = isBatch || question.kind === 'query-detail' || question.kind === 'query-proof';
     const run = () => (hasJobs ? account.run(ownTurn).then(job) : account.run(job));
@@ -693,10 +740,13 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     const { replica } = this.#gateway;
     const key = keyOf(digest);
     if (!this.#waiting.has(key)) this.#count(key, NO_FAILURE.test(code) ? WITHDRAWN : code);
-    if (code !== 'pooled' && code !== 'queued') this.account.surcharge(this.account.prices.frame);
-    // Use the core's height. A state from peers may be above the delivered head,
-    // and may be the reason for this verdict.
-    const { height } = code === 'expired' || code === 'sequence-passed' ? replica.explain() : replica.head();
+
+    const isNewlyAccepted = code === 'pooled' || code === 'queued';
+    if (!isNewlyAccepted) this.account.surcharge(this.account.prices.frame);
+
+    // A state from peers may put the core above the delivered head, and may be the reason for these two verdicts.
+    const needsCoreHeight = code === 'expired' || code === 'sequence-passed';
+    const { height } = needsCoreHeight ? replica.explain() : replica.head();
     this.#sendQueue.admission({ digest, code, height });
   }
 

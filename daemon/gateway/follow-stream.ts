@@ -112,7 +112,7 @@ export class ServedStream {
     if (batch === undefined) {
       // The block was pruned during the read. The next round reports that.
       if (source.lowest(from) > from) return true;
-      // Decided, gone from memory, and not durable yet.
+      // The block is decided and has left the cache, but is not durable yet. Try again soon.
       this.#wakeLater();
       return false;
     }

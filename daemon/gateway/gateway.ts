@@ -237,7 +237,7 @@ export class Gateway {
   /** [EPO-22] Announces a new epoch to all clients, and wakes their streams. */
   enter(epoch: Epoch): void {
     this.#parts.source.enter();
-    // [WIRE-35] Send the epoch proof before anything that the new members sign, so that no client has to ask for it.
+    // Send the epoch proof before anything that the new members sign, so that no client has to ask for it [WIRE-35].
     this.#sendToAll(() => this.#parts.epochsFrame(epoch));
     this.#announceHead();
     for (const connection of this.#connections) connection.wake();
@@ -307,7 +307,7 @@ export class Gateway {
     // The replica may know a certificate of a lower block only; it proves nothing of this height.
     const certificate = known?.height === height ? known : null;
     const lowest = asHeight(Math.min(this.reader.extent.lowest, height + 1));
-    // [RLY-2] With this flag, an observer says that it cannot pass bundles straight on to the members.
+    // An observer sets this flag if it cannot pass bundles straight on to the members [RLY-2].
     const reach = this.#replica.reach?.();
     const quarantined = reach ? reach.have < reach.need || phase === 'catching-up' : phase === 'quarantine';
     const now = this.#replica.quorumTime();

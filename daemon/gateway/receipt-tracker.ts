@@ -1,5 +1,5 @@
-// Tracks which clients wait for which bundles, for the gateway and the HTTP API. The
-// tracker hears the replica's admissions and decided blocks, and builds only the receipts that somebody waits for.
+// Tracks which clients wait for which bundles, for the gateway and the HTTP API. The tracker subscribes to the
+// replica's admissions and decided blocks, and builds only the receipts that somebody waits for.
 //
 // A client that misses its receipt sends the bundle again, perhaps to another replica. The core then refuses the
 // bundle, because its sequence number has passed or it has expired. If the client believed that refusal, it would sign
@@ -59,6 +59,12 @@ export interface Looked {
   readonly lowest: Height;
   readonly height: Height;
 }
+
+/**
+ * `absent`: no searched block holds the bundle. `lookup-failed`: the search was skipped or has failed, so the bundle
+ * may be decided. Only `absent` allows a refusal, because a refused client signs its transactions anew.
+ */
+type LookupResult = Delivered | 'absent' | 'lookup-failed';
 
 /** The blocks that can hold a bundle. */
 export interface Lifetime {
@@ -200,24 +206,32 @@ export class ReceiptTracker {
 
   /** The result's range holds only if no block outside `heights` can have the bundle. */
   async #look(digest: Hash, heights: HeightRange, account?: TimeAccount): Promise<Looked> {
-    let height = this.#reader.head();
-    // A gap that is filled during the search was not searched.
-    const first = contiguousFrom(this.#reader.extent);
+    let searchedTo = this.#reader.head();
+    // Read the extent now: a gap that is filled during the search was not searched.
+    const lowestAtStart = contiguousFrom(this.#reader.extent);
+
     for (const maker of this.#fresh) {
       const { header } = maker.chain.block;
-      if (header.height <= height) continue;
-      const found = maker.find(digest);
-      if (found !== null) return { found, lowest: first, height };
+      if (header.height <= searchedTo) continue;
+
+      const delivered = maker.find(digest);
+      if (delivered !== null) return { found: delivered, lowest: lowestAtStart, height: searchedTo };
+
       // This block counts as searched, though it is not durable yet.
-      if (header.height === height + 1) height = header.height;
+      if (header.height === searchedTo + 1) searchedTo = header.height;
     }
 
-    const { height: at, lowest } = await this.#search.findHeight(digest, heights, account);
-    const maker = at === undefined ? undefined : await runFor(account, () => this.#makerAt(at, account));
-    const found = maker?.find(digest) ?? null;
+    const { height: storedAt, lowest } = await this.#search.findHeight(digest, heights, account);
+    const maker = storedAt === undefined ? undefined : await runFor(account, () => this.#makerAt(storedAt, account));
+    const delivered = maker?.find(digest) ?? null;
+
     // The range excludes blocks that were pruned during the search, and a block that cannot be proved yet.
-    const top = at === undefined || found !== null ? height : asHeight(Math.min(height, at - 1));
-    return { found, lowest: asHeight(Math.max(first, lowest, contiguousFrom(this.#reader.extent))), height: top };
+    const isUnprovable = storedAt !== undefined && delivered === null;
+    return {
+      found: delivered,
+      lowest: asHeight(Math.max(lowestAtStart, lowest, contiguousFrom(this.#reader.extent))),
+      height: isUnprovable ? asHeight(Math.min(searchedTo, storedAt - 1)) : searchedTo,
+    };
   }
 
   /**
@@ -243,9 +257,11 @@ export class ReceiptTracker {
   /** Returns the maker for a stored block. Undefined if the block is pruned or not yet certified. */
   async #makerAt(height: Height, account: TimeAccount | undefined): Promise<ReceiptMaker | undefined> {
     const { inclusions } = this.#reader;
-    const kept = this.#stored.get(height);
-    // Do not reuse a maker from before the end of its epoch.
-    if (kept !== undefined && (kept.chain.inclusion || !inclusions.isNeeded(kept.chain.block.header))) return kept;
+    const cached = this.#stored.get(height);
+    // A maker from before the end of its epoch lacks the inclusion proof, and must be built again.
+    const isReusable =
+      cached !== undefined && (cached.chain.inclusion || !inclusions.isNeeded(cached.chain.block.header));
+    if (isReusable) return cached;
     const chain = await this.#read(height, account);
     if (chain === undefined) return undefined;
     const inclusion = await inclusions.of(chain.block.header);
@@ -265,76 +281,97 @@ export class ReceiptTracker {
     this.#stored.clear();
   }
 
+  /** Keeps the new blocks until the log shows them, and sends the receipts that somebody waits for. */
   #decided(blocks: readonly Decided[]): void {
-    const head = this.#reader.head();
+    const durableHead = this.#reader.head();
     const makers = certify(blocks).map((chain) => new ReceiptMaker(this.#replica.crypto.sha256, chain));
-    this.#fresh = [...this.#fresh.filter((maker) => maker.chain.block.header.height > head), ...makers].slice(
-      -freshBlocksMax,
-    );
+    const stillFresh = this.#fresh.filter((maker) => maker.chain.block.header.height > durableHead);
+    this.#fresh = [...stillFresh, ...makers].slice(-freshBlocksMax);
     if (this.#entries.size === 0) return;
-    const deliveries = new Map<ReceiptWaiter, Delivered[]>();
+
+    const receiptsByWaiter = this.#takeAwaitedReceipts(makers);
+    for (const [waiter, receipts] of receiptsByWaiter) this.#call(waiter, () => waiter.delivered(receipts, 'live'));
+
+    // Each flush costs a signature. Many of them would delay the other replicas.
+    if (receiptsByWaiter.size <= promptMax) for (const waiter of receiptsByWaiter.keys()) waiter.hurry?.();
+    this.#meter.gauge('synod_bundles_waiting', this.#entries.size);
+  }
+
+  /** Builds the receipt of each awaited bundle in these blocks, and stops tracking those bundles. */
+  #takeAwaitedReceipts(makers: readonly ReceiptMaker[]): Map<ReceiptWaiter, Delivered[]> {
+    const receiptsByWaiter = new Map<ReceiptWaiter, Delivered[]>();
     for (const maker of makers) {
       for (const [index, bundle] of maker.chain.block.bundles.entries()) {
         const key = keyOf(bundle.digest);
         const entry = this.#entries.get(key);
         if (entry === undefined) continue;
         this.#entries.delete(key);
+
         const delivered = contain(
           () => maker.deliver(index),
           (error) => this.#failed(entry, error),
         );
         if (!delivered) continue;
-        for (const waiting of entry.waiting) {
-          const list = deliveries.get(waiting);
-          if (list === undefined) deliveries.set(waiting, [delivered]);
-          else list.push(delivered);
+
+        for (const waiter of entry.waiting) {
+          const receipts = receiptsByWaiter.get(waiter);
+          if (receipts === undefined) receiptsByWaiter.set(waiter, [delivered]);
+          else receipts.push(delivered);
         }
       }
     }
-    for (const [waiting, bundles] of deliveries) this.#call(waiting, () => waiting.delivered(bundles, 'live'));
-    // Each flush costs a signature. Many of them would delay the other replicas.
-    if (deliveries.size <= promptMax) for (const waiting of deliveries.keys()) waiting.hurry?.();
-    this.#meter.gauge('synod_bundles_waiting', this.#entries.size);
+    return receiptsByWaiter;
   }
 
   #admission(digest: Hash, code: AdmissionResult): void {
     const entry = this.#entries.get(keyOf(digest));
     if (entry === undefined) return;
-    if (code === 'pooled') this.#tell(entry, code, false);
-    else if (code === 'known' || code === 'sequence-passed' || code === 'expired') void this.#settle(entry, code);
+
+    const mayBeDecided = code === 'known' || code === 'sequence-passed' || code === 'expired';
+    if (mayBeDecided) void this.#settle(entry, code);
+    else if (code === 'pooled') this.#tell(entry, code, false);
     else this.#refuse(entry, code);
   }
 
   /** [SES-6] Answers a decided bundle with its receipt. Refuses only a bundle that is neither decided nor pooled. */
   async #settle(entry: Entry, code: AdmissionCode): Promise<void> {
     const key = keyOf(entry.digest);
-    if (code === 'known') this.#tell(entry, code, false);
+    const isRefused = code !== 'known';
+    if (!isRefused) this.#tell(entry, 'known', false);
 
     // A bundle that was in a mempool a moment ago is not in an old segment.
-    const heights = code === 'known' ? this.#search.newestHeights(1) : this.#possibleHeights(entry.validUntil);
-    let stored = await this.#findQuietly(entry, heights);
-    if (stored === null && code !== 'known' && this.#entries.get(key) === entry) {
-      // The verdict may come just before the delivery of the block that caused it.
+    const heights = isRefused ? this.#possibleHeights(entry.validUntil) : this.#search.newestHeights(1);
+    let result = await this.#findQuietly(entry, heights);
+
+    // A refusal may come just before the delivery of the block that caused it, so search again in the next turn.
+    if (result === 'absent' && isRefused && this.#entries.get(key) === entry) {
       await new Promise<void>((resolve) => setImmediate(resolve));
-      stored = await this.#findQuietly(entry, heights);
+      result = await this.#findQuietly(entry, heights);
     }
-    // Decided while the log was read, or nobody waits any more.
+
+    // The entry is gone if the bundle was decided during the search, or if nobody waits any more.
     if (this.#entries.get(key) !== entry) return;
-    if (stored) {
-      this.#entries.delete(key);
-      if (code !== 'known') this.#tell(entry, 'known', false);
-      for (const waiting of entry.waiting) this.#call(waiting, () => waiting.delivered([stored], 'stored'));
+
+    // A known bundle without a receipt is still on its way to a block, so its waiters go on waiting.
+    if (result === 'absent' || result === 'lookup-failed') {
+      if (isRefused) this.#refuse(entry, result === 'absent' ? code : 'busy');
       return;
     }
-    if (code !== 'known') this.#refuse(entry, stored === null ? code : 'busy');
+
+    this.#entries.delete(key);
+    if (isRefused) this.#tell(entry, 'known', false);
+    for (const waiter of entry.waiting) this.#call(waiter, () => waiter.delivered([result], 'stored'));
   }
 
-  /** Returns undefined if the lookup was skipped or failed. */
-  async #findQuietly({ digest, waiting: [first] }: Entry, heights: HeightRange): Promise<Delivered | null | undefined> {
-    if (this.#search.queuedSteps >= lookupsWaitingMax) return undefined;
-    return await this.find(digest, first?.account, heights).catch(
-      (error) => void (error === ABANDONED || this.#onError(error)),
-    );
+  /** Searches for the bundle at the expense of its first waiter. A failed read is logged, and not thrown. */
+  async #findQuietly({ digest, waiting: [firstWaiter] }: Entry, heights: HeightRange): Promise<LookupResult> {
+    if (this.#search.queuedSteps >= lookupsWaitingMax) return 'lookup-failed';
+
+    const result = await this.find(digest, firstWaiter?.account, heights).catch((error) => {
+      if (error !== ABANDONED) this.#onError(error);
+      return 'lookup-failed' as const;
+    });
+    return result ?? 'absent';
   }
 
   #refuse(entry: Entry, code: TrackerCode): void {

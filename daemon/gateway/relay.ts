@@ -177,7 +177,7 @@ export class Relay {
     if (known !== undefined) return this.#report(known);
     if (code !== 'pooled') return this.#parts.admission(digest, code);
 
-    // [RLY-5] In crash-fault mode every bundle must reach the leader, and one carrier is a whole hedge.
+    // In crash-fault mode every bundle must reach the leader, and one carrier is a whole hedge [RLY-5].
     const relayed = this.#track(bundle);
     const prefersPrimary = this.#chargeLoad(payload.length) === 'light' || !isByzantine(this.#document.protocol);
     const ranked = this.#balancer.rankFor(bundle.session).filter(hasRoom);
@@ -201,7 +201,7 @@ export class Relay {
       if (relayed === undefined) continue;
 
       this.#window.committed(payload.length, relayed.bytesAhead, now - relayed.since);
-      // [RLY-8] Only the block shows that a refusal was not the user's fault.
+      // Only the block shows that a refusal was not the user's fault [RLY-8].
       if (relayed.failedCarrier !== null) this.#balancer.avoid(relayed.failedCarrier);
       else if (relayed.assignment !== null) this.#balancer.noteDecided(relayed.assignment);
       this.#forget(digest);
@@ -391,7 +391,7 @@ export class Relay {
 
   #tick(): void {
     const host = this.#host();
-    // [RLY-4] After a new grant, a member could still order its copy. So a lost grant is no certain end.
+    // After a new grant, a member could still order its copy. So a lost grant is no certain end [RLY-4].
     for (const { digest, code } of [...this.mempool.sweep(host.chainState), ...this.mempool.sweepEarly(host)])
       this.#end(digest, isForbidden(code) ? 'busy' : code);
     this.mempool.takeFresh();
@@ -431,7 +431,7 @@ export class Relay {
 
   #retry(relayed: Relayed, now: number, ownHeight: number): void {
     relayed.retryAt = now + relayed.backoff.takePauseMs();
-    // [DISK-2] The chain state does not show the members' disks. Refuse new bundles until the next retry is answered.
+    // The chain state does not show the members' disks. Refuse new bundles until the next retry is answered [DISK-2].
     if (this.#isAgreed(relayed, ({ code }) => code === 'disk-low')) this.#diskLowUntil = relayed.retryAt + TICK_MS;
     // A member that is ahead may refuse a bundle because it has ordered it.
     const isRefused = this.#isAgreed(relayed, ({ code, height }) => code === 'app-refused' && height <= ownHeight);

@@ -33,9 +33,11 @@ export class StatementStream {
 
   /** A range that begins where the last one ends extends it. Any other range replaces it. */
   follow({ from, count }: FollowApp): void {
-    if (from !== this.#end) this.#next = from;
+    const extendsRange = from === this.#end;
+    if (!extendsRange) this.#next = from;
     this.#end = from + count;
     this.#next = Math.max(this.#next, this.#end - STATEMENTS_DUE_MAX);
+
     this.#app.watchers.add(this.#wake);
     this.#wake();
   }
@@ -45,18 +47,25 @@ export class StatementStream {
     this.#app.watchers.delete(this.#wake);
   }
 
-  /** Does not wait for one statement before it signs the next, so that they share a write. */
+  /** Pushes the due statements. Does not wait for one before it signs the next, so that they share a write. */
   readonly #wake = (): void => {
     const account = this.#account;
-    while (this.#next < this.#end && this.#next <= this.#app.height && !account.defers(this.#wake)) {
+    while (this.#hasDueStatement()) {
+      if (account.defers(this.#wake)) return;
+
       account.charge(account.prices.frame);
       this.#push(this.#next++).catch(this.#failed);
     }
   };
 
+  /** True if the next height is subscribed, and the application has executed it. */
+  #hasDueStatement(): boolean {
+    return this.#next < this.#end && this.#next <= this.#app.height;
+  }
+
   async #push(height: number): Promise<void> {
-    const found = await this.#app.statement(height, this.#account);
-    if (found) this.#send(frameOf(found));
+    const statement = await this.#app.statement(height, this.#account);
+    if (statement) this.#send(frameOf(statement));
   }
 }
 

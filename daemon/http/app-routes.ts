@@ -36,12 +36,17 @@ const notKept = problem('app-not-kept');
 export const appResults = (app: AppService | undefined, exchange: Exchange, tracker: ReceiptTracker) =>
   atHeight(app, exchange, async (app, height) => {
     const block = (await tracker.chain(asHeight(height), exchange.account))?.block;
-    const all = block?.bundles.flatMap(({ transactions }) => transactions) ?? [];
-    const kept = block && (await app.results(height, all.filter(isForApp).length, exchange.account));
-    const own = kept === null ? app.skippedResults(block!) : kept;
-    if (!block || !own) return block && own === undefined ? unavailable : notKept;
+    if (block === undefined) return notKept;
+
+    // The application gives undefined if it cannot answer now, and null if it has no results of the block.
+    const transactions = block.bundles.flatMap((bundle) => bundle.transactions);
+    const stored = await app.results(height, transactions.filter(isForApp).length, exchange.account);
+    const resultsOfApp = stored === null ? app.skippedResults(block) : stored;
+    if (resultsOfApp === undefined) return unavailable;
+    if (resultsOfApp === null) return notKept;
+
     let position = 0;
-    const results = all.map((transaction) => (isForApp(transaction) ? own[position++]! : null));
+    const results = transactions.map((transaction) => (isForApp(transaction) ? resultsOfApp[position++]! : null));
     const { time } = block.header;
     return json(200, { ...app.executor.states.get(height), height, time, blockHash: hex(block.hash), results });
   });
@@ -116,16 +121,19 @@ export const appList = (app: AppService | undefined, exchange: Exchange, epochs:
 export const appOutcomes = (app: AppService | undefined, exchange: Exchange, epochs: EpochChain) =>
   atHeight(app, exchange, async (app, height) => {
     const { path, query, account } = exchange;
-    const from = integer(query.get('from'), parameters.number);
-    const known = integer(query.get('epoch'), parameters.epoch);
+    const firstNumber = integer(query.get('from'), parameters.number);
+    if (isFault(firstNumber)) return firstNumber;
+    const knownEpoch = integer(query.get('epoch'), parameters.epoch);
+    if (isFault(knownEpoch)) return knownEpoch;
+
     const hash = fromHex(path.get('hash') ?? '');
-    if (isFault(from)) return from;
-    if (isFault(known)) return known;
     if (path.has('hash') && hash?.length !== 32)
       return problem('path-invalid', 'a hash is 64 characters of hex', { field: 'hash' });
-    const found = await outcomesForm(app, hash?.length ? hash : from, height, account, epochs.proofs.slice(known));
-    if (found === null) return unavailable;
-    return 'refused' in found ? problem('no-outcome', found.refused) : json(200, found);
+
+    const wanted = hash?.length ? hash : firstNumber;
+    const file = await outcomesForm(app, wanted, height, account, epochs.proofs.slice(knownEpoch));
+    if (file === null) return unavailable;
+    return 'refused' in file ? problem('no-outcome', file.refused) : json(200, file);
   });
 
 /** [FATE-4] Answers with the proved fate of the transaction in the path, or with the time until which it is open. */
@@ -165,6 +173,8 @@ async function outcomesForm(
     typeof wanted === 'number' ? [OWN_PATHS.outcomes, Buffer.from(String(wanted))] : [OWN_PATHS.outcome, wanted];
   const found = await app.prove({ path, data, height }, account);
   if (found === null || 'refused' in found) return found;
+
+  // A ledger's value has one outcome on each line, as JSON. Another application may answer anything.
   try {
     const lines = Buffer.from(found.value ?? '', 'hex').toString();
     const outcomes: unknown[] = JSON.parse(`[${lines.replaceAll('\n', ',')}]`);
@@ -192,21 +202,27 @@ async function atHeight<Body>(
 ) {
   if (app === undefined) return problem('app-absent');
   const { executor } = app;
-  const text = exchange.path.get('height') ?? exchange.query.get('height');
-  const named = { latest: executor.height, checkpoint: app.statements.lastCheckpoint };
-  const height = text === 'latest' || text === 'checkpoint' ? named[text] : integer(text, parameters.atLeast);
+  const { path, query, account, counted, owner } = exchange;
+
+  const text = path.get('height') ?? query.get('height');
+  const aliases = { latest: executor.height, checkpoint: app.statements.lastCheckpoint };
+  const height = text === 'latest' || text === 'checkpoint' ? aliases[text] : integer(text, parameters.atLeast);
   if (isFault(height)) return height;
-  const { query, account, counted, owner } = exchange;
-  const seen = query.has('seen') ? integer(query.get('seen'), parameters.seen) : -1;
-  if (isFault(seen)) return seen;
-  const wanted = Math.max(height, seen + 1);
-  // A reader that waits for the next block is not overdue on a quiet chain.
-  if (wanted > app.decidedHeight) counted?.end(WITHDRAWN);
-  const late = deferred<void>();
-  const timer = setTimeout(late.resolve, wanted > height ? HOLD_MS : WAIT_MS_MAX);
-  void owner.gone.then(late.resolve);
-  await executor.reach(wanted, late.promise);
+  const seenHeight = query.has('seen') ? integer(query.get('seen'), parameters.seen) : -1;
+  if (isFault(seenHeight)) return seenHeight;
+
+  // The metrics leave out a reader that waits for the next block, because it is not overdue on a quiet chain.
+  const awaitedHeight = Math.max(height, seenHeight + 1);
+  if (awaitedHeight > app.decidedHeight) counted?.end(WITHDRAWN);
+
+  const isLongPoll = awaitedHeight > height;
+  const deadline = deferred<void>();
+  const timer = setTimeout(deadline.resolve, isLongPoll ? HOLD_MS : WAIT_MS_MAX);
+  void owner.gone.then(deadline.resolve);
+  await executor.reach(awaitedHeight, deadline.promise);
   clearTimeout(timer);
+
+  // A long poll is answered even without a new block, but no answer may come from below `height`.
   if (executor.height < height) return unavailable;
   return await account.inTurn(() => {
     account.charge(account.prices.lookup);

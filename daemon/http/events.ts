@@ -104,8 +104,11 @@ export class Events {
       position,
       exchange: { account },
     } = reader;
-    if (response === null || !this.#readers.has(reader) || (position !== null && response.writableLength > 0)) return;
-    // [AUTH-3]
+    if (response === null || !this.#readers.has(reader)) return;
+    const hasUnsentUpdate = position !== null && response.writableLength > 0;
+    if (hasUnsentUpdate) return;
+
+    // The stream can outlast its token, so each update checks the token again [AUTH-3].
     if (reader.exchange.isRevoked?.()) return this.#end(reader);
     this.#overview ??= JSON.stringify(this.#feed.overview());
     const entries = JSON.stringify(this.#feed.ring.since(position ?? 0));

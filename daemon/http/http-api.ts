@@ -255,7 +255,7 @@ export class HttpApi {
         this.#acceptors.start(server, this.#backlog, (error) => this.#options.onError?.(error, 'listener'));
     });
     server.on('clientError', (error: NodeJS.ErrnoException, socket: Duplex) => {
-      // No second answer to one request.
+      // If the request already has its answer, close the connection without a second one.
       if (this.#answered.has(socket)) socket.destroy();
       else refuseConnection(error, socket, Boolean(this.#connections.get(socket)?.size));
     });
@@ -411,8 +411,8 @@ export class HttpApi {
       reply = problemReply({ ...this.#unlessProvisional(problem('internal')), mayBeOrdered: true }, request.method);
     }
     for (const [name, value] of this.#names.corsHeaders(request)) response.setHeader(name, value);
-    if (request.method === 'POST' ? reply.status >= 400 : !isAdmitted)
-      await this.#payRefusal(request, account, 'surcharge');
+    const isChargedRefusal = request.method === 'POST' ? reply.status >= 400 : !isAdmitted;
+    if (isChargedRefusal) await this.#payRefusal(request, account, 'surcharge');
     const status = this.#send(response, reply, 'route' in matched ? matched.route : { role: 'public' }, gone);
     const { meter } = this.#options;
     meter.count('synod_http_requests_total', { route: name, status: String(socket.destroyed ? CLIENT_LEFT : status) });
@@ -492,8 +492,8 @@ export class HttpApi {
     const payer = rest.bearer ? this.#payerOf(rest.bearer.clientKey) : rest;
     // Probes are answered whatever else is going on.
     const isProbe = route.role === 'probe' || route.role === 'metrics';
-    if ((this.#isFull || !this.#requests.hasRoom(payer.address)) && !isProbe)
-      return problem('busy', 'too many requests at once', { retryAfterSeconds: 1 });
+    const isOverloaded = this.#isFull || !this.#requests.hasRoom(payer.address);
+    if (isOverloaded && !isProbe) return problem('busy', 'too many requests at once', { retryAfterSeconds: 1 });
     const query = parseQuery(search, route.query);
     if (isFault(query)) return query;
     const reading = readingOf(route, rest.path);

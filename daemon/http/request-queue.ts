@@ -78,7 +78,8 @@ export class RequestQueue<Request extends Queued> {
     let transactions = 0;
     for (let request = this.#next(); request !== undefined; request = this.#next()) {
       transactions += request.transactions.length;
-      if (taken.length > 0 && (bytes + request.bundleBytes > bytesMax || transactions > transactionsMax)) break;
+      const exceedsLimits = bytes + request.bundleBytes > bytesMax || transactions > transactionsMax;
+      if (taken.length > 0 && exceedsLimits) break;
       bytes += request.bundleBytes;
       this.#addresses.charge(request.address, request.bundleBytes);
       this.delete(request);

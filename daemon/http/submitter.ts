@@ -12,9 +12,9 @@
 // number, and nothing is submitted twice. More bundles in flight need more sessions.
 //
 // Eight bundles may be in flight, and more if they are full. That suits short paths and full uplinks, which need few
-// and large bundles. On a long path a light load would wait for one of the eight to land, so further bundles are
-// *paced*: one leaves in each gap. Only distance earns them, because their number follows the shortest flight, which
-// has met no queue.
+// and large bundles. On a long path a light load would wait until one of the eight is decided, so further bundles are
+// *paced*: one leaves in each gap. Their number follows the shortest flight, which has met no queue. So distance
+// allows more bundles, and congestion does not.
 //
 // Example: four members, and a shortest flight of 200 ms. A bundle may leave every 10 ms, and 40 may be in flight.
 
@@ -184,8 +184,9 @@ export class Submitter implements ReceiptWaiter, BundleSender {
   /** Queues a request that may take `limitMs`, or refuses it. */
   submit({ transactions, bundleBytes }: Submission, from: string, limitMs: number, connection?: object): Job | Refused {
     if (this.#draining) return { refused: 'draining' };
+
+    // Refuse at once if the request would time out in the queue. After `excessMs`, the queue is short enough.
     const address = isSelfAuthorised({ transactions }) ? URGENT : from;
-    // After this time, the queue has become short enough.
     const excessMs = this.#queueOf(address).waitMs(address) - queuedPartMax * limitMs;
     if (excessMs > 0) return { refused: 'busy', retryAfterSeconds: Math.ceil(excessMs / 1000) };
     if (!this.#parts.shares.hasRoom(address)) return { refused: 'busy' };
@@ -236,8 +237,8 @@ export class Submitter implements ReceiptWaiter, BundleSender {
       if (landed === null) continue;
       landed.session.sequence += 1;
       // A lone bundle shows the present path, even if that has become longer.
-      const ms = this.#parts.now() - landed.sentAt;
-      if (landed.isLone || ms < this.#shortestMs) this.#shortestMs = ms;
+      const flightMs = this.#parts.now() - landed.sentAt;
+      if (landed.isLone || flightMs < this.#shortestMs) this.#shortestMs = flightMs;
       for (const job of landed.jobs) {
         const position = positionOf(job);
         job.accept(position);
@@ -261,18 +262,20 @@ export class Submitter implements ReceiptWaiter, BundleSender {
     if (landed === null) return;
     switch (code) {
       case 'sequence-passed':
+        // Only this process has the key, and it abandons a session if it does not know whether a bundle was ordered.
+        // So this same bundle was ordered, in blocks that a state transfer skipped.
+        return this.#elsewhere(landed);
       case 'busy':
-        // Passed: only this process has the key, and it abandons a session if it does not know whether a bundle was
-        // ordered. So this same bundle was ordered, in blocks that a state transfer skipped. Busy: the tracker could
-        // not check whether the bundle was ordered, or an observer has given it up, which is no acceptance (RLY-3).
-        if (code === 'busy') for (const job of landed.jobs) job.accept(null);
+        // The tracker could not check whether the bundle was ordered, or an observer has given the bundle up.
+        // Neither counts as an acceptance (RLY-3).
+        for (const job of landed.jobs) job.accept(null);
         return this.#elsewhere(landed);
       case 'not-granted':
       case 'grant-refused':
         // After a change of the grants, another replica could still order its copy.
         return landed.isOut ? this.#elsewhere(landed) : this.#refuseAll(landed.jobs, code);
       case 'app-refused':
-        // [RLY-4] Only an observer hears this. A faulty member may still use the bundle's sequence number.
+        // Only an observer gets this code. A faulty member may still use the bundle's sequence number [RLY-4].
         renew(landed.session);
         this.#sharesBundles = false;
         return this.#refuseAll(landed.jobs, code);
@@ -325,12 +328,18 @@ export class Submitter implements ReceiptWaiter, BundleSender {
   }
 
   #fill(): void {
-    const { uplink } = this.#parts;
-    // [EPO-8] [LINK-34] A control or grant transaction skips the fair queues.
-    // It gets its own bundle, so that no other request is refused with it.
+    // A control or grant transaction skips the fair queues. It gets its own bundle, so that no other request is
+    // refused with it [EPO-8] [LINK-34].
     while (this.#urgent.bytes > 0 && this.#byDigest.size < flightsMax + flightsUsual)
       this.#send(this.#urgent.take(0, 0));
-    while (this.#queue.bytes > 0 && uplink.isFree) if (this.sendBundle() === 0) return this.#awaitGap();
+
+    const { uplink } = this.#parts;
+    while (this.#queue.bytes > 0 && uplink.isFree) {
+      const sentBytes = this.sendBundle();
+      if (sentBytes === 0) return this.#awaitGap();
+    }
+
+    // If requests are left, the uplink is full. Its queue calls `sendBundle` when this submitter is next.
     if (this.#queue.bytes > 0) uplink.join(this);
   }
 
@@ -341,43 +350,83 @@ export class Submitter implements ReceiptWaiter, BundleSender {
       this.#gapTimer = setTimeout(() => this.#fill(), Math.max(1, Math.ceil(waitMs))).unref();
   }
 
-  /** Returns when a paced bundle may leave. Infinity if it must wait until another one has landed. */
+  /** Returns when a paced bundle may leave. Infinity if it must wait until another flight has ended. */
   #pacedAt(): number {
     const spanMs = pacedSlack * this.#shortestMs;
     const gapMs = Math.max(this.#parts.uplink.gapMs(this.#replica.document.members.length), spanMs / flightsPacedMax);
-    return this.#byDigest.size + 1 <= spanMs / gapMs ? this.#sentAt + gapMs : Number.POSITIVE_INFINITY;
+    const hasPacedSlot = this.#byDigest.size + 1 <= spanMs / gapMs;
+    return hasPacedSlot ? this.#sentAt + gapMs : Number.POSITIVE_INFINITY;
   }
 
   sendBundle(): number {
     const { bundleBytesMax, bundleTransactionsMax } = this.#replica.document.parameters;
     const bytesMax = Math.min(bundleBytesMax, this.#parts.uplink.bundleBytes);
-    const queued = this.#queue.bytes;
-    if (queued === 0 || !this.#mayFly(bytesMax)) return 0;
-    this.#send(this.#queue.take(this.#sharesBundles ? bytesMax : 0, bundleTransactionsMax));
-    return queued - this.#queue.bytes;
+    const queuedBytes = this.#queue.bytes;
+    if (queuedBytes === 0 || !this.#mayFly(bytesMax)) return 0;
+
+    // With a limit of 0 bytes, the queue gives exactly one request.
+    const jobs = this.#queue.take(this.#sharesBundles ? bytesMax : 0, bundleTransactionsMax);
+    this.#send(jobs);
+    return queuedBytes - this.#queue.bytes;
   }
 
   /** True if one more bundle of this size may be in flight. */
   #mayFly(bundleBytes: number): boolean {
-    if (this.#byDigest.size < flightsUsual || this.#parts.now() >= this.#pacedAt()) return true;
+    const inFlight = this.#byDigest.size;
+    if (inFlight < flightsUsual || this.#parts.now() >= this.#pacedAt()) return true;
+
+    // Beyond those, only a full bundle may leave, and only while the oldest one is not stuck in some queue.
     const [oldest] = this.#byDigest.values();
-    const waitedMs = this.#parts.now() - (oldest?.flight?.sentAt ?? 0);
-    const most = Math.min(flightsMax, flightBytesMax / bundleBytes);
-    return this.#queue.bytes >= bundleBytes && this.#byDigest.size < most && waitedMs < flightMsMax;
+    const oldestFlightMs = this.#parts.now() - (oldest?.flight?.sentAt ?? 0);
+    const canFillBundle = this.#queue.bytes >= bundleBytes;
+    const isBelowLimit = inFlight < Math.min(flightsMax, flightBytesMax / bundleBytes);
+    return canFillBundle && isBelowLimit && oldestFlightMs < flightMsMax;
   }
 
+  /** Signs one bundle for these jobs, and gives it to the replica. */
   #send(jobs: readonly OpenJob[]): void {
-    if (this.#sessions.length === this.#byDigest.size) this.#sessions.push(newSession());
-    const session = this.#sessions.find(({ flight }) => flight === null);
-    assert(session !== undefined, 'there are more sessions than bundles in flight');
-    const { crypto, document } = this.#replica;
     const { height } = this.#replica.head();
-    const validBlocks = (sequence: number) => validBlocksOf(sequence, validBlocksWanted, document.parameters);
-    if (session.sequence > 1 && isSoonForgotten(session.validUntil - height, validBlocks(session.sequence - 1)))
-      renew(session);
-    const validUntil = height + validBlocks(session.sequence);
+    const session = this.#acquireIdleSession(height);
+    const validUntil = height + this.#validBlocksFor(session.sequence);
     const expiresAt = nextBlockTime(this.#replica) + 1_000 * (this.#parts.expirySeconds ?? EXPIRY_SECONDS);
     const life = { above: height, validUntil, expiresAt };
+
+    // The bundle can be invalid, because its transactions may have been checked against an earlier epoch's limits.
+    const bundle = this.#buildSignedBundle(jobs, session, life);
+    if (isRefusal(bundle)) return this.#refuseAll(jobs, 'not-ordered');
+    this.#beginFlight(bundle.digest, jobs, session, life);
+
+    const awaitsAcceptance = jobs.some((job) => job.awaitsAcceptance);
+    const isSubmitted = this.#tracker.wait(bundle, this) && this.#replica.submit(bundle, { awaitsAcceptance });
+    if (isSubmitted) return;
+
+    // The bundle has not left this node, so a refusal is safe.
+    this.#tracker.forget(bundle.digest, this);
+    this.#land(bundle.digest);
+    this.#refuseAll(jobs, 'busy');
+  }
+
+  /** Returns a session without a bundle in flight. Renews that session if the replicas may soon forget it. */
+  #acquireIdleSession(height: number): Session {
+    const areAllBusy = this.#sessions.length === this.#byDigest.size;
+    if (areAllBusy) this.#sessions.push(newSession());
+    const session = this.#sessions.find(({ flight }) => flight === null);
+    assert(session !== undefined, 'there are more sessions than bundles in flight');
+
+    const { sequence, validUntil } = session;
+    const expiresSoon = sequence > 1 && isSoonForgotten(validUntil - height, this.#validBlocksFor(sequence - 1));
+    if (expiresSoon) renew(session);
+    return session;
+  }
+
+  /** Returns for how many blocks a bundle with this sequence number is valid. */
+  #validBlocksFor(sequence: number): number {
+    return validBlocksOf(sequence, validBlocksWanted, this.#replica.document.parameters);
+  }
+
+  /** Returns the bundle as the replicas will decode it, or their refusal. */
+  #buildSignedBundle(jobs: readonly OpenJob[], session: Session, { validUntil, expiresAt }: Lifetime) {
+    const { crypto, document } = this.#replica;
     const payload = encodeBundlePayload({
       client: this.#signer.publicKey,
       session: session.id,
@@ -386,26 +435,24 @@ export class Submitter implements ReceiptWaiter, BundleSender {
       expiresAt,
       transactions: jobs.flatMap((job) => job.transactions),
     });
-    const digest = asHash(crypto.sha256(payload));
-    const signature = this.#signer.signBundle(digest);
-    const bundle = decodeBundle({ payload, signature }, { sha256: crypto.sha256, parameters: document.parameters });
-    // The transactions were checked against the limits of an earlier epoch.
-    if (isRefusal(bundle)) return this.#refuseAll(jobs, 'not-ordered');
+
+    const signature = this.#signer.signBundle(asHash(crypto.sha256(payload)));
+    return decodeBundle({ payload, signature }, { sha256: crypto.sha256, parameters: document.parameters });
+  }
+
+  /** Gives each job its position in the bundle, and occupies the session. */
+  #beginFlight(digest: Hash, jobs: readonly OpenJob[], session: Session, life: Lifetime): void {
     let firstInBundle = 0;
     for (const job of jobs) {
       job.position = { digest, firstInBundle, life };
       firstInBundle += job.transactions.length;
     }
-    session.validUntil = validUntil;
+
+    session.validUntil = life.validUntil;
     this.#sentAt = this.#parts.now();
     const isLone = this.#byDigest.size === 0;
     session.flight = { digest, jobs, life, sentAt: this.#sentAt, isLone, isOut: false };
     this.#byDigest.set(toHex(digest), session);
-    const awaitsAcceptance = jobs.some((job) => job.awaitsAcceptance);
-    if (this.#tracker.wait(bundle, this) && this.#replica.submit(bundle, { awaitsAcceptance })) return;
-    this.#tracker.forget(digest, this);
-    this.#land(digest);
-    this.#refuseAll(jobs, 'busy');
   }
 
   /** Ends a bundle's flight, and frees its session. Returns null if the bundle is not in flight. */
@@ -422,11 +469,11 @@ export class Submitter implements ReceiptWaiter, BundleSender {
   #again(jobs: readonly OpenJob[]): void {
     for (const job of jobs) {
       job.attempts += 1;
-      if (job.attempts >= attemptsMax || this.#draining || job.isNamed) refuse(job, 'not-ordered');
-      else {
+      const mayRetry = job.attempts < attemptsMax && !this.#draining && !job.isNamed;
+      if (mayRetry) {
         job.position = null;
         this.#queueOf(job.address).add(job);
-      }
+      } else refuse(job, 'not-ordered');
     }
     this.#schedule();
   }

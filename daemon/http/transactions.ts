@@ -31,7 +31,7 @@ import { type Exchange, isFault, json } from './exchange.ts';
 import { choice, integer, parameters } from './parameters.ts';
 import { type Problem, plainProblem, problem } from './problem.ts';
 import { parseSubmission } from './submission.ts';
-import type { Job, Refused, Submitter } from './submitter.ts';
+import type { CommittedJob, Job, Refused, Submitter } from './submitter.ts';
 import type { Submitters } from './submitters.ts';
 
 /** The JSON overhead in the body for the largest bundle. */
@@ -47,6 +47,15 @@ const TOO_MANY_OUTCOMES = problem(
   `wait=outcome takes ${OUTCOMES_PER_REQUEST}; after many epochs, that needs proofs=shared or a later epoch`,
   { field: 'wait' },
 );
+
+/** The reason why this node cannot prove a transaction's outcome now. */
+interface NoOutcome {
+  readonly refused: string;
+}
+
+type OutcomeResult = PagedOutcome | NoOutcome;
+
+const APP_UNAVAILABLE: NoOutcome = { refused: 'app-unavailable' };
 
 export interface TransactionsOptions {
   readonly submitters: Submitters;
@@ -70,57 +79,68 @@ export class Transactions {
     const { submitters, memory } = this.#options;
     const arrivedAt = performance.now();
     const submitter = submitters.of(exchange.bearer ?? null);
-    const wait = choice(query.get('wait'), parameters.wait);
-    const receipts = choice(query.get('receipts'), parameters.receipts);
-    const proofs = choice(query.get('proofs'), parameters.proofs);
-    const waitMs = integer(query.get('timeout'), parameters.timeout);
-    const known = integer(query.get('epoch'), parameters.epoch);
-    if (isFault(known)) return known;
-    if (isFault(wait)) return wait;
-    if (wait === 'outcome' && this.#options.app === undefined) return problem('app-absent');
-    if (isFault(receipts)) return receipts;
-    if (isFault(proofs)) return proofs;
-    if (isFault(waitMs)) return waitMs;
-    // Hex is the wider of the two encodings.
+
+    const wanted = this.#parseSubmitQuery(query);
+    if (isFault(wanted)) return wanted;
+    const { wait, waitMs, withReceipts, isShared, known } = wanted;
+
+    // The limit allows for hex, which is the wider of the two encodings.
     const bytesMax = 2 * this.#options.parameters().bundleBytesMax + bodyOverheadBytes;
-    const job = await withBody(exchange, { bytesMax, memory }, async (body) =>
-      owner.within(
-        Math.max(waitMs, ADMIT_MS_MIN),
-        account.inTurn(() => this.#submit(submitter, body, exchange, waitMs)),
-      ),
-    );
-    if (isFault(job)) return job;
-    let hasHungUp = false;
-    void job.committed.then((found) => {
-      // The no-op of `synod node probe` is no evidence that users are served.
-      if (job.transactions.every(isNoOp)) counted?.end(WITHDRAWN);
-      if (hasHungUp) return counted?.end(HUNG_UP);
-      counted?.end('refused' in found ? found.refused : SERVED);
-      if (!counted || 'refused' in found || found.delivered === null) return;
-      this.#options.app?.countOutcome(counted, found.delivered, found.firstInBundle, job.transactions.length);
+    const job = await withBody(exchange, { bytesMax, memory }, async (body) => {
+      const queuing = account.inTurn(() => this.#submit(submitter, body, exchange, waitMs));
+      return owner.within(Math.max(waitMs, ADMIT_MS_MIN), queuing);
     });
+    if (isFault(job)) return job;
+
+    // The metrics count the request when its bundle is decided or refused, which may be after a 202.
+    let hasHungUp = false;
+    void job.committed.then((result) => counted && this.#recordSubmitResult(counted, job, result, hasHungUp));
+
     let timer: NodeJS.Timeout | undefined;
-    const late = new Promise<null>((resolve) => {
-      timer = setTimeout(resolve, Math.max(1, Math.round(arrivedAt + waitMs - performance.now())), null);
+    const deadline = new Promise<null>((resolve) => {
+      const remainingMs = Math.round(arrivedAt + waitMs - performance.now());
+      timer = setTimeout(resolve, Math.max(1, remainingMs), null);
       void owner.gone.then(() => resolve(null));
     });
+
     try {
-      return await this.#follow({
-        counted,
-        submitter,
-        account,
-        job,
-        wait,
-        withReceipts: receipts === 'each',
-        isShared: proofs === 'shared',
-        known,
-        late,
-      });
+      return await this.#follow({ counted, submitter, account, job, wait, withReceipts, isShared, known, deadline });
     } finally {
-      // After a 202 the client may leave, and still gets what it has asked for.
+      // Only a client that leaves before the answer has hung up. After a 202, the client has what it asked for.
       hasHungUp = owner.isGone;
       clearTimeout(timer);
     }
+  }
+
+  #parseSubmitQuery(query: Exchange['query']) {
+    const known = integer(query.get('epoch'), parameters.epoch);
+    if (isFault(known)) return known;
+
+    const wait = choice(query.get('wait'), parameters.wait);
+    if (isFault(wait)) return wait;
+    if (wait === 'outcome' && this.#options.app === undefined) return problem('app-absent');
+
+    const receipts = choice(query.get('receipts'), parameters.receipts);
+    if (isFault(receipts)) return receipts;
+
+    const proofs = choice(query.get('proofs'), parameters.proofs);
+    if (isFault(proofs)) return proofs;
+
+    const waitMs = integer(query.get('timeout'), parameters.timeout);
+    if (isFault(waitMs)) return waitMs;
+
+    return { known, wait, waitMs, withReceipts: receipts === 'each', isShared: proofs === 'shared' };
+  }
+
+  #recordSubmitResult(request: OpenRequest, job: Job, result: CommittedJob | Refused, hasHungUp: boolean): void {
+    // The no-op of `synod node probe` does not show that users are served.
+    if (job.transactions.every(isNoOp)) request.end(WITHDRAWN);
+    if (hasHungUp) return request.end(HUNG_UP);
+    if ('refused' in result) return request.end(result.refused);
+
+    request.end(SERVED);
+    if (result.delivered === null) return;
+    this.#options.app?.countOutcome(request, result.delivered, result.firstInBundle, job.transactions.length);
   }
 
   /** [BUD-6] Parses and queues a body, and charges for it. A body that orders nothing pays the surcharge. */
@@ -130,75 +150,87 @@ export class Transactions {
     { request: { headers }, query, address, account, owner }: Exchange,
     waitMs: number,
   ): Promise<Job | Problem> {
+    const { app, epochs } = this.#options;
     const { prices } = account;
-    let micros = prices.frame + passesPerByte * body.length * prices.byte;
-    const inVain = (answer: Problem) => {
-      account.surcharge(micros);
+    let unpaidMicros = prices.frame + passesPerByte * body.length * prices.byte;
+    const chargeAndRefuse = (answer: Problem) => {
+      account.surcharge(unpaidMicros);
       return answer;
     };
+
     const submission = parseSubmission(body, headers['content-type'], this.#options.parameters());
-    if (isFault(submission)) return inVain(submission);
-    const { epochs } = this.#options;
-    const count = query.get('wait') === 'outcome' ? submission.transactions.length : 0;
-    const known = Number(query.get('epoch') ?? 0);
-    const proofsFit = query.get('proofs') === 'shared' || receiptsFit(epochs.last.epoch, count, epochs, known);
-    if (count > OUTCOMES_PER_REQUEST || !proofsFit) return inVain(TOO_MANY_OUTCOMES);
-    micros += submission.transactions.length * prices.transaction;
-    const forbidden = submitter.forbids(submission);
-    if (forbidden !== null) return inVain(refusal({ refused: forbidden }));
-    if (query.get('wait') === 'outcome') this.#options.app?.expectProof();
-    let verdict = this.#options.app?.admit(submission.transactions, account) ?? 'valid';
+    if (isFault(submission)) return chargeAndRefuse(submission);
+
+    // If the proofs of the outcomes would not fit into the answer, refuse before anything is ordered.
+    const wantsOutcomes = query.get('wait') === 'outcome';
+    const outcomeCount = wantsOutcomes ? submission.transactions.length : 0;
+    const knownEpoch = Number(query.get('epoch') ?? 0);
+    const proofsFit =
+      query.get('proofs') === 'shared' || receiptsFit(epochs.last.epoch, outcomeCount, epochs, knownEpoch);
+    if (outcomeCount > OUTCOMES_PER_REQUEST || !proofsFit) return chargeAndRefuse(TOO_MANY_OUTCOMES);
+    unpaidMicros += submission.transactions.length * prices.transaction;
+
+    const accessProblem = submitter.forbids(submission);
+    if (accessProblem !== null) return chargeAndRefuse(refusal({ refused: accessProblem }));
+
+    if (wantsOutcomes) app?.expectProof();
+    let verdict = app?.admit(submission.transactions, account) ?? 'valid';
     if (verdict instanceof Promise) {
       // Charge before the wait, or the time account would let its next request through for free.
-      account.charge(micros);
-      micros = prices.frame;
+      account.charge(unpaidMicros);
+      unpaidMicros = prices.frame;
       verdict = await verdict;
-      // The client has been told that nothing was submitted.
+
+      // If the request has timed out meanwhile, its answer has promised that nothing was submitted.
       if (owner.isGone) throw ABANDONED;
     }
+
     if (verdict === 'busy')
-      return inVain(
+      return chargeAndRefuse(
         problem('app-unavailable', 'the application is down or behind; try another replica', { retryAfterSeconds: 1 }),
       );
-    if (verdict !== 'valid') return inVain(problem('app-refused', verdict.refused));
+    if (verdict !== 'valid') return chargeAndRefuse(problem('app-refused', verdict.refused));
+
     const job = submitter.submit(submission, address, waitMs, owner.connection);
-    if ('refused' in job) return inVain(refusal(job));
+    if ('refused' in job) return chargeAndRefuse(refusal(job));
+
     job.awaitsAcceptance = query.get('wait') === 'accepted';
-    account.charge(micros);
+    account.charge(unpaidMicros);
     return job;
   }
 
-  async #follow(following: Following) {
-    const { account, job, wait, withReceipts, isShared, known, late } = following;
-    const count = job.transactions.length;
+  /** Returns the answer when the job has come as far as `wait` asks, or at the deadline. */
+  async #follow(request: Following) {
+    const { account, job, wait, withReceipts, isShared, known, deadline } = request;
     if (wait === 'accepted') {
-      const position = await Promise.race([job.accepted, late]);
-      if (position !== null && 'refused' in position) return refusal(position);
-      return underWay(position === null ? 'pending' : 'accepted', following);
+      const accepted = await Promise.race([job.accepted, deadline]);
+      if (accepted === null) return underWay('pending', request);
+      return 'refused' in accepted ? refusal(accepted) : underWay('accepted', request);
     }
-    const committed = await Promise.race([job.committed, late]);
-    if (committed === null) return underWay('pending', following);
-    if ('refused' in committed) return refusal(committed);
-    const { delivered } = committed;
-    const part: BundleSlice = { first: committed.firstInBundle, count, known };
-    if (delivered === null) return underWay('pending', following);
-    const { epochs } = this.#options;
-    const found = wait === 'outcome' ? await this.#outcomes(following, delivered) : [];
-    const outcomes = found.flatMap((each) => ('refused' in each ? [] : each));
-    const { height } = delivered.maker.chain.block.header;
-    const unproven = found.flatMap((each, index) => {
-      if (!('refused' in each)) return [];
-      const location = `/v1/outcomes/${transactionHashHex(job.transactions[index]!)}?height=${height}`;
-      return { index, reason: each.refused, location };
-    });
 
+    const committed = await Promise.race([job.committed, deadline]);
+    if (committed === null) return underWay('pending', request);
+    if ('refused' in committed) return refusal(committed);
+
+    // Without a receipt, the bundle may be in blocks that this replica lacks.
+    const { delivered } = committed;
+    if (delivered === null) return underWay('pending', request);
+
+    const results = wait === 'outcome' ? await this.#outcomes(request, delivered) : [];
+    const outcomes = results.flatMap((result) => ('refused' in result ? [] : result));
+    const unproven = listUnprovenOutcomes(job, results, delivered.maker.chain.block.header.height);
+
+    const { epochs } = this.#options;
+    const slice: BundleSlice = { first: committed.firstInBundle, count: job.transactions.length, known };
     const makeReply = () => {
-      const form = committedForm(delivered, part, { epochs, withReceipts, isShared, outcomes });
+      const form = committedForm(delivered, slice, { epochs, withReceipts, isShared, outcomes });
       const reply = json(200, { ...form, ...(unproven.length > 0 && { unproven }) });
-      return { ...reply, lean: () => json(200, leanCommittedForm(delivered, part)) };
+      return { ...reply, lean: () => json(200, leanCommittedForm(delivered, slice)) };
     };
-    // The price of a transaction covers its position.
-    if (!withReceipts && wait !== 'outcome') return makeReply();
+
+    // The price of a transaction covers its position, so only an answer with proofs is charged.
+    const hasProofs = withReceipts || wait === 'outcome';
+    if (!hasProofs) return makeReply();
     return await account.inTurn(() => {
       const reply = makeReply();
       account.charge(passesPerByte * reply.body.length * account.prices.byte);
@@ -206,33 +238,65 @@ export class Transactions {
     });
   }
 
-  /** Returns a proof for each transaction, or the reason why this node has none now. */
-  async #outcomes({ job, account, late, counted }: Following, { maker }: Delivered) {
-    const app = this.#options.app!; // `post` has checked that
+  /** Returns the proved outcome of each transaction, or the reason why this node has none now. */
+  async #outcomes({ job, account, deadline, counted }: Following, { maker }: Delivered): Promise<OutcomeResult[]> {
+    const app = this.#options.app!; // `post` refuses wait=outcome without an application
+    const requestScope = account.owner!; // the time account of every request has one
     const { height } = maker.chain.block.header;
-    const shared = await Promise.race([app.executor.reach(height, late).then(() => app.blockProofs.of(height)), late]);
-    // The questions end at the timeout, but the request must still be answered.
-    const owner = new Owner(account.owner!.connection);
-    void late.then(owner.leave);
-    let copies = 0;
-    const ofCopy = async (hash: string): Promise<PagedOutcome | { refused: string } | null> => {
-      if (shared === null || copies++ >= COPIES_MAX) return shared && { refused: 'not-in-block' };
-      const question = { path: OWN_PATHS.outcome, data: Buffer.from(hash, 'hex'), height };
-      const asked = Promise.race([app.prove(question, account.for(owner, 'fate')), late]);
-      const answer = await asked.catch((error) => (error === ABANDONED ? null : Promise.reject(error)));
-      if (answer === null || 'refused' in answer) return answer;
-      const page = parsePage(answer);
-      return page === null ? { refused: 'the application has no outcomes' } : { page, offset: 0 };
+
+    // All requests of a block share its proofs. The result is null if the application misses the deadline.
+    const proving = app.executor.reach(height, deadline).then(() => app.blockProofs.of(height));
+    const outcomesOfBlock = await Promise.race([proving, deadline]);
+
+    // Further queries get a scope of their own: they end at the deadline, but the request must still be answered.
+    const queryScope = new Owner(requestScope.connection);
+    void deadline.then(queryScope.leave);
+
+    let queries = 0;
+    const findOutcome = async (hash: string): Promise<OutcomeResult> => {
+      if (outcomesOfBlock === null) return APP_UNAVAILABLE;
+      const outcome = outcomesOfBlock.get(hash);
+      if (outcome !== undefined) return outcome;
+
+      // A copy of an earlier transaction has its outcome in an earlier block, and needs a query.
+      if (queries >= COPIES_MAX) return { refused: 'not-in-block' };
+      queries += 1;
+      return await queryOutcome(app, hash, height, account.for(queryScope, 'fate'), deadline);
     };
-    const all = job.transactions
-      .map(transactionHashHex)
-      .map(async (hash) => shared?.get(hash) ?? (await ofCopy(hash)) ?? { refused: 'app-unavailable' });
-    const found = await Promise.all(all);
-    const reason = found.find((each) => 'refused' in each)?.refused;
-    const result = reason === 'app-unavailable' ? reason : resultOfApp(reason);
-    counted?.next('fate').end(account.owner!.isGone ? HUNG_UP : result);
-    return found;
+    const results = await Promise.all(job.transactions.map(transactionHashHex).map(findOutcome));
+
+    const firstRefusal = results.find((result) => 'refused' in result)?.refused;
+    const metricLabel = firstRefusal === 'app-unavailable' ? firstRefusal : resultOfApp(firstRefusal);
+    counted?.next('fate').end(requestScope.isGone ? HUNG_UP : metricLabel);
+    return results;
   }
+}
+
+/** Asks the application to prove the outcome of one transaction, at this height or later. */
+async function queryOutcome(
+  app: AppService,
+  hash: string,
+  height: number,
+  account: TimeAccount,
+  deadline: Promise<null>,
+): Promise<OutcomeResult> {
+  const question = { path: OWN_PATHS.outcome, data: Buffer.from(hash, 'hex'), height };
+  const proving = Promise.race([app.prove(question, account), deadline]);
+  const answer = await proving.catch((error) => (error === ABANDONED ? null : Promise.reject(error)));
+  if (answer === null) return APP_UNAVAILABLE;
+  if ('refused' in answer) return answer;
+
+  const page = parsePage(answer);
+  return page === null ? { refused: 'the application has no outcomes' } : { page, offset: 0 };
+}
+
+/** Returns an entry for each transaction without a proved outcome, with the path at which to ask again. */
+function listUnprovenOutcomes({ transactions }: Job, results: readonly OutcomeResult[], height: number) {
+  return results.flatMap((result, index) => {
+    if (!('refused' in result)) return [];
+    const location = `/v1/outcomes/${transactionHashHex(transactions[index]!)}?height=${height}`;
+    return { index, reason: result.refused, location };
+  });
 }
 
 interface Following {
@@ -245,7 +309,8 @@ interface Following {
   readonly known: number;
   readonly withReceipts: boolean;
   readonly isShared: boolean;
-  readonly late: Promise<null>;
+  /** Resolves at the request's timeout, or when the client has left. */
+  readonly deadline: Promise<null>;
 }
 
 /**

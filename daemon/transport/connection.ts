@@ -54,7 +54,7 @@ export const closeCode = {
  */
 const SCRAP_BYTES_MAX = 1024;
 const SCRAPS_PER_SECOND_MAX = 4096;
-/** What is still read after this side has closed. A frame or a piece counts as a scrap at least. */
+/** This much is still read after this side has closed. Each frame or piece counts as at least SCRAP_BYTES_MAX. */
 const LATE_BYTES_MAX = 4 << 20;
 /** [NET-9] The data ahead of a ping adds at most this many times `silenceMsMax`, so a dead client still goes. */
 const EXTRA_SILENCES_MAX = 16;
@@ -232,39 +232,56 @@ export class Connection {
     if (this.#pinged === '') this.#ping(now);
   }
 
-  /** Called every sweepMs. */
+  /** Sends a ping if one is due, and closes a dead or slow connection. Called every sweepMs. */
   sweep(now: number): void {
     if (!this.#open) return;
+    this.#discountOwnStall(now);
+
+    const isPingDue = this.#pinged === '' && now - this.#pingedAt >= this.#options.pingIntervalMs;
+    if (isPingDue) this.#ping(now);
+
+    this.#trackSendBacklog(now);
+    this.#enforceDeadlines(now);
+  }
+
+  /** If this process has stalled, it has not read the latest data yet. The other end then gets that much more time. */
+  #discountOwnStall(now: number): void {
     const stalledMs = now - this.#sweptAt - this.#options.sweepMs;
     this.#sweptAt = now;
-    // This process stalled, and has not read the latest data yet. Do not blame the other end.
-    if (stalledMs > this.#options.sweepMs) {
-      this.#aliveAt += stalledMs;
-      this.#meter.resumed(now);
-      if (this.#probeUntil !== undefined) this.#probeUntil += stalledMs;
-    }
-    if (this.#pinged === '' && now - this.#pingedAt >= this.#options.pingIntervalMs) this.#ping(now);
-    // A peer that reads our backlog is alive, even if the ping is still queued. Only a backlog from the last sweep
-    // counts, because the kernel accepts some data without any reader.
-    const buffered = this.#socket.writableLength;
-    const flushed = this.#sentBytes - buffered;
-    if (buffered > 0 && this.#backlogged && flushed > this.#flushedBytes) this.#showsLife(now);
-    this.#backlogged = buffered > 0;
-    this.#flushedBytes = Math.max(flushed, this.#flushedBytes);
+    if (stalledMs <= this.#options.sweepMs) return;
+
+    this.#aliveAt += stalledMs;
+    this.#meter.resumed(now);
+    if (this.#probeUntil !== undefined) this.#probeUntil += stalledMs;
+  }
+
+  /** Counts the other end as alive while it reads our backlog, even if the ping is still queued. */
+  #trackSendBacklog(now: number): void {
+    const bufferedBytes = this.#socket.writableLength;
+    const flushedBytes = this.#sentBytes - bufferedBytes;
+
+    // Only a backlog from the last sweep counts, because the kernel accepts some data without any reader.
+    const isReadingBacklog = bufferedBytes > 0 && this.#backlogged && flushedBytes > this.#flushedBytes;
+    if (isReadingBacklog) this.#showsLife(now);
+
+    this.#backlogged = bufferedBytes > 0;
+    this.#flushedBytes = Math.max(flushedBytes, this.#flushedBytes);
+  }
+
+  #enforceDeadlines(now: number): void {
+    const silentMs = now - this.#aliveAt;
+
+    // While this side does not read, the pong may be in the unread data. So judge the other end only by its reading.
     if (this.#paused.size > 0) {
-      // The pong may be in the unread data, so judge the peer only by its reading.
-      if (buffered === 0) this.#showsLife(now);
-      else if (now - this.#aliveAt > this.#limits.silenceMsMax) this.terminate('reader-stalled');
+      if (!this.#backlogged) this.#showsLife(now);
+      else if (silentMs > this.#limits.silenceMsMax) this.terminate('reader-stalled');
       return;
     }
-    if (this.#probeUntil !== undefined && now > this.#probeUntil) {
-      this.terminate('probe-unanswered');
-      return;
-    }
-    if (now - this.#aliveAt > this.#pongMsMax) {
-      this.terminate('silent');
-      return;
-    }
+
+    const isProbeOverdue = this.#probeUntil !== undefined && now > this.#probeUntil;
+    if (isProbeOverdue) return this.terminate('probe-unanswered');
+    if (silentMs > this.#pongMsMax) return this.terminate('silent');
+
     const { ingressBytesPerSecondMin, ingressGraceMs } = this.#options;
     if (this.#meter.tooSlow(now, ingressBytesPerSecondMin, ingressGraceMs)) this.terminate('ingress-too-slow');
   }
@@ -279,52 +296,62 @@ export class Connection {
   #message(data: unknown, isBinary: boolean): void {
     this.#isFrameEnded = true;
     if (!this.#open) return this.#readLate(0);
-    if (!isBinary) {
-      this.close(closeCode.unsupported, 'text-refused');
-      return;
-    }
-    // ws hands out Buffers under its default binaryType, which nobody changes.
-    if (!Buffer.isBuffer(data)) {
-      this.terminate('message-type');
-      return;
-    }
+
+    if (!isBinary) return this.close(closeCode.unsupported, 'text-refused');
+    // The `ws` library hands out Buffers under its default binaryType, which nobody changes.
+    if (!Buffer.isBuffer(data)) return this.terminate('message-type');
+
     this.#flow.framesIn += 1;
     this.#flow.bytesIn += data.length;
     this.#framesThisSecond += 1;
     this.#bytesThisSecond += data.length;
+
     this.onFrame(detached(data));
   }
 
-  /** Called after the parser has seen the same bytes. */
+  /** Applies the limits on incoming data. Called after the parser has seen the same bytes. */
   #read(chunk: Buffer): void {
     if (!this.#open) return this.#readLate(chunk.length);
+
     const now = this.#now();
     this.#meter.push(chunk, now);
-    const second = Math.floor(now / 1000);
-    if (second !== this.#second) {
-      this.#second = second;
-      this.#framesThisSecond = this.#bytesThisSecond = this.#scrapsThisSecond = 0;
-      this.#controlAtSecond = this.#meter.controlFrames;
-    }
-    if (!this.#isFrameEnded && chunk.length < SCRAP_BYTES_MAX) this.#scrapsThisSecond += 1;
+    this.#maybeResetRateCounters(now);
+
+    const isScrap = !this.#isFrameEnded && chunk.length < SCRAP_BYTES_MAX;
+    if (isScrap) this.#scrapsThisSecond += 1;
     this.#isFrameEnded = false;
-    if (this.#meter.controlFrames - this.#controlAtSecond > this.#options.controlFramesPerSecondMax) {
-      this.terminate('control-flood');
-      return;
-    }
-    if (this.#stranger && this.#meter.messageBytes > this.#options.handshakeMessageBytesMax) {
-      this.terminate('message-too-large');
-      return;
-    }
+
+    const controlFramesThisSecond = this.#meter.controlFrames - this.#controlAtSecond;
+    if (controlFramesThisSecond > this.#options.controlFramesPerSecondMax) return this.terminate('control-flood');
+
+    const exceedsHandshakeSize = this.#stranger && this.#meter.messageBytes > this.#options.handshakeMessageBytesMax;
+    if (exceedsHandshakeSize) return this.terminate('message-too-large');
+
+    this.#maybeThrottleReading(now);
+  }
+
+  #maybeResetRateCounters(now: number): void {
+    const second = Math.floor(now / 1000);
+    if (second === this.#second) return;
+
+    this.#second = second;
+    this.#framesThisSecond = this.#bytesThisSecond = this.#scrapsThisSecond = 0;
+    this.#controlAtSecond = this.#meter.controlFrames;
+  }
+
+  /** If the other end has exceeded a rate limit, stops reading until this second is over. */
+  #maybeThrottleReading(now: number): void {
     const { ingressFramesPerSecondMax, ingressBytesPerSecondMax } = this.#limits;
     const isFlood =
       this.#framesThisSecond > ingressFramesPerSecondMax ||
       this.#bytesThisSecond > ingressBytesPerSecondMax ||
       this.#scrapsThisSecond > SCRAPS_PER_SECOND_MAX;
     if (!isFlood || this.#paused.has('budget')) return;
+
     this.#flow.throttled += 1;
     this.pause('budget');
-    setTimeout(() => this.resume('budget'), (second + 1) * 1000 - now).unref();
+    const restOfSecondMs = (this.#second + 1) * 1000 - now;
+    setTimeout(() => this.resume('budget'), restOfSecondMs).unref();
   }
 
   /** Ends the closing handshake early if the other end keeps sending. */
@@ -348,14 +375,18 @@ export class Connection {
   }
 
   #pong(data: Buffer): void {
-    if (this.#pinged === '' || data.length > 16 || data.toString('latin1') !== this.#pinged) return;
+    const answersLastPing = this.#pinged !== '' && data.length <= 16 && data.toString('latin1') === this.#pinged;
+    if (!answersLastPing) return;
+
     this.#pinged = '';
     this.provenAt = this.#pingedAt;
     this.#provenBytes = this.#pingedBytes;
     this.#aliveAt = this.#now();
-    this.#fastestPingMs = Math.min(this.#fastestPingMs, this.#aliveAt - this.#pingedAt);
-    this.queueMs = this.#aliveAt - this.#pingedAt - this.#fastestPingMs;
     this.#probeUntil = undefined;
+
+    const roundTripMs = this.#aliveAt - this.#pingedAt;
+    this.#fastestPingMs = Math.min(this.#fastestPingMs, roundTripMs);
+    this.queueMs = roundTripMs - this.#fastestPingMs;
   }
 
   /** The library refused the input, or the socket failed. `close` follows. */

@@ -194,38 +194,37 @@ export class PeerConnection {
     this.#drain();
   }
 
+  /** Sends the frame at once if the socket has room. Otherwise queues the frame, or drops it. */
   send(frame: Bytes): void {
     const connection = this.#live?.connection;
-    const flow = this.#context.tally.frames[this.#parts.channel];
-    if (connection !== undefined && this.isUp && this.#queue.size === 0 && connection.writable) connection.send(frame);
-    else if (connection !== undefined || this.#parts.queuesWhileDown()) flow.dropped += this.#queue.push(frame);
-    else flow.dropped += 1;
+    const canSendNow = connection !== undefined && this.isUp && this.#queue.size === 0 && connection.writable;
+    if (canSendNow) return connection.send(frame);
+
+    // A full queue makes room by dropping its oldest frames.
+    const mayQueue = connection !== undefined || this.#parts.queuesWhileDown();
+    const droppedFrames = mayQueue ? this.#queue.push(frame) : 1;
+    this.#context.tally.frames[this.#parts.channel].dropped += droppedFrames;
   }
 
   /** Takes a connection that the peer dialled and authenticated with its current key. */
   arrived(connection: Connection, session: ConnectionKeys): void {
     this.#parts.saw(connection);
+    if (this.#closed) return connection.close(closeCode.goingAway, 'going-away');
+    if (this.#parts.refusedFor() > 0) return connection.close(closeCode.punished, 'peer-punished');
+
+    // If both sides have dialled, the lower id's connection stays. The probe finds out whether that one is dead.
     const { self, peer } = this.#ends;
-    if (this.#closed) {
-      connection.close(closeCode.goingAway, 'going-away');
-      return;
+    const hasOutbound = this.#live?.dialledBySelf === true;
+    const keepsOutbound = hasOutbound && self < peer && this.isUp;
+    if (keepsOutbound) {
+      this.probe();
+      return connection.close(closeCode.duplicate, 'duplicate');
     }
-    if (this.#parts.refusedFor() > 0) {
-      connection.close(closeCode.punished, 'peer-punished');
-      return;
-    }
-    const { dialledBySelf = false } = this.#live ?? {};
-    if (dialledBySelf && self < peer && this.isUp) {
-      this.#live?.connection.probe();
-      connection.close(closeCode.duplicate, 'duplicate');
-      return;
-    }
+
     // Every new connection makes the core retransmit, so limit how often a peer can cause that.
-    const isSoon = !dialledBySelf && this.#context.now() - this.#attachedAt < this.#context.options.connectionMsMin;
-    if (isSoon || this.#parts.overloaded('vote')) {
-      connection.close(closeCode.duplicate, 'too-soon');
-      return;
-    }
+    const isTooSoon = !hasOutbound && this.#context.now() - this.#attachedAt < this.#context.options.connectionMsMin;
+    if (isTooSoon || this.#parts.overloaded('vote')) return connection.close(closeCode.duplicate, 'too-soon');
+
     connection.send(WELCOME);
     this.#attach(connection, session, false);
   }
@@ -252,9 +251,11 @@ export class PeerConnection {
   sweep(now: number): void {
     const live = this.#live;
     if (live?.provenKeys === 'current') this.#parts.saw(live.connection);
-    // While reading is paused, the proof may be in the unread data.
-    if (live?.provenKeys === 'none' && !this.#paused && now - live.judgedAt > this.#context.options.rekeyMsMax)
-      this.#refuse(live, 'rekey-missing');
+
+    // While reading is paused, the proof of the peer's new key may be in the unread data.
+    const awaitsKeyProof = live?.provenKeys === 'none' && !this.#paused;
+    if (awaitsKeyProof && now - live.judgedAt > this.#context.options.rekeyMsMax) this.#refuse(live, 'rekey-missing');
+
     if (this.#live?.dialledBySelf === true) this.#live.connection.sweep(now);
     this.#attempt?.connection?.sweep(now);
   }
@@ -297,93 +298,105 @@ export class PeerConnection {
     const { self, peer } = this.#ends;
     if (this.#closed || url === undefined) return;
     // Without this delay both sides would dial at once, and one connection would be wasted.
-    const courtesy = self > peer ? this.#context.options.secondDialMs : 0;
-    const delay = Math.max(delayMs + courtesy, this.#parts.refusedFor());
-    this.#timer = setTimeout(() => this.#dial(url), delay);
+    const tieBreakMs = self > peer ? this.#context.options.secondDialMs : 0;
+    const waitMs = Math.max(delayMs + tieBreakMs, this.#parts.refusedFor());
+    this.#timer = setTimeout(() => this.#dial(url), waitMs);
   }
 
+  /** Makes one attempt: opens a socket, runs the handshake, and waits for the peer's WELCOME. */
   #dial(url: string): void {
-    if (this.#closed || this.#live !== undefined || this.#attempt !== undefined) return;
+    const needsConnection = !this.#closed && this.#live === undefined && this.#attempt === undefined;
+    if (!needsConnection) return;
+
     const context = this.#context;
     const { channel, tls, name: peer } = this.#parts;
     const credentials = this.#parts.credentials();
     context.tally.count('synod_transport_dials_total', { channel });
+
     const attempt: Attempt = { deadline: undefined, give: () => dialling.abort(), connection: undefined };
     this.#attempt = attempt;
-    /** Ends the attempt. `refusal` is undefined on success. */
-    const over = (refusal: string | undefined): void => {
-      clearTimeout(attempt.deadline);
-      if (this.#attempt !== attempt) return;
-      this.#attempt = undefined;
-      if (refusal === undefined || this.#live !== undefined) return;
-      if (!isDuplicate(refusal)) this.#parts.failed(refusal);
-      this.#schedule(this.#takePauseMs());
-    };
-    const refused = (code: string): void => {
-      if (this.#attempt === attempt && !isDuplicate(code))
-        context.handshakeRefused(code, attempt.connection?.address ?? '', 'out', peer);
-      over(code);
-    };
-    const failed = (why: string): void => {
+    const onDialFailed = (why: string): void => {
       context.log.debug({ peer, channel, why }, 'dial failed');
-      over(why);
+      this.#failDial(attempt, why);
     };
-    // The library's own timeout begins again with every byte.
+
+    // The attempt needs a deadline of its own, because the library's timeout begins again with every byte.
     attempt.deadline = setTimeout(() => {
       attempt.give();
-      failed('dial-timeout');
+      onDialFailed('dial-timeout');
     }, context.options.handshakeMsMax);
-    const opened = ({ ws, socket }: Dialled): void => {
+
+    const startHandshake = ({ ws, socket }: Dialled): void => {
       const connection = context.connection({ ws, socket, traffic: channel });
       attempt.connection = connection;
       attempt.give = () => connection.terminate('abandoned');
-      const done = (_: unknown, session: ConnectionKeys): void => {
-        connection.onClose = refused;
-        connection.onFrame = (frame) => {
-          if (frame.length !== 1 || frame[0] !== WELCOME[0]) {
-            connection.close(closeCode.handshake, 'no-welcome');
-            return;
-          }
-          // A new epoch has changed the peer's key meanwhile.
-          if (!equalBytes(session.peer.key, this.#key)) {
-            connection.close(closeCode.handshake, 'not-a-peer');
-            return;
-          }
-          over(undefined);
-          this.#welcomed(connection, session);
-        };
-      };
+
       authenticate({
         connection,
         credentials,
         side: 'initiator',
         expected: this.#key,
         isBound: !isProxied(url),
-        done,
-        refused,
+        done: (_, session) => this.#awaitWelcome(attempt, connection, session),
+        refused: (code) => this.#onDialRefused(attempt, code),
       });
     };
+
     const dialling = dial({
       url,
       keyHint: keyHintFor(this.#key, credentials),
       tls,
       options: context.options,
-      opened,
-      failed,
+      opened: startHandshake,
+      failed: onDialFailed,
     });
   }
 
+  #awaitWelcome(attempt: Attempt, connection: Connection, session: ConnectionKeys): void {
+    connection.onClose = (code) => this.#onDialRefused(attempt, code);
+    connection.onFrame = (frame) => {
+      const isWelcome = frame.length === 1 && frame[0] === WELCOME[0];
+      if (!isWelcome) return connection.close(closeCode.handshake, 'no-welcome');
+
+      // A new epoch may have changed the peer's key since the handshake began.
+      if (!equalBytes(session.peer.key, this.#key)) return connection.close(closeCode.handshake, 'not-a-peer');
+
+      this.#clearDialAttempt(attempt);
+      this.#welcomed(connection, session);
+    };
+  }
+
+  #onDialRefused(attempt: Attempt, code: string): void {
+    if (this.#attempt === attempt && !isDuplicate(code))
+      this.#context.handshakeRefused(code, attempt.connection?.address ?? '', 'out', this.#parts.name);
+    this.#failDial(attempt, code);
+  }
+
+  /** Ends a failed attempt. Dials again, unless the attempt was aborted, or the peer has connected meanwhile. */
+  #failDial(attempt: Attempt, reason: string): void {
+    const wasCurrent = this.#attempt === attempt;
+    this.#clearDialAttempt(attempt);
+    if (!wasCurrent || this.#live !== undefined) return;
+
+    if (!isDuplicate(reason)) this.#parts.failed(reason);
+    this.#schedule(this.#takePauseMs());
+  }
+
+  #clearDialAttempt(attempt: Attempt): void {
+    clearTimeout(attempt.deadline);
+    if (this.#attempt === attempt) this.#attempt = undefined;
+  }
+
+  /** Takes a connection that this side has dialled, and that the peer has accepted. */
   #welcomed(connection: Connection, session: ConnectionKeys): void {
     this.#parts.saw(connection);
+    if (this.#closed || this.#parts.refusedFor() > 0) return connection.close(closeCode.goingAway, 'going-away');
+
+    // If both sides have dialled, the lower id's connection stays.
     const { self, peer } = this.#ends;
-    if (this.#closed || this.#parts.refusedFor() > 0) {
-      connection.close(closeCode.goingAway, 'going-away');
-      return;
-    }
-    if (this.#live?.dialledBySelf === false && peer < self && this.isUp) {
-      connection.close(closeCode.duplicate, 'duplicate');
-      return;
-    }
+    const keepsInbound = this.#live?.dialledBySelf === false && peer < self && this.isUp;
+    if (keepsInbound) return connection.close(closeCode.duplicate, 'duplicate');
+
     this.#attach(connection, session, true);
   }
 
@@ -405,14 +418,15 @@ export class PeerConnection {
     connection.onDrain = () => this.#drain();
     connection.onFrame = (bytes) => this.#frame(live, bytes);
     if (this.#paused) connection.pause('owner');
-    // The handshake may have begun under another key.
+    // This replica's key may have changed since the handshake began.
     this.#announce(live);
     this.#parts.up();
     this.#drain();
   }
 
-  // ---- another key ------------------------------------------------------------------------------------------------
+  // ---- incoming frames and key changes ------------------------------------------------------------------------------
 
+  /** Passes a frame to the replica. Ignores the frame while the peer has not proved its current key. */
   #frame(live: Live, bytes: Bytes): void {
     if (kindInFrame(bytes) === 'rekey') this.#rekeyed(live, bytes);
     else if (live.provenKeys === 'current') this.#parts.frame(bytes);
@@ -446,7 +460,7 @@ export class PeerConnection {
       return;
     }
     if (!wasUp) return;
-    // The peer's key for the current epoch is fixed.
+    // The peer's key for the current epoch is fixed, so any other key must belong to a later epoch.
     if (epoch <= this.#parts.credentials().epoch()) return this.#refuse(live, 'rekey-unexpected');
     live.provenKeys = 'ahead';
   }

@@ -8,14 +8,14 @@
 // The contract with the replica:
 //   - A frame is delivered only from a connection that has proved the member's key.
 //   - Delivery is at most once, and in order within a channel. `send` never blocks: without a connection or room,
-//     frames are dropped. The core retransmits what matters, and hears of every new vote channel for that purpose.
+//     frames are dropped. The core is notified of every new vote channel, and then retransmits what matters.
 //   - If the replica cannot take a peer's frames, the channel is not read, and the frames wait at the sender.
 //   - A peer that breaks the protocol is refused for a time that doubles with each offence (`Penalty`).
 //
 // The transport outlives an epoch change. `enter` renumbers the peers and keeps their connections.
 // Handshakes with new members wait for `meet`, so that they do not delay the first block of the epoch.
 //
-// Example: node-2 loses power. Its vote channel answers no ping for six seconds and is closed, and the core hears
+// Example: node-2 loses power. Its vote channel answers no ping for six seconds and is closed, and the core gets
 // `disconnected`. The bulk channel is probed at once, and closed too. Both channels dial with growing pauses until
 // node-2 is back.
 //
@@ -186,8 +186,11 @@ export class Transport implements PeerTransport {
   punish(id: ReplicaId, code: string, isSigned = true): void {
     const peer = this.#peers.get(id);
     if (peer === undefined) return;
-    // [NET-2] Behind a proxy, somebody else may have put the bytes into the connection.
-    if (!isSigned && (this.#config.listen.behindProxy === true || (peer.url !== undefined && isProxied(peer.url)))) {
+
+    // Behind a proxy, somebody else may have put unsigned bytes into the connection, so only reconnect [NET-2].
+    const mayBeInjected =
+      !isSigned && (this.#config.listen.behindProxy === true || (peer.url !== undefined && isProxied(peer.url)));
+    if (mayBeInjected) {
       for (const channel of channels) peer.connections[channel].cut(closeCode.protocol, code);
       return;
     }
@@ -237,8 +240,10 @@ export class Transport implements PeerTransport {
     for (const { connections } of this.#leavers) for (const channel of channels) connections[channel].leave();
     this.#comers = [...this.#peers.values()].filter((peer) => !kept.has(peer) || late.includes(peer));
     clearTimeout(this.#meeting);
-    // A member's address has changed. Connect now, because a quorum may need that member.
-    if (this.#comers.some(({ name }) => before.some((peer) => peer.name === name))) return this.meet();
+
+    // If a member's address has changed, connect now, because a quorum may need that member.
+    const hasMemberMoved = this.#comers.some(({ name }) => before.some((peer) => peer.name === name));
+    if (hasMemberMoved) return this.meet();
     this.#server?.postponeHandshakes();
     // Incoming connections would time out if they waited longer.
     this.#meeting = setTimeout(() => this.meet(), this.#context.options.handshakeMsMax / 2);
@@ -342,7 +347,7 @@ export class Transport implements PeerTransport {
         if (code === 'peer: going-away') this.#context.tally.count('synod_transport_shutdowns_total');
         this.#context.log.info({ peer: name, code: printable(code) }, 'peer disconnected');
         bulk.drop();
-        // [LIVE-2] The same cause has often broken the other channel too, unnoticed by either side.
+        // Probe the bulk channel: the same cause has often broken it too, unnoticed by either side [LIVE-2].
         bulk.probe();
         // Another peer may have this number by now.
         if (this.#peers.get(peer.id) === peer) events.disconnected(peer.id);

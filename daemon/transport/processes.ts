@@ -48,7 +48,9 @@ export class Processes {
    */
   concurrent(now: number): string[] {
     const recent = [...this.#seen.values()].filter(({ provenAt }) => now - provenAt < FORGET_MS);
-    const found = recent.filter((a) => recent.some((b) => a !== b && a.provenAt > b.firstAt && b.provenAt > a.firstAt));
-    return [...new Set(found.map(({ ip }) => ip))].sort();
+    const overlapping = recent.filter((a) =>
+      recent.some((b) => a !== b && a.provenAt > b.firstAt && b.provenAt > a.firstAt),
+    );
+    return [...new Set(overlapping.map(({ ip }) => ip))].sort();
   }
 }
