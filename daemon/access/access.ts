@@ -109,11 +109,14 @@ export class Access {
   mayRead({ readsAs: key, isBound }: Reader): boolean {
     if (!this.#isClosed) return true;
     if (!isBound) return false;
+
     const { epoch, members } = this.#epochs.last;
     if (members.some(({ publicKey }) => equalBytes(publicKey, key))) return true;
+
     if (this.#former?.epoch !== epoch) this.#former = { epoch, keys: keysBefore(this.#epochs, epoch) };
     // A member that joined later may still have the entry in `clients` with which it caught up.
     if (this.#former.keys.has(toHex(key))) return false;
+
     if (this.#named.has(toHex(key))) return true;
     return hasIssuers(this.#replica.document) && this.#replica.grantOf(key) !== null;
   }
@@ -121,17 +124,21 @@ export class Access {
   /** [AUTH-1] Returns the holder of the request's token, null if the request may pass without one, or a refusal. */
   admit(role: AccessRole | 'public', authorization = ''): Bearer | Refusal | null {
     if (role === 'public') return null;
+
     const isOpen = this.#isOpen(role);
     const token = tokenIn(authorization);
 
     // A submission with an operator's token must never be ordered under the anonymous key, even if the role is open.
     const submitsWithToken = token !== undefined && role === 'submit' && !token.startsWith(OWN_TOKEN_PREFIX);
     if (isOpen && !submitsWithToken) return null;
+
     const remedy = `ask this node's operator for a token with the role ${role} (synod node token create)`;
     if (token === undefined) return { code: 'token-missing', message: `send "Authorization: Bearer TOKEN"; ${remedy}` };
+
     const bearer = this.#tokens.find(token);
     if (bearer === null)
       return { code: 'token-unknown', message: `the token has ended, is revoked, or is not from this node; ${remedy}` };
+
     return bearer.roles.includes(role)
       ? bearer
       : { code: 'role-missing', message: `the token has other roles; ${remedy}` };

@@ -174,6 +174,7 @@ export class Budget {
   ofClient(address: string, key: Bytes, hasToken = false): TimeAccount {
     const name = toHex(key);
     const ownFrom = this.#now() + BUDGET_LIMITS.keyAgeMs;
+
     return this.#account((reading) => {
       // A grant may begin or end while the connection lasts.
       const weight = this.#weightOf(key) ?? (hasToken ? 1 : null);
@@ -200,6 +201,7 @@ export class Budget {
     const ms = this.#now() - this.#paidAt;
     if (ms < payEveryMs) return;
     this.#paidAt += ms;
+
     const { isBusy, shareOf, isClosed = () => shareOf !== undefined } = this.#options;
     const addresses = [...this.#debts.values()].map((accounts) => groupOf([...accounts.values()]));
     const strangers = groupOf(addresses.filter(({ isKnown }) => !isKnown));
@@ -225,6 +227,7 @@ export class Budget {
   #wake(): void {
     this.#timer = null;
     this.#pay();
+
     for (const debt of [...this.#debts.values()].flatMap((debts) => [...debts.values()])) {
       while (isSolvent(debt) && debt.waiting.next());
       if (debt.waiting.size > 0) this.#wakeSoon();
@@ -301,9 +304,11 @@ export class TimeAccount {
     const { owner } = this;
     const debt = this.#debt();
     const cost = this.#cost(debt);
+
     if (debt.hasJob)
       await new Promise<void>((goOn, abandon) => debt.jobs.add({ cost, owner, goOn, abandon }, debt.limits.jobsMax));
     debt.hasJob = true;
+
     try {
       // The job has had its turn, so it goes before the steps.
       return await this.#whenSolvent(debt, -1, () => {
@@ -324,6 +329,7 @@ export class TimeAccount {
     // A job that has had its turn comes with a negative cost, and skips the queue.
     const isNext = debt.waiting.size === 0 || cost < 0;
     if (isSolvent(debt) && isNext) return take();
+
     this.#wakeSoon();
     return new Promise((resolve, abandon) =>
       debt.waiting.add({ cost, owner, abandon, goOn: () => resolve(take()) }, debt.limits.stepsMax),
@@ -384,6 +390,7 @@ function payTo(debtor: Debtor, micros: number): void {
 function evenly(amount: number, debtors: Debtor[]): [Debtor, number][] {
   let left = amount;
   let weights = debtors.reduce((sum, { weight }) => sum + weight, 0);
+
   return debtors
     .sort((a, b) => a.micros / a.weight - b.micros / b.weight)
     .map((debtor) => {

@@ -45,11 +45,13 @@ export async function addOwnReader(config: NodeConfig, keys: readonly SecretKey[
   const seed = randomBytes(SEED_BYTES);
   const token = toHex(randomBytes(32));
   const { publicKey, passes } = withPasses(SecretKey.fromSeed(seed), keys, chainId);
+
   const [app, appSocket] = [config.app, config.appSocket].map((path) => path && resolve(path));
   const content = { seed: toHex(seed), passes: toHex(passes), token, app, appOptions: config.appOptions, appSocket };
   await writeWhole(fileOf(config), Buffer.from(JSON.stringify(content))).catch((error) =>
     logger.warn({ error: reasonOf(error) }, 'until a restart, commands may need a token, and no backup gets the state'),
   );
+
   const clients = { ...config.clients, [OWN_READER]: toHex(publicKey) };
   return { ...config, clients, ownToken: OWN_TOKEN_PREFIX + token };
 }

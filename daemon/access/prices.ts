@@ -41,10 +41,12 @@ export function calibrate(): Prices {
   const signed = bundleSigningBytes(digest, digest);
   const signature = signer.signBundle(digest);
   const bytes = new Uint8Array(32 << 10);
+
   const check = microsOf(() => native.verify(signer.publicKey, signed, signature));
   const hashes = microsOf(() => {
     for (let i = 0; i < HASHES; i++) native.sha256(digest);
   });
+
   return {
     frame: 1.5 * check,
     key: 2 * check,

@@ -54,10 +54,12 @@ export function listenersOf(http: Listening): HttpListener[] {
   const listeners: HttpListener[] = [{ host: http.host, port: http.port, serves: new Set(['public']) }];
   for (const role of roles) {
     if (http.roles?.[role]?.access === 'off') continue;
+
     const { host, port } = addressOfRole(http, role);
     const known = listeners.find((each) => each.host === host && each.port === port);
     const listener: HttpListener = known ?? { host, port, serves: new Set() };
     if (known === undefined) listeners.push(listener);
+
     listener.serves.add(role);
     // Readers and submitters need the public proofs to verify their answers.
     if (role === 'read' || role === 'submit') listener.serves.add('public');

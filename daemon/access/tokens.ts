@@ -99,6 +99,7 @@ export class Tokens {
     const record = this.read(name) ?? this.#own;
     if (record === null || !timingSafeEqual(hashOf(token, record), Buffer.from(record.hash, 'hex'))) return null;
     if (this.#isRevoked(record) || Date.parse(record.until ?? '') <= Date.now()) return null;
+
     return {
       name: name || 'operator',
       roles: record.roles,
@@ -135,6 +136,7 @@ export class Tokens {
   ): Promise<{ token: string; clientKey: string }> {
     const token = `synod_${name}_${toHex(randomBytes(32))}`;
     const record = recordOf(token, given, until?.toISOString());
+
     await mkdir(this.#directory, { recursive: true, mode: 0o700 });
     await createFirst(join(this.#directory, name), `${JSON.stringify(record)}\n`);
     await syncDirectory(dirname(this.#directory));
@@ -144,6 +146,7 @@ export class Tokens {
   /** Returns false if there is no such token. */
   async revoke(name: string): Promise<boolean> {
     if (!this.names().includes(name)) return false;
+
     const record = this.read(name);
     if (record !== null) await this.addRevoked([record.hash]);
     await rm(join(this.#directory, name));
@@ -177,12 +180,15 @@ export class Tokens {
   async import({ at, tokens, revoked }: TokenSet): Promise<string | null> {
     const restored = `${this.#directory}-restored`;
     if (existsSync(restored) && at < readFileSync(restored, 'utf8')) return 'it is older than the restore of this node';
+
     const isLive = ([, record]: [string, TokenRecord]) => !this.#isRevoked(record) && !revoked.includes(record.hash);
     const own = Object.entries(this.export().tokens);
     const given = new Map(Object.entries(tokens).filter(isLive));
+
     const clash = own.filter(isLive).find(([name, { hash }]) => hash !== (given.get(name)?.hash ?? hash));
     if (clash !== undefined) return `this node has another token named ${clash[0]}`;
     if (new Map([...own.filter(isLive), ...given]).size > TOKENS_MAX) return `a node has at most ${TOKENS_MAX} tokens`;
+
     await this.addRevoked(revoked);
     for (const [name] of own.filter((each) => !isLive(each))) await this.revoke(name);
     for (const [name, record] of given) await this.#write(name, `${JSON.stringify(record)}\n`);

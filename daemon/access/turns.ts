@@ -11,6 +11,7 @@ import { deferred } from '../deferred.ts';
 /** Ends work whose owner has left, or for which a queue has no room. This is not a bug, so one instance serves all. */
 export const ABANDONED = new Error('the work has no owner, or no place in its queue');
 
+/** The lifetime of a request or a connection. Work that it owns is cancelled with it. */
 export class Owner {
   /** The owners of one connection share their turns. */
   readonly connection: object;
@@ -73,6 +74,7 @@ export class Turns {
       step.abandon?.(ABANDONED);
     };
     const step = { ...given, drop };
+
     steps.splice(steps.findLastIndex(({ cost }) => cost <= step.cost) + 1, 0, step);
     step.owner?.waits.add(drop);
     if (step.owner?.isGone) drop();

@@ -42,6 +42,7 @@ export class ReceiptMaker {
   constructor(sha256: Sha256, chain: CertifiedChain) {
     this.#sha256 = sha256;
     this.chain = chain;
+
     let start = 0;
     for (const bundle of chain.block.bundles) {
       this.#starts.push(start);
@@ -55,6 +56,7 @@ export class ReceiptMaker {
     const bundle = block.bundles[index];
     const firstTransaction = this.#starts[index];
     if (bundle === undefined || firstTransaction === undefined) return null;
+
     const transactionCount = bundle.transactions.length;
     const proof = this.#treeOfBlock().rangeProof(firstTransaction, firstTransaction + transactionCount);
     const { headerBytes } = block;

@@ -57,6 +57,7 @@ export class ChainTime {
     const time = this.#chain.chainTime();
     const isDue = time <= (expires ?? time) && Math.max(expires ?? 0, time + RECENT_MS) < nextBlockTime(this.#chain);
     if (!isDue || performance.now() < this.#movedAt + RECENT_MS) return 0;
+
     const height = this.#chain.head().height + 1;
     this.#moving ??= this.#move().finally(() => {
       this.#moving = null;

@@ -80,10 +80,12 @@ export class Challenges {
    */
   prove(challenge: Bytes, account?: TimeAccount, isUrgent = true): Promise<Freshness | null> {
     if (this.#waiting.length >= READERS_MAX) return Promise.resolve(null);
+
     const { promise, resolve } = deferred<Freshness | null>();
     // The first reader pays for the round. The node's own read has no time account.
     if (this.#waiting.length === 0) account?.charge(this.#parts.peers.urls.length * 2 * account.prices.frame);
     this.#waiting.push({ leaf: leafHash(native.sha256, challenge), resolve });
+
     this.#isUrgent ||= isUrgent;
     if (this.#rounds === 0 && isUrgent) void this.#round();
     else this.#timer ??= setTimeout(() => this.#round(), GATHER_MS_MAX).unref();
@@ -94,15 +96,19 @@ export class Challenges {
     clearTimeout(this.#timer);
     this.#timer = undefined;
     if (this.#waiting.length === 0 || this.#rounds >= ROUNDS_MAX) return;
+
     const readers = this.#waiting.splice(0);
     this.#isUrgent = false;
     const leaves = readers.map(({ leaf }) => leaf);
     const tree = new MerkleTree(native.sha256, leaves);
+
     this.#rounds += 1;
     const confirmations = await this.#collect(tree.root());
     this.#rounds -= 1;
+
     if (confirmations === null) void this.#parts.time.pass();
     if (this.#isUrgent || this.#timer === undefined) void this.#round();
+
     const shared = confirmations && { root: toHex(tree.root()), size: tree.size, confirmations };
     for (const [index, { resolve }] of readers.entries())
       resolve(shared && { ...shared, index, siblings: tree.inclusionProof(index).map(toHex) });
@@ -113,34 +119,42 @@ export class Challenges {
     const { epochs, peers, reach, onError } = this.#parts;
     const end = deferred<SignedConfirmation[] | null>();
     let isOver = false;
+
     /** By address. This node has the empty one. */
     const counted = new Map<string, SignedConfirmation>();
     const take = async (url: string, found: SignedConfirmation | null) => {
-      if (found === null || isOver || !(url === '' || isConfirmed(epochs.last, root, found))) return;
+      if (found === null || isOver) return;
+      const isAuthentic = url === '' || isConfirmed(epochs.last, root, found);
+      if (!isAuthentic) return;
+
       await reach(found.height, end.promise);
       counted.set(url, found);
+
       const current = [...counted.values()].filter(({ epoch }) => epoch === epochs.last.epoch);
       const byMember = new Map(current.map((each) => [each.key, each]));
       if (byMember.size >= confirmationsNeeded(epochs.last)) end.resolve([...byMember.values()]);
     };
+
     const isDue = (url: string) => counted.get(url)?.epoch !== epochs.last.epoch;
-    const ask = async (time: number) => {
+    const ask = async (attempt: number) => {
       const own = isDue('') ? this.#own(root) : Promise.resolve(null);
-      own.then((found) => take('', found)).catch(onError);
+      own.then((answer) => take('', answer)).catch(onError);
       // In crash-fault mode a member's own confirmation is enough.
-      if (time === 0 && confirmationsNeeded(epochs.last) === 1 && (await own) !== null) return;
+      if (attempt === 0 && confirmationsNeeded(epochs.last) === 1 && (await own) !== null) return;
       for (const url of peers.urls.filter(isDue))
         peers
           .challenge(url, root)
-          .then((found) => take(url, found))
+          .then((answer) => take(url, answer))
           .catch(onError);
     };
-    let time = 0;
+
+    let attempts = 0;
     const timer = setInterval(
-      () => (++time < ASK.timesMax ? ask(time).catch(onError) : end.resolve(null)),
+      () => (++attempts < ASK.timesMax ? ask(attempts).catch(onError) : end.resolve(null)),
       ASK.everyMs,
     ).unref();
-    ask(time).catch(onError);
+    ask(attempts).catch(onError);
+
     const confirmations = await end.promise;
     isOver = true;
     clearInterval(timer);
@@ -151,6 +165,7 @@ export class Challenges {
     const { replica, publicKey, signStatement } = this.#parts;
     const found = await confirm(replica);
     if (found === null) return null;
+
     try {
       const signature = toHex(signStatement('confirmation', confirmationPayload(root, found)));
       return { ...found, key: toHex(publicKey()), signature };

@@ -179,6 +179,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     this.#gateway = gateway;
     this.account = gateway.budget.ofClient(socket.host, socket.readsAs).for(this.#owner);
     this.#shareOwner = gateway.budget.hasOwnShare(socket.clientKey) ? keyOf(socket.clientKey) : socket.host;
+
     this.#sendQueue = new AnswerQueue({
       signer: gateway.signer,
       send: (frame) => this.send(frame),
@@ -207,6 +208,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
 
   frame(bytes: Bytes): void {
     if (!this.#open) return;
+
     this.#frames.push(bytes);
     this.#framesBytes += bytes.length;
     this.#gateway.roundRobin.add(this);
@@ -224,21 +226,25 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     this.#open = false;
     this.#owner.leave();
     this.#proving?.leave();
+
     this.#frames = [];
     this.#framesBytes = 0;
     this.#stopStream();
     this.#statements?.stop();
     this.#sendQueue.clear();
+
     let room = 0;
     for (const bundle of this.#waiting.values()) {
       this.#gateway.tracker.forget(bundle.digest, this);
       room += roomOf(bundle);
     }
     if (room > 0) setTimeout(() => this.#gateway.shares.reserve(this.#shareOwner, -room), LEFT_BEHIND_MS).unref();
+
     for (const key of this.#counted.keys()) this.#count(key, WITHDRAWN);
     this.#checked.clear();
     this.#waiting.clear();
     this.#queued.clear();
+
     this.#gateway.uplink.leave(this);
     this.#gateway.roundRobin.remove(this);
     this.#gateway.gone(this);
@@ -261,6 +267,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     if (bytes === undefined) return false;
     this.#framesBytes -= bytes.length;
     this.contain(() => this.#take(bytes));
+
     if (!this.#open) return false;
     if (this.#frames.length === 0) this.#resume();
     return this.#frames.length > 0;
@@ -464,6 +471,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     const { budget, replica, service } = this.#gateway;
     const clientKey = signer && this.#isRelaying(signer) ? signer : this.#socket.clientKey;
     const key = toHex(clientKey);
+
     // One party must not count as several users, so members and issuers count only with a grant.
     const grant = replica.grantOf(clientKey);
     const name = grant || budget.isNamed(clientKey) ? grant?.name || key.slice(0, 12) : undefined;
@@ -493,18 +501,22 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     const { replica, tracker, uplink } = this.#gateway;
     // Register with the tracker first, because the verdict may come before submit returns.
     if (!tracker.wait(bundle, this)) return this.#answer(bundle.digest, 'busy');
+
     if (this.#waiting.has(key)) {
       // This is a retransmission. If the replica is busy, the connection keeps waiting for the first copy.
       if (!this.#queued.has(key) && !replica.submit(bundle)) this.#answer(bundle.digest, 'busy');
       return;
     }
+
     this.#waiting.set(key, bundle);
     this.#checked.set(keyOf(bundle.signature), bundle);
     this.#gateway.shares.reserve(this.#shareOwner, roomOf(bundle));
+
     if (uplink.isFree || this.#isUrgent(bundle)) {
       if (!replica.submit(bundle)) this.#giveBack(bundle);
       return;
     }
+
     // The uplink is full, so the bundle waits here. A refusal would make the client send the bundle again, and a
     // socket that is not read would look dead to the client [LINK-35].
     this.#queued.set(key, bundle);
@@ -521,6 +533,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     const { replica } = this.#gateway;
     const [bundle] = this.#queued.values();
     if (bundle === undefined) return 0;
+
     this.#queued.delete(keyOf(bundle.digest));
     if (!replica.submit(bundle)) this.contain(() => this.#giveBack(bundle));
     return bundle.payload.length;
@@ -536,6 +549,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   #release(key: string): void {
     const bundle = this.#waiting.get(key);
     if (bundle === undefined) return;
+
     this.#waiting.delete(key);
     this.#queued.delete(key);
     this.#checked.delete(keyOf(bundle.signature));
@@ -547,6 +561,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     const { limits, tracker } = this.#gateway;
     if (this.#queriesOpen >= limits.queriesMax) return this.#end('queries-too-many');
     this.#queriesOpen += 1;
+
     const run = async () => {
       if (!this.#open) return;
       const { found, lowest, height } = await tracker.answerQuery(digest, this.account);
@@ -556,9 +571,11 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
       const isOfOtherClient = found !== null && !equalBytes(found.bundle.client, this.#socket.clientKey);
       if (isOfOtherClient && !this.#mayRead())
         return this.#sendQueue.unsearched({ kind: 'query-bundle', question, digest }, height);
+
       this.#sendQueue.answer({ question, digest, lowest, height }, found?.receipt ?? null);
       if (found !== null) this.#gateway.meter.count('synod_receipts_sent_total', { source: 'query' });
     };
+
     this.#queries = this.#queries.then(run).catch(this.#failed);
   }
 
@@ -569,6 +586,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   #queryState(question: QueryApp | QueryCheckpoint | QueryDetail | QueryProof | QueryState): void {
     const { limits, state, app, signer, detail } = this.#gateway;
     const account = this.account.for(this.#owner, 'history');
+
     const read = async () => {
       if (question.kind === 'query-detail') return detail(question, account);
       if (question.kind === 'query-checkpoint' || question.kind === 'query-state')
@@ -579,17 +597,21 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
           : app?.answer(question, account, this.#socket.clientKey);
       return signer.signFrame({ kind: 'app-here', found: (await found) ?? null });
     };
+
     if (this.#queriesOpen >= limits.queriesMax) return this.#end('queries-too-many');
     this.#queriesOpen += 1;
+
     const job = async () => {
       await ownTurn();
       if (!this.#open) return;
+
       const answer = await read();
       this.#queriesOpen -= 1;
       if (!this.#open) return;
       if (!this.#mayRead()) return this.#end('read-refused');
       this.#sendAsked(answer, account);
     };
+
     // These queries run jobs of their own. A time account runs one job at a time, so a nested job would never start.
     const isBatch = question.kind === 'query-app' && question.what === 'outcomes';
     const hasJobs = isBatch || question.kind === 'query-detail' || question.kind === 'query-proof';
@@ -603,9 +625,11 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     const path = Buffer.from(question.path).toString();
     // An observer asks for a block in this way, also on a chain without an application.
     if (app === undefined) return (await time?.passFor(path, question.data).then(() => null)) ?? null;
+
     const counted = this.#begin(kindOfQuery(path));
     const owner = new Owner(this);
     this.#proving = owner;
+
     try {
       return await owner.within(
         PROOF_MS_MAX,
@@ -628,9 +652,11 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   async #confirm(root: Hash): Promise<void> {
     const { replica, signer } = this.#gateway;
     if (this.#challengesOpen >= CHALLENGES_MAX) return;
+
     this.#challengesOpen += 1;
     const found = await confirm(replica);
     this.#challengesOpen -= 1;
+
     if (found !== null && this.#open) this.#push(signer.signFrame({ kind: 'confirmation', ...found, root }));
   }
 
@@ -645,6 +671,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   #follow(request: Follow): void {
     this.#stopStream();
     if (this.#gateway.draining()) return this.#streamEnded('draining', this.#gateway.source.lowest());
+
     this.#gateway.streams(1);
     this.#stream = new ServedStream({
       request,
@@ -700,10 +727,12 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
       if (!this.#waiting.has(key)) continue;
       this.#release(key);
       this.merit += 1;
+
       const request = this.#counted.get(key);
       if (request) this.#gateway.app?.countOutcome(request, delivered);
       this.#count(key, SERVED);
     }
+
     this.#gateway.meter.count('synod_receipts_sent_total', { source }, bundles.length);
     this.#sendQueue.receipts(bundles.map(({ receipt }) => receipt));
   }
@@ -757,6 +786,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   #end(code: string): void {
     if (!this.#open) return;
     this.#refused(code);
+
     // Earlier answers are still valid, so send them.
     if (code !== 'reader-stalled') this.#sendQueue.flush();
     this.#socket.close(code);

@@ -79,20 +79,24 @@ export class FollowSource {
   async frame(wanted: FrameWanted, account: TimeAccount): Promise<FollowFrame | undefined> {
     const { from, to, headersOnly, endsAtTo } = wanted;
     const { followBytesMax: bytesMax, followBlocksMax: blocksMax, reader, signer } = this.#options;
+
     const range = { from, to, bytesMax, blocksMax };
     const recent = this.recent.range(range);
     const found =
       recent?.map((each) => followed(each, headersOnly)) ??
       (await reader.followed({ ...range, headersOnly, toCertificate: true }));
     if (found.length === 0) return undefined;
+
     const proved = found.findLastIndex(({ certificate }) => certificate !== null) + 1;
     const blocks = proved > 0 ? found.slice(0, proved) : found;
     const mustProve = proved === 0 && endsAtTo && from + blocks.length > to;
     const links = mustProve ? await this.#linksAbove(to) : [];
     if (mustProve && links.length === 0) return undefined;
+
     const proving = reader.inclusions.put([...blocks, ...links]);
     const withProof = proving instanceof Promise ? await proving : proving;
     if (recent === undefined) await ownTurn();
+
     const signFrame = () => signer.signFrame({ kind: 'follow-blocks', blocks: withProof });
     // A frame that was made before its epoch ended has no inclusion proofs.
     const inclusions = withProof.filter(({ inclusion }) => inclusion).length;
@@ -100,6 +104,7 @@ export class FollowSource {
     const frame = recent === undefined ? signFrame() : this.recent.frame(key, signFrame);
     // The data from the log and the frame become garbage as soon as the frame is sent.
     if (recent === undefined) this.#spent.add(frame.length);
+
     const { prices } = account;
     const copying = frame.length * prices.byte;
     if (recent === undefined) account.surcharge(prices.lookup + 2 * copying + (blocks.length * prices.frame) / 4);
@@ -115,6 +120,7 @@ export class FollowSource {
       bytesMax: Number.MAX_SAFE_INTEGER,
       blocksMax: CACHED_LINKS_MAX,
     });
+
     const end = recent?.findIndex(({ certificate }) => certificate !== null) ?? -1;
     if (recent !== undefined && end >= 0) return recent.slice(0, end + 1).map((each) => followed(each, true));
     return this.#options.reader.linksAbove(height);

@@ -57,6 +57,7 @@ export class ServedStream {
   wake(): void {
     this.#woken = true;
     if (this.#pumping || this.#stopped) return;
+
     this.#pumping = true;
     this.#pump().then(
       () => {
@@ -94,6 +95,7 @@ export class ServedStream {
     const { source, request, account } = this.#parts;
     const lowest = source.lowest(this.#next);
     if (this.#next === 0) this.#next = Math.max(1, lowest);
+
     if (this.#next > this.#to) {
       this.#end('reached');
       return false;
@@ -102,13 +104,16 @@ export class ServedStream {
       this.#end(this.#parts.shouldRetry(this.#next) ? 'draining' : 'pruned', lowest);
       return false;
     }
+
     const head = source.head();
     if (this.#next > head || this.#credit === 0) return false;
+
     const from = asHeight(this.#next);
     const to = asHeight(Math.min(head, this.#to, this.#next + this.#credit - 1));
     const wanted = { from, to, headersOnly: request.headersOnly, endsAtTo: to === this.#to };
     const batch = await account.run(async () => (this.#stopped ? undefined : await source.frame(wanted, account)));
     if (this.#stopped) return false;
+
     if (batch === undefined) {
       // The block was pruned during the read. The next round reports that.
       if (source.lowest(from) > from) return true;
@@ -116,6 +121,7 @@ export class ServedStream {
       this.#wakeLater();
       return false;
     }
+
     this.#parts.send(batch.frame, batch.blocks);
     this.#next += batch.blocks;
     this.#credit -= batch.blocks;

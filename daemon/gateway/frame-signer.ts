@@ -37,6 +37,7 @@ export function frameSigner(options: {
           sender: publicKey(),
           signature: unsigned,
         });
+
       const payload = encodePayload(message);
       return encodeFrame({
         kind: message.kind,

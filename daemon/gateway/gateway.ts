@@ -122,12 +122,14 @@ export class Gateway {
     const limits = { ...defaultGatewayLimits, ...options.limits };
     const { sha256 } = replica.crypto;
     const stored: WireContext = { sha256, parameters: storedParameters };
+
     this.#replica = replica;
     this.#meter = meter;
     this.uplink = new UplinkQueue(replica);
     this.now = now;
     this.finality = options.finality;
     this.#publicKey = publicKey;
+
     const shareOf = (key: Bytes) => options.replica.grantOf(key)?.share;
     const isKnown = (key: Bytes) => {
       const { members, issuers = [] } = replica.document;
@@ -140,6 +142,7 @@ export class Gateway {
     const isObserver = replica.reach !== undefined;
     const idleMs = isObserver ? () => performance.eventLoopUtilization().idle : undefined;
     this.budget = new Budget({ isBusy, idleMs, isClosed, isKnown, named: options.named, shareOf, now });
+
     this.#signer = frameSigner({ publicKey, signStatement });
     this.#server = new FetchServer({
       log: replica.log,
@@ -147,6 +150,7 @@ export class Gateway {
       wire: stored,
     });
     this.reader = new LogReader({ log: replica.log, sha256, epochs: options.epochs });
+
     // The tracker subscribes first, so that it sees each block before the streams send it.
     this.tracker = new ReceiptTracker({
       replica,
@@ -157,6 +161,7 @@ export class Gateway {
       waitingBundlesMax: limits.waitingBundlesMax,
     });
     this.refusals = new RecentRefusals(replica);
+
     const source = new FollowSource({
       ...limits,
       reader: this.reader,
@@ -165,6 +170,7 @@ export class Gateway {
     });
     this.recent = source.recent;
     this.#parts = this.#partsFor(options, limits, source);
+
     this.#unsubscribe = replica.subscribe({
       decided: (blocks) => {
         this.#busyUntil = now() + BUSY_MS;
@@ -182,6 +188,7 @@ export class Gateway {
   #partsFor(options: GatewayOptions, limits: GatewayLimits, source: FollowSource): GatewayParts {
     const { replica, meter, onError } = options;
     const { now } = this;
+
     return {
       app: options.app,
       service: options.service,
@@ -250,6 +257,7 @@ export class Gateway {
       connection.close(this.#draining ? 'draining' : 'clients-too-many');
       return connection;
     }
+
     this.#connections.add(connection);
     this.#meter.gauge('synod_client_connections', this.#connections.size);
     return connection;
@@ -295,6 +303,7 @@ export class Gateway {
       const proof = await this.#server.answer({ kind: 'fetch-checkpoint' }, asker);
       return { kind: 'checkpoint-here', proof: proof?.kind === 'checkpoint-proof' ? proof : null };
     }
+
     const { height, chunk } = question;
     const found = await this.#server.answer({ kind: 'fetch-state', height, chunk }, asker);
     return { kind: 'state-here', height, chunk, found: found?.kind === 'state-chunk' ? found : null };
@@ -307,12 +316,15 @@ export class Gateway {
     // The replica may know a certificate of a lower block only; it proves nothing of this height.
     const certificate = known?.height === height ? known : null;
     const lowest = asHeight(Math.min(this.reader.extent.lowest, height + 1));
+
     // An observer sets this flag if it cannot pass bundles straight on to the members [RLY-2].
     const reach = this.#replica.reach?.();
     const quarantined = reach ? reach.have < reach.need || phase === 'catching-up' : phase === 'quarantine';
+
     const now = this.#replica.quorumTime();
     const time = now === null ? null : asWallTime(now - (now % HEAD_TIME_MS));
     const head = { kind: 'head', epoch, view, primary, height, lowest, quarantined, time } as const;
+
     const facts = [...Object.values(head), certificate === null, toHex(this.#publicKey())].join();
     if (this.#signedHead?.facts !== facts)
       this.#signedHead = { facts, frame: this.#signer.signFrame({ ...head, certificate }) };

@@ -73,6 +73,7 @@ export class LogReader {
       bytesMax: 1,
       toCertificate: true,
     });
+
     const stored = blocks[0];
     const certificate = certificateOf((proof.at(-1) ?? stored)?.certificate ?? null);
     if (stored === undefined || certificate === null) return undefined;
@@ -113,9 +114,11 @@ export class LogReader {
   *#block(stored: StoredBlock): Steps<Block> {
     const { sha256 } = this.#wire;
     const damaged = (what: string) => new Error(`log: block ${stored.height} is not what was written: ${what}`);
+
     const headerBytes = new Uint8Array(stored.bytes.header);
     const header = decodeHeader(headerBytes);
     if (header === undefined) throw damaged('header');
+
     const bundles: SignedBundle[] = [];
     for (const item of bundlesOf(stored)) {
       const bundle = decodeBundle(item, this.#wire);
@@ -123,12 +126,14 @@ export class LogReader {
       bundles.push(bundle);
       yield stepCostOf(bundle);
     }
+
     yield* prepareTransactionTree(sha256, bundles);
     const marks = bodyMarks(sha256, bundles);
     for (const hash of ['bodyHash', 'transactionRoot'] as const)
       if (!equalBytes(marks[hash], header[hash])) throw damaged(hash);
     for (const count of ['bundleCount', 'transactionCount', 'payloadBytes'] as const)
       if (marks[count] !== header[count]) throw damaged(count);
+
     return { header, headerBytes, hash: blockHash(sha256, headerBytes), bundles };
   }
 }

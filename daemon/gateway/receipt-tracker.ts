@@ -127,6 +127,7 @@ export class ReceiptTracker {
     this.#meter = options.meter;
     this.#onError = options.onError;
     this.#bundlesMax = options.waitingBundlesMax;
+
     this.#unsubscribe = options.replica.subscribe({
       decided: (blocks) => this.#decided(blocks),
       admission: (digest, code) => this.#admission(digest, code),
@@ -146,6 +147,7 @@ export class ReceiptTracker {
       entry.waiting.add(waiting);
       return true;
     }
+
     if (this.#entries.size >= this.#bundlesMax) return false;
     this.#entries.set(key, { digest, validUntil, waiting: new Set([waiting]) });
     return true;
@@ -175,6 +177,7 @@ export class ReceiptTracker {
   async #read(height: Height, account: TimeAccount | undefined): Promise<CertifiedChain | undefined> {
     const chain = await this.#reader.certifiedChain(height);
     if (chain === undefined || account === undefined) return chain;
+
     const { transactionCount, payloadBytes } = chain.block.header;
     const { lookup, transaction, byte } = account.prices;
     account.surcharge(lookup + transactionCount * transaction + 3 * payloadBytes * byte);
@@ -249,6 +252,7 @@ export class ReceiptTracker {
   async #timeAt(height: Height): Promise<number> {
     const fresh = this.#fresh.find(({ chain }) => chain.block.header.height === height);
     if (fresh !== undefined || height === 0) return fresh?.chain.block.header.time ?? 0;
+
     const wanted = { from: height, to: height, bytesMax: 1, blocksMax: 1, headersOnly: true };
     const [stored] = await this.#reader.followed(wanted);
     return (stored && decodeHeader(stored.headerBytes)?.time) ?? 0;
@@ -262,10 +266,12 @@ export class ReceiptTracker {
     const isReusable =
       cached !== undefined && (cached.chain.inclusion || !inclusions.isNeeded(cached.chain.block.header));
     if (isReusable) return cached;
+
     const chain = await this.#read(height, account);
     if (chain === undefined) return undefined;
     const inclusion = await inclusions.of(chain.block.header);
     const maker = new ReceiptMaker(this.#replica.crypto.sha256, { ...chain, inclusion });
+
     this.#stored.set(height, maker);
     for (const oldest of this.#stored.keys()) {
       if (this.#stored.size <= storedBlocksMax) break;
@@ -411,6 +417,7 @@ export function certify(blocks: readonly Decided[]): CertifiedChain[] {
     open.push(decided);
     const { certificate } = decided;
     if (certificate === null) continue;
+
     const headers = open.map((each) => each.block.headerBytes);
     for (const [i, each] of open.entries())
       chains.push({ block: each.block, links: headers.slice(i + 1), certificate });

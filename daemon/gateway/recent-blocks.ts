@@ -47,10 +47,12 @@ export class FrameCache {
       const last = this.#blocks.at(-1);
       // A replica that took a checkpoint from its peers goes on above a gap.
       if (last !== undefined && decided.block.header.height !== last.decided.block.header.height + 1) this.#clear();
+
       const bytes = sizeOf(decided);
       this.#blocks.push({ decided, bytes });
       this.#bytes += bytes;
     }
+
     let drop = 0;
     while (
       this.#blocks.length - drop > this.#blocksMax ||
@@ -66,6 +68,7 @@ export class FrameCache {
   range({ from, to, bytesMax, blocksMax }: RangeWanted): readonly Decided[] | undefined {
     const first = this.#blocks[0]?.decided.block.header.height;
     if (first === undefined || from < first || from >= first + this.#blocks.length) return undefined;
+
     const out: Decided[] = [];
     let bytes = 0;
     for (let i = from - first; i < this.#blocks.length && out.length < blocksMax; i++) {
@@ -81,6 +84,7 @@ export class FrameCache {
   frame(key: string, make: () => Bytes): Bytes {
     const kept = this.#frames.get(key);
     if (kept !== undefined) return kept;
+
     const made = make();
     this.#frames.set(key, made);
     for (const oldest of this.#frames.keys()) {

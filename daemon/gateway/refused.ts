@@ -44,6 +44,7 @@ export class RecentRefusals {
     const key = keyOf(digest);
     this.#refusals.delete(key);
     this.#refusals.set(key, refusal);
+
     if (this.#refusals.size <= REFUSED_MAX) return;
     const oldest = this.#refusals.keys().next().value;
     if (oldest !== undefined) this.#refusals.delete(oldest);

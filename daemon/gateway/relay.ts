@@ -12,7 +12,7 @@
 //   assigned  One carrier has got it, which balancer.ts chooses. The open bundles of a session share their carrier.
 //   hedged    It goes to f+1 carriers, of which one is honest. A carrier that refuses it or stays silent is replaced.
 // An assigned bundle is hedged if it is late or refused, or if its connection ends. A bundle is hedged from the start
-// if its user waits for `accepted`, or if the load is so light that copies do no harm. The user hears `pooled` only
+// if its user waits for `accepted`, or if the load is so light that copies do no harm. The user gets `pooled` only
 // when f+1 members, or one source, say so. An honest member reports a bundle that it drops (REQ-3).
 //
 // A send window keeps about a second of bundles at the members. The rest waits in this node's fair queues, where it
@@ -152,6 +152,7 @@ export class Relay {
     const of = mainsOf(document).length;
     const usable = this.#usable();
     const have = usable.filter(({ member }) => member !== null).length;
+
     // Clients do not dial the auxiliaries of Cheap Paxos, so those count as present.
     const need = Math.max(oneHonest, quorum - (n - of));
     return { have, need, of, isCutOff: have < need && usable.length === have };
@@ -362,6 +363,7 @@ export class Relay {
   #answered(carrier: ReplicaConnection, { digest, code, height }: BundleAdmission): void {
     const relayed = this.#relayed.get(toHex(digest));
     if (relayed === undefined || !relayed.answers.has(carrier.serial)) return;
+
     const wasHeld = this.#isAgreed(relayed, isHolding);
     relayed.answers.set(carrier.serial, { code, height });
     if (code === 'queued') return this.#balancer.noteQueued(carrier);
@@ -433,6 +435,7 @@ export class Relay {
     relayed.retryAt = now + relayed.backoff.takePauseMs();
     // The chain state does not show the members' disks. Refuse new bundles until the next retry is answered [DISK-2].
     if (this.#isAgreed(relayed, ({ code }) => code === 'disk-low')) this.#diskLowUntil = relayed.retryAt + TICK_MS;
+
     // A member that is ahead may refuse a bundle because it has ordered it.
     const isRefused = this.#isAgreed(relayed, ({ code, height }) => code === 'app-refused' && height <= ownHeight);
     if (isRefused) this.#giveUp(relayed.bundle, 'app-refused');

@@ -39,12 +39,14 @@ export class RoundRobin {
   #run(): void {
     this.#scheduled = false;
     const until = this.#now() + this.#turnMsMax;
+
     // A set iterates in insertion order, and includes entries that are added meanwhile.
     for (const worker of this.#workers) {
       this.#workers.delete(worker);
       if (worker.step()) this.#workers.add(worker);
       if (this.#now() >= until) break;
     }
+
     if (this.#workers.size === 0) return;
     this.#scheduled = true;
     setImmediate(() => this.#run());

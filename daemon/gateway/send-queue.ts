@@ -64,20 +64,24 @@ export class AnswerQueue {
   #sendAll(): void {
     if (this.#scheduled !== null) clearImmediate(this.#scheduled);
     this.#scheduled = null;
+
     const admissions = this.#admissions;
     const receipts = this.#receipts;
     this.#admissions = [];
     this.#receipts = [];
+
     for (let start = 0; start < admissions.length; start += ADMISSIONS_MAX) {
       const some = admissions.slice(start, start + ADMISSIONS_MAX);
       this.#send(this.#signer.signFrame({ kind: 'admissions', admissions: some }));
     }
+
     for (let start = 0; start < receipts.length; ) {
       let end = start;
       for (let bytes = 0; end < receipts.length && end - start < RECEIPTS_MAX; end++) {
         bytes += receiptBytesMax(receipts[end]!);
         if (bytes > receiptsBytesMax && end > start) break;
       }
+
       this.#send(this.#signer.signFrame({ kind: 'receipts', answer: null, receipts: receipts.slice(start, end) }));
       start = end;
     }

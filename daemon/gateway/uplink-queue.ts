@@ -7,11 +7,11 @@
 //
 // The queue has two states:
 //   - Free: the uplink is not full, and no sender waits. Callers give their bundles straight to the replica.
-//   - Queueing: senders `join`. Every 5 ms the queue tops the mempool's unsent bundles up to 100 ms of the uplink, by
+//   - Queueing: senders register. Every 5 ms the queue tops the mempool's unsent bundles up to 100 ms of the uplink, by
 //     calling `sendBundle` of the sender that is next.
 //
 // The bundles themselves stay with their senders, which therefore keep the order of their sessions. The senders get
-// equal bytes by deficit round robin: a sender pays for a bundle after sending it, and each round forgives 4 KiB of
+// equal bytes by deficit round robin: a sender pays for a bundle after sending it, and each round cancels 4 KiB of
 // every debt. A sender with a debt stays listed, so leaving and joining again gains nothing.
 //
 // Clients, uplinks and applications each have a fair queue of their own. One queue for all would change the order of
@@ -126,14 +126,17 @@ export class UplinkQueue {
   #run(): void {
     const { waitingBytes = 0, bundleBytes = 1, bytesPerSecond = 0 } = this.#replica.uplink?.() ?? {};
     let room = Math.max(bundleBytes, BACKLOG_SECONDS * bytesPerSecond) - waitingBytes;
+
     while (room > 0) {
       const sender = this.#senders.next();
       if (sender === undefined) break;
+
       const bytes = sender.sendBundle();
       room -= bytes;
       if (bytes > 0) this.#senders.charge(sender, bytes);
       else this.#senders.leave(sender);
     }
+
     this.#isScheduled = this.#senders.size > 0;
     if (this.#isScheduled) setTimeout(() => this.#run(), CHECK_MS).unref();
   }

@@ -22,5 +22,6 @@ export function writeProblem(
     const isKnown = change !== null && issuers?.some((key) => equalBytes(key, change.issuer)) === true;
     return isKnown && isGrantValid(bundle, replica.crypto, chainId) ? null : 'grant-refused';
   }
+
   return mayWrite(replica.document, bundle, replica.grantOf(bundle.client) !== null) ? null : 'not-granted';
 }

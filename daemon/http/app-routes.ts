@@ -61,6 +61,7 @@ export const appQuery = (app: AppService | undefined, exchange: Exchange) =>
   atHeight(app, exchange, async (app, height) => {
     const question = questionIn(exchange);
     if (isFault(question)) return question;
+
     const found = await app.read({ ...question, height }, exchange.account);
     if (found === null) return unavailable;
     return 'refused' in found ? problem('app-refused', found.refused) : json(200, found);
@@ -82,6 +83,7 @@ async function proved(app: AppService, { query, account }: Exchange, epochs: Epo
   if (isFault(consistency)) return consistency;
   if (given !== undefined && (consistency === 'stale' || !parameters.challenge.pattern.test(given)))
     return problem('query-invalid', '64 characters of hex, and not for a stale read', { field: 'challenge' });
+
   const challenge = given === undefined ? challengeFor(consistency) : fromHex(given);
   let failure = unavailable;
   const found = await app.prove({ ...question, challenge }, account, () => {
@@ -89,6 +91,7 @@ async function proved(app: AppService, { query, account }: Exchange, epochs: Epo
   });
   if (found === null) return failure;
   if ('refused' in found) return problem('app-refused', found.refused);
+
   const { fresh, ...answer } = found;
   return { ...answer, epochs: epochs.proofs.slice(known).map(hex), ...(given && fresh && { fresh }) };
 }
@@ -99,11 +102,13 @@ export const appList = (app: AppService | undefined, exchange: Exchange, epochs:
     const { query } = exchange;
     const limit = integer(query.get('limit'), parameters.entries);
     if (isFault(limit)) return limit;
+
     const [prefix, from, to, after] = ['prefix', 'from', 'to', 'after'].map((name) => query.get(name));
     const range = { prefix, from, to, after, limit };
     const data = Buffer.from(JSON.stringify(range));
     const found = await proved(app, exchange, epochs, { path: OWN_PATHS.list, data, height });
     if (isFault(found)) return found;
+
     try {
       const page = pageIn(
         range,
@@ -142,15 +147,18 @@ export const appFate = (app: AppService | undefined, exchange: Exchange, epochs:
     const { path, query, account } = exchange;
     const known = integer(query.get('epoch'), parameters.epoch);
     if (isFault(known)) return known;
+
     const bytes = fromHex(path.get('transaction') ?? '') ?? new Uint8Array();
     account.surcharge(account.prices.frame);
     const signed = readSigned(bytes, epochs.last.chainId);
     if ('refused' in signed)
       return problem('path-invalid', `give a user's transaction in hex: ${signed.refused}`, { field: 'transaction' });
+
     const sent = readTransaction(bytes, epochs.last.chainId, () => signed);
     const found = await app.prove({ path: OWN_PATHS.fate, data: fateQuestion(sent), height }, account);
     if (found === null) return unavailable;
     if ('refused' in found) return problem('app-refused', found.refused);
+
     const file = { ...found, epochs: epochs.proofs.slice(known).map(hex) };
     try {
       const fate = fateIn(sent, factsIn(found, epochs), file);
@@ -224,6 +232,7 @@ async function atHeight<Body>(
 
   // A long poll is answered even without a new block, but no answer may come from below `height`.
   if (executor.height < height) return unavailable;
+
   return await account.inTurn(() => {
     account.charge(account.prices.lookup);
     return answer(app, height);

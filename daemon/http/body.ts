@@ -25,12 +25,15 @@ export async function withBody<Result>(
   // Node's parser has refused a length that is not a number, or that comes with chunked encoding.
   const length = announced === undefined ? undefined : Number(announced);
   if (length !== undefined && length > bytesMax) return tooLarge;
+
   const encoding = request.headers['content-encoding'];
   if (encoding !== undefined && encoding !== 'identity')
     return plainProblem('content-encoding-unsupported', { field: 'content-encoding' });
+
   const reserved = length ?? bytesMax;
   if (!memory.hasRoom(address)) return problem('busy', 'too many uploads at once', { retryAfterSeconds: 1 });
   memory.reserve(address, reserved);
+
   try {
     const body = await collect(request, reserved, tooLarge);
     if (body === null) return problem('request-malformed', 'the body was cut off');
@@ -45,6 +48,7 @@ function collect(request: IncomingMessage, bytesMax: number, tooLarge: Problem):
   return new Promise((resolve) => {
     const body = Buffer.allocUnsafeSlow(bytesMax);
     let bytes = 0;
+
     request.on('data', (chunk: Buffer) => {
       if (bytes + chunk.length > bytesMax) {
         // Discard the rest until the request times out.
@@ -54,9 +58,11 @@ function collect(request: IncomingMessage, bytesMax: number, tooLarge: Problem):
         resolve(tooLarge);
         return;
       }
+
       body.set(chunk, bytes);
       bytes += chunk.length;
     });
+
     // A short body of unknown length must not keep the whole buffer while it is queued.
     request.once('end', () => resolve(bytes === bytesMax ? body : new Uint8Array(body.subarray(0, bytes))));
     request.once('error', () => resolve(null));

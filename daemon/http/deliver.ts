@@ -100,11 +100,13 @@ export class Deliveries {
       if (isFault(page)) return query.has('from') && after === first ? problemOfFrom(page, query) : page;
       // A wait for the next block is no delay of the service.
       counted?.end(SERVED);
+
       const leftMs = until - performance.now();
       if (page.state === 'filled' || leftMs <= 0) {
         if (page.state !== 'filled') account.surcharge(account.prices.lookup);
         return isRevoked?.() ? problem('token-unknown') : page.reply;
       }
+
       const isStill = page.next === after && head === this.#parts.replica.head().height;
       if (isStill) await this.#nextBlock(page.state === 'ahead' ? WRITE_MS : leftMs, owner.gone);
       after = page.next;
@@ -180,18 +182,22 @@ export class Deliveries {
   async #page(after: string, limit: number, exchange: Exchange): Promise<Page | Problem> {
     const { replica, recent, epochs } = this.#parts;
     exchange.account.charge(exchange.account.prices.frame);
+
     const key = `${limit} ${after}`;
     const shared = this.#now.pages.get(key);
     if (shared !== undefined) return shared;
+
     const position = parsePosition(after, epochs);
     if (typeof position === 'string') return plainProblem(position, { field: 'after' });
     if (isAuxiliary(replica)) return NO_LOG;
+
     const wanted = { after, position, limit };
     const range = { from: asHeight(Math.max(1, position.height)), to: replica.head().height };
     const cached = range.from > range.to ? [] : recent.range({ ...PAGE, ...range, bytesMax: Number.POSITIVE_INFINITY });
     // After a state transfer, the cache ends below the head.
     const isWhole = cached !== undefined && range.from + cached.length > range.to;
     if (!isWhole) return exchange.account.run(() => this.#read(wanted, exchange));
+
     const blocks = cached.map(({ block }) => block);
     const page = this.#pageOf(wanted, blocks, exchange);
     this.#now.pages.set(key, page);
@@ -203,15 +209,18 @@ export class Deliveries {
     const { reader } = this.#parts;
     const { height, count } = wanted.position;
     const { account } = exchange;
+
     // If the position's block is used up, its body must not fill the page's room.
     const own = height === 0 ? [] : await reader.decoded({ ...PAGE, from: height, to: height, headersOnly: true });
     const isUsedUp = height === 0 || own[0]?.header.transactionCount === count;
     const from = asHeight(isUsedUp ? height + 1 : height);
     const blocks = from > reader.head() ? [] : await reader.decoded({ ...PAGE, from, to: reader.head() });
+
     const { lookup, frame, byte } = account.prices;
     account.surcharge(blocks.reduce((sum, { header }) => sum + frame / 4 + 2 * header.payloadBytes * byte, lookup));
     if (blocks.length === 0 && lacks(reader.extent, from))
       return missingBlock('position-pruned', reader.extent, from, 'after');
+
     await ownTurn();
     return this.#pageOf(wanted, isUsedUp ? [...own, ...blocks] : blocks, exchange);
   }
@@ -224,12 +233,15 @@ export class Deliveries {
   ): Page | Problem {
     if (position.height > 0 && blocks[0] !== undefined && !liesIn(position, blocks[0]))
       return foreignPosition(position, this.#parts.replica, 'after');
+
     const { transactions, next = after } = fill(position, limit, blocks);
     account.charge(transactions.length * account.prices.transaction);
+
     const head = this.#parts.replica.head().height;
     const reached = blocks.at(-1)?.header.height ?? Math.max(0, position.height - 1);
     const isFilled = transactions.length > 0;
     const current = this.#now.isReady && position.height <= head && (isFilled || reached >= head);
+
     const text = `{"transactions":[${transactions.join()}],"next":"${next}","current":${current},"head":${head}}\n`;
     const reply = { status: 200, contentType: 'application/json', body: Buffer.from(text, 'latin1') };
     const emptyState = reached < head ? 'ahead' : 'level';
@@ -269,6 +281,7 @@ function fill(position: ReaderPosition, limit: number, blocks: readonly Delivere
       bytes += each.data.length;
       if (transactions.length >= limit || bytes >= PAGE.bytesMax) return { transactions, next: each.position };
     }
+
   const last = blocks.at(-1);
   return { transactions, next: last && positionsIn(last)(last.header.transactionCount) };
 }

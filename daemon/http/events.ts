@@ -52,6 +52,7 @@ export class Events {
     const own = [...this.#readers].filter((each) => each.exchange.address === exchange.address);
     if (this.#readers.size >= EVENT_LIMITS.readersMax || own.length >= EVENT_LIMITS.readersPerAddressMax)
       return problem('busy', 'too many readers of events: close a console', { retryAfterSeconds: 5 });
+
     const reader: Reader = {
       exchange,
       response: null,
@@ -62,6 +63,7 @@ export class Events {
     this.#readers.add(reader);
     this.#timer ??= setInterval(() => this.tick(), UPDATE_MS).unref();
     void exchange.owner.gone.then(() => this.#readers.delete(reader));
+
     const stream = (response: ServerResponse) => {
       reader.response = response;
       this.#update(reader);
@@ -110,9 +112,11 @@ export class Events {
 
     // The stream can outlast its token, so each update checks the token again [AUTH-3].
     if (reader.exchange.isRevoked?.()) return this.#end(reader);
+
     this.#overview ??= JSON.stringify(this.#feed.overview());
     const entries = JSON.stringify(this.#feed.ring.since(position ?? 0));
     const text = `data: {"first":${position === null},"overview":${this.#overview},"entries":${entries}}\n\n`;
+
     reader.position = this.#feed.ring.end;
     reader.missed = 0;
     account.surcharge(account.prices.lookup + ANSWER_PASSES * text.length * account.prices.byte);

@@ -32,6 +32,7 @@ export class HostNames {
         `this replica does not answer as ${JSON.stringify(name.slice(0, 255))}. Ask it by IP address, or add the name to http.names in its config file and restart it`,
         { field: 'host' },
       );
+
     if (origin === undefined || this.#isOwnPage(origin, host)) return null;
     return problem(
       'origin-refused',

@@ -184,15 +184,18 @@ export class HttpApi {
     const { host, names = [], keepAliveSeconds, expirySeconds } = options.listen;
     const keepAlive = keepAliveSeconds === undefined ? {} : { keepAliveMsMax: keepAliveSeconds * 1000 };
     const limits = { ...defaultHttpLimits, ...keepAlive, ...options.limits };
+
     this.#names = new HostNames(host, names);
     this.#options = options;
     this.#limits = limits;
     const newRoom = () => new AnswerRoom(this.#limits.answersBytesMax);
     this.#answerRooms = { public: newRoom(), probe: newRoom(), metrics: newRoom(), chain: newRoom() };
+
     const { tracker, refusals, reader, uplink, now } = gateway;
     const shares = new MempoolShares(limits.queuedBytesMax, SHARE_FACTOR);
     this.#submitters = new Submitters({ replica, tracker, uplink, signer, shares, now, expirySeconds });
     replica.subscribe({ ended: () => this.#submitters.leaveEpoch() });
+
     const report = () => ({ ...options.feed.report(), draining: this.#draining });
     this.#requests = new MempoolShares(Math.min(limits.requestsMax, limits.connectionsMax), SHARE_FACTOR);
     this.#events = new Events(options.feed, (error) => options.onError?.(error, '/v1/events'));
@@ -205,6 +208,7 @@ export class HttpApi {
       epochs,
       isReady,
     });
+
     this.routes = routesOf({
       deliveries: this.#deliveries,
       events: this.#events,
@@ -229,6 +233,7 @@ export class HttpApi {
       report,
       reporter: options.feed,
     });
+
     this.#served = [...this.routes, ...pageRoutes()];
     this.#servers = new Map(listenersOf(options.listen).map((listener) => [listener, this.#serverFor(listener)]));
   }
@@ -246,6 +251,7 @@ export class HttpApi {
       noDelay: true,
     });
     server.setTimeout(limits.idleMsMax);
+
     server.on('request', (request, response) =>
       this.#contain(response, () => this.#answer(listener, request, response)),
     );
@@ -294,6 +300,7 @@ export class HttpApi {
   close(): Promise<void> {
     this.drain();
     this.#events.close();
+
     // Unlike Node's `closeAllConnections`, this also ends unfinished TLS handshakes.
     const destroyAll = () => {
       for (const socket of this.#connections.keys()) socket.destroy();
@@ -304,6 +311,7 @@ export class HttpApi {
       await Promise.all([closed, this.#acceptors.close()]);
       clearTimeout(timer);
     };
+
     this.#closing ??= Promise.all([...this.#servers.values()].map(closeOne)).then(() => this.#health.close());
     return this.#closing;
   }
@@ -328,12 +336,14 @@ export class HttpApi {
     if (this.#connections.size >= this.#socketsMax) return void socket.destroy();
     const open = new Set<() => void>();
     this.#connections.set(socket, open);
+
     // Close an idle connection to make room.
     const [longest] = this.#idle;
     if (this.#isFull && longest !== undefined) {
       this.#releaseSlot(longest);
       longest.destroy();
     }
+
     this.#idle.add(socket);
     this.#options.meter.gauge('synod_http_connections', this.#connections.size);
     socket.once('close', () => {
@@ -350,9 +360,11 @@ export class HttpApi {
   #track(socket: Socket, response: ServerResponse): Promise<void> | null {
     const open = this.#connections.get(socket);
     if (open === undefined || open.size >= this.#limits.pipelinedMax) return null;
+
     const pipelined = open.size < 2 ? 0 : 1;
     if (this.#pipelined + pipelined > this.#limits.pipelinedTotalMax) return null;
     this.#pipelined += pipelined;
+
     return new Promise((resolve) => {
       const end = () => {
         if (open.delete(end)) this.#pipelined -= pipelined;
@@ -382,16 +394,19 @@ export class HttpApi {
     const { socket } = request;
     const gone = this.#track(socket, response);
     if (gone === null) return void socket.destroy();
+
     // A body that nobody reads would keep up to 64 KiB for each waiting request.
     if (request.method !== 'POST') request.resume();
     this.#answered.delete(socket);
     this.#idle.delete(socket);
+
     const matched = matchRoute(this.#served, request.method ?? '', request.url ?? '');
     const name = 'route' in matched ? matched.route.path : 'none';
     const address = addressGroup(socket.remoteAddress) ?? '';
     const owner = new Owner(socket);
     void gone.then(owner.leave);
     const account = this.#options.gateway.budget.ofAddress(address, 'http').for(owner);
+
     let reply: Reply;
     let isAdmitted = true;
     try {
@@ -401,6 +416,7 @@ export class HttpApi {
           : (this.#names.refuse(request.headers) ?? preflightReply(request) ?? matched.problem);
       isAdmitted = !NOT_ADMITTED.includes(answer.status);
       reply = isFault(answer) ? problemReply(this.#unlessProvisional(answer), request.method) : answer;
+
       if (!('route' in matched) && isFault(answer) && request.method === 'POST')
         this.#options.feed.service.refused(answer.code);
       if (!('route' in matched) && matched.allow !== null && reply.status === 405)
@@ -410,10 +426,12 @@ export class HttpApi {
       this.#options.onError?.(error, name);
       reply = problemReply({ ...this.#unlessProvisional(problem('internal')), mayBeOrdered: true }, request.method);
     }
+
     for (const [name, value] of this.#names.corsHeaders(request)) response.setHeader(name, value);
     const isChargedRefusal = request.method === 'POST' ? reply.status >= 400 : !isAdmitted;
     if (isChargedRefusal) await this.#payRefusal(request, account, 'surcharge');
     const status = this.#send(response, reply, 'route' in matched ? matched.route : { role: 'public' }, gone);
+
     const { meter } = this.#options;
     meter.count('synod_http_requests_total', { route: name, status: String(socket.destroyed ? CLIENT_LEFT : status) });
     meter.observe('synod_http_request_ms', performance.now() - startedAt, { route: name });
@@ -440,9 +458,11 @@ export class HttpApi {
   ): Promise<Reply | Problem> {
     const admit = () => this.#admit(listener, route, rest.request);
     const bearer = admit();
+
     const kind = kindOf(route, rest.path);
     const counted = this.#begin(kind, rest.request, bearer);
     if (kind && !counted && isFault(bearer)) this.#options.feed.service.refused(bearer.code);
+
     try {
       const answer = isFault(bearer)
         ? bearer
@@ -457,6 +477,7 @@ export class HttpApi {
       const unserved = rest.owner.isGone ? left : 'busy';
       counted?.end(error === ABANDONED ? unserved : 'internal');
       if (error !== ABANDONED) throw error;
+
       // Only a client that ignores `Retry-After` uses up this time account.
       await this.#payRefusal(rest.request, rest.account.for(rest.owner, 'refusal'), 'charge');
       return BUSY;
@@ -467,11 +488,13 @@ export class HttpApi {
   #admit({ serves }: HttpListener, { role }: Route, { headers }: IncomingMessage): Bearer | Problem | null {
     const misdirected = this.#names.refuse(headers);
     if (misdirected !== null) return misdirected;
+
     if (!serves.has(role))
       return problem(
         'role-not-served',
         `the role ${role} is off, or has another port: see http.roles in the config file`,
       );
+
     const result = this.#options.access?.admit(role, headers.authorization) ?? null;
     return result !== null && 'code' in result ? problem(result.code, result.message) : result;
   }
@@ -480,6 +503,7 @@ export class HttpApi {
   #begin(kind: RequestKind | undefined, { headers }: IncomingMessage, bearer: Bearer | Problem | null) {
     const { service } = this.#options.feed;
     if (kind === undefined || bearer === null) return kind && service.begin(ANONYMOUS, kind);
+
     const credential = createHash('sha256')
       .update(headers.authorization ?? '')
       .digest('hex');
@@ -494,10 +518,12 @@ export class HttpApi {
     const isProbe = route.role === 'probe' || route.role === 'metrics';
     const isOverloaded = this.#isFull || !this.#requests.hasRoom(payer.address);
     if (isOverloaded && !isProbe) return problem('busy', 'too many requests at once', { retryAfterSeconds: 1 });
+
     const query = parseQuery(search, route.query);
     if (isFault(query)) return query;
     const reading = readingOf(route, rest.path);
     const exchange = { ...rest, query, address: payer.address, account: payer.account.for(rest.owner, reading) };
+
     if (route.role === 'probe') return await route.answer(exchange);
     // A scrape is expensive. Its own time account keeps it from waiting for the other debts of its address.
     if (route.role === 'metrics')
@@ -505,6 +531,7 @@ export class HttpApi {
         ...exchange,
         account: this.#options.gateway.budget.ofAddress(rest.address, 'metrics').for(rest.owner),
       });
+
     this.#requests.reserve(payer.address, 1);
     try {
       if (reading === undefined) return await route.answer(exchange);
@@ -528,6 +555,7 @@ export class HttpApi {
     // With more waiting steps than connections, the client sends without waiting for answers.
     if (account.waiting > this.#socketsMax) socket.destroy();
     if (socket.destroyed) return;
+
     this.#idle.add(socket);
     await account.inTurn(() => account[price](account.prices.frame)).catch(() => undefined);
   }
@@ -537,6 +565,7 @@ export class HttpApi {
     const { account } = exchange;
     const pay = () => account.inTurn(() => account.surcharge(account.prices.lookup));
     if (reading !== 'feed') await pay();
+
     const answer = await route.answer(exchange);
     if (isFault(answer) && reading === 'feed') await pay();
     if (!isFault(answer))
@@ -553,6 +582,7 @@ export class HttpApi {
   ): number {
     if (response.destroyed) return full.status;
     this.#answered.add(response.req.socket);
+
     const room = this.#answerRooms[role === 'read' || role === 'submit' ? 'chain' : role];
     let reply = full;
     if (!room.hasRoom(sizeOf(reply))) {
@@ -560,6 +590,7 @@ export class HttpApi {
       reply = reply.lean?.() ?? problemReply(busy, response.req.method);
     }
     void gone.then(room.reserve(sizeOf(reply)));
+
     const write = () =>
       this.#contain(response, () => {
         if (this.#closing !== null) response.setHeader('connection', 'close');
@@ -614,6 +645,7 @@ function refuseConnection(error: NodeJS.ErrnoException, socket: Duplex, hasOpenR
     socket.destroy();
     return;
   }
+
   const refused = connectionProblem(error);
   // The client takes this for the answer to its oldest open request.
   const { status, body } = problemReply({ ...refused, mayBeOrdered: hasOpenRequest });

@@ -65,6 +65,7 @@ export function openapiOf(table: Readonly<Record<string, readonly Operation[]>>)
   for (const [tag, operations] of Object.entries(table))
     for (const each of operations)
       paths[each.path] = { ...paths[each.path], [each.method.toLowerCase()]: operationOf(each, tag) };
+
   const license = { name: 'Apache-2.0', identifier: 'Apache-2.0' };
   return {
     openapi: '3.1.0',
@@ -81,6 +82,7 @@ export function openapiOf(table: Readonly<Record<string, readonly Operation[]>>)
 function components() {
   const registry = z.registry<{ id: string }>();
   for (const [schema, id] of names) registry.add(schema, { id });
+
   const converted = z.toJSONSchema(registry, {
     uri,
     io: 'input',
@@ -95,6 +97,7 @@ function components() {
       if (types.includes('number')) jsonSchema.format = 'double';
     },
   });
+
   return mapValues(converted.schemas, ({ $schema, $id, ...schema }) => schema);
 }
 
@@ -111,16 +114,19 @@ function operationOf(operation: Operation, tag: string) {
     description,
     content: { [type]: { schema: schemaOf(schema) } },
   });
+
   const responses: Record<number, ReturnType<typeof response> & { headers?: object }> = {
     200: response(answer, undefined, type),
     ...(accepted && { 202: { ...response(answer, accepted), headers: location } }),
   };
+
   const codes = [...new Set([...(role === 'public' ? [] : everyRole), ...everyRoute, ...(operation.problems ?? [])])];
   for (const status of new Set(codes.map((code) => problems[code][0]))) {
     const lines = codes.flatMap((code) => (problems[code][0] === status ? `- \`${code}\`: ${problems[code][1]}` : []));
     const isTemporary = status === 429 || status === 503;
     responses[status] = { ...response(schemas.error, lines.join('\n')), ...(isTemporary && { headers: retryAfter }) };
   }
+
   return {
     operationId: id,
     security: role === 'public' ? [] : [{ token: [role] }, {}],

@@ -42,6 +42,7 @@ export function pageRoutes(folder = PAGE_FOLDER): Route[] {
       const plain = await readFile(join(folder, name));
       return { plain, packed: await promisify(gzip)(plain, { level: 9 }) };
     };
+
     let loaded: ReturnType<typeof load> | undefined;
     const answer: Route['answer'] = async ({ request }) => {
       loaded ??= load();
@@ -49,12 +50,15 @@ export function pageRoutes(folder = PAGE_FOLDER): Route[] {
         loaded = undefined;
         throw error;
       });
+
       const reply = { status: 200, contentType: types[extname(name)]!, body: plain, headers };
       const takesGzip = /\bgzip\b(?!\s*;\s*q=0(\.0*)?\s*(,|$))/.test(String(request.headers['accept-encoding']));
       return takesGzip ? { ...reply, body: packed, headers: { ...headers, 'content-encoding': 'gzip' } } : reply;
     };
+
     return publicRoute(name === 'index.html' ? '/' : `/${name}`, answer);
   });
+
   const answer = () => problem('not-found', 'the page is not built: run `npm run build`, and restart');
   return routes.length > 0 ? routes : [publicRoute('/', answer)];
 }

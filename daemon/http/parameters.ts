@@ -161,6 +161,7 @@ export function parseQuery(text: string, known: readonly string[]): ReadonlyMap<
     // URLSearchParams would replace the bytes that are no UTF-8, and a list would go on after another key.
     return problem('query-invalid', 'percent-encoded UTF-8', { field: 'query' });
   }
+
   const query = new Map<string, string>();
   for (const [name, value] of new URLSearchParams(text)) {
     const field = name.slice(0, 64);

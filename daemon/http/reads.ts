@@ -61,8 +61,10 @@ export class BlockRoutes {
       const encoding = choice(query.get('encoding'), parameters.encoding);
       if (isFault(height)) return problem('path-invalid', 'a height is an integer from 1', { field: 'height' });
       if (isFault(encoding)) return encoding;
+
       const { extent } = this.#reader;
       if (lacks(extent, height)) return missingBlock('block-pruned', extent, height, 'height');
+
       const chain = await this.#tracker.chain(asHeight(height), account);
       if (chain !== undefined) {
         const inclusion = await this.#reader.inclusions.of(chain.block.header);
@@ -77,6 +79,7 @@ export class BlockRoutes {
     const field = 'position';
     const known = integer(query.get('epoch'), parameters.epoch);
     if (isFault(known)) return known;
+
     const position = parsePosition(path.get(field) ?? '', this.#epochs);
     if (position === 'position-foreign') return plainProblem(position, { field });
     if (position === 'position-invalid' || position.count === 0)
@@ -100,13 +103,16 @@ export class BlockRoutes {
     const { extent } = this.#reader;
     const limit = integer(query.get('limit'), parameters.limit);
     if (isFault(limit)) return limit;
+
     const fallback = Math.max(contiguousFrom(extent), head - limit + 1);
     const from = integer(query.get('from'), { ...parameters.from, fallback });
     if (isFault(from)) return from;
     if (lacks(extent, from)) return missingBlock('block-pruned', extent, from, 'from');
+
     const to = asHeight(Math.min(head, from + limit - 1));
     const range = { from: asHeight(from), to, bytesMax: headersBytesMax, blocksMax: limit, headersOnly: true };
     const found = from > to ? [] : await this.#reader.inclusions.put(await this.#reader.followed(range));
+
     const { sha256 } = this.#replica.crypto;
     const blocks = found.flatMap(({ headerBytes, certificate, inclusion }) => {
       const header = decodeHeader(headerBytes);
@@ -140,6 +146,7 @@ export class BlockRoutes {
   async #bundle({ path, query, account }: Exchange) {
     const digest = fromHex(path.get('digest') ?? '');
     if (digest?.length !== 32) return problem('path-invalid', 'a digest is 64 characters of hex', { field: 'digest' });
+
     const receipts = choice(query.get('receipts'), parameters.receipts);
     if (isFault(receipts)) return receipts;
     const proofs = choice(query.get('proofs'), parameters.proofs);
@@ -148,6 +155,7 @@ export class BlockRoutes {
     const expiresAt = integer(query.get('expiresAt'), parameters.expiresAt);
     if (isFault(above)) return above;
     if (isFault(expiresAt)) return expiresAt;
+
     const life = { above, expiresAt, validUntil: Number.POSITIVE_INFINITY };
     const delivered = await this.#tracker.fate(asHash(digest), life, account);
     if (typeof delivered === 'string') {
@@ -156,6 +164,7 @@ export class BlockRoutes {
       if (delivered === 'open') return plainProblem('bundle-pending', { retryAfterSeconds: 1 });
       return delivered === 'never' ? problem('bundle-expired') : plainProblem('bundle-pruned', { basis });
     }
+
     const all = delivered.receipt.transactionCount;
     const first = integer(query.get('first'), { ...parameters.first, max: all - 1 });
     if (isFault(first)) return first;
@@ -163,10 +172,12 @@ export class BlockRoutes {
     if (isFault(count)) return count;
     const known = integer(query.get('epoch'), parameters.epoch);
     if (isFault(known)) return known;
+
     const withReceipts = receipts !== 'none';
     const isShared = proofs === 'shared';
     if (withReceipts && !isShared && !receiptsFit(delivered.receipt.certificate.epoch, count, this.#epochs, known))
       return problem('query-invalid', 'so many receipts need `proofs=shared`, or a later `epoch`', { field: 'count' });
+
     return json(
       200,
       committedForm(delivered, { first, count, known }, { epochs: this.#epochs, withReceipts, isShared }),

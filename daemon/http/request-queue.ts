@@ -47,10 +47,12 @@ export class RequestQueue<Request extends Queued> {
   add(request: Request): void {
     const { address, bundleBytes } = request;
     if (this.bytes === 0) this.#taken = { bytes: 0, since: this.#now(), until: 0 };
+
     const queue = this.#queues.get(address) ?? { requests: new SubmissionTurns<Request>(), bytes: 0 };
     this.#queues.set(address, queue);
     queue.requests.add(request, bundleBytes, request.connection);
     queue.bytes += bundleBytes;
+
     this.#addresses.charge(address, 0);
     this.#shares.reserve(address, memoryOf(request));
     this.bytes += bundleBytes;
@@ -61,11 +63,13 @@ export class RequestQueue<Request extends Queued> {
     const { address, bundleBytes } = request;
     const queue = this.#queues.get(address);
     if (queue?.requests.delete(request) !== true) return false;
+
     queue.bytes -= bundleBytes;
     if (queue.requests.first === undefined) {
       this.#queues.delete(address);
       this.#addresses.leave(address);
     }
+
     this.#shares.reserve(address, -memoryOf(request));
     this.bytes -= bundleBytes;
     return true;
@@ -80,11 +84,13 @@ export class RequestQueue<Request extends Queued> {
       transactions += request.transactions.length;
       const exceedsLimits = bytes + request.bundleBytes > bytesMax || transactions > transactionsMax;
       if (taken.length > 0 && exceedsLimits) break;
+
       bytes += request.bundleBytes;
       this.#addresses.charge(request.address, request.bundleBytes);
       this.delete(request);
       taken.push(request);
     }
+
     const before = this.#taken;
     const until = this.#now();
     const weight = until - before.since > 2 * MEASURED_MS ? 1 / 2 : 1;
@@ -105,6 +111,7 @@ export class RequestQueue<Request extends Queued> {
   waitMs(address: string): number {
     const { bytes, since, until } = this.#taken;
     if (until - since < MEASURED_MS) return 0;
+
     // Each other address sends at most as much as this one meanwhile.
     const ahead = Math.min(this.bytes, this.#queues.size * (this.#queues.get(address)?.bytes ?? 0));
     return (ahead * (until - since)) / bytes;

@@ -17,17 +17,21 @@ const urlCharsMax = 7_168;
 export function matchRoute(routes: readonly Route[], method: string, url: string): Matched {
   if (url.length > urlCharsMax)
     return { problem: problem('path-invalid', `a URL has at most ${urlCharsMax} characters`), allow: null };
+
   const mark = url.indexOf('?');
   const path = mark < 0 ? url : url.slice(0, mark);
   const search = mark < 0 ? '' : url.slice(mark + 1);
+
   const allowed: string[] = [];
   for (const route of routes) {
     const found = segmentsOf(route.path, path);
     if (found === undefined) continue;
+
     // HEAD is GET without the response body.
     if (method === route.method || (method === 'HEAD' && route.method === 'GET')) return { route, path: found, search };
     allowed.push(...(route.method === 'GET' ? ['GET', 'HEAD'] : [route.method]));
   }
+
   if (allowed.length === 0) return { problem: problem('not-found'), allow: null };
   const allow = allowed.join(', ');
   return { problem: problem('method-not-allowed', `allowed here: ${allow}`), allow };
@@ -39,6 +43,7 @@ function segmentsOf(pattern: string, path: string): ReadonlyMap<string, string> 
   // `{path}` takes all remaining segments.
   if (names.at(-1) === '{path}' && values.length > names.length) values.push(values.splice(names.length - 1).join('/'));
   if (names.length !== values.length) return undefined;
+
   const found = new Map<string, string>();
   for (const [index, name] of names.entries()) {
     const value = values[index] ?? '';

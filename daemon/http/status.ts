@@ -45,6 +45,7 @@ export function statusForm(replica: ReplicaPort, node: NodeInfo, report: Report,
   const named = (id: ReplicaId) => ({ replica: id, name: nameOf(document, id) });
   const { epoch, view, phase, height, hash, stable, highestSeen, mempool, inFlight, viewChanges, timeoutMs } =
     explanation;
+
   return {
     node: {
       ...(node.observer === undefined ? named(self) : { replica: self, name: node.observer, observer: true }),

@@ -71,6 +71,7 @@ function countByte(body: Bytes, byte: number, max: number): number {
 function fromJson(body: Bytes, parameters: Parameters): Submission | Problem {
   const refused = tooRich(body, parameters);
   if (refused !== null) return refused;
+
   const text = decodeUtf8(body);
   if (text === undefined) return problem('body-not-json', 'the body is not UTF-8');
   let json: unknown;
@@ -81,13 +82,16 @@ function fromJson(body: Bytes, parameters: Parameters): Submission | Problem {
   }
   if (typeof json !== 'object' || json === null || Array.isArray(json))
     return problem('body-invalid', 'the body is not a JSON object');
+
   const fields = new Map<string, unknown>(Object.entries(json));
   for (const name of fields.keys())
     if (name !== 'transactions' && name !== 'encoding')
       return problem('body-invalid', 'only transactions and encoding are known here', { field: name.slice(0, 64) });
+
   const encoding = fields.get('encoding');
   if (encoding !== 'hex' && encoding !== 'base64')
     return problem('body-invalid', 'must be "hex" or "base64"', { field: 'encoding' });
+
   const list = fields.get('transactions');
   if (!Array.isArray(list)) return problem('body-invalid', 'must be a list of strings', { field: 'transactions' });
   if (list.length > parameters.bundleTransactionsMax)
@@ -119,6 +123,7 @@ function sharedAllocator(texts: readonly unknown[], bytesPerChar: number): (leng
 
 function checked(transactions: readonly Bytes[], parameters: Parameters, field: string): Submission | Problem {
   if (transactions.length === 0) return problem('body-invalid', 'at least one transaction', { field });
+
   let bundleBytes = bundleOverheadBytes;
   for (const [index, { length }] of transactions.entries()) {
     const at = field === '' ? {} : { field: `${field}.${index}` };
@@ -128,6 +133,7 @@ function checked(transactions: readonly Bytes[], parameters: Parameters, field: 
       return problem('transaction-too-large', `a transaction has at most ${parameters.transactionBytesMax} bytes`, at);
     bundleBytes += length + transactionOverheadBytes;
   }
+
   if (bundleBytes > parameters.bundleBytesMax)
     return problem(
       'bundle-too-large',

@@ -190,11 +190,14 @@ export class Submitter implements ReceiptWaiter, BundleSender {
     const excessMs = this.#queueOf(address).waitMs(address) - queuedPartMax * limitMs;
     if (excessMs > 0) return { refused: 'busy', retryAfterSeconds: Math.ceil(excessMs / 1000) };
     if (!this.#parts.shares.hasRoom(address)) return { refused: 'busy' };
+
     // Peers would punish this replica for an invalid control transaction, as for a bad signature.
     if (!isControlValid({ transactions }, this.#replica.crypto, this.#replica.document))
       return { refused: 'control-refused' };
+
     const forbidden = this.forbids({ transactions });
     if (forbidden !== null) return { refused: forbidden };
+
     const job = openJob({ transactions, bundleBytes, address, connection });
     this.#queueOf(address).add(job);
     this.#schedule();
@@ -239,25 +242,30 @@ export class Submitter implements ReceiptWaiter, BundleSender {
       // A lone bundle shows the present path, even if that has become longer.
       const flightMs = this.#parts.now() - landed.sentAt;
       if (landed.isLone || flightMs < this.#shortestMs) this.#shortestMs = flightMs;
+
       for (const job of landed.jobs) {
         const position = positionOf(job);
         job.accept(position);
         job.commit({ ...position, delivered });
       }
     }
+
     this.#schedule();
   }
 
   admission(digest: Hash, code: TrackerCode, final: boolean): void {
     const flight = this.#byDigest.get(toHex(digest))?.flight;
     if (flight === undefined || flight === null) return;
+
     if (!final) {
       flight.isOut = true;
       for (const job of flight.jobs) if (job.position !== null) job.accept(job.position);
       return;
     }
+
     // Keep the session occupied until the lookup ends. Otherwise the next bundle would get the same sequence.
     if (code === 'expired') return void this.#expired(flight);
+
     const landed = this.#land(digest);
     if (landed === null) return;
     switch (code) {
@@ -296,6 +304,7 @@ export class Submitter implements ReceiptWaiter, BundleSender {
   async #expired({ digest, life }: Flight): Promise<void> {
     const fate = await this.#tracker.fate(digest, life).catch(() => 'open');
     if (typeof fate !== 'string') return this.delivered([fate]);
+
     const landed = this.#land(digest);
     if (landed === null) return;
     if (fate === 'never') this.#refuseAll(landed.jobs, 'not-ordered');
@@ -461,6 +470,7 @@ export class Submitter implements ReceiptWaiter, BundleSender {
     const session = this.#byDigest.get(key);
     const flight = session?.flight ?? null;
     if (session === undefined || flight === null) return null;
+
     this.#byDigest.delete(key);
     session.flight = null;
     return { ...flight, session };

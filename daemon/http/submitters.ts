@@ -27,6 +27,7 @@ export class Submitters {
     const key = bearer?.clientKey ?? '';
     const submitter = this.#all.get(key) ?? this.#create(bearer);
     this.#all.delete(key);
+
     // A submitter that is dropped here still finishes its requests.
     const [oldest = ''] = this.#all.keys();
     if (this.#all.size > TOKENS_MAX) this.#all.delete(oldest);

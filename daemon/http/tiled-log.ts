@@ -26,10 +26,12 @@ export async function checkpointNote(
   const none = problem('checkpoint-not-found');
   const stored = (await log.readCheckpoint())?.certificate ?? null;
   if (stored === null) return none;
+
   const checkpoint = decodeCheckpointCertificate(stored);
   if (isRefusal(checkpoint)) throw new Error(`log: a checkpoint is not what was written: ${checkpoint.refused}`);
   const { epoch, members } = epochs.last;
   if (checkpoint.epoch !== epoch) return none;
+
   const body = exportCheckpointNote(checkpoint, { crypto, chainId: genesis.chainId, members });
   return { status: 200, contentType: 'text/plain; charset=utf-8', body };
 }
@@ -42,9 +44,11 @@ export async function tile({ log }: ReplicaPort, { path, account }: Exchange): P
   const blame = { field: 'path' };
   const wanted = parseTilePath(path.get('path') ?? '');
   if (wanted === null) return problem('path-invalid', 'name a tile like 0/x001/234, 1/000.p/17 or entries/000', blame);
+
   const { level, width } = wanted;
   const lookups = width * (level === 'entries' || level === 0 ? lookupsPer.leaf : lookupsPer.node);
   await account.inTurn(() => account.surcharge(lookups * account.prices.lookup));
+
   const items = await log.readTile(wanted);
   if (items === 'undecided')
     return problem('tile-not-found', `the log has ${log.head} leaves here: ask for a partial tile, or later`, blame);
@@ -54,6 +58,7 @@ export async function tile({ log }: ReplicaPort, { path, account }: Exchange): P
       `blocks below ${contiguousFrom(log)} are missing here: ask a node that has kept every block`,
       { ...blame, basis: { from: 1, to: log.head } },
     );
+
   const parts =
     level === 'entries' ? items.flatMap((item) => [Uint8Array.of(item.length >> 8, item.length & 255), item]) : items;
   return { status: 200, contentType: 'application/octet-stream', body: concat(...parts) };

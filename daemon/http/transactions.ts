@@ -322,11 +322,13 @@ function underWay(status: 'accepted' | 'pending', { submitter, job }: Following)
     submitter.withdraw(job);
     return refusal({ refused: 'busy' });
   }
+
   job.isNamed = true;
   const { digest, firstInBundle, life } = job.position;
   const { above, expiresAt } = life;
   const bundle = toHex(digest);
   const transactionCount = job.transactions.length;
+
   const slice = `first=${firstInBundle}&count=${transactionCount}`;
   const location = `/v1/bundles/${bundle}?${slice}&above=${above}&expiresAt=${expiresAt}`;
   return json(202, { status, bundle, firstInBundle, transactionCount, expiresAt, location }, { location });

@@ -81,6 +81,7 @@ export class Why {
       return problem('path-invalid', 'a height is an integer from 1, a digest 64 characters of hex', {
         field: 'subject',
       });
+
     return digest === undefined ? this.#height(asHeight(height), account) : this.#bundle(asHash(digest), account);
   }
 
@@ -97,6 +98,7 @@ export class Why {
     // Read the log first, so that the core's answer is at least as recent.
     const chain = await tracker.chain(height, account);
     const explanation = replica.explainHeight(height);
+
     // The core does not know the blocks below a gap.
     const isPast = explanation.stage === 'decided' || explanation.stage === 'pruned';
     return {
@@ -155,6 +157,7 @@ export class Why {
     const facts = await this.#bundleFacts(asked, account);
     const { stage, transaction, height, index, result, mempool, refused, digest } = facts;
     const block = facts.block ?? (height === null ? null : await this.#heightFacts(height, account));
+
     return {
       replica: this.#named(this.#parts.replica.self),
       digest: toHex(asked),
@@ -187,14 +190,17 @@ export class Why {
       primary: isBetweenViews(explanation) ? null : explanation.primary,
       self: replica.self,
     } as const;
+
     const delivered = await tracker.find(asked, account);
     if (delivered !== null) {
       const { header } = delivered.maker.chain.block;
       return { ...none, stage: 'decided', height: header.height, index: delivered.receipt.firstTransaction };
     }
+
     // A copy of an executed transaction may wait in the mempool.
     const executed = await this.#executedTransaction(asked, account);
     if (executed !== null) return { ...none, ...executed };
+
     // For the search in the mempool, and for the one in the log.
     account.surcharge(2 * SEARCHED_COST_MAX * account.prices.byte);
     const { digest, transaction, height, mempool } = replica.explainBundle(asked);
@@ -204,6 +210,7 @@ export class Why {
       return { ...none, digest, transaction, stage, height, mempool, block, diagnosis: block.diagnosis };
     }
     if (digest !== null && mempool !== null) return { ...none, digest, transaction, stage: 'pooled', mempool };
+
     const refused = refusals.of(asked);
     if (refused !== null) return { ...none, stage: refused.code === 'expired' ? 'expired' : 'refused', refused };
     const decided = await this.#decidedTransaction(asked, account);
@@ -215,11 +222,13 @@ export class Why {
     const { app, tracker, replica } = this.#parts;
     const [height, index = 0] = (await app?.positionOf(asked, account)) ?? [];
     const block = height === undefined ? undefined : (await tracker.chain(asHeight(height), account))?.block;
+
     const own = (block?.bundles ?? [])
       .flatMap(({ digest, transactions }) => transactions.map((bytes, transaction) => ({ bytes, digest, transaction })))
       .flatMap((each, index) => (isForApp(each.bytes) ? { ...each, index } : []));
     const { bytes, ...found } = own[index] ?? { bytes: null };
     if (block === undefined || bytes === null || !equalBytes(replica.crypto.sha256(bytes), asked)) return null;
+
     const result = (await app?.results(block.header.height, own.length, account))?.[index];
     return { ...found, stage: 'decided' as const, height: block.header.height, result };
   }
@@ -230,15 +239,18 @@ export class Why {
     const { sha256 } = replica.crypto;
     const head = replica.head().height;
     const lowest = Math.max(1, replica.log.lowest, head - blocksSearchedMax + 1);
+
     let cost = 0;
     for (let height: number = head; height >= lowest; height--) {
       const chain = await tracker.chain(asHeight(height), account);
       if (chain === undefined) continue;
+
       let index = 0;
       for (const bundle of chain.block.bundles) {
         const { digest, transactions } = bundle;
         cost += costOf(bundle);
         if (cost > SEARCHED_COST_MAX) return null;
+
         const transaction = transactions.findIndex((each) => equalBytes(sha256(each), asked));
         if (transaction >= 0)
           return {

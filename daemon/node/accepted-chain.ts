@@ -25,9 +25,11 @@ export function blocksUpTo(
   const context = { sha256: native.sha256, parameters: storedParameters };
   const blocks: Block[] = [];
   let wanted = { height: end.height as number, hash: end.hash };
+
   while (wanted.height > log.head) {
     const accepted = recovered.accepted.find(({ hash }) => equalBytes(hash, wanted.hash));
     if (accepted === undefined || blocks.length === CERTIFIED_RUN_MAX) return null;
+
     const block = decodeStoredBlock(accepted.bytes, context);
     if (isRefusal(block)) return null;
     blocks.unshift(block);

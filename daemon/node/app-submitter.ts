@@ -53,6 +53,7 @@ export class AppSubmitter {
     const submission = this.#firstBundle(transactions);
     const { length: count } = submission.transactions;
     if (count === 0) return { count: 1, refused: this.#problemOf(transactions[0]) ?? 'too-large' };
+
     // In the metrics, this request stands for the users of a driver's own RPC.
     const counted = this.#parts.service().begin('application', 'receipt');
     const result = await this.#order(this.#submitterOf(gateway), submission);
@@ -69,11 +70,13 @@ export class AppSubmitter {
   async #order(submitter: Submitter, submission: Submission): Promise<{ refused: string } | { height: number }> {
     const job = submitter.submit(submission, 'application', ANSWER_MS_MAX);
     if ('refused' in job) return { refused: job.refused };
+
     const late = deferred<null>();
     const timer = setTimeout(late.resolve, ANSWER_MS_MAX, null).unref();
     const result = await Promise.race([job.committed, late.promise]);
     clearTimeout(timer);
     submitter.withdraw(job);
+
     if (result !== null && 'refused' in result) return { refused: result.refused };
     const height = result?.delivered?.maker.chain.block.header.height;
     return height === undefined ? { refused: 'unknown' } : { height };
@@ -89,6 +92,7 @@ export class AppSubmitter {
     const { bundleBytesMax, bundleTransactionsMax } = this.#parts.replica.document.parameters;
     const transactions: Bytes[] = [];
     let bundleBytes = bundleOverheadBytes;
+
     for (const transaction of all.slice(0, bundleTransactionsMax)) {
       const bytes = bundleBytes + transactionOverheadBytes + transaction.length;
       if (bytes > bundleBytesMax || this.#problemOf(transaction) !== null) break;

@@ -94,11 +94,13 @@ export class Backfill {
       if (this.#isWanted) {
         if (transfer === undefined) logger.warn({ gaps: log.gaps }, 'the log lacks blocks: asking other nodes');
         transfer ??= nodes.transfer({ what: 'old blocks', progress: () => ({ gaps: log.gaps }), logger, signal });
+
         // A stream adds the epochs that it proves. The node must not learn them from one source (EPO-30).
         const epochs = new EpochChain({ genesis, crypto: native });
         for (const proof of nodes.epochs.proofs) epochs.add(proof);
         await this.#runRound(transfer, epochs);
       }
+
       if (transfer === undefined || log.gaps.length > 0) continue;
       transfer = undefined;
       this.#deniedRounds = 0;
@@ -146,12 +148,14 @@ export class Backfill {
       const gap = log.gaps.find(({ from: first, to }) => (log.gaps.length < SPLIT_GAPS_MAX ? to : first) >= from);
       if (gap === undefined) return denial;
       from = Math.max(from, gap.from);
+
       try {
         if ((await this.#take(turn, certifiedRunsOf(turn, epochs, from, gap.to))) < gap.to) return null;
         [from, isChasing] = [gap.to + 1, false];
       } catch (error) {
         if (!(error instanceof ClientError) || error.code !== 'pruned') throw error;
         if (error.details.end !== 'pruned') denial = 'not-now';
+
         const lowest = Math.max(from + 1, Number(error.details.lowest));
         // If the node prunes while a request travels, its lowest block is always gone on arrival. So aim ahead of it.
         from = isChasing ? lowest + 2 * (lowest - from) : lowest;
@@ -167,15 +171,18 @@ export class Backfill {
     let last = 0;
     let bytes = 0;
     let began = performance.now();
+
     try {
       for await (const block of stream) {
         unwritten.push(block);
         last = block.header.height;
         bytes += block.header.payloadBytes;
         if (block.certificate === null) continue;
+
         // The gap ends here, or retention has passed this height meanwhile.
         if (!this.#isWanted || gapAt(this.#parts.log.gaps, last + 1) === undefined) break;
         if (bytes < WRITE_BYTES && unwritten.length < WRITE_BLOCKS) continue;
+
         await this.#store(turn, unwritten.splice(0));
         const restMs = Math.min(REST_FACTOR * (performance.now() - began), LOOK_MS);
         await pause(restMs, null, { signal: this.#closing.signal });
@@ -190,6 +197,7 @@ export class Backfill {
   async #store(turn: Turn, blocks: readonly FollowedBlock[]): Promise<void> {
     const { log, disk, logger, unavailableBlocks } = this.#parts;
     if (blocks.length === 0) return;
+
     const { gaps } = log;
     const result = await log.fill(blocks.map(filledOf));
     if (result === 'unlinked') {
@@ -200,6 +208,7 @@ export class Backfill {
       await this.#parts.damage?.found('fork', `a fork: the certified block ${blocks[0]?.header.height} does not fit`);
       throw new SourceFault('history-fork');
     }
+
     const isNew = ({ height }: BlockHeader) => gapAt(gaps, height) && !gapAt(log.gaps, height);
     const filled = blocks.map(({ header }) => header).filter(isNew);
     disk.filled(filled);

@@ -43,12 +43,14 @@ export function setupCheck(context: NodeContext, epochs: EpochChain, signStates:
       }
     return null;
   };
+
   const keysAtStart = new Map(keysOf(config).map((path) => [path, readOrEmpty(path).catch(() => undefined)]));
   const isChain = (path: string) => {
     const loaded = loadGenesis(native, path);
     return !('refused' in loaded) && equalBytes(loaded.genesis.chainId, genesis.chainId);
   };
   const tokens = new Tokens(config.dataDir);
+
   return async function* (): AsyncGenerator<void> {
     const next = loadConfig(config.file);
     const token = tokens.names().find((name) => tokens.read(name) === null);
@@ -57,6 +59,7 @@ export function setupCheck(context: NodeContext, epochs: EpochChain, signStates:
         ? await firstFailing([config.file], (path) => !('refused' in loadConfig(path)))
         : ((await firstFailing([next.genesis], isChain)) ??
           (await firstFailing(keysOf(next), async (path) => isKey(path, await keysAtStart.get(path)))));
+
     await damage.checked('setup', file ?? (token === undefined ? null : `the token ${token}`));
     await damage.checked('sign-state', await firstFailing(signStates(), isSignState));
     await checkEpochs(context, epochs);
@@ -84,11 +87,13 @@ async function checkEpochs({ config, genesis, damage }: NodeContext, epochs: Epo
   const bytes = await readOrEmpty(config.epochsFile);
   const isCurrent =
     bytes.length === 0 ? epochs.last.epoch === 0 : equalBytes(bytes, encodeEpochsFile(genesis.chainId, epochs.proofs));
+
   if (!isCurrent) {
     const stored = decodeEpochsFile(bytes, genesis);
     if ('refused' in stored && bytes.length > 0) await damage.found('epochs', stored.problem);
     if ('refused' in stored || stored.last.epoch < epochs.last.epoch)
       await writeEpochs(config.epochsFile, epochs, genesis);
   }
+
   await damage.healed('epochs');
 }

@@ -46,6 +46,7 @@ export async function fetchCheckpoint(request: CheckpointRequest): Promise<Fetch
   let draft: Draft | undefined;
   const progress = () => ({ height: draft?.proof.checkpoint.height, chunks: draft?.chunks.size, of: STATE_CHUNKS });
   const transfer = nodes.transfer({ ...request, what: 'a checkpoint', progress });
+
   const attempt = async (turn: Turn) => {
     for await (const proof of candidates(request, turn.line)) {
       draft = await Draft.open(request.folder, proof);
@@ -55,10 +56,12 @@ export async function fetchCheckpoint(request: CheckpointRequest): Promise<Fetch
     }
     throw new SourceFault('state-gone');
   };
+
   for (let began = performance.now(); !(await transfer.round(attempt)); began = performance.now()) {
     if (transfer.futileRounds > 0) return null;
     if (performance.now() - began > transfer.turnMs) transfer.turnMs *= 2;
   }
+
   const { proof, chunks } = draft!; // an attempt has succeeded
   return { certificate: proof.checkpoint, headerBytes: proof.headerBytes, chunks };
 }
@@ -68,6 +71,7 @@ export async function askCheckpoint(line: Line, above: Height): Promise<Proof> {
   const answer = await line.ask({ kind: 'query-checkpoint' }, 'checkpoint-here');
   const proof = answer?.message.proof;
   if (!proof) throw new SourceFault(answer === null ? line.code : 'checkpoint-none');
+
   const problem = problemOf(proof, line.request.epochs, above);
   if (problem !== null) throw new SourceFault(problem);
   return proof;
@@ -75,6 +79,7 @@ export async function askCheckpoint(line: Line, above: Height): Promise<Proof> {
 
 function problemOf(proof: Proof, epochs: EpochChain, above: Height): string | null {
   if (proof.checkpoint.height <= above) return 'checkpoint-below';
+
   const signers = epochs.signersOf(proof.checkpoint.epoch);
   const document = epochs.at(proof.checkpoint.epoch);
   if (signers === undefined || document === undefined) return 'certificate-epoch';
@@ -91,6 +96,7 @@ async function* candidates({ nodes, folder, above }: CheckpointRequest, line: Li
     if (isKept && proof && problemOf(proof, nodes.epochs, above) === null) yield proof;
     else await rm(join(folder, name), { recursive: true, force: true });
   }
+
   yield await askCheckpoint(line, above);
 }
 
@@ -117,6 +123,7 @@ class Draft {
     const draft = new Draft(folder, proof);
     await mkdir(folder, { recursive: true, mode: 0o700 });
     await writeFile(join(folder, 'proof'), encodePayload({ kind: 'checkpoint-here', proof }));
+
     for (const name of await readdir(folder)) {
       const answer = await readAnswer<StateHere>('state-here', join(folder, name));
       if (answer !== null) draft.#add(answer);
@@ -130,21 +137,25 @@ class Draft {
     const missing = [...Array(STATE_CHUNKS).keys()].filter((chunk) => !this.chunks.has(chunk));
     const asked: Promise<Received<'state-here'> | null>[] = [];
     let largest = 0;
+
     for (const [taken, wanted] of missing.entries()) {
       // Only the chunks after the first have similar sizes.
       const fit = taken < 2 ? 0 : Math.min(IN_FLIGHT.max, IN_FLIGHT.bytes / largest);
       for (const chunk of missing.slice(asked.length, taken + Math.max(IN_FLIGHT.min, fit)))
         asked.push(line.ask({ kind: 'query-state', height, chunk }, 'state-here'));
+
       const answer = await asked[taken];
       if (!answer) throw new SourceFault(line.code);
       const { message, frame } = answer;
       if (message.height !== height || message.chunk !== wanted) throw new SourceFault('state-unasked');
       if (message.found === null) return false;
       if (!this.#add(message)) throw new SourceFault('state-chunk-proof');
+
       // Most chunks are tiny, and a busy event loop would take longer than the write.
       writeFileSync(join(this.#folder, String(wanted)), frame.payload);
       largest = Math.max(largest, message.found.bytes.length);
       gained(1);
+
       // The answers that came before the end of a connection still count.
       if (line.isOpen && isOver()) break;
     }

@@ -65,9 +65,11 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
   enter(next: Replica, transport: PeerTransport, waiting: readonly SignedBundle[]): void {
     const ended = this.#now.document;
     const { bundles, frames } = this.#now.leave();
+
     this.#now = next;
     this.#listen(next);
     next.start(transport);
+
     const destination = { to: next.document, crypto: this.crypto, submit: next.submit.bind(next) };
     this.#carryOver.begin([...waiting, ...bundles], ended.protocol, destination);
     for (const { from, frame } of readdressFrames({ ended, next: next.document }, frames)) next.frame(from, frame);

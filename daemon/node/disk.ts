@@ -41,7 +41,7 @@ const TREND_MINUTES_MIN = 10;
 /** Space is short below this many reserves. A low disk has room again at the second number of reserves. */
 const SHORT_RESERVES = 2;
 const RECOVERED_RESERVES = 1.5;
-/** The flight recorder pauses for this long after each look that finds space short. */
+/** The flight recorder pauses for this long after each check that finds space short. */
 const RECORDER_REST_MS = 60_000;
 /** Bytes that the log keeps beside the payloads: header, certificate, signatures and index. */
 const BLOCK_BYTES = 1_024;
@@ -109,6 +109,7 @@ export class BlockBudget {
     const blocksTo = (height: number) =>
       gaps.reduce((sum, { from, to }) => (to <= height ? sum - (to - from + 1) : sum), height - lowest + 1);
     const edges = gaps.flatMap(({ from, to }) => [from - 1, to]);
+
     this.#bytesMax = bytesMax;
     this.#head = { height: head, bytes };
     this.#marks = [
@@ -122,6 +123,7 @@ export class BlockBudget {
     // The heights that a checkpoint has skipped take no space.
     if (header.height > this.#head.height + 1)
       this.#marks.push(this.#head, { ...this.#head, height: header.height - 1 });
+
     this.#head = { height: header.height, bytes: this.#head.bytes + bytesOf(header) };
     if (this.#head.bytes - this.#marks.at(-1)!.bytes >= this.#bytesMax / MARKS) this.#marks.push(this.#head);
   }
@@ -131,6 +133,7 @@ export class BlockBudget {
     const bytes = headers.reduce((sum, header) => sum + bytesOf(header), 0);
     const from = headers[0]?.height ?? 0;
     if (from <= this.#marks[0]!.height) this.#marks.unshift({ ...this.#marks[0]!, height: from - 1 });
+
     this.#marks = this.#marks.map((mark) => (mark.height < from ? mark : { ...mark, bytes: mark.bytes + bytes }));
     this.#head = { height: Math.max(this.#head.height, from), bytes: this.#head.bytes + bytes };
     if (this.#marks.at(-1)!.height < from) this.#marks.push(this.#head);
@@ -139,6 +142,7 @@ export class BlockBudget {
   get blocksMax(): number {
     const excess = this.#head.bytes - this.#bytesMax;
     if (excess <= 0) return Number.POSITIVE_INFINITY;
+
     while (this.#marks[1]!.bytes < excess) this.#marks.shift(); // the last mark is within the budget
     const below = this.#marks[0]!;
     const above = this.#marks[1]!;
@@ -175,7 +179,7 @@ export class DiskWatch {
   #timer: NodeJS.Timeout | undefined;
   #looking: Promise<void>;
   #pruning: Promise<void> | null = null;
-  /** The log's head at the last look. */
+  /** The log's head at the last check. */
   #head = -1;
   #sealingProblem: string | undefined;
 
@@ -194,6 +198,7 @@ export class DiskWatch {
       blocks = new BlockBudget(bytesMax - overhead, { lowest, gaps, head, bytes });
       log.retainAtMost(blocks.blocksMax);
     }
+
     const watch = new DiskWatch(parts, blocks);
     await watch.#looking;
     return watch;
@@ -252,10 +257,12 @@ export class DiskWatch {
       await recorder?.rest(RECORDER_REST_MS);
       await dropRecordings(config, logger);
     }
+
     const { free, reserve, isShort } = await spaceOf(config);
     this.isShort = isShort;
     log.setCatchingUp(this.isCatchingUp());
     this.#reportSealingProblem();
+
     if (isShort || log.head === this.#head)
       this.#pruning ??= this.#prune()
         .catch(() => undefined) // as in #keepLooking
@@ -263,19 +270,23 @@ export class DiskWatch {
           this.#pruning = null;
         });
     this.#head = log.head;
+
     const wasLow = this.isLow;
     this.isLow = free < (wasLow ? RECOVERED_RESERVES : 1) * reserve;
     if (this.isLow && !wasLow)
       logger.warn({ free, reserve }, 'the disk is nearly full: free some space, or enlarge the volume');
     if (wasLow && !this.isLow) logger.info({ free }, 'the disk has room again');
+
     meter.gauge('synod_disk_free_bytes', free);
     meter.gauge('synod_disk_low', Number(this.isLow));
     this.outlook = { freeBytes: free, daysToFull: this.outlook?.daysToFull ?? null };
+
     if (this.#looks++ % LOOKS_PER_MINUTE !== 0) return;
     const perMinute = ((this.#trend[0] ?? free) - free) / Math.max(1, this.#trend.length);
     this.#trend = [...this.#trend, free].slice(-TREND_MINUTES);
     const days = perMinute > 0 ? free / perMinute / (24 * 60) : Number.POSITIVE_INFINITY;
     this.outlook.daysToFull = perMinute > 0 && this.#trend.length > TREND_MINUTES_MIN ? Math.ceil(days) : null;
+
     meter.gauge('synod_disk_days_to_full', days);
     meter.gauge('synod_log_bytes', await log.sizeBytes());
   }

@@ -120,8 +120,10 @@ export async function readEpochs(
     if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return null;
     throw error;
   }
+
   const chain = decodeEpochsFile(bytes, genesis);
   if (chain instanceof EpochChain) return chain;
+
   if (chain.beyond !== undefined) throw unknownRules(chain.beyond);
   if (chain.forged !== undefined) throw forgedEpoch(chain.forged, path);
   logger.warn({ path, code: chain.refused, problem: chain.problem }, 'the epochs file is invalid');
@@ -136,6 +138,7 @@ async function proofOutOf(log: LogStore, epoch: Epoch): Promise<EpochProof | nul
   const { blocks } = await log.readDecidedRange({ from: height, to: height, bytesMax: 1 << 20 });
   const stored = blocks[0];
   if (stored === undefined || stored.certificate === null) return null;
+
   const block = decodeStoredBlock(stored.bytes, { sha256: native.sha256, parameters: storedParameters });
   const certificate = decodeCertificate(stored.certificate);
   if (isRefusal(block) || isRefusal(certificate)) return null;

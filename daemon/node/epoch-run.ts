@@ -98,6 +98,7 @@ export function beginEpochRun(
   const hasLostMemory = quarantined || abstained.view !== null;
   if (!isByzantine(own.protocol) && hasLostMemory)
     throw new GuardError('guard-memory-lost', { member: config.member, epoch });
+
   const core = makeCore(
     { genesis, document: own, self, crypto: native },
     {
@@ -110,6 +111,7 @@ export function beginEpochRun(
   if (before !== undefined) core.takeOver(before);
   between.core?.(core, { genesis, self });
   recorder?.enter({ epoch: own, self }, core);
+
   const verify = verifyContextOf(own, native, new SeenSignatures(SEEN_SIGNATURES_MAX));
   log.retainAtLeast(own.parameters.retainBlocksMin);
   const replica = new Replica({
@@ -132,6 +134,7 @@ export function beginEpochRun(
       : { self, epoch, sign: (membership) => guard.signDecided(membership) },
     head: headOf(from, genesis),
   });
+
   return { own, self, core, replica };
 }
 
@@ -163,10 +166,12 @@ function headOf(
   const { head } = inherited?.chainState ?? new ChainState({ crypto: native, genesis });
   const here = { height: head.header.height, hash: asHash(head.hash), certificate: null };
   if (recovered === null) return here;
+
   const certified = recovered.decided.findLast((block) => block.certificate !== null)?.certificate ?? null;
   const certificate = certified === null ? null : certificateIn(certified);
   const last = recovered.decided.at(-1);
   if (last !== undefined) return { height: last.height, hash: last.hash, certificate };
+
   if (recovered.checkpoint !== null) {
     const { height, header } = recovered.checkpoint;
     return { height, hash: blockHash(native.sha256, header), certificate };

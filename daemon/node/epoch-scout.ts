@@ -6,15 +6,15 @@
 // node may answer, because the proofs are verified.
 //
 // The scout has two modes:
-//   - Lonely: too few peers are connected to be sure that one is honest. The scout asks with pauses that grow up to 15
-//     s. If the epoch has ended and the height stands still, the member is `behind`.
+//   - Isolated: too few peers are connected to be sure that one is honest. The scout asks with pauses that grow up to
+//     15 s. If the epoch has ended and the height stands still, the member is left behind.
 //   - Connected: the scout asks every 30 s. If the epoch has ended, the peers get a minute to lead this member to the
-//     last block. After that the member is `behind`.
+//     last block. After that the member is left behind.
 // A member that is behind stops voting, and catches up as an observer (life.ts). The scout also reports what only the
 // operator can resolve: a forked history, unknown rules, or a recovery that is not accepted here.
 //
 // Example: node-3 is cut off for an hour, and meanwhile the other members change their keys. Afterwards no handshake
-// with a peer succeeds. The scout asks node-0 as a client, verifies the proof of the next epoch, and reports `behind`.
+// with a peer succeeds. The scout asks node-0 as a client, verifies the proof of the next epoch, and ends the role.
 
 import { mkdir } from 'node:fs/promises';
 import { Backoff, withJitter } from '../../client/net/backoff.ts';
@@ -97,14 +97,17 @@ export class EpochScout {
     if (epochs.rulesOut({ epoch: own.epoch, height, hash })) return forked(height);
     if (epochs.rulesOutEpoch(own)) return forked(own.start.height);
     if (epochs.beyond !== null) return this.#parts.outgrown(epochs.beyond);
+
     if (!isLonely()) {
       this.#backoff.reset();
       this.#stuckAt = null;
       return this.#compare();
     }
+
     this.#overSince = null;
     if (epochs.last.epoch === own.epoch) await this.#ask();
     if (this.#closing.signal.aborted) return;
+
     if (epochs.last.epoch > own.epoch) {
       // A peer may still be answering this replica's requests.
       if (this.#stuckAt === head().height) {
@@ -117,6 +120,7 @@ export class EpochScout {
       this.#stuckAt = head().height;
       return this.#schedule(pauseMsMin);
     }
+
     this.#schedule(withJitter(this.#backoff.takePauseMs()));
   }
 
@@ -139,6 +143,7 @@ export class EpochScout {
       this.#compareAt = now + compareEveryMs;
       await this.#ask();
     }
+
     this.#schedule(pauseMsMin);
   }
 
@@ -148,11 +153,13 @@ export class EpochScout {
     const { all } = this.#nodes;
     const node = all[this.#next++ % all.length];
     if (node === undefined) return;
+
     const { url } = node;
     const answer = await this.#nodes.learnEpochs(node);
     if (answer.fork !== null) logger.error({ url, code: answer.code }, 'this node reports a different end of an epoch');
     sayUnknownRecovery(url, answer, logger);
     if (answer.code === 'recovery-unknown') this.#parts.recovered();
+
     if (answer.epochs === 0) return logger.debug({ url, code: answer.code }, 'asked for later epochs');
     logger.info({ url, latest: epochs.last.epoch }, 'later epochs are known');
     await learnt();
@@ -179,9 +186,11 @@ function sayUnknownRecovery(url: string, { code }: Learnt, logger: Logger): void
 export async function askBeforeStart(config: NodeConfig, genesis: Genesis, logger: Logger): Promise<void> {
   const epochs = (await readEpochs(config.epochsFile, genesis, logger)) ?? new EpochChain({ genesis, crypto: native });
   const before = epochs.last.epoch;
+
   const nodes = nodesAt(() => knownAddresses(epochs, config.peers.values()), epochs);
   for (const [url, answer] of await nodes.learnFromAll()) sayUnknownRecovery(url, answer, logger);
   if (epochs.beyond !== null) throw unknownRules(epochs.beyond);
+
   if (epochs.last.epoch === before) return;
   await mkdir(config.dataDir, { recursive: true, mode: 0o700 });
   await writeEpochs(config.epochsFile, epochs, genesis);

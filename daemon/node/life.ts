@@ -76,11 +76,13 @@ export class Life {
     const keys = await loadKeys(config, logger);
     if (await bindFounder(config, keys, genesis))
       logger.info({ chain: genesis.name }, 'the key is now bound to this chain');
+
     const { damage } = this.#healer;
     // After a recorded rollback the key may have forgotten votes, so the node must not start [DMG-9].
     if (damage.has('rollback')) throw new GuardError('guard-behind', { member: config.member });
     if (existsSync(config.epochsFile) && (await readEpochs(config.epochsFile, genesis, logger)) === null)
       await damage.found('epochs', 'invalid at a start');
+
     for (let last: Course['last'] = 'none'; !this.#stopping.signal.aborted; ) {
       await this.#healer.prepare(genesis, keys).catch((error) => this.#endWith(error));
       const end: RoleEnd = await this.#runRole(genesis, keys, { mayObserve, last }).catch((error) => {
@@ -102,11 +104,13 @@ export class Life {
   async #runRole(genesis: Genesis, keys: readonly OwnKey[], course: Course): Promise<RoleEnd> {
     const healer = this.#healer;
     if (healer.awaited !== null) return this.#observe(keys, healer.awaited.epoch).then(() => 'none');
+
     const until = goalWithoutFiles(course);
     if (until === null && !this.#hasAsked) {
       await askBeforeStart(this.#config, genesis, this.#logger);
       this.#hasAsked = true;
     }
+
     const start =
       until === null ? await MemberNode.start(this.#config, keys, this.#logger, { ...course, healer }) : { until };
     if ('refused' in start) return start;
@@ -123,9 +127,11 @@ export class Life {
     const { signal } = this.#healer;
     this.onRole();
     this.#finish = () => node.stop();
+
     const interrupted = signal.aborted ? Promise.resolve() : once(signal, 'abort');
     const done = node.done.catch((error) => (isDamage(error) ? this.#healer.failed(error) : Promise.reject(error)));
     const end = (await Promise.race([done, interrupted.then(() => undefined)])) ?? 'none';
+
     this.#finish = null;
     this.fatal = node.fatal;
     if (end !== 'fatal' && !this.#stopping.signal.aborted) await node.stop();
@@ -137,6 +143,7 @@ export class Life {
     const signal = AbortSignal.any([this.#stopping.signal, healer.signal]);
     this.onRole();
     const observing = observe({ config: this.#config, keys, until, logger: this.#logger, signal, healer });
+
     // If the observer fails, only `run` reports that.
     this.#finish = () => new Promise((resolve) => observing.then(resolve, () => {}));
     const hasArrived = await observing.finally(() => (this.#finish = null));

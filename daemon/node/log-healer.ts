@@ -124,17 +124,21 @@ export class LogHealer {
 
     const isStuck = log.head === this.#heads.seen && log.head > this.#heads.prepared;
     this.#heads.seen = log.head;
+
     const ends = this.#gapEnds;
     this.#gapEnds = log.gaps.map(({ to }) => `${to} ${Math.min(log.head, to + CERTIFIED_RUN_MAX)}`);
     const hasMoved = this.#gapEnds.some((end) => !ends.includes(end));
+
     let isComplete =
       this.#cause === null && this.awaited === null && log.damaged.length === 0 && !log.hasDamagedSegments;
     for (const [folder, salvage] of this.#salvages) {
       // By deleting the folder, the operator gives up the blocks that no node has.
       if (!existsSync(folder)) continue;
+
       const next = asHeight(log.head + 1);
       if (isStuck && ((await salvage.decided(next)) ?? (await log.readFromSegment(next))) !== undefined)
         this.#interruption.abort();
+
       const { lowest, gaps, head } = await salvage.extent();
       if (hasMoved) await log.adoptSegments(lowest);
       const owed = [{ from: 0, to: lowest - 1 }, ...gaps].reduce(without, log.gaps);
@@ -161,10 +165,12 @@ export class LogHealer {
     const { logDir } = this.#config;
     this.#interruption = new AbortController();
     this.awaited = null;
+
     // The old log may still serve the next role, which will find the damage again.
     if (this.#cause !== null && !this.#hasFailed && (await this.#findObstacle()) !== null) this.#cause = null;
     this.#hasFailed = false;
     if (this.#cause === null && asidesOf(logDir).length === 0) return;
+
     await withSignStates(this.#config, keys, genesis.chainId, async (files) => {
       do {
         await this.damage.found('log', 'an unfinished repair');
@@ -212,6 +218,7 @@ export class LogHealer {
     const reached = { floor: files[0]?.state.floor ?? null, lastWrite: await readLastWrite(dataDir) };
     const folders = asidesOf(logDir);
     const settled = join(folders[0]!, SETTLED); // `prepare` has found a folder, or made one
+
     await keepFiles(logDir, true);
     const kv = await openStore(logDir, { onFallback: (warning) => this.#logger.warn({}, warning) });
     let log: LogStore | undefined;
@@ -219,11 +226,13 @@ export class LogHealer {
       const meetsFloors = await readJournal(kv, { ...chain, ...reached }).catch((error) => {
         if (existsSync(settled) || !['storage-lost-writes', 'storage-floor-passed'].includes(error.code)) throw error;
       });
+
       const floor = meetsFloors ? reached.floor : null;
       // The application's height is not known, so nothing may be pruned.
       const retention = { retainBlocks: 'all', retainFrom: 0, segmentBytes: segmentBytesOf(this.#config) } as const;
       const onDamage = (error: StorageError) => void this.damage.found('log', describeStorageDamage(error));
       ({ log } = await openLogStore(kv, { ...chain, ...retention, floor, onDamage }));
+
       let epoch = epochs.documents[0]!; // the genesis document gives the first
       for (const folder of folders) {
         this.#logger.warn({ folder }, 'taking the sound records from a damaged log');
@@ -232,9 +241,11 @@ export class LogHealer {
         epoch = await takeDecided(log, salvage, { crypto: native, genesis, epochs });
       }
       this.#heads.prepared = log.head;
+
       if (!meetsFloors) this.awaited = await this.#settle(log, epoch, files, floorsOf(reached));
       this.#logger.warn({ height: log.head, gaps: log.gaps, awaited: this.awaited }, 'the new log is built');
       await releaseFiles(logDir, false);
+
       if (this.awaited !== null) return;
       for (const folder of folders) await writeFile(join(folder, SETTLED), '');
       await this.damage.healed('promises');
@@ -252,17 +263,21 @@ export class LogHealer {
   ): Promise<AwaitedLog | null> {
     const latest = files[0]!; // there is a floor
     const write = ({ file }: OpenSignState, state: SignState) => file.write(encodeSignState(state));
+
     // The floor belongs to the first log that was set aside since the promises were last settled [DMG-9].
     const folder = asidesOf(this.#config.logDir).findLast((each) => !existsSync(join(each, SETTLED)));
     const first = (await this.#salvages.get(folder ?? '')?.journalFirst()) ?? 0;
     const floor = latest.state.floor.sequence;
     if (floor > 0 && floor < first) throw new StorageError('storage-floor-passed', { floor, first });
+
     // From now on the sign-state alone says how far the old log had come.
     await write(latest, { ...latest.state, floor: floors.at(-1)! });
     await forgetLastWrite(this.#config.dataDir);
+
     let result: 'taken' | 'lost' | number = 'lost';
     for (const salvage of this.#salvages.values())
       if (result === 'lost') result = await takePromises(log, salvage, floors);
+
     const height = typeof result === 'number' ? result : undefined;
     const { epoch } = latest.state.marks;
     if (result !== 'taken' && own.epoch < epoch) return { epoch, height };
@@ -273,6 +288,7 @@ export class LogHealer {
       );
       return { epoch: asEpoch(epoch + 1), height };
     }
+
     for (const other of files.slice(1)) await write(other, { ...other.state, floor: noPosition });
 
     // Sealing goes on meanwhile, and must not trim the journal past the new floor.

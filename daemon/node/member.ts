@@ -160,6 +160,7 @@ export class MemberNode {
     const guards: Guards = { current: latest, spare: null };
     resources.defer(() => guards.current.close());
     resources.defer(() => guards.spare?.close());
+
     // Not every file system reports its free space.
     await dropRecordings(config, logger).catch(() => undefined);
     const { log, recovered } = await openNodeLog(context, latest.state.floor);
@@ -170,10 +171,12 @@ export class MemberNode {
     if (!('refused' in membership)) guards.current = await guardOf([latest], membership.key, config, own);
     const guard = guards.current;
     if (latest !== guard) await latest.close();
+
     const role = roleIn({ ...context, epochs }, last, own, guard);
     if (role.kind === 'observer') return role;
     assert('refused' in membership === (role.kind === 'refuse'), 'a node is refused for a reason');
     if ('refused' in membership) return membership;
+
     // The log decides the epoch, so move the guard there [GRD-10].
     if (guard.state.epoch !== own.epoch) guard.beginEpoch(own.epoch);
     // Record this key's votes from the log now, because following the chain overwrites them.
@@ -193,6 +196,7 @@ export class MemberNode {
     const recorder = recorderOf(context, own, membership.self);
     const disk = resources.use(await DiskWatch.open({ config, log, recorder, meter: metrics, logger }));
     const lastWrite = resources.use(new LastWriteFile(config.dataDir));
+
     return new MemberNode(
       { ...context, guards, lastWrite, epochs, log, clock: new Clock(), disk, evidence, recorder },
       { own, from: { log: recovered }, guard, marks: guard.state, self: membership.self },
@@ -223,6 +227,7 @@ export class MemberNode {
     const signStates = keys.map(({ path }) => signStateOf(config, path));
     const isOpen = (key: Bytes) =>
       [guards.current, guards.spare].some((guard) => guard && equalBytes(guard.publicKey, key));
+
     this.#services = await openServices(this.#parts, {
       replica,
       epochs,
@@ -237,6 +242,7 @@ export class MemberNode {
       transport: { ...transport, events: replica, overloaded: (peer, channel) => replica.overloaded(peer, channel) },
       http: { evidence },
     });
+
     this.#peers = between.peers?.(this.#services.transport) ?? this.#services.transport;
   }
 
@@ -246,14 +252,17 @@ export class MemberNode {
     resources.defer(() => this.#scout?.close());
     this.#replica.subscribe({ fatal: (error) => this.#endFatally(error) });
     this.#watchEpoch();
+
     if (guards.current.state.quarantined)
       logger.warn(
         { signState: config.signState },
         'in quarantine: what this key has signed is not known, so it votes for nothing until the others have gone on far enough',
       );
+
     this.#run.replica.start(this.#peers);
     resources.use(startBackfill(this.#parts));
     resources.use(watchTransferRequests(config, logger, () => this.#run.replica.transferLeadership()));
+
     const position = { chain: toHex(genesis.chainId), epoch: this.#run.own.epoch, height: this.#replica.head().height };
     logger.info({ ...this.#services.addresses, ...position }, 'started');
   }
@@ -268,6 +277,7 @@ export class MemberNode {
         this.#entering = this.#enterEpoch(end, written).catch(this.#fail);
       },
     });
+
     this.#scout = new EpochScout({
       own,
       epochs,
@@ -283,6 +293,7 @@ export class MemberNode {
       },
       logger,
     });
+
     submitNoOps(replica, guards.current, this.#stopping.signal);
   }
 
@@ -295,6 +306,7 @@ export class MemberNode {
       if (await written) throw unknownRules(next);
       return;
     }
+
     const membership = membershipIn(next, config, keys);
     const { current, spare } = guards;
     let guard = current;
@@ -304,6 +316,7 @@ export class MemberNode {
       if (!equalBytes(current.publicKey, membership.key.secret.publicKey)) await this.#finishing;
       guard = await guardOf([current, spare], membership.key, config, next);
     }
+
     const release = () => (guard === current || guard === spare ? undefined : guard.close());
     if (roleIn(this.#parts, 'epoch-ended', next, guard).kind !== 'member') {
       await release();
@@ -312,6 +325,7 @@ export class MemberNode {
       return this.#end('epoch-ended');
     }
     assert(!('refused' in membership), 'a member is listed in its epoch');
+
     // The next epoch is prepared while the end of the last one is written.
     // Until that write is durable, nothing is sent, signed or marked [EPO-12].
     const isWritten = async () => {
@@ -319,12 +333,14 @@ export class MemberNode {
       await release();
       return false;
     };
+
     let recovered: RecoveredLog | null = null;
     if (marksIn(guard, next.epoch).quarantined) {
       if (!(await isWritten())) return;
       recovered = await this.#carryQuarantine(guard, end);
     }
     const prepared = this.#prepareEpoch(next, membership.self, guard, recovered);
+
     if (!(await isWritten())) return;
     this.#switchEpoch(prepared, end);
     this.#watchEpoch();
@@ -341,6 +357,7 @@ export class MemberNode {
       guard.rules.endQuarantine(); // REC-14
       await guard.settle();
     }
+
     // The last write may have ended the quarantine (REC-4).
     if (!guard.state.quarantined) return null;
     const recovered = await this.#parts.log.recover();
@@ -364,13 +381,16 @@ export class MemberNode {
   #switchEpoch({ run, guard, foreseen }: Prepared, { next, waiting }: EpochEnd): void {
     const { guards, evidence } = this.#parts;
     const { transport, gateway } = this.#services;
+
     if (guard.state.epoch !== next.epoch) guard.beginEpoch(next.epoch);
     guards.current = guard;
     if (guard === guards.spare) guards.spare = null;
+
     transport.enter(transportEpoch(this.#parts, run));
     evidence.enter(run.own);
     this.#run = run;
     this.#replica.enter(run.replica, this.#peers, waiting);
+
     // Peers may have come or gone since the core was made.
     const connected = transport.connectedPeers();
     for (const peer of connected) if (!foreseen.includes(peer)) this.#replica.connected(peer);
@@ -389,6 +409,7 @@ export class MemberNode {
     const lacksQuorum = transport.connectedPeers().length + 1 < quorumsOf(own).quorum;
     if (lacksQuorum) transport.meet();
     else void decided.then(() => transport.meet());
+
     this.#finishing = Promise.all([this.#finishing, decided]).then(async () => {
       logger.info({ epoch: own.epoch, height: own.start.height }, 'the next epoch has begun');
       await writeEpochs(config.epochsFile, epochs, genesis);
@@ -402,6 +423,7 @@ export class MemberNode {
     this.fatal ??= error;
     // The replica has stopped, but the process can go on with a new log [DMG-3].
     if (isDamage(error)) return this.#fail(error);
+
     const { evidence, recorder, damage } = this.#parts;
     const kept = Promise.allSettled([evidence.settle(), recorder?.close(this.#newest.core), recordEnd(damage, error)]);
     void Promise.race([kept, later(FINAL_WRITES_MS_MAX)]).finally(() => this.#end('fatal'));
@@ -462,6 +484,7 @@ function firstBlock(replica: Replica, ended: AbortSignal): Promise<void> {
       ended.removeEventListener('abort', done);
       resolve();
     };
+
     const timer = setTimeout(done, replica.document.parameters.viewTimeoutMs);
     const unsubscribe = replica.subscribe({ decided: done });
     ended.addEventListener('abort', done);

@@ -40,6 +40,7 @@ export async function loadKeys({ key, nextKey, passphraseFile }: NodeConfig, log
       const second = { from: 'file', path: passphraseFile, isSecondLine: true } as const;
       return loadKey({ path, passphrase: second }).catch(() => Promise.reject(error));
     });
+
     if (!encrypted) logger.warn({ key: path }, 'the key is not encrypted: anyone who reads the file can vote with it');
     if (wasShared) logger.warn({ key: path }, 'the group could read this key, as with fsGroup; its mode is 0600 again');
     keys.push({ path, secret });
@@ -87,6 +88,7 @@ async function openGuardOf(config: NodeConfig, { path: keyPath, secret }: OwnKey
     create: false,
     checkpointSigningBytes: (membership) => checkpointSigningBytes(chainId, membership),
   });
+
   try {
     await assertAtHome(path);
   } catch (error) {
@@ -114,6 +116,7 @@ export async function openLatestGuard(config: NodeConfig, keys: readonly OwnKey[
   const paths = keys.map(({ path }) => signStateOf(config, path));
   const used = keys.filter((_, index) => existsSync(paths[index]!) && paths.indexOf(paths[index]!) === index);
   const [first = keys[0]!, ...others] = used;
+
   let latest = await openGuardOf(config, first, chainId);
   for (const key of others) {
     const guard = await openGuardOf(config, key, chainId);

@@ -100,8 +100,10 @@ export class ObserverPort implements ReplicaPort {
     const { height } = block.header;
     this.#head = { height, hash: block.hash, certificate };
     for (const each of certifiedRun) this.relay.decided(each.block.bundles);
+
     if (height > this.#seen) this.#seen = height;
     this.#behindSince = height < this.#seen ? this.#parts.now() : null;
+
     for (const each of this.#subscribers) each.decided?.(certifiedRun as Proven[]); // verified by the follower
   }
 
@@ -155,6 +157,7 @@ export class ObserverPort implements ReplicaPort {
     const { height, hash } = this.#head;
     const isBehind = this.#isBehind;
     const since = this.#behindSince;
+
     return {
       at: this.#parts.now(),
       epoch: document.epoch,

@@ -39,6 +39,7 @@ export class ObserverWriter {
     // The frames arrived in chunks, which are garbage now.
     this.#spent.add(payloadBytes);
     this.#startIfDue();
+
     const isFull = () => this.unwritten.length > UNWRITTEN_RECORDS_MAX || this.#bytes > UNWRITTEN_BYTES_MAX;
     while (this.#writing !== null && isFull()) await this.#writing;
   }
@@ -55,6 +56,7 @@ export class ObserverWriter {
 
   #start(): void {
     if (this.#writing !== null || this.unwritten.length === 0) return;
+
     const taken = this.#bytes;
     this.#writing = this.#write(this.unwritten.splice(0)).finally(() => {
       this.#bytes -= taken;

@@ -92,20 +92,25 @@ export async function observe(options: ObserveOptions): Promise<boolean> {
     const key = keys.at(-1)!; // never empty
     if (until === 'member' && !(await hasGuard(config, key, genesis.chainId)))
       logger.warn({ key: key.path }, 'this key has no sign-state: it can observe, but never be the key of a member');
+
     const { log, recovered } = await openNodeLog(context, null);
     const observer = new Observer({ crypto: native, genesis }, recovered);
     const epochs = await keepEpochs({ path: config.epochsFile, genesis, log, document: observer.document, logger });
+
     const isThere = () =>
       observer.height >= (healer?.awaited?.height ?? Number.POSITIVE_INFINITY) ||
       hasArrived(until, listingIn(observer.document, config, keys), epochs.last.epoch);
     if (isThere()) return true;
+
     // The member will look for its floor in the journal, and would take a trimmed one for a rollback [LOG-3].
     if (!healer?.awaited && listingIn(epochs.last, config, keys).isMember)
       await withSignStates(config, keys, genesis.chainId, async ([latest]) => {
         if (latest && latest.state.floor.sequence <= log.position.sequence) log.moveFloor(latest.state.floor);
       });
+
     const port = await ObserverPort.open({ observer, genesis, log, meter: context.metrics, now: monotonicNow });
     await serve(context, port, epochs, keys, key.secret);
+
     const closing = new AbortController();
     resources.defer(() => closing.abort());
     const following: Following = {
@@ -128,6 +133,7 @@ export async function observe(options: ObserveOptions): Promise<boolean> {
       genesis,
       epochs,
     };
+
     while (!signal.aborted && !isThere()) {
       const { height } = observer;
       // The base of a recovery may have come as a checkpoint, or before the recovery was known.
@@ -136,9 +142,11 @@ export async function observe(options: ObserveOptions): Promise<boolean> {
         await following.write(records);
         continue;
       }
+
       const isIdle = await follow(following);
       if (isIdle && observer.height === height) return false;
     }
+
     if (isThere()) await rm(draftsOf(config), { recursive: true, force: true });
     return !signal.aborted;
   } finally {
@@ -157,6 +165,7 @@ async function serve(
   const { config, metrics, logger, resources } = context;
   const { chainId } = context.genesis;
   const disk = resources.use(await DiskWatch.open({ config, log: port.log, recorder: null, meter: metrics, logger }));
+
   // An observer signs no vote, so this key needs no guard here (GRD-11 still holds).
   const { signStatement } = clientSigner(secret, chainId);
   const services = await openServices(context, {
@@ -182,6 +191,7 @@ async function serve(
     },
     http: {},
   });
+
   resources.defer(() => services.drain(() => port.drain()));
   resources.use(startBackfill({ ...context, log: port.log, epochs, keys, disk }));
   const { height, epoch } = port.explain();
@@ -230,11 +240,13 @@ async function reach(following: Following): Promise<Client | null> {
     publicKey: expected && toHex(expected),
   }));
   const sources = takesAny ? all : config.sources;
+
   const given = addressesOf(config, epochs);
   const named = addressesOf({ peers: new Map(), member: config.member }, epochs);
   const choices = [given];
   if (!named.every(({ url }) => given.some((each) => each.url === url))) choices.push(named);
   if (sources.length > 0) choices.push([]);
+
   for (const choice of takesAny ? [[]] : choices) {
     const replicas = choice.map(({ name, url }) => ({ name, url }));
     if (replicas.length + sources.length === 0) continue;
@@ -263,13 +275,16 @@ async function learnAll({ observer, nodes, learnt, config, epochs, logger, signa
   const named = new Set([...config.peers.values(), ...config.sources.map(({ url }) => url)]);
   const answers = [...(await nodes.learnFromAll())];
   if (signal.aborted) return;
+
   const forks = answers.flatMap(([url, { fork }]) => (fork === null ? [] : [url]));
   for (const url of forks) warnOfFork(logger, url);
   if (forks.length > 0 && observer.height === 0 && before === 0) throw unknownHistory(config.epochsFile);
+
   const other = forks.filter((url) => named.has(url)).length;
   const same = answers.filter(([url, { code }]) => named.has(url) && code === null).length;
   if (epochs.beyond !== null) throw unknownRules(epochs.beyond);
   if (other > 0 && other >= same) throw unknownHistory(config.epochsFile);
+
   if (epochs.last.epoch > before) await learnt();
 }
 
@@ -299,11 +314,13 @@ async function follow(following: Following): Promise<boolean> {
   const awaited = following.healer?.awaited;
   // No member can decide anything in an epoch that a recovery has left behind [REC-34].
   const givesUp = !awaited && mayGiveUp(until) && epochs.lastRecovered <= observer.document.epoch;
+
   const client = await reachUnlessStopped(following);
   if (client === null) {
     await later(pauseMs, signal);
     return givesUp;
   }
+
   client.on('suspected', ({ replica, code }) => {
     if (code === 'epoch-fork') warnOfFork(logger, replica);
   });
@@ -312,8 +329,10 @@ async function follow(following: Following): Promise<boolean> {
   );
   client.on('head', ({ height }) => port.saw(height));
   port.relay.use(client);
+
   const end = () => void client.close();
   signal.addEventListener('abort', end);
+
   let doubt: unknown = null;
   let reached = -1;
   let isIdle = false;
@@ -328,10 +347,12 @@ async function follow(following: Following): Promise<boolean> {
       end();
     });
   }, compareEveryMs);
+
   try {
     // The listener misses a stop that came while the client was connecting.
     if (signal.aborted) return false;
     port.saw(client.head().height);
+
     const least = observer.document.parameters.retainBlocksMin;
     const retain = config.retainBlocks === 'all' ? Number.POSITIVE_INFINITY : Math.max(config.retainBlocks, least);
     // Skip blocks that would be pruned at once, unless an application needs them.
@@ -343,6 +364,7 @@ async function follow(following: Following): Promise<boolean> {
     if (signal.aborted || isThere() || isIdle) return isIdle;
     if (!(error instanceof ClientError)) throw error;
     if (error.code === 'history-fork') throw forkedHistory(observer.head.epoch ?? 0, observer.height);
+
     if (error.code === 'read-refused') return await awaitGrant(following, client);
     logger.warn({ height: observer.height, code: error.code, error: error.message }, 'cannot follow from here');
     if (error.code !== 'pruned' || !(await takeCheckpoint(following))) await later(pauseMs, signal);
@@ -380,6 +402,7 @@ async function takeBlocks(following: Following, client: Client): Promise<void> {
   const awaitedHeight = healer?.awaited?.height ?? Number.POSITIVE_INFINITY;
   const isBehind = () => client.head().height > observer.height + observer.document.parameters.window;
   const writer = new ObserverWriter(write, isBehind);
+
   let stableDueAt = 0;
   const stabilise = async () => {
     stableDueAt = Number.POSITIVE_INFINITY;
@@ -388,9 +411,11 @@ async function takeBlocks(following: Following, client: Client): Promise<void> {
     // The next block takes the record with it, so nothing is written after the stream has ended.
     if (record !== null) writer.unwritten.push(record);
   };
+
   let saidAt = performance.now();
   /** Set when the goal is reached. */
   let leaving: NodeJS.Timeout | undefined;
+
   try {
     for await (const certifiedRun of certifiedRunsAbove(observer, client)) {
       const { epoch } = observer.document;
@@ -398,17 +423,21 @@ async function takeBlocks(following: Following, client: Client): Promise<void> {
         observer.take(block, certificate, epochs.recoveredAt(epoch, { height: block.header.height, hash: block.hash })),
       );
       records.push(...observer.recover(epochs));
+
       port.saw(client.head().height);
       port.took(certifiedRun);
       const payloadBytes = certifiedRun.reduce((sum, { block }) => sum + block.header.payloadBytes, 0);
       await writer.add(records, payloadBytes);
+
       const { height, document } = observer;
       const hasCheckpoint = height % document.parameters.checkpointInterval < certifiedRun.length;
       if (hasCheckpoint && !isBehind() && performance.now() >= stableDueAt) void stabilise();
+
       if (performance.now() - saidAt > progressMs) {
         saidAt = performance.now();
         logger.info({ height, known: client.head().height }, 'following');
       }
+
       if (document.epoch !== epoch) {
         logger.info({ epoch: document.epoch, height }, 'the epoch has ended');
         await writer.flush();
@@ -436,12 +465,14 @@ async function takeCheckpoint(following: Following): Promise<boolean> {
   let state = await fetchCheckpoint({ nodes, folder, above: observer.height, logger });
   if (isRecovering(following)) state ??= openState(await acceptedState(config), epochs, epochs.last.epoch - 1);
   if (state === null || state.certificate.height <= observer.height) return false;
+
   // Store the earlier epoch proofs first, because this log will not have their blocks.
   await learnt();
   const { height, epoch } = state.certificate;
   await write(observer.install(state));
   port.installed(height);
   logger.info({ height, epoch }, 'a certified checkpoint was taken');
+
   await rm(folder, { recursive: true, force: true });
   return true;
 }
@@ -453,10 +484,12 @@ async function takeCheckpoint(following: Following): Promise<boolean> {
 async function certifyCheckpoint({ port, nodes, logger }: Following): Promise<LogRecord | null> {
   const stored = (height?: Height) => port.log.readCheckpoint(height).catch(() => undefined);
   const above = (await stored())?.height ?? asHeight(0);
+
   let record: LogRecord | null = null;
   await nodes.transfer({ what: "a checkpoint's certificate", logger }).round(async ({ line }) => {
     const { checkpoint } = await askCheckpoint(line, above);
     const { height } = checkpoint;
+
     const content = encodeCheckpointContent(checkpoint);
     const own = await stored(height);
     if (own !== undefined && equalBytes(own.content, content))

@@ -102,22 +102,27 @@ async function recoverEpoch(own: OwnLog, { config, genesis, logger }: Omit<OwnLo
   const document = epochOf(sha256, genesis, recovered);
   if (!knowsRules(document)) throw unknownRules(document);
   log.retainAtLeast(document.parameters.retainBlocksMin);
+
   const epochs = await readEpochs(config.epochsFile, genesis, logger);
   if (epochs === null || epochs.lastRecovered <= document.epoch) return own;
+
   const observer = new Observer({ crypto: native, genesis }, recovered);
   const { height, hash } = observer;
   const { epoch } = document;
   if (epochs.rulesOut({ epoch, height, hash })) throw forkedHistory(epoch, height);
+
   // A later epoch is known, so this one has an end and a proof.
   const blocks = blocksUpTo(epochs.endOf(epoch)!, own);
   const proof = decodeEpochProof(native.sha256, epochs.proofs[epoch]!);
   if (blocks === null || isRefusal(proof)) return own;
+
   const records = blocks.flatMap((block) => {
     const next = epochs.recoveredAt(epoch, { height: block.header.height, hash: block.hash });
     return observer.take(block, block === blocks.at(-1) ? proof.certificate : null, next);
   });
   await log.write(records);
   await log.write(observer.recover(epochs));
+
   log.retainAtLeast(observer.document.parameters.retainBlocksMin);
   logger.warn(
     { epoch: observer.document.epoch, height: observer.height },

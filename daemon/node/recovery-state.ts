@@ -32,6 +32,7 @@ export const acceptedState = (config: Pick<NodeConfig, 'dataDir'>): Promise<Byte
 export async function packState(log: Pick<LogStore, 'readCheckpoint' | 'readStateChunk'>): Promise<Bytes | null> {
   const stable = await log.readCheckpoint();
   if (!stable?.certificate || stable.header === null) return null;
+
   const parts = [stable.certificate, stable.header];
   for (let chunk = 0; chunk < STATE_CHUNKS; chunk++)
     parts.push((await log.readStateChunk(stable.height, chunk)) ?? new Uint8Array(0));
@@ -48,10 +49,12 @@ export function openState(bytes: Bytes | null, epochs: EpochChain, ended: number
   const parts: unknown[] = decoded && 'value' in decoded && Array.isArray(decoded.value) ? decoded.value : [];
   const [signed, headerBytes, ...chunks] = parts.filter((part) => part instanceof Uint8Array);
   if (signed === undefined || headerBytes === undefined || chunks.length !== STATE_CHUNKS) return null;
+
   const certificate = decodeCheckpointCertificate(signed);
   if (isRefusal(certificate) || certificate.epoch < ended - 1 || certificate.epoch > ended) return null;
   const document = epochs.at(certificate.epoch);
   if (document === undefined || epochs.rulesOut(certificate)) return null;
+
   const context = { ...signersOf(document, native), parameters: document.parameters, document };
   const problem = verifyCheckpointProof({ kind: 'checkpoint-proof', checkpoint: certificate, headerBytes }, context);
   const leaves = chunks.map((chunk) => leafHash(native.sha256, chunk));

@@ -87,6 +87,7 @@ export class Scrubber {
     const lastAt = Math.max(Number.NEGATIVE_INFINITY, ...damage.all.map(({ at }) => at));
     metrics.gauge('synod_damage_age_ms', hostTime() - lastAt);
     metrics.gauge('synod_scrub_age_ms', performance.now() - this.#passedAt);
+
     this.#isUrgent = (await healer.look(log)) && damage.has('log');
     if (performance.now() - this.#releasedAt < STABLE_MS) return;
     // This is repeated, because a command that has found the log locked leaves second names too.
@@ -98,6 +99,7 @@ export class Scrubber {
     const { config, checks, metrics } = this.#parts;
     if (this.#isUrgent) await this.#pace(this.#checkLog());
     if (performance.now() < this.#dueAt) return;
+
     let isWhole = true;
     for (const check of [() => this.#checkLog(), ...checks, () => this.#checkSegments()])
       await this.#pace(check()).catch((error) => {
@@ -108,6 +110,7 @@ export class Scrubber {
     if (isWhole && this.#position !== 1) return;
     this.#dueAt = performance.now() + (isWhole ? config.scrub.pauseSeconds * 1000 : DELAY_MS);
     if (!isWhole) return;
+
     this.#passedAt = performance.now();
     metrics.count('synod_scrub_passes_total');
   }
@@ -145,6 +148,7 @@ export class Scrubber {
       const percent = Math.max(this.#parts.config.scrub.percent, this.#isUrgent ? URGENT_PERCENT : 0);
       const restMs = (performance.now() - began) * (100 / percent - 1);
       if (restMs < REST_MS_MIN) continue;
+
       await pause(restMs, null, { signal, ref: false });
       began = performance.now();
     }

@@ -85,6 +85,7 @@ export async function openServices(given: NodeContext, role: RoleParts): Promise
   const nodeKey = () => nodeKeyOf(role);
   watchNode(context, role);
   const limits = socketLimits(config, replica.document.members.length, logger);
+
   const opened = deferred<Gateway>();
   let isOpen = false;
   const submitter: AppSubmitter = new AppSubmitter({
@@ -99,8 +100,10 @@ export async function openServices(given: NodeContext, role: RoleParts): Promise
       isOpen ? (notReady(reporter.report(), replica.document)?.code ?? null) : 'starting',
     onTimerThrew: (): void => reporter.service.begin('application', 'outcome').end('timer-threw'),
   });
+
   const access = resources.use(new Access(config, replica, epochs));
   const { reporter, incidents } = await openReporter(context, role, app, (): Transport => transport);
+
   const onError = failureReporter({ meter: metrics, logger });
   const gateway: Gateway = resources.use(
     new Gateway({
@@ -122,11 +125,13 @@ export async function openServices(given: NodeContext, role: RoleParts): Promise
   );
   const { tracker, refusals } = gateway;
   const why = new Why({ replica, tracker, refusals, report: () => reporter.report(), app });
+
   const transport = await openTransport(context, role, gateway, limits.transport);
   isOpen = true;
   resources.defer(() => {
     isOpen = false;
   });
+
   const http = await openHttp(context, role, {
     access,
     app,
@@ -136,8 +141,10 @@ export async function openServices(given: NodeContext, role: RoleParts): Promise
     gateway,
     onError,
   });
+
   const checks = [setupCheck(given, epochs, role.signStates), ...(app ? [() => app.scrub()] : [])];
   resources.use(new Scrubber({ ...given, log: replica.log, checks }));
+
   reporter.start();
   opened.resolve(gateway);
   return {
@@ -168,6 +175,7 @@ function watchNode({ config, logger, metrics, resources }: NodeContext, role: Ro
       {},
       'the chain is open: anybody who reaches a replica may write; `synod change param issuers` closes it',
     );
+
   metrics.watch(replica, config.member);
   // An observer needs no backup. With an application, only a backup that holds the log counts.
   metrics.backupAgeMs = () => {
@@ -176,6 +184,7 @@ function watchNode({ config, logger, metrics, resources }: NodeContext, role: Ro
     const counts = noted !== null && (noted.withLog === true || !hasApp(config));
     return counts ? Math.abs(hostTime() - noted.at) : Number.POSITIVE_INFINITY;
   };
+
   metrics.gauge('synod_build_info', 1, {
     version: version(),
     wire_min: String(formats.wireMin),
@@ -183,10 +192,12 @@ function watchNode({ config, logger, metrics, resources }: NodeContext, role: Ro
     log: String(formats.log),
     rules: String(formats.rules),
   });
+
   replica.subscribe({ decided: (blocks) => disk.decided(blocks) });
   // An observer's stable checkpoint may be half a minute old, so it must not bind a disk that is nearly full.
   const isObserver = role.transport.self === null;
   disk.isCatchingUp = () => (isObserver && disk.isShort) || replica.explain().phase === 'catching-up';
+
   // Without regular readings, an idle node would not know the quorum's clock when an outage begins.
   const readings = setInterval(() => replica.quorumTime(), CLOCK_READING_MS).unref();
   resources.defer(() => clearInterval(readings));
@@ -201,6 +212,7 @@ function openApp({ config, logger, metrics, resources, damage }: NodeContext, ro
   const closing = new AbortController();
   const peers = new Peers(Nodes.of(config, epochs, () => nodeKeyOf(role), closing.signal));
   const time = new ChainTime(replica, role.fill ?? (() => peers.askForTime()));
+
   const app =
     host === null
       ? undefined
@@ -220,6 +232,7 @@ function openApp({ config, logger, metrics, resources, damage }: NodeContext, ro
             isDiskShort: async () => (await spaceOf(config)).isShort,
           }),
         );
+
   // This runs before the application closes, which may wait for a peer.
   resources.defer(() => closing.abort());
   return { app, time };

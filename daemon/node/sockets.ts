@@ -41,6 +41,7 @@ export function socketLimits(
   const first = others + Math.min(limits.clientsMax, CLIENTS_FIRST) + Math.min(limits.httpConnectionsMax, HTTP_FIRST);
   const reserved = FILES_RESERVED + ACCEPTORS + FILES_PER_MEMBER * members;
   const free = Math.min(wanted, filesMax - engineFilesMax(filesMax) - reserved);
+
   const fit = (slots: number, firstSlots = slots) => {
     const early = Math.min(slots, firstSlots);
     const late = slots - early;
@@ -50,12 +51,14 @@ export function socketLimits(
   };
   const clientsMax = fit(limits.clientsMax, CLIENTS_FIRST);
   const connectionsMax = fit(limits.httpConnectionsMax, HTTP_FIRST);
+
   const filesWanted = wanted + reserved + engineFilesMax(Number.POSITIVE_INFINITY);
   if (free < wanted)
     log.warn(
       { filesMax, filesWanted, clientsMax, httpConnectionsMax: connectionsMax },
       'the open file limit is low, so fewer clients can connect: raise ulimit -n',
     );
+
   // One address keeps its part of the slots.
   const connectionsPerAddressMax = Math.ceil((limits.connectionsPerAddressMax * clientsMax) / limits.clientsMax);
   return {

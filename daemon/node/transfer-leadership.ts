@@ -37,6 +37,7 @@ export function watchTransferRequests(
     rmSync(request);
     await replaceText(answer, JSON.stringify(await transferLeadership()));
   };
+
   // A request from before the start was meant for another process.
   rmSync(request, { force: true });
   const timer = setInterval(() => {

@@ -1,7 +1,7 @@
 // One connection to another node, which several callers may use at once. Only nodes.ts dials.
 //
 // The node answers the questions of one kind in order, and pushes statements and confirmations in between. Nothing is
-// verified here. If an answer is late, the line ends, and every open question gets null. No method rejects.
+// verified here. If an answer is late, the connection ends, and every open question gets null. No method rejects.
 // daemon/app/peers.ts explains the subscription to statements.
 
 import type { SignedConfirmation } from '../../client/ledger/freshness.ts';
@@ -13,13 +13,13 @@ import { asHash, asHeight, type Height } from '../../protocol/base/types.ts';
 import type { FollowBlocks, FollowEnd, GatewayMessage, QueryApp } from '../../protocol/wire/client-messages.ts';
 import { type Deferred, deferred } from '../deferred.ts';
 
-/** A node pings its clients every two seconds. A line that gets no ping for this long is dead. */
+/** A node pings its clients every two seconds. A connection that gets no ping for this long is dead. */
 const SILENCE_MS_MAX = 10_000;
 /** A subscription reaches at least `ahead` blocks beyond this node's state, and grows by at least `step`. */
 const SUBSCRIPTION = { ahead: 64, step: 16 };
-/** The heights for which one line holds or awaits a statement. */
+/** The heights for which one connection holds or awaits a statement. */
 const PUSHES_MAX = 256;
-/** The latest challenges for which one line takes an answer. */
+/** The latest challenges for which one connection takes an answer. */
 const CHALLENGES_MAX = 256;
 /** The blocks that a node may send ahead of the reader. */
 const CREDIT = 64;
@@ -51,7 +51,7 @@ export class Line {
   /** The first height above the subscription. */
   #subscribedTo = 0;
 
-  /** The line ends if the handshake or an answer takes longer than `request.timeoutMs`. */
+  /** The connection ends if the handshake or an answer takes longer than `request.timeoutMs`. */
   constructor(request: ConversationRequest) {
     this.request = request;
     const timeoutMs = Math.max(request.timeoutMs, SILENCE_MS_MAX);
@@ -64,7 +64,7 @@ export class Line {
     return this.#talk.isOpen;
   }
 
-  /** Why the line has ended. */
+  /** Why the connection has ended. */
   get code(): string {
     return this.#talk.code;
   }
@@ -82,13 +82,15 @@ export class Line {
     this.#talk.end(code);
   }
 
-  /** Returns the answer, which is of this kind. Null if the line ends first. */
+  /** Returns the answer, which is of this kind. Null if the connection ends first. */
   async ask<Wanted extends Kind>(query: Query, kind: Wanted): Promise<Received<Wanted> | null> {
     if (!this.isOpen) return null;
+
     const answer = deferred<Received | null>();
     const before = this.questions.findLast((question) => question.kind === kind);
     this.questions.push({ kind, answer });
     await this.send(query);
+
     // The time for an answer begins when it is the next one.
     await before?.answer.promise;
     // The cast is safe: #take compares the kinds.
@@ -98,7 +100,7 @@ export class Line {
   readonly askApp: Ask = async (what, height, part = 0) =>
     (await this.ask({ kind: 'query-app', what, height: asHeight(height), part }, 'app-here'))?.message.found ?? null;
 
-  /** Yields the messages of a stream of blocks, until the line ends. Read up to `to` before you begin another one. */
+  /** Yields a stream of blocks until the connection ends. Read up to `to` before you begin another stream. */
   async *follow(from: Height, to: Height): AsyncGenerator<FollowBlocks | FollowEnd> {
     const inbox: (FollowBlocks | FollowEnd)[] = [];
     let arrival = deferred<void>();
@@ -110,6 +112,7 @@ export class Line {
       if (inbox.length > CREDIT + 2) this.end('follow-credit');
       arrival.resolve();
     };
+
     await this.send({ kind: 'follow', from, to, headersOnly: false, credit: CREDIT }, CREDIT);
     while (this.isOpen || inbox.length > 0) {
       const message = inbox.shift();
@@ -124,10 +127,12 @@ export class Line {
   subscribe(height: number): void {
     const { ahead, step } = SUBSCRIPTION;
     if (!this.isOpen || height + ahead <= this.#subscribedTo) return;
+
     const from = Math.max(height, this.#subscribedTo);
     this.#subscribedTo = height + ahead + step;
     for (let each = from; each < this.#subscribedTo; each++) this.pushes.set(each, deferred());
     while (this.pushes.size > PUSHES_MAX) this.pushes.delete(this.pushes.keys().next().value!);
+
     void this.send({ kind: 'follow-app', from: asHeight(from), count: this.#subscribedTo - from });
   }
 
@@ -144,9 +149,10 @@ export class Line {
     this.#talk.send(query, due);
   }
 
-  /** Takes the node's messages until the line ends. Then every open question and awaited statement gets null. */
+  /** Receives messages until the connection ends. Then every open question and awaited statement gets null. */
   async #read(): Promise<void> {
     for await (const received of this.#talk.messages()) this.#take(received);
+
     this.onPush(null);
     for (const { answer } of this.questions.splice(0)) answer.resolve(null);
     for (const { resolve } of this.pushes.values()) resolve(null);
@@ -157,9 +163,11 @@ export class Line {
     const asked = this.questions.findIndex(({ kind }) => kind === message.kind);
     if (asked >= 0) this.questions.splice(asked, 1)[0]?.answer.resolve({ message, frame });
     else this.onPush(message);
+
     if (message.kind !== 'app-statement' && message.kind !== 'confirmation') return;
     const signed = { epoch: message.epoch, height: message.height, key: toHex(sender), signature: toHex(signature) };
     if (message.kind === 'confirmation') return this.#challenges.get(toHex(message.root))?.(signed);
+
     const state = { time: message.time, blockHash: toHex(message.blockHash), hash: toHex(message.hash) };
     const epoch = { epochHash: toHex(message.epochHash), epochStart: toHex(message.epochStart) };
     this.pushes.get(message.height)?.resolve({ ...signed, ...state, ...epoch });

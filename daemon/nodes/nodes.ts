@@ -1,13 +1,14 @@
-// The one way in which a node asks other nodes, as a client of theirs. `Nodes` knows their addresses and keys, and owns
-// the connections (line.ts). No node is trusted, so the caller verifies every answer.
+// The one way in which a node asks other nodes, as a client of theirs. This file knows their addresses and keys, and
+// owns the connections (line.ts). No node is trusted, so the caller verifies every answer.
 //
-//   line       One lasting connection to each node, for small questions, such as statements and challenges.
-//   visit      A connection that lasts for one piece of work.
-//   transfer   Long work that any node can serve. The nodes take turns, and each turn is a visit (transfer.ts).
+//   lasting connection    One to each node, for small questions, such as statements and challenges.
+//   temporary connection  Lasts for one piece of work.
+//   transfer              Long work that any node can serve. The nodes take turns, each on a temporary connection
+//                         (transfer.ts).
 //
 // A transfer does not use the lasting connection. A node answers in order, so a user's proof would wait behind the
 // megabytes. Also, closing the connection is the only way to take back the open questions to a slow node.
-// Reports come through a visit too, so that a member with a hanging application does not look silent.
+// Reports use a temporary connection too, so that a member with a hanging application does not look silent.
 //
 // A member's catch-up does not come through here: it is part of the pure core (protocol/engine/catch-up.ts).
 
@@ -31,12 +32,12 @@ import { type Lateness, Transfer, type TransferOptions, type TransferSources } f
 
 /**
  * The time between two dials of one address.
- * It doubles while lines end early, but a question waits only for the minimum.
+ * It doubles while connections end early, but a question waits only for the minimum.
  */
 const REDIAL_BACKOFF = { firstMs: 250, maxMs: 8_000 };
 
 export interface NodesParts {
-  /** Returns the nodes that can be asked now. Absent if the caller names the node of each visit. */
+  /** Returns the nodes that can be asked now. Absent if the caller always names the node. */
   readonly list?: () => readonly KnownNode[];
   readonly epochs: EpochChain;
   /** Returns the key with which to read. Default: a temporary key, which is enough for epoch proofs. */
@@ -65,12 +66,21 @@ function memberAt(name: string, peers: Addresses['peers'], epochs: EpochChain): 
 const sourcesOf = ({ sources }: Addresses): KnownNode[] =>
   sources.map(({ name, url, publicKey }) => ({ name, url, expected: publicKey ? fromHex(publicKey) : undefined }));
 
+interface LastingConnection {
+  readonly line: Line;
+  /** The epoch and the time of the dial. */
+  readonly epoch: number;
+  readonly at: number;
+  /** How many connections before this one have ended early. */
+  readonly failures: number;
+}
+
 export class Nodes implements TransferSources {
   readonly epochs: EpochChain;
   readonly signal: AbortSignal | undefined;
   readonly #parts: NodesParts;
-  /** By address: the last line, the epoch and the time of its dial, and how many lines before it have ended early. */
-  readonly #lines = new Map<string, { line: Line; epoch: number; at: number; failures: number }>();
+  /** By address. */
+  readonly #lines = new Map<string, LastingConnection>();
   /** [NET-8] By the name of the work, of which the code has a few. */
   readonly #lateness = new Map<string, Lateness>();
   readonly #epochDeadline: Deadline;
@@ -116,20 +126,23 @@ export class Nodes implements TransferSources {
     const { epoch } = this.epochs.last;
     const now = performance.now();
     if (last?.epoch === epoch && (last.line.isOpen || now < last.at + restMs)) return last.line;
+
     // A new epoch may change the key of either end.
     last?.line.end();
     const node = this.all.find((each) => each.url === url);
     if (node === undefined || this.signal?.aborted) return undefined;
+
     const line = this.#dial(node, { isRedial: last !== undefined });
     const isFailing = last?.epoch === epoch && now < last.at + 2 * REDIAL_BACKOFF.maxMs;
     this.#lines.set(url, { line, epoch, at: now, failures: isFailing ? last.failures + 1 : 0 });
     return line;
   }
 
-  /** Dials the nodes that have no line, and ends the lines to former addresses. Call this every second. */
+  /** Dials the nodes that have no connection, and closes those to former addresses. Call this every second. */
   keepLines(): void {
     const urls = this.all.map(({ url }) => url);
     for (const url of urls) this.line(url, backoffMs(REDIAL_BACKOFF, this.#lines.get(url)?.failures ?? 0));
+
     for (const [url, { line }] of this.#lines) {
       if (urls.includes(url)) continue;
       line.end();
@@ -143,7 +156,7 @@ export class Nodes implements TransferSources {
     return await use(line).finally(() => line.end());
   }
 
-  /** [NET-8] Visits all nodes at once, and returns their results. If most are late, visits those with more time. */
+  /** [NET-8] Runs `use` for all nodes at once. If most are late, retries those with more time. */
   async visitAll<Result>(use: (line: Line) => Promise<Result>): Promise<Result[]> {
     const visit = (node: KnownNode, answerMs: number) =>
       this.visit(node, async (line) => ({ result: await use(line), code: line.code }), answerMs);
@@ -171,6 +184,7 @@ export class Nodes implements TransferSources {
       answers.set(node.url, answer);
       return answer;
     };
+
     for (let left = this.all; left.length > 0; left = this.all.filter(({ url }) => !answers.has(url)))
       await askAll(left, this.#newDeadline(), ask, isLate);
     return answers;
@@ -195,6 +209,7 @@ export class Nodes implements TransferSources {
         ? keyHintFor(expected, { ...signer, key: signer.publicKey, nonce: () => randomBytes(32) })
         : undefined;
     const openSocket: OpenSocket = (url, events) => open(url, events, keyHint);
+
     const timeoutMs = how.answerMs ?? answerMs;
     return new Line({ url, expected, timeoutMs, epochs, crypto: native, signer, openSocket, signal: this.signal });
   }

@@ -124,14 +124,17 @@ export class Transfer {
   async round(attempt: Attempt): Promise<boolean> {
     const { what, logger } = this.#options;
     const { deadline, lateUrls } = this.lateness;
+
     const left = [...this.#nodes.all];
     for (const known of [this.#speeds, lateUrls])
       for (const url of known.keys()) if (!left.some((node) => node.url === url)) known.delete(url);
     this.futileRounds += 1;
+
     // Nodes that were not tried, or were fast, are likely to finish the work.
     const speedOf = ({ url }: KnownNode) => this.#speeds.get(url) ?? Number.MAX_VALUE;
     left.push(...left.splice(0, randomInt(left.length || 1)));
     left.sort((a, b) => Number(lateUrls.has(a.url)) - Number(lateUrls.has(b.url)) || speedOf(b) - speedOf(a));
+
     for (const node of left) {
       if (this.#isStopped) break;
       try {
@@ -145,6 +148,7 @@ export class Transfer {
         else if (!this.#isStopped) logger.warn({ what, error: String(error) }, 'a fault of this node stops a fetch');
       }
     }
+
     this.#endedAt = performance.now();
     return false;
   }
@@ -155,6 +159,7 @@ export class Transfer {
     const turnMs = this.turnMs * deadline.factor;
     this.#speeds.delete(node.url);
     lateUrls.delete(node.url);
+
     const fastest = Math.max(0, ...this.#speeds.values());
     const began = performance.now();
     let gain = 0;

@@ -32,12 +32,14 @@ export class Acceptors {
   start(server: Server, backlog: number, onError: (error: unknown) => void): void {
     if (this.#stop !== null) return;
     this.#stop = () => {};
+
     try {
       const child = spawn(process.execPath, [NO_DEBUGGER, '-e', ECHO], {
         env: {},
         stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
       });
       this.#stop = () => child.kill();
+
       child.on('error', onError).on('message', (left, handle) => {
         const copy = createServer({ noDelay: true, allowHalfOpen: true }, (socket) =>
           server.emit('connection', socket),
@@ -46,6 +48,7 @@ export class Acceptors {
         if (!server.listening) copy.close();
         if (left === 0) child.kill();
       });
+
       // Given the server itself, the child would accept connections too.
       // Node's cluster module also sends the bare handle.
       child.send(ACCEPTORS, (server as Server & { _handle: Server })._handle);

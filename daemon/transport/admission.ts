@@ -67,14 +67,17 @@ export class HandshakeAdmission {
     const key = keyOf(socket);
     // The socket is already closed.
     if (host === undefined || this.#waiting.has(key)) return void socket.destroy();
+
     const { unauthenticatedMax, unauthenticatedPerAddressMax, handshakeMsMax } = this.#limits;
     const neighbours = this.#strangers.at(host);
     if (neighbours.size >= unauthenticatedPerAddressMax) this.#displace(neighbours, 'address-unauthenticated-max');
     if (this.#strangers.size >= unauthenticatedMax) this.#displace(this.#strangers.largest(), 'unauthenticated-max');
+
     const entry: Entry = { key, socket, host, deadline: now + handshakeMsMax };
     this.#sockets.add(socket);
     this.#waiting.set(key, entry);
     this.#strangers.add(entry);
+
     socket.once('close', () => {
       this.#sockets.delete(socket);
       this.#remove(entry);
@@ -85,8 +88,10 @@ export class HandshakeAdmission {
   reserveSlot(socket: Socket, member: string): void {
     const entry = this.#waiting.get(keyOf(socket));
     if (entry === undefined) return;
+
     const own = this.#members.at(member);
     if (own.size >= HANDSHAKES_PER_MEMBER_MAX) this.#displace(own, 'member-unauthenticated-max');
+
     this.#strangers.delete(entry);
     entry.host = member;
     this.#members.add(entry);
@@ -109,6 +114,7 @@ export class HandshakeAdmission {
     this.#sweptAt = now;
     // This process stalled. First read the data that arrived meanwhile.
     if (stalled) return;
+
     for (const entry of this.#waiting.values()) {
       if (entry.deadline > now) return;
       this.#drop(entry, 'handshake-timeout');
@@ -147,12 +153,15 @@ function keyOf(socket: Socket): string {
 /** Returns the addresses that count as one host: an IPv4 address, or an IPv6 /64 network. */
 export function addressGroup(address: string | undefined): string | undefined {
   if (address === undefined || !address.includes(':')) return address;
+
   const mapped = /^::ffff:(\d+\.\d+\.\d+\.\d+)$/i.exec(address);
   if (mapped !== null) return mapped[1];
+
   const [head = '', tail] = address.replace(/%.*$/, '').split('::');
   const groups = head === '' ? [] : head.split(':');
   const after = tail === undefined || tail === '' ? 0 : tail.split(':').length;
   while (tail !== undefined && groups.length + after < 8) groups.push('0');
+
   return `${groups
     .slice(0, 4)
     .map((group) => group.toLowerCase().padStart(4, '0'))

@@ -94,6 +94,7 @@ export function authenticate({
 
   if (isBound && binding === null) return refuse('tls-required');
   connection.onClose = refused;
+
   /** Passes each well-formed frame to `handle`. */
   const listen = (handle: (frame: Frame) => void): void => {
     connection.onFrame = (bytes) => {
@@ -101,6 +102,7 @@ export function authenticate({
       return 'refused' in frame ? refuse(frame.refused) : handle(frame);
     };
   };
+
   listen((first) => {
     // The other end must wait for an answer to its hello.
     listen(() => refuse('handshake-order'));
@@ -110,20 +112,24 @@ export function authenticate({
       receive(first);
     });
   });
+
   const receive = (frame: Frame): void => {
     const step = handshake.receive(frame);
     const reached = 'refused' in step ? step.proved : step;
     for (const message of reached?.send ?? []) connection.send(signedFrame(message, credentials));
     if (reached?.peer) credentials.met?.(reached.peer);
     if ('refused' in step) return refuse(step.refused);
+
     const hello = frame.kind === 'hello' ? decodeHandshakePayload(frame.kind, frame.payload) : null;
     if (hello !== null && 'nonce' in hello) connection.stamp = stampOf(hello.nonce);
     if (step.peer === null) return;
+
     connection.authenticated();
     connection.onFrame = () => {};
     connection.onClose = () => {};
     done(step.peer, new ConnectionKeys(own, step.peer));
   };
+
   for (const message of handshake.start()) connection.send(signedFrame(message, credentials));
 }
 

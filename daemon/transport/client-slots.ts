@@ -11,8 +11,7 @@
 //   - Stranger: any newcomer can displace it.
 //
 // The client that leaves comes from the most crowded address, or from the newcomer's address if that is at its limit.
-// Among those clients it has the least merit, which counts the receipts and the frames of blocks that it has been
-// given.
+// Among those clients it has been given the fewest receipts and frames of blocks.
 //
 // Example: all slots are taken, most of them by idle connections from one address. A user connects from another
 // address, and the oldest of those idle connections is closed.
@@ -57,6 +56,7 @@ export class ClientSlots<Client extends SlotClient> {
     const leaves = this.#displacedBy(client, client.isNamed || isGranted);
     if (leaves === client) return client;
     if (leaves !== null) this.delete(leaves);
+
     this.all.add(client);
     if (isGranted) this.#granted.add(client);
     else if (!client.isNamed) this.#strangers.add(client);
@@ -75,6 +75,7 @@ export class ClientSlots<Client extends SlotClient> {
     const neighbours = this.#strangers.at(client.host);
     if (!isNamed && neighbours.size + this.#regulars.at(client.host).size >= connectionsPerAddressMax)
       return idlestOf(neighbours) ?? client;
+
     if (this.all.size < clientsMax) return null;
     const crowd = this.#strangers.size === 0 && isNamed ? this.#regulars : this.#strangers;
     return idlestOf(crowd.largest()) ?? client;
@@ -98,17 +99,19 @@ export class ClientSlots<Client extends SlotClient> {
       this.#granted.delete(client);
       this.#strangers.add(client);
     }
+
     for (const client of this.all) {
       if (now - client.since < regularAfterMs || this.#regulars.size + 1 > clientsMax / 2) return;
       if (client.merit() === 0 || !this.#strangers.at(client.host).has(client)) continue;
       if (this.#regulars.at(client.host).size + 1 > connectionsPerAddressMax / 2) continue;
+
       this.#strangers.delete(client);
       this.#regulars.add(client);
     }
   }
 }
 
-/** Returns the client with the least merit. On a tie, returns the oldest. */
+/** Returns the client that has been served least. On a tie, returns the oldest. */
 function idlestOf<Client extends SlotClient>(clients: Iterable<Client>): Client | undefined {
   let idlest: Client | undefined;
   for (const client of clients) if (idlest === undefined || client.merit() < idlest.merit()) idlest = client;

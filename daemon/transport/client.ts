@@ -89,6 +89,7 @@ export function clientSocket({
     pause: () => connection.pause('owner'),
     resume: () => connection.resume('owner'),
   };
+
   const events = onClient(socket);
   connection.onClose = () => {
     closed();

@@ -145,9 +145,11 @@ export class Connection {
     this.#now = now;
     this.#random = random;
     this.provenAt = this.#pingedAt = this.#aliveAt = this.#sweptAt = now();
+
     this.address = `${socket.remoteAddress ?? '?'}:${socket.remotePort ?? 0}`;
     this.ip = socket.remoteAddress?.replace(/^::ffff:/, '') ?? '?';
     this.host = addressGroup(socket.remoteAddress) ?? '';
+
     ws.on('message', (data, isBinary) => this.#message(data, isBinary));
     ws.on('pong', (data) => this.#pong(data));
     ws.on('error', (error) => this.#failed(error));
@@ -187,10 +189,12 @@ export class Connection {
   /** Never refuses. The caller must check `writable` first, or limit `bufferedBytes` itself. */
   send(frame: Bytes): void {
     if (!this.#open) return;
+
     if (this.#corkedIn !== this.#flusher.turn) {
       this.#corkedIn = this.#flusher.turn;
       this.#flusher.cork(this.#socket);
     }
+
     this.#sentBytes += frame.length;
     this.#flow.sent(frame);
     this.#ws.send(frame, binary);
@@ -203,6 +207,7 @@ export class Connection {
 
   resume(reason: ReadPause): void {
     if (!this.#paused.delete(reason) || this.#paused.size > 0) return;
+
     const now = this.#now();
     this.#meter.resumed(now);
     this.#aliveAt = now;

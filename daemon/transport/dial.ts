@@ -66,15 +66,18 @@ export function dial({ url, keyHint, tls, options, opened, failed }: DialOptions
     // a zero mask is enough, and saves a copy of a broadcast frame for each peer.
     generateMask: (mask: Buffer) => mask.fill(0),
   };
+
   const way = isProxied(url)
     ? { ...tls, headers: { [PROXY_HEADER]: keyHint } }
     : { ...directTls, ALPNProtocols: ['http/1.1', keyHint] };
   const ws = new WebSocket(tlsUrl(url), { ...limits, ...way });
+
   const fail = (why: string): void => {
     if (settled) return;
     settled = true;
     failed(why);
   };
+
   let socket: Dialled['socket'] | undefined;
   ws.once('upgrade', (response) => {
     socket = response.socket;
@@ -86,11 +89,13 @@ export function dial({ url, keyHint, tls, options, opened, failed }: DialOptions
     ws.off('close', onClose);
     opened({ ws, socket });
   });
+
   // If all addresses of a name fail, the error has no message.
   const onError = ({ message, code = '' }: NodeJS.ErrnoException): void => fail(printable(message || code));
   const onClose = (): void => fail('closed');
   ws.on('error', onError);
   ws.on('close', onClose);
+
   return {
     abort(): void {
       if (settled) return;
@@ -117,17 +122,21 @@ export function losesLargePackets(target: Omit<DialOptions, 'opened' | 'failed'>
         ws.close(closeCode.goingAway, 'packet-test');
         resolve(isLost);
       };
+
       // The peer ends a connection without a handshake after `handshakeMsMax`, and that proves nothing.
       const waitMs = Math.max(target.options.handshakeMsMax / 2, 4 * (performance.now() - began));
       clearTimeout(deadline);
       deadline = setTimeout(end, waitMs, true).unref();
+
       let pongs = 0;
       ws.on('pong', () => ++pongs === TEST_PINGS && end(false));
       for (const event of ['message', 'error', 'close']) ws.on(event, () => end(false));
+
       socket.cork();
       for (let i = 0; i < TEST_PINGS; i++) ws.ping(TEST_PAYLOAD);
       socket.uncork();
     };
+
     const dialling = dial({ ...target, opened, failed: () => resolve(false) });
     let deadline = setTimeout(() => {
       dialling.abort();

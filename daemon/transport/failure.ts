@@ -54,11 +54,13 @@ export class PeerFailure {
    */
   sweep(now: number, known: string | null, isStuck: boolean): void {
     if ((isStuck || this.#losses > 0) && now >= this.#testAt) void this.#test();
+
     const builds = this.#refused !== null && now - this.#refused.at < REMEMBER_MS ? this.#refused.builds : undefined;
     const small = this.#losses >= LOSSES_MIN ? 'small-frames' : null;
     const problem = builds ? 'handshake-version' : (known ?? small ?? this.#dialled);
     const code = problem === null ? null : reasonOf(problem);
     this.found = code && { code, ...(builds && { builds }) };
+
     if (problem !== null && (code ?? problem) !== this.#logged)
       this.#context.log.warn({ peer: this.#name, ...this.found, problem: printable(problem) }, 'connection fails');
     this.#logged = code ?? problem;

@@ -80,6 +80,7 @@ export class FrameMeter {
         at += taken;
         if ((this.#first & CONTROL) === 0) this.#messageBytes += taken;
       }
+
       if (this.#payload === 0) this.#frameEnded();
     }
   }
@@ -92,6 +93,7 @@ export class FrameMeter {
         this.#started += 1;
         this.#messageBytes = 0;
       }
+
       if ((byte & CONTROL) !== 0) this.controlFrames += 1;
       else this.#open = true;
     } else if (this.#headerRead === 2) {

@@ -27,10 +27,12 @@ export class LimitedLog {
       this.#second = second;
       this.#written = 0;
     }
+
     if (this.#written >= this.#perSecondMax) {
       this.#swallowed += 1;
       return;
     }
+
     this.#written += 1;
     this.#log.warn(this.#swallowed > 0 ? { ...fields, swallowed: this.#swallowed } : fields, message);
     this.#swallowed = 0;

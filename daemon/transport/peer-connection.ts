@@ -173,6 +173,7 @@ export class PeerConnection {
     const isSameKey = equalBytes(this.#key, key);
     this.#ends = ends;
     this.#key = key;
+
     const live = this.#live;
     if (live === undefined) {
       if (!isAnew || !this.#started) return;
@@ -181,6 +182,7 @@ export class PeerConnection {
       this.#schedule(this.#takePauseMs());
       return;
     }
+
     live.rekeys = 0;
     const { peer } = live.session;
     const isAhead = isSameKey && live.provenKeys === 'ahead' && peer.epoch > this.#parts.credentials().epoch();
@@ -189,6 +191,7 @@ export class PeerConnection {
       live.provenKeys = 'none';
       live.judgedAt = this.#context.now();
     }
+
     this.#announce(live);
     // Send the frames that waited for the peer's proof.
     this.#drain();
@@ -242,6 +245,7 @@ export class PeerConnection {
     const isOverloaded = !this.#closed && this.#parts.overloaded(this.#parts.channel);
     if (isOverloaded && !this.#paused) this.#context.tally.count('synod_transport_overloads_total');
     this.#paused = isOverloaded;
+
     if (!isOverloaded) return this.#live?.connection.resume('owner');
     this.#live?.connection.pause('owner');
     setTimeout(() => this.#pushBack(), this.#context.options.overloadPollMs).unref();
@@ -279,6 +283,7 @@ export class PeerConnection {
     this.#closed = true;
     this.#abandon();
     clearTimeout(this.#timer);
+
     const live = this.#live;
     if (live === undefined) return;
     live.provenKeys = 'none';
@@ -407,17 +412,20 @@ export class PeerConnection {
       old.close(closeCode.duplicate, 'replaced');
       this.#detach('replaced');
     }
+
     clearTimeout(this.#timer);
     this.#attachedAt = this.#context.now();
     const since = this.#attachedAt;
     const live: Live = { connection, session, dialledBySelf, since, provenKeys: 'current', judgedAt: since, rekeys: 0 };
     this.#live = live;
+
     connection.onClose = (code) => {
       if (this.#live?.connection === connection) this.#detach(code);
     };
     connection.onDrain = () => this.#drain();
     connection.onFrame = (bytes) => this.#frame(live, bytes);
     if (this.#paused) connection.pause('owner');
+
     // This replica's key may have changed since the handshake began.
     this.#announce(live);
     this.#parts.up();
@@ -431,6 +439,7 @@ export class PeerConnection {
     if (kindInFrame(bytes) === 'rekey') this.#rekeyed(live, bytes);
     else if (live.provenKeys === 'current') this.#parts.frame(bytes);
     else if (live.provenKeys === 'ahead') this.#parts.frame(bytes, live.session.peer.key);
+
     if (!this.#paused) this.#pushBack();
   }
 
@@ -438,6 +447,7 @@ export class PeerConnection {
   #announce({ connection, session, provenKeys }: Live): void {
     const frame = rekeyFrame(session, this.#parts.credentials());
     if (frame === null) return;
+
     if (provenKeys === 'none') this.drop();
     for (let old = this.#queue.shift(); old !== undefined; old = this.#queue.shift()) connection.send(old);
     connection.send(frame);
@@ -449,9 +459,11 @@ export class PeerConnection {
     const frame = decodeFrame(bytes);
     const refusal = 'refused' in frame ? frame : live.session.receive(frame);
     if (refusal !== null) return this.#refuse(live, refusal.refused);
+
     const { key, epoch } = live.session.peer;
     live.rekeys += 1;
     if (live.rekeys > REKEYS_MAX) return this.#refuse(live, 'rekeys-max');
+
     if (equalBytes(key, this.#key)) {
       live.provenKeys = 'current';
       if (wasUp) return;
@@ -459,6 +471,7 @@ export class PeerConnection {
       this.#drain();
       return;
     }
+
     if (!wasUp) return;
     // The peer's key for the current epoch is fixed, so any other key must belong to a later epoch.
     if (epoch <= this.#parts.credentials().epoch()) return this.#refuse(live, 'rekey-unexpected');
@@ -474,8 +487,10 @@ export class PeerConnection {
   #detach(code: string): void {
     const live = this.#live;
     if (live === undefined) return;
+
     this.#live = undefined;
     this.drop();
+
     if (this.#context.now() - live.since >= this.#context.options.stableMs) this.#dials = 0;
     if (live.provenKeys !== 'none') this.#parts.down(code);
     if (code !== 'replaced') this.#schedule(this.#takePauseMs());
@@ -536,6 +551,7 @@ export class FrameQueue {
   push(frame: Bytes): number {
     this.#frames.push(frame);
     this.#bytes += frame.length;
+
     let dropped = 0;
     while (this.size > this.#framesMax || this.#bytes > this.#bytesMax) {
       this.shift();
@@ -547,9 +563,11 @@ export class FrameQueue {
   shift(): Bytes | undefined {
     const frame = this.#frames[this.#head];
     if (frame === undefined) return undefined;
+
     this.#frames[this.#head] = undefined;
     this.#head += 1;
     this.#bytes -= frame.length;
+
     if (this.#head > 64 && this.#head * 2 > this.#frames.length) {
       this.#frames = this.#frames.slice(this.#head);
       this.#head = 0;

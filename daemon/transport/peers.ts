@@ -76,6 +76,7 @@ export class Penalty {
     if (now - this.#until > punishForgetMs) this.#strikes = 0;
     // Frames that were in flight at the first offence do not count as new offences.
     if (now < this.#until) return this.#until - now;
+
     const length = backoffMs({ firstMs: punishMsMin, maxMs: punishMsMax }, this.#strikes);
     this.#strikes += 1;
     this.#until = now + length;
@@ -194,9 +195,11 @@ export class Transport implements PeerTransport {
       for (const channel of channels) peer.connections[channel].cut(closeCode.protocol, code);
       return;
     }
+
     const forMs = peer.penalty.strike(this.#context.now());
     this.#context.tally.count('synod_transport_punished_total', { peer: peer.name });
     this.#context.log.warn({ peer: peer.name, code: printable(code), forMs }, 'peer punished');
+
     // Send the code, so that the peer's operator finds it in their log.
     for (const channel of channels) peer.connections[channel].cut(closeCode.punished, code);
   }
@@ -229,10 +232,12 @@ export class Transport implements PeerTransport {
    */
   enter(epoch: TransportEpoch): void {
     if (this.#closed) return;
+
     const late = this.#comers;
     this.#cutLeavers();
     const isSameKey = equalBytes(this.#credentials.key, epoch.credentials.key);
     this.#credentials = this.#credentialsOf(epoch);
+
     const before = [...this.#peers.values()];
     this.#peers.clear();
     const kept = this.#setPeers(epoch, before, isSameKey);
@@ -244,6 +249,7 @@ export class Transport implements PeerTransport {
     // If a member's address has changed, connect now, because a quorum may need that member.
     const hasMemberMoved = this.#comers.some(({ name }) => before.some((peer) => peer.name === name));
     if (hasMemberMoved) return this.meet();
+
     this.#server?.postponeHandshakes();
     // Incoming connections would time out if they waited longer.
     this.#meeting = setTimeout(() => this.meet(), this.#context.options.handshakeMsMax / 2);
@@ -254,6 +260,7 @@ export class Transport implements PeerTransport {
     clearTimeout(this.#meeting);
     if (this.#closed) return;
     this.#cutLeavers();
+
     const comers = this.#comers;
     this.#comers = [];
     for (const { connections } of comers) for (const channel of channels) connections[channel].start();
@@ -269,8 +276,10 @@ export class Transport implements PeerTransport {
   async close(): Promise<void> {
     if (this.#closed) return;
     this.#closed = true;
+
     clearInterval(this.#sweeper);
     clearTimeout(this.#meeting);
+
     this.#cutLeavers();
     for (const peer of this.#peers.values()) for (const channel of channels) peer.connections[channel].close();
     await this.#server?.close();
@@ -287,6 +296,7 @@ export class Transport implements PeerTransport {
       onPeer: (arrival) => this.#arrived(arrival),
       ...(onClient === undefined ? {} : { onClient }),
     });
+
     this.#sweeper = setInterval(() => this.#sweep(), this.#context.options.sweepMs);
     for (const peer of this.#peers.values()) for (const channel of channels) peer.connections[channel].start();
   }
@@ -302,11 +312,13 @@ export class Transport implements PeerTransport {
     for (const member of credentials.members()) {
       const { id, name, publicKey } = member;
       if (id === self) continue;
+
       const ends = { self, peer: id };
       const url = peers.get(id);
       const known = before.find((peer) => peer.name === name && peer.url === url);
       this.#peers.set(id, known ?? this.#peer(ends, member, url));
       if (known === undefined) continue;
+
       const isAnew = !isSameKey || !equalBytes(known.key, publicKey);
       if (!equalBytes(known.key, publicKey)) Object.assign(known, this.#cleanRecord());
       known.id = id;
@@ -331,6 +343,7 @@ export class Transport implements PeerTransport {
       frame: (bytes: Bytes, key?: Bytes) => events.frame(peer.id, bytes, key),
       overloaded: (channel: Channel) => overloaded(peer.id, channel),
     };
+
     const vote = new PeerConnection({
       ...common,
       channel: 'vote',
@@ -346,13 +359,16 @@ export class Transport implements PeerTransport {
         this.#context.tally.count('synod_transport_disconnects_total', { peer: name });
         if (code === 'peer: going-away') this.#context.tally.count('synod_transport_shutdowns_total');
         this.#context.log.info({ peer: name, code: printable(code) }, 'peer disconnected');
+
         bulk.drop();
         // Probe the bulk channel: the same cause has often broken it too, unnoticed by either side [LIVE-2].
         bulk.probe();
+
         // Another peer may have this number by now.
         if (this.#peers.get(peer.id) === peer) events.disconnected(peer.id);
       },
     });
+
     const bulk = new PeerConnection({
       ...common,
       channel: 'bulk',
@@ -363,6 +379,7 @@ export class Transport implements PeerTransport {
       up: () => vote.isUp && failure.dialled(null),
       down: () => vote.probe(),
     });
+
     const failure: PeerFailure = new PeerFailure(this.#context, name, () => bulk.losesLargePackets());
     const peer: Peer = { id: ends.peer, key, name, url, connections: { vote, bulk }, failure, ...this.#cleanRecord() };
     return peer;
@@ -409,8 +426,10 @@ export class Transport implements PeerTransport {
     const time = now();
     this.#server?.sweep(time);
     for (const peer of this.#peers.values()) for (const channel of channels) peer.connections[channel].sweep(time);
+
     for (const peer of this.#peers.values()) this.#findDuplicates(peer, time);
     for (const peer of this.#peers.values()) this.#findFailure(peer, time);
+
     tally.gauge('synod_transport_peers_connected', this.connectedPeers().length);
     for (const { name, connections } of this.#peers.values()) {
       for (const channel of channels) {
@@ -419,6 +438,7 @@ export class Transport implements PeerTransport {
         tally.gauge('synod_transport_queue_bytes', connections[channel].queuedBytes, labels);
       }
     }
+
     tally.flush();
   }
 }

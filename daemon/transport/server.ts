@@ -139,6 +139,7 @@ export class SocketServer {
     );
     this.#keyHints = new KeyHints((key) => parts.budget.hasOwnShare(key));
     this.#slots = new ClientSlots(options);
+
     this.#http = createServer({ maxHeaderSize: options.headerBytesMax }, upgradeRequired);
     this.#tls = createTlsServer({ ...(parts.listen.tls ?? makeTlsIdentity()), minVersion: 'TLSv1.3' }, (socket) =>
       this.#http.emit('connection', socket),
@@ -146,6 +147,7 @@ export class SocketServer {
     this.#tcp = createTcpServer({ noDelay: true }, (socket) => this.#accept(socket));
     this.#http.on('clientError', (_error, socket) => socket.destroy());
     this.#http.on('upgrade', (request, socket, head) => this.#upgrade(request, socket, head));
+
     const limits = {
       maxPayload: options.messageBytesMax,
       maxFragments: options.messageFragmentsMax,
@@ -169,9 +171,11 @@ export class SocketServer {
     this.#admission.sweep(now);
     for (const connection of this.#connections) connection.sweep(now);
     this.#slots.promote(now);
+
     const { clientUnfinishedBytesMax, clientWaitingBytesMax } = this.#context.options;
     this.#bound(({ connection }) => connection.unfinishedBytes, clientUnfinishedBytesMax, 'clients-unfinished-max');
     this.#bound((client) => client.waitingBytes(), clientWaitingBytesMax, 'clients-waiting-max');
+
     const { tally } = this.#context;
     tally.gauge('synod_transport_connections', this.#admission.open);
     tally.gauge('synod_transport_connections_unauthenticated', this.#admission.unauthenticated);
@@ -193,8 +197,10 @@ export class SocketServer {
   async close(): Promise<void> {
     if (this.#closing) return;
     this.#closing = true;
+
     const closed = new Promise<void>((resolve) => this.#tcp.close(() => resolve()));
     for (const connection of this.#connections) connection.close(closeCode.goingAway, 'going-away');
+
     const timer = setTimeout(() => this.#admission.destroyAll(), this.#context.options.closeMsMax);
     await closed;
     clearTimeout(timer);
@@ -205,6 +211,7 @@ export class SocketServer {
     const clients = [...this.#slots.all];
     let bytes = clients.reduce((sum, client) => sum + bytesOf(client), 0);
     if (bytes <= bytesMax) return;
+
     for (const client of clients.sort((a, b) => bytesOf(b) - bytesOf(a))) {
       if (bytes <= bytesMax) return;
       bytes -= bytesOf(client);
@@ -216,13 +223,16 @@ export class SocketServer {
     const { context, credentials, budget } = this.#parts;
     socket.on('error', () => socket.destroy());
     this.#admission.add(socket, context.now());
+
     socket.once('data', (first: Buffer) => {
       socket.pause().unshift(first);
       const caller = this.#keyHints.callerIn(first, credentials(), context.now());
       if (caller?.member !== undefined) this.#admission.reserveSlot(socket, caller.member);
+
       const account = caller === null ? this.#accountOf(socket, 'strangers') : budget.ofClient('', caller.key);
       if (first[0] === TLS_HANDSHAKE)
         return this.#paid(socket, account, budget.prices.tls, () => this.#tls.emit('connection', socket));
+
       this.#http.emit('connection', socket);
       socket.resume();
     });
@@ -248,6 +258,7 @@ export class SocketServer {
 
   #upgrade(request: IncomingMessage, stream: Duplex, head: Buffer): void {
     stream.on('error', () => stream.destroy());
+
     // This is the socket that the HTTP server accepted: a net.Socket, or the TLSSocket over it.
     const socket = request.socket;
     const path = paths.get((request.url ?? '').split('?', 1)[0] ?? '');
@@ -258,6 +269,7 @@ export class SocketServer {
       stream.once('finish', () => stream.destroy());
       return;
     }
+
     const { listen, budget } = this.#parts;
     const isProxied = listen.behindProxy === true && (PROXY_HEADER in request.headers || !('encrypted' in socket));
     const call = { socket, path, isBound: path === 'client' ? 'encrypted' in socket : !isProxied };
@@ -272,9 +284,11 @@ export class SocketServer {
     const connection = context.connection({ ws, socket, traffic: path });
     this.#connections.add(connection);
     ws.once('close', () => this.#connections.delete(connection));
+
     const { unauthenticatedMax } = context.options;
     if (this.#postponed === null || this.#postponed.length >= unauthenticatedMax || path === 'client')
       return this.#greet(connection, call);
+
     connection.pause('owner');
     this.#postponed.push(() => {
       this.#greet(connection, call);
@@ -285,6 +299,7 @@ export class SocketServer {
   #greet(connection: Connection, { socket, path, isBound }: Call): void {
     const { context, credentials, budget } = this.#parts;
     if (!connection.open) return;
+
     authenticate({
       connection,
       credentials: credentials(),
@@ -312,10 +327,12 @@ export class SocketServer {
       this.#parts.onPeer({ channel: path, connection, session });
       return;
     }
+
     if (role === 'client' && path === 'client') {
       this.#client(connection, peer, session);
       return;
     }
+
     connection.close(closeCode.handshake, 'role-path');
     this.#context.handshakeRefused('role-path', connection.address, 'in');
   }
@@ -331,6 +348,7 @@ export class SocketServer {
   #client(connection: Connection, peer: RemoteEnd, session: ConnectionKeys): void {
     const readsAs = this.#readsAs(peer, connection.host);
     const { onClient, context, credentials, budget } = this.#parts;
+
     let events: ClientSocketEvents | undefined;
     const isNamed = budget.isNamed(readsAs);
     const isValid = () => budget.hasOwnShare(readsAs);
@@ -343,10 +361,12 @@ export class SocketServer {
       merit: () => events?.merit ?? 0,
       waitingBytes: () => connection.bufferedBytes + (events?.queuedBytes ?? 0),
     };
+
     const leaves = onClient === undefined ? client : this.#slots.add(client);
     if (leaves !== null) context.tally.count('synod_transport_connections_refused_total', { code: 'clients-max' });
     if (onClient === undefined || leaves === client) return connection.close(closeCode.overloaded, 'clients-max');
     leaves?.connection.terminate('clients-max');
+
     events = clientSocket({
       connection,
       peer,
@@ -396,18 +416,22 @@ export class KeyHints {
   ): { key: Bytes; member: string | undefined } | null {
     const at = first.indexOf(KEY_HINT_MARK) + KEY_HINT_MARK.length;
     if (at < KEY_HINT_MARK.length) return null;
+
     const keyHint = Buffer.from(first.toString('latin1', at, at + KEY_HINT_LETTERS), 'base64url');
     const sender = keyHint.subarray(0, 32);
     const nonce = keyHint.subarray(32, 64);
     const signature = keyHint.subarray(64);
     if (signature.length !== 64 || this.#nonces.get(toHex(nonce))) return null;
+
     const member = members().find(({ publicKey }) => equalBytes(publicKey, sender))?.name;
     if (member === undefined && !this.#isKnown(sender)) return null;
+
     const second = Math.floor(now / 1_000);
     if (second !== this.#second) this.#counts.clear();
     this.#second = second;
     const count = this.#counts.get(toHex(sender)) ?? 0;
     if (count >= KEY_HINTS_PER_SECOND_MAX) return null;
+
     if (!crypto.verify(sender, frameSigningBytes(chainId, 'hello', keyHintPayload(key, nonce)), signature)) return null;
     this.#nonces.set(toHex(nonce), true);
     this.#counts.set(toHex(sender), count + 1);

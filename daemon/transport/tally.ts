@@ -43,6 +43,7 @@ export class TrafficCounters {
       if (entry.by > 0) this.#meter.count(entry.name, entry.labels, entry.by);
       entry.by = 0;
     }
+
     for (const [traffic, flow] of Object.entries(this.frames)) {
       const labels = { channel: traffic };
       for (const [name, by] of flow.take()) if (by > 0) this.#meter.count(`synod_transport_${name}_total`, labels, by);
