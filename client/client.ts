@@ -37,7 +37,7 @@ import { type EpochChain, mainMembers, type TransactionReceipt } from '../protoc
 import { receiptBase } from '../protocol/verify/verify-receipt.ts';
 import type { GatewayMessage } from '../protocol/wire/client-messages.ts';
 import { LINKS_MAX } from '../protocol/wire/codec.ts';
-import type { ReplicaAddress, SourceAddress } from './connect.ts';
+import type { ReplicaAddress, SourceAddress } from './addresses.ts';
 import { ClientError, refuseUnknown } from './errors.ts';
 import { type ClientEventName, Emitter, type Listener } from './events.ts';
 import { type DeliveredTransaction, type DeliverRequest, deliver } from './follow/delivery.ts';

@@ -16,6 +16,7 @@ import { SeenSignatures, verifyOnce } from '../protocol/base/seen.ts';
 import type { Epoch } from '../protocol/base/types.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
 import { EpochChain } from '../protocol/verify/verify.ts';
+import type { ReplicaAddress, SourceAddress } from './addresses.ts';
 import { Client } from './client.ts';
 import { ClientError, refuseUnknown } from './errors.ts';
 import { accepting, readGenesis } from './genesis.ts';
@@ -27,20 +28,6 @@ import { type ClientOptions, type Settings, settingsOf } from './options.ts';
 const seen = new SeenSignatures(1_024);
 /** A head that has not moved is verified once. So is a certificate that many clients of one process receive. */
 const remembering: Crypto = { ...native, verify: (...signed) => verifyOnce(native, seen, ...signed) };
-
-export interface ReplicaAddress {
-  /** As in the genesis document, or in a later epoch. */
-  readonly name: string;
-  /** `ws://host:port` or `wss://host:port`. */
-  readonly url: string;
-}
-
-export interface SourceAddress extends ReplicaAddress {
-  /**
-   * [AUTH-10] The key that must answer, in hex. A browser, or a `wss://` address, needs it to read from a closed node.
-   */
-  readonly publicKey?: string | undefined;
-}
 
 export interface ConnectRequest {
   /** The genesis, or the bytes of its document. Every proof is checked against it. */

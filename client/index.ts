@@ -30,8 +30,9 @@ export { type UserEnvelope, UserKey } from '../keys/user-key.ts';
 export { isGrant } from '../protocol/chain/grant.ts';
 export { isNoOp } from '../protocol/engine/no-op.ts';
 export type { ProvenTransaction, TransactionReceipt } from '../protocol/verify/verify.ts';
+export type { ReplicaAddress, SourceAddress } from './addresses.ts';
 export { type Accepted, Client, type ClientHead } from './client.ts';
-export { type ConnectRequest, connect, type ReplicaAddress, type SourceAddress } from './connect.ts';
+export { type ConnectRequest, connect } from './connect.ts';
 export { ClientError, type ClientErrorCode, type ErrorAction, type ErrorDetails } from './errors.ts';
 export type { ClientEventName, ClientEvents, Listener } from './events.ts';
 export type { DeliveredTransaction, DeliverRequest } from './follow/delivery.ts';
@@ -62,13 +63,11 @@ export { LedgerClient, type LedgerRequest, type WithProof } from './ledger/ledge
 export type { BodyOf, ByKey, StoredAt, Typed, ValueAt } from './ledger/ledger-types.ts';
 export { type KeyRange, LIST_LIMITS, type ListPage, type ListRange } from './ledger/list-page.ts';
 export { compareKeys, MerkleMap, verifyMapProof } from './ledger/merkle-map.ts';
-export type { LedgerOutcome } from './ledger/outcome-log.ts';
+export type { LedgerOutcome, ProvedAt, ProvenOutcome } from './ledger/outcome-log.ts';
 export type { OutcomesRequest, StreamStatus } from './ledger/outcome-stream.ts';
 export { verifyFateProof } from './ledger/proven-fate.ts';
 export { type ProvenList, verifyListProof } from './ledger/proven-list.ts';
 export {
-  type ProvedAt,
-  type ProvenOutcome,
   verifyOutcomeProof,
   verifyOutcomesProof,
 } from './ledger/proven-outcome.ts';

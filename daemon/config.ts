@@ -12,7 +12,7 @@ import { isUtf8 } from 'node:buffer';
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { z } from 'zod';
-import type { SourceAddress } from '../client/connect.ts';
+import type { SourceAddress } from '../client/addresses.ts';
 import { type Bytes, fromHex } from '../crypto/bytes.ts';
 import { parseExact } from '../crypto/exact-json.ts';
 import type { Crypto } from '../crypto/provider.ts';

@@ -34,7 +34,7 @@ import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { ClientError } from '../errors.ts';
 import { findUse, type IdBucket, idName, settles, unusedSince } from './id-bucket.ts';
-import type { ProvedAt, ProvenOutcome } from './proven-outcome.ts';
+import type { ProvedAt, ProvenOutcome } from './outcome-log.ts';
 import { bodyHashOf, readSigned, type Signed, type TransactionReader } from './user-transaction.ts';
 
 interface OfTransaction {

@@ -13,8 +13,8 @@ import { decodeUtf8 } from '../../crypto/exact-text.ts';
 import { Frontier, type FrontierState, verifyRange } from '../../crypto/merkle.ts';
 import { native } from '../../crypto/native.ts';
 import { LayoutReader, LayoutWriter } from '../../protocol/base/layout.ts';
+import type { Trust } from '../../protocol/base/modes.ts';
 import { textHash, verifyMapProof } from './merkle-map.ts';
-import type { ProvedAt, ProvenOutcome } from './proven-outcome.ts';
 
 export const LOG_KEY = ['outcomes'] as const;
 /** The most transactions of one submission that waits for their outcomes. */
@@ -72,6 +72,23 @@ export interface LedgerOutcome {
   readonly value?: unknown;
   readonly events?: readonly unknown[] | undefined;
 }
+
+export interface ProvenOutcome extends LedgerOutcome {
+  readonly status: 'applied' | 'refused';
+  /** The position in the ledger's log of outcomes, from 0. */
+  readonly number: number;
+  readonly provedAt: ProvedAt;
+}
+
+/** The certified state that proves an event. It may be much later than the event, and differs between two proofs. */
+export type ProvedAt = {
+  readonly height: number;
+  /** The time of the block at `height`, in ms since 1970. */
+  readonly time: number;
+  /** The epoch whose members have signed. */
+  readonly epoch: number;
+  readonly trust: Trust;
+};
 
 export interface RangeProof {
   /** The number of the first outcome. The log's first has the number 0. */

@@ -12,7 +12,7 @@
 // reports an outage. It reports `live` only when a heartbeat has succeeded, and has delivered all that was missed.
 
 import { ClientError } from '../errors.ts';
-import type { ProvenOutcome } from './proven-outcome.ts';
+import type { ProvenOutcome } from './outcome-log.ts';
 
 const HEARTBEAT_MS = 4_500;
 /** If a node answers early without a new block, the next request waits this long. */

@@ -8,17 +8,7 @@ import { native } from '../../crypto/native.ts';
 import { ClientError } from '../errors.ts';
 import { answerForms } from './answer-forms.ts';
 import { type CertifiedState, type KnownHistory, verifySaved } from './certified-state.ts';
-import { type LedgerOutcome, OWN_PATHS, provenOutcome, verifyOutcomes } from './outcome-log.ts';
-
-export interface ProvenOutcome extends LedgerOutcome {
-  readonly status: 'applied' | 'refused';
-  /** The position in the ledger's log of outcomes, from 0. */
-  readonly number: number;
-  readonly provedAt: ProvedAt;
-}
-
-/** The certified state that proves an event. It may be much later than the event, and differs between two proofs. */
-export type ProvedAt = Pick<CertifiedState, 'height' | 'time' | 'epoch' | 'trust'>;
+import { OWN_PATHS, type ProvenOutcome, provenOutcome, verifyOutcomes } from './outcome-log.ts';
 
 /** Returns the SHA-256 of a transaction that is given as bytes, or as that hash in hex. */
 export function hashOfTransaction(transaction: Bytes | string): Bytes {

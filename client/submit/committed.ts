@@ -14,7 +14,7 @@ import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { type EpochChain, type VerifyCode, verifyDecided } from '../../protocol/verify/verify.ts';
 import type { WireReceipt } from '../../protocol/wire/client-messages.ts';
 import type { ChainView } from '../net/chain-view.ts';
-import { keyOf } from './in-flight.ts';
+import { keyOf } from './digest-key.ts';
 
 /** A decided block, proved by a commit certificate for it or for a descendant. */
 export interface CertifiedHeader {

@@ -8,8 +8,8 @@
 
 import { fromHex, toHex } from '../../crypto/bytes.ts';
 import type { BundleAdmission } from '../../protocol/wire/client-messages.ts';
-import type { Client } from '../client.ts';
 import { ClientError } from '../errors.ts';
+import type { FollowRequest, FollowStream } from '../follow/follow.ts';
 import type { ReplicaConnection } from '../net/replica-connection.ts';
 import type { Judges } from './doubts.ts';
 import { isForbidden } from './session-rules.ts';
@@ -35,6 +35,13 @@ export interface Ordered {
 
 export type OrderStatus = Ordered | { readonly status: 'never' | 'pending' | 'outcome-unknown' };
 
+/** The part of a `Client` that sending and searching need. */
+interface ChainAccess {
+  readonly nodes: readonly ReplicaConnection[];
+  head(): { readonly height: number };
+  follow(request: FollowRequest): FollowStream;
+}
+
 /** Sends prepared bundles, and counts the replicas that refuse them. */
 export class Sender {
   readonly listeners = new Set<Sender['admission']>();
@@ -44,7 +51,7 @@ export class Sender {
   }
 
   /** Retransmits the bundle to all nodes until the search ends, or f+1 of them refuse the bundle. */
-  async send(client: Client, prepared: Prepared, judges: () => Judges, retryMs: number): Promise<OrderStatus> {
+  async send(client: ChainAccess, prepared: Prepared, judges: () => Judges, retryMs: number): Promise<OrderStatus> {
     const { digest, validUntil } = prepared;
     check(digest, prepared);
     const frame = fromHex(String(prepared.frame));
@@ -100,7 +107,7 @@ function check(digest: string, { signedAt, validUntil }: Validity): void {
 
 /** [SES-9] Searches the blocks up to `height`, and waits for those that are not decided yet. */
 export async function search(
-  client: Client,
+  client: ChainAccess,
   digest: string,
   { signedAt, validUntil }: Validity,
   height: number,

@@ -15,6 +15,7 @@ import {
   type WireContext,
 } from '../../protocol/wire/codec.ts';
 import type { ReplicaConnection } from '../net/replica-connection.ts';
+import { keyOf } from './digest-key.ts';
 import type { QueuedBundle } from './queue.ts';
 
 /** Why a bundle can never be ordered; `outcome-unknown`: nobody can tell any more whether it was. */
@@ -118,9 +119,4 @@ export function signedTransactions({ frame }: InFlight, context: WireContext): r
   if (isRefusal(decoded)) return [];
   const message = decodeMessage(decoded, context);
   return !isRefusal(message) && message.kind === 'submit' ? message.bundle.transactions : [];
-}
-
-/** A digest as a map key: one character for each byte, a tenth of the price of hex. */
-export function keyOf(digest: Bytes): string {
-  return String.fromCharCode(...digest);
 }

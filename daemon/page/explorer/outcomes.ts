@@ -10,8 +10,8 @@
 // Example: a block holds A, B, B. The log has the outcomes of A and of B, so number 2 had no effect.
 
 import { askCertified } from '../../../client/ledger/certified-query.ts';
-import { OWN_PATHS } from '../../../client/ledger/outcome-log.ts';
-import { outcomesIn, type ProvenOutcome } from '../../../client/ledger/proven-outcome.ts';
+import { OWN_PATHS, type ProvenOutcome } from '../../../client/ledger/outcome-log.ts';
+import { outcomesIn } from '../../../client/ledger/proven-outcome.ts';
 import { readSigned } from '../../../client/ledger/user-transaction.ts';
 import { ascii, type Bytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';

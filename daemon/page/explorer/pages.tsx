@@ -9,7 +9,7 @@
 import type { ComponentChildren } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import * as z from 'zod';
-import type { ProvenOutcome } from '../../../client/ledger/proven-outcome.ts';
+import type { ProvenOutcome } from '../../../client/ledger/outcome-log.ts';
 import { bodyIn, readSigned } from '../../../client/ledger/user-transaction.ts';
 import { isPosition, liesIn, parsePosition, positionsIn } from '../../../client/position.ts';
 import { encodeEpochsFile } from '../../../client/proofs/epochs-file.ts';
