@@ -162,9 +162,11 @@ export class Client {
     this.epochs = epochs;
     this.#settings = settings;
     this.#crypto = crypto;
+
     const secret = secretOf(key);
     this.#maySubmit = key !== undefined;
     this.#signer = clientSigner(secret, genesis.chainId);
+
     this.#connectionEvents = {
       opened: (connection) => this.#opened(connection),
       ended: (connection, code) => this.#ended(connection, code),
@@ -173,6 +175,7 @@ export class Client {
       message: (connection, message) => this.#message(connection, message),
       outdated: (connection) => this.#outdated(connection),
     };
+
     this.#learner = new EpochLearner({
       epochs,
       crypto,
@@ -182,6 +185,7 @@ export class Client {
       grown: () => this.#learnt(),
       refused: (replica, code) => this.#emitter.emit('refused', { replica, code }),
     });
+
     this.#chain = new ChainView(epochs);
     const saidOf = (name: string) => epochs.last.members.find((member) => member.name === name)?.address;
     for (const { name, url } of replicas) this.#given.set(name, { url, said: saidOf(name) });
@@ -192,6 +196,7 @@ export class Client {
         this.#sourceEvents(),
       ),
     );
+
     this.#knownHeight = this.#chain.height;
     this.#knownView = this.#chain.view;
     this.#pipeline = new Pipeline({
@@ -206,6 +211,7 @@ export class Client {
       newSession: (session) => this.#emitter.emit('session', { session }),
       outdated: (connection) => this.#outdated(connection),
     });
+
     const { retryMs, withholdMs, headIntervalMs } = settings;
     const shortestMs = Math.min(retryMs, withholdMs, headIntervalMs);
     const tickMs = Math.max(tick.msMin, Math.min(tick.msMax, Math.floor(shortestMs / tick.perTimeout)));
@@ -223,6 +229,7 @@ export class Client {
         clearTimeout(timer);
         this.#ready = null;
       };
+
       this.#ready = {
         patientUntil: performance.now() + Math.min(patienceMs, this.#settings.connectTimeoutMs / 2),
         resolve: () => {
@@ -234,6 +241,7 @@ export class Client {
           reject(error);
         },
       };
+
       for (const connection of this.nodes) connection.start();
     });
   }
@@ -376,6 +384,7 @@ export class Client {
     return this.#enqueue((resolve, reject) => {
       checkSubmitOptions(options);
       if (options?.wait !== 'accepted') return push(new CommittedWaiter<R>(view, resolve, reject));
+
       const committed = new Promise<R>((settle, fail) => {
         const waiter = new CommittedWaiter(
           view,
@@ -389,6 +398,7 @@ export class Client {
         waiter.accepted = (replica) => resolve({ replica, committed });
         push(waiter);
       });
+
       // Callers that await only acceptance must not crash on an unhandled rejection.
       // Errors of `push` still reject the outer promise.
       committed.catch(reject);
@@ -406,10 +416,12 @@ export class Client {
   follow(request: FollowRequest): FollowStream {
     if (this.#closed) throw closedError(this.epochs);
     refuseUnknown(request, { from: true, to: true, headersOnly: true, after: true, source: true, onStatus: true });
+
     const { source } = request;
     const sources = this.#sources.filter(({ name }) => source === undefined || name === source);
     if (source !== undefined && sources.length === 0) throw new ClientError('option-invalid', { option: 'source' });
     if (this.#streams.size >= streamsMax) throw new ClientError('option-invalid', { option: 'follow', streamsMax });
+
     const stream = new FollowStream(
       {
         epochs: this.epochs,
@@ -427,6 +439,7 @@ export class Client {
       },
       request,
     );
+
     this.#streams.add(stream);
     return stream;
   }
@@ -455,19 +468,23 @@ export class Client {
     const header = headerBytes === undefined ? undefined : decodeHeader(headerBytes);
     if (headerBytes === undefined || header === undefined || header.height < 1)
       throw new ClientError('receipt-invalid');
+
     const { epoch, height } = header;
     const end = this.epochs.endOf(epoch);
     if (end === undefined || height === end.height) return receipt;
     if (height > end.height) throw new ClientError('history-fork', { height });
+
     const { index, proof, transaction } = receipt;
     const context = { crypto: this.#crypto, epochs: this.epochs };
     const links: Bytes[] = [];
     const last = Math.min(end.height, height + LINKS_MAX);
+
     for await (const block of this.follow({ from: height, to: last, headersOnly: true })) {
       const { certificate, inclusion } = block;
       if (block.header.height > height) links.push(block.headerBytes);
       else if (!equalBytes(block.hash, blockHash(this.#crypto.sha256, headerBytes)))
         throw new ClientError('history-fork', { height });
+
       if (certificate === null) continue;
       const shared = receiptBase({ headerBytes, links, certificate, inclusion }, context);
       if (shared.inclusion || block.header.height === end.height) return { ...shared, index, proof, transaction };
@@ -520,10 +537,12 @@ export class Client {
     if (this.#closed) return Promise.resolve();
     this.#closed = true;
     clearInterval(this.#ticker);
+
     const error = closedError(this.epochs);
     this.#ready?.reject(error);
     this.#pipeline.close(error);
     for (const stream of [...this.#streams]) stream.fail(error);
+
     this.#learner.close();
     for (const connection of this.nodes) connection.close();
     return Promise.resolve();
@@ -557,11 +576,13 @@ export class Client {
       const url = addressOf(address, given);
       // In the first epoch, use only the replicas that the caller gave.
       if (url === undefined || (given === undefined && this.epochs.last.epoch === 0)) continue;
+
       const kept = before.find(
         (connection) => connection.url === url && connection.name === name && connection.enter(member),
       );
       this.#connections.push(kept ?? this.#connection({ member, name, url }, this.#connectionEvents));
     }
+
     for (const connection of before) if (!this.#connections.includes(connection)) connection.close();
   }
 
@@ -569,12 +590,16 @@ export class Client {
   #enterEpoch(): void {
     const { epoch, members } = this.epochs.last;
     const forked = this.#chain.enter();
-    if (forked !== null) this.#knownHeight = this.#chain.height;
-    if (forked !== null) this.#emitter.emit('fork', { epoch: forked.epoch, height: forked.height });
+    if (forked !== null) {
+      this.#knownHeight = this.#chain.height;
+      this.#emitter.emit('fork', { epoch: forked.epoch, height: forked.height });
+    }
+
     this.#reconnect();
     for (const connection of this.#connections) connection.start();
     for (const stream of this.#streams) stream.enter();
     this.#pipeline.enter();
+
     this.#emitter.emit('epoch', { epoch, members: members.map(({ name }) => name) });
     this.#emitter.emit('view', { view: this.#chain.view, primary: this.head().primary });
     this.#knownView = this.#chain.view;
@@ -624,6 +649,7 @@ export class Client {
     if (message.kind === 'epochs') return this.#prove(connection, message.proofs);
     if (message.kind !== 'head') return;
     if (connection.member !== null) return this.#hear(connection, message);
+
     if (message.epoch > this.#chain.epoch) return;
     const code = this.#chain.hearCertificate(message);
     if (code !== undefined) connection.suspect(code);
@@ -677,6 +703,7 @@ export class Client {
    */
   #checkReady(): void {
     if (this.#ready === null) return;
+
     const { epoch, quorums } = this.#chain;
     const [connections, needed] = this.#isFollower ? [this.#sources, 1] : [this.#connections, quorums.oneHonest];
     const heard = connections.filter(({ claim }) => claim !== null && claim.epoch <= epoch);
@@ -684,16 +711,18 @@ export class Client {
     if (heard.length >= needed && (isSettled || performance.now() >= this.#ready.patientUntil)) this.#ready.resolve();
   }
 
-  /** The epoch, a head or a view may have changed. */
+  /** Enters a newly proved epoch, and emits the events for a higher head or view. Closes at unknown rules. */
   #learnt(): void {
     if (this.epochs.beyond !== null) return void this.close();
     if (this.#closed) return;
     if (this.epochs.last.epoch > this.#chain.epoch) this.#enterEpoch();
+
     const { height, view } = this.#chain;
     if (height > this.#knownHeight) {
       this.#knownHeight = height;
       this.#emitter.emit('head', { height });
     }
+
     if (view > this.#knownView) {
       this.#knownView = view;
       this.#emitter.emit('view', { view, primary: this.head().primary });
@@ -706,10 +735,12 @@ export class Client {
     if (this.#ready !== null && this.#setupFault()) this.#ready.reject(this.#unreachable());
     const now = performance.now();
     this.#checkReady();
+
     const { headIntervalMs } = this.#settings;
     // A receipt also proves a head. Streams compare the heads of all replicas, to notice one that withholds blocks.
     const isInformed = now - this.#pipeline.receiptAt < 2 * headIntervalMs && this.#streams.size === 0;
     for (const connection of this.nodes) connection.tick(now, headIntervalMs * (isInformed ? informedHeadFactor : 1));
+
     this.#pipeline.tick(now);
     for (const stream of this.#streams) stream.tick(now);
   }

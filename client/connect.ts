@@ -100,28 +100,34 @@ export async function connect(request: ConnectRequest): Promise<Client> {
     options: true,
     signal: true,
   });
+
   const key = await keyOf(request);
   const { replicas, sources = [], crypto = remembering, options = {} } = request;
   if (sources.some(({ publicKey }) => publicKey !== undefined && fromHex(publicKey)?.length !== 32))
     throw new ClientError('option-invalid', { option: 'sources.publicKey' });
+
   const genesis = accepting(
     isParsed(request.genesis) ? request.genesis : readGenesis(crypto, request.genesis),
     request.recoveries,
   );
   const epochs = request.epochs ?? new EpochChain({ genesis, crypto });
   const settings = settingsOf(options, epochs.last.parameters);
+
   const given = epochs.last.epoch;
   if (replicas.length > 0 || sources.length === 0) await knowMembers({ epochs, replicas, settings, crypto });
   request.signal?.throwIfAborted();
+
   const client = new Client({ genesis, epochs, settings, crypto, key, replicas, sources });
   request.signal?.addEventListener('abort', () => void client.close());
   try {
     const unready = await client.ready().catch((error: unknown) => error);
     request.signal?.throwIfAborted();
+
     const known = { epochs, replicas: [...replicas, ...sources], settings, crypto };
     if (epochs.beyond !== null) throw new ClientError('rules-unknown');
     // A fork of the epochs may be the reason that too few replicas answered.
     if (epochs.last.epoch > given) await compareEpochs(known, given);
+
     const talk = { epochs, crypto, openSocket: settings.openSocket, timeoutMs: firstAnswerMs(settings) };
     const urls = known.replicas.map(({ url }) => url);
     if (unready !== undefined && (await isRecovered(urls, talk))) throw new ClientError('recovery-unknown');
@@ -169,6 +175,7 @@ async function knowMembers({ epochs, replicas, settings, crypto }: Knowing): Pro
     const { members, protocol } = epochs.last;
     const stranger = replicas.find(({ name }) => !isKnown(epochs, name));
     if (stranger !== undefined) return new ClientError('unknown-replica', { name: stranger.name });
+
     const mains = mainsOf({ protocol, members }).map((id) => members[id]?.name);
     const given = replicas.filter(({ name }) => mains.includes(name)).length;
     const { oneHonest } = quorumsOf({ protocol, members });
@@ -176,11 +183,13 @@ async function knowMembers({ epochs, replicas, settings, crypto }: Knowing): Pro
       ? null
       : new ClientError('too-few-replicas', { given, needed: oneHonest });
   };
+
   if (problem() === null) return;
   for (const { url } of replicas) {
     await learnEpochsInTurn({ url, epochs, crypto, openSocket }, deadline);
     if (problem() === null) return;
   }
+
   const still = problem();
   if (still !== null) throw still;
 }

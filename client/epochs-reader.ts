@@ -40,6 +40,7 @@ export function addEpochsFile(chain: EpochChain, bytes: Bytes): EpochChain | Epo
   if (bytes.length < PREFIX_BYTES || !isEpochsFile(bytes)) return malformed('not a file of epochs');
   if (!equalBytes(bytes.subarray(16, PREFIX_BYTES), chain.last.chainId))
     return { refused: 'epochs-file-other-chain', problem: 'of another chain than the genesis document' };
+
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   for (let at = PREFIX_BYTES, epoch = 1; at < bytes.length; epoch++) {
     if (at + 4 > bytes.length) return malformed('it ends in the middle of a record');
@@ -47,11 +48,13 @@ export function addEpochsFile(chain: EpochChain, bytes: Bytes): EpochChain | Epo
     at += 4;
     if (length > EPOCH_PROOF_BYTES_MAX || at + length > bytes.length)
       return malformed('it ends in the middle of a record');
+
     const proof = bytes.subarray(at, at + length);
     // An epoch with a known proof has a document.
     const known = equalBytes(proof, chain.proofs[epoch - 1] ?? EPOCHS_FILE_TAG)
       ? chain.documents[epoch]!
       : chain.add(proof);
+
     const { beyond } = chain;
     if (beyond !== null)
       return {

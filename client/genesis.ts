@@ -73,10 +73,12 @@ export function verifyReceipt(
 ): ProvenTransaction {
   refuseUnknown(options, { recoveries: true, epochs: true });
   const genesis = accepting(readGenesis(native, genesisBytes), options.recoveries);
+
   const { epochs: known = [] } = options;
   const epochs = known instanceof EpochChain ? known : new EpochChain({ genesis, crypto: native });
   if (!equalBytes(epochs.last.chainId, genesis.chainId) || addInOrder(epochs, known instanceof EpochChain ? [] : known))
     throw new ClientError('option-invalid', { option: 'epochs' });
+
   const proven = verifyTransactionReceipt(text, { genesis, crypto: native, epochs });
   if (!('refused' in proven)) return proven;
   const code = proven.refused === 'inclusion-unproven' ? 'proof-outdated' : 'receipt-invalid';

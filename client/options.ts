@@ -86,6 +86,7 @@ export function settingsOf(options: ClientOptions, parameters: Parameters): Sett
     if (typeof value === 'number' && Number.isSafeInteger(value) && value >= min && value <= max) return value;
     throw new ClientError('option-invalid', { option: name, min, max });
   };
+
   const retryMs = integer('retryMs', Math.max(500, 2 * viewTimeoutMs), 1, 3_600_000);
   const reconnectMs = integer('reconnectMs', 50, 1, 3_600_000);
   const { session } = options;
@@ -94,6 +95,7 @@ export function settingsOf(options: ClientOptions, parameters: Parameters): Sett
     if (!Number.isSafeInteger(id) || id < 0 || !Number.isSafeInteger(firstSequence) || firstSequence < 1)
       throw new ClientError('option-invalid', { option: 'session' });
   }
+
   const settings = {
     connectTimeoutMs: integer('connectTimeoutMs', 10_000, 1, 3_600_000),
     reconnectMs,
@@ -116,6 +118,7 @@ export function settingsOf(options: ClientOptions, parameters: Parameters): Sett
     openSocket: options.openSocket ?? openWebSocket,
     ...(session === undefined ? {} : { session }),
   };
+
   refuseUnknown(options, { ...settings, session });
   refuseUnknown(session, { id: true, firstSequence: true });
   return settings;

@@ -39,8 +39,10 @@ export function parsePosition(
   epochs: EpochChain,
 ): ReaderPosition | 'position-invalid' | 'position-foreign' {
   if (text === START) return { ...epochs.at(asEpoch(0))!.start, epoch: asEpoch(0), count: 0 }; // always known
+
   const [, chain, epoch, height, count, hash] = POSITION.exec(text) ?? [];
   if (hash === undefined) return 'position-invalid';
+
   const position = {
     epoch: asEpoch(Number(epoch)),
     height: asHeight(Number(height)),

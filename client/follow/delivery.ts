@@ -36,6 +36,7 @@ export function* transactionsAfter(after: ReaderPosition, block: DeliveredBlock)
   const { height, time } = block.header;
   const skipped = height === after.height ? after.count : 0;
   const positionAt = positionsIn(block);
+
   let count = 0;
   for (const { client, transactions } of block.bundles ?? []) {
     let submitter: string | undefined;
@@ -56,6 +57,7 @@ export async function* deliver(
   const position = parsePosition(after, client.epochs);
   if (typeof position === 'string') throw new ClientError(position);
   if (position.height > (request.to ?? position.height)) return;
+
   for await (const block of client.follow({ ...request, from: Math.max(1, position.height) })) {
     if (block.header.height === position.height && !liesIn(position, block)) throw new ClientError('position-foreign');
     yield* transactionsAfter(position, block);

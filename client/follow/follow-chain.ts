@@ -99,13 +99,16 @@ export class FollowChain {
     const verifier = this.#verifier ?? this.#newVerifier(block);
     if ('refused' in verifier) return verifier;
     this.#verifier = verifier;
+
     const height = this.#head.height + verifier.pending + 1;
     // Without this a body could be left out, and nothing in the chain of headers would show it.
     if ((block.bundles === null) !== (headersOnly || height > to)) return { refused: 'follow-body' };
+
     const proven = verifier.feed(block);
     if ('refused' in proven) return { refused: proven.refused };
     const last = proven.at(-1);
     if (last === undefined) return [];
+
     if (this.#contradicts(proven[0]?.header.parent)) return { refused: 'history-fork' };
     if (verifier.head !== null) this.#head = verifier.head;
     this.#began = true;
@@ -124,6 +127,7 @@ export class FollowChain {
     const header = decodeHeader(headerBytes);
     const isLoose = hash === null || this.#contradicts(header?.parent);
     if (isLoose && header?.height !== this.next) return { refused: 'follow-height' };
+
     const epoch = header !== undefined && this.#epochs.at(header.epoch) !== undefined ? header.epoch : asEpoch(0);
     return new ChainVerifier({
       ...this.#epochs.signersOf(epoch)!, // checked above

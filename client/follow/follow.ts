@@ -158,12 +158,14 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     this.#onStatus = onStatus;
     this.#world = world;
     this.#deadline = new Deadline(world.settings.withholdMs);
+
     const first = firstHeight(from, world.chain.height);
     const last = to ?? Number.MAX_SAFE_INTEGER;
     if (!Number.isSafeInteger(first) || first < 1) throw new ClientError('option-invalid', { option: 'from' });
     if (after !== undefined && (after.height !== first - 1 || after.hash?.length !== 32))
       throw new ClientError('option-invalid', { option: 'after' });
     if (!Number.isSafeInteger(last) || last < first) throw new ClientError('option-invalid', { option: 'to' });
+
     this.#oldest = from === 'oldest' && after === undefined;
     this.#to = asHeight(last);
     this.#headersOnly = headersOnly ?? false;
@@ -174,6 +176,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
       headersOnly: this.#headersOnly,
       trusted: after && { ...after, height: asHeight(after.height), hash: asHash(after.hash) },
     });
+
     this.tick(performance.now());
   }
 
@@ -193,12 +196,14 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
       this.#grant();
       return Promise.resolve({ done: false, value: block });
     }
+
     if (this.#end === 'done') return Promise.resolve({ done: true, value: undefined });
     if (this.#end !== null) {
       const error = this.#end;
       this.#end = 'done';
       return Promise.reject(error);
     }
+
     return new Promise((resolve, reject) => this.#waiting.push({ resolve, reject }));
   }
 
@@ -226,6 +231,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     this.#avoided.clear();
     this.#pruned.clear();
     this.#prunedRounds = 0;
+
     const member = this.#sourceConnection?.member ?? null;
     const isGone =
       this.#sourceConnection?.state === 'closed' || (member !== null && this.#source?.enter(member) === false);
@@ -239,16 +245,20 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
    */
   tick(now: number): void {
     if (this.#end !== null) return;
+
     const { chain, settings } = this.#world;
     if (chain.height < this.#chain.next) this.#waitedMs = 0;
     else if (this.#asked && this.#waiting.length > 0) this.#waitedMs += now - this.#tickedAt;
     this.#tickedAt = now;
+
     this.#noteStatus();
     if (this.#chain.forked) return this.#finish(this.#forked());
+
     if (this.#source === null) {
       if (now >= this.#nextAttemptAt) this.#choose(now);
       return;
     }
+
     const source = this.#source;
     source.tick(now, settings.headIntervalMs, settings.silenceMsMax * this.#deadline.factor);
     // The tick has ended a silent connection.
@@ -308,30 +318,18 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
   #noteStatus(): void {
     const { connections, chain } = this.#world;
     const status = connections.filter(({ open }) => open).length >= chain.quorums.quorum ? 'live' : 'outage';
-    // Later, so that the listener cannot end the stream in the middle of a tick.
+    // The listener runs in a microtask, so that it cannot end the stream in the middle of a tick.
     if (status !== this.#status) queueMicrotask(() => this.#onStatus?.(status));
     this.#status = status;
   }
 
   /** Chooses a connected replica that was not tried yet. Prefers trusted ones, then their turn, then their history. */
   #choose(now: number): void {
-    const { connections, sources, settings } = this.#world;
+    const { connections, sources } = this.#world;
     const ready = [...connections, ...sources].filter((connection) => connection.open);
     const fresh = ready.filter((connection) => !this.#avoided.has(connection.id));
-    if (fresh.length === 0) {
-      this.#avoided.clear();
-      const limits = { firstMs: settings.reconnectMs, maxMs: settings.reconnectMsMax };
-      this.#nextAttemptAt = now + backoffMs(limits, this.#notReadyAnswers);
-      if (this.#isRefused(now))
-        return this.#finish(new ClientError('read-refused', { replicas: [...this.#refusals.keys()] }));
-      // Give up if f+1 replicas have pruned the block, and all others have failed twice.
-      if (this.#pruned.size < (connections.length === 0 ? 1 : this.#world.chain.quorums.oneHonest)) return;
-      this.#prunedRounds += 1;
-      if (this.#prunedRounds < 2 && !ready.every(({ id }) => this.#pruned.has(id))) return;
-      const lowest = Math.min(...this.#pruned.values());
-      this.#finish(new ClientError('pruned', { height: this.#chain.next, lowest }));
-      return;
-    }
+    if (fresh.length === 0) return this.#onAllNodesTried(ready, now);
+
     const rank = (connection: ReplicaConnection) =>
       this.#oldest ? (connection.claim?.lowest ?? 0) : -(connection.claim?.height ?? 0);
     const turn = (each: ReplicaConnection) =>
@@ -347,12 +345,14 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     );
     const connection = fresh[0];
     if (connection === undefined) return;
+
     if (this.#oldest && connection.claim !== null) this.#chain.skipTo(asHeight(Math.max(1, connection.claim.lowest)));
     this.#sourceConnection = connection;
     this.#dialledAt = now;
     this.#waitedMs = 0;
     this.#behindSince = null;
     this.#prunedAnswers = 0;
+
     this.#source = this.#world.dial(connection, {
       opened: () => this.#ask(),
       ended: (_, code) => this.#sourceDisconnected(code),
@@ -362,6 +362,25 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
       outdated: () => this.#world.outdated(connection),
     });
     this.#source.start();
+  }
+
+  /** Schedules the next round of attempts, or ends the stream if enough nodes refuse it or have pruned its block. */
+  #onAllNodesTried(ready: readonly ReplicaConnection[], now: number): void {
+    const { connections, chain, settings } = this.#world;
+    this.#avoided.clear();
+    const limits = { firstMs: settings.reconnectMs, maxMs: settings.reconnectMsMax };
+    this.#nextAttemptAt = now + backoffMs(limits, this.#notReadyAnswers);
+
+    if (this.#isRefused(now))
+      return this.#finish(new ClientError('read-refused', { replicas: [...this.#refusals.keys()] }));
+
+    // Give up if f+1 replicas have pruned the block, and all others have failed twice.
+    if (this.#pruned.size < (connections.length === 0 ? 1 : chain.quorums.oneHonest)) return;
+    this.#prunedRounds += 1;
+    if (this.#prunedRounds < 2 && !ready.every(({ id }) => this.#pruned.has(id))) return;
+
+    const lowest = Math.min(...this.#pruned.values());
+    this.#finish(new ClientError('pruned', { height: this.#chain.next, lowest }));
   }
 
   /**
@@ -397,17 +416,20 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     const connection = this.#sourceConnection;
     const source = this.#source;
     if (source === null || connection === null) return;
+
     this.#source = null;
     this.#sourceConnection = null;
     this.#asked = false;
     this.#credit = 0;
     this.#chain.restart();
+
     this.#avoided.add(connection.id);
     this.#leftAt.set(connection, performance.now());
     if (NOT_READY_CODES.includes(code)) this.#notReadyAnswers += 1;
     if (code !== 'read-refused') this.#refusals.delete(connection.name);
     else if (!this.#refusals.has(connection.name)) this.#refusals.set(connection.name, performance.now());
     source.close();
+
     // [VER-8] Every source would send the same proof.
     if (code === 'rules-unknown') return this.fail(new ClientError(code));
     if (judgement === 'suspect') connection.suspect(code);
@@ -448,9 +470,11 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
       this.#ask();
       return;
     }
+
     // Many blocks may wait for one certificate. Then no consumer can make room, and only more blocks help.
     const isStarved = this.#credit === 0 && this.#buffer.length === 0;
     if (!isStarved && this.#room() < this.#world.settings.followBlocksMax / 2) return;
+
     const blocks = Math.max(1, this.#room());
     this.#credit += blocks;
     this.#source.send({ kind: 'credit', blocks });
@@ -467,6 +491,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
       this.#world.overheard(connection, message);
       return;
     }
+
     if (!this.#asked) return;
     const firstUnproved = this.#chain.next;
     for (const block of message.blocks) {
@@ -482,6 +507,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
         this.#leave(taken.refused, 'suspect');
         return;
       }
+
       if (taken.length > 0) {
         const certificate = block.certificate;
         if (certificate !== null) this.#world.chain.certified(certificate);
@@ -492,17 +518,21 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
         this.#notReadyAnswers = 0;
         this.#endWait();
       }
+
       this.#deliver(taken);
       if (this.#end !== null) return;
     }
+
     // Blocks above `to` are headers that prove it; they are sent without credit.
     const wanted = Math.min(message.blocks.length, this.#credit);
     this.#credit -= wanted;
-    if (this.#credit === 0 && wanted < message.blocks.length && this.#chain.next + this.#chain.unproved <= this.#to) {
+    const hasExceededCredit = this.#credit === 0 && wanted < message.blocks.length;
+    if (hasExceededCredit && this.#chain.next + this.#chain.unproved <= this.#to) {
       this.#leave('follow-credit', 'suspect');
       return;
     }
     this.#world.certified();
+
     // A turn ends at a certificate, so that no certified run is fetched twice.
     const hasProved = this.#chain.next > firstUnproved;
     if (hasProved && this.#isTurnOver) this.#leave('slow', 'keep');
@@ -546,6 +576,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
           this.#leave('follow-pruned', 'suspect');
           return;
         }
+
         this.#prunedAnswers += 1;
         if (this.#oldest && !this.#chain.began && this.#prunedAnswers <= prunedAnswersMax && !this.#isOffered(lowest)) {
           this.#chain.skipTo(lowest);
@@ -553,6 +584,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
           this.#ask();
           return;
         }
+
         this.#pruned.set(connection.id, lowest);
         this.#leave(code, 'keep');
         return;
@@ -574,9 +606,11 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
   #finish(end: ClientError | 'done'): void {
     if (this.#end !== null) return;
     this.#end = end;
+
     const source = this.#source;
     this.#source = null;
     source?.close();
+
     for (const { resolve, reject } of this.#waiting.splice(0)) {
       if (end === 'done') resolve({ done: true, value: undefined });
       else reject(end);

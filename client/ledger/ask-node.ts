@@ -107,6 +107,7 @@ export async function askNode(node: NodeAddress, question: Question, epochs: Epo
   const held = seen === undefined ? '' : `&seen=${seen}`;
   const wanted = challenge ? `challenge=${toHex(challenge)}` : 'consistency=stale';
   checkAddress(node);
+
   const route = `/v1/proofs/${path.split('/').map(encodeURIComponent).join('/')}?data=${toHex(data)}&height=${height}`;
   const askHttp = () => callHttp(node, `${route}&${wanted}${held}&epoch=${epochs.last.epoch}`, signal);
   let text = isSocket(node) ? await askMember(node, question, epochs, signal) : await askHttp();
@@ -119,6 +120,7 @@ export async function askNode(node: NodeAddress, question: Question, epochs: Epo
   const answer: FreshAnswer | Refusal | null = parseAs(z.union([freshAnswerSchema, refusalSchema]), text);
   if (answer === null) throw new ClientError('state-uncertified', { because: 'malformed' });
   if ('refused' in answer) return { refused: plain(answer.refused) };
+
   addProofs(epochs, answer.epochs.map(bytesOf));
   const signed = [...answer.statements, ...(answer.fresh?.confirmations ?? [])];
   if (isSocket(node) && signed.some(({ epoch }) => epoch > epochs.last.epoch)) await askEpochs(node, epochs, signal);
@@ -164,11 +166,13 @@ export async function callHttp(
   body?: Bytes | string,
 ) {
   if (token && /[^!-~]/.test(token.trim())) throw new ClientError('token-unknown', { because: 'malformed' });
+
   const headers = {
     ...(token && { authorization: `Bearer ${token.trim()}` }),
     ...(body && { 'content-type': typeof body === 'string' ? 'application/json' : 'application/octet-stream' }),
   };
   const request = { headers, signal, ca, ...(body && { method: 'POST' as const, body }) };
+
   const answer = await fetchBounded(url.replace(/\/$/, '') + route, request, ANSWER_BYTES_MAX).catch(async (error) => {
     if (error instanceof UnfinishedAnswer) throw new SlowAnswer();
     const because = plain(signal.aborted ? 'no answer in time' : error.message || error.code);
@@ -178,17 +182,21 @@ export async function callHttp(
       throw new ClientError('origin-refused');
     throw new NodeUnavailable(because, 'node-unreachable');
   });
+
   const { status } = answer;
   // An answer that is too large counts as empty, and so as malformed.
   const text = new TextDecoder().decode(answer.body ?? undefined);
   if (status < 400) return text;
+
   const problem = parseAs(problemSchema, text)?.error;
   const isPassing = status === 408 || status === 429 || status >= 500;
   // A balancer answers like this if it has no node.
   if (problem === undefined && isPassing) throw new NodeUnavailable(`status ${status}`, 'node-unreachable');
   if (problem === undefined || problem.code === 'not-found') throw new ClientError('not-a-node', { url, status });
+
   const setup = SETUP_PROBLEMS.find((code) => code === problem.code);
   if (setup !== undefined) throw new ClientError(setup, { url });
+
   const code = plain(problem.code);
   const message = plain(problem.message);
   if (isPassing) throw new NodeUnavailable(`${code}: ${message}`, code === 'no-quorum' ? code : undefined);
@@ -207,6 +215,7 @@ async function askGenesis({ url, ca }: NodeAddress, signal: AbortSignal): Promis
 export async function blame(error: unknown, node: NodeAddress, chainId: Bytes, signal: AbortSignal): Promise<never> {
   const text = isSocket(node) ? null : await askGenesis(node, signal);
   if (text === null || parseAs(problemSchema, text) !== null) throw error;
+
   const theirs = parseGenesis(native, new TextEncoder().encode(text), text);
   if ('refused' in theirs && theirs.refused === 'genesis-invalid')
     throw new ClientError('not-a-node', { url: node.url });
@@ -236,6 +245,7 @@ async function askMember(node: NodeAddress, question: Question, epochs: EpochCha
   const { data, challenge = null } = question;
   const path = new TextEncoder().encode(question.path);
   const query = { kind: 'query-proof', path, data, height: asHeight(question.height), challenge } as const;
+
   const talk = new Conversation(talkTo(node, epochs, signal));
   // A member waits for a height, and has no answer if that height does not come.
   const held =
@@ -244,8 +254,10 @@ async function askMember(node: NodeAddress, question: Question, epochs: EpochCha
       : await talk.ask({ ...query, height: asHeight(Math.max(query.height, question.seen + 1)) }, 'app-here');
   const answer = held === null || held?.message.found ? held : await talk.ask(query, 'app-here');
   talk.end();
+
   if (answer?.message.found) return new TextDecoder().decode(answer.message.found);
   if (answer !== null) throw new NodeUnavailable('app-unavailable');
+
   // A socket shows no half answer, so the handshake is the sign that the node was reached.
   if (signal.aborted && talk.build !== null) throw new SlowAnswer();
   if (signal.aborted) throw new NodeUnavailable('timeout', 'node-unreachable');

@@ -30,33 +30,60 @@ export interface FateSource {
 
 /** [FATE-7] Returns the proved fate, or else the most that is known when the wait ends. Never throws. */
 export async function awaitFate(sent: ReadTransaction, { nodes, submit, ask }: FateSource): Promise<Fate> {
-  const { transaction, bytes, id, expires } = sent;
   const deadline = performance.now() + nodes.timeoutMs;
-  const left = () => Math.min(nodes.attemptMs, Math.max(0, Math.ceil(deadline - performance.now())));
-  const futile = new Map(nodes.all.map((node) => [node, 0]));
-  let error: Error | undefined;
-  let pruned: Fate | undefined;
+  const attemptMsLeft = () => Math.min(nodes.attemptMs, Math.max(0, Math.ceil(deadline - performance.now())));
+  const futileRounds = new Map(nodes.all.map((node) => [node, 0]));
+  let reportedError: Error | undefined;
+  let prunedFate: Fate | undefined;
+
   for (let round = 0; ; round++) {
-    const failures: Error[] = [];
-    const failed = (failure: Error) => void failures.push(failure);
     const node = nodes.current;
-    const submitted = await submit?.(node, Math.min(SUBMIT_MS, left())).catch(failed);
-    if (typeof submitted === 'object') return submitted;
-    if (submit && !submitted) nodes.leave(node);
-    const fate = await ask(submitted ? node : nodes.current, submitted ?? 0, left()).catch(failed);
-    if (fate !== undefined && ('proof' in fate || (fate.status === 'unknown' && !submit))) return fate;
+    const failures: Error[] = [];
+    const recordFailure = (failure: Error) => void failures.push(failure);
+
+    // Submit. The reply normally has the proved fate.
+    const reply = await submit?.(node, Math.min(SUBMIT_MS, attemptMsLeft())).catch(recordFailure);
+    if (typeof reply === 'object') return reply;
+
+    // A node that claims to have ordered the transaction is asked for the proof. Otherwise the next node is asked.
+    const claimedHeight = reply ?? 0;
+    const claimsOrdered = claimedHeight > 0;
+    if (submit && !claimsOrdered) nodes.leave(node);
+    const fate = await ask(claimsOrdered ? node : nodes.current, claimedHeight, attemptMsLeft()).catch(recordFailure);
+    if (fate !== undefined && 'proof' in fate) return fate;
+    if (fate?.status === 'unknown' && !submit) return fate;
+
+    // The round has proved nothing. It counts against the node, unless the node was only unavailable or early.
     nodes.leave(node);
-    if (fate?.status === 'pruned') pruned = fate;
-    if (fate?.status === 'pruned' || failures.some((each) => !(each instanceof NodeUnavailable)))
-      futile.set(node, futile.get(node)! + 1);
-    // Under a wrong genesis document, the node refuses the signature, but only the read finds the cause.
-    const cause = failures.find((each) => each instanceof ClientError && each.action === 'fix-config') ?? failures[0];
-    // A request that the deadline has cut off says least.
-    error = left() > 0 ? (cause ?? error) : (error ?? cause);
-    const isFutile = Math.min(...futile.values()) >= FUTILE_ROUNDS_MAX;
-    const pauseMs = backoffMs(ROUND_BACKOFF, round);
-    if (!isFutile) await new Promise((resolve) => setTimeout(resolve, Math.min(pauseMs, left())));
-    if (isFutile || left() === 0)
-      return pruned ?? { status: 'unknown', transaction, bytes, id, until: expires, ...(error && { error }) };
+    const isPruned = fate?.status === 'pruned';
+    if (isPruned) prunedFate = fate;
+    if (isPruned || failures.some(isRefusalOrLie)) futileRounds.set(node, futileRounds.get(node)! + 1);
+
+    // The latest failure is reported. But a request that the deadline has cut off explains less than an earlier one.
+    const cause = pickRootCause(failures);
+    reportedError = attemptMsLeft() > 0 ? (cause ?? reportedError) : (reportedError ?? cause);
+
+    const areAllNodesFutile = Math.min(...futileRounds.values()) >= FUTILE_ROUNDS_MAX;
+    if (areAllNodesFutile) break;
+
+    const pauseMs = Math.min(backoffMs(ROUND_BACKOFF, round), attemptMsLeft());
+    await new Promise((resolve) => setTimeout(resolve, pauseMs));
+    if (attemptMsLeft() === 0) break;
   }
+
+  return prunedFate ?? unknownFate(sent, reportedError);
+}
+
+const isRefusalOrLie = (failure: Error): boolean => !(failure instanceof NodeUnavailable);
+
+/**
+ * Returns the failure that explains a round best: a wrong configuration, or else the first one.
+ * Under a wrong genesis document, the node refuses the signature, but only the read finds the cause.
+ */
+function pickRootCause(failures: readonly Error[]): Error | undefined {
+  return failures.find((failure) => failure instanceof ClientError && failure.action === 'fix-config') ?? failures[0];
+}
+
+function unknownFate({ transaction, bytes, id, expires }: ReadTransaction, error: Error | undefined): Fate {
+  return { status: 'unknown', transaction, bytes, id, until: expires, ...(error && { error }) };
 }

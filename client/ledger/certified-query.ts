@@ -54,10 +54,12 @@ export function verifyAnswer({ fresh, ...answer }: FreshAnswer, question: Questi
   if (answer.height < question.height) throw new ClientError('state-uncertified', { because: 'the answer is too old' });
   if (answer.statements.some(({ epoch }) => epoch < chain.last.epoch))
     throw new NodeUnavailable('the epoch of its statements has ended');
+
   // A file says nothing about freshness, because a later verifier has not chosen the challenge.
   const file = { ...answer, ...questionFields(question), epochs: chain.proofs.map(toHex) };
   const state = stateIn(answer, chain);
   if (!question.challenge || isFresh(chain.last, question.challenge, state.height, fresh)) return { state, file };
+
   if (fresh?.confirmations.some(({ epoch }) => epoch < chain.last.epoch))
     throw new NodeUnavailable('the epoch of its confirmations has ended');
   throw new ClientError('state-not-fresh', { height: state.height });
@@ -93,6 +95,7 @@ export async function certifiedQuery(request: CertifiedQuery): Promise<string> {
   const nodes = request.urls.map((node) => (typeof node === 'string' ? { url: node } : node));
   const challenge = challengeFor(request.consistency);
   const chain = chainOf(genesis, request);
+
   const ending = new AbortController();
   let fatal: unknown;
   // The quorum of an ended epoch must not hide the current members.
@@ -104,6 +107,7 @@ export async function certifiedQuery(request: CertifiedQuery): Promise<string> {
     ),
   );
   const epochsKnown = () => Promise.race([learnt, new Promise((resolve) => setTimeout(resolve, GRACE_MS))]);
+
   const failures: ClientError[] = [];
   for (const node of nodes) {
     try {
@@ -117,6 +121,7 @@ export async function certifiedQuery(request: CertifiedQuery): Promise<string> {
       if (fatal !== undefined) break;
       if ('refused' in found) throw new ClientError('query-refused', { because: found.refused });
       if ((await check?.(found.state)) === false) throw new ClientError('value-unproven');
+
       ending.abort();
       return JSON.stringify(found.file);
     } catch (error) {
@@ -126,6 +131,7 @@ export async function certifiedQuery(request: CertifiedQuery): Promise<string> {
     if (fatal !== undefined) break;
   }
   ending.abort();
+
   // One node that may answer later makes a retry worthwhile, whatever the others have said.
   const { code } = failures.find(({ action }) => action === 'retry') ?? failures[0] ?? { code: 'option-invalid' };
   const because = failures.map(({ code, details }, at) =>
@@ -183,6 +189,7 @@ export async function fetchOutcomeProof({ transaction, ...request }: OutcomeRequ
   const check = (state: CertifiedState) => {
     ({ outcomes } = soleOutcomeIn(state, data));
   };
+
   const text = await certifiedQuery({ ...request, consistency: 'stale', path: OWN_PATHS.outcome, data, check }).catch(
     (error) => {
       throw error.code === 'query-refused' ? new ClientError('no-outcome', error.details) : error;

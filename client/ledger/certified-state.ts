@@ -92,6 +92,7 @@ export function verifySaved<File extends CertifiedAnswer>(
   const file = parseAs(form, text);
   if (file === null)
     throw new ClientError('state-uncertified', { because: 'a field is unknown, missing or malformed' });
+
   refuseEpochs(addInOrder(chain, file.epochs.map(bytesOf)));
   return { file, state: stateIn(file, chain, chain.documents[file.statements[0]?.epoch ?? 0]) };
 }
@@ -102,19 +103,30 @@ const lastChecked = new WeakMap<object, { readonly claim: string; readonly keys:
 /** [PRF-3] Returns the state if a quorum of `signedIn` has signed it, and those signatures still count. */
 export function stateIn(answer: CertifiedAnswer, chain: EpochChain, signedIn = chain.last): CertifiedState {
   const { epoch } = signedIn;
-  const { statements } = answer;
-  const claim = JSON.stringify([answer.height, answer.time, answer.blockHash, answer.hash, statements]);
-  const last = lastChecked.get(signedIn);
-  const keys =
-    last?.claim === claim ? last.keys : confirming(native, signedIn, answer, statements).map(({ key }) => bytesOf(key));
-  lastChecked.set(signedIn, { claim, keys });
+  const signers = verifySigners(answer, signedIn);
+
   const need = quorumsOf(signedIn).quorum;
-  if (keys.length < need) throw new ClientError('state-uncertified', { epoch, have: keys.length, need });
-  // [PRF-1] A false statement beside a quorum would still tell a reader that its member has signed.
-  if (keys.length < statements.length) throw new ClientError('state-uncertified', { because: 'a statement is false' });
-  if (!statementsLast(chain, epoch, answer.height, keys))
+  if (signers.length < need) throw new ClientError('state-uncertified', { epoch, have: signers.length, need });
+
+  // A false statement beside a quorum would still tell a reader that its member has signed [PRF-1].
+  const hasFalseStatement = signers.length < answer.statements.length;
+  if (hasFalseStatement) throw new ClientError('state-uncertified', { because: 'a statement is false' });
+
+  if (!statementsLast(chain, epoch, answer.height, signers))
     throw new ClientError('proof-outdated', { epoch, latest: chain.last.epoch });
   return { ...factsIn(answer, chain), epoch };
+}
+
+/** Returns the keys of this epoch's members that have validly signed the answer's state. Caches the last result. */
+function verifySigners(answer: CertifiedAnswer, signedIn: EpochChain['last']): Bytes[] {
+  const { statements } = answer;
+  const claim = JSON.stringify([answer.height, answer.time, answer.blockHash, answer.hash, statements]);
+  const cached = lastChecked.get(signedIn);
+  if (cached?.claim === claim) return cached.keys;
+
+  const keys = confirming(native, signedIn, answer, statements).map(({ key }) => bytesOf(key));
+  lastChecked.set(signedIn, { claim, keys });
+  return keys;
 }
 
 /** Returns what an answer says, without a check of its statements. Only for the node that has collected them. */

@@ -119,25 +119,33 @@ export const bucketQuestion = (name: string): Bytes => new TextEncoder().encode(
  */
 export function fateOf(
   sent: ReadTransaction,
-  found: ProvenOutcome | IdBucket,
+  evidence: ProvenOutcome | IdBucket,
   provedAt: ProvedAt,
   prove: (shown: object) => string,
 ): Fate {
   const { transaction, bytes, id, expires } = sent;
   const own = { transaction, bytes, id };
-  const proved = (status: string) => ({ ...own, provedAt, proof: prove({ status, bytes: toHex(bytes) }) });
-  if ('records' in found) {
+  const withProof = (status: string) => ({ ...own, provedAt, proof: prove({ status, bytes: toHex(bytes) }) });
+
+  const isBucket = 'records' in evidence;
+  if (isBucket) {
     const name = idName(sent);
-    const use = findUse(found, name);
-    if (found.since > sent.start || (use && settles(use, expires))) return { status: 'pruned', ...own };
-    return provedAt.time > expires
-      ? { status: 'never', ...proved('never'), unusedSince: unusedSince(found, name) }
-      : { status: 'unknown', ...own, until: expires };
+    const use = findUse(evidence, name);
+    const mayHaveDroppedId = evidence.since > sent.start;
+    if (mayHaveDroppedId || (use && settles(use, expires))) return { status: 'pruned', ...own };
+
+    const hasExpired = provedAt.time > expires;
+    if (!hasExpired) return { status: 'unknown', ...own, until: expires };
+    return { status: 'never', ...withProof('never'), unusedSince: unusedSince(evidence, name) };
   }
-  if (found.signer !== sent.signer || found.id !== id || !settles(found, expires))
-    throw new ClientError('outcome-unproven', { transaction });
-  // [FATE-8] Only a refusal lacks the hash.
-  if (found.transaction === transaction || found.bodyHash === undefined || found.bodyHash === bodyHashOf(sent))
-    return { ...found, ...proved(found.status), transaction: found.transaction! };
-  return { status: 'conflict', first: found, ...proved('conflict') };
+
+  const outcome = evidence;
+  const hasSameId = outcome.signer === sent.signer && outcome.id === id;
+  if (!hasSameId || !settles(outcome, expires)) throw new ClientError('outcome-unproven', { transaction });
+
+  // Only a refusal lacks the body's hash, so a missing hash cannot make another body look applied [FATE-8].
+  const countsAsSameBody =
+    outcome.transaction === transaction || outcome.bodyHash === undefined || outcome.bodyHash === bodyHashOf(sent);
+  if (countsAsSameBody) return { ...outcome, ...withProof(outcome.status), transaction: outcome.transaction! };
+  return { status: 'conflict', first: outcome, ...withProof('conflict') };
 }

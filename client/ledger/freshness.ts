@@ -90,10 +90,12 @@ export function isConfirmed({ chainId, epoch, members }: EpochDocument, root: By
 /** [FRESH-3] True if the members of this epoch have confirmed the challenge at `height` or below. */
 export function isFresh(document: EpochDocument, challenge: Bytes, height: number, fresh?: Freshness): boolean {
   if (fresh === undefined) return false;
+
   const { sha256 } = native;
   const root = bytesOf(fresh.root);
   const leaf = leafHash(sha256, challenge);
   if (!verifyInclusion({ ...fresh, sha256, leaf, root, proof: fresh.siblings.map(bytesOf) })) return false;
+
   const byMember = new Map(fresh.confirmations.map((each) => [each.key, each]));
   const valid = [...byMember.values()].filter((each) => each.height <= height && isConfirmed(document, root, each));
   return valid.length >= confirmationsNeeded(document);

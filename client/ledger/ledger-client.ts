@@ -52,7 +52,7 @@ type PrefixRange<Prefix> = ListRange & { readonly prefix?: Prefix | undefined };
 
 /** Further calls of one client wait for their turn, and their `timeoutMs` counts from then. */
 const PAYMENTS_MAX = 2_048;
-/** If a node fails, all open payments want their fates. */
+/** Limits the concurrent queries for fates, because after a node's failure all open payments ask at once. */
 const FATE_QUESTIONS_MAX = 16;
 const NO_DATA = new Uint8Array();
 const encoder = new TextEncoder();
@@ -101,9 +101,11 @@ export class LedgerClient<L = unknown> {
   constructor(request: LedgerRequest) {
     const known = { epochs: true, recoveries: true, urls: true, read: true, ca: true } as const;
     refuseUnknown(request, { genesis: true, url: true, token: true, key: true, timeoutMs: true, ...known });
+
     const { url = [], urls = [], token, ca, key, timeoutMs = 60_000 } = request;
     const nodes = [url, urls].flat().map((node) => (typeof node === 'string' ? { url: node, token, ca, key } : node));
     this.#nodes = new NodeList(nodes, timeoutMs);
+
     this.epochs = chainOf(request.genesis, request);
     this.chainId = this.epochs.last.chainId;
     this.#reader = request.read;
@@ -182,16 +184,19 @@ export class LedgerClient<L = unknown> {
       const attempt = async (node: NodeAddress, signal: AbortSignal) => {
         const askedAt = performance.now();
         const { state, file } = await this.#ask(node, OWN_PATHS.outcomes, encoder.encode(`${from}`), read, signal);
+
         const { first, size, outcomes, proven } = outcomesIn(state);
         // An empty page before the end would let a node stall the stream with true answers.
         if (first !== from || (proven.length === 0 && from < size))
           throw new ClientError('outcome-unproven', { number: from });
+
         if (from + proven.length < size) nodes.noteBacklog(node, performance.now() - askedAt);
         const proof = JSON.stringify({ outcomes, ...file });
         return { size, height: state.height, outcomes: proven.map((each) => ({ ...each, proof })) };
       };
       return nodes.round(attempt, () => nodes.readDeadline.ms + (seen === undefined ? 0 : HOLD_MS), request.signal);
     };
+
     return streamOutcomes(ask, request, nodes.timeoutMs) as never;
   }
 
@@ -254,7 +259,7 @@ export class LedgerClient<L = unknown> {
     }
   }
 
-  /** [FATE-6] */
+  /** [FATE-6] Signs a body with a proved block time, submits it, and returns its fate. */
   async #send(user: Signer, given: unknown, options?: SendOptions): Promise<Fate> {
     const { id, body, firstAttemptAt, lifetimeMs } = paymentOf(given, options);
     return await this.#payments(async () => {
@@ -262,13 +267,18 @@ export class LedgerClient<L = unknown> {
         firstAttemptAt === undefined
           ? { id, ...(await this.#time.span(lifetimeMs)) }
           : await this.#safeEnvelope({ signer: user.id, id, firstAttemptAt }, lifetimeMs);
-      const reader = this.#reader ?? (user.sign === UserKey.prototype.sign ? readOwnTransaction : undefined);
+
+      const signsWithUserKey = user.sign === UserKey.prototype.sign;
+      const reader = this.#reader ?? (signsWithUserKey ? readOwnTransaction : undefined);
       const sent = this.#check(await user.sign(this.chainId, body, envelope), reader);
       if (!isSameEnvelope(sent, { signer: user.id, ...envelope }))
         throw new ClientError('transaction-invalid', { because: 'sign the given id, start and expiry' });
+
       const fate = await this.#submit(sent);
-      // The chain's time may have jumped.
-      if (!('number' in fate)) this.#time.forget();
+
+      // Without an outcome, the chain's time may have jumped past the expiry. The next call then asks for it again.
+      const hasOutcome = 'number' in fate;
+      if (!hasOutcome) this.#time.forget();
       return fate;
     });
   }
@@ -316,9 +326,10 @@ export class LedgerClient<L = unknown> {
 
   #submit(sent: ReadTransaction): Promise<Fate> {
     return this.#awaitFate(sent, async (node, ms) => {
-      const fate = await this.#submissions.submit(node, sent, ms);
-      if (typeof fate === 'object' && 'provedAt' in fate) this.height = Math.max(this.height, fate.provedAt.height);
-      return fate;
+      const reply = await this.#submissions.submit(node, sent, ms);
+      const isProvedFate = typeof reply === 'object' && 'provedAt' in reply;
+      if (isProvedFate) this.height = Math.max(this.height, reply.provedAt.height);
+      return reply;
     });
   }
 
@@ -360,16 +371,18 @@ export class LedgerClient<L = unknown> {
   async #ask(node: NodeAddress, path: string, data: Bytes, read: HeldRead, signal: AbortSignal) {
     const { height = 0, consistency, seen } = read;
     const question = { path, data, seen, height: Math.max(height, this.height), challenge: challengeFor(consistency) };
-    const found = await askCertified(node, question, this.epochs, signal);
-    if ('refused' in found && path === OWN_PATHS.outcomes && found.refused.startsWith('pruned'))
-      throw new ClientError('pruned', { because: found.refused });
-    if ('refused' in found)
-      throw new ClientError(path.startsWith(OWN_PATHS.outcome) ? 'no-outcome' : 'query-refused', {
-        because: found.refused,
-      });
-    this.height = Math.max(this.height, found.state.height);
-    return found;
+
+    const answer = await askCertified(node, question, this.epochs, signal);
+    if ('refused' in answer) throw errorForRefusedQuery(path, answer.refused);
+
+    this.height = Math.max(this.height, answer.state.height);
+    return answer;
   }
+}
+
+function errorForRefusedQuery(path: string, because: string): ClientError {
+  if (path === OWN_PATHS.outcomes && because.startsWith('pruned')) return new ClientError('pruned', { because });
+  return new ClientError(path.startsWith(OWN_PATHS.outcome) ? 'no-outcome' : 'query-refused', { because });
 }
 
 /** Returns a function that runs at most `max` pieces of work at once, in the order of the calls. */

@@ -110,8 +110,12 @@ export function verifyListPage<Value>(
   const { limit = LIST_LIMITS.entriesByDefault } = range;
   const lines = (decodeUtf8(value) ?? '').split('\n', limit + 3);
   if (lines.length < 2 || lines.length > limit + 2) return null;
+
+  // The first and the last line have only a key. Each line between them is an entry, with a key and a value.
   const rows = lines.map((line) => line.split('\t', 3));
   if (rows.some((row, at) => row.length !== (at === 0 || at === rows.length - 1 ? 1 : 2))) return null;
+
+  // Each leaf is rebuilt with the key of the next line. The hash of the first leaf's value comes from the proof.
   const paths = rows.map(([name]) => (name === 'null' ? undefined : textHash(name!)));
   const leaves = rows.slice(0, -1).map(([name, text], at) => leafOf(textHash(name!), text ?? '', paths[at + 1]));
   leaves[0]!.set(proof.subarray(0, HASH_BYTES), HASH_BYTES);
@@ -122,8 +126,12 @@ export function verifyListPage<Value>(
   const start = startOf(range);
   // The first line may also be one of synod's own keys, which are lists.
   const isBefore = (key: unknown) => typeof key === 'string' && compareKeys(key, start) < 0;
-  if (!(isBefore(before) || lines[0] === JSON.stringify(SENTINEL)) || isBefore(keys[0])) return null;
-  const inside = keys.filter((key) => key !== null && isInside(range, key)).length;
-  const count = lines.length - 2;
-  return inside < count || (inside > 0 && count === 0) ? null : pageIn(range, lines);
+  const beginsBeforeRange = isBefore(before) || lines[0] === JSON.stringify(SENTINEL);
+  if (!beginsBeforeRange || isBefore(keys[0])) return null;
+
+  const keysInRange = keys.filter((key) => key !== null && isInside(range, key)).length;
+  const entryCount = lines.length - 2;
+  const hasEntryBeyondRange = keysInRange < entryCount;
+  const withholdsFirstEntry = keysInRange > 0 && entryCount === 0;
+  return hasEntryBeyondRange || withholdsFirstEntry ? null : pageIn(range, lines);
 }

@@ -175,7 +175,7 @@ export function leafOf(path: Bytes, text: string | undefined, next = NO_HASH): B
 export const nextIn = (leaf: Bytes): Bytes | undefined =>
   leaf.length === LEAF_BYTES ? leaf.slice(2 * HASH_BYTES) : undefined;
 
-/** Small numbers repeat. */
+/** Caches the hashes of very short values, because many keys hold the same small number. */
 const shortHashes = new BoundedCache<Bytes>(4_096);
 
 function valueHash(text: string): Bytes {
@@ -193,12 +193,20 @@ function valueHash(text: string): Bytes {
 export function updateTree(pages: TreePages, changes: readonly Bytes[], id = 1, bit = 0): Bytes {
   let page = pages.get(id) ?? NOTHING;
   let below = changes;
+
+  // A bucket that has grown too large becomes an inner page, and its leaves are inserted again below that page.
   const isFull = Math.max(changes.length, page.length / LEAF_BYTES) > BUCKET_LEAVES_MAX && bit < PAGE_BIT_MAX;
-  if (page.length !== INNER_BYTES && isFull && changes.length > 0)
-    [page, below] = [new Uint8Array(INNER_BYTES), [...leavesIn(page), ...changes]];
+  const mustSplit = page.length !== INNER_BYTES && isFull && changes.length > 0;
+  if (mustSplit) {
+    below = [...leavesIn(page), ...changes];
+    page = new Uint8Array(INNER_BYTES);
+  }
+
+  // A bucket takes the changes itself. An inner page passes them down, and hashes only the nodes on their way.
   if (page.length !== INNER_BYTES) page = changes.reduce(withChange, page);
   const updateNode = (node: number, at: number, own: readonly Bytes[]): Bytes => {
     if (own.length === 0) return nodeIn(page, node);
+
     let hash: Bytes;
     if (node < 16) {
       const [left, right] = sidesOf(own, at);
@@ -207,6 +215,7 @@ export function updateTree(pages: TreePages, changes: readonly Bytes[], id = 1, 
     page.set(hash, HASH_BYTES * (node - 1));
     return hash;
   };
+
   const hash = page.length === INNER_BYTES ? updateNode(1, bit, below) : bucketHash(page, 0, page.length, bit);
   if (changes.length > 0) pages.set(id, isEmpty(hash) ? NOTHING : page);
   return hash;
@@ -217,10 +226,12 @@ export function isPageSound(pages: TreePages, id: number, page: Bytes): boolean 
   const bit = 4 * (id.toString(16).length - 1);
   const isInner = page.length === INNER_BYTES;
   if (!isInner && page.length % LEAF_BYTES !== 0) return false;
+
   for (let node = 1; isInner && node < 16; node++) {
     const hash = joined(bit + 31 - Math.clz32(node), nodeIn(page, 2 * node), nodeIn(page, 2 * node + 1));
     if (!equalBytes(hash, nodeIn(page, node))) return false;
   }
+
   if (id === 1) return true;
   const parent = pages.get(Math.floor(id / 16));
   const named = parent?.length === INNER_BYTES ? nodeIn(parent, 16 + (id % 16)) : NO_HASH;
@@ -241,6 +252,7 @@ export function leafAt(pages: TreePages, path: Bytes, id = 1, bit = 0): Bytes {
 export function provePath(pages: TreePages, path: Bytes, id = 1, bit = 0): Bytes {
   const page = pages.get(id) ?? NOTHING;
   const steps: Bytes[] = [];
+
   if (page.length === INNER_BYTES) {
     let node = 1;
     for (; node < 16; bit++) {
@@ -250,6 +262,7 @@ export function provePath(pages: TreePages, path: Bytes, id = 1, bit = 0): Bytes
     }
     return concat(provePath(pages, path, 16 * id + node - 16, bit), ...steps);
   }
+
   let from = 0;
   let to = page.length;
   while (to - from > LEAF_BYTES) {
@@ -269,8 +282,12 @@ export function provePath(pages: TreePages, path: Bytes, id = 1, bit = 0): Bytes
 export function verifyMapProof(root: Bytes, key: MapKey, value: Bytes | null, proof: Bytes): boolean {
   const path = pathOf(key);
   const leaf = proof.subarray(0, LEAF_BYTES);
-  if ((comparePaths(path, leaf, 0) === 0) !== (value !== null)) return false;
+
+  const isLeafOfKey = comparePaths(path, leaf, 0) === 0;
+  const claimsPresence = value !== null;
+  if (isLeafOfKey !== claimsPresence) return false;
   if (value !== null && !equalBytes(leaf.subarray(HASH_BYTES, 2 * HASH_BYTES), sha256(value))) return false;
+
   return leadsTo(root, path, proof);
 }
 
@@ -285,6 +302,7 @@ const stepsIn = (proof: Bytes) =>
 function leadsTo(root: Bytes, path: Bytes, proof: Bytes): boolean {
   const steps = (proof.length - LEAF_BYTES) / STEP_BYTES;
   if (!Number.isInteger(steps) || steps < 0 || steps > 256) return false;
+
   let hash = leafHash(proof);
   for (const { bit, sibling } of stepsIn(proof))
     hash = bitOf(path, bit) === 0 ? branchHash(bit, hash, sibling) : branchHash(bit, sibling, hash);
@@ -308,6 +326,7 @@ export function proveLeaves(pages: TreePages, paths: readonly Bytes[]): Bytes {
       else parts.push(group[0]!.subarray(at + 1, at + STEP_BYTES));
     }
   };
+
   visit(
     paths.map((path) => provePath(pages, path)),
     1,
@@ -326,13 +345,16 @@ export function verifyLeaves(root: Bytes, leaves: readonly Bytes[], proof: Bytes
       at += HASH_BYTES;
       return proof.subarray(at - HASH_BYTES, at);
     }
+
     const tag = proof[at++];
     if (tag === TAG.leaf) return group.length === 1 ? leafHash(group[0]!) : null;
+
     const bit = proof[at++] ?? -1;
     if (tag !== TAG.branch || bit < fromBit) return null;
     const [left, right] = sidesOf(group, bit).map((side) => hashOf(side, bit + 1));
     return left && right ? branchHash(bit, left, right) : null;
   };
+
   const hash = hashOf(leaves, 0);
   return hash !== null && at === proof.length && equalBytes(hash, root);
 }
@@ -350,6 +372,7 @@ export function followLeaves(root: Bytes, before: Bytes | undefined, leaves: rea
       : stepsIn(before)
           .filter(({ bit }) => bitOf(before, bit) === 1)
           .reverse();
+
   let last = before;
   for (const leaf of leaves) {
     if (last !== undefined) {
@@ -362,8 +385,10 @@ export function followLeaves(root: Bytes, before: Bytes | undefined, leaves: rea
     }
     last = leaf;
   }
+
   if (last === undefined || !equalBytes(last, proof.subarray(0, LEAF_BYTES)) || !leadsTo(root, last, proof))
     return 'wrong';
+
   const steps = stepsIn(proof).reverse();
   const proved = steps.filter(({ bit }) => bitOf(proof, bit) === 1);
   if (proved.length !== left.length || proved.some(({ sibling }, at) => !equalBytes(sibling, left[at]!.sibling)))
@@ -403,6 +428,7 @@ function leavesIn(bucket: Bytes): Bytes[] {
 function withChange(bucket: Bytes, change: Bytes): Bytes {
   let at = 0;
   while (at < bucket.length && comparePaths(change, bucket, at) > 0) at += LEAF_BYTES;
+
   const isThere = at < bucket.length && comparePaths(change, bucket, at) === 0;
   const leaf = change.length === LEAF_BYTES ? change : NOTHING;
   if (!isThere || leaf === NOTHING)

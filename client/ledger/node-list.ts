@@ -55,7 +55,7 @@ export class NodeList {
     for (let last: Error | undefined; ; ) {
       const found = await this.round(attempt, () => Math.min(this.readDeadline.ms, deadline - performance.now()));
       if (!(found instanceof Error)) return found;
-      // The attempt that the deadline has cut off says least.
+      // An attempt that the deadline has cut off explains less than the one before it.
       if (performance.now() >= deadline) throw last ?? found;
       last = found;
     }
@@ -78,6 +78,7 @@ export class NodeList {
       const end = () => ending.abort();
       const timer = setTimeout(end, Math.max(0, ms()));
       signal?.addEventListener('abort', end);
+
       try {
         const value = await attempt(node, ending.signal);
         this.readDeadline.noteTurn(performance.now() - beganAt);
@@ -94,6 +95,7 @@ export class NodeList {
         signal?.removeEventListener('abort', end);
       }
     }
+
     const passing = failures.find((error) => error instanceof NodeUnavailable);
     if (passing === undefined) throw failures[0];
     return await new Promise((resolve) => setTimeout(resolve, RETRY_MS, passing));

@@ -133,6 +133,7 @@ export function decodeRangeProof(proof: Bytes): RangeProof {
   const first = reader.u64();
   const count = reader.u8();
   const headBytes = reader.u32();
+
   const range = Array.from({ length: count }, (_, i) => proof.subarray(HEAD_BYTES + 32 * i, HEAD_BYTES + 32 * i + 32));
   const rest = proof.subarray(HEAD_BYTES + 32 * count);
   return { first, range, head: decodeUtf8(rest.subarray(0, headBytes)) ?? '?', mapProof: rest.subarray(headBytes) };
@@ -145,10 +146,17 @@ export function decodeRangeProof(proof: Bytes): RangeProof {
 export function verifyOutcomes(hash: Bytes, lines: Bytes, proof: Bytes) {
   if (proof.length < HEAD_BYTES) return null;
   const { first, range, head, mapProof } = decodeRangeProof(proof);
-  if (!verifyMapProof(hash, LOG_KEY, head === '' ? null : new TextEncoder().encode(head), mapProof)) return null;
+
+  // The first proof leads from the head of the log to the application hash. An empty log has no head in the state.
+  const storedHead = head === '' ? null : new TextEncoder().encode(head);
+  if (!verifyMapProof(hash, LOG_KEY, storedHead, mapProof)) return null;
+
+  // The second proof leads from the outcomes to that head. An empty page is true only beyond the end of the log.
   const log = frontierIn(head);
   const texts = lines.length === 0 ? [] : (decodeUtf8(lines) ?? '').split('\n');
   const claim = { sha256, leaves: texts.map(outcomeLeaf), start: first, size: log.size, proof: range };
-  if (!(texts.length === 0 ? first >= log.size : verifyRange({ ...claim, root: log.root() }))) return null;
+  const isProved = texts.length === 0 ? first >= log.size : verifyRange({ ...claim, root: log.root() });
+  if (!isProved) return null;
+
   return { first, size: log.size, outcomes: texts.map((text): LedgerOutcome => JSON.parse(text)) };
 }

@@ -59,12 +59,14 @@ export async function* streamOutcomes<Outcome extends ProvenOutcome>(
   let seen: number | undefined;
   let heartbeatAt = 0;
   let failingSince: number | null = null;
+
   while (!signal?.aborted) {
     // biome-ignore lint/plugin: the caller compares this time with its own clock, and never with a block
     const asOf = Date.now();
     const askedAt = performance.now();
     const isHeartbeat = askedAt >= heartbeatAt;
     const page = await ask(next, isHeartbeat, seen);
+
     if (page instanceof ClientError) {
       seen = undefined;
       heartbeatAt = 0;
@@ -74,14 +76,17 @@ export async function* streamOutcomes<Outcome extends ProvenOutcome>(
       onStatus?.({ status: 'outage', error: page });
       continue;
     }
+
     failingSince = null;
     yield* page.outcomes;
     next += page.outcomes.length;
+
     const { height, size } = page;
     if (isHeartbeat && next >= size) {
       heartbeatAt = askedAt + HEARTBEAT_MS;
       onStatus?.({ status: 'live', asOf, height });
     }
+
     if (height === seen && performance.now() < askedAt + PAUSE_MS)
       await new Promise((end) => setTimeout(end, PAUSE_MS));
     seen = next < size ? undefined : height;

@@ -57,25 +57,30 @@ export async function accountIn({ unverified, ...facts }: CertifiedState): Promi
   // `verifyProof` leads here from the main entry point. With `catch`, a bundler accepts that the packages are absent.
   const { verifyMerkleProof } = await import('@ethereumjs/mpt').catch(missing);
   const { RLP } = await import('@ethereumjs/rlp').catch(missing);
+
   const keys = unverified.value ?? NOTHING;
   if (keys.length % 32 !== 20) return false;
   const leafOf = async (root: Bytes, key: Bytes, nodes: Bytes[] = []) =>
     equalBytes(root, EMPTY_TRIE) ? null : verifyMerkleProof(keccak_256(key), nodes, { root });
+
   try {
     // A proof of another form throws, or fails a comparison of hashes.
     const [[header], ...paths] = RLP.decode(unverified.proof) as [[Bytes], ...Bytes[][]];
     if (!equalBytes(keccak_256(header), facts.hash)) return false;
     const fields = RLP.decode(header) as Bytes[];
+
     const leaf = await leafOf(fields[HEADER.stateRoot]!, keys.subarray(0, 20), paths.shift());
     const [nonce, balance, root = EMPTY_TRIE, codeHash = keccak_256(NOTHING)] = leaf
       ? (RLP.decode(leaf) as Bytes[])
       : [];
+
     const storage = new Map<bigint, bigint>();
     for (let at = 20; at < keys.length; at += 32) {
       const slot = keys.subarray(at, at + 32);
       const value = await leafOf(root, slot, paths.shift());
       storage.set(numberOf(slot), value ? numberOf(RLP.decode(value) as Bytes) : 0n);
     }
+
     return {
       ...facts,
       address: `0x${toHex(keys.subarray(0, 20))}`,

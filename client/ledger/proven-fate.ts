@@ -62,6 +62,7 @@ export function verifyFateProof(
   const { fate: shown, ...answer } = file;
   const sent = readTransaction(transaction ?? bytesOf(shown.bytes), chainIdOf(genesis), known.read);
   const fate = fateIn(sent, state, answer);
+
   const isAsked = file.data === toHex(fateQuestion(sent));
   if (isAsked && 'proof' in fate && sortedJson(JSON.parse(fate.proof).fate) === sortedJson(shown)) return fate;
   throw new ClientError('outcome-unproven', { transaction: fate.transaction });

@@ -55,6 +55,7 @@ export function verifyListProof<Value = unknown>(
 ): ProvenList<Value> {
   checkRange(range);
   const { file, state } = verifySaved(answerForms.list, text, genesis, known);
+
   const named = rangeIn(bytesOf(file.data));
   const page = named && listIn(state, named);
   const { entries = page?.entries, next = page?.next } = file;

@@ -52,6 +52,7 @@ export function soleOutcomeIn(state: CertifiedState, hash: Bytes) {
 export function verifyOutcomesProof(text: string, genesis: Bytes, known: KnownHistory = {}): ProvenOutcome[] {
   const { file, state } = verifySaved(answerForms.outcomes, text, genesis, known);
   const { first, outcomes, proven } = outcomesIn(state);
+
   const isAsked =
     file.path === OWN_PATHS.outcomes
       ? file.data === toHex(ascii(`${first}`))

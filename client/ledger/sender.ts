@@ -107,6 +107,7 @@ export class ProvedTime {
         .finally(() => (this.#asking = undefined));
       this.#known = await this.#asking;
     }
+
     const { time, at } = this.#known;
     return { start: time, expires: time + Math.min(LIFETIME_MS.max, Math.abs(now() - at) + lifetimeMs) };
   }

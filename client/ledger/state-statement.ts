@@ -85,9 +85,11 @@ export function confirming(
 ): StateStatement[] {
   const { chainId, members, start } = document;
   if (state.height < start.height) return [];
+
   const payload = statementPayload(statedIn(document, state));
   const signed = frameSigningBytes(chainId, 'app-statement', payload);
   const equal = statements.filter((each) => equalBytes(statementPayload(each), payload));
+
   return members.flatMap(({ publicKey }) => {
     const own = toHex(publicKey);
     return (

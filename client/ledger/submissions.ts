@@ -57,23 +57,27 @@ export class Submissions {
     const { bytes, transaction } = sent;
     const request = this.#join(node, bytes, ms);
     let reply = await request.reply;
-    // A node refuses a whole request for one transaction.
+
+    // One bad transaction makes a node refuse the whole request, so each transaction is then sent alone.
     if ('code' in reply && request.all.length > 1) reply = await this.#post(node, [bytes], ms);
     if ('code' in reply) throw new ClientError('submit-refused', { because: `${reply.code}: ${reply.message}` });
     return reply.fates.get(transaction)?.(sent) ?? reply.height;
   }
 
+  /** Adds the transaction to the next request if it fits there. Otherwise schedules a new request. */
   #join(node: NodeAddress, transaction: Bytes, ms: number) {
     const { bundleBytesMax, bundleTransactionsMax } = this.#epochs.last.parameters;
     const bytes = transaction.length + FRAMING_BYTES;
+
     const next = this.#next;
-    const isAlike = next?.node === node && Math.abs(next.ms - ms) < ms / 4;
+    const hasSameNodeAndTimeout = next?.node === node && Math.abs(next.ms - ms) < ms / 4;
     const countMax = Math.min(OUTCOMES_PER_REQUEST, bundleTransactionsMax);
-    if (isAlike && next.all.length < countMax && next.bytes + bytes <= bundleBytesMax) {
+    if (hasSameNodeAndTimeout && next.all.length < countMax && next.bytes + bytes <= bundleBytesMax) {
       next.all.push(transaction);
       next.bytes += bytes;
       return next;
     }
+
     const all = [transaction];
     const reply = new Promise((resolve) => setTimeout(resolve)).then(() => {
       if (this.#next?.all === all) this.#next = undefined;

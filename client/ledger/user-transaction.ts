@@ -30,6 +30,7 @@ export function envelopeIn(transaction: Bytes): Omit<Signed, 'body'> | null {
   const length = transaction[ID_AT - 1] ?? 0;
   // Only an object begins with a brace.
   if (transaction[ID_AT + length] !== 0x7b || length > ID_BYTES_MAX) return null;
+
   const reader = new LayoutReader(transaction.subarray(ENVELOPE_AT, ID_AT));
   const id = decodeUtf8(transaction.subarray(ID_AT, ID_AT + length)) ?? '';
   const envelope = { signer: toHex(transaction.subarray(0, 32)), id, start: reader.u64(), expires: reader.u64() };
@@ -58,6 +59,7 @@ export function readChecked(transaction: Bytes, isValid: boolean): Signed | Refu
   const envelope = envelopeIn(transaction);
   if (envelope === null) return { refused: 'malformed' };
   if (!isValid) return { refused: 'bad-signature' };
+
   try {
     return Object.assign(envelope, { body: parsePortable(decodeUtf8(bodyIn(transaction)) ?? '') as Signed['body'] });
   } catch {

@@ -54,11 +54,13 @@ export class Caller {
   constructor(options: CallerOptions) {
     const { crypto, document, expected, binding } = options;
     const { chainId, epoch } = document;
+
     // [AUTH-10] Without TLS or an expected key,
     // the dialled host could pass the whole connection on to another node, and read along.
     const signer = binding !== null || expected !== null ? options.signer : undefined;
     this.#options = options;
     this.#signer = signer ?? clientSigner(SecretKey.generate(), chainId);
+
     this.#own = { crypto, chainId, epoch, side: 'initiator', key: this.#signer.publicKey } as const;
     this.#handshake = new Handshake({
       ...this.#own,
@@ -70,6 +72,7 @@ export class Caller {
       bindsQueries: true,
       passes: this.#signer.passes,
     });
+
     for (const message of this.#handshake.start()) this.send(message);
   }
 
@@ -77,6 +80,7 @@ export class Caller {
   greet(frame: Frame): HandshakeStep {
     const step = this.#handshake.receive(frame);
     if ('refused' in step) return step;
+
     for (const message of step.send) this.send(message);
     if (step.peer !== null) {
       this.keys = new ConnectionKeys(this.#own, step.peer);

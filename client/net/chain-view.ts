@@ -81,6 +81,7 @@ export class ChainView {
     const before = this.#head.certificate;
     const proof = decodeEpochProof(native.sha256, this.#epochs.proofs.at(-1) ?? new Uint8Array(0));
     if ('refused' in proof || before?.epoch === this.epoch) return null; // epoch 0 has no epoch proof
+
     const { certificate } = proof;
     this.#head = { height: certificate.height, hash: certificate.hash, certificate };
     return before !== null && this.#epochs.rulesOut(before) ? before : null;
@@ -104,8 +105,10 @@ export class ChainView {
     // The epoch is unknown or over. The report is useless, but it is no lie.
     if (epoch !== this.epoch) return undefined;
     if (primary !== primaryIn(this.#document, view)) return 'head-primary';
+
     const code = this.hearCertificate({ height, certificate });
     if (code !== undefined) return code;
+
     this.#claimed[from] = view;
     // One of `oneHonest` replicas is honest. So if all of them have reached a view, an honest replica has.
     const sorted = [...this.#claimed].sort((a, b) => b - a);
@@ -117,6 +120,7 @@ export class ChainView {
   hearCertificate({ height, certificate }: Pick<Head, 'height' | 'certificate'>): string | undefined {
     if (certificate === null) return undefined;
     if (certificate.height > height) return 'head-certificate';
+
     // Verify the certificate only if it is above the known head.
     if (certificate.height <= this.height) return undefined;
     const signers = this.#epochs.signersOf(certificate.epoch);

@@ -84,6 +84,7 @@ export class Conversation {
     this.ready = new Promise((resolve) => {
       this.#resolveReady = resolve;
     });
+
     this.#restartTimer();
     this.#socket = request.openSocket(request.url, {
       open: (binding) => this.#greet(binding ?? null),
@@ -91,6 +92,7 @@ export class Conversation {
       pinged: () => this.#pinged(),
       closed: (reason) => this.#close(reason === '' ? 'closed' : reason),
     });
+
     request.signal?.addEventListener('abort', this.#abort);
     if (request.signal?.aborted) this.end();
   }
@@ -142,9 +144,11 @@ export class Conversation {
     if (!this.isOpen) return;
     this.isOpen = false;
     this.code = code;
+
     clearTimeout(this.#timer);
     this.#request.signal?.removeEventListener('abort', this.#abort);
     this.#socket.close();
+
     this.#resolveReady();
     this.#wakeReader();
   }
@@ -167,8 +171,10 @@ export class Conversation {
     if (!this.isOpen) return;
     this.#allowance -= Math.max(bytes.length, FRAME_BYTES_MIN);
     if (this.#allowance < 0) return this.#close('frames-unasked');
+
     const frame = decodeFrame(bytes);
     if (isRefusal(frame)) return this.#close(frame.refused);
+
     if (this.#caller?.keys === null) {
       const step = this.#caller.greet(frame);
       this.build = ('refused' in step ? step.proved : step)?.peer?.build ?? null;
@@ -176,14 +182,17 @@ export class Conversation {
       if (step.peer !== null) this.#resolveReady();
       return;
     }
+
     const { kind, payload } = frame;
     // The node that proved its key may continue under any other.
     if (kind === 'rekey') return;
     if (!isGatewayKind(kind)) return this.#close('frame-kind');
+
     const { crypto } = this.#request;
     // Most answers carry their own proofs. For the others, the caller checks the frame's signature.
     const message = decodePayload(kind, payload, { sha256: crypto.sha256, parameters: storedParameters });
     if (isRefusal(message)) return this.#close(message.refused);
+
     // Ignore heads: after a view change the node sends one to every client.
     if (kind === 'head') return;
     // The cast is safe: isGatewayKind was checked above.

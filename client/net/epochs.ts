@@ -41,6 +41,7 @@ export async function learnEpochs(request: LearnRequest): Promise<Learnt> {
     talk.end();
     return { epochs: epochs.last.epoch - before, code, fork };
   };
+
   let from = Math.max(1, before);
   let mayStartOver = before > 1;
   for (let asked = 0; asked < answersMax(epochs); asked++) {
@@ -48,9 +49,11 @@ export async function learnEpochs(request: LearnRequest): Promise<Learnt> {
     if (answer === null) return end(talk.code);
     // [WIRE-35] An epoch proof needs no signature of its sender.
     if (answer.message.kind !== 'epochs') return end('frame-kind');
+
     const { proofs } = answer.message;
     const known = epochs.last.epoch;
     const refused = learnProofs(epochs, proofs);
+
     // The histories may have forked earlier. The first epoch proof that differs shows that.
     const isUnclear = mayStartOver && (proofs.length === 0 || refused?.code === 'certificate-epoch');
     mayStartOver = false;
@@ -106,6 +109,7 @@ export function learnProofs(epochs: EpochChain, proofs: readonly Bytes[]): Refus
     if (epochs.knows(bytes)) continue;
     const known = epochs.add(bytes);
     if (!('refused' in known)) continue;
+
     const proof = decodeEpochProof(native.sha256, bytes);
     const ended = 'refused' in proof ? undefined : epochEndedBy(native.sha256, proof);
     return { code: known.refused, epoch: ended === undefined ? null : asEpoch(ended + 1) };
@@ -150,6 +154,7 @@ export class EpochLearner {
     const now = performance.now();
     const before = this.#askedAt.get(url);
     if (this.#closed || (before !== undefined && now - before < this.#world.pauseMs)) return;
+
     if (this.#askedAt.size >= addressesMax) this.#askedAt.clear();
     this.#askedAt.set(url, now);
     this.#waiting.set(url, { name, target });
@@ -164,6 +169,7 @@ export class EpochLearner {
   async #next(): Promise<void> {
     if (this.#busy) return;
     this.#busy = true;
+
     for (const [url, { name, target }] of this.#waiting) {
       this.#waiting.delete(url);
       const { epochs, code } = await learnEpochsInTurn({ ...this.#world, ...target }, this.#world.deadline);

@@ -29,6 +29,7 @@ export function fetchFromNode(url: string, { body, ...options }: NodeRequest): P
     setMaxListeners(0, options.signal);
     const target = new URL(url);
     const [send, agent] = target.protocol === 'https:' ? [https, agents.https] : [http, agents.http];
+
     const request = send(target, { ...options, agent, ...dialOptions(options.signal) }, (answer) => {
       const status = answer.statusCode ?? 0;
       // Node takes a stream as a body, which the types of a browser do not know.

@@ -46,6 +46,7 @@ export class Names {
     const lookup = this.#running.get(name) ?? this.#start(name);
     lookup.callers += 1;
     signal?.addEventListener('abort', () => --lookup.callers === 0 && lookup.ending.abort());
+
     const known = this.#lastGood.get(name);
     if (known === undefined) return lookup.found;
     return new Promise((resolve) => {
@@ -56,6 +57,7 @@ export class Names {
 
   #start(name: string): Lookup {
     if (this.#running.size >= NAMES_MAX) throw failure('EAI_AGAIN', name);
+
     const ending = new AbortController();
     const deadline = setTimeout(() => ending.abort(), HANDSHAKE_MS);
     const found = this.#resolve(name, ending.signal)
@@ -68,6 +70,7 @@ export class Names {
         clearTimeout(deadline);
         this.#running.delete(name);
       });
+
     const lookup = { found, ending, callers: 0 };
     this.#running.set(name, lookup);
     return lookup;
@@ -93,6 +96,7 @@ async function resolveOnLinux(name: string, signal: AbortSignal): Promise<Addres
   );
   if (listed.length > 0) return listed.map(withFamily);
   if (/(^|\.)localhost\.?$/.test(name)) return ['127.0.0.1', '::1'].map(withFamily); // RFC 6761
+
   const began = performance.now();
   const resolver = new dns.Resolver({ timeout: RETRY_MS });
   signal.addEventListener('abort', () => resolver.cancel());
@@ -100,6 +104,7 @@ async function resolveOnLinux(name: string, signal: AbortSignal): Promise<Addres
     const found = signal.aborted ? [] : await askServers(resolver, candidate);
     if (found.length > 0) return found.map(withFamily);
   }
+
   if (signal.aborted || performance.now() - began > RETRY_MS) throw failure('EAI_AGAIN', name);
   // The system may have other sources for local names, such as mDNS. No member's name server answers for those names.
   if (/^[^.]+(\.local)?$/.test(name)) return askSystem(name);
@@ -114,6 +119,7 @@ async function askServers(resolver: dns.Resolver, name: string): Promise<string[
     if (found.length > 0) patience ??= setTimeout(() => resolver.cancel(), PATIENCE_MS);
     return found;
   };
+
   const found = await Promise.all([ask('resolve4'), ask('resolve6')]);
   clearTimeout(patience);
   return found.flat();

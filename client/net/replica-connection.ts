@@ -167,6 +167,7 @@ export class ReplicaConnection {
   enter(member: Member): boolean {
     const isSameKey = equalBytes(this.#key ?? noKey, member.publicKey);
     if (!isSameKey && this.#state !== 'open') return false;
+
     this.#member = member;
     this.#key = member.publicKey;
     this.#rekeys = 0;
@@ -257,6 +258,7 @@ export class ReplicaConnection {
   /** Ends the present connection; the next one is tried after a pause. */
   end(code: string): void {
     if (this.#state === 'closed' || this.#state === 'waiting') return;
+
     const wasOpen = this.#state === 'open';
     this.#lastCode = code;
     this.#drop();
@@ -285,6 +287,7 @@ export class ReplicaConnection {
   tick(now: number, headIntervalMs: number, silenceMsMax = this.#options.settings.silenceMsMax): void {
     if (this.#unprovedSince !== null && now - this.#unprovedSince > rekeyMsMax) return this.end('rekey-missing');
     if (!this.open) return;
+
     if (this.#askedAt !== null && now - Math.max(this.#askedAt, this.#streamedAt) > silenceMsMax) {
       this.end('silent');
       return;
@@ -298,10 +301,12 @@ export class ReplicaConnection {
     connections += 1;
     const serial = connections;
     this.#serial = serial;
+
     // Ignore the events of an abandoned socket.
     const current = (then: () => void) => {
       if (this.#serial === serial && this.#state !== 'closed' && this.#state !== 'waiting') then();
     };
+
     this.#timer = setTimeout(() => this.#fail('handshake-timeout'), HANDSHAKE_MS);
     const events: SocketEvents = {
       open: (binding = null) =>
@@ -320,6 +325,7 @@ export class ReplicaConnection {
       message: (bytes) => current(() => this.#received(bytes)),
       closed: (reason) => current(() => this.end(reason === '' ? 'closed' : reason)),
     };
+
     this.#socket = settings.openSocket(this.url, events, this.#keyHint());
   }
 
@@ -340,11 +346,13 @@ export class ReplicaConnection {
       this.#fail(frame.refused);
       return;
     }
+
     if (this.#caller?.keys === null) {
       this.#greet(this.#caller, frame);
       return;
     }
     if (frame.kind === 'rekey') return this.#rekeyed(frame);
+
     const { epoch, crypto } = this.#options;
     if (!equalBytes(frame.sender, this.#caller?.keys?.peer.key ?? noKey)) {
       this.suspect('frame-sender');
@@ -355,6 +363,7 @@ export class ReplicaConnection {
       this.suspect('frame-kind');
       return;
     }
+
     // Blocks of a stream may belong to earlier epochs. The follower checks the limits of those epochs.
     const message = decodeMessage(frame, { sha256: crypto.sha256, parameters: storedParameters });
     if (isRefusal(message)) {
@@ -365,12 +374,14 @@ export class ReplicaConnection {
       this.suspect('frame-kind');
       return;
     }
+
     // [EPO-23] Until the member's key is proved, accept only epoch proofs and other messages that need no signature.
     if (!this.open && message.kind !== 'epochs' && !provesItself(message)) return;
     if (!provesItself(message) && !this.#signed(frame)) {
       this.end('frame-signature');
       return;
     }
+
     if (message.kind === 'follow-blocks') this.#streamedAt = performance.now();
     if (message.kind === 'head') {
       if (this.#askedAt !== null) this.#noteTrip(performance.now() - this.#askedAt);
@@ -379,6 +390,7 @@ export class ReplicaConnection {
       this.#claimedAt = performance.now();
       if (message.epoch > epoch().epoch) this.#options.events.outdated(this);
     }
+
     this.#options.events.message(this, message);
   }
 
@@ -399,8 +411,10 @@ export class ReplicaConnection {
     // Do not suspect the member: somebody else may hold its replaced key.
     const refusal = this.#caller?.keys?.receive(frame) ?? null;
     if (refusal !== null) return this.end(refusal.refused);
+
     this.#rekeys += 1;
     if (this.#rekeys > rekeysMax) return this.end('rekeys-max');
+
     // A non-member may use any key that it proves.
     if (this.#member === null) this.#key = this.#caller?.keys?.peer.key ?? null;
     this.#believe();
@@ -412,6 +426,7 @@ export class ReplicaConnection {
     const isProved = equalBytes(this.#caller?.keys?.peer.key ?? noKey, this.#key ?? noKey);
     this.#unprovedSince = isProved ? null : (this.#unprovedSince ?? performance.now());
     if (!isProved || wasOpen) return;
+
     // Answers that arrived meanwhile may have been dropped.
     this.#askedAt = null;
     this.queryHead(performance.now());
@@ -426,11 +441,13 @@ export class ReplicaConnection {
       return;
     }
     if (step.peer === null) return;
+
     this.#key = step.peer.key;
     clearTimeout(this.#timer);
     this.#state = 'open';
     this.#attempts = 0;
     this.#lastCode = null;
+
     this.#options.events.opened(this);
     this.queryHead(performance.now());
     if (step.peer.epoch > this.#options.epoch().epoch) this.#options.events.outdated(this);

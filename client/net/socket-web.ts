@@ -14,6 +14,7 @@ export const openWebSocket: OpenSocket = (url, events) => {
     queueMicrotask(() => events.closed(error instanceof Error ? error.message : 'address'));
     return { send: () => undefined, bufferedBytes: 0, close: () => undefined };
   }
+
   let ended = false;
   // Do not wait for the closing handshake, since a faulty replica may never answer.
   const end = (reason: string) => {
@@ -24,6 +25,7 @@ export const openWebSocket: OpenSocket = (url, events) => {
     queueMicrotask(() => events.closed(reason));
   };
   const timer = setTimeout(() => end('the handshake timed out'), HANDSHAKE_MS);
+
   socket.binaryType = 'arraybuffer';
   socket.onopen = () => {
     clearTimeout(timer);
@@ -35,6 +37,7 @@ export const openWebSocket: OpenSocket = (url, events) => {
     else end('the message is no frame');
   };
   socket.onclose = ({ reason }) => end(NODE_REASONS.includes(reason) ? reason : 'closed');
+
   return {
     send(bytes) {
       if (socket.readyState === WebSocket.OPEN) socket.send(bytes);

@@ -51,6 +51,7 @@ export const openWebSocket: OpenSocket = (url, events, keyHint) => {
     ended = true;
     events.closed(reason);
   };
+
   const closing = new AbortController();
   let socket: WebSocket;
   let binding: Bytes | null = null;
@@ -76,6 +77,7 @@ export const openWebSocket: OpenSocket = (url, events, keyHint) => {
     queueMicrotask(() => end(error instanceof Error ? error.message : 'address'));
     return { send: () => undefined, bufferedBytes: 0, close: () => undefined };
   }
+
   socket.binaryType = 'nodebuffer';
   let reason = 'closed';
   socket.on('open', () => {
@@ -92,6 +94,7 @@ export const openWebSocket: OpenSocket = (url, events, keyHint) => {
     reason = message || code;
   });
   socket.on('close', (_, said) => end(NODE_REASONS.includes(String(said)) ? String(said) : reason));
+
   // Frames that are sent in the same task share one write.
   let corked = false;
   return {

@@ -87,6 +87,7 @@ function fateFacts({ text, document, known }: Answer) {
   const { height, epoch, trust } = fate.provedAt;
   // As text, because parsing could round a number.
   const body = decodeUtf8(bodyIn(bytes));
+
   return {
     lines: [
       `the transaction with SHA-256 ${fate.transaction} ${verdictOf(proven)},`,
@@ -112,6 +113,7 @@ function listFacts({ file, text, document, known }: Answer) {
   const range = rangeIn(bytesOf(file.data));
   if (range === null) throw new ClientError('list-unproven', { because: 'the file names no range' });
   const { entries, next, height, time, epoch, trust } = verifyListProof(text, document, range, known);
+
   const end =
     next === null ? 'has no other key' : `has no other key up to ${visibleJson(next)}, and goes on from there,`;
   return {
@@ -128,10 +130,12 @@ function listFacts({ file, text, document, known }: Answer) {
 async function accountFacts({ text, document, known }: Answer) {
   const proven = await verifyAccountProof(text, document, null, known);
   const { address, balance, nonce, blockNumber, timestamp, height, epoch, trust } = proven;
+
   const word = (value: bigint) => `0x${value.toString(16)}`;
   const slots = [...proven.storage].map(([slot, value]) => [word(slot), word(value)]);
   const blockHash = `0x${toHex(proven.hash)}`;
   const codeHash = `0x${toHex(proven.codeHash)}`;
+
   return {
     lines: [
       `the account ${address} has ${balance} wei and the nonce ${nonce},`,

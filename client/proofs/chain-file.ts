@@ -74,8 +74,10 @@ export async function* readChain(
   let verifier: ReturnType<OpenVerifier> | undefined;
   let height = 0;
   let certificate: Certificate | null = null;
+
   for await (const record of records(chunks)) {
     if ('problem' in record) return yield malformed(`${record.problem} after block ${height}`);
+
     if (record.first) {
       if (!isChainFile(record.bytes)) return yield malformed('not a chain file');
       if (equalBytes(record.bytes.subarray(CHAIN_TAG.length), genesis.chainId)) continue;
@@ -84,12 +86,14 @@ export async function* readChain(
         problem: 'the file and the genesis document belong to different chains',
       };
     }
+
     if (record.sort === 'proof') {
       if (verifier !== undefined) return yield malformed(`an epoch proof after block ${height}`);
       const problem = proofs.take(record.bytes);
       if (problem !== null) return yield problem;
       continue;
     }
+
     const message = decodeFollowed(record.bytes, context);
     if (isRefusal(message)) return yield malformed(`${message.refused} ${message.field} after block ${height}`);
     const block = message.blocks.length === 1 ? message.blocks[0] : undefined;
@@ -97,6 +101,7 @@ export async function* readChain(
     if (block === undefined || header === undefined) return yield malformed(`not one block after block ${height}`);
     // Headers alone would verify, so an archive without its transactions would pass.
     if (block.bundles === null) return yield malformed(`a block without its body after block ${height}`);
+
     // An audit also reads forged files that begin with genuine epoch proofs.
     const isNeeded =
       proofs.count === 0 ||
@@ -104,14 +109,17 @@ export async function* readChain(
       (proofs.count > header.epoch && isRecovered(epochs, proofs));
     if (verifier === undefined && open === verifierFrom && !isNeeded)
       return yield malformed(`${proofs.count} epoch proofs before a block of epoch ${header.epoch}`);
+
     verifier ??= open(epochs, header);
     const proven = verifier.feed(block);
     if ('refused' in proven) return yield { ...proven, problem: `${proven.field} at block ${header.height}` };
+
     height = header.height;
     // [PRF-1] Keys in force excuse a missing inclusion proof, but not a false one.
     certificate = block.inclusion ? null : block.certificate;
     yield* proven;
   }
+
   if (verifier === undefined) yield malformed('no block in it');
   else if (verifier.pending > 0) yield malformed(`the last ${verifier.pending} blocks have no certificate`);
   else if (verifier.lacksInclusion && !(certificate && certificateLasts(epochs, certificate)))
@@ -151,12 +159,14 @@ async function* records(chunks: Chunks): AsyncGenerator<Record> {
     for (;;) {
       if (first && held.length < PREFIX_BYTES) break;
       if (!first && held.length < RECORD_HEAD_BYTES) break;
+
       const start = first ? 0 : RECORD_HEAD_BYTES;
       const sort = first ? 'block' : sortOf(held[0]!); // four bytes are here
       const length = first ? PREFIX_BYTES : new DataView(held.buffer, held.byteOffset).getUint32(0) % 2 ** 24;
       if (sort === undefined) return yield { problem: 'a record of an unknown type' };
       if (length > RECORD_BYTES_MAX[sort]) return yield { problem: `a record of ${length} bytes` };
       if (held.length < start + length) break;
+
       // A copy: proven blocks must not pin the chunk.
       yield { first, sort, bytes: Uint8Array.from(held.subarray(start, start + length)) };
       held = held.subarray(start + length);

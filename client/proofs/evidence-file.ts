@@ -82,10 +82,12 @@ export function decodeEvidenceFile(bytes: Bytes, chainId: Hash): readonly Eviden
   if (bytes.length < PREFIX_BYTES || !isEvidenceFile(bytes)) return malformed('not an evidence file');
   if (!equalBytes(bytes.subarray(16, PREFIX_BYTES), chainId))
     return { refused: 'chain-mismatch', problem: 'the file is of another chain than the genesis document' };
+
   const records: EvidenceRecord[] = [];
   for (let at = PREFIX_BYTES; at < bytes.length; ) {
     const left = bytes.length - at - HEAD_BYTES;
     if (left < 0) return malformed(`it ends in the middle of record ${records.length + 1}`);
+
     const head = new LayoutReader(bytes.subarray(at, at + HEAD_BYTES));
     const number = head.u8();
     const length = head.u32();
@@ -94,6 +96,7 @@ export function decodeEvidenceFile(bytes: Bytes, chainId: Hash): readonly Eviden
     if (length > left) return malformed(`it ends in the middle of record ${records.length + 1}`);
     // Millions of empty records would take far more memory than their file.
     if (length < SIGNATURE_BYTES) return malformed(`record ${records.length + 1} is too short to hold a signature`);
+
     at += HEAD_BYTES;
     records.push({ sort, bytes: bytes.subarray(at, at + length) });
     at += length;
@@ -111,6 +114,7 @@ export function epochOfRecord({ sort, bytes }: EvidenceRecord, { sha256 }: Crypt
     const piece = decodeEvidence(bytes);
     return isRefusal(piece) ? null : piece.epoch;
   }
+
   const frame = decodeFrame(bytes);
   if (isRefusal(frame) || !isReplicaKind(frame.kind)) return null;
   const message = decodeReplicaPayload(frame.kind, frame.payload, { sha256, parameters: storedParameters });
@@ -129,6 +133,7 @@ export function encodeProvenEvidenceFile(
   const others = records.filter(({ sort }) => sort !== 'proof');
   const last = Math.max(0, ...others.map((record) => epochOfRecord(record, crypto) ?? 0));
   const proofs = epochs.proofs.slice(0, last).map((proof): EvidenceRecord => ({ sort: 'proof', bytes: proof }));
+
   const all = [...proofs, ...others];
   const size = all.reduce((sum, { bytes }) => sum + HEAD_BYTES + bytes.length, PREFIX_BYTES);
   return encodeEvidenceFile(chainId, size > EVIDENCE_FILE_BYTES_MAX ? others : all);
@@ -146,6 +151,7 @@ export function readEvidenceFile(
 ): EvidenceFile | EvidenceFileProblem {
   const records = decodeEvidenceFile(bytes, genesis.chainId);
   if ('refused' in records) return records;
+
   const pieces: EvidenceFile['pieces'][number][] = [];
   const statements: EvidenceFile['statements'][number][] = [];
   const proofs = new LeadingProofs(epochs);
@@ -154,6 +160,7 @@ export function readEvidenceFile(
       refused,
       problem: `record ${index + 1}${field === '' ? '' : `: ${field}`}`,
     });
+
     if (record.sort === 'proof') {
       if (index > proofs.count)
         return refuse({ refused: 'witness-file-malformed', field: 'an epoch proof after other records' });
@@ -161,12 +168,14 @@ export function readEvidenceFile(
       if (problem !== null) return refuse({ refused: problem.refused, field: problem.problem });
       continue;
     }
+
     if (record.sort === 'evidence') {
       const proven = verifyEvidence(record.bytes, { genesis, crypto, epochs });
       if ('refused' in proven) return refuse(proven);
       pieces.push({ bytes: record.bytes, proven });
       continue;
     }
+
     const frame = decodeFrame(record.bytes);
     if (isRefusal(frame)) return refuse(frame);
     const signed = verifyFrame(frame, contextOf(record, epochs, crypto));

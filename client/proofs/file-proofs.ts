@@ -38,6 +38,7 @@ export class LeadingProofs {
         refused: 'certificate-epoch',
         problem: `a proof of epoch ${known.epoch} in the place of epoch ${epoch}`,
       };
+
     this.#count += 1;
     return null;
   }

@@ -51,6 +51,7 @@ export function restingOn<Fields extends { readonly epoch: number }>(
   const trust = epochs.trustUpTo(epoch);
   const recoveries = epochs.recoveriesUpTo(epoch);
   const chainId = toHex(genesis.chainId);
+
   const chain = `in epoch ${fields.epoch} of chain "${genesis.name}" ${chainId}`;
   const inForce = epoch > fields.epoch ? [`and it still counts in epoch ${epoch}`] : [];
   const said = [...lines, chain, ...inForce, ...(trust === 'byzantine' ? [] : [TRUSTED])];
@@ -64,6 +65,7 @@ export function blockFacts(form: z.output<typeof blockSchema>, verifier: Verifie
   const block = verifyServedBlock(form, { ...verifier, isSaved: true });
   if ('refused' in block) throw notProved(block.refused, block.field);
   if (!holds(block.bundles, verifier.expected)) throw notProved('transaction-other');
+
   const { epoch, height, time, transactionCount: transactions } = block.header;
   const hash = toHex(block.hash);
   const line = `block ${height} ${hash} with these ${transactions} transactions was decided`;
@@ -75,15 +77,18 @@ export function checkpointFacts(note: string, verifier: Verifier) {
   const { epochs } = verifier;
   const signers = epochs.signersOf(asEpoch(Number(/^epoch (\d{1,15})$/m.exec(note)?.[1] ?? 0)));
   if (signers === undefined) throw notProved('certificate-epoch');
+
   const needed = (of: OfProtocol & Pick<EpochDocument, 'members'>) => checkpointQuorum(of, quorumsOf(of).quorum);
   const { start, end } = signers.span;
   const checkpoint = importCheckpointNote(note, { ...signers, span: { start, end: null }, quorum: needed(signers) });
   if ('refused' in checkpoint) throw notProved(checkpoint.refused);
   if (note.split('\n\u2014 ').length - 1 > checkpoint.signatures.length)
     throw notProved('proof-malformed', "a signature line is no member's");
+
   const { epoch, height } = checkpoint;
   if (height > (end?.height ?? height) || !certificateLasts(epochs, checkpoint, needed))
     throw notProved('checkpoint-epoch');
+
   const hash = toHex(checkpoint.hash);
   const logRoot = toHex(checkpoint.logRoot);
   const line = `the log up to block ${height} ${hash} has the root ${logRoot},`;
@@ -104,11 +109,13 @@ export function receiptFacts(text: string, { genesis, epochs }: Verifier) {
   if ('refused' in proven) throw notProved(proven.refused, proven.field);
   const receipt = parseReceipt(text);
   if ('refused' in receipt) throw notProved(receipt.refused, receipt.field);
+
   const { height, index, time, transaction, blockHash } = proven;
   const { view, signatures, epoch } = receipt.certificate;
   const document = epochs.at(asEpoch(epoch))!; // the receipt has been checked by its members
   const signers = namesOf(document.members, signatures);
   const sha256 = toHex(native.sha256(transaction));
+
   return {
     text: [
       `proved: this transaction of ${transaction.length} bytes, SHA-256 ${sha256},`,
@@ -148,6 +155,7 @@ export async function chainFacts(chunks: Chunks, { genesis, epochs, expected }: 
   let last = asEpoch(0);
   let isIncluded = false;
   let hasExpected = false;
+
   for await (const block of readChain(chunks, genesis, epochs)) {
     if ('refused' in block) throw notProved(block.refused, block.problem);
     hasExpected ||= holds(block.bundles ?? [], expected);
@@ -156,6 +164,7 @@ export async function chainFacts(chunks: Chunks, { genesis, epochs, expected }: 
     hash = toHex(block.hash);
     transactions += block.header.transactionCount;
     if (block.certificate === null) continue;
+
     certificates += 1;
     last = block.header.epoch;
     isIncluded = block.inclusion !== null || height === epochs.endOf(last)?.height;
@@ -163,6 +172,7 @@ export async function chainFacts(chunks: Chunks, { genesis, epochs, expected }: 
     for (const name of namesOf(members, block.certificate.signatures)) everySigner.add(name);
   }
   if (!hasExpected) throw notProved('transaction-other');
+
   const signers = [...everySigner].sort();
   const trust: Trust = epochs.trustUpTo(isIncluded ? last : epochs.last.epoch); // PRF-5
   const recoveries = epochs.recoveriesUpTo(last);
@@ -172,6 +182,7 @@ export async function chainFacts(chunks: Chunks, { genesis, epochs, expected }: 
       : `its epoch's members, the last of epoch ${last}`;
   const beginning =
     first === 1 ? 'from the genesis block on' : 'anchored by its own certificates, earlier blocks are not included';
+
   return {
     text: [
       `proved: blocks ${first} to ${height} of chain "${genesis.name}" ${toHex(genesis.chainId)},`,
@@ -201,10 +212,12 @@ export async function chainFacts(chunks: Chunks, { genesis, epochs, expected }: 
 export function evidenceFacts(bytes: Bytes, { genesis, epochs }: Verifier) {
   const evidence = readEvidenceFile(bytes, genesis, native, epochs);
   if ('refused' in evidence) throw notProved(evidence.refused, evidence.problem);
+
   const { pieces, statements } = evidence;
   const lines = pieces.map(({ proven: { culprit, conflict } }) => `  ${culprit.name} ${describeOffence(conflict)}`);
   const kinds = [...new Set(statements.map(({ signed }) => signed.message.kind))].join(', ');
   const beside = statements.length === 0 ? [] : [`beside it: ${statements.length} signed statements (${kinds})`];
+
   return {
     text: [
       pieces.length === 0

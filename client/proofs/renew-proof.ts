@@ -59,12 +59,14 @@ export interface RenewRequest extends Omit<CertifiedQuery, 'path' | 'data' | 'ch
 export async function renewProof(text: string, request: RenewRequest): Promise<string> {
   const answer = parseAs(savedAnswerSchema, text);
   if (answer !== null) return renewAnswer(text, answer, request);
+
   const submission = parseAs(submissionSchema, text);
   if (submission !== null) {
     const renew = async (part: unknown) => JSON.parse(await renewProof(JSON.stringify(part), request));
     const receipts = await Promise.all(submission.receipts.map(renew));
     return JSON.stringify({ ...submission, receipts, outcomes: await Promise.all(submission.outcomes.map(renew)) });
   }
+
   const receipt = parseReceipt(text);
   if ('refused' in receipt)
     throw new ClientError('option-invalid', {
@@ -81,12 +83,14 @@ async function renewAnswer(text: string, old: CertifiedAnswer, { client: _, urls
   const { path, data, height, statements } = old;
   const chain = chainOf(genesis, request);
   refuseEpochs(addInOrder(chain, old.epochs.map(bytesOf)));
+
   // A recovery may have dropped the old height.
   const reached = chain.lastRecovered > (statements[0]?.epoch ?? 0) ? 0 : height;
   const from = { height: Math.max(reached, request.height ?? 0), epochs: chain.proofs };
   const asked = await certifiedQuery({ ...request, ...from, urls, path, data: bytesOf(data) });
   const file: CertifiedAnswer = JSON.parse(asked);
   const renewed = showing(JSON.parse(text), file, verifyState(asked, genesis, { recoveries }), chain.last.chainId);
+
   const epochsThen = file.epochs.slice(0, statements[0]?.epoch).map(bytesOf);
   const before = await claimsOf({ ...old, epochs: [] }, genesis, { epochs: epochsThen, recoveries });
   const claims = await claimsOf(JSON.parse(renewed), genesis, { recoveries });

@@ -88,12 +88,14 @@ export function verifyServedBlock(form: z.output<typeof blockSchema>, context: S
   if ('refused' in decided) return decided;
   if (sortedJson(form.header) !== sortedJson(headerForm(decided.header, decided.hash)))
     return { refused: 'proof-malformed', field: 'header' } as const;
+
   const mismatch = { refused: 'block-body-mismatch', field: 'bundles' } as const;
   const limits = { sha256: crypto.sha256, parameters: storedParameters };
   const bundles: SignedBundle[] = [];
   for (const { digest, client, validUntil, signature, transactions: texts, system, ...numbers } of form.bundles) {
     const transactions = texts.map(form.encoding === 'hex' ? fromLowerHex : fromBase64);
     if (!transactions.every((bytes) => bytes !== undefined)) return mismatch;
+
     const parts = { client: bytesOf(client), validUntil: asHeight(validUntil), transactions };
     const payload = encodeBundlePayload({ ...numbers, ...parts });
     const bundle = decodeBundle({ payload, signature: bytesOf(signature) }, limits);
@@ -101,6 +103,7 @@ export function verifyServedBlock(form: z.output<typeof blockSchema>, context: S
     if (toHex(bundle.digest) !== digest || system?.join() !== systemIndexes(transactions)?.join()) return mismatch;
     bundles.push(bundle);
   }
+
   const { bodyHash, transactionRoot } = bodyMarks(crypto.sha256, bundles);
   const { header } = decided;
   const isItsBody = equalBytes(bodyHash, header.bodyHash) && equalBytes(transactionRoot, header.transactionRoot);

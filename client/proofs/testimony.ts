@@ -47,9 +47,11 @@ export class Testimony {
     this.#enterEpochOf(decodeHeader(block.headerBytes));
     const proven = this.#verifier.feed(block);
     if ('refused' in proven) return proven;
+
     const last = proven.at(-1);
     const control = controlOf(last);
     if (last === undefined || last.certificate === null || control === null) return proven;
+
     const { headerBytes, certificate } = last;
     const next = this.#epochs.addEnd({ headerBytes, certificate, control });
     // A second end of the same epoch does not invalidate the file. The audit looks for exactly that.
@@ -104,11 +106,13 @@ export class Runs {
     const { header, headerBytes, certificate } = block;
     if (header.epoch === this.#endedEpoch) this.goesOn = true;
     this.epoch = header.epoch;
+
     const run = this.all.at(-1)!; // never empty
     if (run.headers.length < RUN_MAX) {
       run.headers.push(headerBytes);
       if (certificate !== null) run.certificates.push(certificate);
     }
+
     const control = controlOf(block);
     if (control === null) return;
     this.#endedEpoch = header.epoch;

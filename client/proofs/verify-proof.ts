@@ -109,11 +109,13 @@ export async function verifyProof(
     recoveries,
     expected: transaction === undefined ? undefined : toHex(hashOfTransaction(transaction)),
   };
+
   const bytes = typeof file === 'string' ? new TextEncoder().encode(file) : file;
   const { text, fields } = await factsOf(Symbol.asyncIterator in bytes ? bytes : [bytes], verifier).catch((error) => {
     const isOfAnswer = error instanceof ClientError && error.code !== 'proof-invalid' && error.code !== 'evm-missing';
     throw isOfAnswer ? notProved(error.code, String(error.details.because ?? '')) : error;
   });
+
   if (!isAbout(fields, verifier.expected)) throw notProved('transaction-other');
   return { ...fields, text };
 }
@@ -143,6 +145,7 @@ async function factsOf(file: Chunks, verifier: FileVerifier) {
   const text = decodeUtf8(bytes)?.replace(/^\ufeff/, '') ?? '';
   if (isProofTooLarge(text)) throw notProved('proof-malformed', TOO_LARGE);
   if (text.startsWith('synod/')) return checkpointFacts(text, verifier);
+
   const proof = proofIn(text);
   if (proof.kind === 'block') return blockFacts(proof, verifier);
   return proof.kind === 'submission' ? submissionFacts(proof, verifier) : partFacts(proof, verifier);
@@ -156,6 +159,7 @@ function proofIn(text: string) {
   } catch {
     throw notProved('proof-malformed', 'no JSON, or a repeated field, or an inexact number');
   }
+
   const { data, error } = proofSchema.safeParse(json);
   if (error === undefined) return data;
   if (Object(json.proof).kind || json.sharedProof || json.fresh)
@@ -170,9 +174,11 @@ async function submissionFacts({ receipts, outcomes }: z.output<typeof submissio
   const proven: Awaited<ReturnType<typeof partFacts>>[] = [];
   for (const part of [...receipts, ...outcomes]) proven.push(await partFacts(part, verifier));
   if (proven.length === 0) throw notProved('proof-malformed', 'it holds no proof');
+
   const ordered = new Set(proven.map(({ fields }) => fields.kind === 'receipt' && fields.transactionSha256));
   if (receipts.length > 0 && !outcomes.every(({ data }) => ordered.has(data)))
     throw notProved('proof-malformed', 'an outcome belongs to none of the receipts');
+
   const parts: typeof proven = proven.filter(({ fields }): boolean => isAbout(fields, verifier.expected));
   const fields = { kind: 'submission' as const, parts: parts.map((part) => part.fields) };
   return { text: parts.map((part) => part.text).join('\n'), fields };
@@ -182,6 +188,7 @@ async function submissionFacts({ receipts, outcomes }: z.output<typeof submissio
 async function partFacts(file: z.output<typeof receiptSchema | typeof savedAnswerSchema>, verifier: FileVerifier) {
   const text = JSON.stringify(file);
   if (file.kind === 'receipt') return receiptFacts(text, verifier);
+
   const { epochs, recoveries } = verifier;
   refuseEpochs(addInOrder(epochs, file.epochs.map(bytesOf)));
   const known = { epochs: epochs.proofs, recoveries };

@@ -76,21 +76,21 @@ export class BlockTrust {
   }
 
   /** Returns the bundle with its fully verified proof, or a refusal. */
-  committed({
-    receipt,
-    digest,
-    transactions,
-    signed,
-    signedAt,
-  }: BundleClaim): CommittedBundle | { readonly refused: ReceiptRefusal } {
-    if (!equalBytes(receipt.digest, digest) || receipt.transactionCount !== transactions.length)
-      return { refused: 'receipt-other-bundle' };
+  committed(claim: BundleClaim): CommittedBundle | { readonly refused: ReceiptRefusal } {
+    const { receipt, digest, transactions, signed, signedAt } = claim;
+    const namesBundle = equalBytes(receipt.digest, digest) && receipt.transactionCount === transactions.length;
+    if (!namesBundle) return { refused: 'receipt-other-bundle' };
+
     const block = this.#block(receipt);
     if ('refused' in block) return block;
+
     // The proof covers only the transactions' bytes, which an earlier bundle may have had too.
     if (block.header.height <= signedAt) return { refused: 'receipt-other-bundle' };
+
     const common = { genesis: this.#genesis, crypto: this.#crypto, epochs: this.#epochs, block, receipt };
     if (this.#proves(receipt, block, transactions)) return { ...common, transactions };
+
+    // The caller may have changed its bytes since the submission, which is no fault of the replica.
     const original = signed();
     return this.#proves(receipt, block, original)
       ? { ...common, transactions: original }
@@ -108,28 +108,28 @@ export class BlockTrust {
     return verifyRange({ sha256, leaves, start: firstTransaction, size, proof, root });
   }
 
-  #block({
-    headerBytes,
-    links,
-    certificate,
-    inclusion,
-  }: WireReceipt): CertifiedHeader | { readonly refused: ReceiptRefusal } {
+  /** Returns the receipt's block if a certificate proves it. A newly proved block may raise the client's head. */
+  #block(receipt: WireReceipt): CertifiedHeader | { readonly refused: ReceiptRefusal } {
+    const { headerBytes, links, certificate, inclusion } = receipt;
     this.#forget();
-    // Bundles of one block come one after the other.
+
+    // The receipts of one block arrive together, so most of them do not even need the header's hash.
     if (this.#last !== null && equalBytes(this.#last.headerBytes, headerBytes)) return this.#last;
-    const { sha256 } = this.#crypto;
-    const hash = blockHash(sha256, headerBytes);
+
+    const hash = blockHash(this.#crypto.sha256, headerBytes);
     const key = keyOf(hash);
-    const known = this.#blocks.get(key);
-    if (known !== undefined) {
-      this.#last = known;
-      return known;
+    const cached = this.#blocks.get(key);
+    if (cached !== undefined) {
+      this.#last = cached;
+      return cached;
     }
+
     const decided = verifyDecided(
       { headerBytes, links, certificate, inclusion },
       { genesis: this.#genesis, crypto: this.#crypto, epochs: this.#epochs },
     );
     if ('refused' in decided) return { refused: decided.refused };
+
     const { header } = decided;
     this.#chain.certified(certificate);
     const block: CertifiedHeader = { header, headerBytes, hash, links, certificate };

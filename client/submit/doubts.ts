@@ -74,6 +74,7 @@ export class Doubts {
     const before = bundle.doubts.get(connection.id);
     if (before === undefined) bundle.doubts.set(connection.id, { code, height, askAt: 0, conclusion: null });
     else if (isOpen(before)) Object.assign(before, { code, height });
+
     if (this.#doubted.has(bundle)) return false;
     this.#doubted.add(bundle);
     return true;
@@ -105,6 +106,7 @@ export class Doubts {
     const open = this.#questions.get(connection.id);
     const waits = open?.serial === connection.serial && now - open.askedAt < this.#world.answerMsMax;
     if (!connection.open || waits) return;
+
     const number = randomQuestion();
     this.#questions.set(connection.id, { number, serial: connection.serial, bundle, askedAt: now });
     const doubt = bundle.doubts?.get(connection.id);
@@ -123,9 +125,11 @@ export class Doubts {
     // Ignore a replay of an old answer, or of an answer to another client.
     if (open?.number !== answer.question || !equalBytes(open.bundle.digest, answer.digest)) return;
     this.#questions.delete(connection.id);
+
     const { bundle } = open;
     const doubt = bundle.doubts?.get(connection.id);
     if (doubt === undefined || !isOpen(doubt) || !this.#doubted.has(bundle)) return;
+
     doubt.conclusion = conclusionOf(bundle, doubt, answer) ?? doubt.conclusion;
     const code = this.#shown(bundle);
     if (code !== null) this.#world.reject(bundle, code);
@@ -163,12 +167,14 @@ function conclusionOf(bundle: InFlight, doubt: Doubt, { lowest, height }: QueryA
   // No honest replica calls a bundle of this client invalid, so this conclusion needs no blocks.
   if (doubt.code === 'bundle-invalid') return 'bundle-invalid';
   if (doubt.code === 'app-refused') return 'app-refused';
+
   const over = height >= bundle.lastHeight;
   // If the session had passed the sequence, the block that advanced it is at or below `doubt.height`. A replica that is
   // behind may mean an earlier session with the same number, which was forgotten since.
   const passed = doubt.code === 'sequence-passed' && doubt.height >= bundle.signedAt && height >= doubt.height;
   const forbidden = isForbidden(doubt.code) && height >= doubt.height;
   if (!passed && !over && !forbidden) return null;
+
   // The replica cannot know the content of blocks that it has pruned or never had.
   if (lowest > bundle.signedAt + 1) return 'outcome-unknown';
   return over ? 'expired' : doubt.code;

@@ -56,25 +56,26 @@ export class Sender {
     check(digest, prepared);
     const frame = fromHex(String(prepared.frame));
     if (frame === undefined) throw new ClientError('option-invalid', { option: 'frame' });
+
     const answers = new Map<ReplicaConnection, BundleAdmission>();
     const refusal = new AbortController();
     let refusedAt = 0;
     const listener: Sender['admission'] = (connection, admission) => {
       const { code } = admission;
       if (isForbidden(code) && admission.height < prepared.signedAt) return;
-      if (
-        (code !== 'app-refused' && code !== 'bundle-invalid' && !isForbidden(code)) ||
-        toHex(admission.digest) !== digest
-      )
-        return;
+      const isFinalRefusal = code === 'app-refused' || code === 'bundle-invalid' || isForbidden(code);
+      if (!isFinalRefusal || toHex(admission.digest) !== digest) return;
+
       answers.set(connection, admission);
       const { nodes, needed, areMembers } = judges();
       const equal = nodes.flatMap((each) => answers.get(each) ?? []).filter((each) => each.code === code);
       if (equal.length < needed) return;
+
       // Among f+1 members, an honest one has reached the lowest of these heights. A source's height may be false.
       if (areMembers) refusedAt = Math.min(...equal.map(({ height }) => height));
       refusal.abort(new ClientError(code, { digest, validUntil }));
     };
+
     const transmit = () => {
       for (const connection of client.nodes) if (connection.open) connection.sendFrame(frame);
     };
@@ -89,6 +90,7 @@ export class Sender {
       clearInterval(timer);
       this.listeners.delete(listener);
     }
+
     // Replicas also refuse a bundle that is already in the log. A refusal is never the outcome `never`:
     // a faulty primary may ignore it.
     const outcome = await search(client, digest, prepared, Math.max(refusedAt, client.head().height));
@@ -114,12 +116,14 @@ export async function search(
   signal?: AbortSignal,
 ): Promise<OrderStatus> {
   check(digest, { signedAt, validUntil });
+
   const to = Math.min(height, validUntil);
   let from = signedAt + 1;
   while (from <= to) {
     signal?.throwIfAborted();
     const stream = client.follow({ from, to });
     signal?.addEventListener('abort', () => stream.fail(signal.reason));
+
     try {
       for await (const { header, bundles } of stream) {
         let index = 0;
@@ -133,6 +137,7 @@ export async function search(
       if (!(error instanceof ClientError) || error.code !== 'pruned') throw error;
       const { lowest } = error.details;
       from = Math.max(from + 1, Number(lowest));
+
       // The bundle may be in a pruned block, so waiting for new blocks might never end.
       const last = Math.min(to, client.head().height);
       if (last < to) {
@@ -141,6 +146,7 @@ export async function search(
       }
     }
   }
+
   if (from > signedAt + 1) return { status: 'outcome-unknown' };
   return { status: to === validUntil ? 'never' : 'pending' };
 }

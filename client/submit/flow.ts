@@ -37,6 +37,7 @@ export class ByteWindow {
   committed(bytes: number, ahead: number, ms: number): void {
     // A bundle that waited behind almost nothing shows the present path, even if that has become longer.
     this.#baseMs = ahead < WINDOW_BYTES_MIN ? ms : Math.min(this.#baseMs, ms);
+
     const allowedMs = this.#baseMs + QUEUE_MS;
     const fitting = ((ahead + bytes) * allowedMs) / ms;
     const least = Math.max(WINDOW_BYTES_MIN, this.bytesMax - (ms > allowedMs ? bytes / 2 : 0));
@@ -71,11 +72,13 @@ export class Carriers<Member extends { readonly id: number }> {
    */
   pick(members: readonly Member[], bytes: number, queuedAt: (member: Member) => number = () => 0): Member | undefined {
     if (members.length === 0) return undefined;
+
     const accounts = members.map((member) => this.#account(member));
     const weights = accounts.map(
       ({ blameMs }, at) =>
         2 ** -(blameMs / HALVING_MS + Math.min(queuedAt(members[at]!) / HALVING_QUEUED, HALVINGS_MAX)),
     );
+
     const total = weights.reduce((sum, weight) => sum + weight);
     for (const [at, account] of accounts.entries()) account.credit += (bytes * weights[at]!) / total;
     const due = accounts.reduce((best, account) => (account.credit > best.credit ? account : best));

@@ -93,6 +93,7 @@ export function signBundle(
   const payload = encodeBundlePayload({ client, session, sequence, validUntil, transactions });
   const digest = asHash(sha256(payload));
   const frame = encodeFrame({ kind: 'submit', payload, sender: client, signature: signer.signBundle(digest) });
+
   return {
     batch,
     session,

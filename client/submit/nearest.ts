@@ -38,6 +38,7 @@ export class Nearest<Member extends Measured> {
   /** Chooses a member if one is much nearer than the primary, through which receipts take `directMs` now. */
   choose(primary: Member, members: readonly Member[], directMs: number, now: number): void {
     if (now < this.#pause.until) return;
+
     let limitMs = ((primary.distanceMs ?? 0) - this.#settings.nearMs) / 2;
     for (const member of members) {
       if (!member.trusted || member.distanceMs === null || member.distanceMs >= limitMs) continue;
@@ -54,6 +55,7 @@ export class Nearest<Member extends Measured> {
   judge(meanMs: number, waitedMs: number, now: number): void {
     if (this.member === null) return;
     if (this.member.trusted && meanMs <= MEAN_MAX * this.#directMs && waitedMs <= WAIT_MAX * this.#directMs) return;
+
     const isRepeated = now - this.#pause.until < this.#pause.ms;
     const ms = isRepeated ? 2 * this.#pause.ms : this.#settings.suspicionMs;
     this.#pause = { ms, until: now + ms };

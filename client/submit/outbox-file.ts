@@ -94,12 +94,14 @@ export class FileStorage implements OutboxStorage {
       const { size } = await file.stat();
       if (size < this.#offset) throw new Error('the file has shrunk');
       if (size === this.#offset) return;
+
       // Another writer may have died before its sync.
       await file.datasync();
       if (this.#offset === 0 && process.platform !== 'win32') {
         const directory = await open(dirname(this.#path));
         await directory.sync().finally(() => directory.close());
       }
+
       const bytes = Buffer.alloc(size - this.#offset);
       await file.read(bytes, 0, bytes.length, this.#offset);
       let start = 0;

@@ -72,6 +72,7 @@ export class Outbox {
   /** [SES-9] An attempt is durable before it is sent. The next one exists only if this one can never be ordered. */
   async #submit(id: string, transaction: Bytes): Promise<Ordered> {
     if (typeof id !== 'string' || id === '') throw new ClientError('option-invalid', { option: 'id' });
+
     const client = this.#client;
     const storage = this.#storage;
     const content = toHex(portable.sha256(concat(client.genesis.chainId, transaction)));
@@ -82,14 +83,17 @@ export class Outbox {
     };
     const put = (key: string, value: Prepared | Ordered) =>
       storage.putIfAbsent(key, JSON.stringify({ content, value }));
+
     for (let attempt = 0; ; attempt++) {
       const done = await storage.get(`done:${id}`);
       if (done !== undefined) return read(done);
       if ((await storage.get(`${attempt + 1}:${id}`)) !== undefined) continue;
+
       const key = `${attempt}:${id}`;
       const prepared = read<Prepared>((await storage.get(key)) ?? (await put(key, client.prepare(transaction))));
       const outcome = await client.send(prepared);
       if (outcome.status === 'ordered') return read(await put(`done:${id}`, outcome));
+
       const { digest, signedAt, validUntil } = prepared;
       if (outcome.status !== 'never') throw new ClientError('outcome-unknown', { id, digest, signedAt, validUntil });
     }

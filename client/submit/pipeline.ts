@@ -39,14 +39,14 @@ import type { ChainView } from '../net/chain-view.ts';
 import type { ReplicaConnection } from '../net/replica-connection.ts';
 import type { Settings } from '../options.ts';
 import { randomSession, soon } from '../runtime.ts';
-import type { BlockTrust } from './committed.ts';
+import type { BlockTrust, CommittedBundle } from './committed.ts';
 import { keyOf } from './digest-key.ts';
 import { Doubts, type Judges } from './doubts.ts';
 import type { Prepared } from './find.ts';
 import { ByteWindow, Carriers } from './flow.ts';
 import { type Doubt, type DoubtCode, type InFlight, signBundle, signedTransactions } from './in-flight.ts';
 import { Nearest } from './nearest.ts';
-import { SubmitQueue } from './queue.ts';
+import { type QueuedBundle, SubmitQueue } from './queue.ts';
 import { isForbidden, isSoonForgotten, lacksRoom, validBlocksOf } from './session-rules.ts';
 
 /** Bundles retransmitted while there is no progress. The rest follows when progress resumes. */
@@ -136,6 +136,7 @@ export class Pipeline {
       reject: (bundle, code) => this.#reject(bundle, code),
     });
     this.#nearest = new Nearest(settings);
+
     const { id, firstSequence } = settings.session ?? { id: randomSession(), firstSequence: 1 };
     this.#session = { id, next: firstSequence, validUntil: chain.height, used: false };
     this.#window = settings.bundlesInFlightMax;
@@ -146,10 +147,12 @@ export class Pipeline {
   enter(): void {
     const { chain } = this.#world;
     this.queue.enter(chain.parameters);
+
     // [EPO-2] A control transaction for the finished epoch cannot be in any later block.
     for (const bundle of this.#flight.values())
       if (bundle.batch.transactions.some(isControl)) bundle.lastHeight = lower(bundle.lastHeight, chain.height);
     for (const bundle of this.#flight.values()) Object.assign(bundle, { mayBeLost: true, carrier: null });
+
     this.#doubts.enter();
     this.#progress(performance.now());
     this.enterView();
@@ -177,6 +180,7 @@ export class Pipeline {
   prepare(transaction: Bytes): Prepared {
     this.queue.check(transaction);
     if (isControl(transaction)) throw new ClientError('control-refused');
+
     const { chain, signer, crypto } = this.#world;
     const validity = { signedAt: chain.height, validUntil: plus.height(chain.height, this.#validBlocks(1)) };
     const batch = { transactions: [transaction], waiters: [], bytes: transaction.length };
@@ -188,63 +192,91 @@ export class Pipeline {
     return { digest: toHex(digest), frame: toHex(frame), ...validity };
   }
 
+  /** Signs and sends queued bundles, until the queue is empty or a window is full. */
   #pump(): void {
     const now = performance.now();
     const targets = this.#targets();
-    if (this.#closed || targets.length === 0 || this.#pauseTimer !== undefined) return;
+    const isPaused = this.#pauseTimer !== undefined;
+    if (this.#closed || targets.length === 0 || isPaused) return;
+
     const carriers = this.#possibleCarriers(now);
     const queued = carriers.length === 0 ? [] : [...this.#flight.values()].filter(({ isQueued }) => isQueued);
-    const queuedAt = (member: ReplicaConnection) => queued.filter(({ carrier }) => carrier === member).length;
-    while (
-      this.#flight.size < Math.floor(this.#window) &&
-      this.#bytesInFlight < this.#bytes.bytesMax &&
-      targets.every((connection) => connection.unsentBytes <= unsentBytesMax)
-    ) {
-      const batch = this.queue.take(this.#flight.size === 0, this.#bytes.bundleBytes(this.#areLinksFull(now)));
+    const countQueuedAt = (member: ReplicaConnection) => queued.filter(({ carrier }) => carrier === member).length;
+
+    while (this.#canSendMore(targets)) {
+      const isIdle = this.#flight.size === 0;
+      const batch = this.queue.take(isIdle, this.#bytes.bundleBytes(this.#areLinksFull(now)));
       if (batch === undefined) return;
+
       const lastHeight = this.#lastHeight(batch.transactions);
-      if (lastHeight === null) {
+      if (lastHeight === 'invalid-control') {
         for (const waiter of batch.waiters) waiter.failed(new ClientError('control-refused'));
         continue;
       }
-      const { id, next } = this.#sessionFor();
-      const { chain, signer, crypto } = this.#world;
-      const validUntil = plus.height(chain.height, this.#validBlocks(next));
-      const bundle = signBundle(
-        { batch, session: id, sequence: next, validUntil, signedAt: chain.height, sentAt: now },
-        signer,
-        crypto,
-      );
-      bundle.lastHeight = lower(lastHeight, validUntil);
-      this.#session.next += 1;
-      this.#session.validUntil = validUntil;
-      this.#session.used = true;
-      if (this.#flight.size === 0) this.#oldestSince = now;
-      this.#flight.set(bundle.key, bundle);
-      bundle.bytesAhead = this.#bytesInFlight;
-      this.#bytesInFlight += batch.bytes;
-      if (this.#flight.size === 1) this.#progress(now);
-      // [LINK-40] Members refuse the early bundles of a session that has not begun.
-      if (this.#session.begun) bundle.carrier = this.#carriers.pick(carriers, batch.bytes, queuedAt) ?? null;
-      for (const connection of bundle.carrier === null ? targets : [bundle.carrier]) this.#send(connection, bundle);
+
+      const bundle = this.#signNextBundle(batch, lastHeight, now);
+      this.#addInFlight(bundle, now);
+
+      // Members refuse the early bundles of a session that has not begun, so those get no carrier [LINK-40].
+      if (this.#session.begun) bundle.carrier = this.#carriers.pick(carriers, batch.bytes, countQueuedAt) ?? null;
+      const recipients = bundle.carrier === null ? targets : [bundle.carrier];
+      for (const connection of recipients) this.#send(connection, bundle);
       this.#broadcastChange(bundle);
     }
   }
 
-  /**
-   * [EPO-7] Returns the last height at which these transactions can be ordered. Null if they contain an invalid control
-   * transaction. Such a bundle must get no sequence number:
-   * replicas would always refuse it, and order nothing after it.
-   */
-  #lastHeight(transactions: readonly Bytes[]): Height | null {
-    const control = transactions.find(isControl);
-    if (control === undefined) return asHeight(Number.MAX_SAFE_INTEGER);
-    const { crypto, chain } = this.#world;
-    if (controlVerdict({ transactions }, crypto, chain.document, plus.height(chain.height, 1)) !== 'valid') return null;
-    const decoded = decodeControl(crypto.sha256, control);
-    return 'refused' in decoded ? null : decoded.body.validUntil;
+  /** True if the window of bundles, the window of bytes and each target's socket all have room. */
+  #canSendMore(targets: readonly ReplicaConnection[]): boolean {
+    return (
+      this.#flight.size < Math.floor(this.#window) &&
+      this.#bytesInFlight < this.#bytes.bytesMax &&
+      targets.every((connection) => connection.unsentBytes <= unsentBytesMax)
+    );
   }
 
+  /** Signs the transactions under the session's next sequence number, and uses that number up. */
+  #signNextBundle(batch: QueuedBundle, lastHeight: Height, now: number): InFlight {
+    const { chain, signer, crypto } = this.#world;
+    const { id: session, next: sequence } = this.#sessionFor();
+    const validUntil = plus.height(chain.height, this.#validBlocks(sequence));
+
+    const request = { batch, session, sequence, validUntil, signedAt: chain.height, sentAt: now };
+    const bundle = signBundle(request, signer, crypto);
+    bundle.lastHeight = lower(lastHeight, validUntil);
+
+    this.#session.next += 1;
+    this.#session.validUntil = validUntil;
+    this.#session.used = true;
+    return bundle;
+  }
+
+  /** Tracks a signed bundle. If no other bundle is in flight, also starts the timers for the oldest one. */
+  #addInFlight(bundle: InFlight, now: number): void {
+    if (this.#flight.size === 0) this.#oldestSince = now;
+    this.#flight.set(bundle.key, bundle);
+
+    bundle.bytesAhead = this.#bytesInFlight;
+    this.#bytesInFlight += bundle.batch.bytes;
+    if (this.#flight.size === 1) this.#progress(now);
+  }
+
+  /**
+   * [EPO-7] Returns the last height at which these transactions can be ordered, unless they contain an invalid control
+   * transaction. That bundle must get no sequence number: replicas would always refuse it, and order nothing after it.
+   */
+  #lastHeight(transactions: readonly Bytes[]): Height | 'invalid-control' {
+    const control = transactions.find(isControl);
+    if (control === undefined) return asHeight(Number.MAX_SAFE_INTEGER);
+
+    const { crypto, chain } = this.#world;
+    const verdict = controlVerdict({ transactions }, crypto, chain.document, plus.height(chain.height, 1));
+    if (verdict !== 'valid') return 'invalid-control';
+
+    const decoded = decodeControl(crypto.sha256, control);
+    return 'refused' in decoded ? 'invalid-control' : decoded.body.validUntil;
+  }
+
+  /** Returns the session for the next bundle. An idle session that replicas will soon forget is replaced first. */
   #sessionFor(): { readonly id: number; readonly next: number } {
     const { validUntil, next } = this.#session;
     const soonForgotten = isSoonForgotten(validUntil - this.#world.chain.height, this.#validBlocks(next - 1));
@@ -304,8 +336,11 @@ export class Pipeline {
   #possibleCarriers(now: number): ReplicaConnection[] {
     const { chain, connections, settings } = this.#world;
     if (!this.#areLinksFull(now) || !isByzantine(chain.document.protocol)) return [];
+
     const since = now - fullRetries * settings.retryMs;
-    return this.#slowAt > since && this.#gapAt <= since ? connections.filter(({ trusted }) => trusted) : [];
+    const wasSlowLately = this.#slowAt > since;
+    const hadGapLately = this.#gapAt > since;
+    return wasSlowLately && !hadGapLately ? connections.filter(({ trusted }) => trusted) : [];
   }
 
   /**
@@ -339,7 +374,8 @@ export class Pipeline {
   #catchUp(targets: readonly ReplicaConnection[]): void {
     for (const connection of targets) {
       for (const bundle of this.#flight.values()) {
-        if (!(bundle.carrier?.trusted && bundle.sentOn.includes(bundle.carrier.serial))) bundle.carrier = null;
+        const isHeldByCarrier = bundle.carrier?.trusted && bundle.sentOn.includes(bundle.carrier.serial);
+        if (!isHeldByCarrier) bundle.carrier = null;
         if (bundle.carrier === null && !bundle.sentOn.includes(connection.serial)) this.#send(connection, bundle);
       }
     }
@@ -365,10 +401,12 @@ export class Pipeline {
   #patienceMs(leastMs: number): number {
     const { chain, settings } = this.#world;
     const { usualMs } = this.#latency;
+
     if (this.#areLinksFull(performance.now())) {
       const mostMs = fullPatienceRetries * settings.retryMs;
       return Math.max(leastMs, settings.retryMs, Math.min(usualMs ?? mostMs, mostMs));
     }
+
     return Math.max(
       leastMs,
       Math.min(usualMs ?? transferMs(this.#bytesInFlight), TIMEOUTS_MAX * chain.parameters.viewTimeoutMs),
@@ -395,11 +433,13 @@ export class Pipeline {
   tick(now: number): void {
     this.#judgeNearest(now);
     if (this.#flight.size === 0) return;
+
     for (const bundle of this.#flight.values()) {
       if (bundle.lastHeight > this.#world.chain.height) break;
       this.#doubts.expire(bundle);
     }
     this.#doubts.tick(now);
+
     // On full links a retry would only add copies.
     const mayRetry = !this.#areLinksFull(now) || this.#oldest()?.mayBeLost === true;
     if (mayRetry && now >= this.#retryAt) this.#retry(now);
@@ -419,7 +459,10 @@ export class Pipeline {
     const before = this.#watched;
     this.#watched = oldest;
     this.#watchedAt = now;
-    if (oldest === undefined || oldest !== before || this.#move(oldest, now)) return;
+
+    const isStuck = oldest !== undefined && oldest === before;
+    if (!isStuck || this.#move(oldest, now)) return;
+
     for (const connection of this.#others().slice(0, this.#world.chain.quorums.oneHonest))
       if (!oldest.sentOn.includes(connection.serial)) this.#send(connection, oldest);
   }
@@ -436,6 +479,7 @@ export class Pipeline {
       bundles.reduce((sum, { batch }) => sum + batch.bytes, 0),
     );
     if (next === undefined) return false;
+
     for (const failed of carrier === null ? this.#targets() : [carrier]) this.#carriers.failed(failed, 'kept');
     this.#oldestSince = now;
     for (const bundle of bundles) {
@@ -462,13 +506,17 @@ export class Pipeline {
     const { settings, chain } = this.#world;
     this.#retries += 1;
     this.#retryAt = now + this.#retryPauseMs(this.#patienceMs(settings.retryMs));
+
     const others = this.#others();
     const primary = this.#world.connections.filter((connection) => connection.open && connection.id === chain.primary);
-    const told = [...primary, ...(this.#retries === 1 ? others.slice(0, chain.quorums.oneHonest) : others)];
+    const recipients = [...primary, ...(this.#retries === 1 ? others.slice(0, chain.quorums.oneHonest) : others)];
+
     let count = 0;
     for (const bundle of this.#flight.values()) {
-      const isFull = bundle.mayBeLost || this.#retries % fullRetryEvery === 0;
-      const lacking = told.filter((connection) => isFull || !bundle.sentOn.includes(connection.serial));
+      const isFullRetry = bundle.mayBeLost || this.#retries % fullRetryEvery === 0;
+      const lacking = recipients.filter((connection) => isFullRetry || !bundle.sentOn.includes(connection.serial));
+
+      // The oldest bundle may be ordered already, with only its receipt lost.
       if (count === 0) for (const connection of lacking) this.#doubts.ask(connection, bundle, now);
       count += 1;
       if (count > retryBundlesMax) return;
@@ -481,18 +529,21 @@ export class Pipeline {
   admission(connection: ReplicaConnection, { digest, code, height }: BundleAdmission): void {
     const bundle = this.#flight.get(keyOf(digest));
     if (bundle === undefined) return;
-    if (connection === bundle.carrier && code !== 'pooled' && code !== 'known' && code !== 'queued') {
+
+    const isAccepted = code === 'pooled' || code === 'known' || code === 'queued';
+    if (connection === bundle.carrier && !isAccepted) {
       // The targets get the bundle, and their answer counts as if there had been no carrier.
       this.#carriers.failed(connection, 'refused');
       bundle.carrier = null;
       this.retarget();
     }
+
     if (code === 'busy' || lacksRoom(code)) return this.#pause(connection, bundle, true);
     switch (code) {
       case 'queued':
-        // It counts once for each bundle, so that no member can keep a waiting client patient for ever.
-        if (bundle.isQueued !== null || !(connection === bundle.carrier || this.#targets().includes(connection)))
-          return;
+        // This answer counts once for each bundle, so that no member can postpone the client's retries for ever.
+        if (bundle.isQueued !== null) return;
+        if (connection !== bundle.carrier && !this.#targets().includes(connection)) return;
         bundle.isQueued = true;
         this.#fullAt = performance.now();
         return;
@@ -528,7 +579,7 @@ export class Pipeline {
         this.#pause(connection, bundle, false);
         return;
       case 'expired':
-        // A replica below that height cannot know this.
+        // Only a replica that has reached the bundle's last height can know that the bundle has expired.
         if (height >= bundle.lastHeight) this.#doubt(connection, bundle, { code, height });
         return;
       case 'not-granted':
@@ -547,6 +598,7 @@ export class Pipeline {
 
   #pause(connection: ReplicaConnection, bundle: InFlight, crowded: boolean): void {
     forget(bundle, connection.serial);
+
     // Only a current target may slow the client down.
     if (this.#pauseTimer !== undefined || !this.#targets().includes(connection)) return;
     this.#pauseTimer = setTimeout(() => {
@@ -556,51 +608,72 @@ export class Pipeline {
     if (crowded) this.#window = Math.max(1, this.#window / 2);
   }
 
+  /** Verifies a replica's receipts, and resolves the submissions that they prove. */
   receipts(connection: ReplicaConnection, { answer, receipts }: Receipts): void {
-    if (answer !== null && receipts.length === 0) {
-      this.#doubts.denied(connection, answer);
-      return;
-    }
+    const deniesReceipt = answer !== null && receipts.length === 0;
+    if (deniesReceipt) return this.#doubts.denied(connection, answer);
+
     for (const receipt of receipts) {
+      // If the bundle is no longer in flight, another replica's receipt has usually arrived first.
       const bundle = this.#flight.get(keyOf(receipt.digest));
-      // Usually another replica's receipt arrived first.
       if (bundle === undefined) continue;
       this.#doubts.answered(connection, bundle);
+
       const { batch, digest, signedAt } = bundle;
       const { transactions } = batch;
       const signed = () => signedTransactions(bundle, this.#wire());
-      const committed = this.#world.trust.committed({ receipt, digest, transactions, signed, signedAt });
-      if ('refused' in committed) {
-        bundle.mayBeLost = true;
-        // The signers are not known yet. The client asks again after it has learned their epoch.
-        if (committed.refused === 'certificate-epoch') return this.#world.outdated(connection);
-        // [EPO-28] The replica has made the receipt before it knew the end of the epoch.
-        // It is asked again, and others too.
-        if (committed.refused === 'inclusion-unproven') {
-          this.#retrySoon();
-          continue;
-        }
-        connection.suspect(committed.refused);
-        return;
+      const result = this.#world.trust.committed({ receipt, digest, transactions, signed, signedAt });
+      if (!('refused' in result)) {
+        this.#onBundleCommitted(connection, bundle, result);
+        continue;
       }
-      const now = performance.now();
-      if (bundle === this.#oldest()) {
-        if (bundle.carrier !== null)
-          this.#carriers.waited(bundle.carrier, now - this.#oldestSince, this.#possibleCarriers(now));
-        this.#oldestSince = now;
+      bundle.mayBeLost = true;
+
+      // The signers are not known yet. The client asks again after it has learned their epoch.
+      if (result.refused === 'certificate-epoch') return this.#world.outdated(connection);
+
+      // The replica has made the receipt before it knew the end of the epoch, which is no fault.
+      // The client asks that replica again, and others too [EPO-28].
+      if (result.refused === 'inclusion-unproven') {
+        this.#retrySoon();
+        continue;
       }
-      this.#settle(bundle);
-      if (bundle.session === this.#session.id) this.#session.begun = true;
-      this.#bytes.committed(batch.bytes, bundle.bytesAhead, now - bundle.sentAt);
-      this.receiptAt = now;
-      if (this.#latency.add(now - bundle.sentAt) >= this.#world.chain.parameters.viewTimeoutMs / 2) this.#slowAt = now;
-      this.#chooseNearest(connection, now - bundle.sentAt, now);
-      this.#progress(now);
-      this.#window = Math.min(this.#window + 1, this.#world.settings.bundlesInFlightMax);
-      this.#refusalBackoff.reset();
-      for (const [position, waiter] of batch.waiters.entries()) waiter.committed(committed, position);
+
+      return connection.suspect(result.refused);
     }
+
     this.schedule();
+  }
+
+  /** Ends a bundle whose receipt is valid: updates flow control, and then resolves the callers' promises. */
+  #onBundleCommitted(connection: ReplicaConnection, bundle: InFlight, committed: CommittedBundle): void {
+    const { chain, settings } = this.#world;
+    const { batch, carrier } = bundle;
+    const now = performance.now();
+
+    // Later bundles wait for the oldest one, so only the wait for that one counts against a carrier.
+    if (bundle === this.#oldest()) {
+      if (carrier !== null) this.#carriers.waited(carrier, now - this.#oldestSince, this.#possibleCarriers(now));
+      this.#oldestSince = now;
+    }
+
+    this.#settle(bundle);
+    if (bundle.session === this.#session.id) this.#session.begun = true;
+
+    // The latency decides how many bytes may be in flight, and which members get the next bundles.
+    const latencyMs = now - bundle.sentAt;
+    this.#bytes.committed(batch.bytes, bundle.bytesAhead, latencyMs);
+    this.receiptAt = now;
+    const meanMs = this.#latency.add(latencyMs);
+    if (meanMs >= chain.parameters.viewTimeoutMs / 2) this.#slowAt = now;
+    this.#chooseNearest(connection, latencyMs, now);
+
+    // A receipt is progress, so both backoffs start over, and one more bundle may be in flight.
+    this.#progress(now);
+    this.#window = Math.min(this.#window + 1, settings.bundlesInFlightMax);
+    this.#refusalBackoff.reset();
+
+    for (const [position, waiter] of batch.waiters.entries()) waiter.committed(committed, position);
   }
 
   /** Returns lenient limits for decoding, since the bundle may have been signed in an earlier epoch. */
@@ -622,36 +695,43 @@ export class Pipeline {
     for (const other of this.#others()) if (!bundle.sentOn.includes(other.serial)) this.#send(other, bundle);
   }
 
+  /** Fails a bundle whose refusal enough nodes have confirmed, and all bundles that depend on it. */
   #reject(bundle: InFlight, code: DoubtCode): void {
     const { session, sequence, validUntil } = bundle;
-    const mayReturn = code === 'app-refused' || isForbidden(code);
-    const never = code === 'expired' || code === 'bundle-invalid' || mayReturn;
-    const later = !never
-      ? []
-      : [...this.#flight.values()].filter((other) => other.session === session && other.sequence > sequence);
+    const mayStillBeOrdered = code === 'app-refused' || isForbidden(code);
+    const endsSession = code === 'expired' || code === 'bundle-invalid' || mayStillBeOrdered;
+    const later = endsSession
+      ? [...this.#flight.values()].filter((other) => other.session === session && other.sequence > sequence)
+      : [];
     this.#settle(bundle);
-    // [RLY-7] Sources cannot show that a bundle will never be ordered.
-    const isProved = !mayReturn && this.#world.judges().areMembers;
-    const error = new ClientError(isProved || mayReturn ? code : 'outcome-unknown', { session, sequence, validUntil });
+
+    // Only members can show that a bundle will never be ordered, because all sources may lie [RLY-7].
+    const isProved = !mayStillBeOrdered && this.#world.judges().areMembers;
+    const reportedCode = isProved || mayStillBeOrdered ? code : 'outcome-unknown';
+    const error = new ClientError(reportedCode, { session, sequence, validUntil });
     for (const waiter of bundle.batch.waiters) waiter.failed(error);
+
     // If another bundle has this sequence, the session continues. If none ever will, no later bundle of the session can
     // be ordered. Queued transactions were meant to follow this bundle, so they fail too, and the caller decides.
-    if (never) {
+    if (endsSession) {
       const ended = new ClientError('session-ended', { session, sequence, because: code });
       for (const other of later) {
         this.#settle(other);
         // A faulty primary may still order a bundle that the application refuses, and then the later ones too.
         for (const waiter of other.batch.waiters) waiter.failed(isProved ? ended : error);
       }
+
       this.queue.fail(ended);
       if (this.#session.id === session) this.#begin();
     }
+
     this.schedule();
   }
 
   close(error: ClientError): void {
     this.#closed = true;
     clearTimeout(this.#pauseTimer);
+
     for (const bundle of [...this.#flight.values()]) {
       this.#settle(bundle);
       for (const waiter of bundle.batch.waiters) waiter.failed(error);

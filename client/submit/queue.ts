@@ -65,6 +65,7 @@ export class SubmitQueue {
   /** Resolves when the queue is at most half full; at once if it is. */
   drained(): Promise<void> {
     if (this.#halfEmpty()) return Promise.resolve();
+
     if (this.#drained === null) {
       let resolve = () => {};
       const promise = new Promise<void>((done) => {
@@ -78,20 +79,24 @@ export class SubmitQueue {
   /** Throws ClientError: transaction-empty, transaction-too-large, client-queue-full. */
   push(transaction: Bytes, waiter: Waiter): void {
     this.check(transaction);
-    // [EPO-8] A control transaction gets its own bundle. Otherwise the rest of the bundle would be refused with it.
+
+    // A control transaction gets its own bundle. Otherwise the rest of the bundle would be refused with it [EPO-8].
     if (isControl(transaction) || isGrant(transaction)) return this.pushBundle([transaction], waiter);
     this.#room(1, transaction.length);
-    const added = transaction.length + transactionOverheadBytes;
-    if (this.#open !== null && this.#open.bytes + added > this.#parameters.bundleBytesMax) this.#close();
+
+    const addedBytes = transaction.length + transactionOverheadBytes;
+    const wouldOverflow = this.#open !== null && this.#open.bytes + addedBytes > this.#parameters.bundleBytesMax;
+    if (wouldOverflow) this.#close();
+
     this.#open ??= this.#begin();
-    const open = this.#open;
-    open.transactions.push(transaction);
-    open.waiters.push(waiter);
-    open.bytes += added;
+    const bundle = this.#open;
+    bundle.transactions.push(transaction);
+    bundle.waiters.push(waiter);
+    bundle.bytes += addedBytes;
     this.#count(1, transaction.length);
-    const { bundleTransactionsMax } = this.#settings;
-    if (open.transactions.length >= Math.min(bundleTransactionsMax, this.#parameters.bundleTransactionsMax))
-      this.#close();
+
+    const transactionsMax = Math.min(this.#settings.bundleTransactionsMax, this.#parameters.bundleTransactionsMax);
+    if (bundle.transactions.length >= transactionsMax) this.#close();
   }
 
   /**
@@ -100,6 +105,7 @@ export class SubmitQueue {
    */
   pushBundle(transactions: readonly Bytes[], waiter: Waiter): void {
     if (transactions.length === 0) throw new ClientError('bundle-empty');
+
     let bytes = bundleOverheadBytes;
     for (const transaction of transactions) {
       this.check(transaction);
@@ -109,6 +115,7 @@ export class SubmitQueue {
     if (bytes > bundleBytesMax || transactions.length > bundleTransactionsMax)
       throw new ClientError('bundle-too-large', { transactions: transactions.length, bytes, bundleBytesMax });
     this.#room(transactions.length, bytes);
+
     if (this.#open !== null) this.#close();
     this.#closed.push({ transactions: [...transactions], waiters: [waiter], bytes });
     this.#count(transactions.length, sumOf(transactions));
@@ -120,24 +127,30 @@ export class SubmitQueue {
    * The bundle ends with the transaction that reaches `bytesWanted`, unless the caller made the bundle.
    */
   take(idle: boolean, bytesWanted = Number.POSITIVE_INFINITY): QueuedBundle | undefined {
-    const whole = this.#closed[this.#first] ?? (idle || this.#ripe ? this.#open : null);
-    if (whole === null) return undefined;
-    const batch = cut(whole, bytesWanted);
+    const mayTakeOpen = idle || this.#ripe;
+    const oldest = this.#closed[this.#first] ?? (mayTakeOpen ? this.#open : null);
+    if (oldest === null) return undefined;
+
+    // If only a part is taken, the rest stays at the front of the queue.
+    const batch = cut(oldest, bytesWanted);
     if (batch === this.#open) this.#reset();
-    else if (batch === whole) {
-      this.#first += 1;
-      // Shifting a long array one by one would move it every time.
-      if (this.#first >= 1024 || this.#first === this.#closed.length) {
-        this.#closed = this.#closed.slice(this.#first);
-        this.#first = 0;
-      }
-    }
+    else if (batch === oldest) this.#dropOldestClosed();
     this.#count(-batch.transactions.length, -sumOf(batch.transactions));
+
     if (this.#drained !== null && this.#halfEmpty()) {
       this.#drained.resolve();
       this.#drained = null;
     }
     return batch;
+  }
+
+  /** Advances an index, and compacts the array only rarely, because `shift` would move a long array every time. */
+  #dropOldestClosed(): void {
+    this.#first += 1;
+    if (this.#first >= 1024 || this.#first === this.#closed.length) {
+      this.#closed = this.#closed.slice(this.#first);
+      this.#first = 0;
+    }
   }
 
   /** Empties the queue and fails all its waiters. */
@@ -183,6 +196,7 @@ export class SubmitQueue {
         this.#ripe = true;
         this.#ready();
       }, bundleDelayMs);
+
     // If nothing is in flight, the bundle leaves at the end of the turn.
     this.#ready();
     return { transactions: [], waiters: [], bytes: bundleOverheadBytes };
@@ -209,12 +223,15 @@ export class SubmitQueue {
 function cut(batch: QueuedBundle, bytesWanted: number): QueuedBundle {
   const { transactions, waiters } = batch;
   if (batch.bytes <= bytesWanted) return batch;
+
   let count = 0;
   let bytes = 0;
   while (count < waiters.length && bytes < bytesWanted)
     bytes += transactions[count++]!.length + transactionOverheadBytes;
-  // A bundle of `pushBundle` has one waiter.
+
+  // A bundle of `pushBundle` has only one waiter, so this test also keeps that bundle whole.
   if (count === waiters.length) return batch;
+
   batch.bytes -= bytes;
   return {
     transactions: transactions.splice(0, count),
