@@ -30,9 +30,11 @@ export function remembered(judge: (publicKey: Bytes) => KeyVerdict): (publicKey:
   return (publicKey) => {
     // Check this first. Otherwise the sender could choose the length of the cache key.
     if (publicKey.length !== PUBLIC_KEY_BYTES) return 'key-length';
+
     const id = toHex(publicKey);
     const known = verdicts.get(id);
     if (known !== undefined) return known;
+
     const verdict = judge(publicKey);
     verdicts.set(id, verdict);
     return verdict;

@@ -69,6 +69,7 @@ export async function encrypt(options: EncryptOptions): Promise<Envelope> {
     throw new RangeError('encrypt: secret of 1 to 65,536 bytes');
   if (!isPassphrase(passphrase)) throw new Error('encrypt: passphrase empty or not well formed');
   if (!isCost(cost, allowWeakCost)) throw new RangeError('encrypt: cost');
+
   const salt = randomBytes(SALT_BYTES);
   const nonce = randomBytes(NONCE_BYTES);
   const header: Header = {
@@ -78,6 +79,7 @@ export async function encrypt(options: EncryptOptions): Promise<Envelope> {
     salt: toBase64(salt),
     nonce: toBase64(nonce),
   };
+
   const key = await deriveKey(passphrase, salt, cost);
   try {
     const cipher = createCipheriv('chacha20-poly1305', key, nonce, { authTagLength: TAG_BYTES });
@@ -109,6 +111,7 @@ export async function open(
   const { header, salt, nonce, encrypted } = parsed;
   if (!isCost(header.kdf, allowWeakCost)) return { refused: 'decrypt-cost' };
   if (!isPassphrase(passphrase)) return { refused: 'decrypt-wrong-passphrase-or-damaged' };
+
   const key = await deriveKey(passphrase, salt, header.kdf);
   try {
     const decipher = createDecipheriv('chacha20-poly1305', key, nonce, { authTagLength: TAG_BYTES });
@@ -116,6 +119,7 @@ export async function open(
     decipher.setAAD(associatedData(header, context), { plaintextLength });
     decipher.setAuthTag(encrypted.subarray(plaintextLength));
     const secret = decipher.update(encrypted.subarray(0, plaintextLength));
+
     try {
       decipher.final();
     } catch {
@@ -152,12 +156,14 @@ function parseEnvelope(envelope: unknown): Parsed | undefined {
   const kdf = fieldsOf(fields?.kdf, ['name', 'n', 'r', 'p']);
   if (fields === undefined || kdf === undefined) return undefined;
   if (fields.version !== 1 || fields.cipher !== 'chacha20-poly1305' || kdf.name !== 'scrypt') return undefined;
+
   const { n, r, p } = kdf;
   if (typeof n !== 'number' || typeof r !== 'number' || typeof p !== 'number') return undefined;
   const salt = bytesOf(fields.salt, SALT_BYTES, SALT_BYTES);
   const nonce = bytesOf(fields.nonce, NONCE_BYTES, NONCE_BYTES);
   const encrypted = bytesOf(fields.ciphertext, 1 + TAG_BYTES, secretBytesMax + TAG_BYTES);
   if (salt === undefined || nonce === undefined || encrypted === undefined) return undefined;
+
   const header: Header = {
     version: 1,
     kdf: { name: 'scrypt', n, r, p },

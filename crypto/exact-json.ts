@@ -69,10 +69,12 @@ const isJson = (part: unknown): boolean =>
 
 function parse(text: string, isPortable: boolean): unknown {
   const value: unknown = JSON.parse(text);
+
   // The text is valid JSON now, so outside strings a colon follows a name, and a digit belongs to a number.
   const tokens = /["{}:]|\d[\d.eE+-]*/g;
   const objects: Set<string>[] = [];
   let string = '';
+
   for (let found = tokens.exec(text); found !== null; found = tokens.exec(text)) {
     const [token] = found;
     if (token === '{') objects.push(new Set());

@@ -55,6 +55,7 @@ export class Frontier {
     if (!Number.isSafeInteger(size) || size < 0 || !Array.isArray(hashes)) return undefined;
     if (hashes.length !== bitsSet(size)) return undefined;
     if (!hashes.every((hash) => hash instanceof Uint8Array && hash.length === HASH_BYTES)) return undefined;
+
     // Copies: a view into a received frame would keep all of it in memory.
     return new Frontier(
       sha256,
@@ -72,10 +73,12 @@ export class Frontier {
   append(leafHash: Bytes): void {
     if (leafHash.length !== HASH_BYTES) throw new RangeError('Frontier.append: not a hash');
     if (this.#size >= Number.MAX_SAFE_INTEGER) throw new RangeError('Frontier.append: full');
+
     let hash = leafHash;
     // Each trailing set bit means a complete subtree of the same size on the left: binary addition with carry.
     for (let rest = this.#size; rest % 2 === 1; rest = (rest - 1) / 2)
       hash = nodeHash(this.#sha256, this.#hashes.pop()!, hash);
+
     this.#hashes.push(hash);
     this.#size += 1;
     if (this.#hashes.length > 53) throw new Error('Frontier: more subtrees than bits');

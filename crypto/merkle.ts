@@ -31,6 +31,7 @@ export function merkleRoot(sha256: Sha256, leafHashes: readonly Bytes[]): Bytes 
 export function inclusionProof(sha256: Sha256, leafHashes: readonly Bytes[], index: number): Bytes[] {
   if (!Number.isSafeInteger(index) || index < 0 || index >= leafHashes.length)
     throw new RangeError('inclusionProof: index');
+
   const proof: Bytes[] = [];
   let at = index;
   for (let level = leafHashes; level.length > 1; level = parents(sha256, level)) {
@@ -56,6 +57,7 @@ export interface InclusionClaim {
 export function verifyInclusion({ sha256, leaf, index, size, proof, root }: InclusionClaim): boolean {
   if (!isCount(index) || !isCount(size) || index >= size) return false;
   if (!isHash(leaf) || !isHash(root) || !isHashList(proof)) return false;
+
   let hash = leaf;
   let at = index;
   let last = size - 1;
@@ -66,6 +68,7 @@ export function verifyInclusion({ sha256, leaf, index, size, proof, root }: Incl
     if (sibling === undefined) return false;
     hash = isOdd(at) ? nodeHash(sha256, sibling, hash) : nodeHash(sha256, hash, sibling);
   }
+
   return used === proof.length && equalBytes(hash, root);
 }
 
@@ -88,10 +91,12 @@ export function verifyRange({ sha256, leaves, start, size, proof, root }: RangeC
   if (!isCount(start) || !isCount(size) || !isHash(root) || !isHashList(proof)) return false;
   if (!Array.isArray(leaves) || leaves.length === 0 || !leaves.every(isHash)) return false;
   if (start >= size || leaves.length > size - start) return false;
+
   let nextLeft = 0;
   // Right siblings follow the left ones, of which there is one per bit set in `start`: lo passes through all its bits.
   let nextRight = 0;
   for (let rest = start; rest > 0; rest = half(rest)) nextRight += rest % 2;
+
   let level: readonly Bytes[] = leaves;
   let lo = start;
   for (let width = size; width > 1; width = halfUp(width)) {
@@ -107,10 +112,12 @@ export function verifyRange({ sha256, leaves, start, size, proof, root }: RangeC
       if (sibling === undefined) return false;
       nodes.push(sibling);
     }
+
     // Now the interval begins at an even node, so its own pairs are the tree's pairs.
     level = parents(sha256, nodes);
     lo = half(lo);
   }
+
   return nextRight === proof.length && equalBytes(level[0]!, root);
 }
 

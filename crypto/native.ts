@@ -45,15 +45,18 @@ function verifyBySodium(publicKey: Bytes, message: Bytes, signature: Bytes): boo
 function verifyByOpenssl(publicKey: Bytes, message: Bytes, signature: Bytes): boolean {
   if (!lengthsHold(publicKey, signature)) return false; // (a)
   if (isSmallOrder(signature)) return false; // (d)
+
   const raw = Buffer.from(publicKey.buffer, publicKey.byteOffset, publicKey.length);
   const id = raw.toString('latin1');
   const known = keyObjects.get(id);
   if (known !== undefined) return node.verify(null, message, known, signature); // (c), (e)
+
   const key = importKey(raw);
   if (key === undefined) return false; // (b)
   // Admission comes last, as above.
   if (!node.verify(null, message, key, signature)) return false; // (c), (e)
   if (admitKey(publicKey) !== 'ok') return false; // (b)
+
   keyObjects.set(id, key);
   return true;
 }

@@ -75,6 +75,7 @@ export function noteKeyId(sha256: Sha256, name: string, publicKey: Bytes): Bytes
 export function formatNote(text: string, signatures: readonly NoteSignature[]): string {
   let note = `${text}\n`;
   for (const { name, keyId, signature } of signatures) note += `\u2014 ${name} ${toBase64(concat(keyId, signature))}\n`;
+
   const parsed = parseNote(note);
   if ('refused' in parsed) throw new Error(`formatNote: ${parsed.refused}`);
   // A text that brings its own blank line and signature-like lines still parses, but as another note.
@@ -91,6 +92,7 @@ export function formatNote(text: string, signatures: readonly NoteSignature[]): 
 export function parseNote(note: string): Note | { readonly refused: NoteRefusal } {
   if (note.length > noteCharsMax) return { refused: 'note-too-large' };
   if (!isNoteText(note)) return { refused: 'note-text' };
+
   // The last blank line, since the text may have some of its own and signature lines have none.
   const split = note.lastIndexOf('\n\n');
   if (split < 1) return { refused: split === 0 ? 'note-text' : 'note-no-signature' };
@@ -99,6 +101,7 @@ export function parseNote(note: string): Note | { readonly refused: NoteRefusal 
   if (lines.pop() !== '') return { refused: 'note-signature-line' };
   if (lines.length === 0) return { refused: 'note-no-signature' };
   if (lines.length > noteSignaturesMax) return { refused: 'note-too-many-signatures' };
+
   const signatures: NoteSignature[] = [];
   const seen = new Set<string>();
   for (const line of lines) {
@@ -116,6 +119,7 @@ function parseSignatureLine(line: string): NoteSignature | undefined {
   const [dash, name, encoded, ...more] = line.split(' ');
   if (dash !== '\u2014' || name === undefined || encoded === undefined || more.length > 0) return undefined;
   if (!isName(name) || encoded.length > Math.ceil((4 + signatureBytesMax) / 3) * 4) return undefined;
+
   const bytes = fromBase64(encoded);
   if (bytes === undefined || bytes.length < 5 || bytes.length > 4 + signatureBytesMax) return undefined;
   return { name, keyId: bytes.slice(0, 4), signature: bytes.slice(4) };
@@ -136,12 +140,15 @@ export function parseCheckpointText(text: string): Checkpoint | { readonly refus
   if (text.length > noteCharsMax || !isNoteText(text)) return { refused: 'checkpoint-text' };
   const [origin, sizeText, rootText, ...extensions] = text.split('\n');
   if (extensions.pop() !== '') return { refused: 'checkpoint-text' };
+
   if (origin === undefined || origin === '' || origin.length > lineCharsMax) return { refused: 'checkpoint-origin' };
   if (sizeText === undefined || !/^(?:0|[1-9][0-9]{0,15})$/.test(sizeText)) return { refused: 'checkpoint-size' };
   const size = Number(sizeText);
   if (!Number.isSafeInteger(size)) return { refused: 'checkpoint-size' };
+
   const root = rootText?.length === 44 ? fromBase64(rootText) : undefined;
   if (root?.length !== HASH_BYTES) return { refused: 'checkpoint-root' };
+
   if (extensions.length > extensionsMax) return { refused: 'checkpoint-extensions' };
   if (extensions.some((line) => line === '' || line.length > lineCharsMax)) return { refused: 'checkpoint-extensions' };
   return { origin, size, root, extensions };

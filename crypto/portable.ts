@@ -24,15 +24,19 @@ function verify(publicKey: Bytes, message: Bytes, signature: Bytes): boolean {
   if (!lengthsHold(publicKey, signature)) return false; // (a)
   if (!scalarHolds(signature)) return false; // (c)
   if (isSmallOrder(signature)) return false; // (d)
+
   const id = toHex(publicKey);
   const known = negatedKeys.get(id);
   if (known !== undefined) return equationHolds(known, publicKey, message, signature);
+
   const point = decodeKey(publicKey);
   if (typeof point === 'string') return false; // (b), the cheap part
   const negated = point.negate();
+
   // The subgroup test comes last, so that a sender without a valid signature cannot cause its cost or fill the caches.
   if (!equationHolds(negated, publicKey, message, signature)) return false;
   if (admitKey(publicKey) !== 'ok') return false; // (b)
+
   negatedKeys.set(id, negated);
   return true;
 }

@@ -79,6 +79,7 @@ export function isCanonical(point: Bytes): boolean {
   const top = point[31]! % 0x80;
   const first = point[0]!;
   const middle = (value: number) => point.every((byte, i) => i === 0 || i === 31 || byte === value);
+
   // y >= p = 2^255 - 19, which begins with ed.
   if (top === 0x7f && first >= 0xed && middle(0xff)) return false;
   // x = 0 only if y = 1 or y = p - 1; there is no negative zero.

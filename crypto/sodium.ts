@@ -40,6 +40,7 @@ const HALF = Buffer.from('f7e97a2e8d31092c6bce7b51ef7c6f0a0000000000000000000000
  */
 export function isInSubgroup(publicKey: Bytes): boolean {
   if (sodium === undefined) return false;
+
   const point = Buffer.from(publicKey.buffer, publicKey.byteOffset, publicKey.length);
   const sum = Buffer.alloc(32);
   try {

@@ -64,6 +64,7 @@ export async function sparseInclusionProof(
   const near = await leavesOf(tree, { start: before.size, end: nearEnd });
   const frontier = Frontier.restore(tree.sha256, before);
   if (near === null || frontier === undefined) return null;
+
   for (const leaf of near.slice(0, index - before.size)) frontier.append(leaf);
   // The subtrees to the left of a leaf are the frontier of the tree that ends before it.
   const left = [...frontier.state().hashes];
@@ -72,6 +73,7 @@ export async function sparseInclusionProof(
     if (end > nearEnd) return rootOf(tree, { start, end });
     return merkleRoot(tree.sha256, near.slice(start - before.size, end - before.size));
   });
+
   const hashes = await Promise.all(proof);
   return hashes.every((hash) => hash !== null) ? hashes : null;
 }
@@ -82,6 +84,7 @@ export async function sparseRangeProof(tree: SparseTree, { start, end }: Range, 
   const left = Frontier.restore(tree.sha256, before);
   const near = await leavesOf(tree, { start: before.size, end: start });
   if (left === undefined || near === null) return null;
+
   for (const leaf of near) left.append(leaf);
   const siblings = siblingsOf(end - 1, size).filter((sibling) => sibling.start >= end);
   const right = await Promise.all(siblings.map((sibling) => rootOf(tree, sibling)));
@@ -138,11 +141,13 @@ export async function rootOf(tree: SparseTree, { start, end }: Range): Promise<B
   const key = `${start}-${end}`;
   const before = tree.roots.get(key);
   if (before !== undefined) return before;
+
   const kept = await tree.frontier(end - 1);
   const known = kept.size > start ? frontierFrom(kept, start) : { size: 0, hashes: [] };
   const frontier = Frontier.restore(tree.sha256, known);
   const leaves = await leavesOf(tree, { start: start + known.size, end });
   if (frontier === undefined || leaves === null) return null;
+
   for (const leaf of leaves) frontier.append(leaf);
   const root = frontier.root();
   tree.roots.set(key, root);

@@ -74,6 +74,7 @@ export class MerkleTree {
   rangeProof(start: number, end: number): Bytes[] {
     if (!Number.isSafeInteger(start) || start < 0 || start >= end || end > this.size)
       throw new RangeError('MerkleTree: a range inside the tree');
+
     const left: Bytes[] = [];
     const right: Bytes[] = [];
     let lo = start;
@@ -92,6 +93,7 @@ export class MerkleTree {
   inclusionProof(index: number): Bytes[] {
     if (!Number.isSafeInteger(index) || index < 0 || index >= this.size)
       throw new RangeError('MerkleTree: a leaf of the tree');
+
     const proof: Bytes[] = [];
     let at = index;
     for (const level of this.#levels) {
