@@ -53,9 +53,11 @@ export class Archive {
       );
     });
     this.index.add(height, entries, lowest);
+
     const codes = results.map((each) => (each === 'applied' ? 0 : each.refused));
     this.#results.put(height, `${first}\n${JSON.stringify(codes)}`);
     this.blocks = { start: this.blocks.end === height ? this.blocks.start : height, end: height + 1 };
+
     const start = Math.min(lowest, height, this.blocks.start + DROPPED_BLOCKS_MAX);
     if (start <= this.blocks.start) return;
     this.blocks.start = start;

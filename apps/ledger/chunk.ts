@@ -68,6 +68,7 @@ export function decodeChunk(chunk: Bytes) {
   const [lines, values] = [inflated, texts].map((bytes) => decodeUtf8(bytes)?.split('\n', CHUNK_WEIGHT / PATH_CHARS));
   if (!lines || lines.length !== values?.length || keys.length > inflated.length + 1_024)
     throw new Error('a chunk of the snapshot is malformed');
+
   const entries = lines.map((line, at): ChunkEntry => {
     const tab = line.indexOf('\t');
     return [line.slice(0, tab), line.slice(tab + 1), values[at]!];
@@ -81,12 +82,14 @@ export function verifyChunk(root: Bytes, chunk: Bytes, previous: Bytes | null): 
   try {
     const before = previous && partsOf(previous);
     const { weight, proof, entries, leaves } = decodeChunk(chunk);
+
     const start = before?.weight ?? 0;
     let sum = start;
     for (const [name, link, text] of entries) {
       if (endsChunk(start, sum) || link.length > PATH_CHARS) return 'wrong';
       sum += weightOf(name, text);
     }
+
     const verdict = followLeaves(root, before?.proof, leaves, proof);
     return sum === weight && (verdict === 'last' || endsChunk(start, sum)) ? verdict : 'wrong';
   } catch {

@@ -105,6 +105,7 @@ export class StateCopy {
       view.exec('BEGIN');
       const { get, getPage } = statementsOf(view, queries);
       const tree = { get: (id: number) => bytesIn(getPage.all(id)[0]?.page), set: () => {} };
+
       const entries: ChunkEntry[] = [];
       let previous: Bytes | null = null;
       let weight = 0;
@@ -116,6 +117,7 @@ export class StateCopy {
           weight += weightOf(name, text);
           entries.push([name, link, text]);
           if (weight < total && !endsChunk(before, weight)) continue;
+
           const chunk = encodeChunk(entries.splice(0), weight, provePath(tree, textHash(name)));
           yield;
           demandSound(verifyChunk(root, chunk, previous) === (weight < total ? 'more' : 'last'), 'the entries');
@@ -123,6 +125,7 @@ export class StateCopy {
           previous = chunk;
           yield;
         }
+
       demandSound(weight === total, 'the entries');
     } finally {
       scratch.close();
@@ -136,6 +139,7 @@ export class StateCopy {
 function* deal(view: Database, scratch: Scratch, total: number): Generator<void, number[][]> {
   const piles = Array.from({ length: 256 }, () => ({ lines: [] as string[], records: [] as number[] }));
   const store = (lines: string[]) => scratch.add(Buffer.from(lines.splice(0).join('\n')));
+
   // Downwards, each entry comes after the one that it links to. Every column sorts before `t`.
   const below = view.prepare(`SELECT ${ITEM} FROM items WHERE key < ? ORDER BY key DESC LIMIT ${ROWS_AT_ONCE}`);
   let following: string | undefined;
@@ -147,6 +151,7 @@ function* deal(view: Database, scratch: Scratch, total: number): Generator<void,
       const text = textIn(row.text);
       weight += weightOf(name, text);
       demandSound(weight <= total && !text.includes('\n'), 'the entries');
+
       const path = Buffer.from(textHash(name));
       const { lines, records } = piles[path[0]!]!;
       const link = key === LOG_KEY ? '' : linkTo(following);
@@ -156,5 +161,6 @@ function* deal(view: Database, scratch: Scratch, total: number): Generator<void,
     }
     yield;
   }
+
   return piles.map(({ lines, records }) => (lines.length > 0 ? [...records, store(lines)] : records));
 }

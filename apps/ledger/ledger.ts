@@ -189,6 +189,7 @@ export abstract class Ledger<Value = unknown, Body = Signed['body']> implements 
       storeBucket(store.parts.map, { prefix: '', since: 0, records: [] });
       store.step('init', () => this.init?.(JSON.parse(chain.settings ?? '{}')));
     });
+
     this.#lookAhead();
     if (chain.node !== undefined && this.timer !== undefined)
       void keepTime(chain.node, () => ({ height: store.height, dueAt: this.#dueAt + IDLE_LAG_MS }));
@@ -203,21 +204,25 @@ export abstract class Ledger<Value = unknown, Body = Signed['body']> implements 
    */
   execute(block: OrderedBlock): Executed {
     const { kept, isSkipped } = withoutSkipped(block);
-    const isStandard = this.read === Ledger.prototype.read;
-    const isValid = isStandard ? checkSignatures(block.transactions, this.state.chainId) : undefined;
+    const usesDefaultRead = this.read === Ledger.prototype.read;
+    const isValid = usesDefaultRead ? checkSignatures(block.transactions, this.state.chainId) : undefined;
     this.#timerThrew = false;
+
     const executed = this.#store.execute(block, (outcomes, first) => {
       const execution = { block: kept, outcomes, first, keptUntil: this.#keptUntil(kept), isValid };
       sweepIds(this.#store.parts.map, block);
+
       this.#begin(kept, outcomes);
       this.#store.hook = null;
       for (const key of this.#timers(LEDGER_LIMITS.timersPerBlock))
         if (timeIn(key) <= block.time) this.#runTimer(key, kept, outcomes);
+
       return block.transactions.map((transaction, position) => {
         const entry = { transaction, position, isSkipped: isSkipped[position] === true };
         return this.#store.step(position, (traced) => this.#transact(entry, execution, traced));
       });
     });
+
     this.#lookAhead();
     return this.#timerThrew ? { ...executed, timerThrew: true } : executed;
   }
@@ -270,40 +275,54 @@ export abstract class Ledger<Value = unknown, Body = Signed['body']> implements 
   }
 
   /**
-   * [OUT-1] Only the occurrence that uses the id has an outcome.
-   * So no copy can prove that a paid payment was refused.
+   * [OUT-1] Executes one transaction, in the four steps of the opening comment.
+   * Only the occurrence that uses the id has an outcome, so no copy can prove that a paid payment was refused.
    */
-  #transact(entry: Entry, { block, outcomes, first, keptUntil, isValid }: Execution, traced: TracedStep): Result {
+  #transact(entry: Entry, execution: Execution, traced: TracedStep): Result {
     const { transaction, position, isSkipped } = entry;
+    const { block, outcomes, keptUntil, isValid } = execution;
     const { height, time } = block;
+
     const signed = isValid ? readChecked(transaction, isValid(position)) : this.#readOwn(entry, block, traced);
     if ('refused' in signed) return isSkipped ? SKIPPED : signed;
-    // [FATE-1]
+
+    // A transaction can have an effect only from its start to its expiry, and only with an unused id [FATE-1].
     if (time < signed.start) return { refused: 'too-early' };
     if (time > signed.expires) return { refused: 'expired' };
-    const { map } = this.#store.parts;
     const { signer, id } = signed;
-    const name = idName(signed);
-    const bucket = withoutDue(bucketOf(map, name), time);
-    if (findUse(bucket, name) !== undefined) return { refused: 'id-used' };
-    const record = recordOf(name, { time, keptUntil, number: first + outcomes.length });
-    storeBucket(map, { ...bucket, records: [...bucket.records, record] });
+    if (!this.#tryUseId(signed, execution)) return { refused: 'id-used' };
+
+    // The body is hashed before `apply` runs, because `apply` may change it [FATE-8].
     const flaw = flawOf(signed.body, LEDGER_LIMITS.bodyDepth, Number.POSITIVE_INFINITY);
-    // [FATE-8] Before `apply`, which may change the body.
     const bodyHash = flaw === null ? bodyHashOf(signed) : undefined;
-    const judged =
+    const effect =
       flaw === null
         ? this.#guarded(block, traced, () => (isSkipped ? SKIPPED : this.#judged(this.apply(signed, block))))
         : { refused: flaw === TOO_DEEP ? refusalFor('bodyDepth') : 'malformed' };
+
+    // The id is used now, so the transaction gets an outcome, whether it was applied or refused.
     const hash = transactionHashHex(transaction);
     const fields = { height, time, transaction: hash, signer, id, keptUntil, bodyHash };
-    outcomes.push({ line: this.#settle(fields, judged, 0, traced), position, hash });
-    return typeof judged === 'string' ? 'applied' : judged;
+    outcomes.push({ line: this.#settle(fields, effect, 0, traced), position, hash });
+    return typeof effect === 'string' ? 'applied' : effect;
+  }
+
+  /** Records that the block's next outcome uses this id. Returns false, and writes nothing, if the id is in use. */
+  #tryUseId(signed: Signed, { block: { time }, outcomes, first, keptUntil }: Execution): boolean {
+    const { map } = this.#store.parts;
+    const name = idName(signed);
+    const bucket = withoutDue(bucketOf(map, name), time);
+    if (findUse(bucket, name) !== undefined) return false;
+
+    const record = recordOf(name, { time, keptUntil, number: first + outcomes.length });
+    storeBucket(map, { ...bucket, records: [...bucket.records, record] });
+    return true;
   }
 
   #readOwn({ transaction, isSkipped }: Entry, block: OrderedBlock, traced: TracedStep): Signed | Refusal {
-    // [APP-48] The ledger's own `read` may be the code that fails.
+    // A skipped transaction must not reach the ledger's own `read`, which may be the code that fails [APP-48].
     if (isSkipped) return readSigned(transaction, this.state.chainId);
+
     const signed = this.#guarded(block, traced, () => this.read(transaction));
     this.#store.undo(0);
     return 'refused' in signed || this.#isWellRead(transaction, signed) ? signed : { refused: 'malformed' };
@@ -317,17 +336,21 @@ export abstract class Ledger<Value = unknown, Body = Signed['body']> implements 
     const { signer, id } = signed;
     if (typeof signer !== 'string' || !isWellFormed(signer) || signer.length > LEDGER_LIMITS.keyChars) return false;
     if (!isId(id) || !isSpan(signed)) return false;
+
     const usual = envelopeIn(transaction);
     if (usual === null || isSameEnvelope(usual, signed)) return true;
     return 'refused' in readSigned(transaction, this.state.chainId);
   }
 
   /** Returns the outcome as JSON, given its first fields. For a refusal, undoes all but the first few writes. */
-  #settle(fields: object, judged: Judged, kept: number, traced: TracedStep): string {
-    const start = JSON.stringify(fields).slice(0, -1);
-    if (typeof judged !== 'string') this.#store.undo(kept);
-    const rest = typeof judged === 'string' ? judged : JSON.stringify(judged);
-    traced.outcome = rest === '{}' ? `${start}}` : `${start},${rest.slice(1)}`;
+  #settle(fields: object, effect: Judged, writesKept: number, traced: TracedStep): string {
+    const unclosedFields = JSON.stringify(fields).slice(0, -1);
+    const isRefused = typeof effect !== 'string';
+    if (isRefused) this.#store.undo(writesKept);
+
+    // The effect is JSON already, so the two objects are merged as text.
+    const effectJson = isRefused ? JSON.stringify(effect) : effect;
+    traced.outcome = effectJson === '{}' ? `${unclosedFields}}` : `${unclosedFields},${effectJson.slice(1)}`;
     return traced.outcome;
   }
 
@@ -343,11 +366,13 @@ export abstract class Ledger<Value = unknown, Body = Signed['body']> implements 
       return value;
     } catch (error) {
       if (isLocalFault(error) || this.#store.fault !== undefined) throw this.#store.fault ?? error;
+
       const { passed } = this.#store;
       this.#store.passed = undefined;
       if (passed !== undefined) return { refused: passed.refused };
+
       traced.error = error instanceof Error ? String(error.stack) : 'a value that is no Error';
-      // One line for each block, because strangers choose how often this happens.
+      // Only the first exception of a block is logged, because strangers choose how often this happens.
       if (this.#loggedHeight < block.height && this.#store.parts.chain.trace === undefined)
         process.stderr.write(`block ${block.height}: refused as app-threw: ${traced.error.slice(0, 2_000)}\n`);
       this.#loggedHeight = block.height;
@@ -359,10 +384,12 @@ export abstract class Ledger<Value = unknown, Body = Signed['body']> implements 
   #judged(effect: Effect): Judged {
     if (effect === undefined || effect === 'applied') return '{}';
     if (effect instanceof Promise) this.#store.fault ??= misused('no method of a Ledger may be async');
+
     const { refused, value, events } = Object(effect);
     if (typeof refused === 'string' && refused.length > LEDGER_LIMITS.refusalChars)
       throw this.#store.pass('refusalChars');
     if (typeof refused === 'string' && /^[ -~]+$/.test(refused)) return { refused };
+
     const isKnown =
       typeof effect === 'object' && Object.keys(effect ?? [0]).every((name) => name === 'value' || name === 'events');
     if (!isKnown || !Array.isArray(events ?? [])) throw misused('return nothing, { refused } or { value, events }');

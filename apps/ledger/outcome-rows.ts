@@ -3,7 +3,7 @@
 // The state holds only the frontier of the log of outcomes. This file keeps the outcomes themselves, in rows of up to
 // 32 of one block, each with the frontier before it. A proof is computed from a few rows, so no tree is stored.
 //
-// A node lacks outcomes in two cases: a snapshot has skipped them, or a row is damaged. Both have one heal. A row
+// A node lacks outcomes in two cases: a snapshot has skipped them, or a row is damaged. One repair serves both. A row
 // from any source is true if its frontier and its outcomes give the frontier of the next row. The last frontier is in
 // the certified state. So the node fills downwards, and needs neither signatures nor a source at its own height.
 //
@@ -60,6 +60,8 @@ export class OutcomeRows {
   /** Adds a block's outcomes to the log with this head, and returns the new head. */
   append(head: string | undefined, outcomes: readonly { readonly line: string }[]): string {
     const log = frontierIn(head);
+
+    // Each row begins with the frontier before it, so that a proof can start at any row.
     for (let at = 0; at < outcomes.length; at += ROW_OUTCOMES) {
       const lines = outcomes.slice(at, at + ROW_OUTCOMES).map(({ line }) => line);
       this.#table.put(log.size, [headOf(log.state()), ...lines].join('\n'));
@@ -84,6 +86,7 @@ export class OutcomeRows {
     const { oldest } = this.extent;
     if (first >= size) return { lines: [], range: [] };
     if (first < oldest) return this.isFilling ? NOT_NOW : { refused: `pruned: the oldest is ${oldest}` };
+
     const lines = this.#lines(first, Math.min(size, first + count), charsMax);
     const range =
       lines.length > 0 && (await sparseRangeProof(this.#tree, { start: first, end: first + lines.length }, size));
@@ -123,10 +126,12 @@ export class OutcomeRows {
     const added = [];
     this.#isExhausted ||= batch === null;
     if (extent.lackedHeight < lowest) extent.lackedHeight = 0;
+
     for (const text of batch?.split('\n\n', 1 + BATCH.rows).slice(1) ?? []) {
       if (this.lack(head) === null) break;
       const row = rowLeadingTo(this.#anchor(head), text);
       if (row === undefined) continue;
+
       const { first, outcomes, height } = row;
       const end = first + outcomes.length;
       this.#table.drop(first, end);
@@ -135,6 +140,7 @@ export class OutcomeRows {
       for (const number of [first, end - 1]) demandSound(this.#row(number)?.first === first, 'the table of outcomes');
       this.#closeHoles(first, end);
       this.#isExhausted = false;
+
       if (first >= extent.oldest) continue;
       added.push(...outcomes.slice(0, extent.oldest - first).map((each, at) => ({ ...each, number: first + at })));
       extent.oldest = first;
@@ -174,6 +180,7 @@ export class OutcomeRows {
     const { id: first = 0, text = '' } = table.atOrBelow(number) ?? {};
     const [head, ...lines] = text.split('\n');
     if (lines[number - first] !== undefined) return { first, text, head, lines };
+
     if (this.#holes.size === 0) this.#isExhausted = false;
     if (this.#holes.size < HOLES_MAX) this.#holes.add(number);
     return undefined;
@@ -207,6 +214,7 @@ function rowLeadingTo(anchor: string, text: string) {
     const lines = all.slice(0, Math.max(0, frontierIn(anchor).size - log.size));
     for (const line of lines) log.append(outcomeLeaf(line));
     if (lines.length === 0 || headOf(log.state()) !== anchor) return undefined;
+
     const outcomes = lines.map((line): LedgerOutcome => JSON.parse(line));
     const { height } = outcomes[0]!;
     // Pruning drops whole rows at the start of a block.

@@ -36,12 +36,14 @@ export function checkSignatures(transactions: readonly Bytes[], chainId: Bytes, 
   const wanted = Math.min(threadsMax, Math.floor(transactions.length / TRANSACTIONS_PER_THREAD));
   if (wanted === 0) return checkHere;
   if (threads.size < wanted) startThread();
+
   const offsets = [0];
   for (const { length } of transactions) offsets.push(offsets.at(-1)! + length);
   const bytes = new Uint8Array(new SharedArrayBuffer(offsets.at(-1)!));
   for (const [position, transaction] of transactions.entries()) bytes.set(transaction, offsets[position]);
   const checks = { chainId, bytes, offsets, verdicts: new Int32Array(new SharedArrayBuffer(4 * offsets.length)) };
   for (const thread of threads) thread.postMessage(checks);
+
   return (position: number): boolean => {
     while (Atomics.load(checks.verdicts, position) === VERDICT.open) if (!checkNext(checks)) return checkHere(position);
     return Atomics.load(checks.verdicts, position) === VERDICT.valid;

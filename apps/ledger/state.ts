@@ -106,6 +106,7 @@ export class State<Value = unknown> {
     if (typeof limit === 'number' && limit > scanEntries) throw this.#store.pass('scanEntries');
     const flaw = flawIn(range, scanEntries);
     if (flaw !== null) throw misused(`in a scan, ${flaw.option} needs ${flaw.need}`);
+
     const entries = this.#entries(range, limit ?? scanEntries + 1);
     if (entries.length > scanEntries) throw this.#store.pass('scanEntries');
     return entries;
@@ -135,6 +136,7 @@ export class State<Value = unknown> {
 export function checkedText(store: Store, value: unknown, limit: 'valueChars' | 'outcomeChars'): string {
   const charsMax = LEDGER_LIMITS[limit];
   if (Number.isSafeInteger(value)) return String(value);
+
   try {
     const problem = flawOf(value, LEDGER_LIMITS.valueDepth, charsMax);
     const text = problem === null ? JSON.stringify(value) : '';

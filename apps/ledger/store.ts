@@ -50,6 +50,9 @@ import { bucketOf } from './used-ids.ts';
 
 export type StateContext = ChainFacts & Partial<AppContext>;
 
+/** Runs a block's steps, and appends their outcomes to the list. `first` is the number of the block's first outcome. */
+type RunSteps = (outcomes: OutcomeLine[], first: number) => Result[];
+
 /** A restore inserts keys in a random order, so small transactions would write each page very often. */
 const RESTORE = { chunksAtOnce: 128, cacheKiB: 128 << 10 };
 /** The `user_version` of the database. Raise it if a table or a stored value changes its form. */
@@ -123,6 +126,7 @@ export class Store {
     this.#opened = openParts(chain);
     const { map, archive, heads } = this.#opened;
     const [row] = heads.read();
+
     if (row === undefined) {
       demandSound(archive.index.rows === 0, 'the head');
       this.#atomically(() => {
@@ -133,10 +137,15 @@ export class Store {
       });
       return { height: 0, hash: this.#hash };
     }
+
     const head = JSON.parse(row.text);
-    [this.height, this.#hash, this.#binding] = [head.height, map.reopen(head.weight), head.binding];
-    [archive.blocks, archive.outcomes.extent] = [head.blocks, head.extent];
+    this.#hash = map.reopen(head.weight);
+    this.height = head.height;
+    this.#binding = head.binding;
+    archive.blocks = head.blocks;
+    archive.outcomes.extent = head.extent;
     demandSound(this.#head() === row.text, 'the journal or the index');
+
     const [chainId, blockHash] = this.#binding.map(fromHex);
     return { height: this.height, hash: this.#hash, ...(chainId && { chainId, blockHash }) };
   }
@@ -182,8 +191,10 @@ export class Store {
     this.#undo = [];
     this.fault = undefined;
     this.passed = undefined;
+
     const value = work(traced);
     this.throwCaught();
+
     this.#traced?.push({ ...traced, writes: this.#undo.map(([key]) => [key, map.get(key) ?? null]) });
     this.#undo = null;
     return value;
@@ -204,43 +215,62 @@ export class Store {
    * Runs the steps of a block, and stores their writes and outcomes with the height.
    * After an exception, open a new store.
    */
-  execute(block: OrderedBlock, steps: (outcomes: OutcomeLine[], first: number) => Result[]): Executed {
-    const { chain, database, map, archive, heads } = this.parts;
+  execute(block: OrderedBlock, runSteps: RunSteps): Executed {
+    const { database } = this.parts;
     const { height } = block;
-    const at = performance.now();
-    const isSynced = at - this.#durable.at >= SYNC.ms || height - this.#durable.height >= SYNC.blocks;
-    if (isSynced) database.exec('PRAGMA synchronous = FULL');
-    const results = this.#atomically(() => {
-      const outcomes: OutcomeLine[] = [];
-      this.#traced = chain.trace && [];
-      const head = map.get(LOG_KEY);
-      const first = frontierIn(head).size;
-      const results = steps(outcomes, first);
-      chain.executing?.(null);
-      chain.trace?.(this.#traced ?? []);
-      if (outcomes.length > 0) map.set(LOG_KEY, archive.outcomes.append(head, outcomes));
-      // A copy without a node answers no user.
-      if (chain.node) archive.note(block, results, outcomes, first, chain.node.lowest?.());
-      [this.height, this.#hash, this.#binding] = [height, map.commit(), [toHex(chain.chainId), toHex(block.hash)]];
-      heads.put(1, this.#head());
-      return results;
-    });
-    if (isSynced) {
+    const now = performance.now();
+
+    // Only an occasional commit waits for the disk, and so makes all earlier blocks durable too.
+    const isSyncDue = now - this.#durable.at >= SYNC.ms || height - this.#durable.height >= SYNC.blocks;
+    if (isSyncDue) database.exec('PRAGMA synchronous = FULL');
+
+    const results = this.#atomically(() => this.#runAndStoreBlock(block, runSteps));
+
+    if (isSyncDue) {
       database.exec('PRAGMA synchronous = NORMAL');
-      this.#durable = { height, at };
+      this.#durable = { height, at: now };
     }
     return { height, hash: this.#hash, results, durable: this.#durable.height };
+  }
+
+  /** Does the work of one block. The caller holds the database transaction. */
+  #runAndStoreBlock(block: OrderedBlock, runSteps: RunSteps): Result[] {
+    const { chain, map, archive, heads } = this.parts;
+    const { height } = block;
+    const outcomes: OutcomeLine[] = [];
+    this.#traced = chain.trace && [];
+    const logHead = map.get(LOG_KEY);
+    const firstOutcome = frontierIn(logHead).size;
+
+    const results = runSteps(outcomes, firstOutcome);
+    chain.executing?.(null);
+    chain.trace?.(this.#traced ?? []);
+
+    // The head of the log is an entry of the state, so the application hash covers every outcome.
+    if (outcomes.length > 0) map.set(LOG_KEY, archive.outcomes.append(logHead, outcomes));
+
+    // A copy without a node answers no user, so it needs neither the results nor the index.
+    if (chain.node) archive.note(block, results, outcomes, firstOutcome, chain.node.lowest?.());
+
+    this.#hash = map.commit();
+    this.height = height;
+    this.#binding = [toHex(chain.chainId), toHex(block.hash)];
+    heads.put(1, this.#head());
+    return results;
   }
 
   query(path: string, data: Bytes): Answer | Refusal | Promise<Answer | Refusal> {
     const { map, archive } = this.parts;
     this.trim();
+
     // [EXACT-1] A hash is the only data that is no text.
     const isHash = path === OWN_PATHS.position || path === OWN_PATHS.outcome;
     const text = isHash ? '' : decodeUtf8(data);
     if (text === undefined) return { refused: 'malformed' };
+
     const answer = (value: string | undefined) => ({ value: value === undefined ? null : encoder.encode(value) });
     const found = isHash ? archive.find(toHex(data)) : undefined;
+
     switch (path) {
       case 'state':
         return { ...answer(map.get(text)), proof: map.prove(text) };
@@ -291,6 +321,7 @@ export class Store {
   async #fate(question: string): Promise<Answer | Refusal> {
     const [, expires, name, hash] = /^(\d{1,16}) ([0-9a-f]{32}) ([0-9a-f]{64})$/.exec(question) ?? [];
     if (name === undefined) return { refused: 'malformed' };
+
     const bucket = bucketOf(this.parts.map, name);
     const use = findUse(bucket, name);
     // The node may keep an outcome for longer than the state keeps its id.
@@ -308,6 +339,7 @@ export class Store {
     const { map, archive } = this.parts;
     const head = map.get(LOG_KEY) ?? '';
     const mapProof = map.prove(LOG_KEY);
+
     const found = await archive.outcomes.range(first, count, frontierIn(head).size, charsMax);
     if ('refused' in found) return found;
     return {
@@ -320,6 +352,7 @@ export class Store {
     const { map, archive, heads } = this.parts;
     const log = map.get(LOG_KEY) ?? '';
     if (archive.outcomes.lack(log) === null) return null;
+
     this.#atomically(() => {
       const before = this.#head();
       archive.fill(batch && (decodeUtf8(batch) ?? ''), log, this.height, lowest);
@@ -336,6 +369,7 @@ export class Store {
       this.#view = undefined;
       const database = openChecked(file);
       database.exec('PRAGMA busy_timeout = 5000; PRAGMA cell_size_check = ON');
+
       demandSound(
         formatsOf(database).every((each) => each === FORMAT),
         'the header',
@@ -345,9 +379,11 @@ export class Store {
       if (start < end) for (const height of [start, end - 1]) new CheckedTable(database, 'results').get(height);
       this.#view = { database, map: new StoredMap(database) };
     }
+
     const [index, position] = JSON.parse(cursor || '[0]');
     const name = SCRUBBED[index];
     if (name === undefined) return null;
+
     let next: string | number | undefined;
     if (name === 'items') {
       this.#atomically(() => map.flush());
@@ -359,6 +395,7 @@ export class Store {
       // Two steps share a row, so that no row can be missing between them.
       else next = table.read(position, SCRUB_ROWS + 1)[SCRUB_ROWS]?.id;
     }
+
     return JSON.stringify(next === undefined ? [index + 1] : [index, next]);
   }
 
@@ -366,6 +403,7 @@ export class Store {
     const { database } = this.parts;
     database.exec('BEGIN');
     this.#isInTransaction = true;
+
     try {
       const value = work();
       database.exec('COMMIT');
@@ -388,11 +426,13 @@ export class Store {
   #take(kept: readonly number[] = []): Snapshot {
     const { map, file } = this.parts;
     this.#atomically(() => map.flush());
+
     for (const [height, copy] of this.#copies) {
       if (kept.includes(height)) continue;
       copy.close();
       this.#copies.delete(height);
     }
+
     const copy = this.#copies.get(this.height) ?? new StateCopy(file, this.#hash, map.weight);
     this.#copies.set(this.height, copy);
     return { height: this.height, hash: this.#hash, chunks: copy.chunks };
@@ -404,6 +444,7 @@ export class Store {
     const { chain, database, map, archive, heads } = this.parts;
     this.#atomically(() => map.clear());
     database.exec(`PRAGMA cache_size = -${RESTORE.cacheKiB}`);
+
     let hash: Bytes = new Uint8Array(32);
     const waiting: Bytes[] = [];
     const load = () => {
@@ -412,11 +453,14 @@ export class Store {
         chain.progress?.();
       }
     };
+
     for await (const chunk of chunks)
       if (chunk.length > 0 && waiting.push(chunk) === RESTORE.chunksAtOnce) this.#atomically(load);
     this.#atomically(load);
     if (!equalBytes(hash, expected.hash)) return { height: expected.height, hash };
-    [this.height, this.#hash] = [expected.height, hash];
+
+    this.height = expected.height;
+    this.#hash = hash;
     archive.outcomes.extent = { oldest: frontierIn(map.get(LOG_KEY)).size, lackedHeight: this.height };
     database.exec('PRAGMA synchronous = FULL');
     heads.put(1, this.#head());
@@ -436,9 +480,11 @@ const formatsOf = (database: Database): number[] =>
 function claimFormat(database: Database, path: string): void {
   // SQLite gives a row that is larger than a quarter of a page a second page. A full bucket of ids must not need one.
   database.exec('PRAGMA busy_timeout = 5000; PRAGMA page_size = 8192');
+
   const [found = 0, copy] = formatsOf(database);
   demandSound((found === FORMAT) === (copy === FORMAT), 'the header');
   if (found === FORMAT) return;
+
   if (database.prepare('SELECT name FROM sqlite_schema').all().length > 0) {
     database.close();
     throw new ClientError('state-format', { path, found, supported: FORMAT });

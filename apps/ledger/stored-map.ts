@@ -13,7 +13,7 @@
 // A journal row has whole values, so applying it over an item that was written early is harmless.
 //
 // Each leaf names the next key (merkle-map.ts), and `items` is the index that finds a key's neighbours. A write only
-// notes that its key is new or removed. `#link` heals the chain later, before a scan and before the block's hash.
+// notes that its key is new or removed. `#link` repairs the chain later, before a scan and before the block's hash.
 // So a write that was undone costs nothing, and a change of a value needs no neighbour.
 //
 // An entry that is read from `items` is compared with its leaf in the tree, and so is each pair of neighbours.
@@ -161,6 +161,7 @@ export class StoredMap {
       for (const [key, text] of lines.split('\n').map(parseLine))
         this.#change(this.#entries.get(key) ?? this.#cache(key, undefined, null), text || undefined);
     }
+
     this.#link({ isWritten: true });
     const hash = this.#hash();
     this.weight = weight;
@@ -174,10 +175,12 @@ export class StoredMap {
   scrub(hash: Bytes, after: string | undefined, limit: number): string | undefined {
     this.#pages.clear();
     this.#forget();
+
     demandSound(equalBytes(this.#hash(), hash), 'the root of the tree');
     // The chain begins at the sentinel, so it exposes no stray row before that.
     const own = this.get(LOG_KEY) === undefined ? 0 : 1;
     demandSound(this.#sql.below.all(columnOf(SENTINEL)).length === own, 'the first entries');
+
     const { entries, following } = this.#walk({ after }, limit, SCRUB_BYTES_MAX);
     return following === undefined ? undefined : String(entries.at(-1)!.key);
   }
@@ -227,10 +230,11 @@ export class StoredMap {
     const lines = Array.from(this.#changed, ({ name, text = '' }) => `${name}\t${text}`).join('\n');
     const hash = this.#hash();
     if (lines !== '') this.#count(lines);
+
     const { rows, chars, links } = this.#journal;
     const unwritten = this.#unwritten.size + links + this.#unwrittenPages.size;
-    if (this.isFull || rows > JOURNAL.rows || chars > JOURNAL.chars || unwritten > JOURNAL.entriesAndPages)
-      this.flush();
+    const isJournalFull = rows > JOURNAL.rows || chars > JOURNAL.chars || unwritten > JOURNAL.entriesAndPages;
+    if (this.isFull || isJournalFull) this.flush();
     else if (lines !== '') this.#journalTable.put(rows, lines);
     return hash;
   }
@@ -243,6 +247,7 @@ export class StoredMap {
   /** Brings the tables up to the last `commit`, and empties the journal. */
   flush(): void {
     for (const entry of this.#unwritten) this.#write(entry);
+
     // In this order, SQLite reads and writes each of its own pages once.
     for (const id of Float64Array.from(this.#unwrittenPages).sort()) {
       const page = this.#pages.get(id)!; // unwritten pages stay in memory
@@ -250,12 +255,13 @@ export class StoredMap {
       else this.#sql.putPage.run(id, page);
     }
     this.#unwrittenPages.clear();
+
     this.#database.exec('DELETE FROM journal');
     this.#journal = { rows: 0, chars: 0, links: 0 };
     if (this.isFull) this.#forget();
   }
 
-  /** Leaves not even the sentinel. Call `create` or `load` next. */
+  /** Deletes all entries, including the sentinel. Call `create` or `load` next. */
   clear(): void {
     this.#database.exec('DELETE FROM items; DELETE FROM pages; DELETE FROM journal');
     for (const set of [this.#changed, this.#unlinked, this.#relinked, this.#unwritten, this.#unwrittenPages])
@@ -265,7 +271,7 @@ export class StoredMap {
     this.weight = 0;
   }
 
-  /** Makes a cleared map an empty one. */
+  /** Adds the sentinel to a cleared map, which makes it a valid map without keys. */
   create(): void {
     const sentinel = this.#cache(SENTINEL, undefined, undefined);
     sentinel.next = NO_HASH;
@@ -281,6 +287,7 @@ export class StoredMap {
       this.#sql.add.run(columnOf(parseLine(name)[0]), text);
       this.weight += weightOf(name, text);
     }
+
     const hash = updateTree(this.#tree, leaves);
     this.flush();
     return hash;
@@ -331,6 +338,7 @@ export class StoredMap {
       demandSound(last.next !== undefined && equalBytes(last.next, path), 'the chain of keys');
       if (following === undefined || entries.length > limit || !isInside(range, following))
         return { entries, following };
+
       const entry = this.#entry(following);
       bytes += lineBytes(entry.name, entry.text);
       if (bytes > bytesMax && entries.length > 1) return { entries, following };
@@ -339,7 +347,7 @@ export class StoredMap {
   }
 
   /**
-   * [MAP-8] Writes the new and the removed keys to `items`, and heals the chain around each of them.
+   * [MAP-8] Writes the new and the removed keys to `items`, and repairs the chain around each of them.
    *
    * The chain names each key exactly once. So the names that the leaves gain and lose must be those of the new
    * and the removed keys, and `balance`, the XOR of all of them, must be zero. A lost or a stray row upsets it.
@@ -348,6 +356,7 @@ export class StoredMap {
     if (this.#unlinked.size === 0) return;
     const moved = [...this.#unlinked].filter(({ text, next }) => (text === undefined) !== (next === undefined));
     this.#unlinked.clear();
+
     const balance = NO_HASH.slice();
     const count = (path = NO_HASH) => {
       for (let at = 0; at < path.length; at++) balance[at]! ^= path[at]!;
@@ -358,6 +367,7 @@ export class StoredMap {
       entry.next = next;
       this.#relinked.add(entry);
     };
+
     this.#journal.links += moved.length;
     if (!isWritten) for (const entry of moved) this.#write(entry);
     for (const entry of moved) {
@@ -367,6 +377,7 @@ export class StoredMap {
       point(entry, isPresent ? following : undefined);
       count(entry.path);
     }
+
     demandSound(equalBytes(balance, NO_HASH), 'the chain of keys');
   }
 
@@ -392,6 +403,7 @@ export class StoredMap {
   #forget(): void {
     this.#entries.clear();
     this.#cacheBytes = 0;
+
     if (this.#pages.size > 0 && this.#pageBytes <= PAGE_CACHE_BYTES_MAX) return;
     for (const id of this.#pages.keys()) if (id !== 1) this.#pages.delete(id);
     this.#pageBytes = 0;
@@ -418,6 +430,7 @@ export class StoredMap {
 
   #hash(): Bytes {
     this.#link();
+
     const dirty = this.#relinked;
     for (const entry of this.#changed) {
       const { name, text, hashed } = entry;
@@ -426,6 +439,7 @@ export class StoredMap {
       this.weight += weightOf(name, text) - weightOf(name, hashed);
       entry.hashed = text;
     }
+
     const changes = Array.from(dirty, ({ path, text, next }) => leafOf(path, text, next));
     this.#changed.clear();
     dirty.clear();

@@ -70,6 +70,7 @@ export class TestChain<L extends Tested = Ledger> {
   constructor(ledger: L, settings: object = {}) {
     if (folder === undefined) process.once('exit', () => rmSync(folder!, { recursive: true, force: true }));
     folder ??= mkdtempSync(join(tmpdir(), 'synod-test-'));
+
     this.#ledger = ledger;
     this.#settings = stringifyPortable(settings);
     const facts = { chainId: this.chainId, name: 'test', directory: mkdtempSync(join(folder, 'state-')) };
@@ -117,6 +118,7 @@ export class TestChain<L extends Tested = Ledger> {
     const name = idName(sent);
     const bucket = this.#bucketOf(name);
     const use = findUse(bucket, name);
+
     const own = this.#outcomes.findLastIndex((each) => each.transaction === sent.transaction);
     const number = use && settles(use, sent.expires) ? use.number : own;
     return fateOf(sent, number < 0 ? bucket : this.#proven(number), this.#provedAt, () => '') as never;
@@ -145,8 +147,10 @@ export class TestChain<L extends Tested = Ledger> {
     const { chainId, time, version } = this;
     if (time < this.#reached) throw new Error('the time of a chain never goes back');
     this.#reached = time;
+
     const facts = { height: ++this.#height, hash: chainId, time, version, settings: this.#settings };
     this.#ledger.execute({ ...facts, transactions, submitters: transactions.map(() => chainId) });
+
     const error = this.#steps.find((step) => step.error !== undefined)?.error;
     if (error !== undefined) throw new Error(`the ledger has thrown: ${error}`);
     const outcomes: LedgerOutcome[] = this.#steps.flatMap(({ outcome }) => (outcome ? JSON.parse(outcome) : []));

@@ -71,12 +71,14 @@ export class TransactionIndex {
     const text = entries.join('\n');
     this.#remember(text);
     if (this.#waiting.entries < RUN_ENTRIES) return this.#new.put(this.#waiting.rows, text);
+
     const run = { id: (this.#runs.at(-1)?.id ?? 0) + 1, text: String(height) };
     for (const [index, bucket] of this.#buckets.entries())
       this.#places.put(run.id * BUCKETS + index, bucket.splice(0).join('\n'));
     this.#runTable.put(run.id, run.text);
     this.#new.drop();
     this.#waiting = { rows: 0, entries: 0 };
+
     this.#runs = [...this.#runs.filter((each) => Number(each.text) >= lowest), run];
     this.#runTable.drop(0, this.#runs[0]!.id);
     this.#places.drop(0, this.#runs[0]!.id * BUCKETS);
@@ -87,6 +89,7 @@ export class TransactionIndex {
     const bucket = bucketOf(hash);
     const effective = markOf(hash, true);
     const futile = markOf(hash, false);
+
     let entry: string | undefined;
     for (let age = 0; age <= this.#runs.length && !entry?.startsWith(effective); age++) {
       const text =
@@ -94,6 +97,7 @@ export class TransactionIndex {
       const latest = (mark: string) => (text.includes(mark) ? text.slice(text.lastIndexOf(mark)) : undefined);
       entry = latest(effective) ?? entry ?? latest(futile);
     }
+
     if (entry === undefined) return undefined;
     const [height, position, number] = entry.slice(effective.length).split(/[ \n]/, 3);
     return { height: Number(height), position: Number(position), number: number ? Number(number) : undefined };

@@ -54,12 +54,14 @@ export function sweepIds(map: StoredMap, { height, time }: OrderedBlock): void {
   const stored = bucketOf(map, idName({ signer: '', id: `${height}` }));
   const bucket = withoutDue(stored, time);
   if (bucket !== stored) storeBucket(map, bucket);
+
   if (bucket.prefix === '' || bucket.records.length > BUCKET_IDS_MAX / 4) return;
   const prefix = bucket.prefix.slice(0, -1);
   const siblingText = map.get(IDS + prefix + (bucket.prefix.endsWith('0') ? '1' : '0'));
   if (siblingText === undefined) return;
   const sibling = withoutDue(bucketIn(siblingText), time);
   if (sibling.records.length > BUCKET_IDS_MAX / 4) return;
+
   for (const half of [bucket, sibling]) map.set(IDS + half.prefix, undefined);
   const records = [...bucket.records, ...sibling.records].sort((a, b) => useIn(a).number - useIn(b).number);
   storeBucket(map, { prefix, since: Math.max(bucket.since, sibling.since), records });

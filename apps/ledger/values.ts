@@ -18,11 +18,13 @@ export function flawOf(value: unknown, depthMax: number, charsMax: number): stri
   const visit = (part: unknown, depth: number): string | null => {
     chars += typeof part === 'string' ? 1 + part.length : 1;
     if (chars > charsMax) return TOO_LARGE;
+
     if (part === null || typeof part === 'string' || typeof part === 'boolean') return null;
     if (typeof part === 'number') return Number.isFinite(part) ? null : `${part} is not JSON`;
     if (typeof part !== 'object' || !isPlain(part))
       return `${Object.prototype.toString.call(part).slice(8, -1)} is not JSON`;
     if (depth === depthMax) return TOO_DEEP;
+
     const isList = Array.isArray(part);
     if (!isList) for (const name in part) chars += name.length;
     for (const child of isList ? part : Object.values(part)) {
@@ -31,6 +33,7 @@ export function flawOf(value: unknown, depthMax: number, charsMax: number): stri
     }
     return null;
   };
+
   return visit(value, 0);
 }
 

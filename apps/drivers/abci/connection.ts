@@ -22,12 +22,14 @@ export type Abci = <Name extends Method>(
 export async function startProgram(chain: AppContext, command: readonly string[]) {
   const dir = join(chain.directory, 'program');
   await mkdir(dir, { recursive: true });
+
   const port = command.some((argument) => argument.includes('{port}')) ? await freePort() : undefined;
   const path = socketPath();
   const values: Record<string, unknown> = { socket: `unix://${path}`, port, dir };
   await chain.start(
     command.map((argument) => argument.replace(/\{(socket|port|dir)\}/g, (_, name) => `${values[name]}`)),
   );
+
   const open = async () => callsOver(await connectTo(port ? { host: '127.0.0.1', port } : { path }, chain), chain);
   return { consensus: await open(), mempool: await open(), query: await open() };
 }
@@ -53,6 +55,7 @@ function callsOver(socket: Socket, chain: AppContext): Abci {
     if (response.exception) chain.fail(`the program has failed: ${response.exception.error}`);
     else if (!response.flush) waiting.shift()?.(response);
   });
+
   return async (method, request) => {
     socket.write(Buffer.concat([framed({ [method]: request ?? {} }), FLUSH]));
     const answer = (await new Promise<Response>((resolve) => waiting.push(resolve)))[method];
@@ -69,6 +72,7 @@ function readMessages(socket: Socket, receive: (message: Uint8Array) => void): v
     chunks.push(chunk);
     bytes += chunk.length;
     if (bytes < needed) return;
+
     let rest = Buffer.concat(chunks);
     for (needed = 1; rest.some((byte) => byte < 0x80); needed = 1) {
       const reader = new BinaryReader(rest);

@@ -59,11 +59,13 @@ export default class AbciDriver implements Application {
     checkProgram(options);
     const genesis = genesisOf(chain.settings, options.genesis);
     const chainId = genesis.chain_id ?? chain.name;
+
     const { consensus, mempool, query } = await startProgram(chain, options.command);
     const info = await query('info', VERSIONS);
     const height = Number(info.lastBlockHeight);
     const { appHash } =
       height === 0 ? await consensus('initChain', initChainOf(genesis, chainId)) : { appHash: info.lastBlockAppHash };
+
     this.#settingsOf = settingsReader(chain.settings, readSettings);
     this.#consensus = consensus;
     this.#rules = chain;
@@ -73,11 +75,13 @@ export default class AbciDriver implements Application {
       prepare: (tx) => preparedOf(tx, (txs) => this.#prepare(chain, txs, maxBytes > 0n ? maxBytes : BLOCK_BYTES_MAX)),
       problemOf: (tx, isPrepared) => this.#problemOf(tx, isPrepared),
     });
+
     this.#store = new ResultStore(chain.directory, height);
     const last = this.#store.block(height);
     // A backup's check, or a state that was set aside, would otherwise share the real state.
     if (height > 0 && last === undefined)
       throw new Error(`the program is at height ${height} of another chain; it must keep its state in {dir}`);
+
     const { node } = chain;
     if (node !== undefined) {
       await serveRpc(options, { chainId, node, query, mempool: this.#mempool, store: this.#store });
@@ -125,6 +129,7 @@ export default class AbciDriver implements Application {
       if (this.#isFiltered(tx)) return 'filtered';
       return this.#store.hasSucceeded(hashes[position]!) ? 'repeated' : undefined;
     });
+
     // [DRV-31] Copies are dropped from each tried list, so that a copy in a liar's queue does not hide an honest one.
     const givenOf = (tried: readonly number[]) => {
       const seen = new Set<string>();
@@ -139,15 +144,18 @@ export default class AbciDriver implements Application {
       // A program that executes optimistically recognises a list by this hash.
       hash: sha256(block.hash, Buffer.from(positions.map((position) => hashes[position]).join(''), 'hex')),
     });
+
     const accepted = await acceptedOf(block, async (tried) => {
       const request = { ...requestOf(givenOf(tried)), proposedLastCommit: {} };
       return (await this.#consensus('processProposal', request)).status === Status.ACCEPT;
     });
     const positions = givenOf(accepted);
+
     const request = { ...requestOf(positions), decidedLastCommit: {} };
     const { appHash, txResults, events } = await this.#consensus('finalizeBlock', request);
     if (txResults.length !== positions.length)
       throw new Error('FinalizeBlock must return one result for each transaction');
+
     const names = { hash: upperHex(request.hash), orderedHash: upperHex(block.hash), appHash: upperHex(appHash) };
     this.#store.put({ ...names, height, time, events }, request.txs, txResults);
     await this.#consensus('commit');
@@ -157,6 +165,7 @@ export default class AbciDriver implements Application {
     for (const position of accepted) results[position] = { refused: refusals[position] ?? 'repeated' };
     for (const [index, { code }] of txResults.entries())
       results[positions[index]!] = code === 0 ? 'applied' : { refused: `abci-${code}` };
+
     // A liar may order a copy too early, where it fails. So a failure ends only a transaction without a later copy.
     const lastCopies = new Map(hashes.map((hash, position) => [hash, position]));
     const done = positions.filter((at) => results[at] === 'applied' || lastCopies.get(hashes[at]!) === at);

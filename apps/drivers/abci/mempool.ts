@@ -60,12 +60,15 @@ export class AbciMempool {
       if (problem !== undefined) throw new Error(problem);
       return hash;
     };
+
     return this.#exclusively(async () => {
       demandUser();
       const given = demandNew(tx, false);
       if (this.#pending.size >= PENDING_MAX || this.#bytes > PENDING_BYTES_MAX) throw new Error('mempool is full');
+
       const check = await abci('checkTx', { tx });
       if (check.code !== 0) return { check, hash: given };
+
       const prepared = await prepare(tx);
       const hash = demandNew(prepared, true);
       this.#pending.set(hash, tx);
@@ -82,10 +85,12 @@ export class AbciMempool {
     return this.#exclusively(async () => {
       const result = await execute();
       for (const hash of result.done) this.#drop(hash);
+
       const checks = [...this.#pending].map(async ([hash, tx]) => {
         if ((await this.#parts.abci('checkTx', { tx, type: CheckTxType.RECHECK })).code !== 0) this.#drop(hash);
       });
       await Promise.all(checks);
+
       this.#height = height;
       for (const wake of this.#waiting.splice(0)) wake();
       return result;

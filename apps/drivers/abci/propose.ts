@@ -31,12 +31,14 @@ export async function acceptedOf(
 ): Promise<readonly number[]> {
   const all = [...submitters.keys()];
   if (await accepts(all)) return all;
+
   const queues = new Map<string, number[]>();
   for (const [position, submitter] of submitters.entries()) {
     const key = Buffer.from(submitter).toString('hex');
     queues.set(key, queues.get(key) ?? []);
     queues.get(key)?.push(position);
   }
+
   let accepted: readonly number[] = [];
   let blockTries = 0;
   // The queues take turns. Each has a stack of parts, with the earliest on top.
@@ -49,6 +51,7 @@ export async function acceptedOf(
       if (await accepts([...accepted, ...part])) accepted = [...accepted, ...part];
       else if (half > 0) stack.push(part.slice(half), part.slice(0, half));
     }
+
   if (await accepts(accepted)) return accepted;
   throw new Error('ProcessProposal rejects an empty block, or one that it has accepted before');
 }

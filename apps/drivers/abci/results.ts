@@ -70,6 +70,7 @@ export class ResultStore {
     const insert = (table: string) => this.#database.prepare(`INSERT OR REPLACE INTO ${table}`);
     const putTx = insert('txs VALUES (?, ?, ?, ?, ?)');
     const putEvent = insert('events VALUES (?, ?, ?, ?)');
+
     this.#database.exec('BEGIN');
     insert('blocks VALUES (?, ?)').run(height, JSON.stringify(block));
     for (const [index, result] of results.entries()) {
@@ -109,6 +110,7 @@ export class ResultStore {
       const txs = [this.tx(hash.toUpperCase()) ?? []].flat();
       return { txs, total: txs.length };
     }
+
     const conditions: string[] = [];
     const values: (string | number)[] = [];
     for (let rest = query; rest !== '' || conditions.length === 0; ) {
@@ -122,6 +124,7 @@ export class ResultStore {
       values.push(...(name === undefined ? [Number(height)] : [name, value]));
       rest = rest.slice(whole.length);
     }
+
     const where = conditions.join(' AND ');
     const way = isDescending ? 'DESC' : 'ASC';
     const page = `${where} ORDER BY height ${way}, place ${way} LIMIT ? OFFSET ?`;

@@ -96,6 +96,7 @@ const methods: Record<string, ReturnType<typeof method>> = {
     });
     const answer = { check_tx: resultJson(check), hash };
     if (left === undefined) return { ...answer, tx_result: {}, height: '0' };
+
     const reason = await Promise.race([
       left,
       pause(LIMITS.commitMs, 'timed out waiting for tx to be included in a block'),
@@ -176,6 +177,7 @@ function blockJson({ height, hash, time }: AbciBlock, { chainId, store }: UserPa
     app_hash: before?.appHash ?? '',
     proposer_address: upperHex(NOBODY),
   };
+
   const data = { txs: store.txsAt(height).map(({ tx }) => tx) };
   const last_commit = { height: String(height - 1), round: 0, block_id: idOf(before?.hash), signatures: [] };
   return { block_id: idOf(hash), block: { header, data, evidence: { evidence: [] }, last_commit } };
@@ -197,6 +199,7 @@ async function callsIn(request: IncomingMessage): Promise<unknown> {
     }
     return { id: -1, method: pathname.slice(1), params };
   }
+
   const chunks: Buffer[] = [];
   let size = 0;
   for await (const chunk of request) {
@@ -204,6 +207,7 @@ async function callsIn(request: IncomingMessage): Promise<unknown> {
     if (size > LIMITS.bodyBytes) throw new Error(`a request has at most ${LIMITS.bodyBytes} bytes`);
     chunks.push(chunk);
   }
+
   const body = decodeUtf8(Buffer.concat(chunks));
   if (body === undefined) throw new Error('the body is not UTF-8');
   const calls = parseExact(body);
@@ -222,6 +226,7 @@ async function answer(call: unknown, parts: UserParts) {
   const id = typeof given === 'string' || typeof given === 'number' ? given : null;
   if (typeof name !== 'string' || !Object.hasOwn(methods, name))
     return failure(id, -32_601, 'Method not found', `the methods are ${Object.keys(methods).join(', ')}`);
+
   try {
     if (isReplaying(parts.node)) throw new Error(REPLAYING);
     return { jsonrpc: '2.0', id, result: await methods[name]?.(params, parts) };
@@ -249,6 +254,7 @@ export function serveRpc(options: LocalOptions, parts: RpcParts): Promise<Server
   return serveUsers(options, parts.node, (socket) => {
     const allowance = new Allowance();
     let room: Promise<void> | undefined;
+
     const demandUser = () => {
       if (socket.destroyed) throw new Error('the user has left');
     };
@@ -257,12 +263,14 @@ export function serveRpc(options: LocalOptions, parts: RpcParts): Promise<Server
         demandUser();
         return parts.query(name, request);
       });
+
     const add = async (tx: Uint8Array) => {
       await room;
       const added = await parts.mempool.add(tx, parts.node, demandUser);
       room = added.left && allowance.add(added.left, tx.length);
       return added;
     };
+
     return async (request, response) => {
       const text = await callsIn(request)
         .then((calls) => answerAll(calls, { ...parts, query, add }))

@@ -121,10 +121,11 @@ export class Backlog {
     this.queues = [...members, OTHERS];
     const done = doneMessageOf(this.head);
     const news: Sent[] = [];
+
     for (let at = 0; at < messages.length; ) {
       const key = keys[at]!;
       const queue = members.includes(key) ? key : OTHERS;
-      // So many that the queue stays within its bound if all are wasted.
+      // A slice has only so many messages that the queue stays within its bound even if all of them are wasted.
       const slice: Uint8Array[] = [];
       for (let reads = this.#readsLeft(queue); keys[at] === key && (slice.length === 0 || reads > 0); at++) {
         const message = messages[at]!;
@@ -135,9 +136,11 @@ export class Backlog {
           reads -= readsFor(message.length);
         }
       }
+
       news.push(...(await this.#read(slice, queue)));
       if (this.#readsLeft(queue) <= 0 && slice.some(([first]) => first !== ANNOUNCEMENT)) this.blamed.add(key);
     }
+
     if (this.#done.size >= quorum) this.#doneAt = Math.min(this.#doneAt, time);
     return news;
   }
@@ -167,7 +170,7 @@ export class Backlog {
     return QUEUE.wasted + count / 2 - wasted;
   }
 
-  /** Counts an announcement at once. */
+  /** True if the queue's budget allows reading this message. An announcement is charged to that budget here. */
   #mayRead(message: Uint8Array, queue: string): boolean {
     if (this.debts.owes('invalid', queue)) return false;
     const used = this.#usedBy(queue);
@@ -189,14 +192,17 @@ export class Backlog {
       const bytes = message[0] === ANNOUNCEMENT ? message.subarray(1) : message;
       return this.#byRaw.get(hex(bytes))?.transaction ?? readTransaction(bytes, this.#chainId);
     });
+
     const senders = await this.#senders.recover(read.flatMap((each) => each?.signature ?? []));
     const accounts = await Promise.all(senders.map((sender) => (sender ? this.accountOf(sender) : null)));
+
     return slice.flatMap((message, index) => {
       const sender = read[index] && senders.shift();
       const account = read[index] && accounts.shift();
       const sent = sender ? { ...read[index]!, sender } : null;
       if (message[0] === ANNOUNCEMENT) return sent ?? [];
       if (!this.#hasRoom(queue)) return [];
+
       const isRepeat = sent !== null && this.#byRaw.get(sent.raw)?.claims.has(queue);
       if (sent && account && !isRepeat && this.#admit(sent, account, queue)) return sent;
       this.#usedBy(queue).wasted += readsFor(message.length) * (isRepeat ? REPEAT : 1);
@@ -207,6 +213,7 @@ export class Backlog {
   #admit(transaction: Sent, account: EvmAccount, queue: string): boolean {
     const entry = this.#byRaw.get(transaction.raw) ?? this.#enter(transaction, account, queue);
     if (entry === null) return false;
+
     const used = this.#usedBy(queue);
     used.bytes += transaction.bytes;
     used.count += 1;
@@ -223,11 +230,13 @@ export class Backlog {
     const balance = funds.balance + (held?.cost ?? 0n) - cost;
     const hasTurn = held === undefined ? nonce === funds.nonce : outbids(transaction, held);
     if (!hasTurn || balance < 0n || !this.permits(transaction, account)) return null;
+
     this.#funds.set(sender, { balance, nonce: held === undefined ? nonce + 1n : funds.nonce });
     // Nobody pays for the replaced one. It has counted as admitted, and has earned half a read.
     if (held !== undefined) this.#usedBy(queue).wasted += 1.5;
     this.#gas += gas - (held?.gas ?? 0);
     this.#byRaw.delete(held?.raw ?? '');
+
     const entry = { transaction, account, claims: new Map() };
     this.entries.set(slotOf(transaction), entry);
     this.#byRaw.set(raw, entry);

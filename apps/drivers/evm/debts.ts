@@ -67,6 +67,7 @@ export class Debts {
       this.#seconds.set(this.#addressOf(entry, queue), sum + this.#passed(timestamp));
       return sum;
     };
+
     const full = Math.ceil((EARNING_SECONDS * queues * gas) / Number(this.#head.gasLimit));
     const blocks = Math.ceil(add(`record ${risk}`, full) / (EARNING_SECONDS * queues));
     // Only a faulty node proposes invalid transactions.

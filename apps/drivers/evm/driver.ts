@@ -92,15 +92,18 @@ export default class EvmDriver implements Application {
     this.#chain = chain;
     this.#settingsOf = settingsReader(chain.settings, readSettings);
     this.#settings = this.#settingsOf(chain.settings);
+
     this.#geth = new GethProcess(chain, options, genesisOf(this.#settings, hex(chain.chainId), options.genesis));
     this.#senders = sendersAt(this.#geth.call);
     await this.#geth.open();
     const capabilities = await this.#geth.call<string[]>('engine_exchangeCapabilities', []);
     if (capabilities.includes('engine_newPayloadV5')) this.versions = [1, 2];
+
     // After a crash geth still knows later blocks.
     // It ignores a choice of one of them until it has been told a head once.
     await this.#choose((await this.#block('latest')).hash);
     if (chain.node !== undefined) await this.#serve(chain.node, options);
+
     const position = this.#sealed;
     const blockHash = position.height === 0 ? undefined : bytesOf(this.#head.mixHash);
     return { ...position, blockHash, durable: this.#durable };
@@ -112,13 +115,16 @@ export default class EvmDriver implements Application {
     const backlog = this.#backlog;
     // The seal names a failing transaction itself, so the node need not search on copies of geth's folder.
     this.#chain.executing?.(null);
+
     this.#settings = this.#settingsOf(block.settings);
     if (versionOf(this.#settings) > block.version) throw new Error('the settings have a fork that the version lacks');
+
     const skipped = new Set(block.skipped?.map(hex));
     backlog.isSkipped = ({ raw }) => skipped.size > 0 && skipped.has(hex(transactionHash(bytesOf(raw))));
     const keys = submitters.map((key) => hex(key).slice(2));
     const news = await backlog.add(transactions, keys, time, membership);
     await this.#pool?.learn(news);
+
     if (Math.floor(time / 1_000) >= backlog.dueAt(this.#settings.idleSeconds)) await this.#seal(block);
     this.#height = height;
     return {
@@ -138,13 +144,16 @@ export default class EvmDriver implements Application {
     // Only a command can ask a copy without a node.
     if (path === 'cost' && this.#chain.node === undefined)
       return { value: Buffer.from(String(await worstBlockSeconds(call, this.#settings.gasLimit))) };
+
     const count = (data.length - 20) / 32;
     if (path !== 'account' || !Number.isInteger(count) || count > SLOTS_MAX) return { refused: 'query-unknown' };
+
     const slots = Array.from({ length: count }, (_, index) => hex(data.subarray(20 + 32 * index, 52 + 32 * index)));
     const { number } = this.#head;
     type Proof = { accountProof: string[]; storageProof: { proof: string[] }[] };
     const found = await call<Proof>('eth_getProof', hex(data.subarray(0, 20)), slots, number);
     const header = await call<string>('debug_getRawHeader', number);
+
     const parts = [[header], found.accountProof, ...found.storageProof.map(({ proof }) => proof)];
     return { value: data, proof: RLP.encode(parts.map((nodes) => nodes.map(bytesOf))) };
   }
@@ -183,8 +192,10 @@ export default class EvmDriver implements Application {
       backlog,
     });
     this.#pool = pool;
+
     const saved = await readFile(join(this.#chain.directory, POOL_FILE), 'latin1').catch(() => '');
     await this.#watchPool(saved.split('\n'));
+
     await serveFront({ options, node, geth, pool, catchUp: () => this.#catchUp(node) });
     void pool.run();
     void keepTime(node, () => ({ height: this.#height, dueAt: this.#tickAt }));
@@ -240,7 +251,7 @@ export default class EvmDriver implements Application {
     this.#backlog = new Backlog(head, this.#settings.chainId, this.#senders);
   }
 
-  /** Runs beside the blocks. If it fails, the log only keeps more. */
+  /** Syncs geth's files, and raises the durable height. If this fails, synod's log only keeps more blocks. */
   async #sync(): Promise<void> {
     const safe = await this.#block(quantity(Math.max(0, Number(this.#head.number) - UNSAFE_BLOCKS)));
     await this.#geth.sync();
@@ -253,11 +264,13 @@ export default class EvmDriver implements Application {
     // [DRV-16] The gas limit bounds the work, so a seal may take any time while geth still answers.
     await this.#patiently(this.#build(block), () => this.#geth.call('eth_blockNumber').then(() => performance.now()));
     this.#isSealing = false;
+
     for (const key of [...backlog.blamed].filter((each) => !this.#blamed.has(each))) {
       console.error(`the key ${key} submits invalid transactions`);
       this.#blamed.add(key);
     }
     for (const line of backlog.debts.charged) console.error(line);
+
     const isAwaited = this.#backlog.headSeconds > 1 && this.#now < 1_000 * this.#backlog.dueAt(1);
     if (isAwaited) this.#chain.node?.submit(doneMessageOf(this.#head)).catch(() => undefined);
     this.#pool?.sealed(backlog);
@@ -269,6 +282,7 @@ export default class EvmDriver implements Application {
     const head = this.#head;
     const timestamp = Math.floor(block.time / 1_000);
     const hasFork = await this.#followFork(timestamp);
+
     const { feeRecipient } = this.#settings;
     const gasLimit = Math.max(this.#settings.gasLimit, hasFork ? AMSTERDAM_GAS_LIMIT : 0);
     const attributes = (withdrawals: readonly Withdrawal[]) => ({
@@ -277,6 +291,7 @@ export default class EvmDriver implements Application {
       ...(hasFork && { slotNumber: quantity(Number(head.number) + 1) }),
     });
     const extraData = `0x${block.height.toString(16).padStart(16, '0')}`;
+
     // Otherwise a local flag would decide the gas limit, and so the hash.
     await call('miner_setGasLimit', quantity(gasLimit));
     const lowest = Number(head.gasLimit) - Math.floor(Number(head.gasLimit) / GAS_LIMIT_STEP);
@@ -286,6 +301,7 @@ export default class EvmDriver implements Application {
       build: (raws, withdrawals) => call('testing_buildBlockV1', head.hash, attributes(withdrawals), raws, extraData),
       suspect: (raw) => this.#chain.executing?.(bytesOf(raw)),
     });
+
     type PayloadStatus = { status: string; validationError: string | null };
     const method = hasFork ? 'engine_newPayloadV5' : 'engine_newPayloadV4';
     const answer = await call<PayloadStatus>(method, payload, [], hex(block.hash), executionRequests);
@@ -301,7 +317,9 @@ export default class EvmDriver implements Application {
     const isTime = 1_000 * timestamp >= Date.parse(this.#settings.forks.amsterdam ?? '');
     // The limit follows its setting only slowly.
     const isDue = isAmsterdam(this.#head) || (isTime && Number(this.#head.gasLimit) >= AMSTERDAM_GAS_LIMIT);
-    if (isDue === timestamp >= (this.#geth.amsterdamTime ?? Number.POSITIVE_INFINITY)) return isDue;
+    const isActiveInGeth = timestamp >= (this.#geth.amsterdamTime ?? Number.POSITIVE_INFINITY);
+    if (isDue === isActiveInGeth) return isDue;
+
     await this.#geth.start(isDue ? timestamp : undefined);
     await this.#watchPool();
     return isDue;

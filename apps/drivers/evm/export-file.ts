@@ -25,6 +25,7 @@ export async function checkHeaders(file: string, last: Uint8Array, progress?: ()
   const head = Buffer.alloc(HEAD_BYTES);
   let hash = hex(new Uint8Array(32));
   let amsterdamTime: number | undefined;
+
   try {
     for (let at = 0; (await handle.read(head, 0, HEAD_BYTES, at)).bytesRead > 0; progress?.()) {
       const block = listAt(head, 0);
@@ -38,6 +39,7 @@ export async function checkHeaders(file: string, last: Uint8Array, progress?: ()
   } finally {
     await handle.close();
   }
+
   if (hash !== hex(last)) throw new Error('the blocks do not lead to the certified one');
   return amsterdamTime;
 }

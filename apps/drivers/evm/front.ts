@@ -70,6 +70,7 @@ function idsIn(text: string, calls: readonly Record<string, unknown>[]): string[
 function allows(options: LocalOptions, flag: 'http.corsdomain' | 'ws.origins', { headers }: IncomingMessage): boolean {
   const origin = headers.origin?.toLowerCase();
   if (origin === undefined || /^\w+-extension:/.test(origin)) return true;
+
   const spellings = [origin, origin.replace(/^\w+:\/\//, '')].flatMap((each) => [each, each.replace(/:\d+$/, '')]);
   return (flagOf(options, flag)?.toLowerCase().split(/ *, */) ?? []).some((pattern) => {
     if (flag === 'ws.origins') return pattern === '*' || spellings.includes(pattern);
@@ -108,8 +109,10 @@ class Session {
       return response.writeHead(403).end("geth's flag --http.corsdomain does not name this origin\n");
     if (headers.origin !== undefined)
       response.setHeader('access-control-allow-origin', headers.origin).setHeader('access-control-allow-headers', '*');
+
     if (method !== 'POST') return response.writeHead(method === 'OPTIONS' ? 204 : 405).end();
     if (Number(headers['content-length']) > LIMITS.bytes) return response.writeHead(413, { connection: 'close' }).end();
+
     const chunks: Buffer[] = [];
     let left = LIMITS.bytes;
     for await (const chunk of request) {
@@ -117,6 +120,7 @@ class Session {
       if (left < 0) throw new RangeError('the request is too large');
       chunks.push(chunk);
     }
+
     return response.setHeader('content-type', 'application/json').end(await this.#answer(`${Buffer.concat(chunks)}`));
   };
 
@@ -142,11 +146,13 @@ class Session {
     } catch {
       return answerTo('null', invalid('parse error', -32_700));
     }
+
     const calls = [message].flat().map(Object);
     if (calls.length === 0) return answerTo('null', invalid('empty batch'));
     if (!isShallow(message)) return answerTo('null', invalid());
     const ids = idsIn(text, calls.slice(0, LIMITS.batch));
     if (calls.length > LIMITS.batch) return `[${answerTo(ids[0]!, invalid('batch too large'))}]`;
+
     const answers: Promise<string>[] = [];
     let bytes = 0;
     for (const [index, { id, method, params }] of calls.entries()) {
@@ -158,6 +164,7 @@ class Session {
       // The transactions of a batch wait for the log together.
       if (method !== 'eth_sendRawTransaction') bytes += (await tail).length;
     }
+
     const all = (await Promise.all(answers)).filter(Boolean).join();
     return Array.isArray(message) && all !== '' ? `[${all}]` : all;
   }
@@ -167,20 +174,24 @@ class Session {
     if (isReplaying(node)) throw new GethError(REPLAYING);
     if (answeredBytes > LIMITS.answerBytes) return invalid('response too large', -32_003);
     if (typeof method !== 'string' || this.#socket.destroyed) return invalid();
+
     if (!OFFERED.test(method) && !(TRACES.test(method) && isArchive(options))) {
       const hint = TRACES.test(method) ? ': ask an archive node' : '';
       throw new GethError(`the method ${method} does not exist/is not available${hint}`, -32_601);
     }
     if (!Array.isArray(params)) return invalid('non-array args', -32_602);
+
     const [first, second] = params;
     if (method === 'eth_sendRawTransaction') return resultTail(await pool.send(first));
     if (method === 'eth_sendRawTransactionSync') return this.#receiptOf(await pool.send(first), second);
     if (method === 'eth_getTransactionCount' && second === 'pending') return resultTail(await this.#nextNonce(first));
     if (method.endsWith('subscribe')) return this.#subscribe(method, params);
+
     if (method === 'eth_fillTransaction') Object(first).nonce ??= await this.#nextNonce(Object(first).from);
     // geth ignores the case of a field's name.
     for (const config of TRACES.test(method) ? params.filter((each) => typeof each === 'object') : [])
       for (const name in config) if (/^timeout$/i.test(name) && !SHORT_TIMEOUT.test(config[name])) config[name] = '10s';
+
     const request = () => this.#request(method, params.map(settled));
     return EXECUTES.test(method) ? this.#inTurn(request) : request();
   }
@@ -215,6 +226,7 @@ class Session {
     const change = method.endsWith('_unsubscribe') ? -1 : 1;
     if (this.#web === undefined) return invalid('notifications not supported', -32_601);
     if (change > 0 && this.#subscriptions >= LIMITS.subscriptions) return invalid('too many subscriptions', -32_005);
+
     const tail = await this.#request(method, params);
     if (tail.startsWith('"result"')) this.#subscriptions += change;
     return tail;

@@ -96,10 +96,12 @@ export function genesisOf(settings: EvmSettings, synodChainId: string, file: str
   // A balance that wraps around would make a certain transaction invalid.
   if (Object.values(given).reduce((sum, { balance }) => sum + BigInt(balance), 0n) >= 2n ** 256n)
     throw new Error('alloc: the balances together must be below 2^256');
+
   // An account from an earlier chain keeps its nonce, if it has the right code.
   const contracts = Object.entries(systemContracts)
     .filter(([at, code]) => given[at]?.code !== code)
     .map(([at, code]) => [at, { balance: given[at]?.balance ?? '0', nonce: '1', code }]);
+
   return {
     config: {
       chainId: settings.chainId,

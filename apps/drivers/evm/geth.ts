@@ -77,10 +77,12 @@ export const isArchive = (options: LocalOptions): boolean => flagOf(options, 'gc
 export async function checkGeth({ command: [program = 'geth', ...flags], anyVersion }: LocalOptions): Promise<void> {
   const own = flags.find((flag) => OWN_FLAG.test(flag));
   if (own !== undefined) throw new Error(`geth's ${own} is the driver's to set; for the address, give --rpc HOST:PORT`);
+
   const remedy = `run \`go install github.com/ethereum/go-ethereum/cmd/geth@v${GETH_VERSIONS[0]}\`, or get that version from https://geth.ethereum.org/downloads, and put it on the PATH`;
   const { stdout } = await promisify(execFile)(program, ['version']).catch((error) => {
     throw new Error(`${program} ${error.code === 'ENOENT' ? 'is not installed' : 'does not run'}; ${remedy}`);
   });
+
   const version = /^Version: (\S+)/m.exec(stdout)?.[1] ?? 'unknown';
   if (!anyVersion && !GETH_VERSIONS.some((tested) => version === `${tested}-stable`))
     throw new Error(
@@ -100,12 +102,14 @@ function flagsOf(directory: string, options: LocalOptions, socket: string): stri
     // Keyless deployments name no chain.
     'rpc.allow-unprotected-txs': true,
   };
+
   const fixed = {
     ...{ datadir: join(directory, 'geth'), 'override.genesis': join(directory, 'genesis.json'), syncmode: 'full' },
     ...{ 'cache.gc': 0, ipcpath: socket, 'authrpc.port': 0, nodiscover: true, maxpeers: 0, nat: 'none' },
     // With locals, geth returns a hash for a transaction that its pool has refused.
     ...{ 'txpool.nolocals': true, 'blobpool.datacap': 1, http: false, ws: false, graphql: false },
   };
+
   const asFlags = (values: object) => Object.entries(values).map(([name, value]) => `--${name}=${value}`);
   return [...asFlags(defaults), ...options.command.slice(1), ...asFlags(fixed)];
 }
@@ -154,6 +158,7 @@ export class GethProcess {
   async start(amsterdamTime: number | undefined): Promise<void> {
     const chain = this.#chain;
     await this.#stop?.();
+
     // No block depends on the new time yet, so a crash during this write loses nothing.
     if (amsterdamTime !== this.amsterdamTime)
       await writeFile(join(chain.directory, FORK_FILE), `${amsterdamTime ?? ''}`, { flush: true });
@@ -162,6 +167,7 @@ export class GethProcess {
     await writeFile(join(chain.directory, 'genesis.json'), `${JSON.stringify(genesis, null, 2)}\n`);
     // No flag closes the port for peers.
     await writeFile(join(chain.directory, 'geth.toml'), '[Node.P2P]\nListenAddr = ""\n');
+
     const path = this.#path;
     const flags = flagsOf(chain.directory, this.#options, path);
     const quiet = chain.node === undefined ? ['--metrics=false', '--pprof=false'] : [];
@@ -169,6 +175,7 @@ export class GethProcess {
     // After a crash, geth may repair its database for a long time.
     this.own = new Ipc(await connectTo({ path }, chain, chain.progress));
     this.#stop = () => Promise.all([this.own.close(), program.stop()]).then(() => {});
+
     const gasLeft = await this.call<string>('eth_call', { input: '0x5a5f5260205ff3' }, 'latest').catch(() => 0);
     if (Number(gasLeft) < CALL_GAS_MIN) throw new Error(`geth's --rpc.gascap must be above ${CALL_GAS_MIN}`);
     // The base fee is enough, since a tip buys nothing here. No flag goes below one wei.

@@ -85,9 +85,11 @@ export class PendingPool {
   async send(raw: unknown): Promise<string> {
     const { geth, senders, chainId } = this.#parts;
     if (/^0x03/i.test(String(raw))) throw new GethError('transaction type not supported: this chain has no blobs');
+
     const bytes = bytesOf(String(raw));
     const hash = hex(keccak_256(bytes));
     const read = readTransaction(bytes, chainId);
+
     try {
       // geth would keep such a transaction for ever, and its sender needs no funds.
       if (read !== null && read.feeCap < BASE_FEE_MIN) throw new GethError('max fee per gas less than block base fee');
@@ -97,6 +99,7 @@ export class PendingPool {
       if (known === null) throw error;
       if (known.blockNumber !== null) return hash;
     }
+
     const [sender] = read === null ? [] : await senders.recover([read.signature]);
     if (!read || !sender) throw new GethError('no block of this chain can have this transaction');
     await this.#share({ ...read, sender });
@@ -107,9 +110,11 @@ export class PendingPool {
     const held = this.#pending.get(slotOf(transaction));
     const isSame = held?.transaction.raw === transaction.raw;
     if (held !== undefined && !isSame && !outbids(transaction, held.transaction)) throw underpriced();
+
     const pending = isSame ? held : this.#put(transaction, false);
     pending.isOwn = true;
     if (pending.isShared) return;
+
     const shared = new Promise<Error | undefined>((resolve) => pending.waiters.push(resolve));
     this.wake();
     const late = new GethError('the network has not ordered the transaction yet, and may still do so');
@@ -130,6 +135,7 @@ export class PendingPool {
       answer(held);
       return false;
     });
+
     await Promise.all([...new Set(fresh.map(({ raw }) => raw))].map((raw) => this.#offer(raw)));
     for (const transaction of fresh) this.#put(transaction, true);
     if (news.length > 0) this.wake();
@@ -200,17 +206,20 @@ export class PendingPool {
     type Listing = Record<string, Record<string, unknown>>;
     const before = new Map(this.#pending);
     const { pending, queued } = await this.#parts.geth<Record<'pending' | 'queued', Listing>>('txpool_inspect');
+
     const slotsIn = (listing: Listing) =>
       Object.entries(listing).map(([sender, nonces]) =>
         Object.keys(nonces).map((at) => `${sender.toLowerCase()} ${at}`),
       );
     const chains = slotsIn(pending);
+
     for (const slot of [...chains, ...slotsIn(queued)].flat()) before.delete(slot);
     for (const [slot, gone] of before) {
       if (this.#pending.get(slot) !== gone) continue;
       this.#pending.delete(slot);
       answer(gone, new GethError('the pool has dropped the transaction: its nonce is used, or the pool is full'));
     }
+
     return chains.map((slots) => slots.flatMap((slot) => this.#pending.get(slot) ?? []));
   }
 
@@ -218,11 +227,13 @@ export class PendingPool {
   async submit(): Promise<void> {
     const backlog = this.#parts.backlog();
     if (backlog === null || this.#pending.size === 0) return;
+
     if (this.#sent.backlog !== backlog)
       this.#sent = { backlog, count: 0, gas: 0, bytes: 0, announced: 0, contested: 0 };
     const sent = this.#sent;
     const gasLimit = Number(backlog.head.gasLimit);
     const share = gasLimit / backlog.queues.length;
+
     const chains = (await this.#executable()).map((chain) => wantedOf(chain, backlog));
     const isOwn = (chain: readonly Pending[]) => chain.some((each) => each.isOwn);
     // A liar can make orphans, so those get only what the own users leave of the share.
@@ -230,6 +241,7 @@ export class PendingPool {
     const hasGas = () => sent.count < QUEUE.count || sent.gas < gasLimit;
     await this.#propose(inTurn(chains.filter(isOwn), share), backlog, hasGas);
     await this.#propose(inTurn(orphans, share), backlog, () => sent.gas < share);
+
     for (const each of this.#pending.values()) {
       if (each.isShared || each.proposedTo === backlog || each.announcedTo === backlog) continue;
       const announcement = announcementOf(each.transaction);
@@ -245,10 +257,12 @@ export class PendingPool {
     const sent = this.#sent;
     const hasRoom = () => sent.bytes < QUEUE.bytes && hasGas();
     const stopped = new Set<string>();
+
     while (wanted.length > 0 && hasRoom()) {
       const some = wanted.splice(0, QUEUE.count);
       const accounts = await Promise.all(some.map(({ transaction }) => backlog.accountOf(transaction.sender)));
       if (backlog !== this.#parts.backlog()) return;
+
       for (const [index, each] of some.entries()) {
         const { transaction } = each;
         // For a moment, geth's pool still lists what the head has.
@@ -256,6 +270,7 @@ export class PendingPool {
         if (!backlog.permits({ ...transaction, cost: each.total! }, accounts[index]!)) stopped.add(transaction.sender);
         if (each.isContested && ++sent.contested > CONTESTED_MAX) stopped.add(transaction.sender);
         if (stopped.has(transaction.sender) || !hasRoom()) continue;
+
         sent.count += 1;
         sent.gas += transaction.gas;
         sent.bytes += transaction.bytes;
@@ -288,6 +303,7 @@ function wantedOf(chain: readonly Pending[], backlog: Backlog): Pending[] {
   const isAdmitted = ({ transaction }: Pending) => backlog.entries.has(slotOf(transaction));
   const isOrphan = (each: Pending) => !isAdmitted(each) && performance.now() - each.seenAt > ORPHAN_MS;
   for (const [index, each] of chain.entries()) each.total = each.transaction.cost + (chain[index - 1]?.total ?? 0n);
+
   const unpaid = chain.findIndex(({ transaction }) => transaction.feeCap < backlog.baseFee);
   const paid = unpaid < 0 ? chain : chain.slice(0, unpaid);
   return paid
@@ -309,6 +325,7 @@ function inTurn(chains: readonly Pending[][], share: number): Pending[] {
       return { each, gas, lot: gas * luck };
     });
   });
+
   const byLot = (one: { lot: number }, other: { lot: number }) => one.lot - other.lot;
   let room = share / 2;
   for (const small of keyed.sort((one, other) => one.gas - other.gas || byLot(one, other))) {

@@ -111,6 +111,7 @@ function ranked(sealing: Sealing<unknown>): Ranked[] {
   const { entries, queues, head } = backlog;
   let favoured = queues[(Number(head.number) / 2) % queues.length];
   const lastRanks = new Map<string, number>();
+
   return [...entries.values()].map((entry) => {
     const { sender, gas } = entry.transaction;
     const claimed = Math.min(...entry.claims.values());
@@ -151,6 +152,7 @@ function byLot(entries: readonly Ranked[], { seed, backlog, gasLimit }: Sealing<
   const debtors = queues.filter((queue) => backlog.debts.owes('delegated', queue));
   const first = debtors[Number(backlog.head.number) % debtors.length];
   const sums = new Map(queues.map((queue) => [queue, debtors.includes(queue) ? 0 : gasLimit]));
+
   return entries
     .map((entry) => ({ ...entry, rank: lotOf(entry) }))
     .sort(byRank)
@@ -181,6 +183,7 @@ class Draft<Built> {
     const { backlog, gasLimit, isAmsterdam } = sealing;
     this.#sealing = sealing;
     this.#all = ranked(sealing);
+
     const nonces = new Map<string, bigint>();
     const taken = { declared: 0, needed: 0, bytes: 0 };
     for (const chosen of [this.#fitting, this.#risked])
@@ -190,10 +193,12 @@ class Draft<Built> {
         // A fork may have changed the need since the transaction was admitted.
         const needed = transaction.gasNeeded(sender, isAmsterdam);
         if (nonce !== (nonces.get(sender) ?? account.nonce) || gas < needed || backlog.isSkipped(transaction)) continue;
+
         const mayRisk =
           !isDelegated(entry) && delegations === 0 && !backlog.debts.owes('overflow', queue, sealing.timestamp);
         const before = chosen === this.#risked && mayRisk ? taken.needed : taken.declared;
         if (before + gas > gasLimit || taken.bytes + bytes > BLOCK_BYTES_MAX) continue;
+
         chosen.add(transaction);
         nonces.set(sender, nonce + 1n);
         taken.declared += gas;
@@ -230,12 +235,14 @@ class Draft<Built> {
       ({ transaction, queue }) =>
         (this.#fitting.has(transaction) || this.#risked.has(transaction)) && !debts.owes('invalid', queue),
     );
+
     const list: Listed[] = [];
     const nonces = new Map<string, bigint>();
     const usedSlots = new Set<string>();
     let before = WASTE.build + WASTE.byte * chosen.reduce((sum, { transaction }) => sum + transaction.bytes, 0);
     const passed = new Set(this.#passed.map(({ transaction }) => transaction));
     const open = chosen.filter(({ transaction }) => !passed.has(transaction));
+
     for (const entry of [
       ...this.#passed,
       ...byLot(open.filter(isDelegated), this.#sealing),
@@ -244,9 +251,11 @@ class Draft<Built> {
       const { transaction, account, queue } = entry;
       const { sender, nonce, gas, delegations } = transaction;
       if (nonce !== (nonces.get(sender) ?? account.nonce) || usedSlots.has(slotOf(transaction))) continue;
+
       const stake = before + WASTE.delegation * delegations;
       const isRisk = isDelegated(entry) && list.length > 0 && !passed.has(transaction);
       if (isRisk && debts.owes('delegated', queue) && stake > this.#freeWaste(queue)) continue;
+
       list.push({ ...entry, stake });
       nonces.set(sender, nonce + 1n);
       before += gas - WASTE.overpriced;
@@ -280,6 +289,7 @@ class Draft<Built> {
   #settleUnused(list: readonly Listed[]): void {
     const { queues, debts } = this.#sealing.backlog;
     if (this.#all.length <= 2 * list.length + QUEUE.count) return;
+
     const listed = new Set(list.map(({ transaction }) => transaction));
     for (const name of queues.filter((each) => !debts.owes('unused', each))) {
       const unused = this.#all.filter(({ queue, transaction }) => queue === name && !listed.has(transaction)).length;
@@ -301,6 +311,7 @@ class Draft<Built> {
     const sender = SPENT.exec(message)?.[1]?.toLowerCase();
     const at = list.findIndex((entry) => isDelegated(entry) && entry.transaction.sender === sender);
     if (at < Math.max(1, this.#passed.length)) return false;
+
     this.#passed = list.slice(0, at);
     const { queue, stake, transaction } = list[at]!; // it was found
     if (stake > this.#freeWaste(queue)) this.#charge('delegated', queue, stake);
@@ -324,12 +335,14 @@ class Draft<Built> {
       else if (failure instanceof GethError && failure.message === error.message) bad = middle;
       else throw failure;
     }
+
     const culprit = list[bad - 1];
     if (culprit === undefined) throw error;
     if (!INVALID.test(error.message)) {
       this.#sealing.suspect(culprit.transaction.raw);
       throw error;
     }
+
     this.#charge('invalid', culprit.queue, builds * Math.min(culprit.stake, this.#sealing.gasLimit));
     this.#sealing.backlog.blamed.add(culprit.queue);
     this.#passed = [];

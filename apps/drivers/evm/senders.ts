@@ -41,6 +41,7 @@ export function sendersAt(geth: Geth): Senders {
     async recover(signatures) {
       if (known.size > KNOWN_MAX) known.clear();
       const found = new Map(signatures.map((signature) => [signature, known.get(signature)]));
+
       for (const unknown = [...found.keys()].filter((each) => !found.get(each)); unknown.length > 0; ) {
         const part = unknown.splice(0, SIGNATURES_MAX);
         const call = { to: NO_CONTRACT, input: `0x${part.join('')}` };
@@ -51,6 +52,7 @@ export function sendersAt(geth: Geth): Senders {
           known.set(signature, address);
         }
       }
+
       return signatures.map((each) => (found.get(each) === NOBODY ? null : found.get(each)!)); // each is found above
     },
 

@@ -96,6 +96,7 @@ function read(bytes: Buffer, chainId: bigint): Transaction {
   demand(names !== undefined && prefix[0] !== LEGACY && bytes.length <= BYTES_MAX);
   const items = listOf(RLP.decode(bytes.subarray(prefix.length)), names.length + 3);
   const field = Object.fromEntries(names.map((name, index) => [name, items[index]]));
+
   const to = stringOf(field.to, 0, 20);
   const data = stringOf(field.data);
   const value = numberOf(field.value);
@@ -103,10 +104,12 @@ function read(bytes: Buffer, chainId: bigint): Transaction {
   const feeCap = numberOf(field.feeCap);
   const tip = numberOf(field.tip ?? field.feeCap);
   const nonce = numberOf(field.nonce, 8);
+
   const accessList = listOf(field.accessList ?? []).map((entry) => listOf(entry, 2));
   for (const [address] of accessList) stringOf(address, 20);
   const keys = accessList.flatMap(([, keys]) => listOf(keys).map((key) => stringOf(key, 32))).length;
   const delegations = listOf(field.authorizations ?? []).map(readAuthorization);
+
   demand(prefix[0] !== SET_CODE || (to.length > 0 && delegations.length > 0));
   demand(tip <= feeCap && nonce < 2n ** 64n - 1n);
   demand(bytes.subarray(prefix.length).equals(RLP.encode(items)));

@@ -58,10 +58,12 @@ export async function serveUsers({ host, port }: LocalOptions, node: AppNode, op
     const { socket, method, url } = request;
     const code = node.whyNotReady?.();
     if (method === 'GET' && url === '/') return void response.writeHead(code ? 503 : 200).end(`${code ?? 'ready'}\n`);
+
     const user = users.get(socket) ?? { serve: open(socket), inTurn: inTurns(), waiting: 0 };
     users.set(socket, user);
     // Node reads pipelined requests without a limit.
     if (++user.waiting > OPEN.count) return void socket.destroy();
+
     if (isReplaying(node)) response.statusCode = 503;
     const answer = async () => socket.destroyed || Promise.all([user.serve(request, response), finished(response)]);
     user.inTurn(answer).then(
@@ -69,6 +71,7 @@ export async function serveUsers({ host, port }: LocalOptions, node: AppNode, op
       () => socket.destroy(),
     );
   });
+
   server.maxConnections = CONNECTIONS_MAX;
   await once(server.listen(port, host), 'listening');
   return server;
