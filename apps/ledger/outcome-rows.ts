@@ -77,7 +77,7 @@ export class OutcomeRows {
   }
 
   /** Returns up to `count` outcomes from the number `first` on, with their proof in a log of this size. */
-  async range(
+  async readRangeWithProof(
     first: number,
     count: number,
     size: number,

@@ -340,7 +340,7 @@ export class Store {
     const head = map.get(LOG_KEY) ?? '';
     const mapProof = map.prove(LOG_KEY);
 
-    const found = await archive.outcomes.range(first, count, frontierIn(head).size, charsMax);
+    const found = await archive.outcomes.readRangeWithProof(first, count, frontierIn(head).size, charsMax);
     if ('refused' in found) return found;
     return {
       value: encoder.encode(found.lines.join('\n')),

@@ -1,7 +1,7 @@
 // Decides when it is certain that a bundle will never be ordered. A receipt proves that a bundle was ordered, but no
 // proof shows the opposite. A false "never" is dangerous: the caller would submit again, and might pay twice.
 //
-// A replica's refusal is therefore only a doubt. The client then asks that replica for the bundle's receipt, with a
+// A replica's refusal is therefore only a claim. The client then asks that replica for the bundle's receipt, with a
 // fresh random number, so that nobody can replay an older answer or another client's. The signed answer names the
 // blocks that the replica has searched, and counts only for those. If the replica has pruned a block that could hold
 // the bundle, its answer means `outcome-unknown`. The bundle fails when the answers of f+1 replicas mean the same,

@@ -8,7 +8,7 @@
 //   queued      Its transactions wait in queue.ts.
 //   in flight   It is signed, and sent to the primary, to a nearer member (nearest.ts), or on full links to a carrier
 //               (flow.ts). Without a receipt it also goes to f+1 backups, which then time the primary; later to all.
-//   doubted     A replica claims that the bundle can never be ordered. The client asks the others (doubts.ts).
+//   disputed    A replica claims that the bundle can never be ordered. The client asks the others (doubts.ts).
 //   committed   A receipt has arrived, and its proof is valid (committed.ts). The callers' promises resolve.
 //   rejected    f+1 replicas confirm the claim, so at least one honest replica does. The promises reject.
 //
