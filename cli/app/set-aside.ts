@@ -13,7 +13,7 @@ import { hasIssuers } from '../../daemon/access/access.ts';
 import { withLastApp } from '../../daemon/access/own-reader.ts';
 import { isCertified } from '../../daemon/app/certified.ts';
 import { DURABLE_FILE } from '../../daemon/app/chain-binding.ts';
-import { appHostOf } from '../../daemon/app/host.ts';
+import { appHostOf } from '../../daemon/app/create-host.ts';
 import { Peers } from '../../daemon/app/peers.ts';
 import { dropPending, pendingFolder, readUsable } from '../../daemon/app/saved-state.ts';
 import { confirmedAt, offerOf } from '../../daemon/app/state-sync.ts';

@@ -12,7 +12,7 @@ import { Option } from 'commander';
 import { z } from 'zod';
 import { AppProcess } from '../../daemon/app/app-process.ts';
 import { codeHashOf } from '../../daemon/app/code.ts';
-import type { AppCode } from '../../daemon/inspect/why/diagnosis.ts';
+import type { AppCode } from '../../daemon/inspect/why/schema.ts';
 import { appModule, driverOf } from '../../daemon/own-files.ts';
 import { type AppVersion, SETTINGS_PATTERN } from '../../protocol/chain/app.ts';
 import { reasonOf } from '../../storage/errors.ts';

@@ -3,9 +3,9 @@
 
 import { withLastApp } from '../../daemon/access/own-reader.ts';
 import { lostBlocks } from '../../daemon/app/chain-binding.ts';
+import { appHostOf } from '../../daemon/app/create-host.ts';
 import { FALLBACK_DAMAGE, fallbackFolder } from '../../daemon/app/healing/fallback.ts';
 import { recordFailure, scrubState } from '../../daemon/app/healing/scrub.ts';
-import { appHostOf } from '../../daemon/app/host.ts';
 import { checkSaved } from '../../daemon/app/saved-state.ts';
 import type { DamageRecord } from '../../daemon/damage.ts';
 import { printableUpTo } from '../../protocol/base/printable.ts';

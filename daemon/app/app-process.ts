@@ -8,7 +8,7 @@
 import { resolve } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Bytes } from '../../crypto/bytes.ts';
-import type { AppCode } from '../inspect/why/diagnosis.ts';
+import type { AppCode } from '../inspect/why/schema.ts';
 import { type Call, type OpenFacts, pack, packKeys, type Submitted, type ToApp, unpack } from './calls.ts';
 import type {
   Answer,

@@ -4,9 +4,17 @@
 // (client/ledger/outcome-page.ts). This work is a part of ordering: it waits in no client's queue, and is bounded by
 // the size of the block.
 
+import type { Question } from '../../client/ledger/ask-node.ts';
 import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
 import { type PageAnswer, type ProofPage, parsePage } from '../../client/ledger/outcome-page.ts';
-import type { AppService } from './app-service.ts';
+import type { Refusal } from './contract/application.ts';
+
+/** The part of app-service.ts that this file needs. */
+interface Prover {
+  /** The last executed block. */
+  readonly height: number;
+  prove(question: Question): Promise<PageAnswer | Refusal | null>;
+}
 
 /** One outcome of a certified page. */
 export interface PagedOutcome {
@@ -21,11 +29,11 @@ type Proofs = Map<string, PagedOutcome>;
 const PAGES_MAX = 128;
 
 export class BlockProofs {
-  readonly #app: Pick<AppService, 'prove' | 'height'>;
+  readonly #app: Prover;
   /** By height. The users of a block all come when it is executed, so nothing is kept afterwards. */
   readonly #making = new Map<number, Promise<Proofs>>();
 
-  constructor(app: Pick<AppService, 'prove' | 'height'>) {
+  constructor(app: Prover) {
     this.#app = app;
   }
 

@@ -20,7 +20,7 @@
 // Example: block 42 has 8 transactions, and the program has died in it twice. The prefixes of 0 and 4 transactions
 // pass, that of 6 fails, and that of 5 passes. So `synod why` names the sixth.
 
-import type { AppTrouble } from '../inspect/why/diagnosis.ts';
+import type { AppTrouble } from '../inspect/why/schema.ts';
 import type { AppError } from './app-process.ts';
 import type { OrderedBlock } from './contract/application.ts';
 import { transactionHashHex } from './contract/skips.ts';

@@ -35,12 +35,11 @@ import { type Block, decodeHeader } from '../../protocol/chain/block.ts';
 import { contiguousFrom } from '../../protocol/chain/gaps.ts';
 import type { EpochChain, EpochDocument } from '../../protocol/verify/verify.ts';
 import { isDamage, reasonOf } from '../../storage/errors.ts';
-import type { NodeConfig } from '../config.ts';
-import type { DamageRecord } from '../damage.ts';
 import { allowedDebuggerPort, applicationDebuggerPort } from '../debugger.ts';
 import { LogReader } from '../gateway/log-reader.ts';
-import type { AppProgress, AppTrouble } from '../inspect/why/diagnosis.ts';
+import type { AppProgress, AppTrouble } from '../inspect/why/schema.ts';
 import type { Logger, Meter, ReplicaPort } from '../ports.ts';
+import type { AppParts } from './app-parts.ts';
 import { AppError, type AppProcess } from './app-process.ts';
 import { checkChainBinding, ForeignState, lostBlocks, noteChainBinding, noteDurable } from './chain-binding.ts';
 import type { OrderedBlock, Position } from './contract/application.ts';
@@ -48,9 +47,8 @@ import { FailingBlock } from './culprit.ts';
 import type { FairQueue } from './fair-queue.ts';
 import type { Fallback } from './healing/fallback.ts';
 import { recordFailure } from './healing/scrub.ts';
-import { type AppHost, factsOf, type StartOptions } from './host.ts';
+import { factsOf, type StartOptions } from './host.ts';
 import type { AppPauses } from './pauses.ts';
-import type { Peers } from './peers.ts';
 import { Recent } from './recent.ts';
 import { adoptPending, dropPending, pendingFolder, readUsable } from './saved-state.ts';
 import { StateSync } from './state-sync.ts';
@@ -133,20 +131,13 @@ export async function blockHashIn(
  */
 const unread = (error: unknown) => (isDamage(error) ? undefined : Promise.reject(error));
 
-export interface ExecutorParts {
-  readonly host: AppHost;
-  readonly config: NodeConfig;
-  readonly replica: ReplicaPort;
-  readonly peers: Peers;
-  readonly epochs: EpochChain;
+export interface ExecutorParts extends AppParts {
   readonly pauses: AppPauses;
-  readonly damage: DamageRecord;
   readonly fallback: Fallback;
   readonly meter: Meter;
   /** Returns the code with which /readyz fails, or null. */
   readonly whyNotReady?: () => string | null;
   readonly onTimerThrew?: () => void;
-  readonly logger: Logger;
   readonly signal: AbortSignal;
   readonly submitter: Required<Pick<StartOptions, 'submit'>>;
   /** Runs after each start, before the first block. */

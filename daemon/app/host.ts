@@ -29,7 +29,6 @@ import { AppError, AppProcess, type AppProcessOptions } from './app-process.ts';
 import type { OpenFacts } from './calls.ts';
 import { pinnedHashOf } from './code.ts';
 import { CLOSE_MS_MAX } from './launch.ts';
-import { SocketHost } from './supervisor.ts';
 
 /** A `draft` may replace the state. A `trial` never does, so a check cannot disturb a running node. */
 export type Slot = 'state' | 'draft' | 'trial' | 'damaged' | 'probe';
@@ -73,17 +72,6 @@ const withSum = (note: Bytes) => Buffer.concat([Buffer.from(`${crc32(note).toStr
 
 export const hasApp = ({ app, appSocket }: Pick<NodeConfig, 'app' | 'appSocket'>): boolean =>
   (app ?? appSocket) !== undefined;
-
-export function appHostOf({
-  app,
-  appOptions,
-  appSocket,
-  dataDir,
-  dev,
-}: Pick<NodeConfig, 'app' | 'appOptions' | 'appSocket' | 'dataDir' | 'dev'>): AppHost | null {
-  if (appSocket !== undefined) return new SocketHost(appSocket);
-  return app === undefined ? null : new ChildHost(app, join(dataDir, 'app'), appOptions, dev);
-}
 
 /**
  * Runs the application as a child of this process.

@@ -15,9 +15,9 @@ import { type ExecutedState, mayContinue, statePause } from '../../protocol/app/
 import { appAt, UNNAMED } from '../../protocol/chain/app.ts';
 import type { Block } from '../../protocol/chain/block.ts';
 import { controlIn, type EpochChain } from '../../protocol/verify/epoch-chain.ts';
-import type { AppCode, PauseReason } from '../inspect/why/diagnosis.ts';
+import type { AppCode, PauseReason } from '../inspect/why/schema.ts';
+import type { ExecutionProgress } from './app-parts.ts';
 import type { HighWaterMarks } from './certified.ts';
-import type { Executor } from './executor.ts';
 import type { AppHost, Slot } from './host.ts';
 
 /**
@@ -58,7 +58,7 @@ interface Parts {
   readonly host: Pick<AppHost, 'readNote' | 'writeNote'>;
   readonly epochs: Pick<EpochChain, 'documents' | 'last'>;
   readonly highWaterMarks: Pick<HighWaterMarks, 'all' | 'durable' | 'floor'>;
-  readonly executor: () => Pick<Executor, 'height' | 'states'>;
+  readonly executor: () => ExecutionProgress;
   /** For `synod dev`. */
   readonly isAnyCode: boolean;
 }

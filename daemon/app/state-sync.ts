@@ -24,12 +24,12 @@ import { isDropped, statePause } from '../../protocol/app/signing.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import { contiguousFrom, type Extent } from '../../protocol/chain/gaps.ts';
 import { reasonOf } from '../../storage/errors.ts';
-import type { AppTrouble } from '../inspect/why/diagnosis.ts';
+import type { AppTrouble } from '../inspect/why/schema.ts';
 import type { KnownNode } from '../nodes/line.ts';
 import type { Turn } from '../nodes/transfer.ts';
+import type { AppParts } from './app-parts.ts';
 import type { AppProcess } from './app-process.ts';
 import { type ChunkVerifier, Download, downloadsFolder } from './download.ts';
-import type { ExecutorParts } from './executor.ts';
 import type { StartOptions } from './host.ts';
 import { decodeAs, type Peers } from './peers.ts';
 import { chunksOf, fetchChunk, offerSchema, restoreInto, type SnapshotOffer } from './snapshots.ts';
@@ -88,7 +88,7 @@ export async function confirmedAt(peers: Peers, height: number): Promise<Downloa
 
 const largestOf = (downloads: readonly Download[]) => downloads.toSorted((a, b) => b.count - a.count)[0];
 
-type Parts = Pick<ExecutorParts, 'host' | 'config' | 'replica' | 'peers' | 'epochs' | 'logger'>;
+type Parts = Pick<AppParts, 'host' | 'config' | 'replica' | 'peers' | 'epochs' | 'logger'>;
 
 export class StateSync {
   readonly #parts: Parts;

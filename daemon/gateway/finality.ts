@@ -18,7 +18,8 @@
 // gets 503 until the block has arrived. A reader of block 5 gets 503 too, and 410 after no other node has had it.
 
 import { type Extent, type Gap, without } from '../../protocol/chain/gaps.ts';
-import { diagnose, notReadyOf, type Report } from '../inspect/why/diagnosis.ts';
+import { diagnose, notReadyOf } from '../inspect/why/diagnosis.ts';
+import type { Report } from '../inspect/why/schema.ts';
 
 export type RefusalBasis = 'chain' | 'application' | 'tokens' | Gap;
 

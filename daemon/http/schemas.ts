@@ -17,9 +17,9 @@ import { NO_END } from '../../protocol/chain/grant.ts';
 import { offenceKinds } from '../../protocol/verify/conflict.ts';
 import { receiptSchema } from '../../protocol/verify/verify-receipt.ts';
 import { storageFields } from '../inspect/reports/feed.ts';
+import { actionCodes } from '../inspect/why/causes.ts';
 import { notReadyCodes } from '../inspect/why/diagnosis.ts';
 import { reportSchema } from '../inspect/why/schema.ts';
-import { actionCodes } from '../inspect/why/words.ts';
 import { type ProblemCode, problems } from './problem.ts';
 
 export {

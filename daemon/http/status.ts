@@ -8,8 +8,9 @@
 import { toHex } from '../../crypto/bytes.ts';
 import type { Epoch, JsonOf, ReplicaId } from '../../protocol/base/types.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
-import { diagnose, notReadyOf, type Report } from '../inspect/why/diagnosis.ts';
+import { diagnose, notReadyOf } from '../inspect/why/diagnosis.ts';
 import { marginForm } from '../inspect/why/margin.ts';
+import type { Report } from '../inspect/why/schema.ts';
 import { describeCause, describeWait, formatterOf } from '../inspect/why/words.ts';
 import { LoopDelays } from '../loop-delay.ts';
 import type { ReplicaPort } from '../ports.ts';

@@ -4,7 +4,8 @@
 // Times are milliseconds on the source's clock. A replica's id is its index in `names`, which the source passes along.
 // That list may include former members, so the id need not be a member number of any epoch.
 
-import { healthStatusOf, type Judgement } from '../inspect/why/health.ts';
+import { healthStatusOf } from '../inspect/why/health.ts';
+import type { Judgement } from '../inspect/why/health-types.ts';
 
 /** `bad` means that somebody must act now. */
 export type Tone = 'good' | 'warn' | 'bad';

@@ -7,8 +7,8 @@
 
 import { printable } from '../../protocol/base/printable.ts';
 import type { RemoteEnd } from '../../protocol/wire/handshake.ts';
-import type { Report } from '../inspect/why/diagnosis.ts';
 import { reasonOf } from '../inspect/why/reasons.ts';
+import type { Report } from '../inspect/why/schema.ts';
 import { describeBuild, ownBuild } from '../version.ts';
 import type { Context } from './context.ts';
 

@@ -9,7 +9,8 @@
 import { toHex } from '../../crypto/bytes.ts';
 import type { Origin } from '../../daemon/inspect/replay/origin.ts';
 import type { ReplayedStep } from '../../daemon/inspect/replay/replay.ts';
-import { answers, type CauseCode, diagnose, isDiskStop, waitBetweenViews } from '../../daemon/inspect/why/diagnosis.ts';
+import type { CauseCode } from '../../daemon/inspect/why/causes.ts';
+import { answers, diagnose, isDiskStop, waitBetweenViews } from '../../daemon/inspect/why/diagnosis.ts';
 import { describeCause, formatterOf } from '../../daemon/inspect/why/words.ts';
 import type { BlockMark, TransactionMark, ViewSpan } from '../../daemon/page/model.ts';
 import type { Explanation } from '../../protocol/explanation.ts';

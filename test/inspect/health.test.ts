@@ -8,7 +8,7 @@ import type { NetworkOverview } from '../../daemon/inspect/reports/feed.ts';
 import type { SelfReport } from '../../daemon/inspect/reports/self-report.ts';
 import { SETTLE_MS, Steady } from '../../daemon/inspect/reports/steady.ts';
 import { diagnose } from '../../daemon/inspect/why/diagnosis.ts';
-import type { Judgement } from '../../daemon/inspect/why/health.ts';
+import type { Judgement } from '../../daemon/inspect/why/health-types.ts';
 import { overdueMs } from '../../daemon/inspect/why/service.ts';
 import { Random, seedOf } from '../../lab/sim/random.ts';
 import { protocols, quorumsOf } from '../../protocol/base/modes.ts';

@@ -13,7 +13,7 @@ import {
   QUIET_MS,
   tellIncidents,
 } from '../../daemon/inspect/reports/incidents.ts';
-import type { ServiceCode } from '../../daemon/inspect/why/health.ts';
+import type { ServiceCode } from '../../daemon/inspect/why/health-types.ts';
 import { openIncidents } from '../../daemon/telemetry/incident-file.ts';
 import { testdir } from '../support/testdir.ts';
 

@@ -2,8 +2,10 @@
 
 import t from 'tap';
 import { judgeAtObserver } from '../../daemon/inspect/reports/own-observer.ts';
-import { type AppProgress, diagnose, type Report } from '../../daemon/inspect/why/diagnosis.ts';
-import { healthStatusOf, type Judgement, judge } from '../../daemon/inspect/why/health.ts';
+import { diagnose } from '../../daemon/inspect/why/diagnosis.ts';
+import { healthStatusOf, judge } from '../../daemon/inspect/why/health.ts';
+import type { Judgement } from '../../daemon/inspect/why/health-types.ts';
+import type { AppProgress, Report } from '../../daemon/inspect/why/schema.ts';
 import { isSlow, overdueMs, type RequestKind, serviceSchema } from '../../daemon/inspect/why/service.ts';
 import { ANONYMOUS, resultOfApp, SERVED, ServiceMeter, WITHDRAWN } from '../../daemon/telemetry/service-meter.ts';
 import { asMillis, asReplicaId } from '../../protocol/base/types.ts';

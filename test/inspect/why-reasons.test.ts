@@ -3,10 +3,10 @@
 
 import { readFileSync } from 'node:fs';
 import t from 'tap';
-import { diagnose, type Report } from '../../daemon/inspect/why/diagnosis.ts';
+import { diagnose } from '../../daemon/inspect/why/diagnosis.ts';
 import { diagnoseNetwork, networkFormatter } from '../../daemon/inspect/why/network.ts';
 import { reasonCodes, reasonOf } from '../../daemon/inspect/why/reasons.ts';
-import { reportSchema } from '../../daemon/inspect/why/schema.ts';
+import { type Report, reportSchema } from '../../daemon/inspect/why/schema.ts';
 import { describeAction, describeCause, formatterOf } from '../../daemon/inspect/why/words.ts';
 import { projectPath } from '../../daemon/own-files.ts';
 import { asMillis, asReplicaId } from '../../protocol/base/types.ts';

@@ -1,9 +1,10 @@
 // Who agrees with whom, from the members' reports about their applications. Some of the members lie.
 
 import t from 'tap';
-import { type AppProgress, diagnose, type Report } from '../../daemon/inspect/why/diagnosis.ts';
+import { diagnose } from '../../daemon/inspect/why/diagnosis.ts';
+import { sampledHeights } from '../../daemon/inspect/why/hash-samples.ts';
 import { diagnoseNetwork } from '../../daemon/inspect/why/network.ts';
-import { sampledHeights } from '../../daemon/inspect/why/states.ts';
+import type { AppProgress, Report } from '../../daemon/inspect/why/schema.ts';
 import { describeCause, formatterOf } from '../../daemon/inspect/why/words.ts';
 import { asMillis, asReplicaId } from '../../protocol/base/types.ts';
 import { calm } from '../support/wire/fixtures.ts';

@@ -14,15 +14,10 @@ import type { NetworkOverview } from '../../daemon/inspect/reports/feed.ts';
 import { Overview } from '../../daemon/inspect/reports/overview.ts';
 import { Ring } from '../../daemon/inspect/reports/ring.ts';
 import { describeBundle, describeHeight, refusals } from '../../daemon/inspect/subject.ts';
-import {
-  type Action,
-  actionFor,
-  type Cause,
-  type CauseCode,
-  diagnose,
-  type Report,
-} from '../../daemon/inspect/why/diagnosis.ts';
+import type { Action, Cause, CauseCode } from '../../daemon/inspect/why/causes.ts';
+import { actionFor, diagnose } from '../../daemon/inspect/why/diagnosis.ts';
 import { diagnoseNetwork } from '../../daemon/inspect/why/network.ts';
+import type { Report } from '../../daemon/inspect/why/schema.ts';
 import {
   age,
   describeAction,

@@ -16,9 +16,9 @@ import { appAt, skippedAt, UNNAMED } from '../../../protocol/chain/app.ts';
 import { contiguousFrom } from '../../../protocol/chain/gaps.ts';
 import { reasonOf } from '../../../storage/errors.ts';
 import { adoptDraft, contentOf, newDraft, settleFolder } from '../../../storage/files.ts';
+import type { AppParts, ExecutionProgress } from '../app-parts.ts';
 import type { AppProcess } from '../app-process.ts';
 import { isCertified } from '../certified.ts';
-import type { Executor, ExecutorParts } from '../executor.ts';
 import type { StartOptions } from '../host.ts';
 import { batchesOf, checkSaved, readUsable, restoreSaved, type SavedState, writeSaved } from '../saved-state.ts';
 import { download, type Offers } from '../snapshots.ts';
@@ -29,7 +29,7 @@ const REST_FACTOR = 10;
 export const FALLBACK_DAMAGE = 'the fallback snapshot';
 export const fallbackFolder = (dataDir: string): string => join(dataDir, 'app-fallback');
 
-interface Parts extends Pick<ExecutorParts, 'host' | 'config' | 'replica' | 'epochs' | 'damage' | 'logger'> {
+interface Parts extends Pick<AppParts, 'host' | 'config' | 'replica' | 'epochs' | 'damage' | 'logger'> {
   isDiskShort(): Promise<boolean>;
   offersOf(app: AppProcess): Offers;
   certify(state: StateAtHeight): Promise<StateStatement[] | null>;
@@ -77,7 +77,7 @@ export class Fallback {
   }
 
   /** Writes a new fallback if one is due, and deletes one that is of no use. */
-  async renew(app: AppProcess, { height, states }: Pick<Executor, 'height' | 'states'>): Promise<void> {
+  async renew(app: AppProcess, { height, states }: ExecutionProgress): Promise<void> {
     const { isDiskShort, replica, epochs, offersOf, certify } = this.#parts;
     const began = performance.now();
     if (!app.has.healing || !app.has.snapshots || began < this.#restUntil) return;

@@ -7,10 +7,10 @@
 
 import { z } from 'zod';
 import type { JsonOf } from '../../../protocol/base/types.ts';
-import { serviceCodes } from '../why/health.ts';
+import { actionCodes } from '../why/causes.ts';
+import { serviceCodes } from '../why/health-types.ts';
 import { networkStates } from '../why/network.ts';
 import { codeSchema } from '../why/schema.ts';
-import { actionCodes } from '../why/words.ts';
 import { gapsSchema } from './self-report.ts';
 
 const int = z.int();

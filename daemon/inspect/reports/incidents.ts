@@ -26,7 +26,7 @@
 
 import { z } from 'zod';
 import { printable, printableUpTo } from '../../../protocol/base/printable.ts';
-import { type ServiceCode, serviceCodes } from '../why/health.ts';
+import { type ServiceCode, serviceCodes } from '../why/health-types.ts';
 import { age, counted } from '../why/words.ts';
 import type { NetworkOverview } from './feed.ts';
 

@@ -14,10 +14,12 @@
 
 import { printable } from '../../../protocol/base/printable.ts';
 import { combineActivity, hasRecentSuccess } from '../why/activity.ts';
-import { type Cause, diagnose, isFault, notReadyOf, type Report } from '../why/diagnosis.ts';
-import { type Judgement, serviceCodes, type ToldCause } from '../why/health.ts';
+import type { Cause } from '../why/causes.ts';
+import { diagnose, isFault, notReadyOf } from '../why/diagnosis.ts';
+import { type Judgement, serviceCodes, type ToldCause } from '../why/health-types.ts';
 import { toldOf } from '../why/ranking.ts';
 import { reasonOf } from '../why/reasons.ts';
+import type { Report } from '../why/schema.ts';
 import { distinct, sortUsers } from '../why/service.ts';
 import { formatterOf, listed } from '../why/words.ts';
 

@@ -9,8 +9,8 @@ import { z } from 'zod';
 import { type Bytes, fromHex, toHex } from '../../../crypto/bytes.ts';
 import { type Explanation, POOLED_CONTROLS_MAX } from '../../../protocol/explanation.ts';
 import { MEMBERS_MAX } from '../../../protocol/wire/fields.ts';
-import { diagnose, type Report } from '../why/diagnosis.ts';
-import { reportSchema } from '../why/schema.ts';
+import { diagnose } from '../why/diagnosis.ts';
+import { type Report, reportSchema } from '../why/schema.ts';
 import { describeCause, formatterOf } from '../why/words.ts';
 
 export const COMMITS_MAX = 4;

@@ -6,7 +6,7 @@
 // beginning or end of an outage, and a proven fault, are not delayed. Only in the first seconds of an epoch does an
 // outage wait too, because the latest reports are then of the old epoch, and do not count.
 
-import type { Judgement, ToldCause } from '../why/health.ts';
+import type { Judgement, ToldCause } from '../why/health-types.ts';
 import { symptomCodes } from '../why/ranking.ts';
 
 /**

@@ -5,7 +5,8 @@
 // more replicas report it than may lie. So a liar cannot make an operator stop an honest process.
 
 import type { ReplicaId } from '../../../protocol/base/types.ts';
-import type { Cause, Diagnosis, Report } from './diagnosis.ts';
+import type { Cause } from './causes.ts';
+import type { Report } from './schema.ts';
 
 /** A member whose key is used by several processes at once, and their IP addresses. */
 export type Duplicate = NonNullable<Report['duplicates']>[number];
@@ -27,7 +28,7 @@ export const duplicatesOf = ({ explanation, duplicates = [] }: Report): Duplicat
 
 /** Returns only the members and addresses that more than `liarsMax` replicas report. */
 export function confirmedDuplicates(
-  respondents: readonly { readonly replica: ReplicaId; readonly diagnosis: Diagnosis }[],
+  respondents: readonly { readonly replica: ReplicaId; readonly diagnosis: { readonly causes: readonly Cause[] } }[],
   liarsMax: number,
 ): { cause: Cause; by: ReplicaId[] }[] {
   const claims = respondents.flatMap(({ replica, diagnosis }) =>

@@ -6,9 +6,11 @@
 
 import { quorumsAmong } from '../../../protocol/base/modes.ts';
 import type { ReplicaId } from '../../../protocol/base/types.ts';
-import type { Diagnosis, Report } from './diagnosis.ts';
-import type { HealthInput } from './health.ts';
-import type { NamedCause, NetworkDiagnosis } from './network.ts';
+import type { NamedCause } from './causes.ts';
+import type { Diagnosis } from './diagnosis.ts';
+import type { HealthInput, NetworkFigures } from './health-types.ts';
+import type { NetworkDiagnosis } from './network.ts';
+import type { Report } from './schema.ts';
 import {
   byName,
   distinct,
@@ -64,7 +66,7 @@ export class Reports {
     });
   }
 
-  figures() {
+  figures(): NetworkFigures {
     const timed = this.all.filter((each) => (requestsOf(each, 'receipt')?.ms ?? null) !== null);
     // Among fewer, the median may be a liar's.
     const fair = timed.length >= 2 * this.oneHonest - 1 ? timed : timed.filter(({ id }) => this.#isLocalNode(id));

@@ -5,8 +5,9 @@
 
 import { toHex } from '../../../crypto/bytes.ts';
 import type { ReplicaId } from '../../../protocol/base/types.ts';
-import { diagnose, isFault, type Report } from './diagnosis.ts';
+import { diagnose, isFault } from './diagnosis.ts';
 import { marginForm } from './margin.ts';
+import type { Report } from './schema.ts';
 import { describeAction, describeCause, describePeer, describeWait, formatterOf, headline } from './words.ts';
 
 /** `named` gives the form of a member. */

@@ -12,80 +12,23 @@
 //
 // The other main files of this folder:
 //   activity.ts   decides between "healthy" and "idle"
+//   causes.ts     the types of all causes and actions
 //   diagnosis.ts  the causes that one replica's report shows
 //   network.ts    combines those causes, and finds the ones that only several reports show
 //   service.ts    the figures about users
 //   words.ts      the sentences
 
-import { type Protocol, quorumsAmong } from '../../../protocol/base/modes.ts';
-import type { ReplicaId } from '../../../protocol/base/types.ts';
+import { quorumsAmong } from '../../../protocol/base/modes.ts';
 import type { Explanation } from '../../../protocol/explanation.ts';
-import type { Action } from './diagnosis.ts';
 import { isFault } from './diagnosis.ts';
 import { Reports, type Witness } from './facts.ts';
-import { type Margin, marginFor } from './margin.ts';
-import { type Asked, diagnoseNetwork, type NetworkDiagnosis, networkFormatter } from './network.ts';
+import type { HealthInput, Judgement } from './health-types.ts';
+import { marginFor } from './margin.ts';
+import { diagnoseNetwork, networkFormatter } from './network.ts';
 import { asideCodes, isOfDisk, ranked, slowDisksOf, toldOf } from './ranking.ts';
-import type { Activity, ServiceFigures } from './service.ts';
+import type { ServiceFigures } from './service.ts';
 import { statusOf } from './status.ts';
 import { describeFaultless, describeMayFail, listed } from './words.ts';
-
-/** From the best to the worst. docs/reference/causes.md gives their meanings. Only release 0.4 sends `lapsed`. */
-export const serviceCodes = [
-  'idle',
-  'served',
-  'lapsed',
-  'slow',
-  'partial',
-  'unknown',
-  'uncertified',
-  'stopped',
-] as const;
-export type ServiceCode = (typeof serviceCodes)[number];
-
-/** The input of a health status. */
-export interface HealthInput {
-  readonly protocol: Protocol;
-  readonly names: readonly string[];
-  readonly timeoutMs: number;
-  readonly asked: readonly Asked[];
-  /** Absent if no report can be false, and each missing one means a stopped replica: in a simulation or a recording. */
-  readonly doubt?: {
-    /** The health checker's own node, whose measurements count without a second witness. */
-    readonly localNode: ReplicaId | null;
-    /** Members whose hosts refuse the health checker's connection. */
-    readonly down: readonly ReplicaId[];
-    /** The time since a new certificate was verified; null if none was. */
-    readonly provenMsAgo: number | null;
-  };
-}
-
-/** A cause in words. `by`: the members that report it. A claim may be a lie. */
-export interface ToldCause {
-  readonly [further: string]: unknown;
-  readonly code: string;
-  readonly who: readonly string[];
-  readonly words: string;
-  readonly since: number | null;
-  readonly by: readonly string[];
-  readonly isClaim: boolean;
-  readonly action: (Omit<Action, 'who'> & { readonly who: readonly string[]; readonly words: string }) | null;
-}
-
-export interface Judgement {
-  readonly code: ServiceCode;
-  /** The first part of the headline, which says what users get. If they are served, the rest of a healthy headline. */
-  readonly words: string;
-  /** Decides between "healthy" and "idle". Absent unless the code is `idle` or `served`, and users are counted. */
-  readonly activity?: Activity;
-  /** True if somebody must act now. */
-  readonly isOutage: boolean;
-  readonly figures: ReturnType<Reports['figures']>;
-  /** The most important cause comes first. */
-  readonly causes: readonly ToldCause[];
-  readonly margin: Margin;
-  readonly network: NetworkDiagnosis;
-}
 
 /**
  * Returns what users get, and the causes in order of importance.

@@ -7,7 +7,8 @@
 
 import type { ReplicaId } from '../../../protocol/base/types.ts';
 import type { Explanation, PeerView } from '../../../protocol/explanation.ts';
-import type { ReplicaCause, Report } from './diagnosis.ts';
+import type { ReplicaCause } from './causes.ts';
+import type { Report } from './schema.ts';
 
 export interface Margin {
   /** The members that vote, by rising id. If votes are not counted, those that answer (crash-fault mode). */

@@ -10,7 +10,8 @@
 
 import { asReplicaId, type Millis, plus, type ReplicaId } from '../../../protocol/base/types.ts';
 import type { Explanation } from '../../../protocol/explanation.ts';
-import type { Action, Cause, CauseCode, Diagnosis, ReplicaCause, Report } from './diagnosis.ts';
+import type { Action, Cause, CauseCode, NamedCause, ReplicaCause } from './causes.ts';
+import type { Diagnosis } from './diagnosis.ts';
 import {
   actionFor,
   actionOf,
@@ -26,6 +27,7 @@ import {
 import { confirmedDuplicates } from './duplicates.ts';
 import { countsVotes, type Margin, marginFor } from './margin.ts';
 import { claimsOf, type Reason } from './reasons.ts';
+import type { Report } from './schema.ts';
 import { isToldBy, stateCauses } from './states.ts';
 import { type Formatter, nameIn } from './words.ts';
 
@@ -36,14 +38,6 @@ export interface Asked {
 }
 
 export const networkStates = ['idle', 'ordering', 'view-change', 'stopped', 'unreachable'] as const;
-
-export interface NamedCause {
-  readonly cause: Cause;
-  /** The reporting replicas; empty if the cause follows from all answers together. */
-  readonly by: readonly ReplicaId[];
-  /** [WHY-15] True if the cause blames others, and too few replicas report it. */
-  readonly isClaim?: boolean;
-}
 
 export interface NetworkDiagnosis {
   readonly state: (typeof networkStates)[number];

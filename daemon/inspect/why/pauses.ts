@@ -4,7 +4,8 @@
 // The node's application service and the diagnosis (words.ts) share these texts. A reason's text has no subject, and
 // follows "the application of node-1".
 
-import type { Action, PauseReason } from './diagnosis.ts';
+import type { Action } from './causes.ts';
+import type { PauseReason } from './schema.ts';
 
 export const pauseSentences: Record<PauseReason, string> = {
   version: 'waits, because its code lacks the version of the next block',

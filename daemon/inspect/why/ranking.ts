@@ -2,11 +2,10 @@
 // Root causes come before symptoms, and claims come after both. The action for a claim is to look at its source.
 
 import type { ReplicaId } from '../../../protocol/base/types.ts';
-import type { Action, Cause, CauseCode } from './diagnosis.ts';
+import type { Action, Cause, CauseCode, NamedCause } from './causes.ts';
 import { actionOf, isDiskStop, isFault } from './diagnosis.ts';
 import type { Reports, Witness } from './facts.ts';
-import type { ServiceCode, ToldCause } from './health.ts';
-import type { NamedCause } from './network.ts';
+import type { ServiceCode, ToldCause } from './health-types.ts';
 import { isSlow } from './service.ts';
 import { describeAction, describeCause, type Formatter, named } from './words.ts';
 

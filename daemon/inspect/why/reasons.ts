@@ -5,7 +5,7 @@
 // reason is confirmed if more members report it than may lie. Otherwise the sentence names the members that claim it.
 
 import type { ReplicaId } from '../../../protocol/base/types.ts';
-import type { Report } from './diagnosis.ts';
+import type { Report } from './schema.ts';
 
 /**
  * Each reason, with the errors and close codes that show it. `peer: ` marks the other end's text.

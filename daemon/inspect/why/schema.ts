@@ -6,10 +6,10 @@
 
 import { z } from 'zod';
 import { NAME_PATTERN } from '../../../protocol/chain/genesis.ts';
-import { phases, waitKinds } from '../../../protocol/explanation.ts';
+import { type Explanation, phases, waitKinds } from '../../../protocol/explanation.ts';
 import { damagePartNames, damageSchema } from './damage.ts';
+import { HASHES_MAX } from './hash-samples.ts';
 import { serviceSchema } from './service.ts';
-import { HASHES_MAX } from './states.ts';
 
 export const appStages = [
   'starting',
@@ -226,3 +226,12 @@ export const reportSchema = z.object({
     .describe("The measured rate of this replica's uplink in Mbit/s, and `uplinkMbit`, if that rate is too low."),
   explanation: explanationSchema.describe('The explain() of the core, with hashes in hex.'),
 });
+
+type ReportFields = z.output<typeof reportSchema>;
+
+/** A replica's explain(), and a few facts about its node. */
+export type Report = Readonly<Omit<ReportFields, 'explanation'> & { explanation: Explanation }>;
+export type AppTrouble = NonNullable<Report['app']>;
+export type AppProgress = NonNullable<Report['state']>;
+export type AppCode = NonNullable<AppProgress['code']>;
+export type PauseReason = NonNullable<AppTrouble['pauseReason']>;

@@ -6,21 +6,10 @@
 // members have verified its differing statement that one of them is honest.
 
 import type { ReplicaId } from '../../../protocol/base/types.ts';
-import type { Cause, Report } from './diagnosis.ts';
-import type { NamedCause } from './network.ts';
+import type { Cause, NamedCause } from './causes.ts';
+import type { Report } from './schema.ts';
 
 type SplitCause = Extract<Cause, { code: 'app-split' }>;
-
-const STEPS = [1, 4, 16, 64, 256, 1_024];
-export const HASHES_MAX = 2 * STEPS.length;
-
-/**
- * Returns the heights whose hashes a member reports.
- * They are round numbers, so members at different heights have some in common.
- */
-export const sampledHeights = (executed: number): number[] => [
-  ...new Set(STEPS.flatMap((step) => [0, step].map((back) => executed - (executed % step) - back))),
-];
 
 /** Returns the members with equal hashes, the largest group first. */
 export function groupsOf(hashes: Iterable<readonly [ReplicaId, string]>): ReplicaId[][] {

@@ -13,12 +13,11 @@
 import { hasLeader } from '../../../protocol/base/modes.ts';
 import type { Explanation } from '../../../protocol/explanation.ts';
 import { combineActivity, hasRecentSuccess } from './activity.ts';
-import type { CauseCode } from './diagnosis.ts';
+import type { CauseCode, NamedCause } from './causes.ts';
 import { isBetweenViews, isDiskStop } from './diagnosis.ts';
 import type { Members, Reports, Witness } from './facts.ts';
-import type { Judgement, ServiceCode } from './health.ts';
+import type { Judgement, ServiceCode } from './health-types.ts';
 import type { Margin } from './margin.ts';
-import type { NamedCause } from './network.ts';
 import { distinct, isMild, isSlow, median, OUTAGE_USERS, proofOverdueMs } from './service.ts';
 import { age, counted, describeHealthy, listed, named } from './words.ts';
 

@@ -8,12 +8,14 @@ import { printable } from '../../../protocol/base/printable.ts';
 import { asReplicaId, type Millis, type ReplicaId } from '../../../protocol/base/types.ts';
 import type { Explanation, PeerView } from '../../../protocol/explanation.ts';
 import { combineActivity, hasRecentSuccess } from './activity.ts';
+import type { Action, ActionCode, Cause } from './causes.ts';
 import { describeDamage, remedyFor } from './damage.ts';
-import type { Action, AppTrouble, Cause, Diagnosis, ReplicaState } from './diagnosis.ts';
+import type { Diagnosis, ReplicaState } from './diagnosis.ts';
 import { isDiskStop, isFault, waitBetweenViews } from './diagnosis.ts';
 import type { Margin } from './margin.ts';
 import { codeRemedies, pauseSentences } from './pauses.ts';
 import type { Reason, ReasonCode } from './reasons.ts';
+import type { AppTrouble } from './schema.ts';
 import type { Activity, ServiceFigures } from './service.ts';
 
 /** The context for building sentences. */
@@ -345,7 +347,7 @@ const chunksOf = ({ chunks }: Extract<Cause, { code: 'catching-up' | 'behind' }>
   chunks === null ? '' : ` (${chunks.have} of ${chunks.need} chunks of a checkpoint)`;
 
 /** `{all}` stands for the action's members, `{any}` for as many as are needed, and `{how}` for its detail. */
-const remedies = {
+const remedies: Record<ActionCode, string> = {
   start: "bring back {any}; `synod why` in a node's folder quotes its last fatal error; if one runs, {how}",
   connect: '{how}',
   code: '{how}',
@@ -376,9 +378,6 @@ const remedies = {
   submit: 'submit transactions if the network is idle: new blocks end the quarantine',
   wait: 'nothing yet: this will resolve itself, or another cause will appear',
 };
-
-export type ActionCode = keyof typeof remedies;
-export const actionCodes = Object.keys(remedies) as ActionCode[]; // the keys of the literal above
 
 export function describeAction(action: Action, formatter: Formatter): string {
   const { code, who, count } = action;

@@ -2,7 +2,7 @@
 
 import t from 'tap';
 import type { UnavailableBlocks } from '../../../daemon/gateway/finality.ts';
-import type { Report } from '../../../daemon/inspect/why/diagnosis.ts';
+import type { Report } from '../../../daemon/inspect/why/schema.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
 import { bundleOf, world } from '../../support/sockets/gateway-world.ts';
 import { described } from '../../support/sockets/openapi.ts';

@@ -12,7 +12,7 @@ import { certifiedQuery, connect, verifyState } from '../../../client/index.ts';
 import { toHex } from '../../../crypto/bytes.ts';
 import { AppProcess } from '../../../daemon/app/app-process.ts';
 import { checkChainBinding, noteChainBinding } from '../../../daemon/app/chain-binding.ts';
-import { appHostOf } from '../../../daemon/app/host.ts';
+import { appHostOf } from '../../../daemon/app/create-host.ts';
 import { Offers } from '../../../daemon/app/snapshots.ts';
 import { loadConfig } from '../../../daemon/config.ts';
 import { loadKeys } from '../../../daemon/node/node-keys.ts';

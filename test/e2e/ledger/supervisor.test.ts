@@ -7,8 +7,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import type { AppProcess } from '../../../daemon/app/app-process.ts';
+import { appHostOf } from '../../../daemon/app/create-host.ts';
 import { CALL_JSON_MAX, readFrames, sendFrame } from '../../../daemon/app/frames.ts';
-import { appHostOf } from '../../../daemon/app/host.ts';
 import { eventually } from '../../support/eventually.ts';
 import { Program, synod } from '../../support/program.ts';
 

@@ -1,7 +1,8 @@
 // Runs `synod why` on a simulated cluster, so that tests can compare the diagnosis with the injected faults.
 
 import { decodeReport, encodeReport, type SelfReport } from '../../../daemon/inspect/reports/self-report.ts';
-import { type Cause, diagnose } from '../../../daemon/inspect/why/diagnosis.ts';
+import type { Cause } from '../../../daemon/inspect/why/causes.ts';
+import { diagnose } from '../../../daemon/inspect/why/diagnosis.ts';
 import { type Asked, diagnoseNetwork, networkFormatter } from '../../../daemon/inspect/why/network.ts';
 import { describeCause, formatterOf } from '../../../daemon/inspect/why/words.ts';
 import { SimClient } from '../../../lab/sim/users/clients.ts';

@@ -14,7 +14,7 @@ import type { CertificateWatcher } from '../../../daemon/http/certificate.ts';
 import { HttpApi, type HttpListen } from '../../../daemon/http/http-api.ts';
 import type { HttpLimits } from '../../../daemon/http/limits.ts';
 import { Incidents } from '../../../daemon/inspect/reports/incidents.ts';
-import type { Report } from '../../../daemon/inspect/why/diagnosis.ts';
+import type { Report } from '../../../daemon/inspect/why/schema.ts';
 import type { AdmissionResult, ReadPoint, ReplicaEvents, ReplicaPort } from '../../../daemon/ports.ts';
 import type { EvidenceSource } from '../../../daemon/replica/evidence-book.ts';
 import { Metrics } from '../../../daemon/telemetry/metrics.ts';

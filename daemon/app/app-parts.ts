@@ -1,0 +1,27 @@
+// The dependencies that the executor shares with its helpers, such as state sync and the fallback.
+// app-service.ts supplies them, and each helper picks the ones that it uses.
+
+import type { StateAtHeight } from '../../client/ledger/state-statement.ts';
+import type { EpochChain } from '../../protocol/verify/verify.ts';
+import type { NodeConfig } from '../config.ts';
+import type { DamageRecord } from '../damage.ts';
+import type { Logger, ReplicaPort } from '../ports.ts';
+import type { AppHost } from './host.ts';
+import type { Peers } from './peers.ts';
+import type { Recent } from './recent.ts';
+
+export interface AppParts {
+  readonly host: AppHost;
+  readonly config: NodeConfig;
+  readonly replica: ReplicaPort;
+  readonly peers: Peers;
+  readonly epochs: EpochChain;
+  readonly damage: DamageRecord;
+  readonly logger: Logger;
+}
+
+/** The last block that the application has executed, and its states at the recent heights. */
+export interface ExecutionProgress {
+  readonly height: number;
+  readonly states: Recent<StateAtHeight>;
+}

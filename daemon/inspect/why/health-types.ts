@@ -1,0 +1,75 @@
+// The input and the result of a network's health check. health.ts computes the result with facts.ts, status.ts and
+// ranking.ts, which all share these types.
+
+import type { Protocol } from '../../../protocol/base/modes.ts';
+import type { ReplicaId } from '../../../protocol/base/types.ts';
+import type { Action } from './causes.ts';
+import type { Margin } from './margin.ts';
+import type { Asked, NetworkDiagnosis } from './network.ts';
+import type { Activity } from './service.ts';
+
+/** From the best to the worst. docs/reference/causes.md gives their meanings. Only release 0.4 sends `lapsed`. */
+export const serviceCodes = [
+  'idle',
+  'served',
+  'lapsed',
+  'slow',
+  'partial',
+  'unknown',
+  'uncertified',
+  'stopped',
+] as const;
+export type ServiceCode = (typeof serviceCodes)[number];
+
+/** The input of a health status. */
+export interface HealthInput {
+  readonly protocol: Protocol;
+  readonly names: readonly string[];
+  readonly timeoutMs: number;
+  readonly asked: readonly Asked[];
+  /** Absent if no report can be false, and each missing one means a stopped replica: in a simulation or a recording. */
+  readonly doubt?: {
+    /** The health checker's own node, whose measurements count without a second witness. */
+    readonly localNode: ReplicaId | null;
+    /** Members whose hosts refuse the health checker's connection. */
+    readonly down: readonly ReplicaId[];
+    /** The time since a new certificate was verified; null if none was. */
+    readonly provenMsAgo: number | null;
+  };
+}
+
+/** A cause in words. `by`: the members that report it. A claim may be a lie. */
+export interface ToldCause {
+  readonly [further: string]: unknown;
+  readonly code: string;
+  readonly who: readonly string[];
+  readonly words: string;
+  readonly since: number | null;
+  readonly by: readonly string[];
+  readonly isClaim: boolean;
+  readonly action: (Omit<Action, 'who'> & { readonly who: readonly string[]; readonly words: string }) | null;
+}
+
+/** The figures about the users of the whole network. ../reports/feed.ts describes the fields. */
+export interface NetworkFigures {
+  readonly commitMs: number | null;
+  readonly usualMs: number | null;
+  readonly waitingMs: number;
+  readonly users: number;
+  readonly unserved: number;
+}
+
+export interface Judgement {
+  readonly code: ServiceCode;
+  /** The first part of the headline, which says what users get. If they are served, the rest of a healthy headline. */
+  readonly words: string;
+  /** Decides between "healthy" and "idle". Absent unless the code is `idle` or `served`, and users are counted. */
+  readonly activity?: Activity;
+  /** True if somebody must act now. */
+  readonly isOutage: boolean;
+  readonly figures: NetworkFigures;
+  /** The most important cause comes first. */
+  readonly causes: readonly ToldCause[];
+  readonly margin: Margin;
+  readonly network: NetworkDiagnosis;
+}
