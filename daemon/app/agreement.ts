@@ -118,7 +118,7 @@ export class Agreement {
     return this.#isApart || n - this.#unsigned.length >= quorum;
   }
 
-  /** An observer may be unable to reach the members. */
+  /** True at an observer that has never seen a certified state. Such an observer may be unable to reach the members. */
   get #isApart(): boolean {
     const { document, self } = this.#parts.replica;
     return this.#certified === null && document.members[self] === undefined;
@@ -155,7 +155,7 @@ export class Agreement {
       else if (round.isCertified && height >= (this.difference?.height ?? 0)) await this.#note(null);
       if (round.isCertified) continue;
       if (this.#isApart || isLate()) this.#waitingSince = null;
-      // The others' applications may lag by more than they wait before they answer.
+      // The other members' applications may be too far behind to answer for this height, so try a lower one.
       const middle = Math.ceil(((this.#certified ?? executor.states.lowest) + height) / 2);
       if (!round.differs && middle < height) await this.#ask(middle);
     }
@@ -172,43 +172,49 @@ export class Agreement {
     const own = executor.states.get(height);
     const blockHash = own?.blockHash ?? (replica.head().height === height ? hex(replica.head().hash) : undefined);
     if (blockHash === undefined) return null;
+
     const hashes = new Map(own === undefined || document.members[self] === undefined ? [] : [[self, own.hash]]);
-    const mine = own && statements.sign(own);
-    const signed = new Map(mine ? [[self, mine]] : []);
-    const hasSigned = (id: ReplicaId) => this.#signedAt.set(document.members[id]!.name, performance.now());
-    if (mine) hasSigned(self);
-    const certifying = () => {
+    const ownStatement = own && statements.sign(own);
+    const signed = new Map(ownStatement ? [[self, ownStatement]] : []);
+    const recordSigner = (id: ReplicaId) => this.#signedAt.set(document.members[id]!.name, performance.now());
+    if (ownStatement) recordSigner(self);
+
+    const findEqualQuorum = () => {
       const all = [...signed.values()];
       return all
         .map(({ hash, time }) => all.filter((each) => each.hash === hash && each.time === time))
         .find(({ length }) => length >= quorum);
     };
-    const enough = deferred<void>();
+    const quorumReached = deferred<void>();
     const answers = peers.urls.map(async (url) => {
-      const found = await peers.statement(url, height, document);
-      if (found?.blockHash !== blockHash || found.replica === self) return;
-      if (own !== undefined && found.time !== own.time) return;
-      const { replica: id, ...statement } = found;
+      const answer = await peers.statement(url, height, document);
+      if (answer?.blockHash !== blockHash || answer.replica === self) return;
+      if (own !== undefined && answer.time !== own.time) return;
+
+      const { replica: id, ...statement } = answer;
       hashes.set(id, statement.hash);
       signed.set(id, statement);
-      if (statement.hash === own?.hash) hasSigned(id);
-      if (certifying()) enough.resolve();
+      if (statement.hash === own?.hash) recordSigner(id);
+      if (findEqualQuorum()) quorumReached.resolve();
     });
-    await Promise.race([enough.promise, Promise.all(answers)]);
-    const others = [...hashes].filter(([id, hash]) => id !== self && hash !== own?.hash);
-    const differs = own !== undefined && others.length >= Math.max(oneHonest, n - quorum + 1);
-    const found = certifying();
-    if (found !== undefined) {
-      const { hash } = found[0]!; // a quorum is not empty
-      const state = { height, blockHash, hash, epoch: document.epoch, statements: found };
-      await this.#record({ type: 'certified', state });
-      if (hash === own?.hash) this.#agreed = height;
-    }
-    if (found !== undefined && height > (this.#certified ?? -1)) {
+    await Promise.race([quorumReached.promise, Promise.all(answers)]);
+
+    const dissenters = [...hashes].filter(([id, hash]) => id !== self && hash !== own?.hash);
+    const differs = own !== undefined && dissenters.length >= Math.max(oneHonest, n - quorum + 1);
+    const certificate = findEqualQuorum();
+    if (certificate === undefined) return { height, hashes, isCertified: false, differs };
+
+    // The certified state is recorded even if it is not this node's.
+    const { hash } = certificate[0]!; // a quorum is not empty
+    const state = { height, blockHash, hash, epoch: document.epoch, statements: certificate };
+    await this.#record({ type: 'certified', state });
+    if (hash === own?.hash) this.#agreed = height;
+
+    if (height > (this.#certified ?? -1)) {
       this.#certified = height;
       this.#waitingSince = this.#reachedAt.get(height + 1) ?? null;
     }
-    return { height, hashes, isCertified: found !== undefined, differs };
+    return { height, hashes, isCertified: true, differs };
   }
 
   #record(input: SigningInput<Certified>): Promise<void> {

@@ -55,7 +55,7 @@ export class AppError extends Error {
   readonly code: 'app-failed' | 'app-hung';
   /** The block that the application was executing, if any. */
   height: number | undefined;
-  /** The last that `chain.executing` has named in a watched block: a hash in hex, or null. */
+  /** The last transaction that `chain.executing` has named in a watched block: a hash in hex, or null. */
   executing: string | null | undefined;
 
   constructor(code: AppError['code'], reason: string) {
@@ -79,7 +79,7 @@ export const resultsOf = (codes: string): Result[] =>
 
 interface Pending {
   readonly method: Call['method'];
-  /** Of a block. */
+  /** Set if the call executes a block. */
   readonly height: number | undefined;
   done(value: unknown, micros: number): void;
   reject(error: AppError): void;
@@ -95,7 +95,7 @@ const CLOSED = 'the application was closed';
 const isUrgent = (method: Call['method']): boolean => method === 'admit' || method === 'query';
 
 export class AppProcess {
-  /** After the last call that has returned. */
+  /** The application's position after the last call that has returned. */
   position!: Position;
   /** The chain and the last block that `open` has named, in hex. */
   binding!: { readonly chainId?: string | undefined; readonly blockHash?: string | undefined };

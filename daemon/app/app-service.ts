@@ -195,12 +195,16 @@ export class AppService implements AppGate {
     this.#doubtEnded = this.#settleDoubt();
   }
 
+  /** Adds the state to the signing record in memory. Returns false if this node must not sign the state. */
   #maySign({ height, hash }: StateAtHeight): boolean {
     if (this.#agreement.difference?.isWrong) return false;
+
     const marks = this.#highWaterMarks;
     const key = toHex(this.#parts.publicKey());
     // A restored node may reach an epoch in which its second key has already signed.
-    if (this.#beganInQuarantine && marks.record.doubted.length > 0) marks.step({ type: 'doubt', key });
+    const isStillInDoubt = this.#beganInQuarantine && marks.record.doubted.length > 0;
+    if (isStillInDoubt) marks.step({ type: 'doubt', key });
+
     const state = { epoch: this.#parts.replica.document.epoch, height, hash };
     return marks.step({ type: 'sign', state, key, app: this.#pauses.execution });
   }
@@ -224,15 +228,18 @@ export class AppService implements AppGate {
     const { signal } = this.#closing;
     const marks = this.#highWaterMarks;
     const hasDoubt = () => marks.record.doubted.length > 0;
-    if (this.#beganInQuarantine || (damage.has('signed-states') && !hasDoubt()))
-      marks.step({ type: 'doubt', key: toHex(publicKey()) });
+
+    const mayBeOutdated = this.#beganInQuarantine || (damage.has('signed-states') && !hasDoubt());
+    if (mayBeOutdated) marks.step({ type: 'doubt', key: toHex(publicKey()) });
     await this.checkRecord();
-    let height: number | undefined;
+
+    // First learn a current height from the members. Then ask the signing rules once a second to end the doubt.
+    let freshHeight: number | undefined;
     while (hasDoubt() && (await pause(TICK_MS, true, { signal }).catch(() => false))) {
-      if (height !== undefined) marks.step({ type: 'fresh', height, app: this.#pauses.execution });
+      if (freshHeight !== undefined) marks.step({ type: 'fresh', height: freshHeight, app: this.#pauses.execution });
       else
         void this.#challenges.prove(randomBytes(32)).then((fresh) => {
-          if (fresh !== null) height ??= Math.max(...fresh.confirmations.map((each) => each.height));
+          if (fresh !== null) freshHeight ??= Math.max(...fresh.confirmations.map((each) => each.height));
         });
       await this.checkRecord();
     }
@@ -267,11 +274,13 @@ export class AppService implements AppGate {
     // A restart may have lost blocks that were not durable. Those are executed again, and need no patch.
     const height = Math.max(this.executor.height, (failing?.height ?? 0) - 1);
     const { code, statePause } = this.#pauses;
-    // [APP-32] A state that is worth keeping counts too, so that a patch does not undo it.
-    const kept = (this.#agreement.difference ?? statePause) ? 0 : height;
-    const settled = Math.max(kept, ...this.#highWaterMarks.all.map((highWaterMark) => highWaterMark.height));
+
+    // A sound state counts as settled even if it is unsigned, so that a patch does not undo it. [APP-32]
+    const isSound = this.#agreement.difference === null && statePause === undefined;
+    const settled = Math.max(isSound ? height : 0, ...this.#highWaterMarks.all.map((mark) => mark.height));
     const isNamed = this.#parts.epochs.last.app !== undefined;
     const proved = this.#highWaterMarks.record.certified?.height ?? 0;
+
     const { progress } = this.#agreement;
     const { askedAt, ms, passedAt } = this.#trial;
     const now = performance.now();
@@ -293,14 +302,22 @@ export class AppService implements AppGate {
     const now = performance.now();
     if (this.#passesTrial) trial.passedAt = now;
     if (trial.askedAt !== null) return;
+
     trial.askedAt = now;
     await this.executor.process?.query(TRIAL_PATH, new Uint8Array()).catch(() => null);
+
     const ms = performance.now() - now;
-    if (ms > trial.ms || now > trial.keptUntil) [trial.ms, trial.keptUntil] = [ms, now + ms + TRIAL_KEPT_MS];
+    if (ms > trial.ms || now > trial.keptUntil) {
+      trial.ms = ms;
+      trial.keptUntil = now + ms + TRIAL_KEPT_MS;
+    }
     trial.askedAt = null;
   }
 
-  /** By default the request covers the whole bundle. */
+  /**
+   * Begins to measure the wait for a submission's outcome, which ends when its block is executed.
+   * By default the submission covers the whole bundle.
+   */
   countOutcome(
     submitted: OpenRequest,
     { maker, bundle, receipt }: Delivered,
@@ -310,6 +327,8 @@ export class AppService implements AppGate {
     const { block } = maker.chain;
     const { height } = block.header;
     if (height <= this.height || !bundle.transactions.some(isForApp)) return;
+
+    // The application's results leave out synod's own transactions, so the submission's range moves down.
     const waiting = this.#outcomes.get(height) ?? { own: ownIndexes(block), parts: [] };
     const index = receipt.firstTransaction + first;
     const from = index - waiting.own.filter((each) => each < index).length;
@@ -317,18 +336,14 @@ export class AppService implements AppGate {
     this.#outcomes.set(height, waiting);
   }
 
-  /** A submission has failed if half of its transactions have, and is a success if one is applied. */
+  /** Reports the outcomes of the executed submissions to the service meter. */
   #endOutcomes(): void {
     for (const [height, { parts }] of this.#outcomes) {
       if (height > this.height) continue;
       this.#outcomes.delete(height);
+
       const results = resultsOf(this.executor.results.get(height) ?? '[]');
-      for (const { request, from, to } of parts) {
-        const own = results.slice(from, to).map((each) => (each === 'applied' ? SERVED : resultOfApp(each.refused)));
-        const failures = own.filter((each) => each !== SERVED && !isMild(each));
-        if (own.length > 0 && 2 * failures.length >= own.length) request.end(failures[0]!);
-        else request.end(own.length === 0 || own.includes(SERVED) ? SERVED : 'app-refused');
-      }
+      for (const { request, from, to } of parts) request.end(summarizeResults(results.slice(from, to)));
     }
   }
 
@@ -337,8 +352,10 @@ export class AppService implements AppGate {
     const { difference } = this.#agreement;
     const { pauseReason } = this.#pauses;
     if (difference?.isWrong && pauseReason !== 'patch') return { stage: 'diverged', height: difference.height };
+
     const { height, mismatch } = this.executor;
     if (pauseReason !== undefined && mismatch === undefined) return { stage: 'behind', height, pauseReason };
+
     const stage = this.#troubleStage;
     const failing = stage === 'failed' || stage === 'hung' ? this.executor.failing?.report : undefined;
     const fetched = this.executor.sync.progress;
@@ -380,29 +397,39 @@ export class AppService implements AppGate {
   }
 
   /**
-   * Operators must be able to change the network while no application runs,
-   * so control transactions always pass.
+   * Decides whether this node accepts the transactions for ordering. Returns `busy` if the application cannot keep up.
+   * Control transactions always pass, because operators must be able to change the network while no application runs.
    */
   admit(transactions: readonly Bytes[], account: TimeAccount): AppVerdict | Promise<AppVerdict> {
     if (!transactions.some(isForApp)) return 'valid';
+
     const app = this.#available;
     const isDown = app === null || this.executor.trouble !== null || this.trouble?.pauseReason !== undefined;
     if (isDown || this.#isBehind) return 'busy';
-    // The SDK asks for an outcome only after the receipt. A subscription would then come too late.
-    if (this.#unproved++ < UNPROVED_MAX) this.#peers.subscribe(this.height + 1);
-    const own = transactions.filter(isForApp);
-    const admit = async (bill: Bill) =>
-      account.owner?.isGone ? 'busy' : app.admit(own, bill).catch(() => 'busy' as const);
-    return this.#fairQueue.submit(account, own, app.has.admit ? admit : null);
+
+    // Subscribe to the members' statements now. The SDK asks for an outcome only after the receipt, which is too late.
+    const isProofLikely = this.#unproved < UNPROVED_MAX;
+    this.#unproved += 1;
+    if (isProofLikely) this.#peers.subscribe(this.height + 1);
+
+    // The fair queue paces the submissions even if the application has no `admit`.
+    const appTransactions = transactions.filter(isForApp);
+    const askAppToAdmit = async (bill: Bill) =>
+      account.owner?.isGone ? 'busy' : app.admit(appTransactions, bill).catch(() => 'busy' as const);
+    return this.#fairQueue.submit(account, appTransactions, app.has.admit ? askAppToAdmit : null);
   }
 
-  /** Returns null if the application cannot answer for the height now. */
+  /** Returns the application's answer, without statements. Null if it cannot answer for the height now. */
   async read({ path, data, height }: Question, account?: TimeAccount) {
-    const found = await this.#query(path, data, account);
-    if (found === null || 'refused' in found) return this.executor.height < height ? null : found;
-    const state = this.executor.states.get(found.height);
+    const answer = await this.#query(path, data, account);
+    if (answer === null) return null;
+
+    // A refusal counts only if the application has reached the requested height.
+    if ('refused' in answer) return this.executor.height < height ? null : answer;
+
+    const state = this.executor.states.get(answer.height);
     if (state === undefined || state.height < height) return null;
-    return { ...state, value: found.value && hex(found.value), proof: found.proof ? hex(found.proof) : null };
+    return { ...state, value: answer.value && hex(answer.value), proof: answer.proof ? hex(answer.proof) : null };
   }
 
   /** Has the other members push their statements about the next blocks. */
@@ -412,40 +439,49 @@ export class AppService implements AppGate {
   }
 
   /**
-   * Like `read`, with the statements of a quorum. With a challenge, the answer is fresh.
-   * Calls `lackedQuorum` before it returns null, if the other members are the cause.
+   * Returns the application's answer with the statements of a quorum. With a challenge, the answer is fresh.
+   * Calls `onNoQuorum` before it returns null, if the other members are the cause.
    * Without a time account, the question is this node's own, and waits in no queue.
    */
-  async prove(
-    question: Question,
-    account?: TimeAccount,
-    lackedQuorum = () => {},
-  ): Promise<FreshAnswer | Refusal | null> {
+  async prove(question: Question, account?: TimeAccount, onNoQuorum = () => {}): Promise<FreshAnswer | Refusal | null> {
+    const failUnconfirmed = () => {
+      if (this.executor.trouble === null) onNoQuorum();
+      return null;
+    };
     this.expectProof();
+
+    // For a fresh answer, the members first confirm how far the chain has come.
     const fresh = question.challenge
       ? await this.#challenges.prove(question.challenge, account, question.path !== OWN_PATHS.outcomes)
       : undefined;
-    const unconfirmed = () => {
-      if (this.executor.trouble === null) lackedQuorum();
-      return null;
-    };
-    if (fresh === null || !(await this.#passTime(question))) return unconfirmed();
+    if (fresh === null) return failUnconfirmed();
+
+    const isChainTimeUsable = await this.#passTime(question);
+    if (!isChainTimeUsable) return failUnconfirmed();
+
     // The application has reached these heights, but a restart can take it back.
     const height = Math.max(question.height, ...(fresh?.confirmations ?? []).map((each) => each.height));
-    for (let tries = 1, until = performance.now() + PROVE_MS_MAX; ; tries++) {
-      const found = await this.read({ ...question, height }, account);
-      if (found === null || 'refused' in found) return found;
-      const { value, proof, ...state } = found;
-      const own = () => {
-        account?.charge(this.#peers.urls.length * 2 * account.prices.frame);
-        return this.statement(state.height, account);
-      };
-      const statements = await this.#certifier.certify(state, this.#parts.replica.document, own);
+    const deadline = performance.now() + PROVE_MS_MAX;
+    for (let attempt = 1; ; attempt++) {
+      const answer = await this.read({ ...question, height }, account);
+      if (answer === null || 'refused' in answer) return answer;
+
+      const { value, proof, ...state } = answer;
+      const statements = await this.#collectStatements(state, account);
       if (statements !== null)
-        return { ...questionFields(question), ...found, statements, epochs: [], ...(fresh && { fresh }) };
-      if (performance.now() > until || this.#closing.signal.aborted) return unconfirmed();
-      await pause(tries * PROVE_PAUSE_MS);
+        return { ...questionFields(question), ...answer, statements, epochs: [], ...(fresh && { fresh }) };
+
+      if (performance.now() > deadline || this.#closing.signal.aborted) return failUnconfirmed();
+      await pause(attempt * PROVE_PAUSE_MS);
     }
+  }
+
+  /** Returns a quorum's statements about the state, or null. Only the caller that starts a collection pays for it. */
+  #collectStatements(state: StateAtHeight, account?: TimeAccount): Promise<StateStatement[] | null> {
+    return this.#certifier.certify(state, this.#parts.replica.document, () => {
+      account?.charge(this.#peers.urls.length * 2 * account.prices.frame);
+      return this.statement(state.height, account);
+    });
   }
 
   /**
@@ -459,7 +495,7 @@ export class AppService implements AppGate {
   }
 
   /**
-   * Returns the results of a block that has so many transactions for the application.
+   * Returns the results of a block that has `count` transactions for the application.
    * Null if they are not kept, and undefined if the application cannot answer now.
    */
   async results(height: number, count: number, account: TimeAccount): Promise<Result[] | null | undefined> {
@@ -483,36 +519,53 @@ export class AppService implements AppGate {
       .map(Number);
   }
 
+  /** Queries one of synod's own paths. Returns '' if there is no value, and undefined if there is no answer now. */
   async #ownText(path: string, data: Bytes | string, account: TimeAccount): Promise<string | undefined> {
-    const found = this.executor.trouble === null ? await this.#query(path, Buffer.from(data), account) : null;
-    if (found === null) return undefined;
-    return 'value' in found ? Buffer.from(found.value ?? []).toString() : '';
+    const answer = this.executor.trouble === null ? await this.#query(path, Buffer.from(data), account) : null;
+    if (answer === null) return undefined;
+    return 'value' in answer ? Buffer.from(answer.value ?? []).toString() : '';
   }
 
-  /** A question is shared only once the application has it, so no client waits in the queue of another. */
+  /**
+   * Returns the application's answer, or null if there is none now. Equal questions share one answer.
+   * A question is shared only once the application has it, so no client waits in the queue of another.
+   */
   #query(path: string, data: Bytes, account?: TimeAccount): Promise<Queried> {
-    const name = `${hex(data)} ${path}`;
-    const known = () => {
-      const isBarred = this.#agreement.difference?.isWrong || this.#pauses.statePause || this.isRebuilding;
-      return isBarred || account?.owner?.isGone ? Promise.resolve(null) : this.#answers.get(name);
+    const cacheKey = `${hex(data)} ${path}`;
+    const tryAnswerWithoutApp = () => {
+      const isStateUnusable = this.#agreement.difference?.isWrong || this.#pauses.statePause || this.isRebuilding;
+      if (isStateUnusable || account?.owner?.isGone) return Promise.resolve(null);
+      return this.#answers.get(cacheKey);
     };
-    const ask = (bill?: Bill) => known() ?? this.#askApp(name, path, data, bill);
-    if (account === undefined) return ask();
-    return known() ?? account.run(() => known() ?? this.#fairQueue.query(account, ask));
+    const answerNow = (bill?: Bill) => tryAnswerWithoutApp() ?? this.#askApp(cacheKey, path, data, bill);
+
+    // This node's own questions wait in no queue.
+    if (account === undefined) return answerNow();
+
+    // A client waits for its time account, and then in the fair queue. The cache may get the answer during either wait.
+    return (
+      tryAnswerWithoutApp() ?? account.run(() => tryAnswerWithoutApp() ?? this.#fairQueue.query(account, answerNow))
+    );
   }
 
-  #askApp(name: string, path: string, data: Bytes, bill?: Bill): Promise<Queried> {
-    const answers = this.#answers;
-    const ask = async () => {
-      const found = await this.#available?.query(path, data, bill).catch(() => null);
-      const isSmall =
-        found && 'value' in found && (found.value?.length ?? 0) + (found.proof?.length ?? 0) <= SHARED.bytesMax;
-      if (!isSmall || UNSTEADY.includes(path)) answers.set(name, undefined);
-      return !found || ('refused' in found && found.refused === NOT_NOW.refused) ? null : found;
+  #askApp(cacheKey: string, path: string, data: Bytes, bill?: Bill): Promise<Queried> {
+    // Each block replaces the cache. A late answer must change only the cache of its own height.
+    const cache = this.#answers;
+    const queryApp = async () => {
+      const answer = await this.#available?.query(path, data, bill).catch(() => null);
+
+      const isSmallValue =
+        answer && 'value' in answer && (answer.value?.length ?? 0) + (answer.proof?.length ?? 0) <= SHARED.bytesMax;
+      if (!isSmallValue || UNSTEADY.includes(path)) cache.set(cacheKey, undefined);
+
+      if (!answer) return null;
+      const isBeingHealed = 'refused' in answer && answer.refused === NOT_NOW.refused;
+      return isBeingHealed ? null : answer;
     };
-    const answer = ask();
-    answers.set(name, answer);
-    return answer;
+
+    const pendingAnswer = queryApp();
+    cache.set(cacheKey, pendingAnswer);
+    return pendingAnswer;
   }
 
   #reached(state: StateAtHeight): void {
@@ -520,7 +573,7 @@ export class AppService implements AppGate {
     this.#agreement.reached(state.height);
     this.#trySigning(state, () => this.statements.reached(state));
     this.#endOutcomes();
-    for (const wake of this.watchers) wake();
+    for (const notifyWatcher of this.watchers) notifyWatcher();
   }
 
   /** [APP-2] Returns the result of `sign`, or null if that throws. A failure to sign must not end the node. */
@@ -543,12 +596,15 @@ export class AppService implements AppGate {
       this.statements.kept(height) ??
       (state ? this.#trySigning(state, () => this.statements.sign(state, account)) : null);
     if (statement === null) return null;
+
+    // The statement may leave only when the record of it is durable, so that no restart can contradict it (APP-33).
     return this.#highWaterMarks.flush().then(
       () => statement,
       () => null,
     );
   }
 
+  /** Answers a question that has come through the client API. Returns null if there is no answer now. */
   async answer(
     question: QueryApp | QueryProof,
     account: TimeAccount,
@@ -556,29 +612,41 @@ export class AppService implements AppGate {
     counted?: OpenRequest,
   ): Promise<Bytes | null> {
     const { height } = question;
-    const json = (value: object | string | null) => (value === null ? null : Buffer.from(JSON.stringify(value)));
     if (question.kind === 'query-app' && question.what === 'outcomes')
       return this.#available && batchesOf(this.#available, (path, data) => this.#query(path, data, account))(height);
+
+    // A question about an undecided block says nothing about this node's service.
     if (height > this.decidedHeight) counted?.end(WITHDRAWN);
     // Under load, the asker is often a few blocks ahead of this application.
     if (this.executor.height < height) await this.executor.reach(height, pause(CATCH_UP_MS));
+
     if (question.kind === 'query-proof') {
       const proved = await this.prove({ ...question, path: Buffer.from(question.path).toString() }, account);
       counted?.end(proved === null ? 'app-unavailable' : resultOfApp('refused' in proved ? proved.refused : ''));
-      const found = json(proved);
-      return found !== null && found.length > APP_PART_BYTES ? json({ refused: 'too large: ask the HTTP API' }) : found;
+
+      const encoded = encodeJson(proved);
+      const isTooLarge = encoded !== null && encoded.length > APP_PART_BYTES;
+      return isTooLarge ? encodeJson({ refused: 'too large: ask the HTTP API' }) : encoded;
     }
+
     const { what, part } = question;
-    if (what === 'statement') return json(await this.statement(height, account));
+    if (what === 'statement') return encodeJson(await this.statement(height, account));
+
+    // The remaining questions ask for a snapshot, or for a part of one.
     const app = this.#available;
     if (app === null) return null;
     const offers = this.#offersOf(app);
-    const who = toHex(reader) === this.#parts.config.clients[OWN_READER] ? 'backup' : 'peer';
-    if (what === 'snapshot' && who === 'backup') return this.#offerOwn(offers, account).then(json, () => null);
+    const readerKind = toHex(reader) === this.#parts.config.clients[OWN_READER] ? 'backup' : 'peer';
+    if (what === 'snapshot' && readerKind === 'backup')
+      return this.#offerOwn(offers, account).then(encodeJson, () => null);
     if (!app.has.snapshots) return null;
+
     const bill = (micros: number) => account.charge(micros);
-    const found = what === 'part' ? offers.part(height, part, who, bill) : offers.atLeast(height, who, bill).then(json);
-    return await found.catch(() => null);
+    const reply =
+      what === 'part'
+        ? offers.part(height, part, readerKind, bill)
+        : offers.atLeast(height, readerKind, bill).then(encodeJson);
+    return await reply.catch(() => null);
   }
 
   #offersOf(app: AppProcess): Offers {
@@ -603,8 +671,9 @@ export class AppService implements AppGate {
       this.statement(offer.height, account),
       ...this.#peers.urls.map((url) => this.#peers.statement(url, offer.height, document)),
     ]);
-    // The application gets its blocks from memory, before the log has them.
-    for (let looks = 0; replica.log.head < offer.height && looks < LOG_LOOKS_MAX; looks++)
+
+    // The application gets its blocks from memory, before the log has them. A backup needs them in the log.
+    for (let polls = 0; replica.log.head < offer.height && polls < LOG_LOOKS_MAX; polls++)
       await pause(CATCH_UP_MS / LOG_LOOKS_MAX);
     const state = executor.states.get(offer.height);
     if (state === undefined || replica.log.head < offer.height) return null;
@@ -612,7 +681,7 @@ export class AppService implements AppGate {
     return { ...offer, ...state, epoch: document.epoch, statements };
   }
 
-  /** Anybody may read a snapshot, so its blocks give way to a short disk. */
+  /** Pins the blocks above a snapshot that is being read. Anybody may read one, so a nearly full disk ends the pin. */
   async #pinForReaders(): Promise<void> {
     const lowest = this.#offers?.lowestRead;
     const isKept = lowest !== undefined && !(await this.#parts.isDiskShort().catch(() => true));
@@ -623,7 +692,12 @@ export class AppService implements AppGate {
     this.#peers.nodes.keepLines();
     void this.#try();
     void this.#pinForReaders();
-    const { meter, logger } = this.#parts;
+    this.#logNewPauseReason();
+    this.#updateGauges();
+  }
+
+  #logNewPauseReason(): void {
+    const { logger } = this.#parts;
     const { pauseReason, code } = this.#pauses;
     if (pauseReason !== undefined && pauseReason !== this.#loggedPause)
       logger.error(
@@ -631,12 +705,32 @@ export class AppService implements AppGate {
         `the application ${pauseSentences[pauseReason]}: \`synod why\` names the remedy`,
       );
     this.#loggedPause = pauseReason;
+  }
+
+  #updateGauges(): void {
+    const { meter } = this.#parts;
     const { certified, waitingMs } = this.progress;
     meter.gauge('synod_app_up', Number(this.trouble === null));
     meter.gauge('synod_app_diverged', Number(this.#agreement.difference !== null));
     meter.gauge('synod_app_uncertified_ms', waitingMs);
     if (certified !== null) meter.gauge('synod_app_certified_height', certified);
   }
+}
+
+const encodeJson = (value: object | string | null) => (value === null ? null : Buffer.from(JSON.stringify(value)));
+
+/**
+ * Returns one result of the service meter for a whole submission.
+ * The submission has failed if half of its transactions have. Otherwise it is a success if one of them is applied.
+ */
+function summarizeResults(results: readonly Result[]): string {
+  if (results.length === 0) return SERVED;
+
+  const codes = results.map((each) => (each === 'applied' ? SERVED : resultOfApp(each.refused)));
+  const failures = codes.filter((code) => code !== SERVED && !isMild(code));
+  if (2 * failures.length >= codes.length) return failures[0]!; // half of a list that is not empty
+
+  return codes.includes(SERVED) ? SERVED : 'app-refused';
 }
 
 const CHECKPOINTS_MAX = 4_096;
@@ -672,8 +766,9 @@ export class Statements {
   /** Returns the statement of a checkpoint, unless the epoch or the key has changed since. */
   kept(height: number): StateStatement | null {
     const { replica, publicKey, maySign } = this.#parts;
-    const found = this.#kept.get(height);
-    return found?.epoch === replica.document.epoch && found.key === toHex(publicKey()) && maySign(found) ? found : null;
+    const statement = this.#kept.get(height);
+    const isCurrent = statement?.epoch === replica.document.epoch && statement.key === toHex(publicKey());
+    return isCurrent && maySign(statement) ? statement : null;
   }
 
   /**
@@ -683,15 +778,19 @@ export class Statements {
   sign(state: StateAtHeight, account?: TimeAccount): StateStatement | null {
     const { replica, publicKey, signStatement, maySign } = this.#parts;
     const { epoch, start, members } = replica.document;
-    if (state.height < start.height || members[replica.self] === undefined || !maySign(state)) return null;
-    const name = `${epoch} ${state.blockHash} ${state.hash}`;
-    const known = this.#signed.get(name);
+    const isObserver = members[replica.self] === undefined;
+    if (state.height < start.height || isObserver) return null;
+    if (!maySign(state)) return null;
+
+    const cacheKey = `${epoch} ${state.blockHash} ${state.hash}`;
+    const cached = this.#signed.get(cacheKey);
     const key = toHex(publicKey());
-    if (known?.key === key) return known;
+    if (cached?.key === key) return cached;
+
     account?.surcharge(account.prices.frame);
     const stated = statedIn(replica.document, state);
     const statement = { ...stated, key, signature: toHex(signStatement('app-statement', statementPayload(stated))) };
-    this.#signed.set(name, statement);
+    this.#signed.set(cacheKey, statement);
     return statement;
   }
 }

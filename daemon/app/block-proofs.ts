@@ -25,7 +25,7 @@ export interface PagedOutcome {
 /** By the transaction's SHA-256 in hex. */
 type Proofs = Map<string, PagedOutcome>;
 
-/** An application that is no `Ledger` might never end its pages. */
+/** An application that does not extend the `Ledger` class might never end its pages. */
 const PAGES_MAX = 128;
 
 export class BlockProofs {

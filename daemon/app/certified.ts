@@ -53,10 +53,13 @@ const sealed = (fields: string): string => `{"sha256":"${toHex(native.sha256(Buf
 /** Returns the record and its text, or what is wrong with the file. A new node has an empty record and no text. */
 function read(dataDir: string): { content: Content; text?: string; problem?: string } {
   const path = join(dataDir, CERTIFIED_FILE);
-  if (!existsSync(path) && !existsSync(join(dataDir, WITNESS_FILE))) return { content: EMPTY_RECORD };
+  const isNewNode = !existsSync(path) && !existsSync(join(dataDir, WITNESS_FILE));
+  if (isNewNode) return { content: EMPTY_RECORD };
+
   try {
     const text = readFileSync(path, 'utf8');
-    const content = text === sealed(text.slice(text.indexOf(',') + 1)) ? parseAs(fileSchema, text) : null;
+    const hasValidChecksum = text === sealed(text.slice(text.indexOf(',') + 1));
+    const content = hasValidChecksum ? parseAs(fileSchema, text) : null;
     return content === null ? { content: EMPTY_RECORD, problem: `${CERTIFIED_FILE}: checksum` } : { content, text };
   } catch (error) {
     return { content: EMPTY_RECORD, problem: `${CERTIFIED_FILE}: ${existsSync(path) ? reasonOf(error) : 'missing'}` };
@@ -100,12 +103,12 @@ export class HighWaterMarks {
   readonly #changes = { made: 0, durable: 0 };
 
   constructor(dataDir: string, epochs: Pick<EpochChain, 'documents'>) {
-    const found = read(dataDir);
+    const stored = read(dataDir);
     this.#dataDir = dataDir;
     this.#epochs = epochs;
-    this.#loss = found.problem;
-    this.#text = found.text;
-    this.#content = this.#written = this.#atStart = found.content;
+    this.#loss = stored.problem;
+    this.#text = stored.text;
+    this.#content = this.#written = this.#atStart = stored.content;
   }
 
   get record(): Content {
@@ -151,11 +154,17 @@ export class HighWaterMarks {
   check(damage: Pick<DamageRecord, 'found' | 'healed'>, key: string | null): Promise<void> {
     return this.#inTurn(async () => {
       if (this.#loss !== undefined) return damage.found('signed-states', this.#loss);
+
       const { text, problem = `${CERTIFIED_FILE}: not as it was written` } = read(this.#dataDir);
-      if (this.#text !== undefined && text !== this.#text) await damage.found('signed-states', problem);
-      const isWhole = text !== undefined && text === this.#text && existsSync(join(this.#dataDir, WITNESS_FILE));
-      if (!isWhole || this.#changes.durable < this.#changes.made) await this.#write();
-      if (!this.#content.doubted.some((each) => each === key)) return damage.healed('signed-states');
+      const isAltered = this.#text !== undefined && text !== this.#text;
+      if (isAltered) await damage.found('signed-states', problem);
+
+      const isIntact = text !== undefined && text === this.#text && existsSync(join(this.#dataDir, WITNESS_FILE));
+      const hasUnwrittenChanges = this.#changes.durable < this.#changes.made;
+      if (!isIntact || hasUnwrittenChanges) await this.#write();
+
+      const isKeyInDoubt = this.#content.doubted.some((each) => each === key);
+      if (!isKeyInDoubt) return damage.healed('signed-states');
       await damage.found('signed-states', 'incomplete until the other members have certified a new state');
     });
   }
@@ -164,9 +173,12 @@ export class HighWaterMarks {
     const { made } = this.#changes;
     const content = this.#content;
     const witness = join(this.#dataDir, WITNESS_FILE);
+
+    // If the write fails, the file's text stays unknown, and the next check writes the file again.
     this.#text = undefined;
     this.#text = await writeRecord(this.#dataDir, content);
     this.#written = content;
+
     if (!existsSync(witness)) await writeWhole(witness, new Uint8Array());
     this.#changes.durable = made;
   }

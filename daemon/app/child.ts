@@ -19,7 +19,7 @@ import { takeSignals } from '../signals.ts';
 import { type Call, CHUNK_BYTES_MAX, type Return, type ToApp, unpack, unpackKeys, WATCH_FD } from './calls.ts';
 import { codeHashOf } from './code.ts';
 import { OwnTransactions, Programs } from './context.ts';
-import type { Application, Executed, Position, Refusal, Snapshots } from './contract/application.ts';
+import type { Application, Executed, OrderedBlock, Position, Refusal, Snapshots } from './contract/application.ts';
 import { SKIPPED, transactionHashHex, withoutSkipped } from './contract/skips.ts';
 import { TRIAL_PATH } from './contract/values.ts';
 import { snapshotsByExport } from './exports.ts';
@@ -49,10 +49,10 @@ let watched: readonly Uint8Array[] | undefined;
 let lowest = 0;
 /** The quorum's clock minus the monotonic one. */
 let aheadMs: number | null = null;
-let told: { readonly notReady: string | null; readonly at: number } = { notReady: 'replaying', at: 0 };
-/** A node that has told nothing for this long is frozen. */
+let nodeStatus: { readonly notReady: string | null; readonly at: number } = { notReady: 'replaying', at: 0 };
+/** A node that has sent no status for this long is frozen. */
 const SILENT_MS = 5_000;
-const whyNotReady = () => told.notReady ?? (performance.now() - told.at > SILENT_MS ? 'node-silent' : null);
+const whyNotReady = () => nodeStatus.notReady ?? (performance.now() - nodeStatus.at > SILENT_MS ? 'node-silent' : null);
 let restoring: { readonly chunks: PassThrough; readonly done: Promise<Position> } | undefined;
 
 function demand(condition: unknown, rule: string): asserts condition {
@@ -87,6 +87,8 @@ function snapshots(): Snapshots {
 async function open({ module, chain, pinned, options, maySubmit }: CallOf<'open'>) {
   const edited =
     'app-edited: the files have changed; put them back, or restart `synod app serve` or, without that, the node';
+
+  // The hash is checked before and after the import, because the files may change in between.
   const hash = codeHashOf(module);
   demand(hash === (pinned ?? hash), edited);
   const { default: Ledger } = await import(pathToFileURL(module).href);
@@ -130,11 +132,9 @@ function executing(transaction: number | Uint8Array | null): void {
   writeSync(WATCH_FD, `${bytes ? transactionHashHex(bytes) : 'nothing'}\n`);
 }
 
-async function execute(call: CallOf<'execute'>) {
+function unpackBlock(call: CallOf<'execute'>): OrderedBlock {
   const { height, hash, time, version, settings, skipped } = call;
-  demand(height === position.height + 1, `block ${height} does not follow ${position.height}`);
-  demand(versions.includes(version), `block ${height} has version ${version}, which is not in \`versions\``);
-  const whole = {
+  return {
     height,
     hash,
     time,
@@ -146,17 +146,34 @@ async function execute(call: CallOf<'execute'>) {
     membership: call.membership,
     ...(skipped && { skipped }),
   };
-  const { kept, isSkipped } = app.refusesSkipped ? { kept: whole, isSkipped: [] } : withoutSkipped(whole);
-  [running[0], indexes, lowest] = [height, kept.indexes, call.lowest ?? 0];
-  watched = call.isWatched ? kept.transactions : undefined;
-  const { length } = kept.transactions;
-  const executed = await app.execute(kept);
+}
+
+async function execute(call: CallOf<'execute'>) {
+  const { height, version } = call;
+  demand(height === position.height + 1, `block ${height} does not follow ${position.height}`);
+  demand(versions.includes(version), `block ${height} has version ${version}, which is not in \`versions\``);
+
+  // Leave out the transactions that the operators have skipped, unless the application refuses them itself.
+  const whole = unpackBlock(call);
+  const { kept: block, isSkipped } = app.refusesSkipped ? { kept: whole, isSkipped: [] } : withoutSkipped(whole);
+  const transactionCount = block.transactions.length;
+
+  // The application's context and the watching thread read these during the block.
+  running[0] = height;
+  indexes = block.indexes;
+  lowest = call.lowest ?? 0;
+  watched = call.isWatched ? block.transactions : undefined;
+
+  const executed = await app.execute(block);
   executing(null);
   position = checked(executed, height);
+
+  // The node expects one code for each transaction that it has sent, so the skipped ones get theirs here.
   const { results } = executed;
-  demand(results === undefined || results.length === length, 'return one result for each transaction');
+  demand(results === undefined || results.length === transactionCount, 'return one result for each transaction');
   const codes = results?.map((each) => (each === 'applied' ? 0 : codeOf(each)));
-  for (const [at, is] of isSkipped.entries()) if (is) codes?.splice(at, 0, SKIPPED.refused);
+  for (const [index, wasSkipped] of isSkipped.entries()) if (wasSkipped) codes?.splice(index, 0, SKIPPED.refused);
+
   return {
     ...position,
     durable: durableOf(executed),
@@ -272,7 +289,7 @@ readFrames(channel, CALL_JSON_MAX, (message) => {
   if ('submitted' in call) return own.answered(call.submitted);
   if ('quorumTime' in call) {
     if (call.quorumTime !== null) aheadMs = call.quorumTime - performance.now();
-    told = { notReady: call.notReady, at: performance.now() };
+    nodeStatus = { notReady: call.notReady, at: performance.now() };
     return;
   }
   enqueue(call.method, async () => {
@@ -286,7 +303,7 @@ channel.on('end', () =>
   enqueue('close', async () => {
     if (restoring === undefined) await app?.close?.();
     await programs.stop();
-    // Killed from here, they leave no zombies.
+    // Kill the remaining descendants from here, so that they leave no zombies.
     await endMarked();
     send({ progress: true }, (error) => error ?? process.exit(0));
   }),

@@ -40,7 +40,7 @@ import { LogReader } from '../gateway/log-reader.ts';
 import type { AppProgress, AppTrouble } from '../inspect/why/schema.ts';
 import type { Logger, Meter, ReplicaPort } from '../ports.ts';
 import type { AppParts } from './app-parts.ts';
-import { AppError, type AppProcess } from './app-process.ts';
+import { AppError, type AppProcess, type CompactExecuted } from './app-process.ts';
 import { checkChainBinding, ForeignState, lostBlocks, noteChainBinding, noteDurable } from './chain-binding.ts';
 import type { OrderedBlock, Position } from './contract/application.ts';
 import { FailingBlock } from './culprit.ts';
@@ -257,49 +257,64 @@ export class Executor {
     });
   }
 
+  /** Runs the application again and again, until the node stops. */
   async #supervise(): Promise<void> {
-    const { replica, signal, logger, meter } = this.#parts;
+    const { replica, signal } = this.#parts;
     const timer = setInterval(() => this.#wake(), LOOK_MS);
     const unsubscribe = replica.subscribe({
       decided: (blocks) => {
-        for (const { block } of blocks) {
-          this.#parts.fairQueue.decided(block.header);
-          this.#decidedAt.set(block.header.height, performance.now());
-          this.#waiting.set(
-            block.header.height,
-            block,
-            ENTRY_BYTES + block.header.payloadBytes + TRANSACTION_ENTRY_BYTES * block.header.transactionCount,
-          );
-        }
+        for (const { block } of blocks) this.#bufferDecidedBlock(block);
         // The gateway schedules its receipts in this turn, and they must leave first.
         queueMicrotask(() => setImmediate(() => this.#wake()));
       },
     });
+
     while (!signal.aborted) {
       try {
         await this.#run();
       } catch (error) {
         if (signal.aborted) break;
-        this.trouble = error instanceof AppError && error.code === 'app-hung' ? 'hung' : 'failed';
-        this.mismatch = error instanceof ForeignState ? 'foreign' : undefined;
-        this.#failedAt = Math.max(this.#failedAt, this.height);
-        if ((await recordFailure(this.#parts.damage, error)) !== undefined) this.#isDamaged = true;
-        if (isSupervisorStopped(reasonOf(error))) {
-          this.trouble = 'stopped';
-          this.#restartBackoff.reset();
-        } else meter.count('synod_app_restarts_total');
-        // `synod why` sends the operator to this line, whatever `log.level` is.
-        const loud = logger.child?.({}, { level: 'error' }) ?? logger;
-        loud.error(
-          { height: this.height, error: reasonOf(error) },
-          `the application is ${this.trouble === 'stopped' ? 'stopped' : 'restarted'}`,
-        );
-        if (error instanceof AppError && this.trouble !== 'stopped' && !this.#isDamaged) await this.#blame(error, loud);
+        await this.#recordFailedRun(error);
         await this.#pause();
       }
     }
+
     clearInterval(timer);
     unsubscribe();
+  }
+
+  #bufferDecidedBlock(block: Block): void {
+    const { height, payloadBytes, transactionCount } = block.header;
+    this.#parts.fairQueue.decided(block.header);
+    this.#decidedAt.set(height, performance.now());
+    this.#waiting.set(height, block, ENTRY_BYTES + payloadBytes + TRANSACTION_ENTRY_BYTES * transactionCount);
+  }
+
+  /** Records and logs why a run has ended, for the diagnosis and for the next run. */
+  async #recordFailedRun(error: unknown): Promise<void> {
+    const { damage, logger, meter } = this.#parts;
+    this.trouble = error instanceof AppError && error.code === 'app-hung' ? 'hung' : 'failed';
+    this.mismatch = error instanceof ForeignState ? 'foreign' : undefined;
+    this.#failedAt = Math.max(this.#failedAt, this.height);
+
+    const stateDamage = await recordFailure(damage, error);
+    if (stateDamage !== undefined) this.#isDamaged = true;
+
+    // A stopped supervisor is not a crash, so it counts as no restart and needs no backoff.
+    if (isSupervisorStopped(reasonOf(error))) {
+      this.trouble = 'stopped';
+      this.#restartBackoff.reset();
+    } else meter.count('synod_app_restarts_total');
+
+    // `synod why` sends the operator to this line, whatever `log.level` is.
+    const errorLogger = logger.child?.({}, { level: 'error' }) ?? logger;
+    errorLogger.error(
+      { height: this.height, error: reasonOf(error) },
+      `the application is ${this.trouble === 'stopped' ? 'stopped' : 'restarted'}`,
+    );
+
+    const mayBeCausedByBlock = error instanceof AppError && this.trouble !== 'stopped' && !this.#isDamaged;
+    if (mayBeCausedByBlock) await this.#blame(error, errorLogger);
   }
 
   /** Counts a failure in a block, and looks for its transaction if that is due. Never throws. */
@@ -308,7 +323,9 @@ export class Executor {
     const { failing } = this;
     const { height } = error;
     if (height === undefined) return;
-    if (failing?.height !== height || failing.epoch !== epochs.last.epoch) {
+
+    const isFirstFailure = failing?.height !== height || failing.epoch !== epochs.last.epoch;
+    if (isFirstFailure) {
       this.failing = new FailingBlock(height, epochs.last.epoch);
       return;
     }
@@ -318,7 +335,8 @@ export class Executor {
       return orderedBlock(found.block, epochs.documents);
     };
     const isOver = () => signal.aborted || failing.epoch !== epochs.last.epoch;
-    if (failing.failedAgain(error))
+    const isSearchDue = failing.failedAgain(error);
+    if (isSearchDue)
       await failing
         .search({ host, options: this.#options, blockAt, isOver })
         .catch((problem) => logger.error({ error: reasonOf(problem) }, 'the search for the transaction has failed'));
@@ -347,32 +365,26 @@ export class Executor {
 
   /** Runs the application once. If the log lacks its next block, restores a snapshot. Throws if the process fails. */
   async #run(): Promise<void> {
-    const { host, config, replica, damage, fallback, logger, signal } = this.#parts;
+    const { host, config, replica, damage, logger, signal } = this.#parts;
     const options = this.#options;
     if (this.#isDamaged) await this.#replace(options);
     this.#isDamaged = false;
+
     const saved = await adoptPending(host, options, config.dataDir, this.#parts.epochs);
     if (saved !== null) logger.info({ height: saved.height }, 'the application was restored from a backup');
-    const quorumTime = () => this.#parts.replica.quorumTime();
-    const shown = replica.head().height;
-    const whyNotReady = () => {
-      // A paused application has gone as far as it may.
-      const hasReplayed = this.process !== null && (this.height >= shown || this.#parts.pauses.pauseReason);
-      return hasReplayed ? (this.#parts.whyNotReady?.() ?? null) : 'replaying';
-    };
-    const app = await host.start('state', {
-      ...options,
-      ...debugOptions(),
-      quorumTime,
-      whyNotReady,
-      submit: this.#parts.submitter.submit,
-    });
+
+    const app = await this.#startProcess({ ...options, ...debugOptions() });
     this.#needsWholeLog = !app.has.snapshots && config.pruneWithoutSnapshots !== true;
     try {
       const lost = await lostBlocks(config.dataDir, host, app);
       if (lost !== undefined) await damage.found('state', lost);
-      // A state that is built again would call recent transactions unknown, so it is in trouble until it has them.
-      if (damage.has('state')) [this.trouble, this.#failedAt] = ['behind', replica.head().height];
+
+      // A rebuilt state would call recent transactions unknown, so it counts as behind until it has executed them.
+      if (damage.has('state')) {
+        this.trouble = 'behind';
+        this.#failedAt = replica.head().height;
+      }
+
       await this.#parts.opened();
       await this.#parts.pauses.opened(app);
       await this.#feed(app);
@@ -381,21 +393,45 @@ export class Executor {
       this.process = null;
       // The next start may find the folder gone. If the disk takes no write, the earlier note stands.
       if (hasRun) await noteDurable(config.dataDir, this.#durable).catch(() => undefined);
+
       const error = await app.close();
       if (error !== null && signal.aborted) logger.warn({ error: error.message }, 'the application has not closed');
     }
+
+    await this.#recoverFromMissingBlocks(app, options);
+  }
+
+  #startProcess(options: StartOptions): Promise<AppProcess> {
+    const { host, replica, pauses, submitter } = this.#parts;
+    const headAtStart = replica.head().height;
+    const quorumTime = () => replica.quorumTime();
+    const whyNotReady = () => {
+      // A paused application has gone as far as it may.
+      const hasReplayed = this.process !== null && (this.height >= headAtStart || pauses.pauseReason);
+      return hasReplayed ? (this.#parts.whyNotReady?.() ?? null) : 'replaying';
+    };
+
+    return host.start('state', { ...options, quorumTime, whyNotReady, submit: submitter.submit });
+  }
+
+  /** Returns when a snapshot has replaced the state, when the missing blocks have arrived (LOG-18), or at a stop. */
+  async #recoverFromMissingBlocks(app: Pick<AppProcess, 'has'>, options: StartOptions): Promise<void> {
+    const { host, damage, fallback, signal } = this.#parts;
     this.trouble = app.has.snapshots ? 'restoring' : 'stranded';
     this.states.clear();
     this.results.clear();
-    // The missing blocks may still arrive (LOG-18).
+
     const adopt = () => host.adoptDraft();
     while (!signal.aborted && this.lacksBlocks()) {
       if (await fallback.restore(options, adopt)) return;
+
       // A peer may have fewer outcomes than this state, so a damaged log first gets some seconds to heal.
-      const isPatient = damage.has('log') && this.#restartBackoff.pauseMs < RESTART_BACKOFF.maxMs;
-      if (app.has.snapshots && !isPatient && (await this.sync.restore(options, adopt, this.lacksBlocks))) return;
+      const mayLogHeal = damage.has('log') && this.#restartBackoff.pauseMs < RESTART_BACKOFF.maxMs;
+      const shouldAskPeers = app.has.snapshots && !mayLogHeal;
+      if (shouldAskPeers && (await this.sync.restore(options, adopt, this.lacksBlocks))) return;
       if (!this.lacksBlocks()) return;
-      // Only the blocks above a download are of use. But a damaged log gets its blocks back.
+
+      // Pin only the blocks above the download. But a damaged log gets its older blocks back, so pin all of those.
       this.#keepFrom(damage.has('log') ? 0 : this.sync.lowest);
       await this.#pause();
     }
@@ -410,85 +446,143 @@ export class Executor {
     const adopt = () => host.setDamagedAside().then(() => host.adoptDraft());
     this.#keepFrom(0);
     if (await fallback.restore(options, adopt)) return;
-    const from = readUsable(pendingFolder(config.dataDir), epochs)?.height ?? 0;
-    if (contiguousFrom(replica.log) <= from + 1) await host.setDamagedAside();
+
+    const backupHeight = readUsable(pendingFolder(config.dataDir), epochs)?.height ?? 0;
+    const canReplayLog = contiguousFrom(replica.log) <= backupHeight + 1;
+    if (canReplayLog) await host.setDamagedAside();
     else await this.sync.restore(options, adopt);
   }
 
-  /** Returns if the log lacks a block that the application needs. Throws when the process ends. */
+  /**
+   * Sends the decided blocks to the application in order, without waiting for each result.
+   * Returns if the log lacks a block that the application needs. Throws when the process ends.
+   */
   async #feed(app: AppProcess): Promise<void> {
-    const { host, replica, epochs, pauses, meter } = this.#parts;
+    const { replica, pauses } = this.#parts;
     const opened = app.position;
     let failure: AppError | null = null;
     void app.ended.then((error) => {
       failure = error;
       this.#wake();
     });
+
     this.height = opened.height;
-    // The state may be refused, or a restart may have lost effects that were not durable.
+    // Pin the whole log for now. The state may be refused, or a restart may have lost effects that were not durable.
     this.#keepFrom(0);
-    const chain = { chainId: replica.genesis.chainId, hashAt: (height: number) => this.#hashAt(height) };
-    await checkChainBinding(host, app, chain);
+    await this.#checkStateMatchesLog(app);
     this.mismatch = undefined;
-    for (let next = opened.height + 1; failure === null; ) {
-      let block = this.#waiting.get(next);
-      if (block === undefined && next < contiguousFrom(replica.log)) return;
-      const lacksTime = next === opened.height + 1 && this.states.get(opened.height) === undefined;
-      if (this.process === null || (lacksTime && opened.height >= contiguousFrom(replica.log))) {
-        const hash = await this.#hashAt(opened.height);
-        const time = await this.#timeAt(opened.height).catch(unread);
-        // The log gets its last block in a moment. A block below the log never comes, but the next one is there.
-        if (hash !== undefined && (time !== undefined || opened.height < contiguousFrom(replica.log))) {
-          // The log may have got the state's last block only now.
-          await checkChainBinding(host, app, chain);
-          this.process = app;
-          this.mismatch = undefined;
-          this.#reached(opened, { hash, time }, Math.min(app.durable, opened.height));
-          if (opened.height >= replica.head().height) this.trouble = null;
-          await this.#note();
-          await dropPending(this.#parts.config.dataDir);
-          if (!this.#parts.damage.has('state')) await this.sync.clear();
-        } else if (opened.height > replica.head().height) [this.trouble, this.mismatch] = ['failed', 'ahead'];
+
+    let nextHeight = opened.height + 1;
+    while (failure === null) {
+      let block = this.#waiting.get(nextHeight);
+      const isPruned = block === undefined && nextHeight < contiguousFrom(replica.log);
+      if (isPruned) return;
+
+      // A state may have been accepted without its block's time. It is accepted again when the log has that block.
+      const lacksTime = nextHeight === opened.height + 1 && this.states.get(opened.height) === undefined;
+      const needsAccepting = this.process === null || (lacksTime && opened.height >= contiguousFrom(replica.log));
+      if (needsAccepting) await this.#tryAcceptOpenedState(app, opened);
+
+      if (this.#areNotesDue) await this.#note();
+
+      const hasRoom = this.process !== null && nextHeight - this.height <= BLOCKS_IN_FLIGHT_MAX;
+      if (hasRoom && nextHeight <= replica.log.head)
+        block ??= (await this.#reader.certifiedChain(asHeight(nextHeight)).catch(unread))?.block;
+
+      if (hasRoom && block !== undefined && (await pauses.mayExecute(block))) {
+        this.#waiting.delete(nextHeight);
+        nextHeight += 1;
+        this.#sendBlock(app, block);
+      } else {
+        await this.#sleepUntilWoken();
       }
-      const { height: noted, at } = this.#noted;
-      if (this.process !== null && this.height > noted && (noted === 0 || performance.now() - at > NOTE_MS))
-        await this.#note();
-      const hasRoom = this.process !== null && next - this.height <= BLOCKS_IN_FLIGHT_MAX;
-      if (hasRoom && next <= replica.log.head)
-        block ??= (await this.#reader.certifiedChain(asHeight(next)).catch(unread))?.block;
-      if (!hasRoom || block === undefined || !(await pauses.mayExecute(block))) {
-        await new Promise<void>((resolve) => {
-          this.#wake = resolve;
-        });
-        continue;
-      }
-      this.#waiting.delete(next++);
-      const ordered = orderedBlock(block, epochs.documents);
-      const { height, hash, time } = ordered;
-      const { header } = block;
-      const bill = (micros: number) => {
-        meter.count('synod_app_execute_seconds_total', {}, micros / 1e6);
-        this.#parts.fairQueue.executed(header, micros);
-      };
-      app
-        .executeCompact(ordered, bill, { lowest: replica.log.lowest, isWatched: height === this.failing?.height })
-        .then(
-          ({ codes, durable, timerThrew, debtSeconds, ...position }) => {
-            if (debtSeconds !== undefined) meter.gauge('synod_app_debt_ms', 1_000 * debtSeconds);
-            // A replay of old blocks says nothing about the present.
-            if (timerThrew && replica.head().height - height < NEWS_BLOCKS) this.#parts.onTimerThrew?.();
-            if (codes !== undefined) this.results.set(height, codes, ENTRY_BYTES + codes.length);
-            // A restart may repeat earlier blocks, and fail again at the same one.
-            if (height > this.#failedAt || height >= replica.head().height) {
-              this.trouble = null;
-              this.#restartBackoff.reset();
-            }
-            this.#reached(position, { hash, time }, Math.max(durable, this.#durable));
-          },
-          () => undefined, // `ended` reports the failure
-        );
     }
+
     throw failure;
+  }
+
+  #sleepUntilWoken(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#wake = resolve;
+    });
+  }
+
+  /** Throws `ForeignState` if the state is of another chain, or has executed another block than the log has. */
+  #checkStateMatchesLog(app: AppProcess): Promise<void> {
+    const { host, replica } = this.#parts;
+    return checkChainBinding(host, app, { chainId: replica.genesis.chainId, hashAt: (height) => this.#hashAt(height) });
+  }
+
+  /** Puts the process into service, if the log knows the block at which the state has opened. */
+  async #tryAcceptOpenedState(app: AppProcess, opened: Position): Promise<void> {
+    const { replica, config, damage } = this.#parts;
+    const hash = await this.#hashAt(opened.height);
+    const time = await this.#timeAt(opened.height).catch(unread);
+
+    // The log stores a recent block in a moment, so wait for its time. The time of a pruned block never comes.
+    const isBlockKnown = hash !== undefined && (time !== undefined || opened.height < contiguousFrom(replica.log));
+    if (!isBlockKnown) {
+      if (opened.height > replica.head().height) {
+        this.trouble = 'failed';
+        this.mismatch = 'ahead';
+      }
+      return;
+    }
+
+    // Check again, because the log may have got the state's last block only now.
+    await this.#checkStateMatchesLog(app);
+    this.process = app;
+    this.mismatch = undefined;
+    this.#reached(opened, { hash, time }, Math.min(app.durable, opened.height));
+    if (opened.height >= replica.head().height) this.trouble = null;
+    await this.#note();
+
+    // The state runs, so the snapshots that could have replaced it are no longer needed.
+    await dropPending(config.dataDir);
+    if (!damage.has('state')) await this.sync.clear();
+  }
+
+  #sendBlock(app: AppProcess, block: Block): void {
+    const { replica, epochs, meter, fairQueue } = this.#parts;
+    const ordered = orderedBlock(block, epochs.documents);
+    const { height, hash, time } = ordered;
+    const { header } = block;
+    const bill = (micros: number) => {
+      meter.count('synod_app_execute_seconds_total', {}, micros / 1e6);
+      fairQueue.executed(header, micros);
+    };
+
+    const isWatched = height === this.failing?.height;
+    app.executeCompact(ordered, bill, { lowest: replica.log.lowest, isWatched }).then(
+      (executed) => this.#onBlockExecuted(executed, { hash, time }),
+      () => undefined, // `app.ended` reports the failure.
+    );
+  }
+
+  #onBlockExecuted(executed: CompactExecuted, block: Pick<OrderedBlock, 'hash' | 'time'>): void {
+    const { replica, meter } = this.#parts;
+    const { height, codes, durable, timerThrew, debtSeconds } = executed;
+    if (debtSeconds !== undefined) meter.gauge('synod_app_debt_ms', 1_000 * debtSeconds);
+
+    // Report a failed timer only for a recent block, because a replay of old blocks says nothing about the present.
+    if (timerThrew && replica.head().height - height < NEWS_BLOCKS) this.#parts.onTimerThrew?.();
+
+    if (codes !== undefined) this.results.set(height, codes, ENTRY_BYTES + codes.length);
+
+    // A restart may repeat earlier blocks, and fail again at the same one. So the trouble ends only beyond that block.
+    const hasRecovered = height > this.#failedAt || height >= replica.head().height;
+    if (hasRecovered) {
+      this.trouble = null;
+      this.#restartBackoff.reset();
+    }
+
+    this.#reached(executed, block, Math.max(durable, this.#durable));
+  }
+
+  get #areNotesDue(): boolean {
+    const { height: notedHeight, at: notedAt } = this.#noted;
+    if (this.process === null || this.height <= notedHeight) return false;
+    return notedHeight === 0 || performance.now() - notedAt > NOTE_MS;
   }
 
   /**
@@ -505,10 +599,12 @@ export class Executor {
     ]).catch((error) => logger.warn({ error: reasonOf(error) }, "the note of the state's chain is not updated"));
   }
 
-  /** A state whose block's time is unknown is neither signed nor served. */
+  /** Records the application's new position, and wakes everything that waits for it. */
   #reached({ height, hash }: Position, block: { hash: Bytes; time: number | undefined }, durable: number): void {
     this.height = height;
     if (height >= (this.failing?.height ?? 0)) this.failing = undefined;
+
+    // A state whose block's time is unknown is neither signed nor served.
     if (block.time !== undefined) {
       const state = { height, time: block.time, blockHash: hex(block.hash), hash: hex(hash) };
       this.states.set(height, state);
@@ -516,7 +612,7 @@ export class Executor {
     }
     this.#keepFrom(durable);
     this.#parts.meter.gauge('synod_app_height', height);
-    for (const look of this.#watchers) look();
+    for (const notifyWatcher of this.#watchers) notifyWatcher();
     this.#wake();
   }
 

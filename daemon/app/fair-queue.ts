@@ -112,13 +112,16 @@ export class FairQueue {
     const { length: transactions } = submitted;
     const queue = this.#queueOf(account, false);
     const { accountBytesMax, bytesMax } = FAIR_QUEUE_LIMITS;
-    if (queue.bytes > accountBytesMax || this.#bytes > (queue.bytes === 0 ? 2 : 1) * bytesMax) return 'busy';
+    const isFull = queue.bytes > accountBytesMax || this.#bytes > (queue.bytes === 0 ? 2 : 1) * bytesMax;
+    if (isFull) return 'busy';
+
     const pass = () => {
       this.#passed += transactions;
       queue.served += (transactions * this.#transactionMicros) / account.share.weight;
       return 'valid' as const;
     };
-    if (call === null && this.#bytes === 0 && this.#hasRoom()) {
+    const canSkipQueue = call === null && this.#bytes === 0 && this.#hasRoom();
+    if (canSkipQueue) {
       this.#passedAt = this.#now();
       return pass();
     }
@@ -179,7 +182,7 @@ export class FairQueue {
     });
   }
 
-  /** True if a submission may go on to the application. */
+  /** Updates the estimate of the application's backlog. Returns true if a submission may go on to the application. */
   #hasRoom(): boolean {
     const now = this.#now();
     const perMs = 1_000 / this.#transactionMicros;

@@ -48,7 +48,8 @@ export class Peers {
   }
 
   /**
-   * Returns the state that so many members confirm that no other one can get a quorum. At least one of them is honest.
+   * Returns the state at this height, if so many members confirm it that no other state can get a quorum.
+   * At least one of those members is honest.
    */
   async stateAt(height: number): Promise<StateAtHeight | null> {
     const answers = await this.nodes.visitAll((line) => line.askApp('statement', height));
@@ -79,7 +80,7 @@ export class Peers {
   }
 
   /**
-   * Returns the statement that this node pushes, unverified.
+   * Returns the statement that the node at this address pushes, unverified.
    * Null if the height is not subscribed, or the line ends. May never resolve.
    */
   async pushed(url: string, height: number): Promise<StateStatement | null> {
@@ -92,23 +93,29 @@ export class Peers {
   async asked(url: string, height: number, openMax = Number.POSITIVE_INFINITY): Promise<StateStatement | null> {
     const line = this.nodes.line(url);
     if (line === undefined || line.questions.length >= openMax) return null;
-    const found = decodeAs(statementSchema, await line.askApp('statement', height));
-    // A liar could pass on a statement that another member signed before its patch.
+
+    const statement = decodeAs(statementSchema, await line.askApp('statement', height));
+    if (statement?.height !== height) return null;
+
+    // Accept only the node's own statement. A liar could pass on one that another member signed before its patch.
     const { expected } = line.request;
-    return found?.height === height && (expected === undefined || found.key === toHex(expected)) ? found : null;
+    const isFromThatNode = expected === undefined || statement.key === toHex(expected);
+    return isFromThatNode ? statement : null;
   }
 
-  /** Returns this node's confirmation of a root, unverified. May never resolve. */
+  /** Returns the confirmation of a root by the node at this address, unverified. May never resolve. */
   async challenge(url: string, root: Bytes): Promise<SignedConfirmation | null> {
     return (await this.nodes.line(url)?.challenge(root)) ?? null;
   }
 
   /** Returns the verified statement of the member at this address. */
   async statement(url: string, height: number, document: EpochDocument) {
-    const found = await this.asked(url, height);
-    const member = document.members.find(({ publicKey }) => toHex(publicKey) === found?.key);
-    if (found === null || member === undefined) return null;
-    return confirming(native, document, found, [found]).length > 0 ? { ...found, replica: member.id } : null;
+    const statement = await this.asked(url, height);
+    const member = document.members.find(({ publicKey }) => toHex(publicKey) === statement?.key);
+    if (statement === null || member === undefined) return null;
+
+    const isValid = confirming(native, document, statement, [statement]).length > 0;
+    return isValid ? { ...statement, replica: member.id } : null;
   }
 }
 
@@ -136,15 +143,24 @@ export class Certifier {
     this.#pushMsMax = pushMsMax;
   }
 
-  /** Returns null if too few members confirm the state now. */
-  certify(state: StateAtHeight, document: EpochDocument, own: () => Promise<StateStatement | null>): Collection {
-    const name = `${document.epoch} ${state.height} ${state.hash}`;
-    const known = this.#kept.get(name);
-    if (known !== undefined) return known;
-    const collection = this.#collect(state, document, own());
-    this.#kept.set(name, collection);
+  /** Returns a quorum's statements about the state. Null if too few members confirm the state now. */
+  certify(
+    state: StateAtHeight,
+    document: EpochDocument,
+    signOwnStatement: () => Promise<StateStatement | null>,
+  ): Collection {
+    const cacheKey = `${document.epoch} ${state.height} ${state.hash}`;
+    const cached = this.#kept.get(cacheKey);
+    if (cached !== undefined) return cached;
+
+    const collection = this.#collect(state, document, signOwnStatement());
+    this.#kept.set(cacheKey, collection);
     if (this.#kept.size > KEPT_MAX) this.#kept.delete(this.#kept.keys().next().value!);
-    void collection.then((found) => found ?? setTimeout(() => this.#kept.delete(name), REST_MS).unref());
+
+    // A failure stays cached for a moment, so that retries do not flood the members.
+    void collection.then((statements) => {
+      if (statements === null) setTimeout(() => this.#kept.delete(cacheKey), REST_MS).unref();
+    });
     return collection;
   }
 
@@ -152,26 +168,38 @@ export class Certifier {
   #collect(state: StateAtHeight, document: EpochDocument, own: Promise<StateStatement | null>): Collection {
     const { promise, resolve } = deferred<StateStatement[] | null>();
     const { quorum } = quorumsOf(document);
-    const found = new Map<string, StateStatement>();
-    /** Returns true if the sender need not be asked. */
-    const take = (statement: StateStatement | null, isOwn = false): boolean => {
-      if (found.size === quorum) return true;
-      if (statement?.hash !== state.hash || statement.blockHash !== state.blockHash) return false;
-      const { epoch, key } = statement;
-      if (epoch !== document.epoch) return false;
-      if (found.has(key)) return true;
-      if (!isOwn && confirming(native, document, state, [statement]).length === 0) return false;
-      found.set(key, statement);
-      if (found.size === quorum) resolve([...found.values()]);
+    const statementsByKey = new Map<string, StateStatement>();
+
+    /** Returns true if the sender need not be asked: its statement counts, or the quorum is already complete. */
+    const tryAddStatement = (statement: StateStatement | null, isOwn = false): boolean => {
+      if (statementsByKey.size === quorum) return true;
+
+      const isSameState = statement?.hash === state.hash && statement.blockHash === state.blockHash;
+      if (!isSameState || statement.epoch !== document.epoch) return false;
+      if (statementsByKey.has(statement.key)) return true;
+
+      const isValid = isOwn || confirming(native, document, state, [statement]).length > 0;
+      if (!isValid) return false;
+
+      statementsByKey.set(statement.key, statement);
+      if (statementsByKey.size === quorum) resolve([...statementsByKey.values()]);
       return true;
     };
-    const late = deferred<boolean>();
-    const timer = setTimeout(() => late.resolve(found.size === quorum), this.#pushMsMax).unref();
+
+    // Wait for each member's push, and ask the member only if its push is missing, late or wrong.
+    const pushTimeout = deferred<boolean>();
+    const timer = setTimeout(() => pushTimeout.resolve(statementsByKey.size === quorum), this.#pushMsMax).unref();
     const answers = this.#peers.urls.map(async (url) => {
-      const isTaken = await Promise.race([this.#peers.pushed(url, state.height).then(take), late.promise]);
-      if (!isTaken) take(await this.#peers.asked(url, state.height, QUESTIONS_MAX));
+      const isDone = await Promise.race([
+        this.#peers.pushed(url, state.height).then(tryAddStatement),
+        pushTimeout.promise,
+      ]);
+      if (!isDone) tryAddStatement(await this.#peers.asked(url, state.height, QUESTIONS_MAX));
     });
-    void Promise.allSettled([own.then((statement) => take(statement, true)), ...answers]).then(() => resolve(null));
+
+    // The collection has failed if all members have answered, and there is still no quorum.
+    const ownAnswer = own.then((statement) => tryAddStatement(statement, true));
+    void Promise.allSettled([ownAnswer, ...answers]).then(() => resolve(null));
     return promise.finally(() => clearTimeout(timer));
   }
 }

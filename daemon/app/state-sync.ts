@@ -210,7 +210,9 @@ export class StateSync {
     const before = download.count;
     const leaders = this.#leaders();
     const leads = leaders.includes(source);
-    if (!leads && leaders.length > 0 && began < source.probeAt) return undefined;
+    const awaitsNextProbe = !leads && leaders.length > 0 && began < source.probeAt;
+    if (awaitsNextProbe) return undefined;
+
     for (const leader of leaders) leader.spentMs += began - this.#paidUntil;
     try {
       while (!download.isWhole) {
@@ -297,8 +299,11 @@ export class StateSync {
   #isUsable({ state, origin }: Download): boolean {
     const { replica, epochs } = this.#parts;
     const restored = { height: state.height, noted: state.epoch, states: new Map(), floor: 0 };
-    if (isDropped(state, epochs) || statePause([], restored, epochs.documents) !== undefined) return false;
-    return state.height + 1 >= contiguousFrom(replica.log) && (origin === '') === this.#verifies;
+    const isOvertaken = isDropped(state, epochs) || statePause([], restored, epochs.documents) !== undefined;
+    if (isOvertaken) return false;
+
+    const hasVerifiedChunks = origin === '';
+    return state.height + 1 >= contiguousFrom(replica.log) && hasVerifiedChunks === this.#verifies;
   }
 
   /** Deletes the downloads that are of no use. Of those that nobody offers, the largest waits for its source. */
