@@ -385,14 +385,17 @@ export function loadConfig(file: string, text?: string): NodeConfig | ConfigProb
     field,
     problem,
   });
+
   const read = text === undefined ? readText(where) : { text };
   if ('problem' in read) return { ...refuse('(file)', read.problem), refused: 'config-unreadable' };
+
   let json: unknown;
   try {
     json = parseExact(read.text);
   } catch (error) {
     return refuse('(file)', `not JSON: ${reasonOf(error)}`);
   }
+
   const parsed = configSchema.safeParse(json);
   if (!parsed.success) return refuse(...firstIssue(parsed.error));
   const { $schema, genesis, key, nextKey, passphraseFile, dataDir, peers, sources, member, http, ...rest } =
@@ -400,6 +403,7 @@ export function loadConfig(file: string, text?: string): NodeConfig | ConfigProb
   if (Object.hasOwn(peers, member)) return refuse(`peers.${member}`, 'this replica itself: leave it out');
   if (rest.app !== undefined && rest.appSocket !== undefined)
     return refuse('app', 'leave it out, since `appSocket` is set');
+
   const at = (path: string) => resolve(dirname(where), path);
   // If the old key was deleted after a rotation, the next key is the node's only key.
   const isDestroyed = nextKey !== undefined && !existsSync(at(key)) && existsSync(at(nextKey));
@@ -469,10 +473,12 @@ export function loadGenesis(crypto: Crypto, file: string): LoadedGenesis | Confi
   const where = resolve(file);
   const read = readText(where, false);
   if ('problem' in read) return { refused: 'genesis-unreadable', file: where, field: '(file)', problem: read.problem };
+
   const genesis = parseGenesis(crypto, read.bytes, read.text);
   if ('refused' in genesis) return { ...genesis, file: where };
   const problem = foundingProblem(genesis);
   if (problem !== null) return { ...problem, file: where };
+
   const recoveries = readRecoveries(recoveriesFile(where));
   if ('refused' in recoveries) return recoveries;
   return { genesis: recoveries.length === 0 ? genesis : { ...genesis, recoveries }, document: read.bytes };
@@ -486,9 +492,11 @@ export function checkAgainstGenesis(config: NodeConfig, genesis: Genesis): Confi
     field,
     problem,
   });
+
   const names = genesis.initial.members.map((member) => member.name);
   if (!names.includes(config.member))
     return refuse('member', `${config.member} is no member of ${config.genesis}; the members are ${names.join(', ')}`);
+
   for (const name of config.peers.keys())
     if (!names.includes(name)) return refuse(`peers.${name}`, `no member of ${config.genesis}`);
   for (const name of names)
@@ -526,6 +534,7 @@ function readText(
     return { problem: reasonOf(error) };
   }
   if (bytes.length > fileBytesMax) return { problem: `larger than ${fileBytesMax} bytes` };
+
   const text = textOf(bytes);
   return isUtf8(bytes) || (mayBeUtf16 && !text.includes('\uFFFD')) ? { bytes, text } : { problem: 'not UTF-8' };
 }

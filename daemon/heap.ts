@@ -14,6 +14,7 @@ import { MEMORY_BUDGET } from '../storage/memory-budget.ts';
 /** From now on, the old generation may grow to three times what the last full collection has kept. */
 export function sizeHeap(): void {
   setFlagsFromString('--heap-growing-percent=200');
+
   let factor = 1;
   setFlagsFromString('--semi-space-growth-factor=1');
   new PerformanceObserver(() => {

@@ -25,17 +25,20 @@ function tickLater(): void {
   const setAt = performance.now();
   const idleBefore = performance.nodeTiming.idleTime;
   const waitMs = setAt - busyAt < CALM_MS ? RESOLUTION_MS : REST_MS;
+
   const tick = () => {
     const now = performance.now();
     const lateMs = Math.max(0, now - setAt - waitMs);
     const workedMs = now - setAt - (performance.nodeTiming.idleTime - idleBefore);
     if (workedMs >= BUSY_MS || lateMs >= RESOLUTION_MS) busyAt = now;
+
     // After a long delay, the work since the last tick tells how much of a rest belongs to the delay.
     const delayMs = lateMs > REST_MS / 2 ? Math.max(lateMs, workedMs - RESOLUTION_MS) : lateMs;
     // A histogram takes only positive integers.
     for (const histogram of histograms) histogram.record(1 + Math.floor(delayMs * 1_000));
     tickLater();
   };
+
   timer = setTimeout(tick, waitMs).unref();
 }
 

@@ -15,9 +15,9 @@
 // All parts share one thread with the votes. So a callback of these interfaces must not block, and no queue behind them
 // grows without a limit: `send` drops a frame, and `submit` returns false.
 //
-// Example: the gateway gives a client's bundle to `submit`, and hears `admission` when
-// the mempool has it. The replica exchanges frames with its peers through `send` and `frame`. Then all
-// subscribers hear `decided`: the gateway makes the receipt, and the application executes the block.
+// Example: the gateway gives a client's bundle to `submit`, and gets `onAdmission` when the mempool has it.
+// The replica exchanges frames with its peers through `send` and `onFrame`. Then all subscribers get `onDecided`:
+// the gateway makes the receipt, and the application executes the block.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Crypto } from '../crypto/provider.ts';
@@ -84,7 +84,7 @@ export interface ReplicaPort {
   readonly crypto: Crypto;
   readonly log: LogStore;
   /**
-   * Takes a decoded bundle with a verified signature. The verdict arrives through `admission`.
+   * Takes a decoded bundle with a verified signature. The verdict arrives through `onAdmission`.
    * False if the queue is full, or if an observer is cut off or behind: answer `busy`.
    */
   submit(bundle: SignedBundle, own?: OwnBundle): boolean;
@@ -114,7 +114,7 @@ export interface ReplicaPort {
   explainMempool?(): MempoolExplanation;
   /** [LINK-5] At an observer, describes the relay's send window. */
   uplink?(): UplinkLoad;
-  /** [RLY-2] Absent at a member. */
+  /** [RLY-2] Returns how many members answer this observer. Absent at a member. */
   reach?(): Reach;
   /** Returns the peers that keep asking for more than their share. Absent at an observer. */
   throttled?(): ReplicaId[];
@@ -160,13 +160,15 @@ export interface ReplicaEvents {
    * A certificate is null if a later block covers it, nearly always in the same call (core.ts).
    */
   decided?(blocks: readonly Proven[]): void;
+  /** The verdict on a submitted bundle. */
   admission?(digest: Hash, code: AdmissionResult): void;
+  /** An event of the core, such as a view change. */
   event?(event: CoreEvent): void;
   /** The process must end: a write failed, or an invariant broke. The cause has been logged. */
   fatal?(error: Error): void;
   /**
    * The epoch has ended, and this replica does nothing more. `written` resolves to true when the whole epoch is
-   * durable; then the next replica may begin (EPO-12). If it resolves to false, `fatal` gives the reason.
+   * durable; then the next replica may begin (EPO-12). If it resolves to false, `onFatalError` gives the reason.
    */
   ended?(end: EpochEnd, written: Promise<boolean>): void;
 }

@@ -140,20 +140,24 @@ export class Agreement {
     const { executor, replica, pauses, highWaterMarks, signal, isLate } = this.#parts;
     for (let tick = 1; await pause(COMPARE_MS, true, { signal }).catch(() => false); tick++) {
       this.#noteSplit();
+
       // [APP-33] If the others certify a later state, the one that this node has signed no longer counts.
       if (pauses.statePause !== undefined && replica.head().height > executor.height)
         await this.#ask(replica.head().height);
+
       const { height } = executor;
       // [SIGN-5] A doubt ends only with statements of the latest epoch, which may have begun since the last round.
       const isCurrent = highWaterMarks.record.certified?.epoch === replica.document.epoch;
       const isQuiet = height === this.#agreed && this.#split === undefined && isCurrent && this.#unsigned.length === 0;
       if (isQuiet && tick % QUIET_ROUND_EVERY !== 0) continue;
+
       const round = await this.#ask(height);
       if (round === null) continue;
       this.#last = round;
       if (round.differs) await this.#differs(round);
       else if (round.isCertified && height >= (this.difference?.height ?? 0)) await this.#note(null);
       if (round.isCertified) continue;
+
       if (this.#isApart || isLate()) this.#waitingSince = null;
       // The other members' applications may be too far behind to answer for this height, so try a lower one.
       const middle = Math.ceil(((this.#certified ?? executor.states.lowest) + height) / 2);
@@ -234,6 +238,7 @@ export class Agreement {
       if ((await this.#ask(middle))?.differs) high = middle;
       else low = middle + 1;
     }
+
     await this.#record({ type: 'differs', height: high });
     await this.#note({ height: high, isWrong: isCertified || known?.isWrong === true });
   }
@@ -246,10 +251,12 @@ export class Agreement {
     const { host, logger } = this.#parts;
     const before = this.difference;
     if (difference?.isWrong === before?.isWrong) return;
+
     const mark = difference?.isWrong ? Buffer.from(`${difference.height}\n`) : null;
     await host
       .writeNote(DIVERGED_MARK, mark)
       .catch((error) => logger.warn({ error: reasonOf(error) }, 'the mark of a diverged state is not updated'));
+
     this.difference = difference;
     if (difference === null) logger.info({ height: this.#agreed }, 'the application agrees with a quorum again');
     else logger.error({ code: 'app-diverged', ...difference }, 'the application differs from those of other members');

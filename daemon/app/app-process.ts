@@ -148,23 +148,28 @@ export class AppProcess {
       { output, message: (message) => this.#receive(message, options) },
       { debuggerPort: options.debuggerPort },
     );
+
     const timer = setInterval(() => {
       const method = this.#calls[0]?.method;
       if (method === undefined || ++this.#ticks <= TICKS_PER_TIMEOUT) return;
       const remedy = `raise limits.appCallMsMax${isUrgent(method) ? '' : ', or call chain.progress()'}`;
       this.#fail(`${method}: no answer within ${callMsMax} ms; if it is only slow, ${remedy}`, 'app-hung');
     }, callMsMax / TICKS_PER_TIMEOUT);
+
     const clock = setInterval(() => {
       const quorumTime = options.quorumTime?.() ?? null;
       if (options.submit || quorumTime !== null) this.#tell({ quorumTime, notReady: options.whyNotReady?.() ?? null });
     }, CLOCK_MS);
+
     // An application that has not opened has nothing to close.
     const abort = () => void (this.position === undefined ? this.kill() : this.close());
     signal?.addEventListener('abort', abort);
+
     this.ended = this.#run.ended.then((reason) => {
       clearInterval(timer);
       clearInterval(clock);
       signal?.removeEventListener('abort', abort);
+
       const failure = this.#reject(new AppError('app-failed', words.parse(reason?.replace(WATCHED, '') ?? CLOSED)));
       const named = WATCHED.exec(reason ?? '')?.[1];
       failure.executing = named === 'nothing' ? null : named;
@@ -197,6 +202,7 @@ export class AppProcess {
     const done = await this.#call<CompactExecuted>({ method: 'execute', height, ...block, ...packed, ...node }, bill);
     if (done.codes !== undefined && !areCodes(done.codes, transactions.length))
       throw this.#fail('execute: the results are malformed');
+
     this.position = { height, hash: done.hash };
     return {
       ...this.position,
@@ -270,12 +276,14 @@ export class AppProcess {
   #call<Value>(call: Call, bill?: Bill): Promise<Value> {
     return new Promise((resolve, reject) => {
       if (this.#failure !== null || this.#isClosing) return reject(this.#failure ?? new AppError('app-failed', CLOSED));
+
       const sentAt = performance.now();
       const done = (value: unknown, micros: number) => {
         // The application's claim must not put a client into a debt that it cannot have caused.
         bill?.(Math.min(micros, 1_000 * (performance.now() - sentAt)));
         resolve(value as Value); // checked by `returns`
       };
+
       const height = call.method === 'execute' ? call.height : undefined;
       if (this.#calls.push({ method: call.method, height, done, reject }) === 1) this.#busySince = sentAt;
       this.#run.send(call);
@@ -285,6 +293,7 @@ export class AppProcess {
 
   #receive(message: unknown, { progress, submit }: AppProcessOptions): void {
     if (this.#failure !== null) return;
+
     const { data: result } = returnSchema.safeParse(message);
     const [call] = this.#calls;
     if (result !== undefined && 'error' in result) return void this.#fail(result.error);
@@ -294,9 +303,11 @@ export class AppProcess {
       this.#ticks = 0;
       return progress?.();
     }
+
     if (result === undefined || call === undefined) return void this.#fail('a message answers no call');
     const { success, data } = returns[call.method].safeParse(result.value);
     if (!success) return void this.#fail(`${call.method}: the answer is malformed`);
+
     this.#ticks = 0;
     this.#calls.shift();
     this.#busySince = performance.now();

@@ -146,6 +146,7 @@ export class AppService implements AppGate {
     const { signal } = this.#closing;
     setMaxListeners(0, signal);
     this.#parts = parts;
+
     const { peers } = parts;
     this.#peers = peers;
     this.#certifier = new Certifier(peers);
@@ -155,6 +156,7 @@ export class AppService implements AppGate {
       peers,
       reach: (height, late) => this.executor.reach(height, late),
     });
+
     const highWaterMarks = new HighWaterMarks(parts.config.dataDir, parts.epochs);
     const pauses = new AppPauses({
       ...parts,
@@ -165,6 +167,7 @@ export class AppService implements AppGate {
     [this.#highWaterMarks, this.#pauses] = [highWaterMarks, pauses];
     this.#beganInQuarantine = this.#isQuarantined;
     this.statements = new Statements({ ...parts, maySign: (state) => this.#maySign(state) });
+
     const fallback = new Fallback({
       ...parts,
       offersOf: (app) => this.#offersOf(app),
@@ -180,6 +183,7 @@ export class AppService implements AppGate {
       opened: () => this.#agreement.readMark(),
       reached: (state) => this.#reached(state),
     });
+
     const isLate = () => this.#isBehind || parts.replica.explain().phase === 'catching-up';
     this.#agreement = new Agreement({
       ...parts,
@@ -191,6 +195,7 @@ export class AppService implements AppGate {
       statements: this.statements,
       isLate,
     });
+
     this.#healer = new Healer({ ...parts, signal, fallback, executor: this.executor });
     this.#doubtEnded = this.#settleDoubt();
   }
@@ -661,11 +666,13 @@ export class AppService implements AppGate {
     if (!offers.app.has.snapshots) return 'no-snapshots';
     if (this.#agreement.difference !== null || this.#pauses.statePause) return 'diverged';
     if (executor.height === 0) return 'empty';
+
     const release = executor.pinForBackup();
     const offer = await offers
       .atLeast(executor.height, 'backup')
       .finally(() => setTimeout(release, BACKUP_PIN_MS).unref());
     if (offer === null) return null;
+
     const { document } = replica;
     const answers = await Promise.all([
       this.statement(offer.height, account),
@@ -677,6 +684,7 @@ export class AppService implements AppGate {
       await pause(CATCH_UP_MS / LOG_LOOKS_MAX);
     const state = executor.states.get(offer.height);
     if (state === undefined || replica.log.head < offer.height) return null;
+
     const statements = answers.flatMap((each) => (each?.hash === state.hash && each.time === state.time ? each : []));
     return { ...offer, ...state, epoch: document.epoch, statements };
   }
@@ -757,6 +765,7 @@ export class Statements {
 
   reached(state: StateAtHeight): void {
     if (state.height % this.#parts.replica.document.parameters.checkpointInterval !== 0) return;
+
     const statement = this.sign(state);
     if (statement === null) return;
     this.#kept.set(state.height, statement);

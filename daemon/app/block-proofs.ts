@@ -53,6 +53,7 @@ export class BlockProofs {
         data: Buffer.from(`${height} ${count}`),
         height,
       });
+
       const added = page === null || 'refused' in page ? 0 : addPage(page, height, proofs);
       if (added === 0) break;
       count += added;

@@ -132,8 +132,10 @@ export class HighWaterMarks {
   /** Changes the record in memory. Returns false if the input is refused. A lost record takes only certified states. */
   step(input: SigningInput<Certified>): boolean {
     if (this.#loss !== undefined && input.type !== 'certified') return false;
+
     const next = signingStep(this.#content, input, this.#epochs.documents);
     if (next === null) return false;
+
     if (next !== this.#content) this.#changes.made += 1;
     this.#content = next;
     return true;

@@ -52,6 +52,7 @@ export async function lostBlocks(dataDir: string, host: AppHost, app: AppProcess
   const durable = Number.parseInt(text, 10);
   const { height } = app.position;
   if (text !== durableText(durable) || height >= durable) return undefined;
+
   const isLost = app.has.healing || (await host.readNote(NOTE)) === null;
   return isLost ? `the state has gone back from height ${durable} to ${height}` : undefined;
 }
@@ -70,6 +71,7 @@ export async function checkChainBinding(
   for (const each of noted === null ? [stored] : [stored, noted]) {
     if (each.chainId !== undefined && each.chainId !== toHex(chainId))
       throw new ForeignState(`the state is of the chain ${each.chainId}`);
+
     // A crash may have undone the noted block.
     const own = each.height <= position.height ? await hashAt(each.height) : undefined;
     if (own !== undefined && each.blockHash !== undefined && each.blockHash !== toHex(own))

@@ -95,10 +95,12 @@ async function open({ module, chain, pinned, options, maySubmit }: CallOf<'open'
   demand(codeHashOf(module) === hash, edited);
   demand(typeof Ledger === 'function', 'make the class of the application the default export');
   app = new Ledger();
+
   const { start, fail } = programs;
   const time = () => (aheadMs === null ? null : Math.floor(performance.now() + aheadMs));
   const node = maySubmit ? { submit: own.submit, tick: own.tick, lowest: () => lowest, time, whyNotReady } : undefined;
   const opened = await app.open({ settings: '{}', ...chain, options, progress, executing, start, fail, node });
+
   const code = { name: app.name ?? 'app', versions: app.versions ?? [1], hash };
   demand(
     codeSchema.safeParse(code).success,
@@ -106,8 +108,10 @@ async function open({ module, chain, pinned, options, maySubmit }: CallOf<'open'
   );
   ({ versions } = code);
   position = checked(opened);
+
   demand(!app.export === !app.import, 'implement both `export` and `import`, or neither');
   copier = app.snapshots ?? snapshotsByExport(app, chain.directory, () => position);
+
   const binding = { chainId: bindingOf(opened.chainId), blockHash: bindingOf(opened.blockHash) };
   return {
     position,
@@ -195,6 +199,7 @@ async function admit({ packed }: CallOf<'admit'>) {
 async function query({ path, data }: CallOf<'query'>) {
   const found = app.query === undefined ? { refused: 'no-queries' } : await app.query(path, data);
   if ('refused' in found) return { refused: codeOf(found) };
+
   const { value, proof } = found;
   demand(
     (value === null || isSmall(value)) && (proof === undefined || isSmall(proof)),
@@ -208,8 +213,10 @@ async function restore({ snapshot, chunk }: CallOf<'restore'>) {
     const chunks = new PassThrough({ objectMode: true, highWaterMark: 1 });
     restoring = { chunks, done: Promise.resolve(snapshots().restore(snapshot, chunks)) };
   }
+
   const { chunks, done } = restoring;
   if (chunk !== null) return void (await Promise.race([done, new Promise((taken) => chunks.write(chunk, taken))]));
+
   chunks.end();
   position = checked(await done, snapshot.height);
   restoring = undefined;
@@ -269,6 +276,7 @@ function enqueue(method: string, work: () => Promise<void>): void {
       hasFailed = true;
       if (isDamage(error))
         return send({ error: `state-damaged: ${error.details?.what ?? error.message}, in ${method}` });
+
       const [height, index = -1] = running;
       const where = index < 0 ? '' : `block ${height}, transaction ${index}: `;
       send({ error: `${method}: ${where}${error instanceof Error ? error.stack : String(error)}` });
@@ -292,11 +300,13 @@ readFrames(channel, CALL_JSON_MAX, (message) => {
     nodeStatus = { notReady: call.notReady, at: performance.now() };
     return;
   }
+
   enqueue(call.method, async () => {
     const began = performance.now();
     send({ value: await answer(call), micros: 1_000 * (performance.now() - began) });
   });
 });
+
 // If the write fails, the parent is dead.
 // Then the watching thread ends this process together with its children.
 channel.on('end', () =>
@@ -308,6 +318,7 @@ channel.on('end', () =>
     send({ progress: true }, (error) => error ?? process.exit(0));
   }),
 );
+
 // A signal to all processes of a service is for the parent, which then closes this one.
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => undefined);
 new Worker(moduleUrl('daemon/app/process-tree.ts'), { workerData: { appParent: Number(process.argv[2]), running } });

@@ -27,6 +27,7 @@ function versionOf(specifier: string, importer: string): string {
   const name = specifier.split('/', specifier.startsWith('@') ? 2 : 1).join('/');
   // synod is upgraded on its own.
   if (name === 'synod' || isBuiltin(specifier)) return '';
+
   const folders = createRequire(importer).resolve.paths(name) ?? [dirname(importer)];
   const manifest = folders.map((folder) => join(folder, name, 'package.json')).find(isFile);
   return manifest === undefined ? '' : String(JSON.parse(readFileSync(manifest, 'utf8')).version);
@@ -40,6 +41,7 @@ export function codeHashOf(module: string): string {
   const hash = createHash('sha256');
   // A driver is a part of synod, so it may change with a rolling upgrade.
   if (driverOf(module) !== undefined) return hash.update(`synod/${driverOf(module)}`).digest('hex');
+
   const files = new Set([realpathSync(module)]);
   for (const file of files) {
     const content = readFileSync(file);

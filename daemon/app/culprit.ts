@@ -64,11 +64,13 @@ export class FailingBlock {
     const block = await parts.blockAt(this.height);
     const { transactions } = block;
     if (transactions.length === 0) return;
+
     try {
       await host.clearDraft('probe');
       const empty = await host.start('probe', options);
       await empty.kill();
       if (empty.position.height > 0) throw new Error('the application keeps its state outside its directory');
+
       // The longest prefix that has passed, and the shortest that has failed. Both begin outside the block.
       let passing = -1;
       let failing = transactions.length + 1;
@@ -78,6 +80,7 @@ export class FailingBlock {
         if (await passes(prefixOf(block, count), parts)) passing = count;
         else failing = count;
       }
+
       const culprit = transactions[passing];
       this.#transaction = culprit && transactionHashHex(culprit);
     } finally {

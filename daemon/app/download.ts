@@ -61,22 +61,25 @@ export class Download {
   async add(chunk: Bytes, source: string, verifier: ChunkVerifier | null): Promise<void> {
     const verdict = verifier && (await this.#verify(verifier, chunk, this.count));
     if (verdict === 'wrong') throw new Error(`chunk ${this.count} is not the next one of the confirmed state`);
+
     await makeDirectory(this.#folder);
     const { bavail, bsize } = await statfs(this.#folder);
     if (bavail * bsize < ROOM_FACTOR * (this.count + 1) * chunk.length)
       throw new Error('the snapshot takes more than a quarter of the free disk space');
+
     await writeFile(this.#path(`from-${source}`), '');
     await writeWhole(this.#path(this.count), chunk);
     this.count += 1;
     this.#hasLast = verdict === 'last';
   }
 
-  /** Verifies the last so many chunks again, and gives up all from the first damaged one on. */
+  /** Verifies the last `chunks` chunks again, and deletes all from the first damaged one on. */
   async recheck(verifier: ChunkVerifier, chunks: number): Promise<void> {
     for (let index = Math.max(0, this.count - chunks); index < this.count; index++) {
       const verdict = await this.#verify(verifier, await this.#readOrEmpty(index), index);
       this.#hasLast = verdict === 'last';
       if (verdict !== 'wrong') continue;
+
       while (this.count > index) await rm(this.#path(--this.count), { force: true });
       // The damage may be in the chunk before.
       await this.recheck(verifier, 1);

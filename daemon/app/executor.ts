@@ -82,6 +82,7 @@ export function orderedBlock(
 ): OrderedBlock {
   const { version, settings } = appAt(documents, height) ?? UNNAMED;
   const skipped = skippedAt(documents, height).map((each) => Buffer.from(each, 'hex'));
+
   const transactions: Bytes[] = [];
   const submitters: Bytes[] = [];
   const indexes: number[] = [];
@@ -94,6 +95,7 @@ export function orderedBlock(
       submitters.push(bundle.client);
       indexes.push(count - 1);
     }
+
   return {
     height,
     hash,
@@ -251,6 +253,7 @@ export class Executor {
       const look = () => {
         if (this.process !== null && this.height >= height && this.states.get(this.height) !== undefined) end();
       };
+
       this.#watchers.add(look);
       void late.then(end);
       look();
@@ -329,6 +332,7 @@ export class Executor {
       this.failing = new FailingBlock(height, epochs.last.epoch);
       return;
     }
+
     const blockAt = async (at: number) => {
       const found = await this.#reader.certifiedChain(asHeight(at));
       if (found === undefined) throw new Error(`the log lacks block ${at}`);
@@ -340,6 +344,7 @@ export class Executor {
       await failing
         .search({ host, options: this.#options, blockAt, isOver })
         .catch((problem) => logger.error({ error: reasonOf(problem) }, 'the search for the transaction has failed'));
+
     logger.error(
       { ...failing.report, pauseMs: this.#restartBackoff.pauseMs },
       'the application keeps failing in one block',
@@ -610,6 +615,7 @@ export class Executor {
       this.states.set(height, state);
       this.#parts.reached(state);
     }
+
     this.#keepFrom(durable);
     this.#parts.meter.gauge('synod_app_height', height);
     for (const notifyWatcher of this.#watchers) notifyWatcher();
@@ -620,6 +626,7 @@ export class Executor {
   async #timeAt(height: number): Promise<number | undefined> {
     const { log, genesis } = this.#parts.replica;
     if (height === 0) return genesis.createdAt;
+
     const at = asHeight(height);
     const header = (await log.readDecided(at))?.bytes.header ?? (await log.readCheckpoint(at))?.header;
     return header ? decodeHeader(header)?.time : undefined;

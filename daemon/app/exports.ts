@@ -13,22 +13,26 @@ export function snapshotsByExport(app: Application, directory: string, now: () =
   const write = app.export?.bind(app);
   const read = app.import?.bind(app);
   if (write === undefined || read === undefined) return undefined;
+
   const file = join(directory, '.synod-export');
   const remove = () => rmSync(file, { force: true });
   /** The exports are open and have no name, so they vanish with this process. */
   let kept: { readonly height: number; readonly fd: number }[] = [];
   const fdAt = (height: number) => kept.find((each) => each.height === height)!.fd; // the daemon asks for no other
   remove();
+
   return {
     async take(wanted = []) {
       for (const { height, fd } of kept) if (!wanted.includes(height)) closeSync(fd);
       kept = kept.filter(({ height }) => wanted.includes(height));
+
       const written = await write(file);
       const position = written?.height === undefined ? now() : written;
       // Two exports of one height may differ, and somebody is reading the first one.
       const isNew = !kept.some(({ height }) => height === position.height);
       if (isNew) kept.push({ height: position.height, fd: openSync(file, 'r') });
       remove();
+
       const fd = fdAt(position.height);
       return { ...position, chunks: Math.ceil(fstatSync(fd).size / CHUNK_BYTES_MAX) };
     },

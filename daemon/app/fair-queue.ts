@@ -125,6 +125,7 @@ export class FairQueue {
       this.#passedAt = this.#now();
       return pass();
     }
+
     const bytes = submitted.reduce((sum, { length }) => sum + length, 0);
     return this.#enqueue(queue, account, transactions, bytes, async (bill) => {
       const verdict = call === null ? 'valid' : await call(bill);
@@ -143,6 +144,7 @@ export class FairQueue {
   #queueOf({ share }: Payer, isQuery: boolean): Queue {
     // If nobody competes, earlier calls no longer matter.
     if (this.#bytes === 0 && this.#hasRoom()) this.#queues.clear();
+
     const own = `${isQuery} ${share.name}`;
     const name = this.#queues.has(own) || this.#queues.size < FAIR_QUEUE_LIMITS.queuesMax ? own : `${isQuery}`;
     const queue = this.#queues.get(name) ?? { served: 0, bytes: 0, starts: new SubmissionTurns<() => void>(), isQuery };
@@ -165,6 +167,7 @@ export class FairQueue {
       if (queue.isQuery) account.surcharge(micros);
       else account.charge(micros);
     };
+
     return new Promise((resolve) => {
       reserve(1);
       const start = () => {
@@ -188,6 +191,7 @@ export class FairQueue {
     const perMs = 1_000 / this.#transactionMicros;
     this.#passed = Math.max(0, this.#passed - (now - this.#drainedAt) * perMs);
     this.#drainedAt = now;
+
     const ahead = Math.max(this.#passed, this.#decided - this.#executed);
     return ahead <= FAIR_QUEUE_LIMITS.aheadMs * perMs || now - this.#passedAt >= FAIR_QUEUE_LIMITS.waitMsMax;
   }
@@ -203,10 +207,12 @@ export class FairQueue {
         if (isReady && (first === undefined || queue.served < first.served)) first = queue;
       }
       if (first === undefined) break;
+
       this.#round = Math.max(this.#round, first.served);
       if (!first.isQuery) this.#passedAt = this.#now();
       first.starts.first?.();
     }
+
     if (this.#bytes === 0) return;
     this.#timer ??= setTimeout(() => {
       this.#timer = null;

@@ -34,6 +34,7 @@ export function sendFrame(stream: Duplex, message: object, sent?: (error?: Error
     const key = (name: string) => (name.startsWith('$') ? `$${name}` : name);
     return mapped(value, detached, key);
   };
+
   const json = Buffer.from(JSON.stringify(detached(message)));
   const frame = Buffer.concat([Buffer.alloc(HEAD_BYTES), json, ...parts]);
   frame.writeUInt32BE(frame.length - HEAD_BYTES, 0);
@@ -50,18 +51,21 @@ export function readFrames(stream: Duplex, jsonMax: number, receive: (message: u
   /** Zero while `target` is a head. */
   let jsonBytes = 0;
   let paidUntil = 0;
+
   const complete = () => {
     if (jsonBytes > 0) {
       receive(decode(target, jsonBytes));
       [jsonBytes, target] = [0, Buffer.alloc(HEAD_BYTES)];
       return;
     }
+
     const bytes = target.readUInt32BE(0);
     jsonBytes = target.readUInt32BE(4);
     if (jsonBytes === 0 || jsonBytes > Math.min(bytes, jsonMax) || bytes > FRAME_BYTES_MAX)
       throw new Error('a frame is malformed or too large');
     target = Buffer.alloc(bytes);
   };
+
   stream.on('data', (chunk: Buffer) => {
     const began = performance.now();
     try {
@@ -74,6 +78,7 @@ export function readFrames(stream: Duplex, jsonMax: number, receive: (message: u
     } catch (error) {
       stream.destroy(error as Error);
     }
+
     paidUntil = Math.max(paidUntil, began) + TIME_PARTS * Math.min(performance.now() - began, BURST_MS);
     if (paidUntil - began < BURST_MS) return;
     stream.pause();
@@ -94,6 +99,7 @@ function decode(frame: Buffer, jsonBytes: number): unknown {
     if ($text !== undefined) return take($text).toString();
     return mapped(value, attached, (name) => name.replace(/^\$/, ''));
   };
+
   return attached(JSON.parse(frame.toString('utf8', 0, jsonBytes)));
 }
 

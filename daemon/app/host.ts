@@ -123,6 +123,7 @@ export class ChildHost implements AppHost {
   copyState(): Promise<void> {
     return this.using(['state', 'probe'], async (directory) => {
       await rm(this.#path('probe'), { recursive: true, force: true });
+
       const { bavail, bsize } = await statfs(directory);
       let room = (bavail * bsize) / 2;
       const filter = async (path: string) => {
@@ -131,6 +132,7 @@ export class ChildHost implements AppHost {
         if (room < 0) throw new Error('the disk has no room for a copy of the state');
         return found.isFile() || found.isDirectory();
       };
+
       // A copied link would lead the probe to the real files.
       const how = { recursive: true, dereference: true, mode: constants.COPYFILE_FICLONE, filter };
       for (const name of contentOf(directory)) await cp(join(directory, name), join(this.#path('probe'), name), how);
@@ -151,6 +153,7 @@ export class ChildHost implements AppHost {
       throw error;
     });
     if (stored === null) return null;
+
     const note = stored.subarray(SUM_BYTES);
     if (!stored.equals(withSum(note))) throw new Error(`state-damaged: the file ${name}`);
     return note;
@@ -171,6 +174,7 @@ export class ChildHost implements AppHost {
     for (let user = userOf(); user !== undefined; user = userOf())
       if (await Promise.race([user, late]))
         throw new AppError('app-failed', `the ${slots[0]} is in use: stop the node or the command that uses it`);
+
     const done = deferred<void>();
     for (const slot of slots) this.#users.set(slot, done.promise);
     try {

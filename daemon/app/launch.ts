@@ -51,13 +51,14 @@ export function launchChild(listener: AppListener, { variables, debuggerPort }: 
     [debuggerOption(debuggerPort), modulePath('daemon/app/child.ts'), String(process.pid)],
     {
       env: { ...Object.fromEntries(env), ...variables, [PROCESS_TREE]: mark },
-      // It leads a process group, and gets no signals from the terminal.
+      // The child leads a process group, and gets no signals from the terminal.
       detached: true,
       stdio: ['ignore', 'pipe', 'pipe', 'pipe', 'pipe'],
     },
   );
   // Without free file descriptors there are no pipes, and `once` rejects.
   const channel = child.stdio?.[3] as Duplex | undefined;
+
   let tail = '';
   let isClosing = false;
   let slow = { text: '', at: 0 };
@@ -67,25 +68,30 @@ export function launchChild(listener: AppListener, { variables, debuggerPort }: 
     reason ??= why;
     child.kill('SIGKILL');
   };
+
   for (const stream of [child.stdout, child.stderr]) stream?.setEncoding('utf8').on('data', listener.output);
   child.stderr?.on('data', (text) => {
     tail = (tail + text).slice(-TAIL_CHARS);
     const named = /^still in (block \d+, transaction \d+)$/m.exec(text)?.[1];
     if (named !== undefined) slow = { text: `; last seen in ${named}`, at: performance.now() };
   });
+
   let watched = '';
   (child.stdio?.[WATCH_FD] as Duplex | undefined)
     ?.on('error', () => undefined)
     .on('data', (lines) => {
       watched = `${watched}${lines}`.slice(-TAIL_CHARS);
     });
-  // The exit tells more than the error of a system call.
+
+  // Ignore the error of a system call, because the child's exit follows and gives a better reason.
   channel?.on('error', (error) => 'syscall' in error || kill(error.message));
   if (channel) readFrames(channel, ANSWER_JSON_MAX, listener.message);
+
   const drained = new Promise((resolve) => child.on('close', resolve));
   const exited = async ([code, signal]: unknown[]) => {
     const lastSeen = performance.now() - slow.at < 3 * REPORT_MS ? slow.text : '';
     await endProcessTree(child.pid!, mark); // it has run
+
     // The last output may still be in the pipe. A process that has escaped may keep that open.
     clearTimeout(timer);
     timer = setTimeout(() => {
@@ -93,10 +99,12 @@ export function launchChild(listener: AppListener, { variables, debuggerPort }: 
     }, DRAIN_MS);
     await drained;
     clearTimeout(timer);
+
     if (isClosing && code === 0) return null;
     const executing = watched && `while executing ${watched.split('\n').at(-2)}: `;
     return `${executing}${reason ?? `the process ended with ${signal ?? code}`}${lastSeen}${tail && `; its last words: ${tail.trim()}`}`;
   };
+
   return {
     send: (call) => channel?.writable && sendFrame(channel, call),
     close: () => {

@@ -102,9 +102,11 @@ export class AppPauses {
     // [APP-29] A block's own control transaction may be a patch that applies to it.
     const nextEpoch = controlIn(bundles) === null ? epoch : epoch + 1;
     if (known < nextEpoch) return false;
+
     if (this.#codePause(height) !== undefined) return false;
     const marks = [...highWaterMarks.all, ...highWaterMarks.durable];
     if (!mayContinue(marks, this.execution, epochs.documents, height)) return false;
+
     if (this.#noted === known) return true;
     await writeEpochNote(host, known);
     this.#noted = known;

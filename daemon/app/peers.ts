@@ -56,6 +56,7 @@ export class Peers {
     const { last } = this.nodes.epochs;
     const { n, quorum, oneHonest } = quorumsOf(last);
     const statements = answers.flatMap((bytes) => decodeAs(statementSchema, bytes) ?? []);
+
     const isConfirmed = (state: StateAtHeight) => {
       const equal = statements.filter(({ hash }) => hash === state.hash);
       return confirming(native, last, state, equal).length >= Math.max(oneHonest, n - quorum + 1);

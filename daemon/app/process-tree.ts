@@ -34,6 +34,7 @@ export async function endMarked(mark = process.env[PROCESS_TREE]): Promise<void>
     if (isMarked) kill(pid);
     return isMarked;
   };
+
   for (let round = 0; round < ROUNDS_MAX; round++) {
     const pids = (await readdir('/proc').catch(() => [])).map(Number).filter((pid) => pid > 0 && pid !== process.pid);
     if (!(await Promise.all(pids.map(killIfMarked))).includes(true)) return;
@@ -55,6 +56,7 @@ if (workerData?.appParent !== undefined) {
     // [MAP-7] This thread's `process.stderr` would wait for the main thread.
     if (position !== '' && looks % (REPORT_MS / LOOK_MS) === 2) write(2, position, () => undefined);
   }
+
   await endMarked();
   kill(-process.pid);
 }

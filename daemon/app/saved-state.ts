@@ -85,7 +85,9 @@ export async function writeSaved(
     await writeFile(join(folder, String(index++)), bytes, { mode: 0o600 });
     sum = crc32(`${sum}`, crc32(bytes));
   };
+
   for await (const chunk of chunks) await write(chunk);
+
   const saved = { ...state };
   while (saved.outcomes?.oldest !== 0) {
     const batch = await readBatch(saved.outcomes?.oldest ?? 0);
@@ -95,6 +97,7 @@ export async function writeSaved(
     await write(batch);
     saved.outcomes = { oldest, batches: index - state.chunks };
   }
+
   saved.sum = sumOf(saved, sum);
   await writeFile(join(folder, DESCRIPTION), JSON.stringify(saved), { mode: 0o600 });
   return saved;
@@ -108,6 +111,7 @@ const readPart = (folder: string, index: number) => readFile(join(folder, String
 export async function* checkSaved(folder: string): AsyncGenerator<void, boolean> {
   const state = readSaved(folder);
   if (state === null) return false;
+
   let sum = 0;
   for (let index = 0; index < state.chunks + (state.outcomes?.batches ?? 0); index++) {
     const bytes = await readPart(folder, index);
@@ -133,6 +137,7 @@ export async function restoreSaved(
     for (let index = 0; index < batches; index++)
       reached = (await app.fill(0, await readPart(folder, state.chunks + index)))?.end ?? 0;
   });
+
   await noteChainBinding(host, options.chain.chainId, state, slot);
   // [APP-32] A backup's state may be uncertified, so a later patch may overtake it.
   await writeEpochNote(host, state.epoch, slot);
@@ -149,9 +154,11 @@ export async function adoptPending(
   const folder = pendingFolder(dataDir);
   const state = readUsable(folder, epochs);
   if (state === null) return null;
+
   const app = await host.start('state', options);
   await app.close();
   if (app.position.height >= state.height) return null;
+
   await host.clearDraft();
   await restoreSaved(host, 'draft', options, folder, state).catch((error) => {
     throw new Error(`the snapshot in ${folder} is not restored; delete it to go on without it: ${reasonOf(error)}`);

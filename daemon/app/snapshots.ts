@@ -71,6 +71,7 @@ export class Offers {
       if (this.#makeRoom(reader)) await this.#take(reader, bill);
       else if (reader === 'backup') return null;
     }
+
     const kept = this.#at(height) ?? this.#kept[0];
     if (kept === undefined) return null;
     hold(kept, reader);
@@ -88,6 +89,7 @@ export class Offers {
     const staysLonger = ({ takenAt, until }: Kept) =>
       now < Math.max(until.backup, until.fallback, Math.min(until.peer, takenAt + KEPT_MS.base));
     const isCrowded = read.slice(0, 1 - KEPT_MAX).some(staysLonger);
+
     if (this.#restUntil === Number.POSITIVE_INFINITY) return false;
     if (reader !== 'backup' && (isCrowded || this.#isCopying || now < this.#restUntil)) return false;
     this.#kept = read.slice(reader === 'backup' ? -KEPT_MAX : 1 - KEPT_MAX);
@@ -98,6 +100,7 @@ export class Offers {
     const { app } = this;
     const heights = this.#kept.map(({ snapshot }) => snapshot.height);
     this.#restUntil = Number.POSITIVE_INFINITY;
+
     let takenAt = 0;
     const snapshot = await new Promise<Snapshot>((resolve) => {
       const take = () => {
@@ -110,6 +113,7 @@ export class Offers {
       if (reader === 'peer') app.afterBlock = (height) => height % ROUND.blocks === 0 && take();
       else take();
     });
+
     this.#restUntil = takenAt + REST_FACTOR * (performance.now() - takenAt);
     this.#kept.unshift({ snapshot, takenAt, until: { peer: 0, backup: 0, fallback: 0 } });
     void this.#restAfterCopy(snapshot).catch(() => undefined); // `ended` reports a failure
@@ -124,6 +128,7 @@ export class Offers {
     const isNewest = () => this.#kept[0]?.snapshot === snapshot;
     this.#isCopying = snapshot.chunks > 1;
     if (!this.#isCopying) return;
+
     await this.app.chunk(snapshot, snapshot.chunks - 1, undefined, isNewest);
     this.#restUntil = Math.max(this.#restUntil, began + COPY_REST_FACTOR * (performance.now() - began));
     if (isNewest()) this.#isCopying = false;
@@ -136,14 +141,17 @@ export class Offers {
   async part(height: number, part: number, reader: Reader, bill?: Bill): Promise<Bytes | null> {
     const kept = this.#at(height);
     if (kept === undefined || part >= 2 * kept.snapshot.chunks) return null;
+
     const deadline = reader === 'peer' ? performance.now() + PEER_WAIT_MS_MAX : Number.POSITIVE_INFINITY;
     const chunk = await this.app.chunk(kept.snapshot, Math.floor(part / 2), bill, () => {
       hold(kept, reader);
       return this.#kept.includes(kept) && performance.now() < deadline;
     });
+
     // A busy chain renews its fallback often, and those snapshots must not crowd out a new one.
-    if (reader === 'fallback' && part + (chunk.length < APP_PART_BYTES ? 2 : 1) >= 2 * kept.snapshot.chunks)
-      kept.until.fallback = 0;
+    const isLastPart = part + (chunk.length < APP_PART_BYTES ? 2 : 1) >= 2 * kept.snapshot.chunks;
+    if (reader === 'fallback' && isLastPart) kept.until.fallback = 0;
+
     return part % 2 === 0 ? chunk.subarray(0, APP_PART_BYTES) : chunk.subarray(APP_PART_BYTES);
   }
 }

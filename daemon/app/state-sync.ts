@@ -133,9 +133,11 @@ export class StateSync {
     const { host, replica, logger } = this.#parts;
     replica.log.retainFrom(contiguousFrom(replica.log));
     this.#isRunning = true;
+
     try {
       const whole = await this.#withVerifier(options, (verifier) => this.#fetch(verifier, options, isWanted));
       if (whole === undefined) return false;
+
       await this.#fillDraft(whole, options);
       await adopt();
       logger.info({ height: whole.state.height }, 'the application was restored from a snapshot');
@@ -172,6 +174,7 @@ export class StateSync {
       await this.#withVerifier(options, (verifier) =>
         verifier ? whole.recheck(verifier, whole.count) : whole.clear(),
       );
+
       for (const source of this.#sources.values())
         if (source.download === whole && !this.#verifies) this.#charge(source, began, 0, MISSES_MAX + 1);
       throw error;
@@ -185,9 +188,11 @@ export class StateSync {
     if (verifier) for (const download of this.#downloads) await download.recheck(verifier, 1);
     let whole = this.#downloads.find((download) => download.count > 0 && isWhole(download));
     if (whole !== undefined) return whole;
+
     await Promise.race([this.#askAll(), pause(OFFER_MS.wait, null, { ref: false })]);
     await this.#sweep();
     if (this.#offering().length === 0) return undefined;
+
     const progress = () => ({ ...this.progress });
     const transfer = peers.nodes.transfer({ what: 'a snapshot', logger, signal, progress });
     this.#paidUntil = performance.now();
@@ -205,6 +210,7 @@ export class StateSync {
   async #turn({ node, line, gained, isOver }: Turn, verifier: ChunkVerifier | null): Promise<Download | undefined> {
     const source = this.#sources.get(node.url);
     if (source?.download === undefined || !this.#offering().includes(source)) return undefined;
+
     const { download } = source;
     const began = performance.now();
     const before = download.count;
@@ -223,6 +229,7 @@ export class StateSync {
     } catch (error) {
       if (line.isOpen) this.#complain(node, error);
     }
+
     this.#charge(source, began, download.count - before, download.count > before ? 0 : source.misses + 1);
     if (leads) source.probeAt = 0;
     return download;
@@ -242,6 +249,7 @@ export class StateSync {
     const { peers, epochs } = this.#parts;
     const sources = [...this.#sources.values()].filter(({ hasOffer }) => hasOffer);
     if (this.#verifies || sources.length === 0) return sources;
+
     const { oneHonest } = quorumsOf(epochs.last);
     const { all } = peers.nodes;
     const sizeBy = (nodes: KnownNode[]) =>
@@ -265,15 +273,18 @@ export class StateSync {
   async #askAll(): Promise<void> {
     const { all } = this.#parts.peers.nodes;
     for (const url of this.#sources.keys()) if (!all.some((node) => node.url === url)) this.#sources.delete(url);
+
     const asked = all.map(async (node) => {
       const source = this.#sources.get(node.url) ?? new Source();
       this.#sources.set(node.url, source);
       // After a restart, each source continues its own download. The largest of all may be a liar's.
       if (source.answeredAt === undefined)
         source.download = largestOf(this.#downloads.filter((each) => each.hasSource(node.name)));
+
       const { answeredAt, hasOffer, misses } = source;
       const restMs = hasOffer && misses === 0 ? ASK_MS.serving : ASK_MS.failing;
       if (answeredAt !== undefined && performance.now() < answeredAt + restMs) return;
+
       source.answeredAt = Number.POSITIVE_INFINITY;
       await this.#ask(node, source).catch((error) => this.#complain(node, error));
       source.answeredAt = performance.now();
@@ -286,10 +297,12 @@ export class StateSync {
     // The first question is for a begun snapshot. A new one must be recent, because members forget their statements.
     const begun = source.download ?? (source.chunks === undefined ? largestOf(this.#downloads) : undefined);
     const { height, chunks } = await offerOf(peers, node, replica.log, begun?.state.height ?? replica.log.head);
+
     const origin = this.#verifies ? '' : `${chunks}_${node.name}`;
     const known = () => this.#downloads.find((each) => each.state.height === height && each.origin === origin);
     [source.chunks, source.download] = [chunks, known()];
     if (source.download !== undefined) return;
+
     const state = await confirmedAt(peers, height);
     if (known() === undefined) this.#downloads.push(new Download(config.dataDir, state, origin));
     source.download = known();

@@ -100,6 +100,7 @@ export class SocketHost implements AppHost {
     const problem = await run.ended;
     this.#asking.delete(run);
     clearTimeout(timer);
+
     const { success, data } = schema.safeParse(run.value());
     if (problem === null && success) return data;
     throw new AppError('app-failed', `${request.request}: ${problem ?? 'the answer is malformed'}`);
@@ -116,6 +117,7 @@ export class SocketHost implements AppHost {
     let last: z.output<typeof endSchema> | undefined;
     let socket: Socket | undefined;
     let waiting: object[] | null = [request];
+
     const end = (reason: string | null) => {
       ended.resolve(reason);
       givingUp.abort();
@@ -126,11 +128,13 @@ export class SocketHost implements AppHost {
         () => reason() && end(String(reason())),
         () => undefined,
       );
+
     const send = (message: object) => {
       if (socket === undefined || waiting !== null) return waiting?.push(message);
       sendFrame(socket, message);
       if (socket.writableLength > UNREAD_BYTES_MAX) end('the supervisor does not read its calls');
     };
+
     const onMessage = (message: unknown) => {
       if (waiting !== null) {
         if (Object(message).supervisor !== PROTOCOL)
@@ -144,6 +148,7 @@ export class SocketHost implements AppHost {
         end(last.ended);
       } else receive(message);
     };
+
     let problem = 'no greeting';
     const dial = () => {
       if (givingUp.signal.aborted) return;
@@ -158,12 +163,14 @@ export class SocketHost implements AppHost {
       });
     };
     dial();
+
     const remedy = () =>
       problem === 'EACCES' ? "run this as the node's user" : 'start `synod app serve`, or the unit synod-app';
     void endAfter(
       GREETING_MS_MAX,
       () => waiting !== null && `no supervisor at ${this.#path} (${problem}): ${remedy()}`,
     );
+
     const stop = (how: 'close' | 'kill', ms: number) => {
       if (waiting !== null) return end('the supervisor has not answered');
       send({ stop: how });
@@ -203,6 +210,7 @@ export class Supervisor {
       if (ended !== null) this.#log(`synod: ${ended}\n`);
       sendFrame(socket, { ended, value }, () => socket.end());
     };
+
     // The calls wait here until the run has begun.
     const calls = new PassThrough({ objectMode: true });
     let isFirst = true;
@@ -217,6 +225,7 @@ export class Supervisor {
           : this.#answer(request).then((value) => finish(null, value));
       done.catch((error) => finish(reasonOf(error)));
     });
+
     sendFrame(socket, { supervisor: PROTOCOL });
   }
 
@@ -236,15 +245,18 @@ export class Supervisor {
   #run(slot: Slot, socket: Socket, calls: PassThrough): Promise<string | null> {
     return this.#host.using([slot], async (directory) => {
       if (!this.server.listening || socket.destroyed) return 'the supervisor stops';
+
       const { module, pinned, options } = this.#host;
       const run = launchChild({ message: (message) => sendFrame(socket, Object(message)), output: this.#log });
       this.#runs.add(run);
+
       // If the node is gone, the application still gets its clean stop.
       calls.on('end', run.close).on('data', (call: ToApp | { readonly stop: 'close' | 'kill' }) => {
         if ('stop' in call) return call.stop === 'kill' ? run.kill() : run.close();
         const isOpen = 'method' in call && call.method === 'open';
         run.send(isOpen ? { ...call, module, pinned, options, chain: { ...call.chain, directory } } : call);
       });
+
       const ended = await run.ended;
       this.#runs.delete(run);
       return ended ?? (this.server.listening ? null : 'the supervisor stops');

@@ -117,6 +117,7 @@ function describeCandidate(
     const who = voted.length === 0 ? '' : ` (${named(voted, formatter)})`;
     return `${voted.length} of ${members} ${phase}s${who}, ${quorum} are needed, missing ${named(missing, formatter)}${lasting}`;
   };
+
   const here = block === null ? 'the block itself is not here, ' : '';
   if (trusted) return `${here}${votes('acceptance', commits, acceptedAt)}`;
   return explanation.stage === 'prepared' && (preparedAt !== null || prepares.length >= quorum)

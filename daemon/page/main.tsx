@@ -43,6 +43,7 @@ function Shell() {
   useLayoutEffect(() => {
     document.title = `synod ${route}`;
   }, [route]);
+
   return (
     <>
       <Top>
@@ -67,6 +68,7 @@ function Part({ route }: { route: Route }) {
   useEffect(() => {
     if (route !== 'console') void loadExplorer().then((view) => setView(() => view));
   }, [route]);
+
   if (error) return <Headline tone="bad" words={`this page cannot show its data; ${error}`} action="reload the page" />;
   return View === null ? (
     <p class="more" role="status">

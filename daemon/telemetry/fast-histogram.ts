@@ -43,11 +43,13 @@ export class Cells<C> {
       Object.keys(labels).every((label) => names.includes(label)),
       () => `metrics: a label of ${Object.keys(labels).join(', ')} is not in the table`,
     );
+
     // The 'other' cell does not count against the limit.
     const isOther = names.length > 0 && this.#cells.size >= labelSetsMax;
     const position = isOther ? other(names) : key;
     const known = this.#cells.get(position);
     if (known !== undefined) return known;
+
     const cell = this.#make(Object.fromEntries(names.map((name) => [name, isOther ? 'other' : (labels[name] ?? '')])));
     this.#cells.set(position, cell);
     return cell;

@@ -24,6 +24,7 @@ export async function openIncidents(dataDir: string, name: string, logger: Logge
   const incidents = new Incidents(name, stored, (event, { level, ...incident }) =>
     logger[event === 'began' ? 'warn' : 'info']({ ...incident, health: level }, `an incident ${event}`),
   );
+
   let saved = '';
   let failed = false;
   let saving: Promise<void> | null = null;
@@ -41,6 +42,7 @@ export async function openIncidents(dataDir: string, name: string, logger: Logge
     }
     saving = null;
   };
+
   const timer = setInterval(() => (saving ??= save()), SAVE_MS).unref();
   const close = async () => {
     clearInterval(timer);

@@ -27,6 +27,7 @@ export class LogOutput {
     if (this.#bytes + bytes.length > waitingBytesMax) return;
     this.#waiting.push(bytes);
     this.#bytes += bytes.length;
+
     if (this.#scheduled) return;
     this.#scheduled = true;
     // All lines of a turn go in one write. If the process ends in this turn, `flush` still has them.
@@ -39,6 +40,7 @@ export class LogOutput {
       this.#scheduled = false;
       return;
     }
+
     write(this.#file, bytes, (error, written) => {
       this.#putBack(bytes.subarray(error === null ? written : 0));
       if (error === null) this.#writeAll();

@@ -71,6 +71,7 @@ export class Metrics implements Meter {
       const scale = reportedAs(name, shape) === name ? 1 : 0.001;
       this.#series.set(reportedAs(name, shape), { ...this.#create(name, shape), scale });
     }
+
     // The library's own timer for the event loop cannot be switched off. Make it rare, and drop its series.
     collectDefaultMetrics({ register: this.registry, eventLoopMonitoringPrecision: DAY_MS });
     for (const { name } of this.registry.getMetricsAsArray())
@@ -108,11 +109,13 @@ export class Metrics implements Meter {
       const names = this.#watched.document.members.map(({ name }) => name);
       this.#forgetAllBut(names);
       this.#explained(this.#watched.explain(), names);
+
       this.gauge('synod_log_lowest_height', log.lowest);
       this.gauge('synod_log_sealing_backlog_blocks', log.sealingBacklog);
       const missing = log.gaps.reduce((sum, { from, to }) => sum + to - from + 1, 0);
       this.gauge('synod_log_missing_blocks', missing);
       this.gauge('synod_backup_age_ms', this.backupAgeMs());
+
       const depths = this.#watched.queueDepths?.();
       if (depths !== undefined) {
         for (const queue of ['frames', 'inputs', 'records'] as const)
@@ -120,12 +123,14 @@ export class Metrics implements Meter {
         this.gauge('synod_queue_bytes', depths.frameBytes, { queue: 'frames' });
       }
     }
+
     if (this.#loopDelay.count > 0) {
       this.gauge('synod_event_loop_delay_ms', this.#loopDelay.percentileMs(50), { quantile: '0.5' });
       this.gauge('synod_event_loop_delay_ms', this.#loopDelay.percentileMs(99), { quantile: '0.99' });
       this.gauge('synod_event_loop_delay_ms', this.#loopDelay.maxMs, { quantile: '1' });
       this.#loopDelay.reset();
     }
+
     this.#flushCounters();
     return this.registry.metrics();
   }
@@ -154,9 +159,11 @@ export class Metrics implements Meter {
     this.gauge('synod_highest_seen_height', now.highestSeen);
     for (const phase of phases) this.gauge('synod_phase', now.phase === phase ? 1 : 0, { phase });
     this.gauge('synod_quarantined', now.phase === 'quarantine' ? 1 : 0);
+
     this.gauge('synod_blocks_in_flight', now.inFlight);
     this.gauge('synod_mempool_bundles', now.mempool.bundles);
     this.gauge('synod_mempool_bytes', now.mempool.bytes);
+
     this.gauge('synod_peers_connected', now.peers.filter((peer) => peer.connected).length);
     for (const view of now.peers) {
       const { replica, height, votes } = view;
@@ -166,18 +173,17 @@ export class Metrics implements Meter {
       const ratio = votes === null || votes.of === 0 ? 1 : votes.heard / votes.of;
       this.gauge('synod_peer_votes_ratio', ratio, { peer });
     }
+
     this.gauge('synod_view_timeout_ms', now.timeoutMs);
     this.gauge('synod_primary_late_ms', now.pace?.lateMs ?? 0);
     this.gauge('synod_clock_offset_ms', now.clock?.offMs ?? 0);
     this.gauge('synod_chain_ahead_ms', now.clock?.chainAheadMs ?? 0);
     for (const what of waitKinds)
       this.gauge('synod_waits', now.waits.filter((wait) => wait.what === what).length, { what });
-    this.count(
-      'synod_view_changes_total',
-      {},
-      now.viewChanges < this.#viewChanges ? now.viewChanges : now.viewChanges - this.#viewChanges,
-    );
-    // The count restarts with each epoch.
+
+    // The core's count restarts with each epoch.
+    const hasRestarted = now.viewChanges < this.#viewChanges;
+    this.count('synod_view_changes_total', {}, hasRestarted ? now.viewChanges : now.viewChanges - this.#viewChanges);
     this.#viewChanges = now.viewChanges;
   }
 

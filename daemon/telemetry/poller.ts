@@ -96,6 +96,7 @@ export class Poller {
     const { nodes, url, learnsEpochs } = this.#request;
     const { signal } = this.#closing;
     if (url === undefined) return this.#forget('no-address');
+
     do {
       const node = { name: this.#name, url, expected: this.#key };
       const problem = await nodes.visit(node, (line) => this.#poll(line));
@@ -118,10 +119,13 @@ export class Poller {
       const refused = learnsEpochs && learnProofs(epochs, message.proofs);
       if (refused) line.end(refused.code);
     };
+
     await line.ready;
     do {
-      if (learnsEpochs && (this.#last === null || this.#last.report.explanation.epoch > epochs.last.epoch))
-        await line.send({ kind: 'query-epochs', from: asEpoch(epochs.last.epoch + 1) });
+      const needsEpochProofs =
+        learnsEpochs && (this.#last === null || this.#last.report.explanation.epoch > epochs.last.epoch);
+      if (needsEpochProofs) await line.send({ kind: 'query-epochs', from: asEpoch(epochs.last.epoch + 1) });
+
       const nonce = randomBytes(32);
       const at = performance.now();
       const answer = await line.ask({ kind: 'query-explain', nonce }, 'explain-here');
@@ -147,15 +151,18 @@ export class Poller {
     if (!equalBytes(message.nonce, nonce)) return 'report-stale';
     const key = this.#key;
     if (!key || !native.verify(key, frameSigningBytes(chainId, kind, payload), signature)) return 'frame-signature';
+
     this.#reportBytes = message.report.length;
     const report = decodeReport(message.report);
     if (report === null) return 'report-malformed';
     if (report.damage?.some(({ part, isHealed }) => part === 'promises' && !isHealed)) return WITHOUT_PROMISES;
     // A new member briefly remains an observer, which has no peers.
     if (report.explanation.peers.length === 0 && this.#memberKey !== undefined) return 'still-observer';
+
     const roundTripMs = performance.now() - at;
     this.#last = { report, at, freshMs: FRESH_MS + this.#pauseMs + 3 * Math.min(roundTripMs, ROUND_TRIP_MS_MAX) };
     this.isSettled = true;
+
     if (report.wallClock !== undefined) {
       const most = Date.now() - report.wallClock;
       this.aheadMs = Math.min(most, Math.max(0, most - roundTripMs - REPORT_MS));

@@ -114,6 +114,7 @@ export class Reporter {
     const { replica, name: localNode } = parts;
     this.service = new ServiceMeter(parts.meter, () => replica.document.parameters.viewTimeoutMs);
     this.#measured = this.service.read(0, 0);
+
     this.#watch = new NetworkWatch({
       ...parts,
       genesis: replica.genesis,
@@ -122,6 +123,7 @@ export class Reporter {
       own: () => this.#whole(),
       timeoutMs: FIRST_ANSWER_MS,
     });
+
     this.#unsubscribe = replica.subscribe({
       decided: (blocks) => {
         for (const { block } of blocks) this.#decided(block);
@@ -162,7 +164,9 @@ export class Reporter {
 
   /** Returns the overview once all members have answered or failed. All callers share one health check. */
   healthStatus(): Promise<NetworkOverview> {
-    this.#checking ??= this.#watch.checkHealth({ look: () => this.overview() }).finally(() => (this.#checking = null));
+    this.#checking ??= this.#watch
+      .checkHealth({ getOverview: () => this.overview() })
+      .finally(() => (this.#checking = null));
     return this.#checking;
   }
 
@@ -180,6 +184,7 @@ export class Reporter {
     const { document } = this.#parts.replica;
     const limitMs = overdueMs(document.parameters.viewTimeoutMs);
     if (!state || (app?.stage !== 'behind' && (state.lagMs ?? 0) < limitMs)) return false;
+
     this.#troubled();
     const others = [...this.#watch.pollers.values()].flatMap(({ report }) => (!report?.app && report?.state) || []);
     const ahead = others.filter(({ executed, lagMs = 0 }) => executed > state.executed && lagMs < limitMs / 4);
@@ -216,10 +221,12 @@ export class Reporter {
     try {
       if (outflow) this.#uplink.note(performance.now(), outflow(), replica);
       meter.gauge('synod_uplink_slow', Number(this.#uplink.slow !== undefined));
+
       const overview = this.#look();
       const { service } = overview;
       incidents.note(this.#isMember ? overview : null, Date.now(), performance.now());
       meter.gauge('synod_observer_cut_off', Number(replica.reach?.().isCutOff ?? false));
+
       if (!this.#isMember) return;
       for (const code of CODES_IN_USE) meter.gauge('synod_service', Number(code === service.code), { code });
       meter.gauge('synod_submission_wait_ms', service.waitingMs);
@@ -285,11 +292,13 @@ export class Reporter {
     this.#header = headerBytes;
     if (bundles.length > 0) this.service.ordered();
     if (this.#takesBlock()) this.ring.add(blockEntry(header, toHex(hash), this.#parts.replica.document));
+
     for (const { digest } of bundles) {
       if (this.#timed.size === 0) return;
       const timed = this.#timed.get(prefixOf(digest));
       if (timed === undefined || !equalBytes(timed.digest, digest)) continue;
       this.#timed.delete(prefixOf(digest));
+
       const commit = { height: header.height, ms: Math.round(performance.now() - timed.since) };
       this.ring.add({ type: 'commit', at: Date.now(), ...commit });
       // One sample for each block, so that the longest wait survives the burst after an outage.

@@ -69,7 +69,7 @@ const RETRY_MS = 3_000;
 const STREAK = { answers: 3, ms: 6_000 };
 /** A habit covers between one and two of these periods, and is forgotten after one without a success. */
 const HABIT_MS = 1_200_000;
-/** These callers come and go as they like. */
+/** These callers have no regular pattern of requests. */
 const WITHOUT_HABITS = [ANONYMOUS, 'application', 'operator'];
 const ANSWERS_KEPT = 32;
 /** No trial sees failing outcomes, and users may come rarely. So outcomes are remembered for longer. */
@@ -118,15 +118,18 @@ class User {
       Object.assign(this, { failure: undefined, retries: 0, failures: { share: 0, code: '' } });
     this.answeredAt = now;
     this.waitsFrom = now;
+
     const streak = this.#streak;
     if (result === SERVED) this.#succeeded(now);
     else if (streak.answers++ === 0) streak.from = now;
-    // Nobody repeats a timer.
+
+    // A mild failure counts only when it repeats. A timer's exception counts at once, because nobody retries a timer.
     if (isMild(result) && result !== 'timer-threw') {
       const isLasting = streak.answers >= STREAK.answers && now - streak.from >= STREAK.ms;
       this.failure = isLasting ? { code: result, from: streak.from } : undefined;
       return;
     }
+
     if (result === SERVED) this.retries += SHARE.weight * (Number(this.failure !== undefined) - this.retries);
     else this.failures.code = result;
     this.failures.share += SHARE.weight * (Number(result !== SERVED) - this.failures.share);
@@ -159,9 +162,11 @@ class User {
     const ageMs = Math.round(now - (isOverdue ? this.waitsFrom : this.answeredAt));
     const mustRetry = this.retries > SHARE.retries;
     if (!isOverdue && ageMs > memoryMs) return [];
+
     // A rare success among many failures is no service.
     if (mustRetry && this.failures.share > SHARE.failures)
       return [{ name, ageMs, mustRetry, failure: { code: this.failures.code, ms: ageMs + RETRY_MS } }];
+
     const mayRetry = failure !== undefined && failure.code !== 'overdue' && failure.ms < RETRY_MS;
     const hasNoSuccess = failure === undefined && now - (this.#periods[0]?.to ?? Number.NEGATIVE_INFINITY) > memoryMs;
     if (mayRetry || hasNoSuccess) return mustRetry ? [{ name, ageMs, mustRetry }] : [];
@@ -263,23 +268,29 @@ export class ServiceMeter {
     this.#tallies.set(kind, tally);
     tally.users.set(name, user);
     if (user.open++ === 0) user.waitsFrom = this.#now();
+
     let isOpen = true;
     const end = (given: string) => {
       if (!isOpen) return;
       isOpen = false;
       user.open -= 1;
+
       const now = this.#now();
       if (OF_CHANGE.test(given)) return;
       if (given !== SERVED && given !== WITHDRAWN) this.refused(given);
+
       const limitMs = this.#limitMs() / (given === WITHDRAWN || given === HUNG_UP ? 2 : 1);
       const isLate = now - arrivedAt > limitMs;
-      if (name === ANONYMOUS && SELF_MADE.test(given) && !(isLate && given === HUNG_UP)) return;
+      const isSelfInflicted = name === ANONYMOUS && SELF_MADE.test(given) && !(isLate && given === HUNG_UP);
+      if (isSelfInflicted) return;
+
       // A late read has failed. A late submission has not, because every outage ends with those.
       // But if further outcomes wait behind a late one, the application does not keep up.
       const isDone =
         (given === SERVED || isMild(given)) && (kind === 'receipt' || (kind === 'outcome' && user.open === 0));
       const result = !isDone && isLate ? 'overdue' : given;
       if (result === WITHDRAWN) return;
+
       user.answered(result, now, memoryMsOf(kind));
       this.#meter.count('synod_user_requests_total', { kind, result });
       if (result !== SERVED) return;

@@ -34,15 +34,19 @@ export class UplinkMeter {
   note(now: number, { bytes, queueMs }: Outflow, replica: ReplicaPort): void {
     const needMbit = replica.document.parameters.uplinkMbit;
     if (now - this.#measuredAt > VALID_MS || needMbit !== this.slow?.needMbit) this.slow = undefined;
+
     const { isFull = false, lagMs = 0 } = replica.uplink?.() ?? {};
     if (!isFull) this.#span = null;
     else this.#span ??= { at: now, bytes, samples: 0, queued: 0 };
     const span = this.#span;
     if (span === null) return;
+
     span.samples += 1;
-    if (queueMs <= QUEUE_MS / 4 + 2 * lagMs) return;
+    const showsNoQueue = queueMs <= QUEUE_MS / 4 + 2 * lagMs;
+    if (showsNoQueue) return;
     span.queued += 1;
     if (now - span.at < SPAN_MS) return;
+
     this.#span = null;
     if (span.queued < QUEUED_MIN * span.samples) return;
     const mbit = (8 * (bytes - span.bytes)) / (1_000 * (now - span.at));

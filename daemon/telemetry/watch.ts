@@ -73,13 +73,14 @@ export class NetworkWatch {
    * [CON-7] Waits until each member has answered or failed. If something is wrong and unless `isBrief`, watches a
    * moment longer, to expose false reports.
    */
-  async checkHealth({ isBrief = false, look = () => this.look() }): Promise<NetworkOverview> {
+  async checkHealth({ isBrief = false, getOverview = () => this.look() }): Promise<NetworkOverview> {
     const { timeoutMs } = this.#parts;
     const isGathered = () => [...this.pollers.values()].every(({ isSettled }) => isSettled);
-    look();
+    getOverview();
     for (const end = performance.now() + 2 * timeoutMs; !isGathered() && performance.now() < end; ) await sleep(20);
+
     for (const end = performance.now() + DISPUTE_MS + 3 * POLL_MS; ; await sleep(POLL_MS / 2)) {
-      const overview = look();
+      const overview = getOverview();
       const isClear = overview.phase === 'unreachable' || (overview.level === 'well' && !this.overview.isSettling);
       if (isBrief || isClear || performance.now() > end) return overview;
     }
@@ -109,6 +110,7 @@ export class NetworkWatch {
       this.pollers.get(name)?.close();
       this.pollers.delete(name);
     }
+
     this.#members = members;
     for (const member of members.filter(({ name }) => !this.pollers.has(name))) {
       const request = { nodes: this.#nodes, url: urlOf(member), pauseMs: () => this.#pauseMs, learnsEpochs: !own };

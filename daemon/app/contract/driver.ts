@@ -50,9 +50,11 @@ export function readOptions(args: readonly string[], rpcPort: number): LocalOpti
   const end = tokens.find(({ kind }) => kind === 'positional')?.index ?? args.length;
   const unknown = tokens.find((token) => token.index < end && token.kind === 'option' && !(token.name in options));
   if (unknown !== undefined) throw new Error(`${args[unknown.index]} is unknown before the program; ${USAGE}`);
+
   const { values } = parseArgs({ args: args.slice(0, end), options });
   const [, host, port] = /^\[?(.+?)\]?:(\d{1,5})$/.exec(values.rpc ?? `127.0.0.1:${rpcPort}`) ?? [];
   if (host === undefined || Number(port) > 65_535) throw new Error(`--rpc ${values.rpc} is no address; ${USAGE}`);
+
   const anyVersion = values['any-version'] === true;
   return { host, port: Number(port), genesis: values.genesis, anyVersion, command: args.slice(end) };
 }
@@ -67,12 +69,14 @@ export function readGenesisFile(
   read = parsePortable,
 ): object {
   if (genesisSha256 === undefined && file === undefined) return {};
+
   const bytes = file === undefined ? undefined : readFileSync(file);
   if (bytes !== undefined && sha256(bytes).toString('hex') === genesisSha256) {
     const text = decodeUtf8(bytes);
     if (text === undefined) throw new Error(`${file} is not UTF-8`);
     return Object(read(text));
   }
+
   throw new Error(
     genesisSha256 === undefined
       ? 'the settings have no genesisSha256; leave out --genesis'

@@ -22,9 +22,11 @@ export const SKIPPED: Refusal = { refused: 'skipped' };
  */
 export function withoutSkipped(block: OrderedBlock): { kept: OrderedBlock; isSkipped: readonly boolean[] } {
   if (block.skipped === undefined) return { kept: block, isSkipped: [] };
+
   const hashes = new Set(block.skipped.map(toHex));
   const isSkipped = block.transactions.map((transaction) => hashes.has(transactionHashHex(transaction)));
   if (!isSkipped.includes(true)) return { kept: block, isSkipped };
+
   const keep = <Item>(items: readonly Item[]) => items.filter((_, position) => !isSkipped[position]);
   const indexes = keep(block.indexes ?? [...isSkipped.keys()]);
   const kept = { ...block, transactions: keep(block.transactions), submitters: keep(block.submitters), indexes };

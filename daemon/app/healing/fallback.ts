@@ -60,10 +60,12 @@ export class Fallback {
     const { host, epochs, logger } = this.#parts;
     const saved = await this.usable();
     if (saved === null || !isCertified(saved, epochs)) return false;
+
     // An operator who has set a state aside after a patch must not get the same state again.
     const namedBy = (documents: typeof epochs.documents) =>
       JSON.stringify([appAt(documents, saved.height), skippedAt(documents, saved.height)]);
     if (namedBy(epochs.documents.slice(0, saved.epoch + 1)) !== namedBy(epochs.documents)) return false;
+
     try {
       await host.clearDraft();
       await restoreSaved(host, 'draft', options, this.#folder, saved);
@@ -81,17 +83,23 @@ export class Fallback {
     const { isDiskShort, replica, epochs, offersOf, certify } = this.#parts;
     const began = performance.now();
     if (!app.has.healing || !app.has.snapshots || began < this.#restUntil) return;
+
     const from = contiguousFrom(replica.log);
     const canReplay = from <= 1 && app.code.versions.includes((appAt(epochs.documents, 1) ?? UNNAMED).version);
     const old = await this.usable(replica.log.lowest);
+    // An unusable fallback may be damaged, so check its files before they are deleted.
     if (old === null) for await (const _ of this.scrub());
     if (old === null || canReplay) await this.#drop();
-    if (canReplay || (old?.height ?? 0) >= Math.floor((from + height) / 2) || (await isDiskShort())) return;
+
+    const isRecentEnough = (old?.height ?? 0) >= Math.floor((from + height) / 2);
+    if (canReplay || isRecentEnough || (await isDiskShort())) return;
+
     const offers = offersOf(app);
     const offer = await offers.atLeast(height, 'fallback');
     const state = offer && offer.height > (old?.height ?? from - 2) && states.get(offer.height);
     const statements = state && (await certify(state));
     if (!offer || !state || !statements) return;
+
     const chunks = download((_, at, part = 0) => offers.part(at, part, 'fallback'), offer);
     const draft = await newDraft(this.#folder);
     try {
@@ -110,7 +118,12 @@ export class Fallback {
   async *scrub(): AsyncGenerator<void> {
     const change = this.#change;
     await change;
-    if (contentOf(this.#folder).length === 0 || (yield* checkSaved(this.#folder)) || change !== this.#change) return;
+    if (contentOf(this.#folder).length === 0) return;
+
+    const isIntact = yield* checkSaved(this.#folder);
+    const wasReplacedMeanwhile = change !== this.#change;
+    if (isIntact || wasReplacedMeanwhile) return;
+
     await this.#parts.damage.found('state', FALLBACK_DAMAGE);
     await this.#drop();
   }

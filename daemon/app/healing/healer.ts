@@ -91,17 +91,21 @@ export class Healer {
     const { executor, replica, damage, host, fallback } = this.#parts;
     let lack = await recordLack(damage, app, replica.log.lowest);
     if (lack !== null && (await this.#askPeers(app, lack))) return;
-    if (damage.has('state') || (damage.has('outcomes') && !lack?.isDamaged)) {
+
+    const mayBeHealed = damage.has('state') || (damage.has('outcomes') && !lack?.isDamaged);
+    if (mayBeHealed) {
       this.#mayHaveAside = true;
       for (const pass = this.scrub(); !(await paced(pass.next())).done; );
       lack = await recordLack(damage, app);
       if (executor.process !== app) return;
       await Promise.all([damage.healed('state'), lack?.isDamaged || damage.healed('outcomes')]);
     }
+
     if (lack === null && this.#mayHaveAside) {
       await host.clearDraft('damaged');
       this.#mayHaveAside = false;
     }
+
     await fallback.renew(app, executor);
   }
 
@@ -113,9 +117,11 @@ export class Healer {
       const options = { what: 'outcomes', turnMs: TURN_MS, answerMs: TURN_MS, progress, logger, signal };
       this.#search = { app, end, transfer: peers.nodes.transfer(options) };
     }
+
     const search = this.#search;
     const { transfer } = search;
     if (transfer.pauseMs > 0) return transfer.futileRounds < SEARCHES_MIN;
+
     const hasRoom = isDamaged || !(await isDiskShort());
     let hasAnswer = false;
     await transfer.round(async (turn) => {
@@ -124,6 +130,7 @@ export class Healer {
       return isDone;
     });
     if (transfer.futileRounds < SEARCHES_MIN || signal.aborted) return true;
+
     const canRebuild = isDamaged && (contiguousFrom(replica.log) <= 1 || (await fallback.usable()) !== null);
     if (canRebuild) await app.kill(`state-damaged: no peer has the outcomes just below number ${end}`);
     // A node that is cut off must not tell its users that the outcomes are pruned (FINAL-1).
@@ -136,6 +143,7 @@ export class Healer {
     while (search.end !== undefined && !isOver()) {
       const batch = await line.askApp('outcomes', search.end);
       if (batch === null) break;
+
       const lack = await paced(search.app.fill(this.#parts.replica.log.lowest, batch));
       if (lack?.end === search.end) break;
       gained(Math.abs(search.end - (lack?.end ?? 0)));

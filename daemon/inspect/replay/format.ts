@@ -140,6 +140,7 @@ function record(type: number, small: readonly Bytes[], large: readonly Bytes[] =
     start.set(part, at);
     at += part.length;
   }
+
   const crc = large.reduce((sum, part) => crc32(part, sum), crc32(start.subarray(HEAD_BYTES)));
   const head = new DataView(start.buffer);
   head.setUint32(0, start.length - HEAD_BYTES + lengthOf(large));
@@ -151,8 +152,8 @@ function record(type: number, small: readonly Bytes[], large: readonly Bytes[] =
 // ---- reading --------------------------------------------------------------------------------------------------------
 
 /**
- * How a segment ends. `end`: with its end record. `cut`:
- * between records, as the process was killed or still runs. `torn`: inside a record.
+ * How a segment ends: with its end record (`end`), between two records (`cut`), or inside a record (`torn`).
+ * A segment is cut if its process was killed or still runs.
  */
 export type Stop =
   | { readonly kind: 'end' | 'cut' | 'torn' }
@@ -201,9 +202,10 @@ export const ENDS_EARLY: SegmentRefusal = {
 export function readStart(bytes: Bytes): (SegmentStart & { readonly next: number }) | SegmentRefusal {
   if (bytes.length < tag.length || !equalBytes(bytes.subarray(0, tag.length), tag))
     return { refused: 'recording-malformed', problem: 'not a segment of a flight recording' };
+
   let at = tag.length;
   let stop: Stop | null = null;
-  const next = (): Bytes | null => {
+  const readNextRecord = (): Bytes | null => {
     const found = recordAt(bytes, at);
     if (!(found instanceof Uint8Array)) {
       stop = found;
@@ -212,10 +214,12 @@ export function readStart(bytes: Bytes): (SegmentStart & { readonly next: number
     at += HEAD_BYTES + found.length;
     return found;
   };
-  const first = next();
+
+  const first = readNextRecord();
   const head = first === null ? null : headIn(first);
   if (head !== null && 'refused' in head) return head;
-  const second = head === null ? null : next();
+
+  const second = head === null ? null : readNextRecord();
   if (head === null || second === null || second[0] !== TYPE.state) return withoutState(stop);
   if (second.length > 1 + STATE_BYTES_MAX) return { refused: 'recording-malformed', problem: 'its state is too large' };
   return { head, keyframe: second.subarray(1), next: at };
@@ -229,9 +233,11 @@ export function entryAt(bytes: Bytes, at: number, stepsBefore: number): SegmentE
   if (!(body instanceof Uint8Array)) return { stop: body, end: null };
   if (stepsBefore === STEPS_MAX && body[0] !== TYPE.end)
     return { stop: { kind: 'damaged', at, problem: 'more steps than a segment holds' }, end: null };
+
   const next = at + HEAD_BYTES + body.length;
   const step = stepIn(body);
   if (step !== null) return { step, next };
+
   const end = endIn(body);
   if (end !== null && next === bytes.length) return { stop: { kind: 'end' }, end };
   return {
@@ -250,6 +256,7 @@ function recordAt(bytes: Bytes, at: number): Bytes | Stop {
   const left = bytes.length - at;
   if (left === 0) return { kind: 'cut' };
   if (left < HEAD_BYTES) return { kind: 'torn' };
+
   const reader = new LayoutReader(bytes.subarray(at, at + HEAD_BYTES));
   const length = reader.u32();
   const bodyCrc = reader.u32();
@@ -259,6 +266,7 @@ function recordAt(bytes: Bytes, at: number): Bytes | Stop {
     if (bytes.subarray(at).every((byte) => byte === 0)) return { kind: 'torn' };
     return { kind: 'damaged', at, problem: 'the checksum of a length is wrong' };
   }
+
   if (length > left - HEAD_BYTES) return { kind: 'torn' };
   const body = bytes.subarray(at + HEAD_BYTES, at + HEAD_BYTES + length);
   if (length === 0 || crc32(body) !== bodyCrc)
@@ -286,19 +294,16 @@ function headIn(body: Bytes): SegmentHead | SegmentRefusal {
       refused: 'recording-version',
       problem: `a recording of version ${version}; this program reads version ${RECORDING_VERSION}`,
     };
+
   const gap = gaps.find((known) => known === why);
-  const isWhole = isNumber(number) && isNumber(replica) && isNumber(startedAt) && isNumber(missed);
-  if (
-    !isWhole ||
-    !isText(member) ||
-    !isText(software) ||
-    gap === undefined ||
-    !isBytes(genesis) ||
-    !(epoch === null || isBytes(epoch))
-  )
+  const hasNumbers = isNumber(number) && isNumber(replica) && isNumber(startedAt) && isNumber(missed);
+  const hasTexts = isText(member) && isText(software) && gap !== undefined;
+  const hasDocuments = isBytes(genesis) && (epoch === null || isBytes(epoch));
+  if (!hasNumbers || !hasTexts || !hasDocuments)
     return { refused: 'recording-malformed', problem: 'it does not identify its replica' };
   if (!isBytes(chainId) || chainId.length !== 32)
     return { refused: 'recording-malformed', problem: 'it does not identify its chain' };
+
   return {
     number,
     chainId: asHash(chainId),

@@ -40,9 +40,11 @@ export function originOf(file: string, head: SegmentHead): Origin | RecordingPro
     return refuse('recording-malformed', 'its genesis document is too large');
   const genesis = parseGenesis(native, head.genesis, new TextDecoder().decode(head.genesis));
   if ('refused' in genesis) return refuse('recording-malformed', `its genesis document: ${genesis.field}`);
+
   const { sha256 } = native;
   const document = head.epoch === null ? genesisEpoch(sha256, genesis) : decodeEpoch(sha256, head.epoch);
   if ('refused' in document) return refuse('recording-malformed', `the document of its epoch: ${document.field}`);
+
   const isOfChain = equalBytes(genesis.chainId, head.chainId) && equalBytes(document.chainId, head.chainId);
   if (!isOfChain || document.members[head.replica]?.name !== head.member)
     return refuse('recording-malformed', 'its genesis document is not that of its chain and member');

@@ -23,7 +23,6 @@
 // The other files of this folder:
 //   format.ts  the bytes of a segment
 //   origin.ts  the chain, epoch and member that a segment names
-//   cursor.ts  a replay that reads its file piece by piece, for a browser
 //   words.ts   describes the inputs and effects of a step
 
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';
@@ -81,6 +80,7 @@ export class SegmentReplay {
     const options = { genesis, document, self: head.replica, crypto: native };
     const core = restoreCore(options, keyframe);
     if (!('refused' in core)) return new SegmentReplay(origin, core, done);
+
     if (core.refused === 'keyframe-malformed')
       return { refused: 'recording-damaged', file, problem: `its state cannot be read: ${core.problem}` };
     const versions = `synod ${head.software} wrote it`;
@@ -103,6 +103,7 @@ export class SegmentReplay {
     const { head, document, file } = this.#origin;
     this.#done += 1;
     const name = { segment: head.number, step: this.#done };
+
     const step = decodeStep(record.inputs, { sha256: native.sha256, parameters: document.parameters });
     if ('refused' in step)
       return { refused: 'recording-malformed', file, problem: `step ${stepText(name)}: ${step.problem}` };
@@ -118,6 +119,7 @@ export class SegmentReplay {
       if (record.digest === null) return { name, ...step, ready: null, threw };
       return { name, what: 'threw', problem: `the core throws now: ${threw}` };
     }
+
     if (record.digest === null) return { name, what: 'threw-not', problem: `the core threw then: ${record.threw}` };
     if (digestOf(ready) === record.digest) return { name, ...step, ready, threw: '' };
     return { name, what: 'ready', problem: 'the output of the core differs from the recording' };

@@ -80,6 +80,7 @@ export function describeEffects(ready: Ready, nameOf: NameOf): Told[] {
   const to = (whom: Audience) =>
     whom === 'all' ? 'to all' : `to ${(typeof whom === 'number' ? [whom] : whom).map(nameOf).join(', ')}`;
   const told: Told[] = [];
+
   for (const { from, code, kind } of ready.refusals)
     told.push({ what: 'refusal', from: nameOf(from), code, kind, words: `refuses ${nameOf(from)}'s ${kind}: ${code}` });
   for (const { culprit, first, second } of ready.evidence)
@@ -90,6 +91,7 @@ export function describeEffects(ready: Ready, nameOf: NameOf): Told[] {
     });
   for (const event of ready.events)
     told.push({ what: 'event', event: event.type, words: describeEvent(event, nameOf) });
+
   for (const { block } of ready.deliver) {
     const { height, transactionCount } = block.header;
     const words = `decides height ${height} with ${transactionCount} transactions, ${short(block.hash)}`;
@@ -97,6 +99,7 @@ export function describeEffects(ready: Ready, nameOf: NameOf): Told[] {
   }
   for (const { digest, code } of ready.admissions)
     told.push({ what: 'admission', code, words: `bundle ${short(digest)}: ${code}` });
+
   for (const { pledge, to: whom } of ready.pledges) {
     const words = `pledges ${describeMessage(pledge)}${whom === undefined ? '' : ` ${to(whom)}`}`;
     told.push({ what: 'pledge', kind: pledge.kind, words });
@@ -106,6 +109,7 @@ export function describeEffects(ready: Ready, nameOf: NameOf): Told[] {
     told.push({ what: 'lock', view, height, words: `locks height ${height} of view ${view}` });
   }
   if (ready.lead !== null) told.push({ what: 'lead', view: ready.lead, words: `wants to lead view ${ready.lead}` });
+
   for (const each of ready.send)
     told.push({
       what: 'send',
@@ -120,6 +124,7 @@ export function describeEffects(ready: Ready, nameOf: NameOf): Told[] {
     });
   for (const { request, to: whom } of ready.serve)
     told.push({ what: 'serve', kind: request.kind, words: `answers ${describeMessage(request)} of ${nameOf(whom)}` });
+
   if (ready.records.length > 0) told.push({ what: 'records', words: `writes ${describeRecords(ready.records)}` });
   return told;
 }

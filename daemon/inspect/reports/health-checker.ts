@@ -65,8 +65,8 @@ export class HealthChecker {
   }
 
   /**
-   * Returns the credible reports of this epoch, and the findings. `now` is monotonic; `ageMs` is the age of the oldest
-   * report; `down` refuse connections.
+   * Returns the credible reports of this epoch, and the findings. `now` is monotonic, and `ageMs` is the age of the
+   * oldest report. `down` has the members whose hosts refuse connections.
    */
   checkHealth(
     all: ReadonlyMap<ReplicaId, SelfReport>,
@@ -83,11 +83,13 @@ export class HealthChecker {
       this.#heard.add(id);
     }
     for (const [id, { explanation }] of current) this.#check(id, explanation);
+
     const unrefuted = current.filter(([id]) => !this.#lies.has(id));
     const findings = this.#fork === null ? [] : [this.#fork];
     const find = (code: string, id: ReplicaId, words: string) =>
       findings.push({ code, who: [members[id]!.name], words: `${members[id]!.name} ${words}` });
     for (const [id, lie] of this.#lies) find('false-report', id, `lies about its state: it ${lie}`);
+
     // If an honest member is in a later epoch, the health checker is the one that is behind.
     const isLate =
       [...all.values()].filter((each) => each.explanation.epoch > epoch).length > quorumsOf(this.document).f;
@@ -96,12 +98,13 @@ export class HealthChecker {
     const isDisputed = (id: ReplicaId) => now - ageMs - (this.#disputedSince.get(id) ?? now) >= DISPUTE_MS;
     for (const [id, { explanation }] of all) {
       const others = unrefuted.filter(([other]) => other !== id).map(([, report]) => report.explanation);
-      const dispute =
-        this.#lies.has(id) || (isLate && explanation.epoch > epoch) ? null : this.#dispute(explanation, others);
+      const skipsComparison = this.#lies.has(id) || (isLate && explanation.epoch > epoch);
+      const dispute = skipsComparison ? null : this.#dispute(explanation, others);
       if (dispute === null) continue;
       this.#disputedSince.set(id, before.get(id) ?? now);
       if (isDisputed(id)) find('disputed-report', id, `is contradicted by the others: it ${dispute}`);
     }
+
     const credible = unrefuted.filter(([id]) => !isDisputed(id)).map(([, report]) => report);
     const proven = this.#convictions.among(members, all, now);
     const reports = credible.map((report) => this.#corroborated(report, credible, proven, down));
@@ -116,6 +119,7 @@ export class HealthChecker {
       const who = reports.flatMap(({ explanation: its }) => (its.proven.includes(id) ? members[its.self]!.name : []));
       if (who.length > 0) groups.set(`${who}`, { who, accused: [...(groups.get(`${who}`)?.accused ?? []), name] });
     }
+
     return [...groups.values()].map(({ who, accused }) => {
       const accusers = `${who.length} of ${members.length} members (${who.join(', ')})`;
       const words = `${accusers} ${who.length === 1 ? 'accuses' : 'accuse'} ${accused.join(', ')} without evidence that could be verified`;
@@ -132,11 +136,13 @@ export class HealthChecker {
     const certificate = decodeCertificate(report.certificate);
     // Until the first block of an epoch, the newest certificate is from an earlier one.
     if (!('refused' in certificate) && certificate.epoch < this.document.epoch) return;
+
     const signers = this.#signers;
     if ('refused' in certificate || !canDecide(certificate, signers) || verifyVotes(certificate, signers) !== null) {
       this.#lies.set(id, 'sent a certificate that proves no block');
       return;
     }
+
     const { height, hash } = certificate;
     if (!equalBytes(this.#hashes.get(height) ?? hash, hash))
       this.#fork ??= {
@@ -144,6 +150,7 @@ export class HealthChecker {
         who: [],
         words: `the chain has forked: two blocks are certified at height ${height}`,
       };
+
     this.#hashes.set(height, hash);
     if (this.#hashes.size > HASHES_MAX) this.#hashes.delete(this.#hashes.keys().next().value!);
     if (height > this.head.height) this.head = { height, hash };
@@ -172,11 +179,13 @@ export class HealthChecker {
     const many = (says: (other: Explanation) => boolean) => others.filter(says).length > quorumsOf(this.document).f;
     if (epoch < this.document.epoch || !isByzantine(this.document.protocol)) return null;
     if (epoch > this.document.epoch) return many(() => true) ? `reports epoch ${epoch} without a proof` : null;
+
     const toldLess = (field: 'height' | 'view') => (other: Explanation) =>
       other.peers.some((peer) => peer.replica === self && answers(other, peer) && peer[field] < claim[field]);
     const isAlone = others.length >= quorumsOf(this.document).quorum && others.every((other) => other.height < height);
     if (height > this.head.height && (isAlone || many(toldLess('height'))))
       return `reports height ${height} without a proof`;
+
     if (isBetweenViews(claim) || phase === 'quarantine') return null;
     if (many((other) => other.view === view && other.primary !== primary))
       return `reports another primary for view ${view}`;
@@ -196,16 +205,19 @@ export class HealthChecker {
     const { oneHonest, f } = quorumsOf(this.document);
     const many = (says: (other: Explanation) => boolean) => all.filter(says).length >= oneHonest;
     const { self, disks, peers } = report.explanation;
+
     const isAway = (id: ReplicaId) => {
       if (all.some((other) => other.self === id)) return false;
       const misses = (other: Explanation) => !hears(other, id);
       return !many((other) => hears(other, id)) && (many(misses) || (down.includes(id) && all.some(misses)));
     };
+
     // A member's statuses tell its peers whether its disk is low.
     const isDenied = many((other) => hears(other, self) && !other.disks.low.includes(self));
     const low = [...new Set(disks.low)].filter(
       (id) => (id === self && !isDenied) || many((other) => other.disks.low.includes(id)),
     );
+
     const explanation = {
       ...report.explanation,
       proven,

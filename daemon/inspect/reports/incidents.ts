@@ -21,8 +21,8 @@
 // A trouble that still lasts is named after its own cause, and takes in only warnings about the same members.
 // Otherwise a member that is down now would hide behind one that is back.
 //
-// Example: of four members, three report an outage with waits of 20 s, 21 s and 900 s. The confirmed incident shows 21
-// s.
+// Example: of four members, three report an outage with waits of 20 s, 21 s and 900 s.
+// The confirmed incident shows 21 s.
 
 import { z } from 'zod';
 import { printable, printableUpTo } from '../../../protocol/base/printable.ts';
@@ -42,7 +42,7 @@ const BRIEF_MS = 300_000;
 const GAP_MS = 5_000;
 /** If the two clocks differ by more than this between two looks, the wall clock was set. */
 const CLOCK_STEP_MS = 1_000;
-/** A cause has its full words after this time. Later ones may describe the recovery. */
+/** A cause's description is final after this time, because later descriptions may be about the recovery. */
 const WORDS_MS = 15_000;
 const CAUSES_MAX = 32;
 const WHO_MAX = 16;
@@ -140,6 +140,7 @@ export class Incidents {
       for (const incident of new Set([...this.#kept, ...[...this.#open.values()].map((open) => open.incident)]))
         [incident.began, incident.ended] = [Math.max(0, incident.began + step), Math.max(0, incident.ended + step)];
     [this.#at, this.#mono] = [at, mono];
+
     const span = { began: Math.max(0, at - ms), ended: at };
     if (ms > GAP_MS) {
       const cause = { code: 'not-running', who: [this.#name], words: `${this.#name} did not run` };
@@ -157,6 +158,7 @@ export class Incidents {
       const felt = { service: service.code, waitedMs: Math.round(Math.max(...waits)), unserved: service.unserved };
       this.#extend({ ...span, level, ...named, ...felt }, ms);
     }
+
     for (const [kind, { incident }] of this.#open) if (at - incident.ended > QUIET_MS) this.#close(kind, incident);
   }
 
@@ -167,20 +169,25 @@ export class Incidents {
     const open = this.#open.get(kind) ?? { incident: seen, causes: new Map<string, number>(), troubleMs: 0 };
     this.#open.set(kind, open);
     const { incident, causes } = open;
+
     // A blip long before, such as at the start of the node, must not date the incident.
     if (open.troubleMs < TROUBLE_MS_MIN && seen.began - incident.ended > GAP_MS) incident.began = seen.began;
+
     const { code, who, words } = seen;
     const key = `${code} ${who}`;
     if (code !== 'cause-unknown' && (causes.has(key) || causes.size < CAUSES_MAX))
       causes.set(key, (causes.get(key) ?? 0) + ms);
     const isSettled = key === `${incident.code} ${incident.who}` && (causes.get(key) ?? 0) > WORDS_MS;
     if (!isSettled && causes.get(key) === Math.max(...causes.values())) Object.assign(incident, { code, who, words });
+
     if (rankOf(seen.service) > rankOf(incident.service)) incident.service = seen.service;
     incident.ended = seen.ended;
     incident.waitedMs = Math.max(incident.waitedMs, seen.waitedMs);
     incident.unserved = Math.max(incident.unserved, seen.unserved);
+
     open.troubleMs += ms;
-    if (open.troubleMs >= TROUBLE_MS_MIN && open.troubleMs - ms < TROUBLE_MS_MIN) this.#begin(incident);
+    const hasJustBecomeIncident = open.troubleMs >= TROUBLE_MS_MIN && open.troubleMs - ms < TROUBLE_MS_MIN;
+    if (hasJustBecomeIncident) this.#begin(incident);
   }
 
   /**
@@ -212,7 +219,7 @@ const FIGURES = /(^| )\d[\d.,]*( (ms|s|min|h|days)\b)?/g;
 /** Joins the members' lists, by name. Confirmed incidents come first, and among them the newest. */
 export function tellIncidents(lists: ReadonlyMap<string, IncidentList>, oneHonest: number, now: number): ToldIncidents {
   const all = [...lists].flatMap(([by, { at, incidents }]) => {
-    // A small difference is the age of the answer, and no wrong clock.
+    // Shift the member's times to this clock. A small difference is only the age of the answer, and is ignored.
     const shift = (time: number) =>
       Math.min(now, Math.max(0, Math.abs(now - at) > 2 * GAP_MS ? time + now - at : time));
     return incidents
@@ -226,6 +233,7 @@ export function tellIncidents(lists: ReadonlyMap<string, IncidentList>, oneHones
         isOpen: at - each.ended < TROUBLE_MS_MIN,
       }));
   });
+
   const alike = new Map<string, (typeof all)[]>();
   for (const each of all.sort((a, b) => lengthOf(b) - lengthOf(a))) {
     const key = `${gravityOf(each)} ${each.code} ${each.who} ${each.shapes[0]}`;
@@ -236,6 +244,7 @@ export function tellIncidents(lists: ReadonlyMap<string, IncidentList>, oneHones
     group?.push(each);
     alike.set(key, group ? groups : [...groups, [each]]);
   }
+
   const incidents = [...alike.values()].flat().map((group) => {
     /** Returns a figure that at least one honest member reaches. */
     const most = (figure: (each: (typeof all)[number]) => number) =>
@@ -243,6 +252,7 @@ export function tellIncidents(lists: ReadonlyMap<string, IncidentList>, oneHones
     const { level, code, who, words, shapes } = group[group.length >> 1]!;
     // A liar must not add words to a confirmed incident.
     const agreed = clausesOf(words).filter((_, i) => most((each) => Number(each.shapes.includes(shapes[i]!))) === 1);
+
     const began = -most((each) => -each.began);
     const incident = {
       began,
@@ -258,6 +268,7 @@ export function tellIncidents(lists: ReadonlyMap<string, IncidentList>, oneHones
       waitedMs: most((each) => each.waitedMs),
       unserved: most((each) => each.unserved),
     };
+
     const accordingTo = group.length < oneHonest ? group.map(({ by }) => by) : [];
     return {
       ...incident,
@@ -266,6 +277,7 @@ export function tellIncidents(lists: ReadonlyMap<string, IncidentList>, oneHones
       accordingTo,
     };
   });
+
   return { at: now, incidents: asEvents(incidents).sort((a, b) => isClaim(a) - isClaim(b) || b.ended - a.ended) };
 }
 
@@ -288,6 +300,7 @@ function asEvents(incidents: readonly ToldIncident[]): ToldIncident[] {
       const isRetold = isClaim(part) && part.level === 'warning' && namesNoOther;
       return (isWithin && isRetold) || (level === 'warning' && isBrief(part) && (isNear(began) || isNear(ended)));
     };
+
     const event = events.find(fits);
     if (event === undefined) events.push({ ...part });
     else if (event.level === 'warning' && isClaim(event) === isClaim(part)) Object.assign(event, joined(event, part));

@@ -60,6 +60,7 @@ export function factsOf(known: Known) {
   const state = median(reports, (each) => (each.state ? (each.state.certified ?? -1) : -2))?.state;
   const waitingMs = median(reports, (each) => each.state?.waitingMs ?? -1)?.state?.waitingMs ?? 0;
   const controls = new Map(reports.flatMap((report) => report.controls).map((bytes) => [toHex(bytes), bytes]));
+
   return {
     at: Date.now(),
     chain: {
@@ -105,6 +106,7 @@ export function changeOf(
 ): ChangeUnderWay | null {
   const { body, digest, signatures } = control;
   if (epochMismatch(document, control, null) !== null) return null;
+
   const message = controlSigningBytes(document.chainId, digest);
   const signed: string[] = [];
   const unsigned: string[] = [];
@@ -113,6 +115,7 @@ export function changeOf(
     const signature = signatures.find((each) => equalBytes(each.operatorKey, operatorKey))?.signature;
     (signature && verifyOnce(native, seen, operatorKey, message, signature) ? signed : unsigned).push(name);
   }
+
   const { need } = signaturesNeeded(document);
   return { from, epoch: document.epoch + 1, words: body.changes.map(describeChange), signed, unsigned, need };
 }
@@ -125,11 +128,13 @@ function memberStatusOf({ id, name, publicKey }: Member, known: Known): MemberSt
       .filter(({ replica, heardAt }) => replica === id && heardAt !== null)
       .map((peer) => ({ ...peer, msAgo: explanation.at - (peer.heardAt ?? 0), answers: answers(explanation, peer) })),
   );
+
   const position = own?.explanation ?? median(views, ({ height }) => height);
   const votes = median(
     views.flatMap((view) => view.votes ?? []),
     ({ heard }) => heard,
   );
+
   const presence = own !== undefined || views.some((view) => view.answers) ? 'not-voting' : 'away';
   const first = epochs.documents.find(({ members }) =>
     members.some((each) => each.name === name && equalBytes(each.publicKey, publicKey)),
@@ -137,6 +142,7 @@ function memberStatusOf({ id, name, publicKey }: Member, known: Known): MemberSt
   const names = document.members.map((member) => member.name);
   const stateUnlessFaulty = margin.voting.includes(id) ? 'voting' : presence;
   const behindMsAt = (height: number) => (height >= head.height ? 0 : ring.behindMs(height, Date.now()));
+
   return {
     name,
     publicKey: toHex(publicKey),
@@ -168,6 +174,7 @@ function ownOf(
   const differs = state?.differsAt !== undefined || pauseReason === 'contradicts';
   const culprit = trouble?.failing?.transaction;
   const app = settled === undefined ? {} : { app: { code, settled, proved, differs, isWorking, pauseReason, culprit } };
+
   const { primary, phase, stable, mempool, peers, distance } = explanation;
   const diagnosis = diagnose(report);
   const formatter = formatterOf(explanation, names);
@@ -206,9 +213,11 @@ function* warningsOf(statuses: readonly MemberStatus[], { reports, document }: K
     const outlook = diskLow ? 'is nearly full' : `will be full within ${counted(days, 'day')} at this rate`;
     if (diskLow || days <= DISK_WARNING_DAYS)
       yield { code: 'disk', who: [name], words: `the disk of ${name} ${outlook}` };
+
     for (const damage of own?.damage ?? [])
       if (damage.isHealed && (own?.wallClock ?? 0) - damage.at < HEALED_WARNING_MS)
         yield { code: 'healed', who: [name], words: describeDamage(damage, name) };
+
     const off = Math.abs(clockOffMs ?? 0);
     const allowed = own?.explanation.clock?.driftMsMax ?? 0;
     if (off > allowed / 2)
@@ -218,9 +227,11 @@ function* warningsOf(statuses: readonly MemberStatus[], { reports, document }: K
         words: `the clock of ${name} is ${age(off)} off, and the limit is ${age(allowed)}`,
       };
   }
+
   const versions = new Set(statuses.flatMap(({ version }) => version ?? []));
   if (versions.size > 1)
     yield { code: 'versions', who: [], words: `the members run different versions: ${[...versions].join(', ')}` };
+
   const { need, operators } = signaturesNeeded(document);
   if (need >= operators)
     yield {

@@ -26,7 +26,7 @@
 //   self-report.ts  the report of one member
 //   feed.ts         the schemas of an overview and of the event feed
 //   ring.ts         the newest entries of that feed
-//   incidents.ts     the incidents of the last days
+//   incidents.ts    the incidents of the last days
 
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
@@ -106,6 +106,7 @@ export class Overview {
       this.#steady.epochAt = now;
       if (!ring) this.ring.add({ type: 'epoch', at: Date.now(), epoch: document.epoch });
     }
+
     const all = new Map(
       document.members.flatMap(({ id, name }) => {
         const report = answers.get(name)?.report;
@@ -122,9 +123,11 @@ export class Overview {
     const liars = document.members.flatMap(({ id, name }) =>
       findings.some(({ code, who }) => code !== 'accused' && who.includes(name)) ? id : [],
     );
+
     const ofNetwork = this.#judge(answers, reports, findings, liars, now);
     const judgement = this.#steady.next(this.#addOwnObserver(ofNetwork, answers), now);
     const { code, figures, causes, margin, network } = judgement;
+
     const lead = median(reports, ({ explanation }) => explanation.view + explanation.primary / document.members.length);
     const proven = reports.flatMap(({ explanation }) => explanation.proven);
     const problemOf = (name: string) => (answers.has(name) ? problemIn(answers.get(name)!) : null);
@@ -150,6 +153,7 @@ export class Overview {
         ...causes.flatMap(({ code, who, words }) => (code === 'proven-faulty' ? { code, who, words } : [])),
       ],
     };
+
     if (!ring && reports.length > 0) this.#record(overview, reports);
     return overview;
   }
@@ -186,18 +190,21 @@ export class Overview {
         provenMsAgo: provenAt === null ? null : now - provenAt,
       },
     });
+
     const voting = found.margin.voting.filter((id) => !liars.includes(id));
     const margin = marginFor(voting, { ...found.margin, quorum: quorumsOf(document).quorum });
+
     const refusing = idsOf(members, answers, ({ problem }) => problem === 'read-refused').map(
       (id) => members[id]!.name,
     );
-    // Otherwise a healthy network would look like an outage.
-    // A faulty member must not be able to hide the health status.
+    // If the members refuse this reader's key, say so, or a healthy network would look like an outage.
+    // More than f must refuse, so that faulty members cannot hide the health status.
     if (refusing.length > quorumsOf(document).f) {
       const words = `reading is closed to this key at ${refusing.join(', ')}`;
       const causes = [toldOf({ code: 'read-refused', who: refusing, words })];
       return { ...found, code: 'unknown', words: 'nothing is known of the network', isOutage: false, causes };
     }
+
     // A member that only this health checker cannot use comes last, because the network is not affected.
     const unheard = found.causes.filter(({ code }) => code === 'recording-missing');
     const said = found.causes.filter((each) => !unheard.includes(each));
@@ -212,6 +219,7 @@ export class Overview {
       ...unheard.flatMap(({ who }) => who).map((name) => toldOf(unheardOf(name, answers))),
       ...said.filter(isLast),
     ];
+
     // Only a proof overrules what users get.
     const fork = { code: 'stopped', words: 'no receipt can be trusted', isOutage: true } as const;
     return { ...found, margin, causes, ...(causes[0]?.code === 'fork' && fork) };
@@ -222,12 +230,14 @@ export class Overview {
     const { head, document } = this.#healthChecker;
     const last = this.#last;
     this.#last = overview;
+
     if (view !== last?.view || primary !== last.primary)
       this.ring.add(
         primary === null
           ? { type: 'view-change', at, view, reason: causes[0]?.words ?? '' }
           : { type: 'view', at, view, primary },
       );
+
     if (last !== null && head.height > last.head.height) {
       const bytes = reports.find(
         ({ header }) => header && decodeHeader(header) && equalBytes(blockHash(native.sha256, header), head.hash),
@@ -235,6 +245,7 @@ export class Overview {
       const header = bytes && decodeHeader(bytes);
       if (header) this.ring.add(blockEntry(header, toHex(head.hash), document));
     }
+
     const fresh = reports.flatMap(({ explanation: { self, height }, commits }) => {
       const from = this.#timed.get(self) ?? height;
       const to = Math.max(from, Math.min(height, head.height));

@@ -75,9 +75,11 @@ export function decodeReport(json: Bytes): SelfReport | null {
     const parsed = schema.parse(JSON.parse(new TextDecoder().decode(json)));
     // The cast: the core's types for numbers differ in name only.
     const explanation = { ...parsed.explanation, hash: fromHex(parsed.explanation.hash) } as unknown as Explanation;
+
     // Only an observer has no peers. A member must not be able to bring an observer's causes into the status.
     const { reach, ...common } = parsed;
     const report = { ...common, explanation, ...(explanation.peers.length === 0 && reach && { reach }) };
+
     for (const cause of diagnose(report).causes) describeCause(cause, formatterOf(explanation, []));
     return report;
   } catch {

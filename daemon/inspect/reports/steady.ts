@@ -44,6 +44,7 @@ export class Steady {
     const latest = { ...fresh, causes: this.#withFlapping(fresh.causes, now) };
     const shown = this.#shown;
     const [first] = latest.causes;
+
     const isNews = latest.isOutage !== shown?.isOutage || shown.network.state === 'unreachable';
     const isEarly = latest.isOutage && shown?.isOutage === false && now - this.epochAt < NEW_EPOCH_MS;
     const isUrgent = (isNews && !isEarly) || provenCodes.includes(first?.code ?? '');
@@ -51,6 +52,7 @@ export class Steady {
       this.#differsSince ??= now;
       if (isEarly || now - this.#differsSince < SETTLE_MS) return shown;
     }
+
     this.#differsSince = null;
     this.#shown = latest;
     return latest;
@@ -58,12 +60,14 @@ export class Steady {
 
   #withFlapping(causes: readonly ToldCause[], now: number): ToldCause[] {
     for (const [key, { at }] of this.#seen) if (now - at > FLAP_MS) this.#seen.delete(key);
+
     const isRoot = ({ code, isClaim }: ToldCause) => !isClaim && !symptomCodes.includes(code);
     for (const told of causes.filter(isRoot)) {
       const { at = this.#lookedAt, returns = 0 } = this.#seen.get(keyOf(told)) ?? {};
       this.#seen.set(keyOf(told), { told, at: now, returns: returns + Number(at < this.#lookedAt) });
     }
     this.#lookedAt = now;
+
     const flapping = [...this.#seen.values()].filter(({ returns }) => returns >= 2).map(({ told }) => told);
     const others = causes.filter((told) => !flapping.includes(told));
     const position = others.findIndex((each) => !isRoot(each));

@@ -74,16 +74,19 @@ export function diagnose(report: Report): Diagnosis {
   const causes = draining
     ? [drainingOf(explanation)]
     : [...duplicatesOf(report), ...withFailures(report, causesOf(report))];
+
   for (const damage of report.damage ?? [])
     if (!damage.isHealed) causes.push({ code: 'damaged', who: [explanation.self], since: null, ...damage });
   const throttled = explanation.peers.flatMap(({ replica }) => (report.throttled?.includes(replica) ? replica : []));
   if (throttled.length > 0) causes.push({ code: 'throttled', who: throttled, since: null });
+
   causes.push(...appCausesOf(report), ...logPinnedOf(report));
   if (report.slowUplink)
     causes.push({ code: 'uplink-slow', who: [explanation.self], since: null, ...report.slowUplink });
   else if (report.isUplinkFull) causes.push({ code: 'uplink-full', who: [explanation.self], since: null });
   if (report.service?.readers)
     causes.push({ code: 'readers-wait', who: [explanation.self], since: null, ...report.service.readers });
+
   const answering = explanation.peers.filter((peer) => answers(explanation, peer));
   return {
     state: stateOf(explanation, causes),
@@ -122,7 +125,7 @@ function stateOf({ phase }: Explanation, causes: readonly Cause[]): ReplicaState
   if (has('no-quorum') || has('observer-cut-off')) return 'cut-off';
   if (phase === 'view-change') return 'view-change';
   if (has('catching-up') || has('behind')) return 'catching-up';
-  // A checkpoint that is being fetched although nobody is believed to be ahead: no reason for an alarm.
+  // The core may fetch a checkpoint although no peer is believed to be ahead. That is no reason for an alarm.
   return phase === 'catching-up' ? 'ordering' : phase;
 }
 
@@ -137,7 +140,7 @@ function appCausesOf(report: Report): ReplicaCause[] {
   return state?.failingMs ? [...causes, { code: 'unproved', ...own }] : causes;
 }
 
-/** If the whole log is kept, a low disk is reason enough, since no limit would free it. */
+/** Returns a cause if the application's pin keeps the log beyond its limits, or keeps it while the disk is low. */
 function logPinnedOf({ state, explanation: { self, disks } }: Report): ReplicaCause[] {
   const pin = state?.pinsLog;
   if (pin === undefined || !(pin.isBeyondLimits || disks.low.includes(self))) return [];
@@ -153,6 +156,7 @@ function causesOf(report: Report): ReplicaCause[] {
     const { have, need, of } = report.reach;
     return [{ code: 'observer-cut-off', who: [self], since: null, have, need, of }];
   }
+
   const away = peers.filter((peer) => !answers(explanation, peer)).map(({ replica }) => replica);
   // [REC-1] A quarantine comes first: no other repair lets the replica vote.
   let causes: ReplicaCause[] = quarantineOf(explanation);
@@ -162,12 +166,14 @@ function causesOf(report: Report): ReplicaCause[] {
   const { proven } = explanation;
   const guilty: ReplicaCause[] = proven.length > 0 ? [{ code: 'proven-faulty', who: proven, since: null }] : [];
   if (noQuorum !== null) return [...causes, noQuorum, ...(ownDisk === null ? [] : [ownDisk]), ...guilty];
+
   if (ownDisk !== null) causes.push(ownDisk);
   const stalled = ownDisk === null ? stalledOf(explanation) : null;
   if (stalled !== null) causes.push(stalled);
   const misdated = explanation.clock?.misdated ?? null;
   if (misdated !== null)
     causes.push({ code: 'proposal-misdated', who: [explanation.primary], since: null, ...misdated });
+
   const present = (who: readonly ReplicaId[]) => who.filter((id) => id !== self && !away.includes(id));
   for (const wait of explanation.phase === 'quarantine' ? [] : waits) {
     const late = at - wait.since > patienceMs(explanation);
@@ -178,15 +184,19 @@ function causesOf(report: Report): ReplicaCause[] {
     // One block in flight represents all, because they wait for the same thing.
     if (cause !== null && !causes.some(({ code }) => code === cause.code)) causes.push(cause);
   }
+
   // Missing votes make the primary late too, so the waits come first.
   const slow = primarySlowOf(explanation);
   if (slow !== null) causes.push(slow);
+
   // [CHP-2] No election succeeds without the working set.
   const set = causes.find(({ code }) => code === 'working-set');
   if (set !== undefined) causes = [set, ...causes.filter((each) => each !== set && each.code !== 'view-change')];
+
   // A missing block is a more precise cause than being behind.
   const behind = causes.some(({ code }) => code === 'block-missing') ? null : behindOf(explanation, away);
   if (behind !== null) causes.push(behind);
+
   const isBlamed = (id: ReplicaId) => causes.some(({ code, who }) => code !== 'clock-off' && who.includes(id));
   const silent = voteless(
     explanation,
@@ -196,9 +206,11 @@ function causesOf(report: Report): ReplicaCause[] {
     const since = earliestOf(silent.flatMap(({ votes }) => votes?.silentSince ?? []));
     causes.push({ code: 'not-voting', who: silent.map(({ replica }) => replica), since });
   }
+
   causes.push(...guilty);
   const clockOff = clockOffOf(explanation);
   if (clockOff !== null) causes.push(clockOff);
+
   const isNamed = ({ code, who }: ReplicaCause, id: ReplicaId) =>
     (code === 'primary-silent' || code === 'working-set') && who.includes(id);
   const gone = away.filter((id) => !causes.some((cause) => isNamed(cause, id)));
@@ -218,6 +230,7 @@ function withFailures(report: Report, causes: readonly ReplicaCause[]): ReplicaC
   const who = about(explanation.peers.flatMap((peer) => (answers(explanation, peer) ? peer.replica : []))).flatMap(
     (claim) => (claim.code === 'small-frames' ? claim.who : []),
   );
+
   const all = [...causes];
   const pairs = who.map((id) => [explanation.self, id] as const);
   const position = causes.findLastIndex(({ code }) => code === 'quarantine' || code === 'no-quorum') + 1;
@@ -246,7 +259,7 @@ function withLowDisks({ disks: { low, lowMax } }: Explanation, causes: ReplicaCa
   return isDiskStop(cause) ? [cause, ...causes.filter(({ code }) => code !== 'proposal-missing')] : [...causes, cause];
 }
 
-/** More than f votes for another block: one of them is honest, and votes for what the primary has signed. */
+/** Returns a cause if more than f replicas vote for another block. One is honest, so the primary signed both. */
 function twoProposalsOf(
   { primary, peers }: Explanation,
   { otherwise = [], need, height, since }: Wait,
@@ -296,7 +309,7 @@ export const earliestOf = (times: readonly Millis[]): Millis | null =>
 
 function ownDiskOf({ explanation, writingMs }: Report): ReplicaCause | null {
   const { at, self, waits } = explanation;
-  // The others may order without its votes, so that nothing waits for them.
+  // The current write counts too, because the others may order without this replica's votes, and then nothing waits.
   const ms = Math.max(writingMs, ...waits.map(({ missing, since }) => (missing.includes(self) ? at - since : 0)));
   return ms > patienceMs(explanation) ? { code: 'disk-slow', who: [self], since: plus.millis(at, -ms), ms } : null;
 }
@@ -338,6 +351,7 @@ const GAIN_TIMEOUTS_MAX = 4;
 function behindOf(explanation: Explanation, away: readonly ReplicaId[]): ReplicaCause | null {
   const { at, self, phase, height, highestSeen: to, catchUp, baseTimeoutMs, window, peers } = explanation;
   if (to <= height) return null;
+
   const since = catchUp?.since ?? null;
   const chunks = catchUp?.chunks ?? null;
   if (since !== null && at - since > GAIN_TIMEOUTS_MAX * baseTimeoutMs) {
@@ -345,6 +359,7 @@ function behindOf(explanation: Explanation, away: readonly ReplicaId[]): Replica
     const from = ahead.map(({ replica }) => replica);
     return { code: 'behind', who: [self], from, since, height, to, chunks };
   }
+
   // Blocks within the window arrive through voting. A larger gap needs catch-up.
   const near = to <= height + window && (since === null || at - since <= baseTimeoutMs);
   if (phase !== 'catching-up' && near) return null;
@@ -380,7 +395,7 @@ function causeOf(explanation: Explanation, wait: Wait, who: readonly ReplicaId[]
     case 'heartbeat':
       return { code: 'primary-silent', who: wait.missing, since, view };
     case 'lead':
-      return null; // its own disk
+      return null; // The cause `disk-slow` covers this wait.
     case 'working-set': {
       // A member that has returned is late only if it was asked long enough ago.
       const run = explanation.waits.find((each) => each.what === 'promise');
@@ -389,7 +404,7 @@ function causeOf(explanation: Explanation, wait: Wait, who: readonly ReplicaId[]
     }
     case 'standing':
     case 'readmission':
-      return null; // its quarantine
+      return null; // The cause `quarantine` covers these waits.
     case 'prepare':
     case 'commit':
       return late && who.length > 0 ? { code: 'votes-missing', phase: what, who, since, height, ...count } : null;
@@ -411,9 +426,11 @@ function causeOf(explanation: Explanation, wait: Wait, who: readonly ReplicaId[]
 export function actionOf(causes: readonly Cause[]): Action | null {
   const [first, ...others] = causes;
   if (first === undefined) return null;
-  // A lower limit would free nothing there.
+
+  // If the application pins the log, a lower retention limit would free no disk space. So remove the pin first.
   const pinned = others.find(({ code, who }) => code === 'log-pinned' && who.some((id) => first.who.includes(id)));
   if (first.code === 'disk-low' && pinned !== undefined) return actionFor(pinned);
+
   const isWaiting = first.code === 'quarantine' && first.stage === 'standing';
   const away = others.find(({ code }) => code === 'no-quorum' || code === 'member-away');
   return actionFor(isWaiting && away !== undefined ? away : first);
@@ -427,6 +444,7 @@ export function actionFor(cause: Cause): Action | null {
   const plain = plainActionFor(cause);
   const [first] = cause.reasons ?? [];
   if (plain === null || first === undefined || first.code === 'no-answer') return plain;
+
   // A member that refuses, or does not dial, is most likely not running.
   if (plain.code !== 'connect' && ['refused', 'no-address'].includes(first.code))
     return { ...plain, reason: first.code };

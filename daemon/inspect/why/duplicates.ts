@@ -34,6 +34,7 @@ export function confirmedDuplicates(
   const claims = respondents.flatMap(({ replica, diagnosis }) =>
     diagnosis.causes.flatMap((cause) => (cause.code === 'duplicate-process' ? [{ ...cause, replica }] : [])),
   );
+
   const sources = (some: typeof claims) => [...new Set(some.map(({ replica }) => replica))];
   return [...new Set(claims.flatMap(({ who }) => who))].flatMap((id) => {
     const about = claims.filter(({ who }) => who.includes(id));

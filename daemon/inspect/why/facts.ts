@@ -58,8 +58,10 @@ export class Reports {
     this.quorum = quorum;
     this.oneHonest = input.doubt ? oneHonest : 1;
     this.overdueMs = overdueMs(input.timeoutMs);
+
     const reported = -this.most((each) => -quietMsOf(each), Number.NEGATIVE_INFINITY);
     this.quietMs = Math.min(reported, input.doubt?.provenMsAgo ?? reported);
+
     this.users = requestKinds.map((kind) => {
       const seen = all.flatMap((each) => requestsOf(each, kind)?.users.map((user) => ({ ...user, id: each.id })) ?? []);
       return { kind, seen, ...sortUsers(seen, (some) => this.isFact(some)) };

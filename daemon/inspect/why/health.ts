@@ -38,22 +38,26 @@ export function judge(input: HealthInput): Judgement {
   const { quorum, oneHonest } = quorumsAmong(protocol, names.length);
   const network = diagnoseNetwork({ members: names.length, quorum, asked, witnesses: doubt ? oneHonest : 1 });
   const formatter = networkFormatter(asked, names);
+
   const witnesses = asked.flatMap(({ replica: id, report }, index): Witness[] => {
     const diagnosis = network.replicas[index]?.diagnosis;
     if (!report || !diagnosis) return [];
     return [{ id, report, diagnosis, service: report.service ?? estimatedService(report.explanation) }];
   });
   const reports = new Reports(input, witnesses, network, formatter);
+
   const slowDisks = slowDisksOf(reports);
   const useless = slowDisks.flatMap(({ cause }) => cause.who);
   const voting = network.margin.voting.filter((id) => !useless.includes(id));
   const margin = marginFor(voting, { ...network.margin, quorum });
+
   const { answers = [], ...service } = statusOf(reports, margin);
   const causes = ranked(
     reports,
     [...network.causes.filter(({ cause }) => !isOfDisk(cause)), ...slowDisks, ...answers],
     service.code,
   );
+
   return {
     isOutage: false,
     ...service,

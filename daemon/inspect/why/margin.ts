@@ -43,6 +43,7 @@ export function marginOf(
   const votes = !causes.some(({ code }) => votelessCodes.includes(code));
   const voting = answering.filter((peer) => !isSilent(explanation, peer)).map(({ replica }) => replica);
   const unconvicted = [...voting, ...(votes ? [self] : [])].filter((id) => !proven.includes(id)).sort((a, b) => a - b);
+
   // A node whose own application is in trouble cannot judge the others.
   const unsigned = app ? [self] : state?.unsigned;
   return marginFor(unconvicted, {

@@ -70,7 +70,7 @@ export function diagnoseNetwork({
   readonly members: number;
   readonly quorum: number;
   readonly asked: readonly Asked[];
-  /** So many replicas must blame another one, or it is a claim. */
+  /** An accusation is only a claim unless this many replicas make it. */
   readonly witnesses?: number;
 }): NetworkDiagnosis {
   const respondents = respondentsOf(asked);
@@ -84,19 +84,22 @@ export function diagnoseNetwork({
     const causes = [{ cause, by: [] }];
     return { state: 'unreachable', causes, action: actionFor(cause), margin, replicas };
   }
+
   const all = Array.from({ length: members }, (_, id) => asReplicaId(id));
   const network = connectivityOf(all, quorum, asked, respondents);
   const states = stateCauses(respondents, members, quorum, witnesses);
   const own = ownCauses(respondents, network, witnesses).filter(
     ({ cause }) => !states.some((each) => isToldBy(cause, each.cause)),
   );
-  // [REC-1] [CHP-2] These come first:
-  // more than f quarantines, or a missing working set, stop a network even if a quorum answers.
+
+  // Quarantines and a missing working set come first, because they can stop a network even if a quorum answers.
+  // [REC-1] [CHP-2]
   const first = own.filter(({ cause, isClaim }) => firstCodes.includes(cause.code) && !isClaim);
   const disks = own.filter(({ cause }) => cause.code === 'disk-low');
   const isFull = disks.some(({ cause }) => isDiskStop(cause));
   const others = [...own.filter((each) => !first.includes(each) && !disks.includes(each)), ...states];
   const set = first.find(({ cause }) => cause.code === 'working-set')?.cause.who ?? [];
+
   const guilty = respondents.flatMap(({ explanation }) => explanation.proven);
   const connections = network.causes
     .flatMap((cause) => lessAway(cause, set))
@@ -105,8 +108,11 @@ export function diagnoseNetwork({
   const causes: NamedCause[] = isFull
     ? [...disks, ...first, ...connections, ...others]
     : [...first, ...connections, ...others, ...disks];
+
+  const isStopped = network.stopped || isFull || set.length > 0;
   const duplicates = confirmedDuplicates(respondents, Math.floor((members - 1) / 3));
-  causes.splice(network.stopped || isFull || set.length > 0 ? causes.length : 0, 0, ...duplicates);
+  causes.splice(isStopped ? causes.length : 0, 0, ...duplicates);
+
   const unsigned = all.filter((id) => {
     const saying = respondents.filter(({ diagnosis }) => diagnosis.margin.unsigned?.includes(id));
     return saying.length >= Math.min(witnesses, asked.length) || saying.some(({ replica }) => replica === id);
@@ -117,9 +123,10 @@ export function diagnoseNetwork({
   );
   if (who.length > 0) causes.push({ cause: { code: 'not-signing', who, since: null }, by: [] });
   causes.sort((a, b) => Number(isFault(b.cause)) - Number(isFault(a.cause)));
+
   const main = respondents.filter(({ replica }) => network.inQuorum.has(replica));
   return {
-    state: network.stopped || isFull || set.length > 0 ? 'stopped' : stateOf(main, network),
+    state: isStopped ? 'stopped' : stateOf(main, network),
     causes,
     action: actionOf(causes.map(({ cause }) => cause)),
     margin: marginFor(
@@ -155,6 +162,7 @@ function saidOf(cause: Cause, respondents: readonly Respondent[], witnesses: num
       ends.some((other) => !end.hears.has(other.replica)) || pair.some((id) => losesLarge(end, id)) ? end.replica : [],
     );
   };
+
   return [false, true].flatMap((isClaim) => {
     const pairs = cause.pairs.filter((pair) => deaf(pair).length < 2 === isClaim);
     const [who, by] = [pairs.flat(), pairs.flatMap(deaf)].map((ids) => [...new Set(ids)].sort(byId));
@@ -229,7 +237,7 @@ interface Connectivity {
   /** Replicas that are unreachable or reach no quorum. Their missing messages need no further cause. */
   readonly out: ReadonlySet<ReplicaId>;
   readonly inQuorum: ReadonlySet<ReplicaId>;
-  /** So many of the replicas that run are not needed for a quorum. */
+  /** The number of running replicas that a quorum does not need. */
   readonly spare: number;
 }
 
@@ -243,6 +251,7 @@ function connectivityOf(
   const isHeard = (id: ReplicaId) => respondents.some(({ replica, hears }) => replica !== id && hears.has(id));
   const down = all.filter((id) => !answered.has(id) && !isHeard(id));
   const hidden = all.filter((id) => !answered.has(id) && isHeard(id));
+
   const up = all.length - down.length;
   const count = { have: up, need: quorum, of: all.length };
   const causes: Cause[] = [];
@@ -255,6 +264,7 @@ function connectivityOf(
     ({ replica, diagnosis }) => inQuorum.has(replica) && diagnosis.state === 'quarantine',
   );
   const stopped = up < quorum || inQuorum.size + hidden.length - voteless.length < quorum;
+
   if (up < quorum) {
     causes.push({ code: 'no-quorum', who: down, since: silentSince(down, respondents, quorum - up), ...count });
   } else if (isSplit) {
@@ -265,13 +275,16 @@ function connectivityOf(
     const who = stranded.map(({ replica }) => replica).sort(byId);
     causes.push({ code: 'cut-off', who, since: lostSince(stranded), ...count, have: inQuorum.size + hidden.length });
   }
+
   if (up >= quorum && down.length > 0)
     causes.push({ code: 'member-away', who: down, since: silentSince(down, respondents, 1), ...count });
+
   const connected = respondents.filter(({ replica }) => inQuorum.has(replica));
   const pairs = up < quorum || isSplit ? [] : brokenPairs(connected, hidden);
   if (pairs.length > 0)
     causes.push({ code: 'link-down', who: [...new Set(pairs.flat())].sort(byId), since: null, pairs });
   if (silentEndpoints.length > 0) causes.push({ code: 'recording-missing', who: silentEndpoints, since: null });
+
   const claims = respondents.flatMap((respondent) => respondent.claims);
   const explained = causes.map((cause) => {
     const isOfDown = cause.code === 'no-quorum' || cause.code === 'member-away';
@@ -359,10 +372,12 @@ function ownCauses(respondents: readonly Respondent[], connections: Connectivity
     );
     return saying.length >= witnesses || saying.some(({ replica }) => replica === id);
   };
+
   const inView = respondents.filter(
     ({ explanation }) => !isBetweenViews(explanation) && explanation.phase !== 'quarantine',
   );
   const isFew = respondents.length - inView.length <= connections.spare && isLed;
+
   for (const respondent of respondents)
     for (const reported of respondent.diagnosis.causes) {
       const cause = isFew ? aloneOf(reported, respondent) : reported;
@@ -370,25 +385,29 @@ function ownCauses(respondents: readonly Respondent[], connections: Connectivity
       if (cause.code === 'app-split' || (cause.code === 'working-set' && isLed)) continue;
       if (isElection(cause) && isFollowing(cause, respondent, respondents, connections)) continue;
       if (cause.code === 'primary-slow' && hinderedBackups(cause.who, respondents) > connections.spare) continue;
+
       const isOwn =
         selfCodes.includes(cause.code) ||
         ['application', 'damaged', 'log-pinned', 'proven-faulty'].includes(cause.code);
       if (!isOwn && (stopped || out.has(respondent.replica))) continue;
-      // These count members that are down or cut off, too.
+
+      // These causes also name the members that are down or cut off.
       const isWhole = isOwn || cause.code === 'disk-low' || cause.code === 'working-set';
-      // Named only if most of the others say so: one alone may have missed its votes.
+      // A member counts as not voting only if most others report that, because one replica may have missed its votes.
       const isHeard = (id: ReplicaId) => cause.code === 'not-voting' && isVoting(id, respondents, connections);
       const who = isWhole
         ? cause.who
         : cause.who.filter((id) => !out.has(id) && !isHeard(id) && !isExplained(cause, id, respondents));
       if (who.length === 0 && cause.who.length > 0 && !isElection(cause)) continue;
       if (cause.code === 'view-change' && who.length === 0 && somebodyLacks(respondents)) continue;
+
       const isClaim = !who.every((id) => isConfirmed(reported, id) || id === respondent.replica);
       const key = `${keyOf(cause, who)} ${isClaim}`;
       const { cause: before = { ...cause, who }, by = [] } = found.get(key) ?? {};
       const joined = { ...before, ...merged(before, { who, since: cause.since }) };
       found.set(key, { cause: joined, by: [...by, respondent.replica], isClaim });
     }
+
   return [...found.values()].sort((a, b) => b.by.length - a.by.length);
 }
 
@@ -456,7 +475,7 @@ function keyOf(cause: Cause, who: readonly ReplicaId[]): string {
   if (cause.code === 'application') return `${cause.code} ${cause.stage} ${cause.mismatch} ${cause.pauseReason}`;
   if (cause.code === 'damaged') return `${cause.code} ${who} ${cause.part}`;
   if (cause.code === 'log-pinned') return `${cause.code} ${cause.stage}`;
-  // Fields that only some of them have.
+  // This type lists the fields that only some causes have.
   const some: { code: string; view?: number; height?: number; to?: number; phase?: string; stage?: string } = cause;
   const view = some.stage === 'leader' ? undefined : some.view; // each replica may have a different last view
   return [cause.code, who, view, some.height, some.to, some.phase, some.stage].join(' ');
@@ -474,6 +493,7 @@ function merged(
 function isExplained(cause: Cause, blamed: ReplicaId, respondents: readonly Respondent[]): boolean {
   const other = respondents.find(({ replica }) => replica === blamed);
   if (other === undefined) return false;
+
   const { causes } = other.diagnosis;
   const has = (...codes: readonly CauseCode[]) => causes.some(({ code }) => codes.includes(code));
   const asksInVain = causes.some((each) => each.code === 'view-change' && each.stage === 'asked');

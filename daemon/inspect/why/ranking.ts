@@ -78,10 +78,12 @@ export function toldOf(said: NamedCause, all: readonly NamedCause[], formatter: 
   // A remedy may also concern the member that gives the reason for it.
   const isNamed = (id: ReplicaId) => facts.some(({ who }) => who.includes(id)) || cause.reasons?.[0]?.by.includes(id);
   const isFounded = !isClaim && (proposed?.who.every(isNamed) ?? true);
+
   const who = by.length > 0 ? by : cause.who;
   // A path has two ends, so the source can check the MTU at its own.
   const remedy = proposed?.reason === 'small-frames' ? proposed : ({ code: 'look' } as const);
   const action: Action | null = isFounded ? proposed : { ...remedy, who, count: who.length };
+
   const claim = isClaim ? `${named(by, formatter)} ${by.length === 1 ? 'claims' : 'claim'} that ` : '';
   return {
     ...cause,
@@ -103,11 +105,13 @@ export function ranked(reports: Reports, all: readonly NamedCause[], service: Se
   const isKnown = ({ cause, by }: NamedCause) =>
     cause.code === 'app-missing' && reports.isFact(by.map((id) => ({ id })));
   const causes = all.map((said) => (isKnown(said) ? { ...said, isClaim: false } : reports.weighed(said)));
+
   const roots = causes.filter((said) => rankOf(said, service) === RANK.root);
   const troubled = new Set(roots.flatMap(({ cause }) => cause.who));
-  // The network outlasts the troubles of so few, so they do not explain an outage.
+  // The network tolerates f members in trouble, so up to f of them do not explain an outage.
   const isDry = service === 'stopped' || (service === 'partial' && reports.quietMs > reports.overdueMs);
   const isAside = isDry && troubled.size < reports.oneHonest;
+
   const rank = (said: NamedCause) => {
     const sources = said.cause.code === 'cut-off' ? said.cause.who : said.by;
     const isLone = sources.length > 0 && !reports.isFact(sources.map((id) => ({ id })));
@@ -125,6 +129,7 @@ export function slowDisksOf(reports: Reports): NamedCause[] {
     (each) => each.service.writeMs > Math.max(SLOW_WRITE_MS, limitMs) || diagnosedMs(each) > 0,
   );
   if (slow.length === 0) return [];
+
   const who = slow.map(({ id }) => id);
   const ms = Math.min(...slow.map((each) => Math.max(each.service.writeMs, diagnosedMs(each))));
   return [{ cause: { code: 'disk-slow', who, since: null, ms }, by: who, isClaim: false }];

@@ -65,6 +65,7 @@ export function reasonsOf(claims: readonly Reason[], liarsMax: number): Reason[]
     ...reason,
     isConfirmed: reason.by.length > liarsMax,
   }));
+
   // A member without an address has tried nothing, so it contradicts nobody.
   const isTelling = ({ isConfirmed, code }: Reason) => isConfirmed && code !== 'no-address';
   const settled = judged.filter(isTelling);
@@ -74,6 +75,7 @@ export function reasonsOf(claims: readonly Reason[], liarsMax: number): Reason[]
       about === to ? code !== 'unknown-recovery' : found === code && by.every((id) => id === about),
     );
   const kept = judged.filter((each) => isTelling(each) || !isNeedless(each));
+
   const rankOf = (reason: Reason) => reasonCodes.indexOf(reason.code) + (isTelling(reason) ? 0 : reasonCodes.length);
   return united(kept, (reason) => `${keyOf(reason)} ${reason.isConfirmed}`).sort((a, b) => rankOf(a) - rankOf(b));
 }

@@ -113,6 +113,7 @@ export function sortUsers(seen: readonly SeenUser[], isFact: (some: readonly See
   const failing: SeenUser[] = [];
   const retrying = seen.filter(({ mustRetry, ageMs }) => mustRetry && ageMs < MEMORY_MS);
   const servedMsAgo = Math.min(...seen.flatMap(({ failure, ageMs }) => (failure ? [] : ageMs)));
+
   for (const same of byName(seen)) {
     const failed = same.filter(
       ({ failure, ageMs }) => failure && (failure.code === 'overdue' || ageMs < Math.max(MEMORY_MS, servedMsAgo)),
@@ -121,8 +122,9 @@ export function sortUsers(seen: readonly SeenUser[], isFact: (some: readonly See
     const later = same.filter(({ failure, ageMs }) => !failure && ageMs < failedMsAgo);
     if (!isFact(later)) (later.length < failed.length ? failing : retrying).push(...failed);
   }
+
   const middle = (some: SeenUser[]) => median(some, (user) => user.failure?.ms ?? 0);
-  // Each member has one voice, however many users it lists.
+  // Each member counts once, however many users it lists.
   const failure = middle(
     distinct(failing, 'id').flatMap((id) => middle(failing.filter((user) => user.id === id)) ?? []),
   )?.failure;

@@ -45,6 +45,7 @@ export function stateCauses(
   const without = reports.flatMap(({ replica, report }) => (report.state === null ? replica : []));
   const own = ownSplits(reports, need, oneHonest);
   const splits = own.length > 0 ? own : confirmedSplit(reports, need, oneHonest);
+
   const have = members - without.length;
   const missing: Cause = { code: 'app-missing', who: without, since: null, have, need, of: members };
   return [
@@ -87,6 +88,7 @@ function ownSplits(reports: readonly Reported[], need: number, oneHonest: number
         return found === undefined ? [] : [[replica, found.hash] as const];
       }),
     );
+
     const cause = splitCause(groups, height, need);
     const blamed = differing.filter(({ replica }) => cause.who.includes(replica));
     const firsts = blamed
@@ -97,6 +99,7 @@ function ownSplits(reports: readonly Reported[], need: number, oneHonest: number
     const who = cause.who.filter((id) => blamed.some(({ replica }) => replica === id));
     return first === undefined ? [] : [{ at: height, cause: { ...cause, who, height: first } }];
   });
+
   const count = ({ cause }: (typeof splits)[number]) => cause.groups.flat().length;
   splits.sort((a, b) => b.cause.who.length - a.cause.who.length || count(b) - count(a) || b.at - a.at);
   // Each member gets a cause, so liars cannot hide one difference behind another.

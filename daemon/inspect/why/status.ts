@@ -43,6 +43,7 @@ export const statusOf = (reports: Reports, margin: Margin): ServiceStatus =>
 function unordered(reports: Reports): ServiceStatus | null {
   const { doubt } = reports.input;
   if (reports.all.length === 0) return outage('unknown', 'nothing is known of the network');
+
   const able = reports.all.filter((each) => isAble(reports, each));
   const unable = reports.all.filter((each) => !able.includes(each));
   const { state, causes } = reports.network;
@@ -54,6 +55,7 @@ function unordered(reports: Reports): ServiceStatus | null {
     if (!reports.isFact(able))
       return outage('unknown', `${usersOf(reports, unable)} are not served, and the rest is unknown`);
   }
+
   const waitedMs = Math.min(
     reports.quietMs,
     reports.most(({ service }) => service.waitingMs),
@@ -65,12 +67,14 @@ function unordered(reports: Reports): ServiceStatus | null {
 function unproved(reports: Reports): ServiceStatus | null {
   const running = reports.all.flatMap(({ id, report: { state } }) => (state ? { id, ...state } : []));
   if (!reports.isFact(running) || !reports.hasAskedQuorum) return null;
+
   const limitMs = proofOverdueMs(reports.input.timeoutMs);
   const waitedMs = reports.most(({ report }) => report.state?.waitingMs ?? 0);
   // One honest member whose results are certified shows that a quorum agrees.
   const proving = running.filter(({ failingMs, waitingMs }) => !failingMs && waitingMs < limitMs / 2);
   if (waitedMs > limitMs && proving.length < reports.oneHonest)
     return outage('uncertified', `no result could be proved for ${age(waitedMs)}`);
+
   const failing = running.filter(({ failingMs = 0 }) => failingMs > reports.overdueMs);
   return reports.leaveNoQuorum(failing) ? outage('uncertified', 'no result can be proved') : null;
 }
@@ -81,9 +85,11 @@ function unserved(reports: Reports): ServiceStatus | null {
     const names = distinct(failing, 'name');
     const who = distinct(failing, 'id');
     if (names.length === 0) return [];
+
     const grave = failing.filter(({ failure }) => !isMild(failure?.code));
     const isNearlyAll = reports.atLeast(grave) > Math.max(1, NEARLY_ALL * distinct(served, 'name').length);
     const isOutage = isNearlyAll && distinct(grave, 'name').length >= OUTAGE_USERS && reports.hasAskedQuorum;
+
     const share = `${names.length} of ${counted(distinct([...failing, ...served], 'name').length, 'user')}`;
     const lack = `${share} (${listed(names)}) got no ${kind} at ${named(who, reports.formatter)}${source(reports, failing)}`;
     const cause = { code: 'requests-fail', who, since: null, answer } as const;
@@ -95,6 +101,7 @@ function unserved(reports: Reports): ServiceStatus | null {
       weight: isOutage ? Number.MAX_SAFE_INTEGER : names.length,
     };
   });
+
   return all.sort((a, b) => b.weight - a.weight)[0] ?? null;
 }
 
@@ -106,6 +113,7 @@ function delayed(reports: Reports): ServiceStatus | null {
   if (!reports.isFact(reports.all))
     return { code: 'unknown', words: `too few members answer to know whether users are served` };
   if (state === 'stopped' && !isOrdering) return { code: 'unknown', words: 'users may not be served' };
+
   const delays = reports.all.flatMap(({ id, service: { requests, waitingMs } }) => {
     const times = requests.filter((each) => isSlow(each) || (each.ms ?? 0) > reports.overdueMs);
     const isWaiting = waitingMs > Math.max(timeoutMs, ORDERING_MS, ...requests.map((each) => 5 * (each.usualMs ?? 0)));
@@ -114,11 +122,14 @@ function delayed(reports: Reports): ServiceStatus | null {
   const { ms, usualMs } = median(delays, (each) => each.ms ?? 0) ?? {};
   const usual = usualMs ? ` instead of ${age(usualMs)}` : '';
   if (ms) return slow(`${usersOf(reports, delays)} wait ${age(ms)}${usual}${source(reports, delays)}`);
+
   const retrying = reports.users.flatMap((each) => each.retrying);
   if (retrying.length > 0)
     return slow(`${usersOf(reports, retrying)} (${listed(distinct(retrying, 'name'))}) must repeat failed requests`);
+
   if (reports.leaveNoQuorum(reports.all.filter(({ report }) => report.app?.stage === 'starting')))
     return { code: 'slow', words: 'users must wait for the applications' };
+
   const primary = leadOf(reports)?.primary;
   const isAway = causes.some(({ cause }) => awayCodes.includes(cause.code) && cause.who.some((id) => id === primary));
   return !isOrdering && (state === 'view-change' || (isAway && hasLeader({ protocol })))
@@ -129,7 +140,7 @@ function delayed(reports: Reports): ServiceStatus | null {
 function served(reports: Reports, margin: Margin): ServiceStatus {
   const isOrdering = reports.network.state !== 'idle' || (reports.input.doubt && reports.quietMs < ORDERING_MS);
   const clocks = reports.all.map(({ report }) => report.explanation.clock);
-  // `unordered` found a witness
+  // There is at least one report, or the status would already be `unknown`.
   const lead = { ...leadOf(reports)!, clock: median(clocks, (clock) => clock?.chainAheadMs ?? 0) ?? null };
   const words = describeHealthy(isOrdering ? 'ordering' : 'idle', lead, reports.formatter, margin);
   // A core without a meter shows its service only by ordering.

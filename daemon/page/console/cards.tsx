@@ -43,6 +43,7 @@ export function Figures({ overview, blocks }: History) {
   ];
   const ms = commitMs ?? usualMs;
   const usual = usualMs === null ? '' : `usually ${duration(usualMs)}`;
+
   return (
     <dl class="sheet figures">
       <Figure name="Users" value={SERVICE[code]} more={felt.flat().join(', ')} bad={level === 'stopped'} />

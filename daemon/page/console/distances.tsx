@@ -14,6 +14,7 @@ const cell = (ms: number | null | undefined) => (ms == null ? '?' : duration(ms)
 
 export function Distances({ members, primary }: NetworkOverview) {
   if (!members.some(({ distance }) => (distance?.receiptMs ?? 0) >= FAR_MS)) return null;
+
   const better = members.find(({ name }) => name === primary)?.distance?.betterPrimary;
   return (
     <Card title="Distances">

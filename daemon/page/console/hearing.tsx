@@ -13,6 +13,7 @@ const DRAWN_MAX = 13;
 
 export function WhoHearsWhom({ members, causes }: NetworkOverview) {
   if (!causes.some(({ code }) => ['split', 'cut-off', 'link-down'].includes(code))) return null;
+
   const heard = members.map(
     ({ name, hears }) => hears && members.filter((to) => to.name === name || hears.includes(to.name)),
   );
@@ -21,10 +22,12 @@ export function WhoHearsWhom({ members, causes }: NetworkOverview) {
     const deaf = some && members.filter((other) => !some.includes(other)).map(({ name }) => name);
     if (deaf?.length) sides.set(list(deaf), [...(sides.get(list(deaf)) ?? []), members[id]!.name]);
   }
+
   const positionOf = (id: number) => {
     const angle = (2 * Math.PI * (id - 0.5)) / members.length;
     return { x: 130 * Math.sin(angle), y: -75 * Math.cos(angle) };
   };
+
   return (
     <Card title="Who hears whom">
       <div class="hearing">

@@ -39,6 +39,7 @@ export function advance(before: History | null, { first, overview, entries }: Up
     else if (entry.type === 'commit') mark(commits, entry, ({ ms }) => ms);
     else transitions.push(entry);
   }
+
   const since = kept?.since ?? entries[0]?.at ?? overview.at;
   // The view may be older than all entries of the server's ring, and the first view of an epoch has no entry.
   const last = transitions.at(-1);
@@ -50,6 +51,7 @@ export function advance(before: History | null, { first, overview, entries }: Up
       view: overview.view,
       primary: overview.primary,
     });
+
   return {
     overview,
     since,
@@ -78,6 +80,7 @@ export function timelineOf({ overview, blocks, commits, transitions }: History):
 } {
   const names = overview.members.map(({ name }) => name);
   const idOf = (name: string) => (names.includes(name) ? names.indexOf(name) : names.push(name) - 1);
+
   const { oldestMs } = overview.waiting;
   const timeline = {
     views: transitions.flatMap((transition): ViewSpan[] => {

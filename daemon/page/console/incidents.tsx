@@ -22,6 +22,7 @@ export function PastTroubles({ level, source }: NetworkOverview) {
     void poll();
     return () => clearInterval(timer);
   }, [level]);
+
   if (incidents.length === 0) return null;
   const rows = incidents.map(({ began, ended, isOpen, level, felt, words, accordingTo }) => (
     <p key={`${began} ${words} ${accordingTo}`} class="incident">
@@ -41,6 +42,7 @@ export function PastTroubles({ level, source }: NetworkOverview) {
       </span>
     </p>
   ));
+
   return (
     <Card title={source.kind === 'replica' ? `Incidents at ${source.name}` : 'Incidents'}>
       {rows.slice(0, SHOWN)}

@@ -46,6 +46,7 @@ export function Console() {
   useEffect(() => {
     document.title = title;
   }, [title]);
+
   return (
     <div class={lost ? 'console lost' : 'console'}>
       {overview && <Origin {...overview} />}
@@ -78,6 +79,7 @@ function healthStatusOf(overview: NetworkOverview | undefined, lost: boolean, he
         }
       : { tone: 'warn', words: 'connecting', action: null };
   if (!lost) return { tone: TONES[overview.level], words: overview.headline, action: overview.action };
+
   const isReplica = overview.source.kind === 'replica';
   return {
     tone: 'bad',
@@ -114,12 +116,14 @@ function Network({ history, lost }: { history: History; lost: boolean }) {
     name,
     counts: state === 'voting' || (noQuorum && state === 'not-voting'),
   }));
+
   const voting = seats.filter(({ counts }) => counts).length;
   const margin = voting < quorum ? `${quorum - voting} too few` : `${mayFail || 'no'} more may fail`;
   const causes = overview.causes.filter(
     ({ words }) => !overview.headline.includes(words) && !accusations.some((each) => each.words === words),
   );
   const caption = `${voting} of ${seats.length} ${noQuorum ? 'answer' : 'vote'}, a decision takes ${quorum}: ${margin}`;
+
   return (
     <div class="network">
       <Seats seats={seats} quorum={quorum} words={overview.level === 'well' ? `a decision takes ${quorum}` : caption} />
@@ -148,6 +152,7 @@ function Past({ history, lost }: { history: History; lost: boolean }) {
   const shown = paused ?? history;
   const to = shown.overview.at;
   const clock = paused || lost ? { label: (at: number) => new Date(at).toLocaleTimeString('en-GB') } : {};
+
   return (
     <Card title="Timeline">
       <div class="spans small">

@@ -44,6 +44,7 @@ export function Members({ noQuorum, ...overview }: NetworkOverview & { noQuorum:
         const waits = noQuorum && state === 'not-voting';
         const isWell = state === 'voting' || waits;
         const share = votes?.of ? votes.heard / votes.of : Number(isWell);
+
         return (
           <section key={name} class="sheet" aria-label={name} style={{ '--c': hue(id) }}>
             <div class="title">

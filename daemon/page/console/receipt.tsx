@@ -12,6 +12,7 @@ export function Receipt() {
   const [receipt, setReceipt] = useState<File>();
   const [genesis, setGenesis] = useState<File>();
   const [result, setResult] = useState<VerifierResult>();
+
   useEffect(() => {
     if (receipt === undefined) return;
     let wanted = true;
@@ -30,6 +31,7 @@ export function Receipt() {
       wanted = false;
     };
   }, [receipt, genesis]);
+
   return (
     <Card title="Check a proof">
       <div class="drops">

@@ -57,6 +57,7 @@ export function useFeed(): Feed & { signIn(token: string): void } {
     let history: History | null = null;
     let source: AbortController | undefined;
     let timer: number | undefined;
+
     const after = (ms: number, action: () => void) => {
       clearTimeout(timer);
       timer = window.setTimeout(action, ms);
@@ -65,11 +66,13 @@ export function useFeed(): Feed & { signIn(token: string): void } {
       setFeed((last) => ({ ...last, lost: true }));
       after(retryMs, open);
     };
+
     const open = async () => {
       source?.abort();
       source = new AbortController();
       const { signal } = source;
       after(ANSWER_MS, () => lose(0));
+
       try {
         const response = await request('v1/events', signal);
         const { code = '' } = response.ok ? {} : (await response.json()).error;
@@ -77,6 +80,7 @@ export function useFeed(): Feed & { signIn(token: string): void } {
           clearTimeout(timer);
           return setFeed({ history: null, lost: false, heardAt: 0, refusal: code });
         }
+
         for await (const data of eventsOf(response)) {
           history = advance(history, JSON.parse(data));
           setFeed({ history, lost: false, heardAt: Date.now() });
@@ -87,12 +91,14 @@ export function useFeed(): Feed & { signIn(token: string): void } {
       }
       if (!signal.aborted) lose(RETRY_MS);
     };
+
     void open();
     return () => {
       clearTimeout(timer);
       source?.abort();
     };
   }, [attempt]);
+
   const signIn = (given: string) => {
     giveToken(given);
     setAttempt(attempt + 1);

@@ -31,6 +31,7 @@ const unchecked = (...lines: string[]): VerifierResult => ({ tone: 'warn', title
 export async function check(proof: File, ownGenesis: File | undefined): Promise<VerifierResult> {
   if (proof.size > JSON_CHARS_MAX || (ownGenesis?.size ?? 0) > RECEIPT_CHARS_MAX)
     return unchecked('The file is too large for this page. Choose another file, or use "synod verify".');
+
   const [bytes, proofs] = await Promise.all([
     ownGenesis ? bytesOf(ownGenesis) : served('v1/genesis'),
     served('v1/epochs'),
@@ -39,12 +40,14 @@ export async function check(proof: File, ownGenesis: File | undefined): Promise<
   const genesis = parseGenesis(crypto, bytes, new TextDecoder().decode(bytes));
   if ('refused' in genesis)
     return unchecked(`The genesis document is invalid [${genesis.refused}]. Choose the network's genesis.json.`);
+
   // The server can withhold epoch proofs, but it cannot invent them.
   const known = proofs && decodeEpochsFile(proofs, genesis);
   const epochs = known instanceof EpochChain ? known : new EpochChain({ genesis, crypto });
   const basis = ownGenesis
     ? `Checked against your genesis document of "${genesis.name}".`
     : `Checked against the server's genesis document. Add your own, or compare the chain id: ${toHex(genesis.chainId)}.`;
+
   try {
     const { text } = await verifyProof(await bytesOf(proof), bytes, { epochs: epochs.proofs });
     const [title = '', ...lines] = text.replace(/^./, (first) => first.toUpperCase()).split('\n');

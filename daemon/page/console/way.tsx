@@ -70,6 +70,7 @@ export function Way({ overview }: { overview: NetworkOverview }) {
 function Followed({ digest, overview }: { digest: string; overview: NetworkOverview }) {
   const [answer, setAnswer] = useState<Answer | null>(null);
   const [failed, setFailed] = useState(false);
+
   useEffect(() => {
     let wanted = true;
     const poll = async () => {
@@ -81,11 +82,13 @@ function Followed({ digest, overview }: { digest: string; overview: NetworkOverv
       if (next?.stage !== 'decided' || next.confirmedBy?.length === 0)
         setTimeout(poll, next?.stage === 'unknown' ? 3 * POLL_MS : POLL_MS);
     };
+
     void poll();
     return () => {
       wanted = false;
     };
   }, [digest]);
+
   return (
     <>
       {answer && <Stations answer={answer} overview={overview} />}
@@ -119,6 +122,7 @@ function Stations({ answer, overview }: { answer: Answer; overview: NetworkOverv
   // The answer does not say which of several rival blocks holds the transaction.
   const candidate = candidates.length === 1 ? candidates[0] : undefined;
   const proposer = (decided ?? candidate?.block)?.proposer;
+
   const by = (voters: Named[] = []) => voters.length > 0 && `by ${list(voters.map(({ name }) => name))}`;
   const isClaim = !answer.confirmedBy?.length;
   const details = {
@@ -128,6 +132,7 @@ function Stations({ answer, overview }: { answer: Answer; overview: NetworkOverv
     committed: by(decided?.certified.signers ?? candidate?.commits),
     decided: answer.stage === 'decided' && `in block ${answer.height}${isClaim ? `, says ${answer.replica.name}` : ''}`,
   };
+
   return (
     <ol class={isClaim ? 'way claimed' : 'way'}>
       {STAGES.filter((stage) => stage !== 'prepared' || overview.chain.protocol === 'pbft').map((stage) => (

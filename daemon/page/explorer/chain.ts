@@ -101,6 +101,7 @@ export class ExploredChain {
       `v1/blocks?limit=${Math.min(limit, (below ?? limit + 1) - 1)}${from}`,
       headersSchema,
     );
+
     const headers: BlockHeader[] = [];
     for (const { certificate, ...block } of blocks.toReversed()) {
       const bytes = bytesOf(block.headerBytes);
@@ -119,8 +120,9 @@ export class ExploredChain {
     const { bundles, ...decided } = proved(verifyServedBlock(form, this));
     const { header } = decided;
     if (header.height !== height) throw new NotProved('another-block');
+
     const transactions = bundles.flatMap((bundle) => bundle.transactions.map((bytes) => ({ bytes, bundle })));
-    // Its members have signed.
+    // The block's epoch is known, because the signatures of its members were verified above.
     return { ...decided, form, bundles, transactions, document: this.epochs.at(header.epoch)! };
   }
 

@@ -41,6 +41,7 @@ export function Explorer() {
     addEventListener('hashchange', reload);
     return () => removeEventListener('hashchange', reload);
   }, []);
+
   const trust = (more: Partial<typeof trusted>) => {
     [trusted, opened] = [{ ...trusted, ...more }, undefined];
     reload();
@@ -51,6 +52,7 @@ export function Explorer() {
     if (location.hash === address) reload();
     else location.hash = address;
   };
+
   return (
     <div class="console explorer">
       <search>
@@ -79,6 +81,7 @@ async function load() {
   const [, kind, name = ''] = /^#explorer\/([^/]*)\/?(.*)$/.exec(location.hash) ?? [];
   const page = pages.get(kind || 'blocks');
   if (page === undefined) throw new Error('the explorer has no such page');
+
   const own = trusted;
   const chain = opened ?? (await ExploredChain.open(own));
   // The visitor may have given another genesis document meanwhile.
@@ -103,16 +106,19 @@ function Visit({ isFirst, trust }: { isFirst: boolean; trust(more: Partial<typeo
     (error instanceof NotProved || LIES.includes(code) || Object(error).details?.need > 0);
   const failure = failureTitle(wantsToken, isFalse);
   const title = value?.title ?? (error ? failure : 'Checking…');
+
   const heading = useRef<HTMLHeadingElement>(null);
   // The focus moves before the page is painted. Later, it would leave a search that the visitor has begun to type.
   useLayoutEffect(() => {
     document.title = `${title} · synod explorer`;
     if (!isFirst && (value ?? error)) heading.current?.focus();
   }, [title]);
+
   const signIn = (token: string) => {
     giveToken(token);
     trust({});
   };
+
   return (
     <div class="network">
       <h1 ref={heading} tabIndex={-1} class={isFalse ? 'alarm' : ''}>

@@ -53,6 +53,7 @@ export const executionOf = (chain: ExploredChain, block: ProvedBlock): Promise<E
 async function readExecution(chain: ExploredChain, { header: { height }, transactions }: ProvedBlock) {
   let page = await askOutcomes(chain, OWN_PATHS.blockOutcomes, height, height);
   const isComplete = page.first === 0 || (page.proven[0]?.height ?? height) < height;
+
   const outcomes: ProvenOutcome[] = [];
   for (;;) {
     outcomes.push(...page.proven.filter((each) => each.height === height));
@@ -62,6 +63,7 @@ async function readExecution(chain: ExploredChain, { header: { height }, transac
     if (outcomes.length === 0) throw new NotProved('another-outcome');
     page = await askOutcomes(chain, OWN_PATHS.outcomes, next, height);
   }
+
   const steps = outcomes.filter(({ transaction }) => transaction === undefined);
   const places = new Map<number, ProvenOutcome>();
   for (const [index, { bytes }] of transactions.entries()) {

@@ -67,6 +67,7 @@ async function blocks(chain: ExploredChain, below: string): Promise<ExplorerPage
   const headers = await chain.headers(BLOCKS, below === '' ? undefined : Number(below));
   const { evidence } = await jsonAt('v1/evidence', evidenceSchema);
   const lowest = headers.at(-1)?.height ?? 1;
+
   const body = (
     <>
       <Proved title="Blocks" trust={epochs.trustUpTo(epochs.last.epoch)}>
@@ -113,11 +114,12 @@ async function blocks(chain: ExploredChain, below: string): Promise<ExplorerPage
   return { title: `The chain "${genesis.name}"`, body };
 }
 
-async function block(chain: ExploredChain, name: string): Promise<ExplorerPage> {
+async function blockPage(chain: ExploredChain, name: string): Promise<ExplorerPage> {
   const found = await chain.block(Number(name));
   const { header, hash, document, form } = found;
   const nameOf = (id: number) => document.members[id]?.name ?? `member ${id}`;
   const trust = chain.epochs.trustUpTo(header.epoch);
+
   const facts = {
     Time: dateOf(header.time),
     Hash: <Hex of={hash} />,
@@ -140,6 +142,7 @@ async function block(chain: ExploredChain, name: string): Promise<ExplorerPage> 
       </>
     ),
   };
+
   const [results, executed] = await Promise.all([resultsAt(header.height), executionOf(chain, found)]);
   const body = (
     <>
@@ -221,7 +224,6 @@ function Transactions({ block: { header, transactions }, claims, places }: Trans
   );
 }
 
-/** The name is HEIGHT/INDEX, or the hash of a transaction or a bundle. */
 /** Returns the place of the transaction with this position, `HEIGHT/INDEX` or hash. The caller must check its block. */
 async function locate(chain: ExploredChain, name: string) {
   if (isPosition(name)) {
@@ -244,6 +246,7 @@ async function transaction(chain: ExploredChain, name: string): Promise<Explorer
       title: 'Not in a block',
       body: <Claimed title="Transaction">{sentence(visible(position.words))}</Claimed>,
     };
+
   const found = await chain.block(position.height ?? 0);
   if (position.given !== null && !liesIn(position.given, found)) throw new Error(FOREIGN_POSITION);
   const at = position.index ?? 0;
@@ -252,6 +255,7 @@ async function transaction(chain: ExploredChain, name: string): Promise<Explorer
   const { bytes, bundle } = transactions[at];
   const isHash = position.given === null && !name.includes('/');
   if (isHash && name !== hashOf(bytes) && name !== toHex(bundle.digest)) throw new NotProved('another-transaction');
+
   const signed = readSigned(bytes, chain.genesis.chainId);
   const facts = {
     Position: <span class="mono">{positionsIn(found)(at + 1)}</span>,
@@ -272,6 +276,7 @@ async function transaction(chain: ExploredChain, name: string): Promise<Explorer
     'Signed body': 'signer' in signed && <BytesView of={bodyIn(bytes)} />,
     [count(bytes.length, 'byte')]: <BytesView of={bytes} />,
   };
+
   const body = (
     <>
       {await fateSheet(chain, found, at)}
@@ -297,6 +302,7 @@ async function fateSheet(chain: ExploredChain, block: ProvedBlock, index: number
   const save = (proof: string) => (
     <Save name={`${hashOf(bytes).slice(0, 8)}.fate`} label="Save the proof" make={() => proof} />
   );
+
   if (fate === null || !('proof' in fate)) {
     const claim = (await resultsAt(header.height))[index];
     return (
@@ -311,6 +317,7 @@ async function fateSheet(chain: ExploredChain, block: ProvedBlock, index: number
       </Claimed>
     );
   }
+
   if (fate.status === 'never' || fate.status === 'conflict')
     return (
       <Proved title="Outcome" trust={fate.provedAt.trust}>
@@ -320,11 +327,13 @@ async function fateSheet(chain: ExploredChain, block: ProvedBlock, index: number
         {save(fate.proof)}
       </Proved>
     );
+
   const isThisBlock = fate.height === header.height;
   const isAlone =
     fate.transaction === hashOf(bytes) && transactions.filter((each) => equalBytes(each.bytes, bytes)).length === 1;
   const places = isThisBlock && !isAlone ? (await executionOf(chain, block))?.places : null;
   if (isThisBlock && (isAlone || places?.has(index))) return <Outcome of={fate}>{save(fate.proof)}</Outcome>;
+
   const original = [...(places ?? [])].find(([, { number }]) => number === fate.number)?.[0];
   return (
     <Proved title="Outcome" trust={fate.provedAt.trust}>
@@ -360,6 +369,7 @@ function Outcome({ of, children }: { of: ProvenOutcome; children: ComponentChild
     Value: value !== undefined && <Json of={value} />,
     Events: events !== undefined && <Json of={events} />,
   };
+
   return (
     <Proved title="Outcome" trust={provedAt.trust}>
       <p class="value">{capital(statusOf(of))}</p>
@@ -391,6 +401,7 @@ const listPage =
       After: after !== undefined && <span class="mono">{visibleJson(after)}</span>,
       'As of': <AsOf {...state} />,
     };
+
     const body = (
       <Proved title={count(entries.length, 'key')} trust={trust}>
         <Facts of={facts} />
@@ -444,6 +455,7 @@ async function key({ ledger }: ExploredChain, name: string): Promise<ExplorerPag
       value === undefined ? 'The key is absent.' : <BytesView of={new TextEncoder().encode(JSON.stringify(value))} />,
     'As of': <AsOf {...state} />,
   };
+
   const body = (
     <Proved title="State" trust={trust}>
       <Facts of={facts} />
@@ -456,6 +468,7 @@ async function key({ ledger }: ExploredChain, name: string): Promise<ExplorerPag
 async function epoch({ epochs, genesis }: ExploredChain, name: string): Promise<ExplorerPage> {
   const document = epochs.at(asEpoch(Number(name)));
   if (document === undefined) throw new Error(`the node proves no epoch above ${epochs.last.epoch}`);
+
   const { epoch, members, start, app, parameters, protocol } = document;
   const proof = epoch > 0 && decodeEpochProof(native.sha256, epochs.proofs[epoch - 1]!);
   const control = proof && 'control' in proof && decodeControl(native.sha256, proof.control);
@@ -490,6 +503,7 @@ async function epoch({ epochs, genesis }: ExploredChain, name: string): Promise<
     Application: app && <Json of={app} />,
     Parameters: <Json of={parameters} />,
   };
+
   const body = (
     <Proved title="Epoch" trust={epochs.trustUpTo(asEpoch(Math.max(0, epoch - 1)))}>
       <Facts of={facts} />
@@ -527,7 +541,7 @@ async function evidence(chain: ExploredChain, id: string): Promise<ExplorerPage>
 export const pages = new Map(
   Object.entries({
     blocks,
-    block,
+    block: blockPage,
     transaction,
     outcome,
     key,
@@ -545,13 +559,16 @@ export const pages = new Map(
 export async function searched(text: string): Promise<string> {
   const [, page, name] = /^(block|transaction|outcome|key|list|epoch|evidence) (.*)$/s.exec(text) ?? [];
   if (page !== undefined) return explorerAddress(page, name!);
+
   const term = text.trim().toLowerCase();
   if (isPosition(term)) return explorerAddress('transaction', term);
   if (/^\d{1,15}(\/\d+)?$/.test(term)) return explorerAddress(term.includes('/') ? 'transaction' : 'block', term);
+
   const { stage } = /^[0-9a-f]{64}$/.test(term)
     ? await jsonAt(`v1/explain/${term}`, positionSchema)
     : { stage: 'unknown' };
   if (stage !== 'unknown') return explorerAddress('transaction', term);
+
   const { evidence = [] } = /^[0-9a-f]{32}$/.test(term) ? await jsonAt('v1/evidence', evidenceSchema) : {};
   return evidence.some(({ id }) => id === term) ? explorerAddress('evidence', term) : explorerAddress('key', text);
 }

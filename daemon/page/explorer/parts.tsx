@@ -74,6 +74,7 @@ export function Save({ name, label, make }: { name: string; label: string; make(
     Object.assign(document.createElement('a'), { href, download: name }).click();
     setTimeout(() => URL.revokeObjectURL(href), 60_000);
   };
+
   return (
     <p class="save">
       <button

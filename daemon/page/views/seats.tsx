@@ -12,6 +12,7 @@ export function Seats({ seats, quorum, words }: { seats: readonly SeatView[]; qu
   const voting = seats.filter(({ counts }) => counts);
   const spare = voting.length - quorum;
   const margin = spare < 0 ? `${-spare} too few` : `${spare || 'no'} more may fail`;
+
   return (
     <div class="seats">
       <ul aria-label="Members">

@@ -54,6 +54,7 @@ export function TimeAxis({ timeline, names, from, to, now = to, cursor, label, o
     const bar = `M${Math.round(x(at))} 92v-${Math.min(38, Math.round(8 + 3 * Math.log2(1 + transactions)))}`;
     bars.set(hue(proposer), (bars.get(hue(proposer)) ?? new Set<string>()).add(bar));
   }
+
   const done = new Set<string>();
   const waiting = new Set<string>();
   let longest = 0;
@@ -64,16 +65,19 @@ export function TimeAxis({ timeline, names, from, to, now = to, cursor, label, o
     const dots = tookMs === null || at + tookMs > now ? waiting : done;
     dots.add(`M${Math.round(x(at))} ${Math.round(y(end - at))}h0`);
   }
+
   const seek = (event: PointerEvent) => {
     if (event.buttons === 1)
       onSeek?.(from + span * clamp((event.clientX - ref.current!.getBoundingClientRect().left - LEFT) / inner));
   };
+
   const last = blocks.at(-1);
   const summary =
     last === undefined ? 'No blocks' : `Blocks up to ${last.height}, the last one ${duration(now - last.at)} ago`;
   const views = timeline.views
     .map((view, index) => ({ ...view, end: Math.min(now, timeline.views[index + 1]?.at ?? now) }))
     .filter(({ at, end }) => end > from && at <= Math.min(to, now));
+
   return (
     <div ref={ref} class={onSeek ? 'axis seekable' : 'axis'} onPointerDown={seek} onPointerMove={seek}>
       <svg
@@ -123,6 +127,7 @@ function Notes({ notes, width, x }: { notes: Timeline['notes']; width: number; x
     const left = Math.min(x(at), width - text.length * LETTER);
     const fits = left >= free;
     if (fits) free = left + text.length * LETTER + 12;
+
     return (
       <g key={`${at} ${words}`}>
         <title>{words}</title>
