@@ -114,6 +114,7 @@ export const run = (args: readonly string[]): Promise<number> =>
         `argument ${damaged + 1} is not UTF-8`,
         'Use UTF-8. To submit other bytes, give --file or --hex.',
       );
+
     // `synod complete -- ARGUMENTS`: the last argument may be half a command's name.
     if (args[0] === 'complete') await complete(await program(args.length > 3 ? args[2] : undefined), args.slice(2));
     else await (await program(args[0], args[1])).parseAsync(args, { from: 'user' });
@@ -173,6 +174,7 @@ Exit codes:
   8    \`ledger\` has no proved fate: the transaction may have an effect.
   130  A signal interrupted the command.`,
     );
+
   const known = Object.entries(groups).flatMap(([heading, loaders]) =>
     Object.entries(loaders).map(([name, load]) => ({ heading, name, load })),
   );
@@ -182,6 +184,7 @@ Exit codes:
       (await load(next)).helpGroup(heading),
     ),
   );
+
   for (const command of commands) all.addCommand(command);
   all.commandsGroup('Help:').helpCommand(true);
   return throwing(all);

@@ -113,29 +113,35 @@ export function appCommand() {
 
 async function check(file: string, local: string[], options: OptionsOf<typeof define>): Promise<void> {
   const { blocks: count, killEvery, replay, backup, seed = randomInt(2 ** 32) } = options;
+
   // Generated blocks need no network.
   const genesis = (replay ?? backup ?? options.network) === undefined ? null : findGenesis(options).genesis;
   if (replay === undefined && options.certified !== undefined) throw usageError('--certified needs --replay');
   if (options.patch && options.certified === undefined) throw usageError('--patch needs --certified');
+
   const certified = options.certified === undefined ? null : readState(options.certified);
   const given = options.settings === undefined ? {} : { settings: readSettings(options.settings) };
   const facts = genesis ? factsOf(genesis) : { chainId: new Uint8Array(32).fill(1), name: 'check', ...given };
   const module = appModule(file);
   if (driverOf(module) !== undefined)
     throw usageError(`${file} is a driver`, 'To try another version of its program, run `synod backup --check`.');
+
   const clock = { time: Date.UTC(2030, 0) };
   const samples = await samplesOf(module, sampleContext(facts.chainId, seeded(`samples ${seed}`), clock));
   const code = await codeOf(module, facts.settings, local);
   await writeLine(`application ${code.name}, versions ${code.versions.join(', ')}, code ${code.hash}`);
+
   if (backup !== undefined && genesis !== null) {
     const dataDir = await openHistory(backup, genesis);
     await writeLine(`this code restores ${await checkHistory({ genesis, dataDir, app: module, appOptions: local })}`);
   }
+
   const next = { version: Math.max(...code.versions), ...given };
   const recorded =
     replay === undefined || genesis === null
       ? []
       : recordedBlocks(replay, genesis, certified, options.patch ? next : {});
+
   const directory = mkdtempSync(join(tmpdir(), 'synod-check-'));
   try {
     const twins = new Twins({
@@ -150,6 +156,7 @@ async function check(file: string, local: string[], options: OptionsOf<typeof de
     await twins.run(
       blocksOf({ clock, recorded, next, samples, chainId: facts.chainId, count, random: seeded(`blocks ${seed}`) }),
     );
+
     const { blocks, transactions, changes, kills, snapshots } = twins.counts;
     await writeLine(`no difference in ${blocks} blocks (seed ${seed})`);
     await writeLine(
@@ -194,11 +201,13 @@ async function* recordedBlocks(
   const epochs = new EpochChain({ genesis, crypto: native });
   let last = 0;
   for await (const { header } of provenBlocks(file, genesis, epochs)) last = header.height;
+
   if (certified !== null && (certified.height > last || !isCertified(certified, epochs)))
     throw usageError(
       `--certified: the state at height ${certified.height} is not certified within the ${last} blocks of ${file}`,
       'Copy that file first, and then export the same chain.',
     );
+
   for await (const { header, hash, bundles } of provenBlocks(file, genesis)) {
     const block = orderedBlock({ header, hash, bundles: bundles ?? [] }, epochs.documents);
     yield header.height > (certified?.height ?? last) ? { ...block, ...above } : block;
@@ -214,6 +223,7 @@ async function* provenBlocks(file: string, genesis: Genesis, epochs?: EpochChain
         sentence: block.problem,
         remedy: 'Export the chain again.',
       });
+
     const { height } = block.header;
     if (height !== next++)
       throw usageError(

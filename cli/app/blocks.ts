@@ -57,12 +57,14 @@ export async function* blocksOf(source: {
     seen[seen.length < SEEN_MAX ? seen.length : random(SEEN_MAX)] = transaction;
     return transaction;
   };
+
   const next = async (isSample: () => void): Promise<Bytes> => {
     const sample = random(2) === 0 ? await samples?.next() : undefined;
     if (sample !== undefined && !sample.done) {
       isSample();
       return remember(sample.value);
     }
+
     if (seen.length === 0 || random(3) === 0) return garbage(random);
     const earlier = seen[random(seen.length)]!;
     if (random(3) === 0) return earlier;
@@ -71,6 +73,7 @@ export async function* blocksOf(source: {
       mutated(earlier, random)
     );
   };
+
   let height = 0;
   let settings: string = UNNAMED.settings;
   // A repeat of a skipped transaction must stay skipped.
@@ -80,12 +83,14 @@ export async function* blocksOf(source: {
     block.transactions.forEach(remember);
     yield block;
   }
+
   for (let i = 0; i < count; i++) {
     const { time } = clock;
     const transactions: Bytes[] = [];
     const positions: number[] = [];
     for (let left = random(TRANSACTIONS_MAX + 1); left > 0; left--)
       transactions.push(await next(() => positions.push(transactions.length)));
+
     // Up to eleven days, with each order of magnitude equally likely.
     clock.time += random(10 ** random(10));
     // Three clients, so that a repeated transaction has the same submitter.
@@ -117,6 +122,7 @@ function signedNonsense(transaction: Bytes, { chainId, random, sign }: SampleCon
   const signed = readSigned(transaction, chainId);
   // A recorded body may be too deep to write again.
   if ('refused' in signed || transaction.length > 2_000) return null;
+
   const names = Object.keys(signed.body);
   const odd = { [names[random(names.length)] ?? '']: random(6) === 0 ? undefined : JSON.parse(oddValue(random)) };
   try {

@@ -24,12 +24,14 @@ export function describeDivergence(block: OrderedBlock, expected: readonly Trace
   for (const [index, step] of expected.entries()) {
     const other = found[index];
     if (other === undefined) break;
+
     const ours = new Map(step.writes);
     const theirs = new Map(other.writes);
     const key = [...ours.keys(), ...theirs.keys()].find((each) => ours.get(each) !== theirs.get(each));
     const both = (show: (step: TracedStep, writes: typeof ours) => string) =>
       `${shortened(show(step, ours))} in one copy, and ${shortened(show(other, theirs))} in the other`;
     const name = describeStep(step.name, block);
+
     if (key !== undefined) {
       const values = both((_, writes) => (writes.has(key) ? (writes.get(key) ?? 'deleted') : 'untouched'));
       return `${name} leaves the key ${shortened(JSON.stringify(key))} ${values}`;

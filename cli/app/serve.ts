@@ -61,12 +61,14 @@ async function serve(
   const host = new ChildHost(appModule(module), resolve(state), options);
   const supervisor = new Supervisor(host, (text) => process.stdout.write(text));
   const stopped = Promise.race([once(process, 'SIGTERM'), once(process, 'SIGINT')]);
+
   becomeOwnerOf([state]);
   if (!existsSync(host.module)) throw appMissing(host.module);
   await orRefuse('the module', 'Give a file that this user can read; the unit takes it from SYNOD_APP.', () =>
     accessSync(host.module, constants.R_OK),
   );
   await checkDriver(host.module, options);
+
   await orRefuse('--state', 'the folder in which the application stores its state', () =>
     makeDirectory(state).then(() => accessSync(state, constants.W_OK)),
   );
@@ -81,8 +83,10 @@ async function serve(
       chmodSync(socket, 0o660);
     },
   );
+
   leaveError(socket, null);
   process.stdout.write(`serving ${host.module} at ${socket}\n`);
+
   await stopped;
   await supervisor.close();
   // A client may keep its connection open.

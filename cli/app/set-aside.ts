@@ -73,11 +73,13 @@ async function setAside(node: string | undefined, options: Options): Promise<voi
   const host = appHostOf(config);
   if (host === null)
     throw usageError('this node has no application', `If it has one, set \`app\` or \`appSocket\` in ${config.file}.`);
+
   const move = async (source: string) => {
     rmSync(join(config.dataDir, DURABLE_FILE), { force: true });
     await writeLine(`the old state is in ${await host.setAside()}; delete it when a state is certified again`);
     await writeLine(`next: start the node; its new state comes from ${source}`);
   };
+
   if (!hasRun(config)) return move(await sourceOf(files, null, options));
   // The lock of the log excludes a running node.
   await withOwnLog(files, null, async ({ log }) => move(await sourceOf(files, log, options)));
@@ -92,6 +94,7 @@ async function sourceOf(files: OwnFiles, own: LogStore | null, options: Options)
   const log = own ?? { lowest: 1, gaps: [], head: 0 };
   const first = contiguousFrom(log);
   const epochs = epochsOf(files);
+
   if (options.from !== undefined) {
     const folder = join(await openHistory(options.from, files.genesis), STATE_FOLDER);
     const saved = readUsable(folder, epochs);
@@ -101,13 +104,16 @@ async function sourceOf(files: OwnFiles, own: LogStore | null, options: Options)
       );
     if (!isCertified(saved, epochs) && options.force !== true)
       throw noSource(`the state in ${options.from} is not certified`);
+
     await dropPending(dataDir);
     await fillFolder(pendingFolder(dataDir), async (draft) => cpSync(folder, draft, { recursive: true }));
   }
+
   const pending = readUsable(pendingFolder(dataDir), epochs);
   if (pending !== null && pending.height + 1 >= first) return `the backup's snapshot at height ${pending.height}`;
   if (own !== null && first <= 1) return 'its own log';
   if (options.force === true) return 'the other nodes, if they have one';
+
   const peers = await peersOf(files, options);
   for (const node of peers.nodes.all) {
     const state = await offerOf(peers, node, log, log.head)
@@ -115,6 +121,7 @@ async function sourceOf(files: OwnFiles, own: LogStore | null, options: Options)
       .catch((error) => note(`${node.url}: ${reasonOf(error)}`));
     if (state) return `a snapshot of another node, such as ${node.url}`;
   }
+
   const lack = own === null ? 'this node has no log' : `this log begins at block ${first}`;
   throw noSource(`${lack}, and no other node offers a state that enough members confirm`);
 }
@@ -125,6 +132,7 @@ async function peersOf(files: OwnFiles, { passphraseFile }: Options): Promise<Pe
   const current = keys.find(({ owner }) =>
     epochs.last.members.some((each) => equalBytes(each.publicKey, owner.publicKey)),
   );
+
   const key =
     hasIssuers(epochs.last) || config.reading === 'closed'
       ? await openKeyFile(current?.path ?? config.key, passphraseFile ?? config.passphraseFile ?? undefined)

@@ -24,6 +24,7 @@ export function addSkipCommand(parent: CommandUnknownOpts): void {
       const transaction = given.toLowerCase();
       if (!HASH_PATTERN.test(transaction))
         throw usageError('the hash must have 64 hex digits', 'Copy the hash from `synod why`.');
+
       const { epoch, reported } = await epochAtHand(options);
       // If there is no such height, `write` says why.
       const from = asHeight(patchHeight(epoch, reported ?? []) ?? 1);

@@ -72,6 +72,7 @@ function switching(version: number, { epoch, reported }: EpochAtHand, options: O
     name,
     code: reported?.find((each) => each.name === name)?.app?.code,
   }));
+
   const needed = members.filter(({ name }) => !behind.includes(name)).map(({ code }) => code);
   const [first] = needed;
   if (
@@ -91,6 +92,7 @@ function switching(version: number, { epoch, reported }: EpochAtHand, options: O
         '--leave-behind. If no member reports any code, see `synod why`.',
     });
   }
+
   const settings = options.settings === undefined ? (epoch.app ?? UNNAMED).settings : readSettings(options.settings);
   // If there is no such height, `write` says why.
   const from = options.patch === true ? asHeight(patchHeight(epoch, reported ?? []) ?? 1) : null;
@@ -102,6 +104,7 @@ function undoing({ epoch: { app }, documents }: EpochAtHand): Change[] {
   const before = app && documents.findLast((each) => !isSameApp(each.app, app));
   const skips = documents.slice((before?.epoch ?? 0) + 1).findLast((each) => each.skips)?.skips;
   if (skips !== undefined) return skips.map((skip) => ({ change: 'skip-transaction', ...skip, isUndo: !skip.isUndo }));
+
   if (app === undefined || before === undefined) throw usageError('there is no switch or skip to undo');
   const { from, ...earlier } = before.app ?? { ...app, ...UNNAMED, from: 1 };
   return [{ change: 'set-app', app: earlier, from: asHeight(from) }];

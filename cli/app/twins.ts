@@ -92,6 +92,7 @@ export class Twins {
     this.#random = seeded(`kills ${plan.seed}`);
     this.#twinChain = this.#newChain();
     this.#referenceChain = this.#newChain();
+
     const head = `import { setClock, watched } from "${moduleUrl('cli/app/watched.ts')}";\n`;
     const load = `(await import("${pathToFileURL(plan.module)}")).default`;
     for (const [name, { setup, frames }] of Object.entries(copies))
@@ -104,6 +105,7 @@ export class Twins {
       const reference = await this.#start('reference', this.#referenceChain);
       let twin = await this.#start();
       this.#expect(twin.position, reference.position, 'app-check-differs', 'two new states differ');
+
       for await (const checked of blocks) {
         const { samples, ...block } = checked;
         this.#block = checked;
@@ -113,6 +115,7 @@ export class Twins {
           twin = await this.#restored(reference);
         }
       }
+
       if (this.#samples.size > 0 && !this.#samples.has('applied')) {
         const counts = [...this.#samples].slice(0, 5).map(([code, count]) => `${count} as ${printable(code)}`);
         throw this.#finding('app-check-refused', `every sample was refused: ${counts.join(', ')}`);
@@ -131,15 +134,18 @@ export class Twins {
     const started = performance.now();
     const expected = await reference.execute(block);
     const ms = performance.now() - started;
+
     this.#look(expected);
     this.counts.blocks += 1;
     this.counts.transactions += block.transactions.length;
     if (!equalBytes(before.hash, expected.hash)) this.counts.changes += 1;
+
     for (const transaction of block.transactions.slice(0, READS_PER_BLOCK_MAX)) {
       if (twin.has.admit) this.#expectNoThrow('admit', await twin.admit([transaction]));
       if (twin.has.query)
         this.#expectNoThrow('query', await twin.query(this.#random(2) ? 'state' : 'unknown/path', transaction));
     }
+
     const { certified, killEvery } = this.#plan;
     if (block.height === certified?.height)
       this.#expect(
@@ -148,16 +154,20 @@ export class Twins {
         'app-check-history',
         'the state is not the certified one',
       );
+
     if (block.height % killEvery !== 0 || block.height <= (certified?.height ?? 0))
       return this.#execute(twin, block, expected);
+
     // One kill in four comes between two blocks, and the others during a block.
     if (this.counts.kills++ % 4 === 0)
       return this.#reopened(await this.#execute(twin, block, expected), 'app-check-forgets');
+
     twin.execute(block).catch(() => undefined);
     await setImmediate();
     // A timer is too coarse for a block that takes less than a millisecond.
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, (ms * this.#random(100)) / 100);
     await this.#kill(twin);
+
     const next = await this.#start();
     const isDone = next.position.height === block.height;
     if (isDone)
@@ -178,10 +188,12 @@ export class Twins {
   #look({ results }: Executed): void {
     const block = this.#block!; // one has been executed
     if (block.samples === undefined) return;
+
     for (const result of block.samples.flatMap((position) => results?.[position] ?? [])) {
       const code = result === 'applied' ? result : `"${result.refused}"`;
       this.#samples.set(code, (this.#samples.get(code) ?? 0) + 1);
     }
+
     const step = traceIn(this.#referenceChain.directory).find(({ error }) => error !== undefined);
     if (step !== undefined)
       throw this.#finding(
@@ -216,9 +228,11 @@ export class Twins {
   async #restored(reference: AppProcess): Promise<AppProcess> {
     const snapshot = await reference.take();
     this.#expect(snapshot, reference.position, 'app-check-snapshot', 'the snapshot is not of the current state');
+
     async function* chunks() {
       for (let index = 0; index < snapshot.chunks; index++) yield await reference.chunk(snapshot, index);
     }
+
     this.#twinChain = this.#newChain();
     const twin = await this.#start();
     this.#expect(await twin.restore(snapshot, chunks()), snapshot, 'app-check-snapshot', 'the restored state differs');

@@ -107,6 +107,7 @@ async function audit(files: readonly string[], options: Options): Promise<void> 
       'There are no signed votes to check: audit is for pbft chains.',
     );
   refuseExisting(options.out);
+
   const chains: string[] = [];
   const evidenceFiles: string[] = [];
   for (const file of files) {
@@ -115,13 +116,16 @@ async function audit(files: readonly string[], options: Options): Promise<void> 
     else if (isEvidenceFile(start)) evidenceFiles.push(file);
     else throw notHeld(file, 'audit-file-unknown', 'neither a chain file nor an evidence file');
   }
+
   const opened = evidenceFiles.map((file) => openEvidenceFile(file, genesis));
   const others: Source[] = [...opened];
   if (options.epochs !== undefined) others.push({ file: options.epochs, epochs: loadEpochs(genesis, options.epochs) });
   const read = await readChains(chains, genesis, others);
   if ('refused' in read) throw notHeld(read.file, read.refused, read.problem);
+
   const sources: Source[] = [...read.epochs, ...others];
   const held = opened.map((evidence) => heldBy(evidence, genesis, sources));
+
   const auditing = new Audit({ genesis, crypto: native, epochs: longest(genesis, sources) });
   for (const { epochs } of sources) for (const certificate of endsOf(epochs)) auditing.certificate(certificate, epochs);
   for (const { pieces, statements, epochs } of held) {
@@ -134,9 +138,11 @@ async function audit(files: readonly string[], options: Options): Promise<void> 
       for (const certificate of certificates) auditing.certificate(certificate, epochs);
   for (const { continuation, epochs } of continuationsIn(sources, read.epochs))
     auditing.continuation(continuation, epochs);
+
   const fork = lowest(read.fork ?? forkOfEpochs(sources), forkAfterEnd(sources, read.epochs));
   const report = auditing.report(fork);
   const found = { ...read, fork, gaps: fork === null ? gapsBelowEnds(sources, read.epochs) : [] };
+
   if (options.out !== undefined) writeProofs(options.out, genesis, report);
   await writeLine(options.json === true ? JSON.stringify(jsonOf(found, report)) : describeAudit(found, report));
   process.exitCode = { clean: EXIT.ok, guilty: EXIT.guilty, 'too-few': EXIT.tooFew }[report.verdict];
@@ -183,6 +189,7 @@ function heldBy(
   sources: readonly Source[],
 ): EvidenceFile & { readonly epochs: EpochChain } {
   if (!('refused' in evidence)) return { ...evidence, epochs };
+
   if (epochs.proofs.length === 0)
     for (const other of sources) {
       const again = readEvidenceFile(bytes, genesis, native, other.epochs);
@@ -197,6 +204,7 @@ function heldBy(
 function writeProofs(out: string, genesis: Genesis, { culprits }: AuditReport): void {
   const all = culprits.flatMap(({ proofs }) => proofs.map(({ piece }) => piece));
   if (all.length === 0) return note(`${out}: not written, because nothing is proved`);
+
   const held = (epochs: EpochChain | undefined) =>
     all.filter((piece) => !('refused' in verifyEvidence(piece, { genesis, crypto: native, epochs })));
   const chains = [...new Set(culprits.map(({ epochs }) => epochs))];
@@ -207,6 +215,7 @@ function writeProofs(out: string, genesis: Genesis, { culprits }: AuditReport): 
     note(
       `${out}: without ${all.length - pieces.length} proofs against members of another history: audit its files alone`,
     );
+
   const records = pieces.map((bytes) => ({ sort: 'evidence' as const, bytes }));
   const proof = { epochs: epochs ?? new EpochChain({ genesis, crypto: native }), crypto: native };
   writeFileSync(out, encodeProvenEvidenceFile(genesis, records, proof), { flag: 'wx' });
@@ -232,6 +241,7 @@ type Found = Pick<ReadChains, 'files' | 'fork'> & { readonly gaps: readonly Miss
 
 function describeAudit({ files, fork, gaps }: Found, { epoch, n, culprits, verdict, f, needs }: AuditReport): string {
   const lines: string[] = files.map(({ file, from, to }) => `${file}: blocks ${from} to ${to} hold`);
+
   if (fork !== null) {
     lines.push(`the chains fork at height ${fork.height}${epoch === 0 ? '' : `, in epoch ${epoch}`}:`);
     for (const branch of fork.branches) {
@@ -244,6 +254,7 @@ function describeAudit({ files, fork, gaps }: Found, { epoch, n, culprits, verdi
       lines.push(`    ${what}${at} in view ${certificate.view} by ${by}`);
     }
   } else if (files.length > 1) lines.push('where they overlap they are one chain');
+
   if (culprits.length > 0) lines.push('guilty, each by signatures of its own key:');
   for (const { epoch: when, member, proofs } of culprits) {
     const [first, ...more] = proofs;
@@ -252,6 +263,7 @@ function describeAudit({ files, fork, gaps }: Found, { epoch, n, culprits, verdi
     const whose = when === 0 ? '' : ` (epoch ${when}, key ${toHex(member.publicKey)})`;
     if (first !== undefined) lines.push(`  ${member.name}${whose} ${describeOffence(first.conflict)}${besides}`);
   }
+
   if (verdict === 'clean') lines.push('nothing is proved against anybody');
   else if (fork !== null) {
     const count = `${culprits.filter((each) => each.epoch === epoch).length} of ${n} members`;
@@ -261,6 +273,7 @@ function describeAudit({ files, fork, gaps }: Found, { epoch, n, culprits, verdi
         : `${count} can be named; a fork takes at least ${f + 1}. To name them:`,
     );
   }
+
   for (const need of needs) lines.push(`  ${describeNeed(need)}`);
   for (const { file, epoch: ended, from, to } of gaps)
     lines.push(
@@ -273,6 +286,7 @@ function describeNeed(need: Need): string {
   const { from, to } = need;
   if (need.what === 'blocks')
     return `only certificates show where the histories diverge: give chain files that hold the blocks ${from} to ${to}, of both`;
+
   const { given } = need;
   const views = from === to ? `view ${to}` : `views ${from} to ${to}`;
   const why = `the signers of the earlier commit had to show it when asking for a later view: give the new-views of ${views}, as every replica keeps them (\`synod audit evidence --out\`)`;

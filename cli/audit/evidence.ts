@@ -88,6 +88,7 @@ async function evidence(options: Options): Promise<void> {
   refuseExisting(options.out);
   const { genesis, epochs, given } = await (options.offline ? ofNode : ofNetwork)(options);
   const { records, found, views } = gather(given);
+
   if (options.out !== undefined) {
     if (records.length === 0) note(`${options.out}: not written, because nothing is kept`);
     else
@@ -95,6 +96,7 @@ async function evidence(options: Options): Promise<void> {
         flag: 'wx',
       });
   }
+
   if (options.json === true) {
     const pieces = found.map(({ id, proven: { culprit, conflict }, keptBy }) => ({
       id,
@@ -105,6 +107,7 @@ async function evidence(options: Options): Promise<void> {
     }));
     return writeLine(JSON.stringify({ evidence: pieces, newViews: views, asked: given.map(({ from }) => from) }));
   }
+
   const { red, dim } = paletteFor(process.stdout);
   if (found.length === 0)
     await writeLine(`no evidence against anybody, says ${given.map(({ from }) => from).join(', ')}`);
@@ -118,6 +121,7 @@ async function evidence(options: Options): Promise<void> {
     for (const [index, line] of table([['culprit', 'what it did', 'kept by', 'piece'], ...rows]).entries())
       await writeLine(index === 0 ? dim(line) : red(line));
   }
+
   if (options.out !== undefined && records.length > 0)
     await writeLine(`${options.out}: ${found.length} pieces of evidence, ${views.length} new-views`);
 }
@@ -143,6 +147,7 @@ async function ofNetwork(options: Options): Promise<Source> {
   const network = findNetwork(options);
   const { genesis, replicas, endpoints } = network;
   const epochs = await latestEpochs(network);
+
   const given: Given[] = [];
   const unknown = replicas.filter(({ name }) => !endpoints.some((endpoint) => endpoint.name === name));
   for (const { name: known, http } of [...endpoints, ...unknown]) {
@@ -152,11 +157,13 @@ async function ofNetwork(options: Options): Promise<Source> {
       note(`${name}: another replica answers at ${http}; run this with --offline on its host`);
       continue;
     }
+
     const theirs = http === null ? null : await fetchEvidence(name, http, { genesis, epochs }, options.timeout);
     if (http === null) note(`${name}: its HTTP API is not known; run this with --offline on its host`);
     else if (theirs === null) note(`${name}: no answer from ${http}`);
     if (theirs !== null) given.push(theirs);
   }
+
   if (given.length > 0) return { genesis, epochs, given };
   throw new Complaint({
     code: 'no-replica-answers',
@@ -246,6 +253,7 @@ function gather(given: readonly Given[]) {
   const records = new Map<string, EvidenceRecord>();
   const found = new Map<string, Found>();
   const views = new Set<number>();
+
   for (const { from, records: theirs } of given)
     for (const { record, evidence } of theirs) {
       const id = toHex(native.sha256(record.bytes).subarray(0, 16));
@@ -258,6 +266,7 @@ function gather(given: readonly Given[]) {
         found.set(id, piece);
       }
     }
+
   return {
     records: [...records.values()],
     found: [...found.values()].sort((a, b) => a.proven.culprit.id - b.proven.culprit.id),

@@ -86,15 +86,18 @@ async function exportLog(options: Options): Promise<void> {
   const { logDir, member } = config;
   const { genesis, epochs } = readNetwork(options);
   if (!existsSync(logDir)) throw new Complaint({ code: 'chain-empty', sentence: `${member} has no log at ${logDir}` });
+
   // An export does not vote, so it needs no sign-state.
   await withOwnLog({ config: { ...config, retainBlocks: 'all' }, genesis }, null, async ({ log }) => {
     const reader = new LogReader({ log, sha256: native.sha256, epochs });
     const to = lastBlock(options, log.head);
     const from = options.from ?? Math.min(log.lowest, to);
+
     const missing = lacks(log, from) ? from : log.gaps.find((gap) => gap.from > from)?.from;
     if (missing !== undefined && missing <= to)
       throw notKept(`${member} lacks block ${missing}: ${describeLack(log, missing)}`);
     if (to > log.head) throw notKept(`${member} has blocks up to ${log.head} only`);
+
     await writeChain(options.out, { genesis, epochs: () => epochs, to, blocks: certifiedBlocks(reader, from) });
   });
 }
@@ -112,6 +115,7 @@ async function* certifiedBlocks(reader: LogReader, from: number): AsyncGenerator
     };
     const blocks = await reader.followed(range);
     if (blocks.length === 0) return;
+
     next += blocks.length;
     yield* await reader.inclusions.put(blocks);
   }
@@ -148,13 +152,16 @@ async function writeChain(out: string, { genesis, epochs, to, blocks }: Exported
     let first: number | undefined;
     let last = 0;
     let transactions = 0;
+
     for await (const block of blocks) {
       const header = decodeHeader(block.headerBytes);
       if (header === undefined) throw new Error('export: a block whose header does not decode');
       if (first === undefined && header.height > to)
         throw notKept(`the oldest block that is kept is ${header.height}, which lies above ${to}`);
+
       if (first === undefined) for (const proof of proofsFor(header, epochs())) await file.proof(proof);
       await file.append(block);
+
       first ??= header.height;
       last = header.height;
       transactions += header.transactionCount;
@@ -162,10 +169,12 @@ async function writeChain(out: string, { genesis, epochs, to, blocks }: Exported
         noted = performance.now();
         note(`block ${last} of ${to}`);
       }
+
       // A log without the end of the epoch cannot prove that a block is included in that epoch.
       if (last >= to && (endsWell(block, header, epochs()) || (block.certificate !== null && last > to + LINKS_MAX)))
         break;
     }
+
     if (first === undefined)
       throw new Complaint({ code: 'chain-empty', sentence: 'no block with a certificate is kept' });
     await file.commit();

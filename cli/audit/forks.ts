@@ -84,6 +84,7 @@ class Cursor {
       if (!this.runs.goesOn) this.problem = value;
       return;
     }
+
     this.runs.add(value);
     this.current = value;
     this.to = value.header.height;
@@ -109,16 +110,20 @@ export async function readChains(
   try {
     for (const cursor of cursors) await cursor.advance();
     const ends = endsOf([...cursors, ...others]);
+
     for (;;) {
       const bad = cursors.find(({ problem }) => problem !== null);
       if (bad?.problem != null) return { file: bad.file, ...bad.problem };
+
       const height = Math.min(...cursors.map((cursor) => cursor.height));
       const here = cursors.filter((cursor) => cursor.height === height);
       if (!Number.isFinite(height))
         return { files: cursors.map(spanOf), fork: forkOfEpochs(cursors), certificates: [], epochs: cursors };
+
       const hashes = new Set(here.map(({ current }) => toHex(current!.hash))); // it is at this height
       for (const end of ends.get(height) ?? []) hashes.add(toHex(end.hash));
       if (hashes.size > 1) return await aboveFork(height, cursors, ends.get(height) ?? []);
+
       for (const cursor of here) await cursor.advance();
     }
   } finally {
@@ -152,6 +157,7 @@ async function aboveFork(
     { sources: string[]; hash: Bytes; certificates: Certificate[]; headers: Bytes[]; epochs: EpochChain }
   >();
   const others: ReadChains['certificates'][number][] = [];
+
   for (const cursor of cursors) {
     const start = cursor.height === height ? cursor.current : null;
     const certificates: Certificate[] = [];
@@ -161,12 +167,14 @@ async function aboveFork(
       if (cursor.current.certificate !== null) certificates.push(cursor.current.certificate);
       await cursor.advance();
     }
+
     // The earlier blocks are still proven, but an invalid file is not used as evidence.
     if (cursor.problem !== null) return { file: cursor.file, ...cursor.problem };
     if (start === null) {
       others.push(...certificates.map((certificate) => ({ certificate, epochs: cursor.epochs })));
       continue;
     }
+
     const branch = branches.get(toHex(start.hash)) ?? {
       sources: [],
       hash: start.hash,
@@ -181,6 +189,7 @@ async function aboveFork(
     if (headers.length > branch.headers.length) branch.headers = headers;
     branches.set(toHex(start.hash), branch);
   }
+
   for (const { hash, sources, headers, certificates, epochs } of ends)
     if (!branches.has(toHex(hash)) && epochs !== undefined)
       branches.set(toHex(hash), {
@@ -190,6 +199,7 @@ async function aboveFork(
         headers: [...headers],
         epochs,
       });
+
   const sorted = [...branches.values()].map(
     ({ sources, hash, certificates, headers, epochs }): Branch => ({
       sources,
@@ -199,6 +209,7 @@ async function aboveFork(
       epochs,
     }),
   );
+
   // If the files overlap only above the fork, their epoch proofs may locate it.
   const below = isMetBelow ? null : forkOfEpochs(cursors);
   const fork = { height: asHeight(height), branches: inOneEpoch(sorted) };
@@ -235,6 +246,7 @@ export function forkOfEpochs(sources: readonly Source[]): Fork | null {
       ends.set(toHex(end.hash), known === undefined ? end : { ...known, sources: [...known.sources, source.file] });
     }
     if (ends.size < 2) continue;
+
     const branches = [...ends.values()];
     const heights = branches.map(({ certificates }) => certificates[0]!.height); // one of each
     const height = Math.min(...heights);
@@ -258,6 +270,7 @@ export function forkAfterEnd(sources: readonly Source[], files: readonly ChainSo
         const first = headers[0] === undefined ? undefined : decodeHeader(headers[0]);
         if (first === undefined || first.epoch !== epoch || first.height <= ended || certificates.length === 0)
           continue;
+
         const hash = blockHash(native.sha256, headers[0]!);
         const beyond = { sources: [file], hash, certificates, headers, epochs };
         return { height: first.height, branches: [{ ...end, headers: [] }, beyond] };
@@ -300,6 +313,7 @@ export function* continuationsIn(sources: readonly Source[], files: readonly Cha
     }
   for (const { epochs, runs } of files)
     for (const end of runs.ends) ends.set(toHex(native.sha256(end.headerBytes)), { ...end, epochs });
+
   for (const { runs } of files)
     for (const { headers } of runs.all) {
       const first = headers[0] === undefined ? undefined : decodeHeader(headers[0]);

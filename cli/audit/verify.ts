@@ -86,13 +86,16 @@ async function verify(file: string, options: Options): Promise<void> {
   const genesis = accepting(findTrustedGenesis(options), options.recovery);
   const { extract, transaction: given } = options;
   refuseExisting(extract, '--extract');
+
   let proof = extract === undefined ? undefined : proofIn(jsonOf(file));
   const renewal = options.renew && (await renew(proof ?? jsonOf(file), options));
   proof = renewal?.proof ?? proof;
+
   const epochs = renewal?.epochs ?? loadEpochs(genesis, options.epochs);
   const transaction = given === undefined || /^[0-9a-f]{64}$/i.test(given) ? given : readFileSync(given);
   const known = { epochs: epochs.proofs, recoveries: genesis.recoveries ?? [], transaction };
   const { text, ...fields } = await verified(file, proof ?? chunksOf(file), findGenesis(options).document, known);
+
   // Nothing is written before every check has passed.
   if (extract !== undefined) writeFileSync(extract, `${proof}\n`, { flag: 'wx' });
   else if (renewal) await replaceText(file, `${proof}\n`);

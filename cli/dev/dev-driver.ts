@@ -38,9 +38,11 @@ export async function withPorts(
     const { genesis } = readOptions(all[0] ?? [], setup.rpcPort);
     return readGenesisFile(JSON.parse(settings).genesisSha256, genesis);
   });
+
   const isUsual = process.env.SYNOD_PORTS === undefined && (await areFree(HOST, setup.rpcPort, all.length));
   const first = isUsual ? setup.rpcPort : await freePortRange(HOST, all.length, portsOf(replicas));
   const local = all.map((args, index) => ['--rpc', `${HOST}:${first + index}`, ...args]);
+
   if (new Set(urlsOf(setup, local)).size === all.length) return local;
   throw usageError(
     '--rpc gives several replicas one address',

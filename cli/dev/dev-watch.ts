@@ -31,13 +31,16 @@ export async function replayOnEdits(
 ): Promise<void> {
   // An editor may have removed a file for a moment.
   const look = async () => Promise.resolve(module).then(codeHashOf).catch(reasonOf);
+
   for (let seen = await look(); await pause(LOOK_MS, true, { signal }).catch(() => false); ) {
     const before = seen;
     seen = await look();
     if (seen === before) continue;
+
     const problem = await opens().then(() => null, reasonOf);
     note(problem === null ? 'the code has changed: replaying the chain' : `not replayed: ${problem}`);
     if (problem !== null) continue;
+
     await cluster.stopAll();
     for (const { config } of cluster.members) {
       const { dataDir } = orComplain(loadConfig(config));

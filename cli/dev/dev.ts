@@ -107,10 +107,12 @@ async function dev(args: string[], options: Options): Promise<void> {
   if (options.watch && (module === undefined || (await setupOf(module)) !== undefined))
     throw usageError('--watch needs --app with a module of your own');
   await checkDriver(module, argumentsFor(0, args));
+
   // No default: the keys in the current folder may already run on other hosts.
   const given = options.network;
   const directory = given ?? join(mkdtempSync(join(tmpdir(), 'synod-dev-')), 'net');
   const { protocol, basePort } = options;
+
   try {
     if (!existsSync(join(directory, GENESIS_FILE))) {
       const setup = await setupOf(module);
@@ -139,6 +141,7 @@ async function runReplicas(
   const names = replicas.map(({ name }) => name).filter((name) => existsSync(configOf(name)));
   if (names.length === 0)
     throw usageError(`${directory} holds no replica's directory`, 'Give the directory that `synod init` wrote.');
+
   const setup = await setupOf(module);
   const { genesis } = findGenesis({ network: directory });
   const { settings = '{}' } = factsOf(genesis);
@@ -148,18 +151,21 @@ async function runReplicas(
   const given = executing.map((_, index) => argumentsFor(index, args));
   const local = setup === undefined ? given : await withPorts(setup, settings, given, replicas);
   const debugTarget = await chooseDebugTarget(options, names, executing);
+
   const members = names.map((name) => {
     const own = local[executing.indexOf(name)]?.map((arg) => `--app-option=${arg}`);
     const program = [modulePath('cli/main.ts'), 'start', '--dev', ...(own ? [`--app=${module}`, ...own] : [])];
     const debuggerPort = name === debugTarget?.replica ? debugTarget.port : undefined;
     return { name, program, config: configOf(name), debuggerPort, logFile: null };
   });
+
   const paint = prefixes(names);
   const { promise: ended, resolve: end } = deferred<Complaint | null>();
   const print = (text: string) => {
     writeLine(text).catch((error) => end(error instanceof ReaderGone ? null : outputFailure(error)));
   };
   const show = (name: string, text: string) => print(`${paint(name)} ${text}`);
+
   const cluster = new LocalCluster(members, {
     line: (name, entry, text) => show(name, entry === null ? text : readableEntry(entry)),
     exit: (name, exit) => {
@@ -168,16 +174,19 @@ async function runReplicas(
     },
   });
   for (const signal of END_SIGNALS) process.on(signal, () => end(null));
+
   announce(directory, replicas);
   if (module !== undefined && setup === undefined) announceLedger(directory);
   if (debugTarget !== null) printDebuggerAddresses(debugTarget);
   cluster.startAll();
   if (setup !== undefined) void welcome(setup, settings, local).then((lines) => print(lines.join('\n')));
+
   const stopping = new AbortController();
   const opens = () => codeOf(module!, settings, argumentsFor(0, args));
   const watching =
     options.watch &&
     replayOnEdits(module!, cluster, opens, stopping.signal).catch((error) => end(outputFailure(error)));
+
   const complaint = await ended;
   stopping.abort();
   await watching;

@@ -56,12 +56,14 @@ async function serve(options: ReaderOptions & { readonly port: number; readonly 
   const network = { ...found, epochs: await latestEpochs(found) };
   const { epochs, document } = network;
   const key = await readerKey(options, network);
+
   const watch = watchOf(network, key);
   let latest = watch.look(null);
   const overview = (): NetworkOverview => {
     const planned = change && changeOf('file', change(), epochs.last);
     return planned ? { ...latest, changes: [...latest.changes, planned] } : latest;
   };
+
   const events = new Events({ ring: watch.overview.ring, overview }, (error) => note(String(error)));
   const url = await servePage(options.port, [
     publicRoute('/v1/events', (exchange) => events.answer(exchange)),
@@ -75,6 +77,7 @@ async function serve(options: ReaderOptions & { readonly port: number; readonly 
     publicRoute('/v1/epochs', () => epochsReply(epochs)),
   ]);
   await writeLine(`The console is at ${url}#console (Ctrl-C ends it).`);
+
   for (;;) {
     const before = latest.causes[0]?.code;
     latest = watch.look();
@@ -112,6 +115,7 @@ function changeReader(file: string, { genesis }: Network): () => Control {
   let control = readControlFile(file);
   if (!equalBytes(control.body.chainId, genesis.chainId))
     throw usageError(`${file} changes another network`, 'Give a change for this genesis document.');
+
   return () => {
     try {
       control = readControlFile(file);

@@ -35,6 +35,7 @@ export async function askMembers<Detail>(
   const request = { epochs, signer: clientSigner(key, chainId), crypto: native, openSocket, timeoutMs };
   // Somebody on the path could ask the member about another topic with the same nonce.
   const answerSchema = z.object({ topic: z.literal(topic), detail: schema });
+
   const answers = members.map(async (member): Promise<[string, Detail][]> => {
     const url = urlOf(member, replicas, epochs) ?? member.address;
     const json = url === undefined ? null : await signedAnswer({ ...request, url, expected: member.publicKey }, topic);
@@ -54,6 +55,7 @@ async function signedAnswer(request: ConversationRequest & { expected: Bytes }, 
   const answer = await talk.ask({ kind: 'query-detail', nonce, topic: Buffer.from(topic) }, 'explain-here');
   talk.end();
   if (answer === null || !equalBytes(answer.message.nonce, nonce)) return null;
+
   const { kind, payload, signature } = answer.frame;
   const signed = frameSigningBytes(request.epochs.last.chainId, kind, payload);
   return native.verify(request.expected, signed, signature) ? answer.message.report : null;
@@ -101,6 +103,7 @@ export function agreedProgress(answers: ReadonlyMap<string, z.output<typeof prog
   const echoes = ({ words }: (typeof all)[number]) => all.filter((other) => other.words === words).length;
   const signers = ({ stage, height }: (typeof all)[number]) =>
     all.filter((other) => other.stage === stage && other.height === height).map(({ replica }) => replica.name);
+
   const sorted = all.toSorted((a, b) => rank(b) - rank(a) || echoes(b) - echoes(a));
   const agreed = sorted.find((answer) => signers(answer).length >= oneHonest);
   const shown = agreed ?? sorted.at(-1);

@@ -47,10 +47,12 @@ export async function explain(subject: string, options: Options): Promise<void> 
   const answered = told.flatMap(({ name, answer }) => (answer === null ? [] : [{ name, answer }]));
   answered.sort((a, b) => stages.indexOf(b.answer.stage) - stages.indexOf(a.answer.stage));
   const best = answered[0];
+
   if (options.json === true) {
     const replicas = told.map(({ name, http, answer, problem }) => ({ name, http, problem, answer }));
     await writeLine(JSON.stringify({ subject, stage: best?.answer.stage ?? null, replicas }));
   }
+
   if (best === undefined)
     throw new Complaint({
       code: 'no-replica-answers',
@@ -65,6 +67,7 @@ async function askSigned(subject: string, options: Options): Promise<Told[] | nu
   // A diagnosis must work even if the epoch proofs are damaged, or of later rules. The HTTP APIs need none.
   const network = isByAddress(options) ? null : await currentNetwork(options).catch(() => null);
   if (network === null) return null;
+
   const answers = await askMembers(
     network,
     await (options.key === undefined ? nodeReaderKey(network) : readerKey(options, network)),
@@ -75,6 +78,7 @@ async function askSigned(subject: string, options: Options): Promise<Told[] | nu
     },
   );
   if (answers.size === 0) return null;
+
   return network.epochs.last.members.map(({ name }) => {
     const http = network.endpoints.find((endpoint) => endpoint.name === name)?.http ?? null;
     const answer = answers.get(name) ?? null;
@@ -93,10 +97,12 @@ const askHttpApis = (subject: string, options: Options): Promise<Told[]> =>
 async function ask({ name: known, http }: Endpoint, subject: string, timeout: number): Promise<Told> {
   const name = printable(known ?? http ?? 'replica');
   if (http === null) return { http, name, answer: null, problem: 'no-http-api' };
+
   const answer = await fetchAnswer(`${http}/v1/explain/${subject}`, timeout);
   if ('problem' in answer) return { http, name, answer: null, problem: answer.problem };
   const parsed = answerSchema.safeParse(answer.json);
   if (!parsed.success) return { http, name, answer: null, problem: answer.status === 503 ? 'busy' : 'not-synod' };
+
   // The configs of several hosts name the same loopback address.
   if (known !== null && known !== parsed.data.replica.name)
     return { http, name, answer: null, problem: 'other-replica' };
@@ -113,6 +119,7 @@ async function print(best: Answered, answered: readonly Answered[], told: readon
   const same = answered.filter(({ answer }) => answer.stage === best.answer.stage);
   const all = same.length === told.length || told.length === 1;
   await writeLine(`${wordsOf(best)}${all ? '' : ` (${same.length === 1 ? 'says' : 'say'} ${names(same)})`}`);
+
   for (const each of answered.filter((other) => !same.includes(other)))
     await writeLine(`  ${each.name}: ${wordsOf(each)}`);
   for (const { name, problem } of told)

@@ -46,6 +46,7 @@ export const statusCommand = () => define().action(status);
 async function status(options: OptionsOf<typeof define>): Promise<void> {
   const checked = await checkHealth(options);
   if (typeof checked === 'string') throw unanswered(checked);
+
   const { members, level, headline, service, chain } = checked.overview;
   const others = checked.endpoints.filter(({ name }) => !members.some((member) => member.name === name && member.own));
   const told = await Promise.all(others.map(({ http }) => (http === null ? null : fetchStatus(http, options.timeout))));
@@ -56,6 +57,7 @@ async function status(options: OptionsOf<typeof define>): Promise<void> {
       ? storageStatusOf(each)
       : [],
   );
+
   if (options.json === true) {
     const replicas = members.map(({ own, ...status }) => ({
       ...status,
@@ -69,6 +71,7 @@ async function status(options: OptionsOf<typeof define>): Promise<void> {
     const watching = observers.map(({ name, height }) => `${name} observes, at height ${height}`);
     for (const line of [...statusLines(checked, observers), ...watching]) await writeLine(line);
   }
+
   if (observers.length === 0 && members.every(({ own }) => own === null))
     throw unanswered(`none of ${members.length} members gave a report`);
 }
@@ -122,6 +125,7 @@ export function formatStorageTable(nodes: readonly StorageStatus[]): string[] {
 function statusLines({ overview, answers }: HealthCheck, observers: readonly StorageStatus[]): string[] {
   const { red, yellow, green, dim } = paletteFor(process.stdout);
   const { members, chain } = overview;
+
   const rowOf = ({ name, own, view, height, hears, votes, version }: MemberStatus) => {
     const { build, url = '-' } = answers.get(name) ?? {};
     const runs = build ? printable(describeBuild(build)) : (version ?? '-');
@@ -134,10 +138,12 @@ function statusLines({ overview, answers }: HealthCheck, observers: readonly Sto
     if (own === null) return red;
     return own.ready ? green : yellow;
   };
+
   const [head = '', ...rows] = table([
     ['replica', 'view', 'primary', 'phase', 'height', 'stable', 'mempool', 'peers', 'votes', 'address', 'version'],
     ...members.map(rowOf),
   ]);
+
   const reporting = members.flatMap(({ name, height, own }) => (own === null ? [] : { name, height, ...own }));
   return [
     dim(head),

@@ -92,12 +92,14 @@ export const whyCommand = () => define().action(why);
 async function why(subject: string | undefined, options: OptionsOf<typeof define>): Promise<void> {
   if (subject !== undefined && options.since !== undefined) throw usageError('--since takes no subject');
   if (subject !== undefined) return explain(subject, options);
+
   const checked = await checkHealth(options);
   if (typeof checked === 'string' || checked.overview.level !== 'well') process.exitCode = EXIT.failure;
   if (typeof checked === 'string') {
     const words = `nothing is known of the network: ${checked}`;
     return writeLine(options.json ? JSON.stringify({ healthy: false, state: 'unreachable', words }) : words);
   }
+
   const past = options.since === undefined ? null : await pastOf(checked, options.since, options.timeout);
   if (options.json === true) return writeLine(JSON.stringify({ ...whyForm(checked), ...past }));
   for (const line of [
@@ -119,12 +121,14 @@ async function pastOf({ reader, endpoints }: HealthCheck, sinceMs: number, timeo
     reader && (await askMembers(reader.network, reader.key, 'incidents', incidentListSchema, { timeoutMs }));
   const lists = signed ?? new Map<string, IncidentList>();
   const oneHonest = reader && lists.size > 0 ? quorumsOf(reader.network.epochs.last).oneHonest : Infinity;
+
   const unsigned = (lists.size > 0 ? [] : endpoints).map(async ({ name, http }) => {
     const answer = http === null ? {} : await fetchAnswer(`${http}/v1/incidents`, timeoutMs);
     const list = 'json' in answer && incidentListSchema.safeParse(answer.json).data;
     if (list) lists.set(name ?? http!, list);
   });
   await Promise.all(unsigned);
+
   const { at, incidents } = tellIncidents(lists, oneHonest, Date.now());
   const recent = incidents.filter(({ ended }) => at - ended <= sinceMs);
   return { incidentsFrom: [...lists.keys()], incidents: recent.sort((a, b) => a.began - b.began) };
@@ -183,12 +187,14 @@ function hostLines({ overview, localNode = '', reader }: HealthCheck): string[] 
 /** Returns the members without a report, and what the user's own node waits for. */
 function memberLines({ overview: { level, members }, answers, localNode }: HealthCheck): string[] {
   if (level === 'well') return [];
+
   const silent = members.flatMap(({ name, problem }) =>
     problem === null ? [] : `  ${name} gives no report: ${problem}`,
   );
   const report = answers.get(localNode ?? '')?.report;
   // An observer has no view and no peers.
   if (!report?.explanation.peers.length) return silent;
+
   const { explanation } = report;
   const { self, mempool, inFlight, waits, peers } = explanation;
   const formatter = formatterOf(
@@ -209,6 +215,7 @@ function whyForm({ overview, answers }: HealthCheck) {
   const { level, service, state, phase, headline, causes, members, mayFail, source, warnings } = overview;
   const names = members.map(({ name }) => name);
   const ownForm = (report: SelfReport) => diagnosisForm(report, names, (id) => names[id]);
+
   return {
     healthy: level === 'well',
     level,

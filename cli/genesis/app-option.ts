@@ -77,6 +77,7 @@ export async function foundedApp(
 ): Promise<AppVersion | undefined> {
   if (app === undefined && appSettings !== undefined) throw usageError('--app-settings needs --app');
   if (app === undefined) return undefined;
+
   const module = appModule(app);
   const settings = appSettings === undefined ? JSON.stringify(local?.settings ?? {}) : readSettings(appSettings);
   const setup = await setupOf(module);
@@ -84,6 +85,7 @@ export async function foundedApp(
     await orDriverUnusable(() => setup.checkSettings(settings));
     return { name: driverOf(module)!, version: setup.versionOf(settings), code: codeHashOf(module), settings };
   }
+
   const { name, versions, hash } = await codeOf(module, settings, local?.options);
   return { name, version: Math.max(...versions), code: hash, settings };
 }

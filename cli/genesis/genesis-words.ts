@@ -23,6 +23,7 @@ export function describeGenesis(genesis: Genesis, now: number): string[] {
   const { n, f, quorum } = quorumsOf(initial);
   const operators = members.filter(({ operatorKey }) => operatorKey !== undefined).length;
   const signatures = typeof policy.signatures === 'number' ? policy.signatures : quorum;
+
   const warnings = [
     !isByzantine(protocol) && `with ${protocol}, one member that lies can fork the chain`,
     signatures < quorum && `fewer operators than a quorum can take over the network: ${signatures} of ${operators}`,
@@ -32,6 +33,7 @@ export function describeGenesis(genesis: Genesis, now: number): string[] {
       'the document is dated in the future, and no block can have an earlier time',
     ...settingWarnings(initial),
   ].filter((warning) => warning !== false);
+
   const words = chainWords(chainId);
   const indented = (rows: readonly string[][]) => table(rows).map((line) => `  ${line}`);
   return [

@@ -118,6 +118,7 @@ Examples:
   $ synod genesis show genesis.json --party north
   $ synod genesis accept genesis.json --party north --chain CHAIN_ID`,
     );
+
   genesis
     .command('sign')
     .summary("sign your party's public file with your operator key")
@@ -130,6 +131,7 @@ Examples:
       await signPartyFile(file, await openSigningKey(options));
       await writeLine(`next: send ${file} to the assembler`);
     });
+
   genesis.addCommand(defineAssemble().action(assemble));
   genesis
     .command('show')
@@ -145,6 +147,7 @@ Examples:
         'has your name, keys and address unchanged',
     )
     .action(show);
+
   genesis.addCommand(defineAccept().action(accept));
   genesis.addCommand(defineJoin().action(joinNetwork));
   return genesis;
@@ -181,6 +184,7 @@ async function assemble(files: readonly string[], options: OptionsOf<typeof defi
   const members = files.map(readParty);
   if (members.length < membersMin(protocol))
     throw usageError(`${protocol} needs at least ${membersMin(protocol)} parties`, 'Give the file of every party.');
+
   for (const [index, { address }] of members.entries()) {
     const first = members.findIndex((other) => other.address === address);
     if (first < index)
@@ -189,6 +193,7 @@ async function assemble(files: readonly string[], options: OptionsOf<typeof defi
         'Give each party once, with its own address.',
       );
   }
+
   demandIssuer(options, issuer);
   const issuers = issuer?.map((key) => toHex(keyOf(key)));
   const rest = {
@@ -200,6 +205,7 @@ async function assemble(files: readonly string[], options: OptionsOf<typeof defi
     { name, protocol, members, parameters: { ...(await parametersFor(options)), ...parametersOf(param) }, ...rest },
     () => 'Correct that option or party. Members count from 0, in the order of the files.',
   );
+
   await tryFounding(rest.app, options.appOption);
   writeFileSync(out, document, { flag: 'wx' });
   await writeLine(`next: send ${out} to all ${members.length} parties, for \`synod genesis show FILE --party DIR\``);
@@ -216,6 +222,7 @@ async function show(file: string, { party }: { readonly party?: string }): Promi
   // Check first: a party that was changed must have no words to read out.
   const own = party === undefined ? null : ownPartyIn(genesis, party);
   for (const line of describeGenesis(genesis, Date.now())) await writeLine(line);
+
   if (own === null) return writeLine('no party was checked: if you are a founder, add --party DIR');
   await writeLine(`${own.name} is in the document unchanged`);
   await writeLine(`first: compare all the words with each of the ${genesis.initial.members.length - 1} other members`);
@@ -269,9 +276,11 @@ async function accept(file: string, options: OptionsOf<typeof defineAccept>): Pr
   const { chainId } = genesis;
   const { party: directory } = options;
   const party = ownPartyIn(genesis, directory);
+
   becomeOwnerOf([join(directory, REPLICA_KEY_FILE)]);
   const config = configOf(genesis, party, options);
   await tryFounding(genesis.initial.app, options.appOption);
+
   const configFile = join(directory, CONFIG_FILE);
   const path = signStateIn(directory);
   const opened = await openSignState(path, { publicKey: bytesOf(party.publicKey), chainId });
@@ -279,6 +288,7 @@ async function accept(file: string, options: OptionsOf<typeof defineAccept>): Pr
   try {
     if (isBound(opened.state))
       throw usageError(`${party.name} has already started on this chain`, `To change a setting, edit ${configFile}.`);
+
     // The config comes last, so that an interrupted call leaves nothing that could start.
     rmSync(configFile, { force: true });
     writeDocuments(directory, document, config);
@@ -286,6 +296,7 @@ async function accept(file: string, options: OptionsOf<typeof defineAccept>): Pr
   } finally {
     await opened.file.close();
   }
+
   await adviseStart(genesis, directory, '');
 }
 
@@ -307,6 +318,7 @@ async function joinNetwork(file: string, options: OptionsOf<typeof defineJoin>):
   checkNameAndAddress(options.name, options.address);
   const config = configOf(genesis, options, options);
   await refuseToOverwrite(options.to);
+
   const passphrase = await newPassphrase(options);
   const secret = SecretKey.generate();
   await fillFolder(resolve(options.to), async (draft) => {
@@ -318,6 +330,7 @@ async function joinNetwork(file: string, options: OptionsOf<typeof defineJoin>):
     if (hasIssuers(genesis.initial) && genesis.initial.members.some(({ name }) => name === options.name))
       await new Tokens(join(draft, DATA_DIRECTORY)).markLost();
   });
+
   await writeLine(toHex(secret.publicKey));
   await adviseStart(genesis, options.to, ' --observe');
 }
@@ -341,16 +354,19 @@ function configOf({ initial }: Genesis, own: Pick<Party, 'name' | 'address'>, op
   const behindProxy = url.protocol === 'wss:';
   if (behindProxy && options.listen === undefined)
     throw usageError(`${own.address} is a TLS proxy`, 'Give --listen HOST:PORT, to which the proxy forwards.');
+
   // A URL leaves out the default port.
   const listen = options.listen ?? { host: everyInterface(url.hostname), port: Number(url.port || 80) };
   const http = options.http ?? { host: '127.0.0.1', port: listen.port + HTTP_PORT_OFFSET };
   if (http.port > 65_535) throw usageError(`there is no port ${http.port} for the HTTP API`, 'Give --http HOST:PORT.');
+
   const peers = members
     .filter(({ name }) => name !== own.name)
     .map(({ name, address = '' }) => {
       if (!isAddress(address)) throw usageError(`${name} has no usable address`, 'Have the document assembled again.');
       return [name, address];
     });
+
   const isAuxiliary = members.slice(mainMembers(initial).length).some(({ name }) => name === own.name);
   const config: NodeConfigDocument = {
     $schema: `./${SCHEMA_FILE}`,
@@ -364,6 +380,7 @@ function configOf({ initial }: Genesis, own: Pick<Party, 'name' | 'address'>, op
     http,
     retainBlocks: 'all',
   };
+
   for (const setting of options.set ?? []) applySetting(config, setting);
   checkSettings(CONFIG_FILE, config);
   return json(config);

@@ -87,8 +87,10 @@ async function init(directory: string, options: Options): Promise<void> {
   if (hosts !== undefined && hosts.length < membersMin(protocol))
     throw usageError(`--hosts names ${hosts.length} replicas, ${protocol} needs at least ${membersMin(protocol)}`);
   if (hosts !== undefined) demandIssuer(options, options.issuer);
+
   const app = await foundedApp(options);
   await tryFounding(app, options.appOption);
+
   const passphrase = await passphraseOf(options);
   const replicas =
     hosts !== undefined
@@ -106,6 +108,7 @@ async function init(directory: string, options: Options): Promise<void> {
     // On other hosts the path differs, so their operators add it to the config.
     passphraseFile: hosts === undefined && passphrase !== null ? (options.passphraseFile ?? null) : null,
   });
+
   const { n, f, quorum } = quorumsOf(genesis.initial);
   const tolerated = isByzantine(protocol)
     ? `tolerates ${f} faulty`
@@ -113,6 +116,7 @@ async function init(directory: string, options: Options): Promise<void> {
   await writeLine(
     `chain ${toHex(genesis.chainId)} "${genesis.name}": ${protocol}, ${n} replicas, quorum ${quorum}, ${tolerated}`,
   );
+
   for (const [index, config] of configs.entries()) {
     const replica = replicas[index];
     if (replica === undefined) continue;
@@ -125,6 +129,7 @@ async function init(directory: string, options: Options): Promise<void> {
   await writeLine(
     `all keys are ${passphrase === null ? 'kept without a passphrase' : 'encrypted under the passphrase'}`,
   );
+
   const withApp = app === undefined ? '' : ` --app ${options.app}`;
   if (app !== undefined) await writeLine(`every replica needs the application ${app.name}, with the code ${app.code}`);
   await writeLine(

@@ -35,8 +35,10 @@ Examples:
   $ synod keys show net/node-0/replica.key
   $ synod keys encrypt net/client.key --passphrase-file passphrase.txt`,
     );
+
   keys.addCommand(defineGenerate().action(generate));
   keys.addCommand(defineShow().action(show));
+
   keys
     .command('encrypt')
     .summary('encrypt a key file with a passphrase')
@@ -44,6 +46,7 @@ Examples:
     .argument('<file>', 'the key file')
     .addOption(passphraseFileOption())
     .action(encryptFile);
+
   keys
     .command('decrypt')
     .summary('remove the passphrase from a key file')
@@ -103,18 +106,22 @@ async function generateParty(directory: string, options: GenerateOptions): Promi
 async function generate(file: string, options: GenerateOptions): Promise<void> {
   const { signState, party, address, operator } = options;
   if ((party ?? address ?? operator) !== undefined) return generateParty(file, options);
+
   if (signState === undefined && options.network !== undefined)
     throw usageError(
       '--network is only for --sign-state',
       "Add --sign-state for a replica's key, or leave --network out.",
     );
+
   const where = typeof signState === 'string' ? { network: signState } : options;
   if (signState !== undefined) announceDefault(where);
   const genesis = signState === undefined ? null : findGenesis(where).genesis;
   const passphrase = await newPassphrase(options);
+
   const folder = dirname(file);
   const ofNode = [join(folder, REPLICA_KEY_FILE), join(folder, DATA_DIRECTORY, 'sign-state')];
   becomeOwnerOf([...ofNode, ...(genesis === null ? [] : [folder])]);
+
   const secret = SecretKey.generate();
   await writeKeyFile(file, secret, passphrase);
   if (genesis !== null) await createSignState(`${file}.sign-state`, secret, genesis);
@@ -149,6 +156,7 @@ async function encryptFile(file: string, { passphraseFile }: { passphraseFile?: 
       `${file} is encrypted already`,
       'To change the passphrase: `synod keys decrypt`, then encrypt again.',
     );
+
   const passphrase = await needPassphrase({ file: passphraseFile, purpose: file, isNew: true });
   becomeOwnerOf([file]);
   await rewriteKeyFile(file, await openKeyFile(file, undefined), passphrase);

@@ -67,9 +67,11 @@ export async function createParty(
 ): Promise<string> {
   checkNameAndAddress(name, address);
   await refuseToOverwrite(directory);
+
   const secret = SecretKey.generate();
   const party = { name, publicKey: toHex(secret.publicKey), operatorKey: toHex(operatorKey), address };
   const signatures = { publicKey: signParty(secret, party) };
+
   await fillFolder(resolve(directory), async (draft) => {
     mkdirSync(join(draft, DATA_DIRECTORY), { mode: 0o700 });
     writeFileSync(join(draft, PARTY_FILE), json({ 'synod-party': 1, party, signatures }));
@@ -96,6 +98,7 @@ export async function signPartyFile(file: string, key: SecretKey | Device): Prom
   const { party } = content;
   if (party.operatorKey !== toHex(key.publicKey))
     throw invalid(file, `it names the operator key ${party.operatorKey}, which is not yours`);
+
   note(`to be signed: the member ${party.name} at ${party.address}, with the replica key ${party.publicKey}`);
   content.signatures.operatorKey = await new Authority(key).signParty(party);
   await writeWhole(file, json(content), undefined, 0o644);
@@ -121,6 +124,7 @@ export function ownPartyIn({ initial }: Genesis, directory: string): Party {
   const { party } = readSigned(file, ['publicKey']);
   if (inspectKeyFile(join(directory, REPLICA_KEY_FILE)).publicKey !== party.publicKey)
     throw invalid(file, `it does not belong to the ${REPLICA_KEY_FILE} beside it`);
+
   const changed = (problem: string) =>
     new Complaint({
       code: 'party-changed',
@@ -129,6 +133,7 @@ export function ownPartyIn({ initial }: Genesis, directory: string): Party {
     });
   const member = initial.members.find(({ name }) => name === party.name);
   if (member === undefined) throw changed(`no member ${party.name}`);
+
   const listed = {
     publicKey: toHex(member.publicKey),
     operatorKey: member.operatorKey && toHex(member.operatorKey),

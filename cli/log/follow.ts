@@ -71,6 +71,7 @@ async function follow(options: Options): Promise<void> {
   const network = findNetwork(options);
   const { from = 'newest', to } = options;
   if (to !== undefined && typeof from === 'number' && from > to) return;
+
   await endHalfLine();
   try {
     await withClient({ network, key: await readerKey(options, network) }, (client) => print(client, options));
@@ -87,6 +88,7 @@ async function print(client: Client, { after, from = 'newest', to, json, headers
       await writeLine(json ? jsonOf(block, client.epochs) : textOf(block, client.epochs));
     return;
   }
+
   const onStatus = (status: string) =>
     note(status === 'live' ? 'current: a quorum of the members answers' : 'not current: too few members answer');
   for await (const { data, ...facts } of client.deliver({ after, onStatus, ...end }))

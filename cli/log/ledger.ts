@@ -120,9 +120,11 @@ async function clientOf(options: Options): Promise<LedgerClient> {
   const given = known.filter((http) => options.replica?.some(({ url }) => url === http));
   const urls = given.length > 0 ? given : known;
   if (urls[0] === undefined) throw usageError('no HTTP API is known', 'Give --replica http://HOST:PORT.');
+
   // The status needs the same role as a read, so a node for which this user has no token is skipped too.
   const probe = async (each: string) => ((await fetchStatus(each, PROBE_MS)) ? each : Promise.reject());
   const url = (urls.length > 1 && (await Promise.any(urls.map(probe)).catch(() => null))) || urls[0];
+
   const tokenFor = (each: string) => authorizationFor(`${each}/v1/`).authorization?.replace('Bearer ', '');
   const nodes = [...new Set([url, ...urls])].map((each) => ({ url: each, token: tokenFor(each) }));
   const history = { epochs: epochs.proofs, recoveries: genesis.recoveries ?? [] };
@@ -138,6 +140,7 @@ async function send(text: string, options: OptionsOf<typeof defineSend>): Promis
   const ledger = await clientOf(options);
   const body = bodyOf(text);
   const user = new UserKey(await openKeyFile(options.key, options.passphraseFile));
+
   let signed: Bytes | undefined;
   const sign: Signer['sign'] = (...parts) => {
     const bytes = user.sign(...parts);
@@ -145,11 +148,13 @@ async function send(text: string, options: OptionsOf<typeof defineSend>): Promis
     signed = bytes;
     return bytes;
   };
+
   for (const signal of ['SIGINT', 'SIGTERM'])
     process.once(signal, () => {
       if (signed !== undefined) noteOpen(signed, firstAttemptAt);
       process.exit(EXIT.interrupted);
     });
+
   await report(await ledger.as({ id: user.id, sign }).send(body, { id, firstAttemptAt }), options);
 }
 
@@ -189,10 +194,12 @@ async function report(fate: Fate, options: Options & { readonly firstAttempt?: n
   const error = fate.status === 'unknown' ? fate.error : undefined;
   const facts = { ...fate, bytes: toHex(fate.bytes), proof: undefined };
   const json = { ...facts, error: error && { code: error.code, action: error.action, message: error.message } };
+
   process.exitCode = EXITS[fate.status];
   await writeLine(options.json ? visibleJson(json) : describeFate(fate));
   if (error !== undefined) note(error.message);
   if (!('proof' in fate)) return noteOpen(fate.bytes, options.firstAttempt);
+
   if (fate.status === 'never')
     note(`Another attempt may have paid the order. ${describeRepeat(fate.bytes, options.firstAttempt)}`);
   try {
@@ -224,6 +231,7 @@ async function get(key: string, options: Options): Promise<void> {
   if (options.json || value !== undefined)
     await writeLine(visibleJson(options.json ? { key, value, height, time } : value));
   if (value !== undefined) return;
+
   note(`${visibleJson(key)} is proved to be absent at height ${height}`);
   process.exitCode = EXIT.failure;
 }
@@ -235,6 +243,7 @@ async function list(prefix: string | undefined, options: OptionsOf<typeof define
     if (options.json) await writeLine(visibleJson({ entries, next, height, time }));
     else for (const [key, value] of entries) await writeLine(`${visibleJson(key)} ${visibleJson(value)}`);
     saveProof(page, options);
+
     // A proof covers one page.
     if (next !== null && (limit !== undefined || options.proof !== undefined))
       return note(`this is one page, and the list goes on: give --after ${visibleJson(next)}`);

@@ -111,11 +111,13 @@ async function submit(args: readonly string[], options: Options): Promise<void> 
   const { observer: observers } = options;
   if (observers?.some((url) => !/^wss?:\/\//.test(url) || !URL.canParse(url)))
     throw usageError('--observer needs an address such as ws://10.0.0.9:7000');
+
   const network = observers ? readNetwork(options) : findNetwork(options);
   const keyFile = options.key ?? network.clientKey;
   if (keyFile === null) throw usageError('which key shall sign?', 'Give --key FILE; `synod keys generate` makes one.');
   if (options.receipt !== undefined && options.wait === 'accepted')
     throw usageError('--receipt needs --wait committed: before that there is no proof');
+
   const key = await openKeyFile(keyFile, options.passphraseFile);
   await withClient({ network, key, observers, options: { connectTimeoutMs: Math.max(1, options.timeout) } }, (client) =>
     submitAll(client, transactionsFrom(args, options), options, proverOf(client, network, key, options)),
@@ -165,10 +167,12 @@ async function submitAll(
     const first = sent.shift();
     if (first !== undefined && (await report(first, options, prove))?.status === 'refused') refused += 1;
   };
+
   for await (const transaction of transactions) {
     count += 1;
     if (count === 2 && options.receipt !== undefined)
       throw usageError('--receipt is for one transaction, and there are more');
+
     const outcome = send(client, transaction, options);
     // Awaited in its turn; until then it must not count as unhandled.
     outcome.catch(() => undefined);
@@ -176,8 +180,10 @@ async function submitAll(
     if (sent.length >= unansweredMax) await printFirst();
     if (!client.writable) await client.drained();
   }
+
   if (count === 0)
     throw usageError('there is nothing to submit', 'Give transactions as arguments, files or standard input.');
+
   while (sent.length > 0) await printFirst();
   if (refused > 0)
     throw new Complaint({
@@ -214,6 +220,7 @@ async function report({ transaction, outcome: answer }: Sent, options: Options, 
     await writeLine(options.json === true ? JSON.stringify(line) : `accepted by ${result.replica}  ${sha256}`);
     return undefined;
   }
+
   const { height, index, position, time } = result;
   const blockHash = toHex(result.blockHash);
   const { proof, outcome } = options.wait === 'outcome' ? await prove(result) : {};
@@ -222,6 +229,7 @@ async function report({ transaction, outcome: answer }: Sent, options: Options, 
     writeFileSync(options.receipt, `${visibleJson(JSON.parse(options.lean ? dropEpochs(text) : text), 2)}\n`);
     note(`${outcome ? 'proof' : 'receipt'} in ${options.receipt}`);
   }
+
   await writeLine(
     options.json === true
       ? visibleJson({ height, index, position, time, blockHash, sha256, outcome })
@@ -236,6 +244,7 @@ async function* transactionsFrom(args: readonly string[], options: Options): Asy
     if (options.lines === true) yield* linesOf(createReadStream(file), options.hex, file);
     else yield wholeOf(readFileSync(file), options.hex, file);
   }
+
   if (args.length > 0 || options.file !== undefined) return;
   if (process.stdin.isTTY) note('reading standard input; end with Ctrl-D');
   if (options.lines === true) yield* linesOf(process.stdin, options.hex, 'standard input');

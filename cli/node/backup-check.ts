@@ -147,17 +147,20 @@ async function checkState(history: Opened, scratch: string): Promise<string> {
   const { genesis, log, callMsMax } = history;
   const host = appHostOf({ ...history, dataDir: scratch });
   if (host === null) return readBlocks(history, null).then(() => '');
+
   const saved = readSaved(join(history.dataDir, STATE_FOLDER));
   const needed = (saved?.height ?? 0) + 1;
   if (saved === null && contiguousFrom(log) > 1 && history.pruneWithoutSnapshots === true)
     return readBlocks(history, null).then(() => ", but NOT the application's state (`pruneWithoutSnapshots`)");
   if (needed < contiguousFrom(log))
     throw unproven(`the state needs block ${needed}`, 'Give the application snapshots, or `export` and `import`.');
+
   const options = { chain: factsOf(genesis), callMsMax };
   const certified = await inTrial(host, options, history, async () => {
     const app = await host.start('trial', options);
     return readBlocks(history, app).finally(() => app.close());
   });
+
   const words = certified === null ? 'not certified' : `certified at height ${certified}`;
   return `, and the application's state (${words})${saved === null ? '' : describeOutcomes(saved)}`;
 }
@@ -184,6 +187,7 @@ async function inTrial<Result>(
 ) {
   const folder = join(history.dataDir, STATE_FOLDER);
   const saved = readSaved(folder);
+
   try {
     await host.clearDraft('trial');
     if (saved !== null && !(await restoreSaved(host, 'trial', options, folder, saved)))
@@ -209,6 +213,7 @@ async function readBlocks({ dataDir, epochs, log, proved }: Opened, app: AppProc
   const known = [readSaved(join(dataDir, STATE_FOLDER)), readCertified(dataDir)].flatMap((each) =>
     each !== null && isCertified(each, epochs) ? each : [],
   );
+
   let certified: number | null = null;
   const compareState = (height: number, hashOfBlock: Bytes | undefined) => {
     if (app?.position.height !== height || hashOfBlock === undefined) return;

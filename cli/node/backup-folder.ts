@@ -140,12 +140,14 @@ export async function openBackup(from: string, find = findNode): Promise<OwnFile
   const { config, keys } = files;
   for (const path of [config.genesis, config.key, config.nextKey ?? config.key, config.dataDir])
     if (!isInside(from, path)) throw refused(`it names ${path}, which is not in it`);
+
   for (const { signState, owner } of keys) {
     const found = isInside(from, signState) ? await inspectSignState(signState, owner) : undefined;
     if (found === undefined) throw refused(`${signState} is missing`);
     if (!found.quarantined)
       throw refused(`${signState} is not from a backup: it may be older than what the key has signed`);
   }
+
   for (const folder of [from, config.dataDir]) refuseLinksIn(folder);
   return files;
 }
@@ -158,6 +160,7 @@ export async function openHistory(path: string, genesis: Genesis): Promise<strin
   const inner = join(newestIn(path), DATA_DIRECTORY);
   const data = existsSync(inner) ? inner : resolve(path);
   if (existsSync(join(data, MANIFEST_FILE))) refuseLinksIn(data);
+
   const manifest = readManifest(data);
   if (!manifest?.log) throw refused(`${path} has no log`, 'Give the folder `data` of a `synod backup --with-log`.');
   if (manifest.chainId !== toHex(genesis.chainId))

@@ -71,6 +71,7 @@ export async function pinLog(directory: string): Promise<PinnedLog> {
 function tryToPin(directory: string): Pinned[] | null {
   const markOf = (names: string[]) =>
     names.map((name) => (name.includes('MANIFEST') ? `${name} ${statSync(join(directory, name)).size}` : name)).join();
+
   const files: Pinned[] = [];
   try {
     const names = logFilesIn(directory);
@@ -80,6 +81,7 @@ function tryToPin(directory: string): Pinned[] | null {
       const fd = openSync(join(directory, name), 'r');
       files.push({ name, fd, bytes: fstatSync(fd).size });
     }
+
     return markOf(logFilesIn(directory)) === before ? files.splice(0) : null;
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return null;

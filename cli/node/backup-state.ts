@@ -68,6 +68,7 @@ async function ofRunning<Result>(files: OwnFiles, use: UseState<Result>, isLate:
   const { config } = files;
   const key = ownReaderKey(config);
   if (key === null) return null;
+
   const nodes = new Nodes({ epochs: epochsOf(files), key: () => key, answerMs: ANSWER_MS_MAX });
   return nodes.visit({ name: config.member, url: localUrl(config) }, async ({ askApp: ask }) => {
     const offer = decodeAs(ownOfferSchema, await ask('snapshot', 0));
@@ -85,9 +86,11 @@ async function ofStopped<Result>(files: OwnFiles, host: AppHost, use: UseState<R
     note(printable(reasonOf(error)));
     return 'unavailable' as const;
   };
+
   return withOwnLog(files, null, async ({ log }) => {
     const app = await host.start('state', startOptionsOf(files)).catch(unavailable);
     if (app === 'unavailable') return { result: await use(app) };
+
     try {
       const offer = await offerOf(app, files, host, log).catch(unavailable);
       if (typeof offer === 'string') return { result: await use(offer) };
@@ -114,9 +117,11 @@ async function offerOf(app: AppProcess, files: OwnFiles, host: AppHost, log: Log
   const hash = toHex(app.position.hash);
   if (!app.has.snapshots) return 'no-snapshots';
   if (height === 0) return 'empty';
+
   await checkChainBinding(host, app, { chainId: files.genesis.chainId, hashAt: (at) => blockHashIn(log, at) });
   const block = await blockHashIn(log, height);
   if (block === undefined) throw new Error(`the state is at height ${height}, which the log lacks`);
+
   const record = readCertified(files.config.dataDir);
   const epoch = (await readEpochNote(host)) ?? epochsOf(files).last.epoch;
   const known = record?.blockHash === toHex(block) ? record : { hash, epoch, statements: [] };

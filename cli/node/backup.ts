@@ -160,12 +160,15 @@ export const backupCommand = () => define().action(backup);
 async function backup(node: string | undefined, options: Options): Promise<void> {
   const { out, keep, check, appSocket } = options;
   const withLog = (options.withLog ?? keep ?? check) !== undefined;
+
   if (typeof check === 'string' && (out ?? keep ?? node) === undefined) {
     const from = newestIn(check);
     return writeLine(`${from} would restore ${await checkBackupFolder(from, { appSocket })}`);
   }
+
   if (out === undefined || typeof check === 'string' || appSocket !== undefined)
     throw usageError('give --out DIR for a new backup, or only --check BACKUP for one that exists');
+
   becomeUserOf(readNode(node), resolve(out));
   const own = await ownFilesOf(node);
   const files = { ...own, config: withLastApp(own.config) };
@@ -176,14 +179,17 @@ async function backup(node: string | undefined, options: Options): Promise<void>
       sentence: `${config.logDir} holds no log`,
       remedy: 'Start the node first, or leave out --with-log.',
     });
+
   const directory = keep === undefined ? out : rotate(out, keep, files);
   const previous = keep === undefined ? null : findPrevious(out, files);
   await refuseToOverwrite(resolve(directory));
   let content = hasApp(config) ? "without its log and its application's state" : 'without its log';
+
   const damage = new DamageRecord(config.dataDir);
   const unsound = recordProblem(config.dataDir);
   if (unsound !== undefined) await damage.found('signed-states', unsound);
   for (const each of damage.all) if (!each.isHealed) note(`${describeDamage(each, config.member)} [damaged]`);
+
   await fillFolder(resolve(directory), async (draft) => {
     content = (await copyNode(files, draft, withLog, previous)) ?? content;
     await (check === true ? checkBackupFolder(draft, { isNew: true }) : checkSnapshot(files, draft));
@@ -193,14 +199,17 @@ async function backup(node: string | undefined, options: Options): Promise<void>
     throw error;
   });
   if (keep !== undefined) rotate(out, keep, files);
+
   await writeLine(
     `${directory}: ${config.member}, ${content}, in quarantine${check === true ? '; it would restore' : ''}`,
   );
+
   try {
     noteBackup(config, withLog);
   } catch {
     note(`the backup is complete, but \`synod doctor\` will not know: ${config.dataDir} is not writable`);
   }
+
   const problem = await votesProblem(files);
   if (problem !== null) note(`do not restore it now: ${problem.message} [${problem.code}]`);
 }
@@ -233,6 +242,7 @@ function rotate(out: string, keep: number, { config, genesis }: OwnFiles): strin
     return manifest === null || (manifest.member === config.member && manifest.chainId === toHex(genesis.chainId));
   };
   for (const old of complete.filter(isOwn).slice(0, -keep)) rmSync(old, { recursive: true });
+
   const number = Number(complete.at(-1)?.slice(-6) ?? 0) + 1;
   return join(out, `backup-${String(number).padStart(6, '0')}`);
 }
@@ -248,24 +258,30 @@ async function copyNode(
   const folder = join(draft, DATA_DIRECTORY);
   const data = dataPaths(folder);
   mkdirSync(folder, { recursive: true, mode: 0o700 });
+
   const history = withLog ? await copyHistory(files, folder, previous) : null;
+
   copyFileSync(config.genesis, join(draft, GENESIS_FILE));
   const recoveries = recoveriesFile(config.genesis);
   if (existsSync(recoveries)) copyFileSync(recoveries, recoveriesFile(join(draft, GENESIS_FILE)));
   if (history === null) copyRecords(config, folder);
+
   for (const { path, signState, owner } of keys) {
     const copy = join(draft, path === config.key ? REPLICA_KEY_FILE : NEXT_KEY_FILE);
     copyFileSync(path, copy);
     chmodSync(copy, 0o600);
     await createQuarantined(signState === config.signState ? data.signState : `${copy}.sign-state`, owner, asEpoch(0));
   }
+
   // A founder's client key may hold a grant.
   const clientKey = join(dirname(config.file), CLIENT_KEY_FILE);
   if (existsSync(clientKey)) copyFileSync(clientKey, join(draft, CLIENT_KEY_FILE));
+
   writeSchema(draft);
   writeFileSync(join(draft, CONFIG_FILE), configOf(config));
   copyEvidence(config, data.evidenceDir);
   await copyRevocations(new Tokens(config.dataDir), new Tokens(folder));
+
   const fixed = [GENESIS_FILE, REPLICA_KEY_FILE, NEXT_KEY_FILE].map((name) => `../${name}`);
   const manifest = {
     chainId: toHex(genesis.chainId),
@@ -304,6 +320,7 @@ async function copyHistory(files: OwnFiles, folder: string, previous: PreviousBa
                 'Run the command again, when the node has healed any damage that `synod why` names.',
               );
         });
+
       await pinned.copyTo(logDir);
     } finally {
       pinned.close();
@@ -323,6 +340,7 @@ async function copyHistory(files: OwnFiles, folder: string, previous: PreviousBa
     async ({ log, recovered }) => {
       const known = loadEpochs(genesis, existsSync(epochsFile) ? epochsFile : undefined).last.epoch;
       if (known < epochOf(native.sha256, genesis, recovered).epoch) copyRecords(config, folder, ['epochs']);
+
       const last = await log.readDecided(log.head);
       return {
         from: contiguousFrom(log),
@@ -365,6 +383,7 @@ function describeState(offer: OwnOffer | 'unavailable', first: number, files: Ow
     const isProven = isCertified(offer, epochsOf(files));
     return ` and the application's ${isProven ? 'certified' : 'uncertified'} state at height ${offer.height}${describeOutcomes(offer)}`;
   }
+
   const [problem, remedy] = lacks[offer];
   if (first <= 1) return `, from which the application builds its state again (${problem})`;
   if (offer === 'no-snapshots' && files.config.pruneWithoutSnapshots === true)
@@ -411,6 +430,7 @@ async function copyRevocations(own: Tokens, saved: Tokens): Promise<void> {
 /** Copies the complete evidence files. Each piece has its own file, so the replica may write more meanwhile. */
 function copyEvidence({ evidenceDir }: NodeConfig, to: string): void {
   if (!existsSync(evidenceDir)) return;
+
   mkdirSync(to, { mode: 0o700 });
   for (const name of readdirSync(evidenceDir).filter((each) => each.endsWith(EVIDENCE_SUFFIX))) {
     try {

@@ -50,6 +50,7 @@ Examples:
 async function convert(node: string | undefined, { to }: { readonly to: Backend }): Promise<void> {
   const { config, genesis, keys } = await ownFilesOf(node);
   announceDefault({ network: node });
+
   const { logDir } = config;
   // An observer may have no sign-state. Then no backup copies its log either.
   const guarded = keys.filter(({ signState }) => existsSync(signState));
@@ -62,6 +63,7 @@ async function convert(node: string | undefined, { to }: { readonly to: Backend 
       sentence: `there is no log in ${logDir}`,
       remedy: 'Check dataDir, and that its volume is mounted. A node that has never run needs no conversion.',
     });
+
   await writeLine(`${logDir}: ${from === to ? `already uses ${to}` : `converted from ${from} to ${to}`}`);
 }
 

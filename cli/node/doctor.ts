@@ -76,6 +76,7 @@ async function doctor(node: string | undefined, { timeout, key, json }: Options)
   const { isRunning, peers, overview } = await askMembers(config, key, timeout);
   const { parameters, members } = epochs.last;
   const address = members.find(({ name }) => name === config.member)?.address;
+
   const checks = [
     await attempt('service', () => checkService(overview, isRunning)),
     await attempt('clock', () => checkClock(peers, parameters.timeDriftMsMax)),
@@ -89,6 +90,7 @@ async function doctor(node: string | undefined, { timeout, key, json }: Options)
     await attempt('versions', () => checkVersions(peers)),
     await attempt('backup', () => checkBackup(config, epochs.last.epoch, Date.now())),
   ];
+
   if (overview.chain.access === 'permissioned') checks.push(await attempt('access', () => checkAccess(config)));
   const tls = config.http?.tls;
   if (tls) checks.push(await attempt('tls', () => checkCertificate(tls, Date.now())));

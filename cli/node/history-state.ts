@@ -34,6 +34,7 @@ export async function provesChainState(stored: Observer, log: LogStore, genesis:
   const proved = new Observer({ crypto: native, genesis }, null);
   const signed = await signedStateIn(log, epochs);
   if (signed !== null) proved.install(signed);
+
   while (proved.height < log.head) {
     proved.recover(epochs);
     const height = next.height(proved.height);
@@ -44,6 +45,7 @@ export async function provesChainState(stored: Observer, log: LogStore, genesis:
     if (isRefusal(block) || (certificate && isRefusal(certificate))) return false;
     proved.take(block, certificate, epochs.recoveredAt(proved.document.epoch, { height, hash: block.hash }));
   }
+
   const digestOf = (observer: Observer) => {
     observer.recover(epochs);
     return observer.chainState.checkpoint().stateDigest;
@@ -54,11 +56,13 @@ export async function provesChainState(stored: Observer, log: LogStore, genesis:
 async function signedStateIn(log: LogStore, epochs: EpochChain): Promise<FetchedState | null> {
   const stable = await log.readCheckpoint();
   if (!stable?.certificate || stable.header === null) return null;
+
   const certificate = decodeCheckpointCertificate(stable.certificate);
   if (isRefusal(certificate)) return null;
   const signers = epochs.signersOf(certificate.epoch);
   // The epoch may have ended just before the backup.
   if (!signers || verifyCheckpoint(certificate, { ...signers, span: { ...signers.span, end: null } })) return null;
+
   const chunks = new Map<number, Bytes>();
   for (let chunk = 0; chunk < STATE_CHUNKS; chunk++)
     chunks.set(chunk, (await log.readStateChunk(stable.height, chunk)) ?? new Uint8Array());

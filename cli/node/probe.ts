@@ -62,9 +62,11 @@ async function probeNode(node: string | undefined, { ready, timeout, tokenFile, 
   const config = readNode(node);
   const base = httpOf(config, 'probe');
   if (base === null) throw usageError('this replica serves no probes', 'Set `http` in its config, and restart it.');
+
   const url = `${base}/${ready ? 'readyz' : 'healthz'}`;
   const answer = await fetchAnswer(url, timeout);
   if ('status' in answer && answer.status === 200) return;
+
   throw new Complaint({
     code: 'probe-failed',
     sentence: `${url}: ${'problem' in answer ? answer.problem : JSON.stringify(answer.json)}`,
@@ -78,9 +80,11 @@ async function probeRoad(
 ): Promise<void> {
   if (!/^https?:/.test(url) || !URL.canParse(url)) throw usageError('--url: a URL such as https://node.example');
   const { genesis, epochs } = readNetwork({ network });
+
   const token = tokenFile && /synod_\S+_[0-9a-f]{64}/.exec(readFileSync(tokenFile, 'utf8'))?.[0];
   if (tokenFile && !token)
     throw usageError(`${tokenFile} holds no token`, 'Save the output of `synod node token create`.');
+
   const ca = caFile && readFileSync(caFile, 'utf8');
   if (ca?.includes('-----BEGIN ') === false)
     throw usageError(`--ca-file: ${caFile} holds no certificate`, 'Give a file in PEM format.');

@@ -37,9 +37,11 @@ export function readRecording(file: string): Recording | RecordingProblem {
   } catch (error) {
     return refuse('recording-missing', reasonOf(error));
   }
+
   // A plain array of bytes: a Buffer would make a Buffer of every part of it.
   const segment = readSegment(new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length));
   if ('refused' in segment) return refuse(segment.refused, segment.problem);
+
   const origin = originOf(file, segment.head);
   return 'refused' in origin ? origin : { ...segment, ...origin };
 }

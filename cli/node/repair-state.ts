@@ -26,11 +26,13 @@ export async function checkStoppedState(
 ): Promise<StateFinding | null> {
   const host = appHostOf(withLastApp(files.config));
   if (host === null) return null;
+
   let finding: StateFinding | undefined;
   const found: DamageRecord['found'] = (part, what) => {
     finding ??= { status: 'damaged', words: `damaged (${what}); the node heals this at its next start` };
     return damage.found(part, what);
   };
+
   const pass = async function* () {
     const app = await host.start('state', startOptionsOf(files));
     try {
@@ -41,11 +43,13 @@ export async function checkStoppedState(
       await app.close();
     }
     if (!app.has.healing) throw new Error('the application has no `healing`');
+
     const fallback = fallbackFolder(files.config.dataDir);
     await settleFolder(fallback);
     if (contentOf(fallback).length > 0 && !(yield* checkSaved(fallback))) await found('state', FALLBACK_DAMAGE);
     finding ??= { status: 'sound', words: `sound at height ${app.position.height}` };
   };
+
   try {
     for await (const _ of pass());
   } catch (error) {

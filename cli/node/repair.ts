@@ -145,11 +145,13 @@ export const repairCommand = () => define().action(repair);
 async function repair(node: string | undefined, options: Options): Promise<void> {
   const files = await ownFilesOf(node);
   announceDefault({ network: node });
+
   const isLost = new GuardError('guard-memory-lost', { member: files.config.member });
   // If the log is in another epoch than the latest known one, `synod start` reports any problem.
   const isTrusted = !isByzantine(epochsOf(files).last.protocol);
   // [CFT-R-1] Paxos and Raft have no quarantine, so a replica that has lost data must never vote with this key again.
   if (isTrusted && (options.readmit === true || options.log === true)) throw isLost;
+
   const damage = new DamageRecord(files.config.dataDir);
   if (options.readmit === true) await readmit(files, damage, options.force === true);
   if (options.undo === true) await undo(files);
@@ -159,15 +161,18 @@ async function repair(node: string | undefined, options: Options): Promise<void>
   if (options.moved === true) for (const key of files.keys) await settle(key);
   if (options.log === true) await replaceLog(files, damage);
   if (options.signedStates === true) await repairRecord(files, damage);
+
   const { advice, questions, start } = await diagnose(files, damage);
   const where = node === undefined ? '' : ` ${node}`;
   for (const each of damage.all) {
     const sentence = `${new Date(each.at).toISOString()}: ${describeDamage(each, files.config.member)}`;
     await writeLine(each.isHealed ? sentence : `${sentence}; ${remedyFor(each.part)}`);
   }
+
   const next = `next: ${startAdvice(files.config.file, `synod start${where}${start}`)}`;
   if (advice.length === 0 && damage.all.every(({ isHealed }) => isHealed))
     return writeLine(`nothing to repair; ${next}`);
+
   process.exitCode = EXIT.failure;
   if (advice.length === 0) return writeLine(next);
   if (isTrusted && advice.some((option) => option !== '--signed-states')) throw isLost;
@@ -188,6 +193,7 @@ interface Diagnosis {
 async function diagnose(files: OwnFiles, damage: DamageRecord): Promise<Diagnosis> {
   const advice = new Set(await diagnoseRecord(files, damage));
   const questions = new Set<string>();
+
   let floor: LogPosition = { sequence: 0, hash: new Uint8Array(32) };
   for (const key of files.keys) {
     const { signState, owner, label } = key;
@@ -213,6 +219,7 @@ async function diagnose(files: OwnFiles, damage: DamageRecord): Promise<Diagnosi
     }
   }
   if (!advice.has('--readmit')) await damage.healed('sign-state');
+
   let start = '';
   try {
     const { words, members } = await lookAtLog(files, floor);
@@ -225,8 +232,10 @@ async function diagnose(files: OwnFiles, damage: DamageRecord): Promise<Diagnosi
     else throw error;
     await writeLine(`log: ${isDamage(error) ? 'damaged' : 'much newer than the sign-state'} [${errnoOf(error)}]`);
   }
+
   const state = hasRun(files.config) ? await checkStoppedState(files, damage) : null;
   if (state !== null) await writeLine(`application: ${state.words}`);
+
   if (damage.has('rollback')) advice.add('--readmit');
   if (damage.has('fork')) advice.add('--log');
   return { advice: [...advice], questions: [...questions], start };
@@ -269,9 +278,11 @@ async function lookAtLog(
     if (floor.sequence > 0) throw new StorageError('storage-lost-writes', { expected: floor.sequence, found: 0 });
     return { words: 'none yet', members: genesis.initial.members };
   }
+
   const expected = floorsOf({ floor, lastWrite: await readLastWrite(config.dataDir) }).at(-1)?.sequence ?? 0;
   return withCheckedLog({ config, genesis }, floor.sequence === 0 ? null : floor, ({ log, recovered }) => {
     if (log.position.sequence < expected) throw new StorageError('storage-lost-writes', { expected });
+
     const { epoch, members } = epochOf(native.sha256, genesis, recovered);
     const blocks = log.head === 0 ? 'no block is decided' : `blocks ${log.lowest} to ${log.head}`;
     const gaps = log.gaps.length === 0 ? '' : ` (${describeGaps(log.gaps)})`;
@@ -286,6 +297,7 @@ async function replaceLog({ config: { logDir, dataDir }, keys }: OwnFiles, damag
     if (existsSync(logDir)) await moveAside(logDir);
     await forgetLastWrite(dataDir);
   });
+
   for (const part of ['log', 'fork'] as const) await damage.healed(part);
   await writeLine('the replica begins with an empty log, and fetches everything from its peers');
 }
@@ -308,19 +320,23 @@ async function settle({ signState, owner }: OwnKeyFiles): Promise<void> {
 async function readmit(files: OwnFiles, damage: DamageRecord, isForced: boolean): Promise<void> {
   const { config, keys } = files;
   await mkdir(config.dataDir, { recursive: true, mode: 0o700 });
+
   // Change no file if a process holds any of them.
   const found = new Map<OwnKeyFiles, SignStateSummary | null>();
   for (const key of keys) found.set(key, await validSignStateAt(key));
+
   // [REC-11] If a key enters quarantine now, a quorum of the other members must still vote.
   const isLosing = [...found.values()].some((each) => each?.quarantined !== true);
   const problem = isLosing && !isForced ? await votesProblem(files) : null;
   if (problem !== null) throw problem;
+
   for (const [{ signState, owner }, before] of found) {
     // A copied quarantine is still a quarantine, and is valid in any location.
     if (before?.quarantined === true) {
       await rm(homeFileOf(signState), { force: true });
       continue;
     }
+
     // [REC-12] A copy may not be the newest sign-state.
     const isCurrent = before !== null && !damage.has('rollback') && (before.bound || !hasRun(config));
     const replaced = isCurrent && (await isAtHome(signState)) ? before.digest : null;
@@ -330,6 +346,7 @@ async function readmit(files: OwnFiles, damage: DamageRecord, isForced: boolean)
     await createQuarantined(signState, owner, asEpoch(0), replaced);
     await writeLine(`${signState}: made in quarantine`);
   }
+
   await damage.healed('rollback');
 }
 
@@ -342,6 +359,7 @@ async function undo({ keys }: OwnFiles): Promise<void> {
     isUndone = true;
   }
   if (isUndone) return;
+
   throw new Complaint({
     code: 'nothing-to-undo',
     sentence: 'there is no active quarantine whose earlier sign-state is available',
@@ -383,6 +401,7 @@ async function moveAside(path: string, noteOf?: (path: string) => string): Promi
   const stamp = new Date().toISOString().replace(/[-:.]/g, '');
   let aside = `${path}${ASIDE}${stamp}`;
   for (let again = 2; existsSync(aside); again++) aside = `${path}${ASIDE}${stamp}-${again}`;
+
   await rename(path, aside);
   if (noteOf !== undefined && existsSync(noteOf(path))) await rename(noteOf(path), noteOf(aside));
   await syncDirectory(dirname(path));

@@ -93,9 +93,11 @@ async function replay(path: string | undefined, options: Options): Promise<void>
   const { from, to } = options;
   if (from !== undefined && to !== undefined && compareSteps(from, to) > 0)
     throw usageError(`--to ${stepText(to)} comes before --from ${stepText(from)}`);
+
   const isNode = path === undefined || path.endsWith('.json') || existsSync(join(path, CONFIG_FILE));
   const files = segmentsAt(isNode ? readNode(path).dataDir : path, RECORDER_FOLDER);
   if ('refused' in files) throw complaintOf(files);
+
   const run = new Run(options);
   for (const [index, file] of files.entries()) {
     const recording = readRecording(file);
@@ -108,6 +110,7 @@ async function replay(path: string | undefined, options: Options): Promise<void>
     }
     if (!(await run.segment(recording))) break;
   }
+
   await run.conclude();
 }
 
@@ -152,6 +155,7 @@ class Run {
     const { head, file } = recording;
     if (from !== undefined && head.number < from.segment) return true;
     if (to !== undefined && head.number > to.segment) return false;
+
     try {
       return await this.#replay(recording);
     } catch (error) {
@@ -171,6 +175,7 @@ class Run {
     const { head, document, file, stop } = recording;
     const running = SegmentReplay.begin(recording, recording.keyframe);
     if ('refused' in running) throw complaintOf(running);
+
     const nameOf: NameOf = (replica) => printable(document.members[replica]?.name ?? `replica ${replica}`);
     this.#segments += 1;
     this.#member = nameOf(head.replica);
@@ -179,6 +184,7 @@ class Run {
       this.#missed += head.missed;
       await this.remark(`segment ${head.number}: ${head.missed} steps before it are not recorded (${head.gap})`);
     }
+
     for (let next = running.next(recording); next !== null; next = running.next(recording)) {
       if ('refused' in next) throw complaintOf(next);
       if ('problem' in next) {
@@ -186,20 +192,24 @@ class Run {
         return false;
       }
       if (to !== undefined && compareSteps(next.name, to) > 0) return false;
+
       this.#first ??= { at: next.now, position: beginning };
       this.#last = { name: next.name, at: next.now };
       this.#steps += 1;
       this.#threw = next.threw;
       for (const { code } of next.ready?.refusals ?? []) this.#refusals.set(code, (this.#refusals.get(code) ?? 0) + 1);
+
       const isWanted = from === undefined || compareSteps(next.name, from) >= 0;
       if (isWanted && this.#options.quiet !== true) await this.#print(next, running.explanation, nameOf);
       this.#explanation = running.explanation;
     }
+
     this.#explanation = running.explanation;
     if (this.#options.state === true) this.#state = running.digestText();
     if (stop.kind === 'damaged')
       this.#damage = { refused: 'recording-damaged', file, problem: `at byte ${stop.at}: ${stop.problem}` };
     if (stop.kind === 'damaged') return false;
+
     const after = `after step ${head.number}.${recording.steps.length}`;
     if (stop.kind === 'torn')
       await this.remark(
@@ -220,10 +230,12 @@ class Run {
     const inputs = step.inputs.map((input) => describeInput(input, nameOf));
     const causes = ready === null ? [] : describeEffects(ready, nameOf);
     const wakeInMs = ready === null ? null : ready.wakeAt - now;
+
     if (this.#options.json === true) {
       const what = { step: stepText(name), at: isoOf(now), view, height, inputs, causes, wakeInMs };
       return writeLine(jsonOf(threw === '' ? what : { ...what, threw }));
     }
+
     const came = inputs.length === 0 ? 'time passed' : describeAll(inputs);
     const made = threw === '' ? describeAll(causes) : `THROWS ${printable(threw)}`;
     const effect = made === '' ? '' : ` => ${made}`;
@@ -244,6 +256,7 @@ class Run {
           'The recording is too short, or --from and --to name steps that are not in it.',
         );
     }
+
     if (json === true) await writeLine(jsonOf({ summary: this.#summary() }));
     else await writeLine(this.#describe());
     if (this.#damage !== null) throw complaintOf(this.#damage);
@@ -296,6 +309,7 @@ class Run {
     const lines: string[] = [];
     if (this.#options.state === true && this.#explanation !== null)
       lines.push(jsonOf(this.#explanation, 2), `state ${this.#state}`);
+
     const plural = (count: number, thing: string) => `${count} ${thing}${count === 1 ? '' : 's'}`;
     const what = `${plural(this.#steps, 'step')} in ${plural(this.#segments, 'segment')} of ${this.#member}`;
     if (first === null || last === null) lines.push(what);
@@ -304,10 +318,12 @@ class Run {
       lines.push(`${what}: ${isoOf(first.at)} to ${isoOf(last.at)}, ${seconds} s`);
       lines.push(plain(`view ${this.#span('view')?.join(' to ')}, height ${this.#span('height')?.join(' to ')}`));
     }
+
     const refused = [...this.#refusals].map(([code, count]) => `${code} ${count}`);
     lines.push(plain(`refused: ${refused.length === 0 ? 'nothing' : refused.join(', ')}`));
     if (this.#options.quiet === true) lines.push(...this.#remarks);
     if (this.#threw !== '') lines.push(`the core threw, as it did then: ${printable(this.#threw)}`);
+
     if (this.#difference !== null) lines.push('differs');
     else lines.push(this.#damage === null ? 'identical' : 'identical up to the damage');
     return lines.join('\n');

@@ -136,27 +136,34 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, hist
     note(`taken as it is: ${problem.message}`);
   };
   await verifyFiles(own.config.dataDir).catch(doubt);
+
   const data = history === undefined ? own.config.dataDir : await newerOf(own, history, doubt);
   const files = { ...own, config: { ...own.config, epochsFile: dataPaths(data).epochsFile } };
   const { config, genesis, keys } = files;
+
   if (given !== undefined) await readPassphrase({ from: 'file', path: given });
   const named = given === undefined ? config.passphraseFile : resolve(given);
   const passphraseFile = named !== null && existsSync(named) ? named : null;
+
   const directory = resolve(to);
   await refuseToOverwrite(directory);
   const problem = force === true || newKey === true ? null : await votesProblem(files);
   if (problem !== null) throw problem;
+
   const isEncrypted = newKey === true && inspectKeyFile(config.key).encrypted;
   const passphrase = isEncrypted
     ? await needPassphrase({ file: passphraseFile ?? undefined, purpose: 'the new key', isNew: true })
     : null;
   const secret = newKey === true ? SecretKey.generate() : null;
+
   // Tokens may have been made after the backup.
   const isPermissioned = hasIssuers(epochsOf(files).last);
   const asksForTokens = roles.some((role) => accessOf(config, role, isPermissioned) === 'token');
   const usesTokens = config.http !== null && (asksForTokens || new Tokens(config.dataDir).areLost);
+
   await fillFolder(directory, async (draft) => {
     copyBackup(from, config, data, draft);
+
     // [REC-29] What another member claims to have signed binds nobody here.
     const known = readCertified(data);
     const epochs = epochsOf(files);
@@ -166,6 +173,7 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, hist
     if (known !== null && isCertified(known, epochs)) marks.step({ type: 'certified', state: known });
     await marks.flush();
     if (usesTokens) await new Tokens(dataDir).markLost();
+
     makePrivate(draft);
     const key = secret === null ? config.key : join(from, NEW_KEY_FILE);
     writeFileSync(join(draft, CONFIG_FILE), configOf(from, { ...config, key, passphraseFile }));
@@ -174,12 +182,14 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, hist
       await createSignState(join(draft, `${NEW_KEY_FILE}.sign-state`), secret, genesis);
     }
   });
+
   const file = join(to, CONFIG_FILE);
   for (const line of describeLoss(data, config)) await writeLine(line);
   if (config.app !== undefined && !existsSync(config.app))
     await writeLine(`first: install the application as ${config.app}, or change \`app\` in ${file}`);
   if (config.appSocket !== undefined && !existsSync(config.appSocket))
     await writeLine(`first: start the application's supervisor on ${config.appSocket}, as enable.sh does`);
+
   const remote = [config.listen, ...(config.http === null ? [] : listenersOf(config.http))].find(
     ({ host }) => isIP(host) !== 0 && !isOwnAddress(host),
   );
@@ -187,6 +197,7 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, hist
     await writeLine(
       `first: change ${remote.host} in ${file}, which is not an address of this host, and see \`synod change member address\``,
     );
+
   for (const path of Object.values(readNode(file).http?.tls ?? {}))
     if (!existsSync(path)) await writeLine(`first: provide ${path}, because a backup has no file of \`http.tls\``);
   const openFields = isPermissioned ? listOpenFields(config) : [];
@@ -194,12 +205,14 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, hist
     await writeLine(`warning: as at the time of the backup, ${describeOpenFields(openFields)}`);
   if (usesTokens) await writeLine(`also: ${remedyFor('tokens')}; the node is not ready before that`);
   if (statSync(file).uid === 0) await writeLine(`first: change the owner of ${to}, unless root is to run the replica`);
+
   if (secret !== null) {
     await writeLine(`${to}: ${config.member}, with a new key: ${toHex(secret.publicKey)}`);
     return writeLine(
       `next: \`synod recover freeze\` here and \`synod recover draft\` with --key ${config.member}=${join(to, NEW_KEY_FILE)}, or \`synod change member rotate\` with that file as --key`,
     );
   }
+
   await writeLine(`${to}: ${config.member}, in quarantine`);
   const needsPassphrase = passphraseFile === null && keys.some(({ path }) => inspectKeyFile(path).encrypted);
   const start = `${needsPassphrase ? 'SYNOD_PASSPHRASE=... ' : ''}synod start ${file}${isMember(files) ? '' : ' --observe'}`;
@@ -215,6 +228,7 @@ async function newerOf(own: OwnFiles, history: string, doubt: (problem: Error) =
     note("--history is not used, because the backup's own log reaches as far; a backup without a log always takes it");
     return config.dataDir;
   }
+
   const doubtState = (what: string) =>
     doubt(
       new Complaint({
@@ -224,6 +238,7 @@ async function newerOf(own: OwnFiles, history: string, doubt: (problem: Error) =
           'Take a backup whose state is certified. If its blocks matter more and you trust that member, add --force.',
       }),
     );
+
   await checkHistory({ genesis, dataDir: other }, () => doubtState('the table of sessions and grants'));
   const epochs = epochsOf({ ...own, config: { ...own.config, ...dataPaths(other) } });
   const saved = readSaved(join(other, STATE_FOLDER));
@@ -240,6 +255,7 @@ function copyBackup(from: string, { dataDir }: NodeConfig, data: string, draft: 
   const skipped = [...history, MANIFEST_FILE].map((name) => join(dataDir, name));
   for (const name of contentOf(from))
     copy(join(from, name), join(draft, name), (path) => !path.endsWith(HOME_SUFFIX) && !skipped.includes(path));
+
   // The node gives the snapshot to its application, which may not run yet.
   for (const name of history.filter((each) => existsSync(join(data, each))))
     copy(join(data, name), name === STATE_FOLDER ? pendingFolder(target) : join(target, name));
@@ -252,6 +268,7 @@ function describeLoss(data: string, config: NodeConfig): string[] {
     return existsSync(dataPaths(data).logDir)
       ? []
       : ['the backup has no log: blocks and state come back only from other nodes'];
+
   const saved = readSaved(join(data, STATE_FOLDER));
   const lacksState = hasApp(config) && saved === null && blocks.from > 1;
   return [

@@ -113,6 +113,7 @@ async function checkedGenesis(config: NodeConfig, asObserver: boolean) {
   if (config.app !== undefined && !existsSync(config.app)) throw appMissing(config.app);
   if (config.http?.tls) await loadKeyPair(config.http.tls);
   await checkDriver(config.app, config.appOptions);
+
   const { genesis } = orComplain(loadGenesis(native, config.genesis));
   // A later epoch may have other members, which the log names.
   const problem = existsSync(config.epochsFile) || asObserver ? undefined : checkAgainstGenesis(config, genesis);
@@ -133,16 +134,19 @@ export async function start(
   };
   // The first start binds a founder's key to the chain.
   announceDefault({ network: path });
+
   const remember = (error: unknown) => {
     // A second process says nothing about the first, and the folder of an earlier release stays as it is.
     if (!['guard-locked', 'genesis-older'].includes(errnoOf(error) ?? '')) leaveError(config.file, error);
     return error;
   };
   const genesis = await checkedGenesis(config, asObserver === true).catch((error) => Promise.reject(remember(error)));
+
   const { logger, flush } = createLogs({ ...config.log, member: config.member });
   if (config.app !== undefined && withParent !== true)
     logger.warn('the application can read the key; outside development, run it with `synod app serve`');
   if (config.prunesByDefault) logger.warn(`${defaultPruningWarning.problem}; ${defaultPruningWarning.remedy}`);
+
   const end = (code: number): never => {
     flush();
     // Not exitCode: nothing that is still open may keep a stopped replica alive.
@@ -163,12 +167,14 @@ export async function start(
       logger.warn({ reason }, 'stopping at once');
       end(EXIT.failure);
     }
+
     stopping = true;
     logger.info({ reason }, 'stopping');
     // Before the replica runs there is nothing to finish.
     if (life === undefined) end(EXIT.ok);
     life?.stop().then(() => end(EXIT.ok), onBug);
   };
+
   onSignals((event) => {
     if (asksToEnd(event)) onEnd(event);
     else if (event === 'SIGHUP') reloadLevel(logger, config.file);
@@ -191,6 +197,7 @@ export async function start(
       end(EXIT.failure);
     }
     if (typeof outcome === 'string') return;
+
     // [REC-7] If the epochs file is invalid, that is the better explanation.
     if (existsSync(config.epochsFile)) loadEpochs(genesis, config.epochsFile);
     throw outcome.refused;

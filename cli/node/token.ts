@@ -35,6 +35,7 @@ Examples:
   $ (umask 077; synod node token create ops --role read >> tokens) && synod why
   $ synod node token revoke ops net/node-0`,
     );
+
   const add = (name: string, example: string) =>
     command.command(name).addHelpText('after', `\nExamples:\n  $ synod node token ${example}`);
   add('create', 'create shop --role submit,read')
@@ -56,6 +57,7 @@ Examples:
     .addOption(leaveOpenOption())
     .option('--json', 'print JSON')
     .action(create);
+
   add('list', 'list')
     .summary('list the tokens')
     .description(
@@ -65,17 +67,20 @@ Examples:
     .addArgument(nodeArgument())
     .option('--json', 'print JSON')
     .action(list);
+
   add('revoke', 'revoke shop')
     .summary('revoke a token')
     .description('Revoke a token. The node refuses the token from then on.')
     .argument('<name>', 'the name of the token')
     .addArgument(nodeArgument())
     .action(revoke);
+
   add('export', 'export > tokens.json')
     .summary("print the tokens' hashes and the revocations, for another node")
     .description("Print the tokens' hashes and the revocations, for another node behind the same balancer.")
     .addArgument(nodeArgument())
     .action(exportAll);
+
   add('import', 'import < tokens.json')
     .summary("add another node's tokens and revocations")
     .description('Add the output of `node token export` from standard input. A restored node is not ready before this.')
@@ -124,6 +129,7 @@ async function create(
 ): Promise<void> {
   const config = findNode(node);
   announceDefault({ network: node });
+
   const tokens = new Tokens(config.dataDir);
   const names = tokens.names();
   if (config.http === null) throw usageError('this node has no HTTP API', 'Set `http` in its config file.');
@@ -138,6 +144,7 @@ async function create(
     options.until ? new Date(options.until) : undefined,
   );
   if (options.json) return await writeLine(JSON.stringify({ name, roles: options.role, token, clientKey }));
+
   for (const url of new Set(options.role.map((role) => httpOf(config, role)))) await writeLine(`${url} ${token}`);
   note('Keep the token: it cannot be shown again.');
   if (options.role.includes('submit'))
@@ -153,6 +160,7 @@ async function list(node: string | undefined, options: Options): Promise<void> {
     return { name, roles, created, until, clientKey };
   });
   if (options.json) return await writeLine(JSON.stringify({ tokens: rows }));
+
   const cells = rows.map((row) => [
     row.name,
     row.roles.join(),

@@ -43,16 +43,19 @@ export const transferLeadershipCommand = () => define().action(transferLeadershi
 async function transferLeadership(node: string | undefined, { timeout }: OptionsOf<typeof define>): Promise<void> {
   const config = findNode(node);
   becomeUserOf(config);
+
   const { request, answer } = transferFiles(config);
   const failure = (sentence: string, remedy: string) => new Complaint({ code: 'transfer-failed', sentence, remedy });
   const silence = failure(`${config.member} gave no answer`, 'Check that it runs on this host, and is a member.');
   if (!existsSync(config.dataDir)) throw silence;
+
   rmSync(answer, { force: true });
   writeFileSync(request, '');
   const until = performance.now() + timeout;
   while (!existsSync(answer) && performance.now() < until) await pause(POLL_MS);
   rmSync(request, { force: true });
   if (!existsSync(answer)) throw silence;
+
   const { before, after } = JSON.parse(readFileSync(answer, 'utf8')) as TransferAnswer; // the node has written it
   rmSync(answer);
   if (after === null || after === config.member)

@@ -36,6 +36,7 @@ export function patchHeight(epoch: EpochDocument, reported: ReportedApps): numbe
   const { n, quorum } = quorumsOf(epoch);
   const apps = reported.flatMap(({ app }) => app ?? []);
   const isSplit = apps.filter(({ differs }) => differs).length > n - quorum;
+
   const heights = isSplit
     ? apps.map(({ proved }) => proved)
     : apps.flatMap((app) => (app.isWorking ? [] : app.settled));
@@ -61,6 +62,7 @@ function revocationWarning(epoch: EpochDocument, from: number, reported: Reporte
 export function patchProblem(epoch: EpochDocument, changes: readonly Change[], reported: ReportedApps): string | null {
   const from = Math.min(...changes.flatMap((change) => patchFrom(change) ?? []));
   if (from === Number.POSITIVE_INFINITY) return null;
+
   const { n, quorum } = quorumsOf(epoch);
   const isUndo = reported.filter(({ app }) => app?.pauseReason === 'patch').length > n - quorum;
   const lowest = patchHeight(epoch, reported);
@@ -75,6 +77,7 @@ export function appWarnings(epoch: EpochDocument, change: Change, reported: Repo
   const ahead = (reported ?? []).filter(
     ({ app }) => from !== null && app && app.pauseReason !== 'patch' && app.settled >= from,
   );
+
   return [
     from !== null && revocationWarning(epoch, from, reported ?? []),
     ...(reported === null ? [] : [...codeWarnings(epoch, change, reported), skipWarning(epoch, change, reported)]),
@@ -99,6 +102,7 @@ function codeWarnings(epoch: EpochDocument, change: Change, reported: ReportedAp
     const loaded = reported.find((each) => each.name === name)?.app?.code;
     return loaded?.hash === code && loaded.versions.includes(version) ? [] : name;
   });
+
   return [
     late.length > 0 && `this code is not reported by ${late.join(', ')}: an application without it waits`,
     n - late.length < quorum && `no state is certified until ${quorum} members have this code`,

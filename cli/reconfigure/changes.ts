@@ -40,6 +40,7 @@ async function changes(options: EpochOptions): Promise<void> {
   const history = historyOf(await epochsOf(options));
   if (options.json === true) return writeLine(JSON.stringify(history));
   if (history.length === 0) return writeLine('no changes since the genesis document');
+
   for (const { epoch, height, time, recovery, words, signed, unsigned } of history) {
     await writeLine(`epoch ${epoch}, height ${height}, ${recovery ? 'after ' : ''}${new Date(time).toJSON()}`);
     for (const line of words) await writeLine(`  ${line}`);
@@ -53,6 +54,7 @@ async function epochsOf(options: EpochOptions): Promise<EpochChain> {
     endpoints.filter(({ http }) => http !== null),
     genesis,
   );
+
   if (epochsFile === undefined && endpoints.length === 0)
     throw usageError('a genesis file holds no changes', 'Give --replica http://HOST:PORT, or --epochs FILE.');
   const missing = told.filter((each) => each === null).length;
@@ -62,6 +64,7 @@ async function epochsOf(options: EpochOptions): Promise<EpochChain> {
       sentence: 'no replica gives valid epoch proofs',
       remedy: "Start a replica, or give a replica's data/epochs with --epochs.",
     });
+
   if (missing > 0) note(`no valid answer from ${missing} of ${told.length} replicas`);
   return longestOf(epochs, told);
 }

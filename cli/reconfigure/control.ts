@@ -104,20 +104,24 @@ async function epochFor(file: string, { body, annex }: ControlFile, options: Epo
 export async function epochAtHand(options: EpochOptions, changes: readonly Change[] = []): Promise<EpochAtHand> {
   const found = readNetwork(options);
   const { genesis, epochsFile, endpoints } = found;
+
   // An operator's machine may be offline.
   const isAsked = endpoints.length > 0 || found.replicas.some(({ isGiven }) => isGiven);
   if (!isAsked)
     return { genesis, epoch: found.epochs.last, documents: found.epochs.documents, reported: null, later: null };
+
   const told = await askEpochs(endpoints, genesis);
   const network = { ...found, epochs: longestOf(found.epochs, told) };
   const { reported, later } = await askTwice(network, changes);
   const { last: epoch, documents } = network.epochs;
+
   if (told.every((each) => each === null) && reported.every(({ height }) => height === null))
     note(
       `no replica says which epoch it is: judged for epoch ${epoch.epoch}, ${epochsFile === undefined ? 'that of the genesis document' : `the last in ${epochsFile}`}`,
     );
   if (options.height === undefined && reported.every((each) => each.height === null))
     note('no replica says how far it is: judged as if for the first block (--height says otherwise)');
+
   return {
     genesis,
     epoch,
@@ -151,6 +155,7 @@ Examples:
   $ synod change sign add-east.json --key operators/north.key --network net/genesis.json
   $ synod change combine add-east.json copy-of-south.json --out add-east-signed.json`,
     );
+
   for (const draft of drafts) control.addCommand(draft);
   control.addCommand(
     epochCommand('show')
@@ -166,6 +171,7 @@ Examples:
       .option('--json', 'print JSON')
       .action(show),
   );
+
   control.addCommand(defineSign().action(sign));
   control.addCommand(defineSubmit().action(submit));
   control
@@ -211,11 +217,13 @@ async function sign(file: string, options: OptionsOf<typeof defineSign>): Promis
   announceDefault(options);
   const atHand = await epochFor(file, control, options);
   const { epoch } = atHand;
+
   const plan = planOf(epoch, control, heightOf(atHand, options), atHand.reported, atHand.later, atHand.grants);
   for (const line of describePlan(plan)) note(line);
   // The change would be refused even with all signatures.
   if (plan.after === null) throw refused(plan.refusals[0]);
   await checkSwitch(atHand, control);
+
   const key = await openSigningKey(options);
   const { publicKey } = key;
   const member = epoch.members.find(
@@ -228,10 +236,12 @@ async function sign(file: string, options: OptionsOf<typeof defineSign>): Promis
       sentence: `${toHex(publicKey)} is no operator's key in epoch ${epoch.epoch}`,
       remedy: `The operators are those of ${operators.join(', ') || 'nobody'}.`,
     });
+
   const others = control.signatures.filter(({ operatorKey }) => !equalBytes(operatorKey, publicKey));
   const signature = await new Authority(key).signControl(epoch.chainId, control.digest);
   const signatures = [...others, { operatorKey: publicKey, signature }];
   const signed = inOrder({ ...control, signatures });
+
   await writeControlFile(options.out ?? file, signed, options.out === undefined);
   await writeLine(
     `signed for ${member.name}: ${signatures.length} of ${plan.soleSigner === member.name ? signatures.length : plan.signatures.need} signatures in ${options.out ?? file}`,
@@ -244,12 +254,14 @@ async function sign(file: string, options: OptionsOf<typeof defineSign>): Promis
  */
 export async function checkSwitch({ genesis, epoch, reported }: EpochAtHand, control: Control): Promise<void> {
   if (epochMismatch(epoch, control, null) !== null) return;
+
   const offers = reported?.map(({ app }) => app?.code?.versions ?? []) ?? null;
   for (const change of control.body.changes) {
     if (change.change !== 'set-app') continue;
     const apps = { first: genesis.initial.app, current: epoch.app, next: change.app };
     await checkDriverSwitch(apps, offers, quorumsOf(epoch).quorum);
   }
+
   const sentence = reported && patchProblem(epoch, control.body.changes, reported);
   const remedy =
     'If the applications work, skip nothing, and switch without --patch. Otherwise see `synod why`, and write the patch again.';
@@ -317,6 +329,7 @@ async function askHeights(network: Network): Promise<readonly ReportedHeight[]> 
   const signed = (members.some(({ own }) => own !== null) ? members : [])
     .filter(({ problem }) => problem !== 'no-address' && problem !== 'read-refused')
     .map(({ name, own, height }) => ({ name, app: own?.app, height: own && Math.min(height ?? 0, heightMax) }));
+
   const isSigned = ({ name }: Endpoint | ReportedHeight) => signed.some((each) => each.name === name);
   const others = network.endpoints.filter((each) => !isSigned(each)).map((each) => askHttp(each, network.genesis));
   return [...signed, ...(await Promise.all(others)).flat().filter((each) => !isSigned(each))];
@@ -329,6 +342,7 @@ async function askHttp({ name, http }: Endpoint, { chainId }: Genesis): Promise<
   // A replica that was given by address reports its own name.
   if (isOurs && (name === null || name === status.node.name))
     return [{ name: status.node.name, height: status.height }];
+
   if (status !== null) note(`${http}: ${isOurs ? 'another replica' : 'a replica of another network'} answers there`);
   else if (name === null) note(`${http}: no replica answers there`);
   return name === null ? [] : [{ name, height: null }];
@@ -341,8 +355,10 @@ async function askTwice(
 ): Promise<{ readonly reported: readonly ReportedHeight[]; readonly later: Later | null }> {
   const began = performance.now();
   const reported = await askHeights(network);
+
   const comes = (name: string) => changes.some((change) => 'publicKey' in change && change.name === name);
   if (!reported.some(({ name, height }) => height !== null && comes(name))) return { reported, later: null };
+
   await new Promise((resolve) => setTimeout(resolve, Math.max(0, began + APART_MS - performance.now())));
   const seconds = (performance.now() - began) / 1000;
   return { reported, later: { seconds, reported: await askHeights(network) } };

@@ -121,21 +121,25 @@ export function planOf(
   grants?: GrantLists,
 ): EpochPlan {
   const { f, quorum } = quorumsOf(epoch);
+
   // [REC-21] A recovery is never ordered, and needs a quorum of operators whatever the policy says.
   const isRecovery = recoveryIn(control.body) !== null;
   const asIs = judge(epoch, control, height);
   // Assume all signatures, to find the effects and problems of the change itself.
   const signed = 'refused' in asIs ? judgeAny(epoch, complete(epoch, control, height), height) : asIs;
   const successor = 'refused' in signed ? null : signed;
+
   const refusals = ['refused' in signed ? signed : null, 'refused' in asIs ? asIs : null]
     .filter((each) => each !== null)
     .map(({ refused, field, problem }) => ({ code: refused, field, problem }))
     .filter(({ code }, i, all) => all.findIndex((other) => other.code === code) === i);
   const problem = successor && reported && patchProblem(epoch, control.body.changes, reported);
   const stale = problem === null ? [] : [{ code: 'app-patch-refused', field: 'changes', problem }];
+
   const after = successor && sizesOf(successor);
   const live = successor === null || reported === null ? null : liveOf(successor.members, reported);
   const loneLimit = describeLoneLimit(epoch, control);
+
   return {
     epoch: epoch.epoch,
     isRecovery,
@@ -185,6 +189,7 @@ function complete(epoch: EpochDocument, control: Control, height: Height): Contr
         : [],
     ),
   );
+
   // A key needs no signature if a later change in the same transaction removes it.
   const needed = [...fresh.values()].filter((key) => isKept(control.body.changes, key));
   return {
@@ -283,6 +288,7 @@ function catchUpsOf(
     const own = (reported ?? []).find((each) => each.name === name);
     if (own === undefined) return { ...unknown, asked: 'no-http-api' };
     if (own.height === null) return { ...unknown, asked: 'silent' };
+
     const first = distanceOf(epoch, name, reported ?? []);
     if (first === null) return { ...unknown, asked: 'no-member-answers' };
     const second = later === null ? null : distanceOf(epoch, name, later.reported);
@@ -322,6 +328,7 @@ function liveOf(members: readonly Member[], reported: readonly ReportedHeight[])
 function warningsOf(epoch: EpochDocument, successor: Successor, f: number, live: EpochPlan['live']): string[] {
   const { quorum, f: nextF, n } = quorumsOf(successor);
   const warnings: string[] = [];
+
   if (nextF < f) warnings.push(`afterwards ${nextF} may fail, not ${f} as now`);
   const lies = isByzantine(successor.protocol);
   const least = (lies ? 3 : 2) * nextF + 1;
@@ -330,12 +337,14 @@ function warningsOf(epoch: EpochDocument, successor: Successor, f: number, live:
     warnings.push(
       'from then on no member may lie: one that does can fork the chain, and receipts say so, also of later epochs',
     );
+
   const fresh = freshMembers(epoch, successor);
   const kept = n - fresh.length;
   if (kept < quorum)
     warnings.push(
       `the ${kept} that stay are not a quorum of ${n}: nothing is ordered until ${quorum - kept} of the new ones take part`,
     );
+
   const silent = live?.silent.length ?? 0;
   if (live !== null && live.answer.length < quorum)
     warnings.push(
@@ -345,6 +354,7 @@ function warningsOf(epoch: EpochDocument, successor: Successor, f: number, live:
     warnings.push(
       `${silent} of the next members do not answer now: ${Math.max(0, nextF - silent)} more may fail afterwards`,
     );
+
   const { need, operators } = signaturesNeeded(successor);
   // ADR 10, "Signatures".
   if (need <= nextF)
@@ -353,6 +363,7 @@ function warningsOf(epoch: EpochDocument, successor: Successor, f: number, live:
     );
   if (operators - need < 1)
     warnings.push('the next change will need every operator: one lost operator key ends all changes');
+
   const old = settingWarnings(epoch);
   return [...warnings, ...settingWarnings(successor).filter((warning) => !old.includes(warning))];
 }
@@ -384,6 +395,7 @@ function describeCatchUp({ name, distance, gain, seconds, asked }: CatchUpProgre
     return `${name} was not asked how far it has come, so its catch-up time is unknown: its HTTP address is unknown (--replica)`;
   if (asked === 'silent') return `${name} does not say how far it has come, so its catch-up time is unknown: no answer`;
   if (distance === null) return `how far ${name} has to come is not known: no other member answers`;
+
   const behind = `${name} is ${distance} blocks behind, ${behindMax} may be`;
   if (seconds === 0) return `${behind}: it is close`;
   if (gain === null) return `${behind}; it did not answer twice, so its speed is unknown; its catch-up time is unknown`;

@@ -92,6 +92,7 @@ Examples:
   $ synod grant submit revoke.json --network net
   $ synod grant list --network net`,
     );
+
   const revoke = defineSigning('revoke')
     .summary('remove a client from the allowlist')
     .description('Remove the entry that this issuer has made for a client. An entry from another issuer stays valid.');
@@ -103,6 +104,7 @@ Examples:
     .summary('list the issuers and the clients on the allowlist')
     .description('List the issuers, and the clients that each has put on the allowlist.')
     .option('--json', 'print JSON');
+
   return grant
     .addCommand(defineAdd().action(sign))
     .addCommand(revoke.action(sign))
@@ -124,6 +126,7 @@ async function sign(client: string, options: SignOptions): Promise<void> {
   const name = options.name === undefined ? '' : nameOf(options.name);
   const issuer = await openSigningKey(options);
   const secret = issuer instanceof SecretKey ? issuer : SecretKey.generate();
+
   // The client API proves the current epoch also to a host that knows no HTTP API.
   const online = () => withClient({ network: findNetwork(options), key: secret }, async ({ epochs }) => epochs.last);
   const { chainId, epoch, issuers = [] } = out === undefined ? await online() : (await epochAtHand(options)).epoch;
@@ -134,10 +137,12 @@ async function sign(client: string, options: SignOptions): Promise<void> {
       remedy:
         'Operators name issuers with `synod change param issuers`. If a later epoch has begun, give --epochs FILE.',
     });
+
   const change = { client: keyOf(client), name, share, end, epoch, serial };
   if (options.signWith !== undefined) note(`to be signed: ${describeGrant(change)}`);
   const transaction = await new Authority(issuer).signGrant(chainId, change);
   if (out === undefined) return submit(transaction, change, options, secret);
+
   writeFileSync(out, `${JSON.stringify({ grant: toHex(transaction) })}\n`, { flag: 'wx' });
   await writeLine(`${out}: ${describeGrant(change)}; submit it before any later file of this issuer`);
 }
@@ -168,11 +173,13 @@ async function submit(
       sentence: `no receipt came within ${options.timeout} ms`,
       remedy: 'The change may still be ordered. Check `synod grant list` and `synod why`.',
     });
+
   const network = findNetwork(options);
   if (change.end !== NO_END) refuseEnded(change, await chainTime(network), 'nothing was submitted');
   const { height, time } = await withClient({ network, key }, (client) =>
     within(options.timeout, client.submit(transaction), late),
   );
+
   refuseEnded(change, time, `it was decided at height ${height}, and the client cannot write`);
   await writeLine(`decided at height ${height}: ${describeGrant(change)}`);
 }
@@ -209,14 +216,17 @@ async function list(options: SubmitOptions & { readonly json?: true }): Promise<
       remedy: 'Give --replica http://HOST:PORT of a running replica that lets you read.',
     });
   if (options.json === true) return writeLine(JSON.stringify(newest));
+
   const { epoch, height, issuers, time = Date.now() } = newest;
   const aheadMs = time - Date.now();
   await writeLine(`epoch ${epoch}, height ${height}: the chain is ${issuers.length === 0 ? 'open' : 'permissioned'}`);
   if (aheadMs > FIRST_ANSWER_MS)
     await writeLine(`its time is ${age(aheadMs)} ahead of this clock, and grants end by that time`);
+
   const told = genesis === null ? [] : await askEpochs(endpoints, genesis);
   for (const { name, isSuspended } of told.flatMap((each) => each?.documents[epoch] ?? [])[0]?.members ?? [])
     if (isSuspended) await writeLine(`member ${name} is suspended: its application may not submit`);
+
   for (const { issuer, serial, grants } of issuers) {
     await writeLine(`issuer ${issuer}, serial ${serial}`);
     const rows = grants.map((row) => [

@@ -16,20 +16,24 @@ export function keptByLeavers({ members }: EpochDocument, next: Successor, lists
   const grants = (lists?.issuers ?? [])
     .flatMap(({ issuer, grants }) => (issuers.includes(issuer) ? grants : []))
     .filter(({ client }) => !replicaKeys.includes(client));
+
   const leavers = members.filter((old) => !next.members.some(({ publicKey }) => equalBytes(publicKey, old.publicKey)));
   return leavers.flatMap(({ name, operatorKey }) => {
     const kept = ['the blocks that it has read, its tokens, and its other keys under `clients` in any config'];
     if (next.members.some((each) => each.operatorKey && operatorKey && equalBytes(each.operatorKey, operatorKey)))
       kept.push('its operator key (`synod change member operator`)');
+
     const own = grants.filter((grant) => `${grant.name}-`.startsWith(`${name}-`));
     for (const grant of own) kept.push(`the grant ${grant.name} (\`synod grant revoke ${grant.client}\`)`);
     const others = grants.filter((grant) => !own.includes(grant)).map((grant) => grant.name || grant.client);
     if (others.length > OTHERS_SHOWN_MAX) others.push(`${others.splice(OTHERS_SHOWN_MAX).length} more`);
     if (others.length > 0) kept.push(`any of these grants that it holds: ${others.join(', ')}`);
+
     if (issuers.length === 0) kept.push('the right to write, like anybody on an open chain');
     else kept.push(`any of these issuers' keys that it holds: ${issuers.join(', ')}`);
     if (issuers.length > 0 && lists === undefined)
       kept.push('its grants, which no node has shown (`synod grant list`)');
+
     return [`the old replica key of ${name} loses its rights, but ${name} keeps:`, ...kept.map((each) => `  ${each}`)];
   });
 }

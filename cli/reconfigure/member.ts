@@ -86,6 +86,7 @@ Examples:
   $ synod change member rotate south --key new-south.key --network net/genesis.json --out rotate-south.json
   $ synod change member promote add-east.json --key east/replica.key --at 12345`,
     );
+
   changing(member, 'add')
     .summary('draft a change that adds a member')
     .description(
@@ -115,6 +116,7 @@ Examples:
         },
       ]),
     );
+
   for (const [verb, effect] of [
     ['remove', 'removes a member'],
     ['suspend', "stops a member's application from submitting"],
@@ -125,6 +127,7 @@ Examples:
       .description(`Draft a change that ${effect}.`)
       .argument('<name>', 'the name of the member')
       .action((name, options) => write(options, [{ change: `${verb}-member`, name: nameOf(name) }]));
+
   changing(member, 'rotate')
     .summary("draft a change that replaces a member's replica key")
     .description(
@@ -138,6 +141,7 @@ Examples:
     .action((name, options) =>
       write(options, [{ change: 'replace-replica-key', name: nameOf(name), publicKey: keyOf(options.key) }]),
     );
+
   changing(member, 'revoke')
     .summary("draft a change that ends a member's stolen replica key")
     .description(
@@ -154,6 +158,7 @@ Examples:
         unheld,
       );
     });
+
   changing(member, 'operator')
     .summary("draft a change that replaces a member's operator key")
     .description("Draft a change that replaces the key with which a member's operator signs reconfigurations.")
@@ -166,6 +171,7 @@ Examples:
       const operatorKey = options.key === 'none' ? null : keyOf(options.key);
       return write(options, [{ change: 'replace-operator-key', name: nameOf(name), operatorKey }]);
     });
+
   changing(member, 'address')
     .summary("draft a change of a member's address")
     .description('Draft a change of the address at which the other members and clients reach a member.')
@@ -180,6 +186,7 @@ Examples:
         { change: 'change-address', name: nameOf(name), address: url === 'none' ? null : addressOf(url) },
       ]),
     );
+
   member.addCommand(definePromote().action(promote));
   return member;
 }
@@ -200,6 +207,7 @@ Examples:
   $ synod change param policy 3 --network net/genesis.json --out policy.json
   $ synod change param protocol raft --network net --plan`,
     );
+
   changing(param, 'rules')
     .summary('draft a change that activates a newer protocol version')
     .description(
@@ -227,6 +235,7 @@ Examples:
       const { epoch } = await epochAtHand(options);
       return write(options, [await rulesChange(epoch, rules, { ...options, leaveBehind })]);
     });
+
   changing(param, 'set')
     .summary('draft a change of consensus parameters')
     .description(
@@ -238,6 +247,7 @@ Examples:
       'a parameter and its new value, such as viewTimeoutMs=1000; docs/reference/wire.md lists the parameters',
     )
     .action((given, options) => write(options, given.map(parameterOf)));
+
   changing(param, 'issuers')
     .summary('draft a change of who manages the allowlist of clients')
     .description(
@@ -257,6 +267,7 @@ Examples:
         );
       return write(options, [{ change: 'set-issuers', issuers: keys.join() === 'none' ? [] : keys.map(keyOf) }]);
     });
+
   changing(param, 'policy')
     .summary('draft a change of how many operators must sign')
     .description('Draft a change of the number of operators who must sign each later reconfiguration.')
@@ -272,6 +283,7 @@ Examples:
         { change: 'set-policy', policy: { signatures: number === 'quorum' ? 'quorum' : Number(number) } },
       ]);
     });
+
   changing(param, 'protocol')
     .summary('draft a switch to another consensus protocol')
     .description(
@@ -290,9 +302,11 @@ export async function write(options: ChangeOptions, changes: readonly Change[], 
   const { out, plan } = options;
   if ((out === undefined) === (plan === undefined)) throw usageError('--out FILE or --plan is required');
   refuseExisting(out);
+
   const atHand = await epochAtHand(options, plan === true ? changes : []);
   const { epoch } = atHand;
   const height = heightOf(atHand, options);
+
   // [VER-6] The members' statements name the last agreed epoch.
   const named = changes[0]?.change === 'set-rules' ? agreedOf(epoch) : epoch;
   const payload = encodeControlBody({
@@ -305,6 +319,7 @@ export async function write(options: ChangeOptions, changes: readonly Change[], 
   const unsigned = inOrder({ payload, signatures: [], joins: [] });
   const draft = unheld ? joined(unsigned, unheld, unsigned.body.validUntil) : unsigned;
   if (plan === true) return showPlan(draft, atHand, options);
+
   const { after, refusals, signatures, soleSigner, kept } = planOf(
     epoch,
     draft,
@@ -316,12 +331,14 @@ export async function write(options: ChangeOptions, changes: readonly Change[], 
   // The change would be refused even with all signatures.
   if (after === null) throw refused(refusals[0]);
   await checkSwitch(atHand, draft);
+
   for (const warning of changes.flatMap((change) => appWarnings(epoch, change, atHand.reported)))
     note(`beware: ${warning}`);
   const loneLimit = describeLoneLimit(epoch, draft);
   if (loneLimit !== null) note(`beware: ${loneLimit}`);
   if (epoch.issuers !== undefined) for (const line of kept) note(line);
   if (out === undefined) return;
+
   await writeControlFile(out, draft, false);
   await writeLine(
     `${out}: ends epoch ${epoch.epoch}, needs ${signatures.need} operators' signatures${soleSigner ? `, or that of ${soleSigner}` : ''}`,
@@ -354,12 +371,14 @@ async function promote(file: string, { key, at, passphraseFile }: OptionsOf<type
   const control = readControlFile(file);
   const secret = await openKeyFile(key, passphraseFile);
   const { publicKey } = secret;
+
   const isNew = control.body.changes.some((change) => 'publicKey' in change && equalBytes(change.publicKey, publicKey));
   if (!isNew)
     throw usageError(
       `${key}: ${toHex(publicKey)} is not a key that ${file} brings in`,
       'Give the key file of the new replica.',
     );
+
   await writeControlFile(file, joined(control, secret, asHeight(at)), true);
   await writeLine(`${toHex(publicKey)} has signed ${file} at height ${at}`);
 }
@@ -414,11 +433,13 @@ async function rulesChange(
       usageError(`${file}: ${problem}`, "Give a member's answer to GET /v1/status."),
     ),
   );
+
   const valid = [...asked, ...saved]
     .flatMap((each) => each?.rules?.statement ?? [])
     .map(({ publicKey, known, signature }) => ({ publicKey: bytesOf(publicKey), known, signature: bytesOf(signature) }))
     .filter((each) => isStated(native, document.chainId, agreedOf(document).epoch, each))
     .sort((a, b) => a.known - b.known);
+
   const statements = document.members
     .filter(({ name }) => !behind.includes(name))
     .flatMap(({ publicKey }) => valid.find((each) => equalBytes(each.publicKey, publicKey)) ?? []);

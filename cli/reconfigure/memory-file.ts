@@ -61,6 +61,7 @@ export async function certifiedIn(own: LogAtHand, lock: Bytes | null, start?: Ce
   const { log } = own;
   const certificates = lock === null ? [] : [certificateIn(lock)];
   if (start !== undefined) certificates.push(start);
+
   // If the head is a checkpoint from peers, the log lacks the last blocks.
   for (let { head } = log; head >= log.lowest && head > 0; head = asHeight(head - 1)) {
     const bytes = (await log.readDecided(head))?.certificate ?? null;
@@ -68,6 +69,7 @@ export async function certifiedIn(own: LogAtHand, lock: Bytes | null, start?: Ce
     certificates.push(certificateIn(bytes));
     break;
   }
+
   const found: Found[] = [];
   for (const certificate of certificates) found.push({ certificate, header: await headerOf(own, certificate) });
   return found;
@@ -117,6 +119,7 @@ export function readMemory(file: string): Memory {
       sentence: `${file}: ${problem}`,
       remedy: 'Give files that `synod recover freeze` wrote, unchanged.',
     });
+
   const { found, links, state, ...memory } = readJsonFile(file, schema, JSON_CHARS_MAX, malformed);
   return {
     ...memory,

@@ -55,18 +55,22 @@ const quiet = { debug() {}, info() {}, warn() {}, error() {} };
 export async function freeze(node: string | undefined, { out, plan }: OptionsOf<typeof defineFreeze>): Promise<void> {
   if ((out === undefined) === (plan === undefined)) throw usageError('--out FILE or --plan is required');
   refuseExisting(out);
+
   const files = await ownFilesOf(node);
   announceDefault({ network: node });
   const { config, genesis } = files;
+
   const known = epochsOf(files).last;
   const isMember = known.members.some(({ name }) => name === config.member);
   if (isMember && isByzantine(known.protocol) && (await votesProblem(files)) === null)
     throw unneeded('a quorum of the other members vote', '`synod node repair CONFIG` says what this member needs.');
+
   const hadLog = hasRun(config);
   await withOwnLog(files, null, async (own) => {
     const { log } = own;
     const document = epochOf(native.sha256, genesis, own.recovered);
     const epochs = await keepEpochs({ path: config.epochsFile, genesis, log, document, logger: quiet });
+
     // The key could vote in the latest known epoch, even if the log is not there yet.
     const { last } = epochs;
     if (last.epoch < document.epoch)
@@ -79,6 +83,7 @@ export async function freeze(node: string | undefined, { out, plan }: OptionsOf<
         `a recovery needs pbft, not ${last.protocol}`,
         'Start the members that have their sign-state. While a quorum runs, `synod change member rotate` gives the others new keys.',
       );
+
     const signers = signersIn(last);
     const key = await votingKey(files, last);
     if (key !== null && document.epoch < epochs.lastRecovered)
@@ -89,16 +94,19 @@ export async function freeze(node: string | undefined, { out, plan }: OptionsOf<
         'If another log has one, give this member a new key instead. If none has, create a new network.',
       );
     if (out === undefined) return writeLine(`nothing is frozen; a recovery of epoch ${last.epoch} needs ${signers}`);
+
     // [FND-4] Refuses a file that was put back.
     // A founder that never started could not bind later, because it has a log now.
     if (key !== null) await bindSignState(key, hadLog);
     const lock = key === null ? 'forgotten' : await freezeEpoch(key, last.epoch);
     const isFrozen = lock !== 'forgotten';
+
     const found = await certifiedIn(own, isFrozen ? lock : null, startOf(epochs, last.epoch)?.certificate);
     const blocks = { from: contiguousFrom(log), to: log.head };
     // An earlier recovery may have overwritten the log's checkpoint, at the same height.
     const states = blocks.from > 1 ? [await packState(log), await acceptedState(config)] : [];
     const state = states.find((each) => openState(each, epochs, last.epoch) !== null) ?? null;
+
     const { member } = config;
     const chainId = toHex(genesis.chainId);
     await writeMemory(out, {

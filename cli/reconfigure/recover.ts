@@ -109,6 +109,7 @@ Examples:
   $ synod recover draft node-0.memory node-1.memory --key node-2=new-2.key --key node-3=new-3.key --network net/genesis.json --plan
   $ synod recover accept recovery.json --network net/node-0`,
     );
+
   recover.addCommand(defineFreeze().action(freeze));
   recover.addCommand(defineDraft().action(draft));
   recover.addCommand(
@@ -160,10 +161,12 @@ async function draft(files: readonly string[], options: OptionsOf<typeof defineD
   const { out, plan: isPlan, force } = options;
   if ((out === undefined) === (isPlan === undefined)) throw usageError('--out FILE or --plan is required');
   refuseExisting(out);
+
   const { genesis } = findGenesis(options);
   const epochs = loadEpochs(genesis, undefined);
   const evidence: FileCertificates[] = [];
   for (const file of files) evidence.push(await evidenceIn(file, genesis, epochs));
+
   const plan = planLatest(epochs, evidence);
   for (const { file, height, hash } of plan.lost)
     await writeLine(`LOST: block ${height}, ${hash}, certified in ${file}, and in no log`);
@@ -174,9 +177,11 @@ async function draft(files: readonly string[], options: OptionsOf<typeof defineD
       remedy:
         'Give the file of `synod recover freeze` from a node or a restored backup that has a log. If the chain has no block, create a new network.',
     });
+
   const { epoch, base, frozen, frozenMin, lost } = plan;
   const supply = supplyOf(base, epoch, epochs, evidence);
   for (const line of [...describeRecovery(plan, epoch, evidence), ...supply.lines]) await writeLine(line);
+
   const at = { header: base.header, certificate: encodeCertificate(base.certificate) };
   const changes = recoveryChanges(native.sha256, epoch, at, [
     ...pairsOf('key', options.key).map(
@@ -186,14 +191,17 @@ async function draft(files: readonly string[], options: OptionsOf<typeof defineD
       ([name, url]): Change => ({ change: 'change-address', name, address: addressOf(url) }),
     ),
   ]);
+
   const { chainId, hash: epochHash } = epoch;
   const validUntil = base.certificate.height;
   const payload = encodeControlBody({ chainId, epoch: epoch.epoch, epochHash, validUntil, changes });
   const annex = { links: epochs.proofs.slice(0, epoch.epoch).map(toHex), state: supply.state && toHex(supply.state) };
   const recovery = inOrder({ payload, signatures: [], joins: [], annex });
+
   const change = planOf(epoch, recovery, validUntil, null);
   for (const line of describePlan(change)) await writeLine(line);
   if (change.after === null) throw refused(change.refusals[0]);
+
   const { quorum } = quorumsOf(epoch);
   const voting = epoch.members.filter(
     ({ name }) => frozen.includes(name) || changes.some((change) => 'publicKey' in change && change.name === name),
@@ -205,6 +213,7 @@ async function draft(files: readonly string[], options: OptionsOf<typeof defineD
       remedy: 'Give --key NAME=KEY for each member that has lost its sign-state.',
       exit: EXIT.notProved,
     });
+
   const isSafe = lost.length === 0 && frozen.length >= frozenMin;
   if (!isSafe) process.exitCode = EXIT.notProved;
   if (out === undefined) return;
@@ -215,6 +224,7 @@ async function draft(files: readonly string[], options: OptionsOf<typeof defineD
       remedy:
         'Look for more logs, receipts and exports, and freeze every member that has its sign-state. --force writes the recovery anyway.',
     });
+
   await writeControlFile(out, recovery, false);
   await writeLine(`the hash of this recovery: ${toHex(recovery.digest)}`);
   await writeLine(`next, a quorum of operators: synod change sign ${out} --key OPERATOR.key --network GENESIS.json`);
@@ -240,9 +250,11 @@ function supplyOf(base: RecoveryBase, epoch: EpochDocument, epochs: EpochChain, 
   const suppliers = members.length > 0 ? members : holders;
   const name = suppliers[0]?.member;
   const state = suppliers.find((each) => openState(each.state, epochs, epoch.epoch) !== null)?.state ?? undefined;
+
   const lines = [];
   if (members.length === 0)
     lines.push(`first: name ${name} in \`sources\` of each member: only it has the last blocks`);
+
   // The other members need a checkpoint, and f + 1 members must confirm the snapshot of an application (APP-8).
   const from = Math.min(...suppliers.map(({ log }) => log.from));
   const near = evidence.flatMap(({ memory }) => (memory && memory.log.to + 1 >= from ? memory.member : []));
@@ -268,12 +280,14 @@ function describeRecovery(
   const behind = evidence.flatMap(({ frozen: at }) =>
     at && at.epoch < epoch && forgotten.includes(at.member) ? at : [],
   );
+
   const losses: string[] = [];
   if (frozen.length < frozenMin)
     losses.push(
       `beware: with fewer than ${frozenMin} members frozen, any blocks above ${height} are lost, and the members that know them might go on without you`,
     );
   else if (lost.length === 0) losses.push('no decided block is lost, if the frozen members have told the truth');
+
   return [
     ...refused.map(({ file, code }) => `ignored: a certificate in ${file} is invalid [${code}]`),
     `frozen in epoch ${epoch}: ${frozen.join(', ') || 'nobody'}; not frozen: ${forgotten.join(', ') || 'nobody'}`,
@@ -300,12 +314,14 @@ async function evidenceIn(file: string, genesis: Genesis, epochs: EpochChain): P
     }
     return { file, frozen: null, found: last === null ? [] : [{ certificate: last, header: null }] };
   }
+
   const receipt = parseReceipt(readTextFile(file));
   if (!('refused' in receipt)) {
     learnFrom(file, (receipt.epochs ?? []).map(bytesOf), epochs);
     // Only the last epoch's certificates count, so any other may be read by its protocol.
     return { file, frozen: null, found: [{ certificate: certificateOf(receipt, epochs.last), header: null }] };
   }
+
   const memory = readMemory(file);
   if (memory.chainId !== toHex(genesis.chainId)) throw notProved(file, 'chain-mismatch');
   learnFrom(file, memory.proofs, epochs);
@@ -325,6 +341,7 @@ async function accept(file: string, where: Where): Promise<void> {
   announceDefault(where);
   const { config, genesisFile } = locate(where);
   const { genesis } = findGenesis(where);
+
   const trust = async (hashes: readonly Bytes[]) => {
     if (config !== null) becomeUserOf(config);
     const all = new Set([...(genesis.recoveries ?? []), ...hashes.toReversed()].map(toHex));
@@ -332,10 +349,12 @@ async function accept(file: string, where: Where): Promise<void> {
     for (const hash of hashes.toReversed()) await writeLine(`accepted: recovery ${toHex(hash)}`);
   };
   if (/^[0-9a-f]{64}$/.test(file)) return trust([bytesOf(file)]);
+
   const control = readControlFile(file);
   const files = config && (await ownFilesOf(config.file));
   // A running replica would overwrite these files.
   for (const { signState, owner } of files?.keys ?? []) await inspectSignState(signState, owner);
+
   const links = control.annex?.links.map(bytesOf) ?? [];
   // [REC-32] The recovery names the hash of its epoch, so it vouches for the earlier recoveries that lead there.
   const recoveries = [...(genesis.recoveries ?? []), ...links.flatMap(recoveryHashIn), control.digest];
@@ -345,14 +364,17 @@ async function accept(file: string, where: Where): Promise<void> {
     const added = proof instanceof Uint8Array ? epochs.add(proof) : epochs.addEnd(proof);
     if ('refused' in added) throw isForked(added.refused) ? leftOut(file) : notSigned(file, added.refused, added.field);
   }
+
   let isMember = false;
   if (files !== null) {
     isMember = await checkNode(file, files, epochs);
     await mkdir(files.config.dataDir, { recursive: true, mode: 0o700 });
     if (control.annex?.state !== undefined) await writeWhole(stateFile(files.config), bytesOf(control.annex.state));
   }
+
   await trust(epochs.recoveriesUpTo(asEpoch(control.body.epoch + 1)));
   if (config !== null) await writeEpochs(config.epochsFile, epochs, genesis);
+
   for (const change of control.body.changes) await writeLine(`  ${describeChange(change)}`);
   const node = where.network ?? [];
   const start = ['synod start', node, isMember ? [] : '--observe'].flat().join(' ');
@@ -371,6 +393,7 @@ async function checkNode(file: string, files: OwnFiles, epochs: EpochChain): Pro
       sentence: `${file} gives ${self.name} the key ${toHex(self.publicKey)}, and ${config.file} names another`,
       remedy: `Name that key's file as \`key\` there. If it is lost, accept only the hash of the recovery; \`synod change member rotate\` replaces the key once the others run.`,
     });
+
   if (hasRun(config))
     await withOwnLog(files, null, ({ recovered }) => {
       const { document, height, hash } = new Observer({ crypto: native, genesis }, recovered);

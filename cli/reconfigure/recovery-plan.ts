@@ -68,14 +68,17 @@ export function planRecovery(
       return problem === null ? [{ file, certificate, header: isHeader ? header : null }] : [];
     }),
   );
+
   valid.sort((a, b) => later(b.certificate, a.certificate));
   const base = valid.find(({ header }) => header !== null);
   const fallback = evidence.some((file) => holds(file, epoch.start.hash)) ? start : null;
+
   const { n, quorum } = quorumsOf(epoch);
   const isLost = ({ certificate }: { readonly certificate: Certificate }) =>
     base === undefined ||
     (later(certificate, base.certificate) > 0 && !equalBytes(certificate.hash, base.certificate.hash)) ||
     (certificate.phase === 'commit' && certificate.height > base.certificate.height);
+
   return {
     base: base?.header ? { certificate: base.certificate, header: base.header } : fallback,
     refused,
@@ -102,6 +105,7 @@ export function planLatest(epochs: EpochChain, evidence: readonly FileCertificat
     const plan = planRecovery(epoch, evidence, native, startOf(epochs, epoch.epoch));
     lost.push(...plan.lost);
     if (plan.base !== null) return { ...plan, base: plan.base, lost, epoch };
+
     const { height, hash } = epoch.start;
     if (height > 0) lost.push({ file: `the proof of epoch ${epoch.epoch}`, height, hash: toHex(hash) });
   }

@@ -68,6 +68,7 @@ export async function checkHealth(
     const network = { ...found, epochs: await latestEpochs(found) };
     return checkNetworkHealth(network, await readerKey(options, network), options.timeout);
   }
+
   const { endpoints } = findEndpoints(options);
   const overview = await askNodes(endpoints, null, options.timeout);
   return typeof overview === 'string' ? overview : { overview, answers: new Map(), endpoints, localNode: undefined };
@@ -85,6 +86,7 @@ export async function checkNetworkHealth(
 ): Promise<HealthCheck> {
   const watch = watchOf(network, key, timeoutMs);
   const overview = withLastError(await watch.checkHealth({ isBrief }), network);
+
   // A closed poller forgets its report.
   const answers = [...watch.pollers].map(
     ([name, { report, problem, aheadMs, build, url }]) => [name, { report, problem, aheadMs, build, url }] as const,
@@ -92,6 +94,7 @@ export async function checkNetworkHealth(
   const { localNode, endpoints } = network;
   const checked = { overview, answers: new Map(answers), localNode, endpoints, reader: { network, key } };
   watch.close();
+
   // Members with new keys give no report that this host believes.
   if (overview.level !== 'well') {
     const urls = answers.flatMap(([, { report, url }]) => (report === null && url) || []);
@@ -112,6 +115,7 @@ export async function checkNetworkHealth(
   if (isObserverDown(overview) || (worksThroughSources && !isClosed)) return checked;
 
   if (!isClosed && overview.phase !== 'unreachable') return checked;
+
   const told = await askNodes(network.endpoints, toHex(network.genesis.chainId), timeoutMs);
   if (typeof told !== 'string') return { ...checked, overview: withLastError(told, network) };
   return isClosed && told !== ''
@@ -124,6 +128,7 @@ const isObserverDown = ({ causes }: NetworkOverview): boolean => causes.some(({ 
 /** If this folder's node or its application is absent and has left an error, that error replaces the advice. */
 function withLastError(overview: NetworkOverview, { config }: Network): NetworkOverview {
   if (!config) return overview;
+
   const isAbsent =
     isObserverDown(overview) || overview.members.some(({ name, own }) => name === config.member && own === null);
   const lacksApp = overview.causes.some(
@@ -131,6 +136,7 @@ function withLastError(overview: NetworkOverview, { config }: Network): NetworkO
   );
   const error = isAbsent ? lastError(config.file) : lacksApp && config.appSocket && lastError(config.appSocket);
   if (!error) return overview;
+
   const words = `remove what ended ${isAbsent ? '' : 'the application of '}${config.member} ${error}`;
   const causes = overview.causes.map(({ action, ...cause }) => ({
     ...cause,
@@ -151,6 +157,7 @@ async function askNodes(
   const asked = known.map(async ({ name, http }) => {
     const answer = await fetchAnswer(`${http}/v1/health-status`, timeoutMs + NODE_MS);
     const overview = 'json' in answer ? networkOverviewSchema.safeParse(answer.json).data : undefined;
+
     let problem = 'problem' in answer ? answer.problem : 'not-synod';
     if (overview && chainId !== null && overview.chain.chainId !== chainId) problem = 'other-chain';
     else if (overview && name !== null && overview.source.name !== name) problem = 'other-replica';
@@ -158,6 +165,7 @@ async function askNodes(
     return `${printable(http!)} gives no health status: ${describeProblem(problem)} [${problem}]`;
   });
   const answers = await Promise.all(asked);
+
   const overviews = answers.filter((each) => typeof each !== 'string');
   const gist = ({ service, causes: [first] }: NetworkOverview) => `${service.code} ${first?.code} ${first?.who}`;
   const votes = (overview: NetworkOverview) => overviews.filter((other) => gist(other) === gist(overview)).length;

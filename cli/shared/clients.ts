@@ -83,10 +83,12 @@ export async function latestEpochs({
 export async function withClient<T>(use: ClientUse, work: (client: Client) => Promise<T>): Promise<T> {
   const client = await openClient(use);
   client.on('late', ({ replica, nextDeadlineMs }) => note(`${replica}: ${LATE_MESSAGE} (${nextDeadlineMs} ms)`));
+
   const { promise: interrupted, reject: interrupt } = deferred<never>();
   const onSignal = () => interrupt(new Complaint({ code: 'interrupted', sentence: 'interrupted' }));
   process.once('SIGINT', onSignal);
   process.once('SIGTERM', onSignal);
+
   try {
     return await Promise.race([work(client), interrupted]);
   } finally {
@@ -102,6 +104,7 @@ export async function within<T>(ms: number, promise: Promise<T>, late: () => Com
   const timeout = new Promise<never>((_, reject) => {
     timer = setTimeout(() => reject(late()), ms);
   });
+
   try {
     return await Promise.race([promise, timeout]);
   } finally {
@@ -134,6 +137,7 @@ export async function readerKey(
 export async function nodeReaderKey({ config, epochs }: Network, passphraseFile?: string): Promise<SecretKey> {
   const written = config && ownReaderKey(config);
   if (written !== null || config === null || !hasIssuers(epochs.last)) return written ?? SecretKey.generate();
+
   // The node has not run since its founding or its restore. The replica key can sign a pass now, if it opens.
   try {
     const passphrase = passphraseSource(passphraseFile ?? config.passphraseFile);

@@ -82,11 +82,13 @@ export class LocalCluster {
   /** `member` may be one that the cluster does not list, or have other arguments than the listed one. */
   start(name: string, member = this.members.find((other) => other.name === name)): void {
     if (member === undefined || this.#running.has(name)) throw new Error(`cluster: cannot start ${name}`);
+
     const args = [...(member.program ?? [program, 'start']), member.config, '--with-parent'];
     // Without a listener the log goes straight to its file, and costs this process nothing.
     const file = member.logFile === null ? null : openSync(member.logFile, 'a', 0o600);
     const isDirect = file !== null && this.#events.line === undefined;
     const [command, ...before] = [...(member.launcher ?? []), process.execPath];
+
     // A process group of its own: Ctrl-C in a terminal goes to us alone, and we stop them in order.
     const child = spawn(command, [...before, debuggerOption(member.debuggerPort), ...args], {
       stdio: ['pipe', isDirect ? file : 'pipe', 'pipe'],
@@ -94,11 +96,13 @@ export class LocalCluster {
     });
     // Write errors do not matter once the replica has exited.
     child.stdin?.on('error', () => undefined);
+
     let stderr = '';
     let lastError: string | null = null;
     child.stderr?.setEncoding('utf8').on('data', (chunk: string) => {
       stderr = `${stderr}${chunk}`.slice(-4096);
     });
+
     const log = file === null ? null : createWriteStream('', { fd: file });
     if (child.stdout !== null)
       createInterface({ input: child.stdout, crlfDelay: Infinity }).on('line', (text) => {
@@ -107,6 +111,7 @@ export class LocalCluster {
         if (entry?.level === 'error' || entry?.level === 'fatal') lastError = readableEntry(entry);
         this.#events.line?.(name, entry, text);
       });
+
     const running: Running = {
       child,
       asked: false,
@@ -119,6 +124,7 @@ export class LocalCluster {
           this.#events.exit?.(name, exit);
           resolve(exit);
         };
+
         child.on('close', end);
         child.on('error', (error) => {
           stderr += error.message;
@@ -153,6 +159,7 @@ export class LocalCluster {
       running.asked = true;
       running.child.kill('SIGTERM');
     }
+
     const timer = setTimeout(() => this.#killAll(), stopMsMax);
     const exits = await Promise.all(all.map(({ ended }) => ended));
     clearTimeout(timer);

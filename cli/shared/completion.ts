@@ -30,15 +30,18 @@ Examples:
 /** Prints the candidates for the last argument. If there are none, the shell offers file names. */
 export async function complete(program: Command, args: readonly string[]): Promise<void> {
   const { default: tab } = await import('@bomb.sh/tab/commander');
+
   // The library shows descriptions beside the candidates, but only a summary fits there.
   const shorten = (command: CommandUnknownOpts): void => {
     command.description(command.summary() || command.description());
     command.commands.forEach(shorten);
   };
   shorten(program);
+
   const root = tab(program);
   root.commands.delete('complete');
   // The library always forbids file names, and has no setting for that. The directive 0 allows them.
   Object.defineProperty(root, 'directive', { get: () => 0, set: () => undefined });
+
   root.parse([...args]);
 }

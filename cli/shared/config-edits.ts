@@ -26,12 +26,14 @@ export const setOption = () =>
 export function applySetting(config: Record<string, unknown>, setting: string): void {
   const [, field, separator, rest = ''] = /^([a-z0-9-]+)([.=])(.+)$/is.exec(setting) ?? [];
   if (field === undefined) throw usageError(`--set ${setting}: FIELD=VALUE is required, such as log.level=debug`);
+
   if (separator === '.') {
     const inner = { ...Object(config[field]) };
     config[field] = inner;
     applySetting(inner, rest);
     return;
   }
+
   try {
     config[field] = JSON.parse(rest);
   } catch {

@@ -52,6 +52,7 @@ export function readControlFile(file: string): ControlFile {
   const { payload, signatures, joins, chainId, epoch, annex } = readJsonFile(file, schema, JSON_CHARS_MAX, (problem) =>
     malformed(file, problem),
   );
+
   const control = decodeControl(
     native.sha256,
     encodeControl({
@@ -69,6 +70,7 @@ export function readControlFile(file: string): ControlFile {
     }),
   );
   if ('refused' in control) throw malformed(file, `${control.field}: ${control.refused}`);
+
   // The readable fields must not mislead a person who does not decode the payload.
   if (toHex(control.body.chainId) !== chainId || control.body.epoch !== epoch)
     throw malformed(file, 'chainId and epoch are not those of the payload');
@@ -95,6 +97,7 @@ export async function writeControlFile(file: string, control: ControlFile, repla
     })),
     annex,
   };
+
   const text = `${JSON.stringify(json, null, 2)}\n`;
   // A full disk must not take the signatures that the file already has.
   await (replace ? replaceText(file, text) : writeFile(file, text, { flag: 'wx' }));
@@ -104,6 +107,7 @@ export async function writeControlFile(file: string, control: ControlFile, repla
 export function combineControls(controls: readonly ControlFile[]): ControlFile | { readonly differs: number } {
   const [first, ...rest] = controls;
   if (first === undefined) return { differs: 0 };
+
   const signatures = new Map(first.signatures.map((each) => [toHex(each.operatorKey), each]));
   const joins = new Map(first.joins.map((each) => [toHex(each.publicKey), each]));
   for (const [index, control] of rest.entries()) {
@@ -112,6 +116,7 @@ export function combineControls(controls: readonly ControlFile[]): ControlFile |
     for (const each of control.joins)
       if (each.height >= (joins.get(toHex(each.publicKey))?.height ?? 0)) joins.set(toHex(each.publicKey), each);
   }
+
   return inOrder({ ...first, signatures: [...signatures.values()], joins: [...joins.values()] });
 }
 

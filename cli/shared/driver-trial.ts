@@ -36,6 +36,7 @@ export type TrialResult = { readonly found: string; readonly remedy: string | nu
 async function trial(app: AppVersion, setup: DriverSetup, options: readonly string[]): Promise<TrialResult> {
   const { name, settings, version } = app;
   await orDriverUnusable(() => setup.checkSettings(settings));
+
   try {
     const local = readOptions(options, setup.rpcPort);
     await setup.checkProgram(local);
@@ -46,6 +47,7 @@ async function trial(app: AppVersion, setup: DriverSetup, options: readonly stri
       remedy: 'try them on a host that has it',
     };
   }
+
   const directory = mkdtempSync(join(tmpdir(), 'synod-trial-'));
   const chain = { chainId: new Uint8Array(32), name: 'trial', directory, settings };
   const block = { height: 1, hash: chain.chainId, time: LATE_MS, version, settings, transactions: [], submitters: [] };
@@ -62,7 +64,9 @@ async function trial(app: AppVersion, setup: DriverSetup, options: readonly stri
       .then(() => (setup.blockSecondsMax ? started.query('cost', Buffer.of()) : null));
     return measured.finally(() => started.close());
   }).finally(() => rmSync(directory, { recursive: true, force: true }));
+
   if (!cost || 'refused' in cost) return { found: 'the program accepts the settings', remedy: null };
+
   const seconds = Number(Buffer.from(cost.value ?? []).toString());
   const found = `the worst block takes ${seconds.toFixed(1)} s on this host, and may take ${setup.blockSecondsMax}`;
   const remedy = 'lower the setting gasLimit, or use a faster host; otherwise a user can make this node fall behind';
@@ -82,6 +86,7 @@ export async function tryFounding(app: AppVersion | undefined, options: readonly
 export async function tryRunning(app: AppVersion | undefined, options: readonly string[] = []) {
   const setup = app && isDriver(app) ? await setupOf(appModule(app.name)) : undefined;
   if (app === undefined || setup?.blockSecondsMax === undefined) return undefined;
+
   const given = Object.entries(JSON.parse(app.settings)).filter(([field]) => setup.switchable.includes(field));
   const settings = JSON.stringify({ ...setup.devSettings, ...Object.fromEntries(given) });
   const { anyVersion, command } = readOptions(options, setup.rpcPort);
@@ -102,6 +107,7 @@ export async function checkDriverSwitch(
 ): Promise<void> {
   const { first, current, next } = apps;
   if (first === undefined || !isDriver(next)) return;
+
   const setup = (await setupOf(appModule(next.name)))!; // it is a driver
   await orDriverUnusable(() => {
     const [before = [], after = []] = [first, next].map(({ settings }) =>
@@ -116,12 +122,15 @@ export async function checkDriverSwitch(
       throw new Error(
         `settings.${field}: only ${setup.switchable.join(', ')} can change; keep the value of the genesis document`,
       );
+
     const needed = setup.versionOf(next.settings);
     if (next.version < needed)
       throw new Error(`these settings need the version ${needed}: \`synod change app switch ${needed}\``);
+
     const able = offers?.filter((versions) => versions.includes(next.version)).length ?? quorum;
     if (next.version > (current?.version ?? 1) && able < quorum)
       throw new Error(`${able} members report a program that knows the version ${next.version}, and ${quorum} must`);
   });
+
   warnOf(await tryRunning(next));
 }

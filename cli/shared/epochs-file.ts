@@ -25,10 +25,12 @@ export const ownEpochsFile = ({ epochsFile }: NodeConfig): string | undefined =>
 /** Returns the epochs that the file proves, or only the genesis epoch if there is no file. */
 export function loadEpochs(genesis: Genesis, file: string | undefined): EpochChain {
   if (file === undefined) return new EpochChain({ genesis, crypto: native });
+
   // A file of epoch proofs has no size limit (WIRE-54), so a file of another kind must not be read whole.
   const isOtherFile = statSync(file).isFile() && !isEpochsFile(firstBytes(file));
   const chain = decodeEpochsFile(isOtherFile ? new Uint8Array(0) : readFileSync(file), genesis);
   if (chain instanceof EpochChain) return chain;
+
   if ('beyond' in chain) throw unknownRules(chain.beyond);
   if (chain.refused === 'recovery-unknown') throw notProved(file, chain.refused);
   throw new Complaint({

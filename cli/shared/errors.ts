@@ -335,11 +335,13 @@ export function explainError(error: unknown): { readonly text: string; readonly 
     text: `synod: ${sentence} [${code}]\n${remedy === '' ? '' : `  ${remedy}\n`}`,
     exit,
   });
+
   if (error instanceof Complaint) return told(error.message, error.code, error.exit, error.remedy);
   if (error instanceof KeyError || error instanceof GuardError) {
     const sentence = withFacts({ ...keySentences, ...guardSentences }[error.code], error.fields);
     return told(sentence, error.code, transientCodes.includes(error.code) ? failure : usage, keyAdvice[error.code]);
   }
+
   if (error instanceof StorageError)
     return told(
       withFacts(storageSentences[error.code], error.fields),
@@ -347,6 +349,7 @@ export function explainError(error: unknown): { readonly text: string; readonly 
       failure,
       isVolumeFull(error) ? fullVolumeAdvice : storageAdvice[error.code],
     );
+
   if (error instanceof AppError)
     return told(
       printableUpTo(1_000)(error.message.replace(/^[a-z-]+: /, '')),
@@ -354,9 +357,11 @@ export function explainError(error: unknown): { readonly text: string; readonly 
       failure,
       complaints['app-failed'][1],
     );
+
   if (error instanceof TlsFileError)
     return told(error.message, error.code, complaints[error.code][0], complaints[error.code][1]);
   if (error instanceof HistoryError) return told(error.message, error.code, usage, error.remedy);
+
   if (error instanceof ClientError)
     return told(
       error.message.replace(/^[a-z-]+: /, ''),
@@ -364,12 +369,14 @@ export function explainError(error: unknown): { readonly text: string; readonly 
       clientExits[error.code] ?? failure,
       clientAdvice[error.code],
     );
+
   if (error instanceof CommanderError) {
     // Help and version are already printed.
     if (error.exitCode === 0) return { text: '', exit: EXIT.ok };
     if (error.code === 'commander.help') return { text: '', exit: usage };
     return explainError(usageError(error.message.replace(/^error: /, '').replaceAll('\n', ' ')));
   }
+
   if (isSystemError(error)) return told(error.message, error.code.toLowerCase(), failure);
   const stack = error instanceof Error ? (error.stack ?? error.message) : String(error);
   return { text: `synod: this is a bug, please report it with these lines [internal]\n${stack}\n`, exit: failure };

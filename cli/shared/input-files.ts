@@ -30,14 +30,17 @@ export function readJsonFile<T>(
 ): T {
   const size = statSync(file).size;
   if (size > bytesMax) throw malformed(`${size} bytes are more than the limit of ${bytesMax}`);
+
   const text = readTextFile(file);
   if (text.includes('\uFFFD')) throw malformed('not UTF-8');
+
   let json: unknown;
   try {
     json = parsePortable(text);
   } catch (error) {
     throw malformed(error instanceof InexactJson ? error.message : 'not JSON');
   }
+
   const parsed = schema.safeParse(json);
   if (!parsed.success) {
     const issue = parsed.error.issues[0];

@@ -30,6 +30,7 @@ export function inspectKeyFile(path: string): { readonly publicKey: string; read
     publicKey: z.string().regex(/^[0-9a-f]{64}$/),
     encrypted: z.unknown().optional(),
   });
+
   try {
     const bytes = readFileSync(path);
     if (bytes.length > fileBytesMax) throw new KeyError('key-file-invalid', { path });

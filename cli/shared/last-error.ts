@@ -17,6 +17,7 @@ export function leaveError(beside: string, error: unknown): void {
   try {
     rmSync(fileOf(beside), { force: true });
     if (error === null) return;
+
     const file = openSync(fileOf(beside), 'wx');
     fchmodSync(file, 0o640);
     writeFileSync(file, Buffer.from(explainError(error).text).subarray(0, FILE_BYTES_MAX));

@@ -107,6 +107,7 @@ export async function createNetwork(plan: NetworkPlan): Promise<CreatedNetwork> 
   await refuseToOverwrite(directory);
   if (plan.replicas.some(({ name }) => name === OPERATORS_DIRECTORY))
     throw usageError(`no replica can be named ${OPERATORS_DIRECTORY}: that directory is for the operators' keys`);
+
   const secrets = plan.replicas.map(() => SecretKey.generate());
   const operators = plan.replicas.map(() => SecretKey.generate());
   const { name, protocol = 'pbft', parameters, issuers, app } = plan;
@@ -121,10 +122,12 @@ export async function createNetwork(plan: NetworkPlan): Promise<CreatedNetwork> 
       ? 'Change the --param; docs/reference/wire.md lists the protocol parameters.'
       : 'Names come from --name, --hosts and --replicas.',
   );
+
   await fillFolder(directory, async (draft) => {
     writeFileSync(join(draft, GENESIS_FILE), document);
     await writeKeyFile(join(draft, CLIENT_KEY_FILE), SecretKey.generate(), plan.passphrase);
     mkdirSync(join(draft, OPERATORS_DIRECTORY), { mode: 0o700 });
+
     for (const [index, replica] of plan.replicas.entries()) {
       await writeKeyFile(join(draft, OPERATORS_DIRECTORY, `${replica.name}.key`), operators[index]!, plan.passphrase);
       const folder = join(draft, replica.name);
@@ -137,6 +140,7 @@ export async function createNetwork(plan: NetworkPlan): Promise<CreatedNetwork> 
       await createSignState(dataPaths(join(folder, DATA_DIRECTORY)).signState, secrets[index]!, genesis);
     }
   });
+
   return {
     genesis,
     configs: plan.replicas.map(({ name }) => join(directory, name, CONFIG_FILE)),

@@ -130,15 +130,19 @@ export function locate(where: Where, wanted: 'network' | 'node' = 'network'): Lo
       `which ${wanted}? ${resolve(path)}${source ? ` (${source})` : ''} has no ${CONFIG_FILE} and no ${GENESIS_FILE}`,
       `Run this in a node's directory, set SYNOD_NETWORK, or give ${wanted === 'node' ? 'the directory' : '--network PATH'}.`,
     );
+
   const isFile = !isDirectory(path);
   if (isFile && !isConfigFile(path, wanted === 'node')) return { genesisFile: path, directory: null, config: null };
+
   const [directory, file] = isFile ? [dirname(path), path] : [path, join(path, CONFIG_FILE)];
   const config = isFile || existsSync(file) ? orComplain(loadConfig(file)) : null;
+
   const ownApis = config === null ? [] : [httpOf(config), httpOf(config, 'submit')];
   useTokensIn(directory, (url) =>
     config && ownApis.some((api) => url.startsWith(`${api}/`)) ? ownToken(config) : null,
   );
   if (config !== null) for (const role of roles) trustIfOnThisHost(httpOf(config, role));
+
   // In a copy of a node's directory, the config may name a path of another host.
   const beside = join(directory, GENESIS_FILE);
   const isBeside = config === null || (!isFile && !existsSync(config.genesis) && existsSync(beside));
@@ -171,12 +175,14 @@ function isConfigFile(path: string, otherwise: boolean): boolean {
 export function announceDefault(where: Where): void {
   const { path, source } = pathOf(where);
   if (source === null) return;
+
   const { config } = locate(where);
   if (isConfigFile(CONFIG_FILE, false) && (config === null || differ(CONFIG_FILE, config.file)))
     throw usageError(
       `which node? SYNOD_NETWORK names ${resolve(path)}, but the current folder is another node`,
       'Name the one that you mean on the command line, or unset SYNOD_NETWORK.',
     );
+
   const { name, chainId } = findGenesis(where).genesis;
   const node = config === null ? '' : `${config.member} of `;
   note(`using ${node}network "${name}" (${toHex(chainId).slice(0, 8)}) in ${resolve(path)} (${source})`);
@@ -267,11 +273,13 @@ export function readNetwork(where: Where): Network {
   const { genesis, document } = orComplain(loadGenesis(native, location.genesisFile));
   const epochsFile = where.epochs ?? (config === null ? undefined : ownEpochsFile(config));
   const epochs = loadEpochs(genesis, epochsFile);
+
   const given = givenReplicas(where, epochs);
   let found: KnownReplica[] = [];
   if (config !== null) found = seenFrom(config, epochs);
   else if (directory !== null) found = replicasOf(directory, genesis);
   if (found.length + given.length === 0) found = membersOf(epochs, new Map());
+
   const clientKey = directory === null ? null : join(directory, CLIENT_KEY_FILE);
   return {
     genesis,
@@ -356,12 +364,14 @@ function replicasOf(directory: string, genesis: Genesis): KnownReplica[] {
   const configs = readdirSync(directory, { withFileTypes: true })
     .filter((entry) => entry.isDirectory() && existsSync(join(directory, entry.name, CONFIG_FILE)))
     .map((entry): NodeConfig => orComplain(loadConfig(join(directory, entry.name, CONFIG_FILE))));
+
   // Members that joined later may also have a config here.
   const names = new Set([...genesis.initial.members.map(({ name }) => name), ...configs.map(({ member }) => member)]);
   return [...names].flatMap((name): KnownReplica[] => {
     const own = configs.find((config) => config.member === name);
     const dialled = configs.map((config) => config.peers.get(name)).find((url) => url !== undefined);
     if (own === undefined && dialled === undefined) return [];
+
     const url = dialled ?? `ws://${urlHost(own?.listen.host ?? '')}:${own?.listen.port}`;
     const http = own === undefined ? null : httpOf(own, 'read', url);
     trustIfOnThisHost(http);

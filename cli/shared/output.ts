@@ -23,6 +23,7 @@ let ended: Error | undefined;
  */
 export function installPipeHandling(): void {
   if (fstatSync(1).isFile()) process.stdout._write = (chunk, _, done) => done(appendWhole(chunk));
+
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
     // EIO: the terminal has closed.
     const isGone = error.code === 'EPIPE' || (error.code === 'EIO' && process.stdout.isTTY);
@@ -32,6 +33,7 @@ export function installPipeHandling(): void {
       : new Complaint({ code: 'output', sentence, remedy: 'Check the disk of that file, and its free space.' });
     if (!isGone) process.exitCode = 1;
   });
+
   process.stderr.on('error', () => undefined);
 }
 

@@ -49,6 +49,7 @@ export interface OwnFiles {
 export async function ownFilesOf(node: string | undefined, find = findNode): Promise<OwnFiles> {
   const config = find(node);
   const { genesis } = orComplain(loadGenesis(native, config.genesis));
+
   const first = genesis.initial.members.find(({ name }) => name === config.member)?.publicKey;
   const stated = publicKeyIn(config.key);
   // The genesis document does not describe members that joined later or changed their key.
@@ -56,10 +57,12 @@ export async function ownFilesOf(node: string | undefined, find = findNode): Pro
     const problem = checkAgainstGenesis(config, genesis);
     if (problem !== undefined) orComplain(problem);
   }
+
   const keys: OwnKeyFiles[] = [];
   for (const path of config.nextKey === null ? [config.key] : [config.key, config.nextKey]) {
     const publicKey = publicKeyIn(path) ?? first;
     if (publicKey === undefined || keys.some(({ owner }) => equalBytes(owner.publicKey, publicKey))) continue;
+
     const owner = { publicKey, chainId: genesis.chainId };
     const isFirst = first !== undefined && equalBytes(publicKey, first);
     const signState = await signStateOf(config, path, { owner, isFirst });
@@ -108,6 +111,7 @@ export async function withOwnLog<Result>(
 ): Promise<Result> {
   const isFirst = await keepFiles(logDir, false);
   const kv = await openStore(logDir, { onFallback: note });
+
   try {
     // Only the running node knows which blocks its application needs.
     const own = await openLogStore(kv, {
@@ -118,6 +122,7 @@ export async function withOwnLog<Result>(
       retainFrom: 0,
       keepsSegments: true,
     });
+
     // [DMG-4] Without a floor, a log that has failed an earlier check may pass this one.
     if (isFirst || floor !== null) await releaseFiles(logDir, true);
     return await Promise.resolve(own)

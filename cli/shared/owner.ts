@@ -20,6 +20,7 @@ export function becomeOwnerOf(paths: readonly string[], out?: string): void {
   if (path === undefined) return;
   const { uid, gid } = statSync(path);
   if (uid === 0) return;
+
   if (out !== undefined && contentOf(out).length === 0) {
     mkdirSync(dirname(out), { recursive: true });
     mkdirSync(out, { recursive: true, mode: 0o700 });
@@ -27,6 +28,7 @@ export function becomeOwnerOf(paths: readonly string[], out?: string): void {
     const folder = lstatSync(out);
     if (folder.uid === 0 && (folder.mode & 0o002) === 0) lchownSync(out, uid, gid);
   }
+
   // A process with user ids has these functions.
   process.setgroups!([gid]);
   process.setgid!(gid);

@@ -30,12 +30,14 @@ export async function servePage(port: number, more: readonly Route[] = []): Prom
   const routes = [...more, ...pageRoutes()];
   const names = new HostNames(HOST, []);
   const account = new Budget({ isBusy: () => false }).ofAddress(HOST, 'http');
+
   const answer = async (request: IncomingMessage, owner: Owner) => {
     const matched = matchRoute(routes, request.method ?? '', request.url ?? '');
     if (!('route' in matched)) return matched.problem;
     const exchange = { request, path: matched.path, query: new Map(), address: HOST, account, owner };
     return names.refuse(request.headers) ?? (await matched.route.answer(exchange));
   };
+
   const server = createServer((request, response) => {
     const owner = new Owner(request.socket);
     response.once('close', owner.leave);
@@ -44,6 +46,7 @@ export async function servePage(port: number, more: readonly Route[] = []): Prom
       .then((reply) => writeReply(response, isFault(reply) ? problemReply(reply, 'GET') : reply));
   });
   server.maxConnections = CONNECTIONS_MAX;
+
   await once(server.listen(port, HOST), 'listening');
   return `http://${HOST}:${(server.address() as AddressInfo).port}/`; // a TCP server has a port
 }

@@ -20,6 +20,7 @@ export interface PassphraseQuestion {
 export async function findPassphrase({ file, purpose, isNew }: PassphraseQuestion): Promise<string | undefined> {
   if (file !== undefined || process.env.SYNOD_PASSPHRASE) return readPassphrase(passphraseSource(file ?? null));
   if (!process.stdin.isTTY || !process.stderr.isTTY) return undefined;
+
   const typed = await ask(`Passphrase for ${purpose}: `);
   if (typed === '') throw usageError('the passphrase is empty', 'Use --unencrypted to keep the key without one.');
   if (isNew && (await ask('The same again: ')) !== typed) throw usageError('the two passphrases differ', 'Try again.');
@@ -47,6 +48,7 @@ async function ask(prompt: string): Promise<string> {
   const { value } = await lines[Symbol.asyncIterator]().next();
   lines.close();
   process.stderr.write('\n');
+
   if (value === undefined) throw usageError('no passphrase was given', 'Try again.');
   return value;
 }

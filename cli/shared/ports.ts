@@ -21,11 +21,13 @@ export async function freePortRange(host: string, count: number, reserved: reado
   // A port is also free while its replica restarts. Networks that are made side by side need ranges of their own.
   const given = /^(\d{4,5})-(\d{4,5})$/.exec(process.env.SYNOD_PORTS ?? '');
   const [lowest, highest] = given === null ? PORTS : [Number(given[1]), Math.min(Number(given[2]), 65_535)];
+
   for (let attempt = 0; attempt < attemptsMax; attempt++) {
     const base = lowest + Math.floor(Math.random() * (highest - lowest - count));
     if (reserved.every((port) => port < base || port >= base + count) && (await areFree(host, base, count)))
       return base;
   }
+
   throw new Complaint({
     code: 'no-free-ports',
     sentence: `found no ${count} free ports in a row on ${host}`,

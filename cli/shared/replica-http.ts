@@ -147,6 +147,7 @@ export async function postTransaction(
   const url = `${base}/v1/transactions?wait=accepted`;
   const request = requestTo(url, timeoutMs, signal);
   const headers = { ...request.headers, 'content-type': 'application/octet-stream' };
+
   try {
     const post = { ...request, method: 'POST', headers, body: transaction } as const;
     const { status, body } = await fetchBounded(url, post, answerBytesMax);
@@ -211,9 +212,11 @@ export function authorizationFor(
 ): Record<string, string> {
   // A probe needs no token, and so must not fail for a bad file.
   if (!url.includes('/v1/')) return {};
+
   const own = ownTokenFor(url);
   let headers = own === null ? {} : { authorization: `Bearer ${own}` };
   if (!file) return headers;
+
   for (const [index, line] of readTextFile(file).split('\n').entries()) {
     const [base = '', token = '', ...rest] = line.trim().split(/\s+/);
     if (base === '' || base.startsWith('#')) continue;

@@ -61,6 +61,7 @@ export function settingWarnings({ parameters, members }: Pick<EpochSettings, 'pa
     if (min !== undefined && value < min[0]) warnings.push(`${name} is ${value}, below ${min[0]}: ${min[1]}`);
     if (max !== undefined && value > max[0]) warnings.push(`${name} is ${value}, above ${max[0]}: ${max[1]}`);
   }
+
   for (const { name, address } of members) {
     const first = members.find((other) => other.address?.toLowerCase() === address?.toLowerCase())?.name;
     if (address !== undefined && first !== name)

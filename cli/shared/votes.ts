@@ -41,12 +41,15 @@ export async function votesProblem(files: OwnFiles): Promise<Complaint | null> {
   const epochs = epochsOf(files);
   const { last } = epochs;
   if (!isByzantine(last.protocol) || !last.members.some(({ name }) => name === member)) return null;
+
   const { others, quorum } = await askOthers(files);
   const voting = others.filter(({ quarantined }) => quarantined === false);
   if (voting.length >= quorum) return null;
+
   const lost = others.filter(({ quarantined }) => quarantined === true).map(({ name }) => name);
   const silent = others.filter(({ quarantined }) => quarantined === null).map(({ name }) => name);
   if (others.length - lost.length < quorum) return tooFew(member, lost, quorum);
+
   // Members with new keys give no answer that this host believes.
   const urls = [...files.config.peers.values(), ...last.members.flatMap(({ address }) => address ?? [])];
   const talk = { epochs, crypto: native, openSocket: openWebSocket, timeoutMs: FIRST_ANSWER_MS };
@@ -84,6 +87,7 @@ async function askOthers(files: OwnFiles): Promise<Others> {
   const epochs = epochsOf(files);
   const replicas = [...config.peers].map(([name, url]) => ({ name, url, http: null, isGiven: false }));
   const network = { genesis, epochs, replicas };
+
   const deadline = performance.now() + FIRST_ANSWER_MS;
   let client: Client | null = null;
   try {
@@ -96,6 +100,7 @@ async function askOthers(files: OwnFiles): Promise<Others> {
     return answers;
   } catch (error) {
     if (!(error instanceof ClientError)) throw error;
+
     // Fewer than f+1 can be reached.
     const others = epochs.last.members.filter(({ name }) => name !== config.member);
     return { others: others.map(({ name }) => ({ name, quarantined: null })), quorum: quorumsOf(epochs.last).quorum };

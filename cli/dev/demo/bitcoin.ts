@@ -32,11 +32,13 @@ export function parseBitcoinBlock(sha256: Sha256, bytes: Bytes): BitcoinBlock | 
   const count = reader.compactSize();
   const transactions: Bytes[] = [];
   if (count > bytes.length / TRANSACTION_BYTES_MIN) reader.fail('more transactions than fit');
+
   while (transactions.length < count && reader.problem === null) {
     const start = reader.at;
     skipTransaction(reader);
     transactions.push(bytes.subarray(start, reader.at));
   }
+
   if (reader.problem === null && reader.at !== bytes.length) reader.fail('bytes after the last transaction');
   if (reader.problem === null && count === 0) reader.fail('no transaction');
   if (reader.problem !== null) return { problem: `no Bitcoin block: ${reader.problem} at byte ${reader.at}` };
@@ -69,6 +71,7 @@ const doubleSha256 = (sha256: Sha256, bytes: Bytes) => sha256(sha256(bytes));
 
 function skipTransaction(reader: Reader): void {
   reader.take(4); // version
+
   const inputs = reader.compactSize();
   if (inputs === 0) reader.fail('a transaction without input (or in segwit form)');
   for (let i = 0; i < inputs && reader.problem === null; i++) {
@@ -76,12 +79,14 @@ function skipTransaction(reader: Reader): void {
     reader.take(reader.compactSize()); // script
     reader.take(4); // sequence
   }
+
   const outputs = reader.compactSize();
   if (outputs === 0) reader.fail('a transaction without output');
   for (let i = 0; i < outputs && reader.problem === null; i++) {
     reader.take(8); // value
     reader.take(reader.compactSize()); // script
   }
+
   reader.take(4); // lock time
 }
 
@@ -114,12 +119,14 @@ class Reader {
   compactSize(): number {
     const first = this.take(1)[0] ?? 0;
     if (first < 0xfd) return first;
+
     // The markers 0xfd, 0xfe and 0xff announce 2, 4 and 8 bytes.
     const width = 2 << (first - 0xfd);
     const at = this.at;
     if (this.take(width).length === 0) return 0;
     if (width === 2) return this.#minimal(this.#view.getUint16(at, true), 0xfd);
     if (width === 4) return this.#minimal(this.#view.getUint32(at, true), 0x1_0000);
+
     const value = this.#view.getBigUint64(at, true);
     // No valid length is this large. A clamped value fails at the next `take`.
     return this.#minimal(

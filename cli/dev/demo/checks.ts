@@ -47,6 +47,7 @@ export function checkReceipts(receipts: readonly Committed[], bundles: readonly 
     before = { height, end: firstIndex + transactionCount };
     proved += transactionCount;
   }
+
   return {
     name: 'every transaction is committed, in the order submitted',
     passed: proved === total && receipts.length === bundles.length && inOrder,
@@ -102,6 +103,7 @@ export async function checkChains({ keepers }: Stage): Promise<Check> {
   // One may be a block ahead at the moment when it is asked, in basic-paxos most of all.
   const height = Math.max(...seen.map((chain) => chain.length));
   const chains = await Promise.all(keepers.map(({ http }, i) => hashesUpTo(http, height, seen[i]!)));
+
   const lengths = chains.map((chain) => chain.length);
   const [first = []] = chains;
   const differing = first.findIndex((hash, index) => chains.some((chain) => chain[index] !== hash));
@@ -157,18 +159,22 @@ const verifiedSchema = z.object({
 export async function checkReceiptOffline(proof: Receipt, stage: Stage): Promise<readonly Check[]> {
   const { transaction } = proof;
   const receipt = proof.toJSON();
+
   const directory = join(stage.directory, 'auditor');
   mkdirSync(directory);
   writeFileSync(join(directory, GENESIS_FILE), stage.network.document);
   const file = join(directory, 'transaction.receipt');
   writeFileSync(file, `${JSON.stringify(receipt, null, 2)}\n`);
+
   const good = await runVerify(file, directory);
   const verified = verifiedSchema.safeParse(good.json);
   const sha256 = toHex(native.sha256(transaction));
   const passed = good.code === 0 && verified.success && verified.data.transactionSha256 === sha256;
+
   const forged = join(directory, 'forged.receipt');
   writeFileSync(forged, `${JSON.stringify({ ...receipt, transaction: altered(transaction) })}\n`);
   const bad = await runVerify(forged, directory);
+
   return [
     {
       name: 'a receipt convinces a process that knows only the genesis document',

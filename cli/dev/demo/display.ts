@@ -72,6 +72,7 @@ export class Display {
     if (!this.#live || this.#panel === null) return;
     const { rows, progress } = this.#panel();
     const lines = ['', ...rows, progress];
+
     // A line that wraps would break the count of lines to clear.
     const width = (this.#stream.columns ?? 80) - 1;
     this.#stream.write(`${lines.map((line) => cut(line, width)).join('\n')}\n`);

@@ -53,9 +53,11 @@ export function figuresOf({ progress, follower, crash, startedAt, endedAt, bundl
   const latencies = progress.receipts.map(({ sentAt, committedAt }) => committedAt - sentAt);
   const calm = progress.receipts.filter(({ committedAt }) => committedAt < crash.killedAt);
   const calmLatencies = calm.map(({ sentAt, committedAt }) => committedAt - sentAt);
+
   const times = progress.receipts.map(({ committedAt }) => committedAt).sort((a, b) => a - b);
   const totalMs = endedAt - startedAt;
   const { killedAt, restartedAt, viewChange, caughtUpAt } = crash;
+
   return {
     transactions: follower.transactions.length,
     bytes,

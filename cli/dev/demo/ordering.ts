@@ -77,18 +77,21 @@ export class DemoProgress {
 export async function submitAll(client: Client, { bundles, paceMs }: DemoPlan, progress: DemoProgress): Promise<void> {
   const startedAt = performance.now();
   const answers: Promise<void>[] = [];
+
   const notOrdered = () =>
     new Complaint({
       code: 'not-ordered',
       sentence: `${progress.sent - progress.committed} transactions have no receipt ${receiptMsMax / 1000} s after the last was sent`,
     });
   const inTime = (awaited: Promise<unknown>) => within(receiptMsMax, awaited, notOrdered);
+
   for (const [index, bundle] of bundles.entries()) {
     const wait = startedAt + index * paceMs - performance.now();
     if (wait > 0) await sleep(wait);
     // The kill needs half of the transactions.
     if (index === bundles.length - 1 && progress.sent >= bundle.length) await inTime(progress.killed.promise);
     if (!client.writable) await client.drained();
+
     const sentAt = performance.now();
     progress.sent += bundle.length;
     const answer = client.submitBundle(bundle).then((receipt) => {
@@ -99,6 +102,7 @@ export async function submitAll(client: Client, { bundles, paceMs }: DemoPlan, p
     answer.catch(() => undefined);
     answers.push(answer);
   }
+
   await inTime(Promise.all(answers));
 }
 
@@ -112,9 +116,11 @@ export async function crashPrimary(
   const { watch, cluster } = stage;
   const { genesis } = stage.network;
   const { bold, red, green, yellow } = display.palette;
+
   await stage.until(() => progress.committed >= total / 2);
   const lead = watch.lead();
   if (lead === null) throw new Complaint({ code: 'no-primary', sentence: 'no replica says who leads' });
+
   const { primary: replica, view: oldView } = lead;
   const committedThen = progress.committed;
   const pid = cluster.pidOf(replica);
@@ -142,6 +148,7 @@ export async function crashPrimary(
   const restartedAt = performance.now();
   cluster.start(replica);
   display.say(`${yellow(`start ${replica} again`)} (pid ${cluster.pidOf(replica)}), about ${behind} blocks behind`);
+
   // The replica may lag by the blocks decided between two polls of the others.
   let others = watch.height(replica);
   const caughtUp = () => {
@@ -150,6 +157,7 @@ export async function crashPrimary(
     others = watch.height(replica);
     return isThere;
   };
+
   const caughtUpAt = (await stage.until(caughtUp, catchUpMsMax)) ? performance.now() : null;
   if (caughtUpAt !== null)
     display.say(

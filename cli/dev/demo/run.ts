@@ -53,10 +53,12 @@ const barWidth = 30;
 export async function runDemo(options: DemoOptions): Promise<number> {
   const display = new Display({ json: options.json === true });
   const block = readBlock(options.input ?? defaultInput);
+
   const trouble = deferred<never>();
   trouble.promise.catch(() => undefined);
   const interrupt = () => trouble.reject(interrupted);
   for (const signal of END_SIGNALS) process.on(signal, interrupt);
+
   let stage: Stage | undefined;
   let checked = false;
   try {
@@ -68,10 +70,12 @@ export async function runDemo(options: DemoOptions): Promise<number> {
       onEvent: (event) => tellEvent(display, event),
       onLoss: trouble.reject,
     });
+
     const result = await Promise.race([perform(stage, display, block, options), trouble.promise]);
     if (options.json === true) await writeLine(JSON.stringify(result));
     checked = true;
     process.exitCode = result.passed ? EXIT.ok : EXIT.failure;
+
     if (options.once !== true) {
       tellHints(display, stage);
       await trouble.promise;
@@ -109,6 +113,7 @@ async function perform(stage: Stage, display: Display, block: BitcoinBlock, opti
   const bundles = cutIntoBundles(block.transactions, options.bundle, network.genesis.initial.parameters);
   if (bundles === undefined)
     throw new Complaint({ code: 'input-invalid', sentence: 'a transaction is larger than the chain allows' });
+
   const { genesis } = network;
   const { n, f, quorum } = quorumsOf(genesis.initial);
   const lies = isByzantine(genesis.initial.protocol);
@@ -116,6 +121,7 @@ async function perform(stage: Stage, display: Display, block: BitcoinBlock, opti
   const bytes = block.transactions.reduce((sum, { length }) => sum + length, 0);
   const total = block.transactions.length;
   const whatever = lies ? 'whatever one of the replicas does' : 'though one of the replicas falls silent';
+
   display.line(bold(`A replicated log that stays correct, ${whatever}`));
   display.say(
     `Bitcoin block ${block.hash.replace(/^0+/, '0..0')}: ${grouped(total)} transactions, ${grouped(bytes)} bytes`,
@@ -123,6 +129,7 @@ async function perform(stage: Stage, display: Display, block: BitcoinBlock, opti
   display.say(
     `${n} replicas with keys of their own, ${options.protocol}, quorum ${quorum}, ${f} may ${lies ? 'fail in any way' : 'fall silent'}; files in ${stage.directory}`,
   );
+
   await stage.start();
   for (const { name, url, http } of network.replicas)
     display.say(`${name} is ready, pid ${stage.cluster.pidOf(name)}, ${url}, ${http}`);
@@ -139,9 +146,11 @@ async function perform(stage: Stage, display: Display, block: BitcoinBlock, opti
     clients.push(submitter);
     const reader = await connect({ genesis: network.genesis, replicas });
     clients.push(reader);
+
     const paced = options.pace > 0 ? `one every ${options.pace} ms` : 'as fast as it goes';
     display.say(`a client submits them in order in ${bundles.length} bundles, ${paced}; another one follows the chain`);
     display.show(() => panelOf(stage, display, progress, total));
+
     const startedAt = performance.now();
     const followed = follower.run(reader, total);
     const crashed = crashPrimary(stage, display, progress, total);
@@ -149,6 +158,7 @@ async function perform(stage: Stage, display: Display, block: BitcoinBlock, opti
     for (const promise of [followed, crashed]) promise.catch(() => undefined);
     const submitted = submitAll(submitter, { bundles, paceMs: options.pace }, progress).then(() => performance.now());
     const [endedAt, crash] = await Promise.all([submitted, crashed]);
+
     await Promise.race([followed, stage.until(() => follower.transactions.length >= total, settleMsMax)]);
     const names = stage.keepers.map(({ name }) => name);
     await stage.until(() => new Set(names.map((name) => stage.watch.of(name)?.height ?? -1)).size === 1, settleMsMax);
@@ -166,6 +176,7 @@ async function perform(stage: Stage, display: Display, block: BitcoinBlock, opti
       await checkChains(stage),
       ...(trial === undefined ? [] : await checkReceiptOffline(trial, stage)),
     ];
+
     const figures = figuresOf({ progress, follower, crash, startedAt, endedAt, bundles, bytes });
     const result = { passed: checks.every(({ passed }) => passed), checks, figures };
     tellResult(display, result);
@@ -206,6 +217,7 @@ function panelOf({ network, watch, cluster }: Stage, { palette }: Display, progr
     if (row.includes('killed')) return palette.red(row);
     return row.includes('primary') ? palette.bold(row) : row;
   });
+
   const where = `height ${watch.height()}, view ${lead?.view ?? '-'} under ${lead?.primary ?? 'nobody'}`;
   return {
     rows,
@@ -257,6 +269,7 @@ function cutIntoBundles(
   let bytes = Number.POSITIVE_INFINITY;
   for (const transaction of transactions) {
     if (transaction.length > parameters.transactionBytesMax) return undefined;
+
     const size = transaction.length + transactionOverheadBytes;
     const open = bundles.at(-1);
     if (

@@ -40,6 +40,7 @@ export class Stage {
     this.network = network;
     this.#keep = options.keep;
     this.watch = new Watch(network.replicas, options.onEvent);
+
     const members = network.replicas.map(({ name }) => ({
       name,
       config: join(directory, name, CONFIG_FILE),
@@ -70,9 +71,11 @@ export class Stage {
   async start(): Promise<void> {
     this.cluster.startAll();
     this.watch.start();
+
     const names = this.network.replicas.map(({ name }) => name);
     const ready = () => names.every((name) => this.watch.of(name)?.ready === true);
     if (await this.until(ready, startMsMax)) return;
+
     const late = names.filter((name) => this.watch.of(name)?.ready !== true);
     const reasons = late.map((name) => `${name}: ${this.watch.of(name)?.reason?.message ?? 'no answer'}`);
     throw new Complaint({

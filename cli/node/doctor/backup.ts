@@ -31,9 +31,11 @@ export function noteBackup(config: NodeConfig, withLog = false): void {
 export function checkBackup(config: NodeConfig, epoch: number, now: number): DoctorFinding {
   const isLedger = hasApp(withLastApp(config));
   const remedy = `run \`synod backup ${config.file} --out DIR${isLedger ? ' --with-log' : ''}\`, and move DIR to another host`;
+
   const noted = readNote(config);
   if (noted === null) return warn('no backup is recorded', remedy);
   if (noted.at > now + CLOCK_MS_MAX) return warn('its date is in the future, so its age is unknown', remedy);
+
   const { keys, epochsBytes } = contentOf(config);
   const made = `made ${age(now - noted.at)} ago`;
   if (keys.some((key) => !noted.keys.includes(key))) return warn(`${made}, without the newest key`, remedy);

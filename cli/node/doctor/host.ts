@@ -106,6 +106,7 @@ export async function checkPorts({ listen, http }: NodeConfig, isRunning: boolea
   const all = addresses.map(words).join(', ');
   if (new Set(addresses.map(words)).size < addresses.length)
     return fail(`a port is named twice: ${all}`, 'change one in the config');
+
   for (const address of addresses) {
     const code = await listenProblem(address);
     if (code === null && isRunning)
@@ -118,6 +119,7 @@ export async function checkPorts({ listen, http }: NodeConfig, isRunning: boolea
     if (code !== null && code !== 'EADDRINUSE')
       return fail(`cannot listen on ${words(address)} (${code})`, 'give an address of this host, and a port from 1024');
   }
+
   return ok(`${isRunning ? 'the replica runs' : 'free'}: ${all}`);
 }
 
@@ -164,6 +166,7 @@ export function checkModes({
     const { mode, gid } = statSync(path);
     return isPods && gid === volume.gid ? mode & ~0o070 : mode;
   };
+
   // A service manager may provide the passphrase only to the running replica.
   const passphrase = passphraseFile !== null && existsSync(passphraseFile) ? passphraseFile : null;
   for (const path of [key, nextKey, passphrase].filter((each) => each !== null)) {
@@ -174,9 +177,11 @@ export function checkModes({
     if (uid !== (process.geteuid?.() ?? uid) && !(isMounted && uid === 0))
       return fail(`${path} belongs to user ${uid}`, 'run the replica and this command as that user, or chown the file');
   }
+
   const [foreign] = foreignIn(dataDir, 3);
   if (foreign !== undefined)
     return fail(`the replica's user cannot use ${foreign}`, `sudo chown -R ${process.geteuid?.()} ${foreign}`);
+
   const open = [file, genesis, dataDir, signState].filter((path) => existsSync(path) && modeOf(path) & 0o022);
   if (open.length > 0) return warn(`other users can change ${open.join(', ')}`, `chmod go-w ${open.join(' ')}`);
   return ok('keys are private, and only the owner can change config and data');

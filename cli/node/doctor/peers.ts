@@ -36,14 +36,17 @@ export async function askMembers(config: NodeConfig, key: string | undefined, ti
     await readerKey(key ? { key } : {}, network),
     timeoutMs,
   );
+
   const all = [...answers].map(([name, { report, problem, aheadMs, build, url }]): PeerAnswer => {
     const isRefused = problem === 'read-refused';
     const reason = url === undefined ? 'no address' : `${url}: ${/\bE[A-Z_]{4,}/.exec(problem)?.[0] ?? problem}`;
     return { name, problem: report || isRefused ? null : printable(reason), build, aheadMs };
   });
+
   const peers = all.filter(({ name }) => name !== config.member);
   if (all.some(({ name, problem }) => name === config.member && problem === null))
     return { isRunning: true, peers, overview };
+
   // A member that still observes gives no report that counts.
   const http = httpOf(config);
   const status = http === null ? null : await fetchStatus(http, timeoutMs);
@@ -66,6 +69,7 @@ export function checkClock(peers: readonly PeerAnswer[], driftMsMax: number): Do
   const off = median(offsets, (ms) => -Math.abs(ms));
   if (off === undefined)
     return warn('no peer tells its time', 'check that NTP runs (`timedatectl`); if reading is closed, give --key');
+
   const others = counted(offsets.length, 'peer');
   if (Math.abs(off) <= driftMsMax / 2) return ok(`about ${age(Math.abs(off))} from the median of ${others}`);
   const found = `${age(Math.abs(off))} ${off > 0 ? 'ahead of' : 'behind'} ${others}, and the limit is ${age(driftMsMax)}`;
@@ -80,6 +84,7 @@ export function checkPeers(peers: readonly PeerAnswer[], document: EpochDocument
   const away = peers.filter(({ problem }) => problem !== null);
   const found = `${peers.length - away.length} of ${peers.length} answer`;
   if (away.length === 0) return ok(found);
+
   const isStopped = isRunning && document.members.length - away.length < quorumsOf(document).quorum;
   return (isStopped ? fail : warn)(
     `${found}; missing: ${away.map(({ name, problem }) => `${name} (${problem})`).join(', ')}`,
@@ -93,6 +98,7 @@ export function checkVersions(peers: readonly PeerAnswer[]): DoctorFinding {
   const ours = describeBuild(ownBuild());
   const others = known.filter(({ build }) => describeBuild(build) !== ours);
   if (others.length === 0) return ok(`${own}; ${known.length} of ${peers.length} peers confirm this version`);
+
   const found = `synod ${ours}, but ${others.map(({ name, build }) => `${name} runs ${printable(describeBuild(build))}`).join(', ')}`;
   return others.some(({ build }) => commonWire(ownBuild(), build) === null)
     ? fail(found, 'install versions that share a wire format (docs/how-to/upgrade.md)')
