@@ -4,7 +4,7 @@
 // That folder is imported only when the command runs, so that `synod --help` stays fast.
 
 import { Command, Option } from 'commander';
-import { duration, type OptionsOf, protocolOption, replicasOf, wholeNumber } from '../shared/options.ts';
+import { duration, protocolOption, replicasOf, wholeNumber } from '../shared/options.ts';
 
 const define = () =>
   new Command('demo')
@@ -51,8 +51,6 @@ Examples:
   $ synod demo --protocol raft
   $ synod demo --replicas 7 --pace 0ms --bundle 100`,
     );
-
-export type DemoOptions = OptionsOf<typeof define> & { readonly replicas: number };
 
 export const demoCommand = () =>
   define().action(async (given) => {

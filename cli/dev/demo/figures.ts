@@ -6,14 +6,7 @@
 
 import type { Bytes } from '../../../crypto/bytes.ts';
 import { table } from '../../shared/output.ts';
-import type { Check } from './checks.ts';
 import type { Crash, DemoProgress, Follower } from './ordering.ts';
-
-export interface DemoResult {
-  readonly passed: boolean;
-  readonly checks: readonly Check[];
-  readonly figures: Figures;
-}
 
 /** Times in milliseconds; null: did not happen. */
 export interface Figures {

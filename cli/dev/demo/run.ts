@@ -21,13 +21,12 @@ import type { Bytes } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { deferred } from '../../../daemon/deferred.ts';
 import { projectPath } from '../../../daemon/own-files.ts';
-import { hasLeader, isByzantine, quorumsOf } from '../../../protocol/base/modes.ts';
+import { hasLeader, isByzantine, type Protocol, quorumsOf } from '../../../protocol/base/modes.ts';
 import type { Parameters } from '../../../protocol/chain/genesis.ts';
 import { END_SIGNALS } from '../../shared/cluster.ts';
 import { Complaint, EXIT } from '../../shared/errors.ts';
 import { openKeyFile } from '../../shared/key-files.ts';
 import { table, writeLine } from '../../shared/output.ts';
-import type { DemoOptions } from '../demo.ts';
 import { type BitcoinBlock, parseBitcoinBlock } from './bitcoin.ts';
 import {
   type Check,
@@ -40,7 +39,7 @@ import {
   checkWentOn,
 } from './checks.ts';
 import { bar, Display } from './display.ts';
-import { type DemoResult, figuresOf, figuresTable, grouped } from './figures.ts';
+import { type Figures, figuresOf, figuresTable, grouped } from './figures.ts';
 import { crashPrimary, DemoProgress, Follower, submitAll } from './ordering.ts';
 import { Stage } from './stage.ts';
 import type { LoggedEvent } from './watch.ts';
@@ -48,6 +47,25 @@ import type { LoggedEvent } from './watch.ts';
 const defaultInput = projectPath('test/fixtures/bitcoin-block-413567/block413567.raw');
 const settleMsMax = 30_000;
 const barWidth = 30;
+
+/** The options of `synod demo`, whose help describes them. */
+interface DemoOptions {
+  readonly protocol: Protocol;
+  readonly replicas: number;
+  readonly bundle: number;
+  readonly pace: number;
+  readonly input?: string;
+  readonly dir?: string;
+  readonly once?: true;
+  readonly keep?: true;
+  readonly json?: true;
+}
+
+interface DemoResult {
+  readonly passed: boolean;
+  readonly checks: readonly Check[];
+  readonly figures: Figures;
+}
 
 /** Returns the exit code. */
 export async function runDemo(options: DemoOptions): Promise<number> {
