@@ -21,8 +21,8 @@ import { SEGMENT_BLOCKS } from '../../storage/segments/format.ts';
 import { fileNameOf, parseFileNames } from '../../storage/segments/names.ts';
 import { BenchCluster, daemon } from './harness/cluster.ts';
 import { copyForgedLog, forgeBlocks, logDirOf } from './harness/forge.ts';
+import { pause } from './harness/pause.ts';
 import { ioBytesOf, usageOf } from './harness/process-stats.ts';
-import { pause } from './harness/task.ts';
 import { table } from './report.ts';
 
 const MEMBER = 'node-1';

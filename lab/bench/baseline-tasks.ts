@@ -15,7 +15,7 @@ import { asHash } from '../../protocol/base/types.ts';
 import { bundleSigningBytes } from '../../protocol/chain/bundle.ts';
 import { type ExchangeTask, exchange } from './exchange.ts';
 import { Histogram, type Quantiles } from './harness/histogram.ts';
-import type { Report } from './harness/task.ts';
+import type { Report } from './harness/worker-report.ts';
 
 export type BaselineTask =
   | {

@@ -13,8 +13,9 @@ import { NO_DEBUGGER } from '../../daemon/debugger.ts';
 import { makeObserver } from './harness/changes.ts';
 import { BenchCluster, daemon } from './harness/cluster.ts';
 import type { Phase } from './harness/load.ts';
+import { pause } from './harness/pause.ts';
 import { usageOf } from './harness/process-stats.ts';
-import { pause, startWorker } from './harness/task.ts';
+import { startWorker } from './harness/task.ts';
 
 export interface CatchUpResult {
   /** Payload bytes of the chain, and its blocks. */

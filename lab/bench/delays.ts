@@ -9,7 +9,7 @@ import { isByzantine, mainMembers, type Protocol } from '../../protocol/base/mod
 import { BenchCluster } from './harness/cluster.ts';
 import { median } from './harness/histogram.ts';
 import { behindRelay } from './harness/hosts.ts';
-import { pause } from './harness/task.ts';
+import { pause } from './harness/pause.ts';
 
 export interface DelaysResult {
   readonly protocol: Protocol;

@@ -15,8 +15,9 @@ import { BenchCluster } from './harness/cluster.ts';
 import { behindRelay, type Host, hostAndPort } from './harness/hosts.ts';
 import { limitMs, mean, type Region, roundTripMs } from './harness/regions.ts';
 import { findRivals, startSystem } from './harness/systems.ts';
-import { pause } from './harness/task.ts';
-import { describeMachine, loadNow, type Machine, machineLine, ms, revisionNow, table } from './report.ts';
+import { pause } from './harness/pause.ts';
+import { describeMachine, loadNow, machineLine, ms, revisionNow, table } from './report.ts';
+import type { Machine } from './run-result.ts';
 
 /** The first member of each is the first primary. */
 const PLACEMENTS = {

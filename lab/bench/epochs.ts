@@ -11,7 +11,8 @@ import { addressOf, giveNextKey, makeObserver, publicKeyOf, signedChange, submit
 import { BenchCluster } from './harness/cluster.ts';
 import { Histogram, median } from './harness/histogram.ts';
 import type { Phase, PhaseResult } from './harness/load.ts';
-import { pause, startWorker } from './harness/task.ts';
+import { pause } from './harness/pause.ts';
+import { startWorker } from './harness/task.ts';
 
 export const changeKinds = [
   'a parameter',

@@ -19,8 +19,8 @@ import { appModule } from '../../daemon/own-files.ts';
 import { BenchCluster, setField } from './harness/cluster.ts';
 import { CHAIN_ID, EthAccount, funding, transactionHash } from './harness/ethereum.ts';
 import { median } from './harness/histogram.ts';
+import { pause } from './harness/pause.ts';
 import { childOf, usageOf } from './harness/process-stats.ts';
-import { pause } from './harness/task.ts';
 
 const RATE = 500;
 const FLOOD_RATE = 10_000;

@@ -8,7 +8,8 @@
 import { BenchCluster } from './harness/cluster.ts';
 import { median } from './harness/histogram.ts';
 import type { Phase, PhaseResult } from './harness/load.ts';
-import { pause, startWorker } from './harness/task.ts';
+import { pause } from './harness/pause.ts';
+import { startWorker } from './harness/task.ts';
 
 export interface FailoverRound {
   readonly killed: string;

@@ -34,7 +34,7 @@ import {
 import type { Kind } from '../../protocol/wire/kinds.ts';
 import { BATCH_BUNDLES_MAX } from '../../protocol/wire/limits.ts';
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
-import { pause } from './harness/task.ts';
+import { pause } from './harness/pause.ts';
 
 export interface MemberTask {
   readonly kind: 'member';

@@ -11,8 +11,9 @@ import { deferred } from '../../daemon/deferred.ts';
 import { modulePath } from '../../daemon/own-files.ts';
 import { BenchCluster } from './harness/cluster.ts';
 import { median } from './harness/histogram.ts';
+import { pause } from './harness/pause.ts';
 import type { Followed } from './harness/subscribers.ts';
-import { pause, startWorker } from './harness/task.ts';
+import { startWorker } from './harness/task.ts';
 import { table } from './report.ts';
 
 const IN_FLIGHT = 1_000;

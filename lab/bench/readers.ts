@@ -9,7 +9,7 @@ import { json } from 'node:stream/consumers';
 import type { Client } from '../../client/index.ts';
 import type { delivery } from '../../daemon/http/schemas.ts';
 import type { JsonOf } from '../../protocol/base/types.ts';
-import { pause } from './harness/task.ts';
+import { pause } from './harness/pause.ts';
 import { table } from './report.ts';
 import { clientOf, withCluster } from './siege.ts';
 

@@ -13,33 +13,9 @@ import type { CatchUpResult } from './catch-up.ts';
 import type { DelaysResult } from './delays.ts';
 import type { EpochsResult } from './epochs.ts';
 import type { FailoverResult } from './failover.ts';
-import { type PhaseReport, type ScenarioResult, saturatedName, unloadedName } from './scenarios.ts';
+import type { Machine, RunResult } from './run-result.ts';
+import { type PhaseReport, saturatedName, unloadedName } from './scenarios.ts';
 import { diskBaseline, inBaselines, isProduct, pausesOf, phaseOf, type Target } from './targets.ts';
-
-export interface Machine {
-  readonly platform: string;
-  readonly kernel: string;
-  readonly node: string;
-  readonly processor: string;
-  readonly cores: number;
-  readonly memoryGiB: number;
-  /** One-minute load averages. A value above the number of cores means that other work shared the machine. */
-  readonly loadBefore: number;
-  readonly loadAfter: number;
-}
-
-export interface RunResult {
-  readonly startedAt: string;
-  readonly machine: Machine;
-  readonly baselines: Baselines;
-  readonly scenarios: readonly ScenarioResult[];
-  readonly failover: readonly FailoverResult[];
-  /** Null: not asked for. */
-  readonly epochs: EpochsResult | null;
-  readonly catchUp: CatchUpResult | null;
-  /** Empty: not asked for. */
-  readonly delays: readonly DelaysResult[];
-}
 
 export const loadNow = (): number => loadavg()[0] ?? Number.NaN;
 

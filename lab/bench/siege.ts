@@ -18,7 +18,8 @@ import type { Hash } from '../../protocol/base/types.ts';
 import { ATTACKS, type AttackTask } from './attacks.ts';
 import type { MemberAttack, MemberTask } from './faulty-member.ts';
 import { BenchCluster } from './harness/cluster.ts';
-import { pause, startWorker } from './harness/task.ts';
+import { pause } from './harness/pause.ts';
+import { startWorker } from './harness/task.ts';
 import { table } from './report.ts';
 
 /** Honest users, each with one transaction in flight. */

@@ -12,7 +12,8 @@ import { PATIENCE_MS, type UsersResult, type UsersTask } from './harness/http-us
 import { type Usage, usageOf } from './harness/process-stats.ts';
 import { findRivals, type Rival, type System, startSystem } from './harness/systems.ts';
 import { startWorker } from './harness/task.ts';
-import { describeMachine, loadNow, type Machine, machineLine, ms, table, whole } from './report.ts';
+import { describeMachine, loadNow, machineLine, ms, table, whole } from './report.ts';
+import type { Machine } from './run-result.ts';
 
 export const SWEEPS = ['links', 'users'] as const;
 

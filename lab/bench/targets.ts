@@ -8,7 +8,7 @@
 import { type Baselines, latencyBaseline } from './baselines.ts';
 import { type ChangeKind, changeKinds, type EpochsResult } from './epochs.ts';
 import { median } from './harness/histogram.ts';
-import type { RunResult } from './report.ts';
+import type { RunResult } from './run-result.ts';
 import { type PhaseReport, type ScenarioResult, saturatedName, unloadedName } from './scenarios.ts';
 
 export interface Target {

@@ -3,7 +3,7 @@
 
 import t from 'tap';
 import { describeFault } from '../../lab/sim/faults/faults.ts';
-import { type Sabotage, UNTRUSTED_PARTS } from '../../lab/sim/faults/sabotage.ts';
+import { type Sabotage, UNTRUSTED_PARTS } from '../../lab/sim/faults/untrusted-parts.ts';
 import { drawPlan, type Plan } from '../../lab/sim/plan.ts';
 import { type SimulationOptions, simulate } from '../../lab/sim/run.ts';
 import { shrink } from '../../lab/sim/shrink.ts';

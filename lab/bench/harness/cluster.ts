@@ -39,9 +39,9 @@ import type { Protocol } from '../../../protocol/base/modes.ts';
 import type { AppVersion } from '../../../protocol/chain/app.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
 import { type Host, hostAndPort, onLoopback } from './hosts.ts';
+import { pause } from './pause.ts';
 import { type Usage, usageOf } from './process-stats.ts';
 import type { StandIns } from './stand-ins.ts';
-import { pause } from './task.ts';
 
 export const daemon = modulePath('cli/main.ts');
 const standInReplica = modulePath('lab/bench/harness/replica.ts');

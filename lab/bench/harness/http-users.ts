@@ -13,7 +13,8 @@ import { connect, type Socket } from 'node:net';
 import { json } from 'node:stream/consumers';
 import type { Address } from '../../../daemon/config.ts';
 import { Histogram, type Quantiles } from './histogram.ts';
-import { pause, type Report } from './task.ts';
+import { pause } from './pause.ts';
+import type { Report } from './worker-report.ts';
 
 export interface UsersTask {
   readonly kind: 'users';

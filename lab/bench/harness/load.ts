@@ -10,7 +10,8 @@ import { findNetwork } from '../../../cli/shared/network.ts';
 import { type Client, ClientError, connect } from '../../../client/index.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { Histogram, type Quantiles } from './histogram.ts';
-import { pause, type Report } from './task.ts';
+import { pause } from './pause.ts';
+import type { Report } from './worker-report.ts';
 
 export interface LoadTask {
   readonly kind: 'load';

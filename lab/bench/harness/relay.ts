@@ -8,7 +8,7 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import type { Address } from '../../../daemon/config.ts';
-import { pause } from './task.ts';
+import { pause } from './pause.ts';
 
 /**
  * The shape of an uplink, in the relay and in the kernel:

@@ -14,8 +14,8 @@ import type { Protocol } from '../../../protocol/base/modes.ts';
 import { makeObserver } from './changes.ts';
 import { BenchCluster, makeDirectory, removeDirectory, setField } from './cluster.ts';
 import { type Host, hostAndPort } from './hosts.ts';
+import { pause } from './pause.ts';
 import { type Usage, usageOf } from './process-stats.ts';
-import { pause } from './task.ts';
 
 export type Rival = 'cometbft' | 'etcd';
 

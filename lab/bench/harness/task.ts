@@ -14,13 +14,9 @@ import type { MemberTask } from '../faulty-member.ts';
 import type { UsersTask } from './http-users.ts';
 import type { LoadTask } from './load.ts';
 import type { SubscribersTask } from './subscribers.ts';
+import type { Report } from './worker-report.ts';
 
 export type Task = LoadTask | UsersTask | BaselineTask | AttackTask | MemberTask | SubscribersTask;
-
-export type Report =
-  | { readonly type: 'mark'; readonly name: string; readonly value?: number }
-  | { readonly type: 'done'; readonly value: unknown }
-  | { readonly type: 'failed'; readonly error: string };
 
 export interface Worker {
   readonly pid: number | undefined;
@@ -91,5 +87,3 @@ export function startWorker({ task, msMax, execArgv = [], onMark }: WorkerOption
 export async function runWorker<T>(options: WorkerOptions): Promise<T> {
   return await startWorker(options).result<T>();
 }
-
-export const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));

@@ -6,7 +6,8 @@
 
 import { z } from 'zod';
 import { install } from './stand-ins.ts';
-import type { Report, Task } from './task.ts';
+import type { Task } from './task.ts';
+import type { Report } from './worker-report.ts';
 
 /** Whatever happens, no worker outlives this. */
 const lifeMsMax = 30 * 60_000;

@@ -12,7 +12,7 @@ import { moduleUrl } from '../../../daemon/own-files.ts';
 import { parameterDefaults, parameterProblem } from '../../../protocol/chain/genesis.ts';
 import { Random } from '../random.ts';
 import { CELLS, type CellResult, type GridCell, nameOfCell } from '../search/grid.ts';
-import type { SimOptions } from './sim.ts';
+import type { SimOptions } from './options.ts';
 import { askAll } from './workers.ts';
 
 function replayOf(cell: GridCell): string {

@@ -25,8 +25,8 @@ import type { Failure, RunResult, SimulationOptions } from '../run.ts';
 import { type Shrunk, shrink } from '../shrink.ts';
 import { RunTotals, type Totals } from '../tally.ts';
 import { simulateWithLog } from '../trials/real-log.ts';
+import type { SimOptions } from './options.ts';
 import { recordTo, withReplayableSignatures } from './record.ts';
-import type { SimOptions } from './sim.ts';
 import { simulateAll } from './workers.ts';
 
 const DEFAULT_SEEDS = { from: 1, to: 100 };

@@ -14,7 +14,7 @@ import { type Attack, attackIn, type Upheaval } from '../search/attack.ts';
 import { playTask, type SafetyResult } from '../search/safety.ts';
 import { AttackSearch } from '../search/search.ts';
 import { type AttackResult, BOUNDS, type ProgressBound } from '../search/trial.ts';
-import type { SimOptions } from './sim.ts';
+import type { SimOptions } from './options.ts';
 import { askAll } from './workers.ts';
 
 const PROGRESS_MS = 60_000;

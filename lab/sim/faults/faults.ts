@@ -32,8 +32,8 @@ import { unreachable } from '../../../protocol/base/assert.ts';
 import type { Random } from '../random.ts';
 import type { CrashPoint, InterruptedWrites } from '../world/replica.ts';
 import type { Dawdling } from './dawdler.ts';
-import type { Sabotage } from './sabotage.ts';
 import { SMUGGLINGS, type Smuggling } from './smuggler.ts';
+import type { Sabotage } from './untrusted-parts.ts';
 
 interface Timed {
   /** Milliseconds from the start. */

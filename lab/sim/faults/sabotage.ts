@@ -29,19 +29,7 @@ import { Random } from '../random.ts';
 import type { Cluster } from '../world/cluster.ts';
 import type { Fault } from './faults.ts';
 import type { Junk } from './junk.ts';
-
-/** The untrusted parts. Crash-fault mode has no lanes, suspicion or placement. */
-export const UNTRUSTED_PARTS = ['lanes', 'mempool', 'proposing', 'budgets', 'suspicion', 'placement'] as const;
-
-export interface Sabotage {
-  readonly kind: 'sabotage';
-  readonly part: (typeof UNTRUSTED_PARTS)[number];
-  /** The nodes with the bug. Null: all nodes. */
-  readonly nodes: readonly number[] | null;
-  /** The mean time between two acts, in milliseconds. */
-  readonly everyMs: number;
-  readonly seed: number;
-}
+import { type Sabotage, UNTRUSTED_PARTS } from './untrusted-parts.ts';
 
 /** One seed in so many is sabotaged. */
 const SABOTAGED_ONE_IN = 8;

@@ -2,7 +2,7 @@
 // so only sabotage reaches them (lab/sim/faults/sabotage.ts).
 
 import type { Bytes } from '../../../crypto/bytes.ts';
-import type { Sabotage } from '../../../lab/sim/faults/sabotage.ts';
+import type { Sabotage } from '../../../lab/sim/faults/untrusted-parts.ts';
 import { SimReplica, type Surroundings } from '../../../lab/sim/world/replica.ts';
 import type { ReplicaId } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
