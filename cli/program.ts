@@ -107,7 +107,7 @@ const groups: Record<string, Loaders> = {
 /** Runs `synod`. Returns the exit code; nothing is thrown. */
 export const run = (args: readonly string[]): Promise<number> =>
   exitCodeOf(async () => {
-    // [EXACT-1] Node has replaced the invalid bytes already, so two different arguments may look the same here.
+    // Node has replaced the invalid bytes already, so two different arguments may look the same here (EXACT-1).
     const damaged = args.findIndex((arg) => arg.includes('\uFFFD'));
     if (damaged >= 0)
       throw usageError(

@@ -58,7 +58,7 @@ export async function* blocksOf(source: {
     return transaction;
   };
 
-  const next = async (isSample: () => void): Promise<Bytes> => {
+  const nextTransaction = async (isSample: () => void): Promise<Bytes> => {
     const sample = random(2) === 0 ? await samples?.next() : undefined;
     if (sample !== undefined && !sample.done) {
       isSample();
@@ -89,7 +89,7 @@ export async function* blocksOf(source: {
     const transactions: Bytes[] = [];
     const positions: number[] = [];
     for (let left = random(TRANSACTIONS_MAX + 1); left > 0; left--)
-      transactions.push(await next(() => positions.push(transactions.length)));
+      transactions.push(await nextTransaction(() => positions.push(transactions.length)));
 
     // Up to eleven days, with each order of magnitude equally likely.
     clock.time += random(10 ** random(10));
@@ -128,7 +128,7 @@ function signedNonsense(transaction: Bytes, { chainId, random, sign }: SampleCon
   try {
     return sign(new UserKey(noise(32, random)), { ...signed.body, ...odd });
   } catch (error) {
-    // [EXACT-1] No ledger would get this body.
+    // No ledger would get this body (EXACT-1).
     if (error instanceof InexactJson) return null;
     throw error;
   }

@@ -89,7 +89,7 @@ async function serve(
 
   await stopped;
   await supervisor.close();
-  // A client may keep its connection open.
+  // Exit explicitly, because a client's open connection would keep the process alive.
   exitNow(0);
 }
 

@@ -10,7 +10,7 @@ import { epochAtHand } from '../reconfigure/control.ts';
 import { changing, write } from '../reconfigure/member.ts';
 import { usageError } from '../shared/errors.ts';
 
-/** [APP-47] */
+/** [APP-47] Adds `synod change app skip` to its parent command. */
 export function addSkipCommand(parent: CommandUnknownOpts): void {
   changing(parent, 'skip')
     .summary('draft a patch that skips a transaction which stops the application')

@@ -75,10 +75,10 @@ function switching(version: number, { epoch, reported }: EpochAtHand, options: O
 
   const needed = members.filter(({ name }) => !behind.includes(name)).map(({ code }) => code);
   const [first] = needed;
-  if (
-    first === undefined ||
-    !needed.every((code) => code?.hash === first.hash && code.name === first.name && code.versions.includes(version))
-  ) {
+  const isConfirmed =
+    first !== undefined &&
+    needed.every((code) => code?.hash === first.hash && code.name === first.name && code.versions.includes(version));
+  if (!isConfirmed) {
     const words = members.map(({ name, code }) =>
       code === undefined
         ? `${name} reports no code`

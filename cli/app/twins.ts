@@ -155,8 +155,8 @@ export class Twins {
         'the state is not the certified one',
       );
 
-    if (block.height % killEvery !== 0 || block.height <= (certified?.height ?? 0))
-      return this.#execute(twin, block, expected);
+    const isKillDue = block.height % killEvery === 0 && block.height > (certified?.height ?? 0);
+    if (!isKillDue) return this.#execute(twin, block, expected);
 
     // One kill in four comes between two blocks, and the others during a block.
     if (this.counts.kills++ % 4 === 0)
@@ -182,8 +182,8 @@ export class Twins {
   }
 
   /**
-   * Counts the results of the samples, and fails for an exception.
-   * A real history may have those, and nothing can change it.
+   * Counts the results of the samples, and fails if the application has thrown. Skips recorded blocks, because a real
+   * history may contain exceptions, and cannot be changed.
    */
   #look({ results }: Executed): void {
     const block = this.#block!; // one has been executed

@@ -20,7 +20,10 @@ export function setClock(time: number): void {
   });
 }
 
-/** Returns the application with a trace. @param frames of the stack that are in use before each block */
+/**
+ * Returns the application's class, wrapped so that it writes a trace.
+ * @param frames the number of stack frames to use up before each block
+ */
 export function watched(App: new () => Application, frames: number) {
   const deep = <Value>(left: number, work: () => Value): Value => (left === 0 ? work() : deep(left - 1, work));
   return class {

@@ -13,8 +13,8 @@
 // can frame an honest member. The result is one of three:
 //   clean     Nothing is proved against anybody. Exit code 0.
 //   guilty    Members are named; after a fork, at least f+1. Exit code 5.
-//   too-few   The chains fork, but these files name fewer than f+1. The output says which files would help. Exit code
-//   6.
+//   too-few   The chains fork, but these files name fewer than f+1. The output says which files would help.
+//             Exit code 6.
 //
 // Example: of four members, node-0, node-1 and node-2 have committed block A at height 7 in view 0. node-0, node-1 and
 // node-3 have committed block B at the same height and view. node-0 and node-1 have signed both, and are named. If B
@@ -229,7 +229,7 @@ function notHeld(file: string, code: string, detail: string): Complaint {
   });
 }
 
-// ---- what it says ---------------------------------------------------------------------------------------------------
+// ---- the output -----------------------------------------------------------------------------------------------------
 
 function signersOf({ certificates, epochs }: Branch): string[] {
   const { epoch = asEpoch(0), signatures = [] } = certificates[0] ?? {}; // never empty

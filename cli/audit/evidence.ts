@@ -70,7 +70,7 @@ Examples:
 
 type Options = OptionsOf<typeof define>;
 
-export const evidenceCommand = () => define().action(evidence);
+export const evidenceCommand = () => define().action(listEvidence);
 
 /** The verified records from one source. */
 interface Given {
@@ -84,7 +84,7 @@ interface Found {
   readonly keptBy: string[];
 }
 
-async function evidence(options: Options): Promise<void> {
+async function listEvidence(options: Options): Promise<void> {
   refuseExisting(options.out);
   const { genesis, epochs, given } = await (options.offline ? ofNode : ofNetwork)(options);
   const { records, found, views } = gather(given);

@@ -170,9 +170,11 @@ async function writeChain(out: string, { genesis, epochs, to, blocks }: Exported
         note(`block ${last} of ${to}`);
       }
 
-      // A log without the end of the epoch cannot prove that a block is included in that epoch.
-      if (last >= to && (endsWell(block, header, epochs()) || (block.certificate !== null && last > to + LINKS_MAX)))
-        break;
+      // A log without the end of the epoch has no inclusion proofs. So after LINKS_MAX further blocks, any certificate
+      // ends the file.
+      const isComplete =
+        last >= to && (endsWell(block, header, epochs()) || (block.certificate !== null && last > to + LINKS_MAX));
+      if (isComplete) break;
     }
 
     if (first === undefined)

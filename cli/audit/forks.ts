@@ -268,8 +268,8 @@ export function forkAfterEnd(sources: readonly Source[], files: readonly ChainSo
       for (const { headers, certificates } of runs.all) {
         const { epoch, height: ended } = end.certificates[0]!; // one of each end
         const first = headers[0] === undefined ? undefined : decodeHeader(headers[0]);
-        if (first === undefined || first.epoch !== epoch || first.height <= ended || certificates.length === 0)
-          continue;
+        const isAboveEnd = first !== undefined && first.epoch === epoch && first.height > ended;
+        if (!isAboveEnd || certificates.length === 0) continue;
 
         const hash = blockHash(native.sha256, headers[0]!);
         const beyond = { sources: [file], hash, certificates, headers, epochs };

@@ -141,7 +141,7 @@ async function renew(text: string, options: Options) {
   });
 }
 
-/** Returns what the content of the file proves. Throws a complaint if it proves nothing. */
+/** Returns what the content of the file proves. Throws a `Complaint` if it proves nothing. */
 const verified = (file: string, ...args: Parameters<typeof verifyProof>) =>
   verifyProof(...args).catch((error) => {
     if (!(error instanceof ClientError) || error.code !== 'proof-invalid') throw error;

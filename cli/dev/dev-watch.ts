@@ -21,12 +21,12 @@ const LOOK_MS = 300;
 
 /**
  * Runs until `signal` aborts, and then leaves the replicas alone.
- * @param opens rejects if the code does not open; the replicas then go on with the old code
+ * @param checkCodeOpens rejects if the code does not open; the replicas then go on with the old code
  */
 export async function replayOnEdits(
   module: string,
   cluster: LocalCluster,
-  opens: () => Promise<unknown>,
+  checkCodeOpens: () => Promise<unknown>,
   signal: AbortSignal,
 ): Promise<void> {
   // An editor may have removed a file for a moment.
@@ -37,7 +37,7 @@ export async function replayOnEdits(
     seen = await look();
     if (seen === before) continue;
 
-    const problem = await opens().then(() => null, reasonOf);
+    const problem = await checkCodeOpens().then(() => null, reasonOf);
     note(problem === null ? 'the code has changed: replaying the chain' : `not replayed: ${problem}`);
     if (problem !== null) continue;
 

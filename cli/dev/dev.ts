@@ -145,7 +145,7 @@ async function runReplicas(
   const setup = await setupOf(module);
   const { genesis } = findGenesis({ network: directory });
   const { settings = '{}' } = factsOf(genesis);
-  // [CHP-1] An auxiliary has no blocks to execute.
+  // An auxiliary has no blocks to execute (CHP-1).
   const auxiliaries = genesis.initial.members.filter((each) => !mainMembers(genesis.initial).includes(each));
   const executing = module === undefined ? [] : names.filter((name) => auxiliaries.every((each) => each.name !== name));
   const given = executing.map((_, index) => argumentsFor(index, args));

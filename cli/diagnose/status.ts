@@ -50,13 +50,11 @@ async function status(options: OptionsOf<typeof define>): Promise<void> {
   const { members, level, headline, service, chain } = checked.overview;
   const others = checked.endpoints.filter(({ name }) => !members.some((member) => member.name === name && member.own));
   const told = await Promise.all(others.map(({ http }) => (http === null ? null : fetchStatus(http, options.timeout))));
-  const observers = told.flatMap((each, index) =>
-    each?.node.observer &&
-    each.chain.chainId === chain.chainId &&
-    (others[index]!.name ?? each.node.name) === each.node.name
-      ? storageStatusOf(each)
-      : [],
-  );
+  const observers = told.flatMap((each, index) => {
+    if (!each?.node.observer || each.chain.chainId !== chain.chainId) return [];
+    const hasExpectedName = (others[index]!.name ?? each.node.name) === each.node.name;
+    return hasExpectedName ? storageStatusOf(each) : [];
+  });
 
   if (options.json === true) {
     const replicas = members.map(({ own, ...status }) => ({

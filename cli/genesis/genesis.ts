@@ -219,7 +219,7 @@ function loadUntrusted(file: string): LoadedGenesis {
 
 async function show(file: string, { party }: { readonly party?: string }): Promise<void> {
   const { genesis } = loadUntrusted(file);
-  // Check first: a party that was changed must have no words to read out.
+  // Check before printing, so that a party whose entry was changed gets no chain id to confirm.
   const own = party === undefined ? null : ownPartyIn(genesis, party);
   for (const line of describeGenesis(genesis, Date.now())) await writeLine(line);
 
@@ -326,7 +326,7 @@ async function joinNetwork(file: string, options: OptionsOf<typeof defineJoin>):
     await writeKeyFile(join(draft, REPLICA_KEY_FILE), secret, passphrase);
     await createSignState(signStateIn(draft), secret, genesis);
     writeDocuments(draft, document, config);
-    // A balancer may still send the users of the former host here.
+    // If this node replaces a lost host, a load balancer may still send users here. So mark their tokens as lost.
     if (hasIssuers(genesis.initial) && genesis.initial.members.some(({ name }) => name === options.name))
       await new Tokens(join(draft, DATA_DIRECTORY)).markLost();
   });

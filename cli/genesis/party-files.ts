@@ -109,11 +109,10 @@ function readSigned(file: string, signers: readonly ('publicKey' | 'operatorKey'
   const { party, signatures } = content;
   for (const field of signers) {
     const signer = bytesOf(party[field]);
-    if (
-      native.admitKey(signer) !== 'ok' ||
-      !native.verify(signer, partySigningBytes(party), bytesOf(signatures[field] ?? ''))
-    )
-      throw invalid(file, `its ${field} has not signed it`);
+    const hasSigned =
+      native.admitKey(signer) === 'ok' &&
+      native.verify(signer, partySigningBytes(party), bytesOf(signatures[field] ?? ''));
+    if (!hasSigned) throw invalid(file, `its ${field} has not signed it`);
   }
   return content;
 }

@@ -77,7 +77,8 @@ async function follow(options: Options): Promise<void> {
     await withClient({ network, key: await readerKey(options, network) }, (client) => print(client, options));
   } catch (error) {
     // Ctrl-C is the usual end of an endless stream.
-    if (!(error instanceof Complaint && error.exit === EXIT.interrupted && to === undefined)) throw error;
+    const isInterrupted = error instanceof Complaint && error.exit === EXIT.interrupted;
+    if (!isInterrupted || to !== undefined) throw error;
   }
 }
 

@@ -174,7 +174,7 @@ async function submitAll(
       throw usageError('--receipt is for one transaction, and there are more');
 
     const outcome = send(client, transaction, options);
-    // Awaited in its turn; until then it must not count as unhandled.
+    // The promise is awaited later, in order. Until then, its rejection must not count as unhandled.
     outcome.catch(() => undefined);
     sent.push({ transaction, outcome });
     if (sent.length >= unansweredMax) await printFirst();
@@ -207,7 +207,7 @@ function send(client: Client, transaction: Bytes, { wait, timeout }: Options): S
 
 async function accepted(client: Client, transaction: Bytes): Promise<Answered> {
   const { replica } = await client.submit(transaction, { wait: 'accepted' });
-  // Null: the proof overtook the answer.
+  // `replica` is null if the receipt arrived before any replica's acknowledgement.
   return { replica: replica ?? 'a quorum' };
 }
 
@@ -279,7 +279,7 @@ async function* splitLines(input: AsyncIterable<Buffer>): AsyncGenerator<string>
   yield rest;
 }
 
-/** Bytes as they are; hex may have line breaks. */
+/** Returns the bytes unchanged, or decodes them from hex, which may have line breaks. */
 function wholeOf(bytes: Bytes, hex: true | undefined, where: string): Bytes {
   if (hex !== true) return bytes;
   return bytesOf(textOf(bytes).replaceAll(/\s/g, ''), hex, where);

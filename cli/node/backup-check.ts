@@ -150,7 +150,8 @@ async function checkState(history: Opened, scratch: string): Promise<string> {
 
   const saved = readSaved(join(history.dataDir, STATE_FOLDER));
   const needed = (saved?.height ?? 0) + 1;
-  if (saved === null && contiguousFrom(log) > 1 && history.pruneWithoutSnapshots === true)
+  const isStateOmitted = saved === null && contiguousFrom(log) > 1 && history.pruneWithoutSnapshots === true;
+  if (isStateOmitted)
     return readBlocks(history, null).then(() => ", but NOT the application's state (`pruneWithoutSnapshots`)");
   if (needed < contiguousFrom(log))
     throw unproven(`the state needs block ${needed}`, 'Give the application snapshots, or `export` and `import`.');
@@ -274,8 +275,9 @@ function verifyBlock(
   epochs: EpochChain,
 ): Block {
   const block = decodeStoredBlock(bytes, { sha256: native.sha256, parameters: storedParameters });
-  if (isRefusal(block) || block.header.height !== height || !parent || !equalBytes(block.header.parent, parent))
-    throw unproven(`block ${height} is damaged`);
+  const extendsParent =
+    !isRefusal(block) && block.header.height === height && parent && equalBytes(block.header.parent, parent);
+  if (!extendsParent) throw unproven(`block ${height} is damaged`);
 
   if (certificate !== null && !decides(certificate, block, epochs))
     throw unproven(`no quorum has certified block ${height}`, 'Take the backup of another member.');

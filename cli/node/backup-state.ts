@@ -73,7 +73,8 @@ async function ofRunning<Result>(files: OwnFiles, use: UseState<Result>, isLate:
   return nodes.visit({ name: config.member, url: localUrl(config) }, async ({ askApp: ask }) => {
     const offer = decodeAs(ownOfferSchema, await ask('snapshot', 0));
     if (typeof offer === 'string') return { result: await use(offer) };
-    if (offer === null || !(isCertified(offer, epochsOf(files)) || isLate())) return null;
+    const isAcceptable = offer !== null && (isCertified(offer, epochsOf(files)) || isLate());
+    if (!isAcceptable) return null;
     return { result: await use(offer, download(ask, offer), (end) => ask('outcomes', end)) };
   });
 }

@@ -161,7 +161,8 @@ async function backup(node: string | undefined, options: Options): Promise<void>
   const { out, keep, check, appSocket } = options;
   const withLog = (options.withLog ?? keep ?? check) !== undefined;
 
-  if (typeof check === 'string' && (out ?? keep ?? node) === undefined) {
+  const isCheckOnly = typeof check === 'string' && (out ?? keep ?? node) === undefined;
+  if (isCheckOnly) {
     const from = newestIn(check);
     return writeLine(`${from} would restore ${await checkBackupFolder(from, { appSocket })}`);
   }
@@ -194,7 +195,7 @@ async function backup(node: string | undefined, options: Options): Promise<void>
     content = (await copyNode(files, draft, withLog, previous)) ?? content;
     await (check === true ? checkBackupFolder(draft, { isNew: true }) : checkSnapshot(files, draft));
   }).catch(async (error) => {
-    // The running node takes this up, and checks its own log at once.
+    // A running node notices the recorded damage, and checks its own log at once.
     if (isDamage(error)) await reportToNode(config, damage, error);
     throw error;
   });
@@ -235,7 +236,7 @@ function findPrevious(out: string, { config, genesis }: OwnFiles): PreviousBacku
 /** Deletes this member's numbered backups but the newest `keep`, and returns the folder for the next one. */
 function rotate(out: string, keep: number, { config, genesis }: OwnFiles): string {
   const all = numberedIn(out);
-  // A killed command may have left an empty one.
+  // A killed command may have left an empty folder, which must not count as a backup.
   const complete = all.slice(0, all.indexOf(newestIn(out)) + 1);
   const isOwn = (each: string) => {
     const manifest = readManifest(join(each, DATA_DIRECTORY));
@@ -273,7 +274,7 @@ async function copyNode(
     await createQuarantined(signState === config.signState ? data.signState : `${copy}.sign-state`, owner, asEpoch(0));
   }
 
-  // A founder's client key may hold a grant.
+  // Copy a founder's client key too, because it may hold a grant.
   const clientKey = join(dirname(config.file), CLIENT_KEY_FILE);
   if (existsSync(clientKey)) copyFileSync(clientKey, join(draft, CLIENT_KEY_FILE));
 

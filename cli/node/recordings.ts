@@ -38,7 +38,7 @@ export function readRecording(file: string): Recording | RecordingProblem {
     return refuse('recording-missing', reasonOf(error));
   }
 
-  // A plain array of bytes: a Buffer would make a Buffer of every part of it.
+  // Pass a plain Uint8Array, because every slice of a Buffer would be a Buffer too.
   const segment = readSegment(new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length));
   if ('refused' in segment) return refuse(segment.refused, segment.problem);
 

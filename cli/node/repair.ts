@@ -149,13 +149,13 @@ async function repair(node: string | undefined, options: Options): Promise<void>
   const isLost = new GuardError('guard-memory-lost', { member: files.config.member });
   // If the log is in another epoch than the latest known one, `synod start` reports any problem.
   const isTrusted = !isByzantine(epochsOf(files).last.protocol);
-  // [CFT-R-1] Paxos and Raft have no quarantine, so a replica that has lost data must never vote with this key again.
+  // Paxos and Raft have no quarantine, so a replica that has lost data must never vote with this key again (CFT-R-1).
   if (isTrusted && (options.readmit === true || options.log === true)) throw isLost;
 
   const damage = new DamageRecord(files.config.dataDir);
   if (options.readmit === true) await readmit(files, damage, options.force === true);
   if (options.undo === true) await undo(files);
-  // Once the log is aside, a start would take such a file for a new one.
+  // Check for an old, unbound sign-state now. Once the log is moved aside, a start would mistake it for a new one.
   if (options.moved === true || options.log === true)
     for (const key of files.keys) await assertNotPutBack(files.config, key);
   if (options.moved === true) for (const key of files.keys) await settle(key);
@@ -205,7 +205,7 @@ async function diagnose(files: OwnFiles, damage: DamageRecord): Promise<Diagnosi
       if (found.floor.sequence > floor.sequence) floor = found.floor;
       if (existsSync(homeFileOf(signState))) await assertAtHome(signState);
       await assertNotPutBack(files.config, key);
-      // [DMG-9] A key that has replaced the member's key has forgotten nothing.
+      // A key that has replaced the member's key has forgotten nothing (DMG-9).
       if (!found.hasSigned && !isMember(files, epochsOf(files).last.members)) await damage.healed('rollback');
       if (damage.has('rollback')) throw new GuardError('guard-behind', { path: signState });
       await writeLine(`${name}: ${describeSignState(found)}`);
@@ -325,7 +325,7 @@ async function readmit(files: OwnFiles, damage: DamageRecord, isForced: boolean)
   const found = new Map<OwnKeyFiles, SignStateSummary | null>();
   for (const key of keys) found.set(key, await validSignStateAt(key));
 
-  // [REC-11] If a key enters quarantine now, a quorum of the other members must still vote.
+  // If a key enters quarantine now, a quorum of the other members must still vote (REC-11).
   const isLosing = [...found.values()].some((each) => each?.quarantined !== true);
   const problem = isLosing && !isForced ? await votesProblem(files) : null;
   if (problem !== null) throw problem;
@@ -337,7 +337,7 @@ async function readmit(files: OwnFiles, damage: DamageRecord, isForced: boolean)
       continue;
     }
 
-    // [REC-12] A copy may not be the newest sign-state.
+    // A copy may not be the newest sign-state (REC-12).
     const isCurrent = before !== null && !damage.has('rollback') && (before.bound || !hasRun(config));
     const replaced = isCurrent && (await isAtHome(signState)) ? before.digest : null;
     if (existsSync(signState)) await moveAside(signState, homeFileOf);

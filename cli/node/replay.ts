@@ -104,7 +104,8 @@ async function replay(path: string | undefined, options: Options): Promise<void>
     if ('refused' in recording) {
       // A running replica deletes its oldest segment and starts new ones.
       const isRunning = recording.refused === 'recording-missing' || index === files.length - 1;
-      if (files.length === 1 || !isRunning || recording.refused === 'recording-version') throw complaintOf(recording);
+      const canSkip = files.length > 1 && isRunning && recording.refused !== 'recording-version';
+      if (!canSkip) throw complaintOf(recording);
       await run.remark(`left out ${file}: ${printable(recording.problem)}`);
       continue;
     }
@@ -249,13 +250,13 @@ class Run {
     const first = this.#first;
     const last = this.#last;
     const now = this.#explanation;
-    if (first === null || last === null || now === null || (from !== undefined && compareSteps(last.name, from) < 0)) {
-      if (this.#difference === null && this.#damage === null)
-        throw usageError(
-          'no step to replay',
-          'The recording is too short, or --from and --to name steps that are not in it.',
-        );
-    }
+    const hasNoSteps =
+      first === null || last === null || now === null || (from !== undefined && compareSteps(last.name, from) < 0);
+    if (hasNoSteps && this.#difference === null && this.#damage === null)
+      throw usageError(
+        'no step to replay',
+        'The recording is too short, or --from and --to name steps that are not in it.',
+      );
 
     if (json === true) await writeLine(jsonOf({ summary: this.#summary() }));
     else await writeLine(this.#describe());

@@ -164,7 +164,7 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, hist
   await fillFolder(directory, async (draft) => {
     copyBackup(from, config, data, draft);
 
-    // [REC-29] What another member claims to have signed binds nobody here.
+    // Adopt only a certified state, because another member's record of its own signatures proves nothing (REC-29).
     const known = readCertified(data);
     const epochs = epochsOf(files);
     const dataDir = join(draft, relative(from, config.dataDir));

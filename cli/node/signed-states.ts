@@ -31,7 +31,7 @@ export async function replaceLostRecord(dataDir: string, keys: OwnFiles['keys'])
 }
 
 export async function repairRecord({ config: { dataDir }, keys }: OwnFiles, damage: DamageRecord): Promise<void> {
-  // This throws while the member runs.
+  // Make sure that the member is stopped: a running member locks its sign-states, and this call then throws.
   for (const { signState, owner } of keys) await inspectSignState(signState, owner);
   if (!(await replaceLostRecord(dataDir, keys))) return;
   await damage.healed('signed-states');

@@ -136,7 +136,8 @@ export async function start(
   announceDefault({ network: path });
 
   const remember = (error: unknown) => {
-    // A second process says nothing about the first, and the folder of an earlier release stays as it is.
+    // Do not record the error of a second process, which says nothing about the running node. Also do not write into
+    // the folder of an earlier release.
     if (!['guard-locked', 'genesis-older'].includes(errnoOf(error) ?? '')) leaveError(config.file, error);
     return error;
   };
@@ -149,7 +150,7 @@ export async function start(
 
   const end = (code: number): never => {
     flush();
-    // Not exitCode: nothing that is still open may keep a stopped replica alive.
+    // Exit at once instead of setting `process.exitCode`, so that no open handle keeps a stopped replica alive.
     exitNow(code);
   };
   const onBug = (error: unknown) => {
@@ -198,7 +199,7 @@ export async function start(
     }
     if (typeof outcome === 'string') return;
 
-    // [REC-7] If the epochs file is invalid, that is the better explanation.
+    // If the epochs file is invalid, that is the better explanation (REC-7).
     if (existsSync(config.epochsFile)) loadEpochs(genesis, config.epochsFile);
     throw outcome.refused;
   } catch (error) {

@@ -69,7 +69,7 @@ export interface EpochAtHand {
   readonly epoch: EpochDocument;
   /** From epoch 0 to `epoch`. */
   readonly documents: readonly EpochDocument[];
-  /** Null: nobody was asked. */
+  /** The replicas' heights. Null if the command works offline. */
   readonly reported: readonly ReportedHeight[] | null;
   /** A second sample, if a replica must catch up. */
   readonly later: Later | null;
@@ -115,7 +115,8 @@ export async function epochAtHand(options: EpochOptions, changes: readonly Chang
   const { reported, later } = await askTwice(network, changes);
   const { last: epoch, documents } = network.epochs;
 
-  if (told.every((each) => each === null) && reported.every(({ height }) => height === null))
+  const hasNoAnswer = told.every((each) => each === null) && reported.every(({ height }) => height === null);
+  if (hasNoAnswer)
     note(
       `no replica says which epoch it is: judged for epoch ${epoch.epoch}, ${epochsFile === undefined ? 'that of the genesis document' : `the last in ${epochsFile}`}`,
     );

@@ -122,7 +122,7 @@ export function planOf(
 ): EpochPlan {
   const { f, quorum } = quorumsOf(epoch);
 
-  // [REC-21] A recovery is never ordered, and needs a quorum of operators whatever the policy says.
+  // A recovery is never ordered, and needs a quorum of operators whatever the policy says (REC-21).
   const isRecovery = recoveryIn(control.body) !== null;
   const asIs = judge(epoch, control, height);
   // Assume all signatures, to find the effects and problems of the change itself.
@@ -178,7 +178,7 @@ const judgeAny = (epoch: EpochDocument, control: Control, height: Height) =>
     ? judgeControl(epoch, control, height)
     : judgeRecovery(native.sha256, epoch, control);
 
-/** Adds an all-zero signature for every operator and new key. Only for the judge, which verifies no signature. */
+/** Adds an all-zero signature for every operator and new key. Use the result only for checks that verify none. */
 function complete(epoch: EpochDocument, control: Control, height: Height): Control {
   const signature = new Uint8Array(64);
   const old = new Set(epoch.members.map(({ publicKey }) => toHex(publicKey)));
@@ -356,7 +356,7 @@ function warningsOf(epoch: EpochDocument, successor: Successor, f: number, live:
     );
 
   const { need, operators } = signaturesNeeded(successor);
-  // ADR 10, "Signatures".
+  // Faulty members alone must not be able to sign a change (ADR 10, "Signatures").
   if (need <= nextF)
     warnings.push(
       `${need} of the operators can change everything, and ${nextF} of the members may be faulty: with fewer than ${nextF + 1} signatures the faulty members can take the network over`,

@@ -307,7 +307,7 @@ export async function write(options: ChangeOptions, changes: readonly Change[], 
   const { epoch } = atHand;
   const height = heightOf(atHand, options);
 
-  // [VER-6] The members' statements name the last agreed epoch.
+  // The members' statements name the last agreed epoch (VER-6).
   const named = changes[0]?.change === 'set-rules' ? agreedOf(epoch) : epoch;
   const payload = encodeControlBody({
     chainId: epoch.chainId,

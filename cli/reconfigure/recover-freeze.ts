@@ -62,7 +62,8 @@ export async function freeze(node: string | undefined, { out, plan }: OptionsOf<
 
   const known = epochsOf(files).last;
   const isMember = known.members.some(({ name }) => name === config.member);
-  if (isMember && isByzantine(known.protocol) && (await votesProblem(files)) === null)
+  const othersHaveQuorum = isMember && isByzantine(known.protocol) && (await votesProblem(files)) === null;
+  if (othersHaveQuorum)
     throw unneeded('a quorum of the other members vote', '`synod node repair CONFIG` says what this member needs.');
 
   const hadLog = hasRun(config);
@@ -88,15 +89,16 @@ export async function freeze(node: string | undefined, { out, plan }: OptionsOf<
     const key = await votingKey(files, last);
     if (key !== null && document.epoch < epochs.lastRecovered)
       throw unneeded('this member has accepted a recovery, and has not begun its epoch', 'Start the node.');
-    if (key !== null && last.epoch === 0 && log.head === 0 && !key.hasLock)
+    const isVoterWithoutBlocks = key !== null && last.epoch === 0 && log.head === 0 && !key.hasLock;
+    if (isVoterWithoutBlocks)
       throw impossible(
         'this log has no block',
         'If another log has one, give this member a new key instead. If none has, create a new network.',
       );
     if (out === undefined) return writeLine(`nothing is frozen; a recovery of epoch ${last.epoch} needs ${signers}`);
 
-    // [FND-4] Refuses a file that was put back.
-    // A founder that never started could not bind later, because it has a log now.
+    // Bind the sign-state now, which refuses an old copy. A founder that never started could not bind it later, because
+    // this command has created a log (FND-4).
     if (key !== null) await bindSignState(key, hadLog);
     const lock = key === null ? 'forgotten' : await freezeEpoch(key, last.epoch);
     const isFrozen = lock !== 'forgotten';

@@ -261,7 +261,8 @@ function supplyOf(base: RecoveryBase, epoch: EpochDocument, epochs: EpochChain, 
   const far = epoch.members.flatMap((member) => (near.includes(member.name) ? [] : member.name));
   const isFew =
     suppliers.some(({ hasApp }) => hasApp) && epoch.members.length - far.length < quorumsOf(epoch).oneHonest;
-  if (from > 1 && far.length > 0 && (state === undefined || isFew))
+  const needsRestore = from > 1 && far.length > 0 && (state === undefined || isFew);
+  if (needsRestore)
     lines.push(
       `first: ${far.join(', ')} cannot fetch what ${name} has pruned: restore them again with --history, from a \`backup --with-log\` of ${name}, and draft again`,
     );
@@ -352,11 +353,11 @@ async function accept(file: string, where: Where): Promise<void> {
 
   const control = readControlFile(file);
   const files = config && (await ownFilesOf(config.file));
-  // A running replica would overwrite these files.
+  // A running replica would overwrite the files written below. It locks its sign-states, so this call then throws.
   for (const { signState, owner } of files?.keys ?? []) await inspectSignState(signState, owner);
 
   const links = control.annex?.links.map(bytesOf) ?? [];
-  // [REC-32] The recovery names the hash of its epoch, so it vouches for the earlier recoveries that lead there.
+  // The recovery names the hash of its epoch, so it vouches for the earlier recoveries that lead there (REC-32).
   const recoveries = [...(genesis.recoveries ?? []), ...links.flatMap(recoveryHashIn), control.digest];
   const epochs = loadEpochs({ ...genesis, recoveries }, config === null ? undefined : ownEpochsFile(config));
   const isForked = (code: string) => config !== null && code === 'epoch-fork';
@@ -398,8 +399,9 @@ async function checkNode(file: string, files: OwnFiles, epochs: EpochChain): Pro
     await withOwnLog(files, null, ({ recovered }) => {
       const { document, height, hash } = new Observer({ crypto: native, genesis }, recovered);
       const known = epochs.at(document.epoch) ?? document;
-      if (!equalBytes(known.hash, document.hash) || epochs.rulesOut({ epoch: document.epoch, height, hash }))
-        throw leftOut(file);
+      const contradictsRecovery =
+        !equalBytes(known.hash, document.hash) || epochs.rulesOut({ epoch: document.epoch, height, hash });
+      if (contradictsRecovery) throw leftOut(file);
     });
   return self !== undefined;
 }

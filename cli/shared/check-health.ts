@@ -87,7 +87,7 @@ export async function checkNetworkHealth(
   const watch = watchOf(network, key, timeoutMs);
   const overview = withLastError(await watch.checkHealth({ isBrief }), network);
 
-  // A closed poller forgets its report.
+  // Copy the reports before the watch closes, because a closed poller drops its report.
   const answers = [...watch.pollers].map(
     ([name, { report, problem, aheadMs, build, url }]) => [name, { report, problem, aheadMs, build, url }] as const,
   );
@@ -95,22 +95,15 @@ export async function checkNetworkHealth(
   const checked = { overview, answers: new Map(answers), localNode, endpoints, reader: { network, key } };
   watch.close();
 
-  // Members with new keys give no report that this host believes.
+  // After a recovery, this host cannot verify the reports of members with new keys. So check for a recovery.
   if (overview.level !== 'well') {
     const urls = answers.flatMap(([, { report, url }]) => (report === null && url) || []);
-    if (
-      await isRecovered(urls, {
-        epochs: network.epochs,
-        crypto: native,
-        openSocket: openWebSocket,
-        timeoutMs: FIRST_ANSWER_MS,
-      })
-    )
-      throw new ClientError('recovery-unknown');
+    const query = { epochs: network.epochs, crypto: native, openSocket: openWebSocket, timeoutMs: FIRST_ANSWER_MS };
+    if (await isRecovered(urls, query)) throw new ClientError('recovery-unknown');
   }
 
   const isClosed = overview.causes[0]?.code === 'read-refused';
-  // No other node's status would mention this folder's observer.
+  // Do not ask other nodes about this folder's observer, because their health status would not mention it.
   const worksThroughSources = overview.phase === 'unreachable' && overview.level !== 'stopped';
   if (isObserverDown(overview) || (worksThroughSources && !isClosed)) return checked;
 

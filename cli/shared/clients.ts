@@ -30,7 +30,7 @@ type Reachable = Pick<Network, 'genesis' | 'epochs' | 'replicas'> & Partial<Pick
 
 export interface ClientUse {
   readonly network: Reachable;
-  /** Without one the client can only read. */
+  /** Without a key, the client can only read. */
   readonly key?: SecretKey;
   readonly options?: ClientOptions;
   /** The addresses of observers. If given, the client dials these instead of the members. */
@@ -65,7 +65,7 @@ export function urlOf(
   const replica = replicas.find((each) => each.name === name);
   const given =
     replica?.isGiven === true ? { url: replica.url, said: address } : givenByConfig(epochs, name, replica?.url);
-  // [EPO-25] In the first epoch the caller chooses the replicas.
+  // In the first epoch the caller chooses the replicas (EPO-25).
   return addressOf(epochs.last.epoch > 0 ? address : undefined, given);
 }
 
@@ -98,7 +98,7 @@ export async function withClient<T>(use: ClientUse, work: (client: Client) => Pr
   }
 }
 
-/** Returns the value, or throws a complaint after `ms`. */
+/** Returns the promise's value. If that takes more than `ms`, throws the error that the callback returns. */
 export async function within<T>(ms: number, promise: Promise<T>, late: () => Complaint): Promise<T> {
   let timer: NodeJS.Timeout | undefined;
   const timeout = new Promise<never>((_, reject) => {

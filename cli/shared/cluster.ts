@@ -71,7 +71,7 @@ export class LocalCluster {
   constructor(members: readonly ClusterMember[], events: ClusterEvents) {
     this.members = members;
     this.#events = events;
-    // The last resort, synchronous: this process is ending without having stopped them.
+    // If this process exits without `stopAll`, kill the children. An exit handler cannot wait for a graceful stop.
     process.on('exit', this.#onExit);
   }
 
@@ -89,7 +89,7 @@ export class LocalCluster {
     const isDirect = file !== null && this.#events.line === undefined;
     const [command, ...before] = [...(member.launcher ?? []), process.execPath];
 
-    // A process group of its own: Ctrl-C in a terminal goes to us alone, and we stop them in order.
+    // The child gets its own process group. So Ctrl-C reaches only this process, which then stops the children.
     const child = spawn(command, [...before, debuggerOption(member.debuggerPort), ...args], {
       stdio: ['pipe', isDirect ? file : 'pipe', 'pipe'],
       detached: true,
@@ -120,7 +120,7 @@ export class LocalCluster {
           if (this.#running.get(name) !== running) return;
           this.#running.delete(name);
           log?.end();
-          const exit = { code, signal, asked: running.asked, stderr: stderr.trim(), lastError };
+          const exit: ReplicaExit = { code, signal, asked: running.asked, stderr: stderr.trim(), lastError };
           this.#events.exit?.(name, exit);
           resolve(exit);
         };
@@ -175,7 +175,7 @@ export class LocalCluster {
 function parseEntry(text: string): LogEntry | null {
   try {
     const value: unknown = JSON.parse(text);
-    // The cast: an object, whose known fields are checked where they are used.
+    // The cast is safe, because each field's type is checked where the field is used.
     return typeof value === 'object' && value !== null ? (value as LogEntry) : null;
   } catch {
     return null;

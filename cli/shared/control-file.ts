@@ -61,7 +61,7 @@ export function readControlFile(file: string): ControlFile {
         operatorKey: bytesOf(each.operatorKey),
         signature: bytesOf(each.signature),
       })),
-      // The cast: a count is a height.
+      // The cast is safe, because the schema allows only whole numbers from 0.
       joins: joins.map((each) => ({
         publicKey: bytesOf(each.publicKey),
         height: each.height as Control['joins'][number]['height'],
@@ -99,7 +99,7 @@ export async function writeControlFile(file: string, control: ControlFile, repla
   };
 
   const text = `${JSON.stringify(json, null, 2)}\n`;
-  // A full disk must not take the signatures that the file already has.
+  // Replace the file atomically, so that a full disk cannot destroy the signatures that it already has.
   await (replace ? replaceText(file, text) : writeFile(file, text, { flag: 'wx' }));
 }
 

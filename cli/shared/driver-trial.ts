@@ -18,7 +18,7 @@ import { isDriver, orDriverUnusable, setupOf } from './drivers.ts';
 import { collected } from './options.ts';
 import { note } from './output.ts';
 
-/** In the year 2109. */
+/** A block time in the year 2109, which is later than any scheduled fork. */
 const LATE_MS = 2 ** 42;
 const CALL_MS_MAX = 120_000;
 

@@ -230,7 +230,7 @@ const remedies: Record<ConfigProblem['refused'], string> = {
   'config-genesis': 'Make the config agree with the genesis document.',
 };
 
-/** Returns the value, or throws the problem as a complaint. */
+/** Returns the value, or throws the config problem as a `Complaint`. */
 export function orComplain<T extends object>(value: T | ConfigProblem): T {
   if (!isProblem(value)) return value;
   throw new Complaint({

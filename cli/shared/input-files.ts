@@ -55,5 +55,5 @@ export function refuseExisting(out: string | undefined, flag = '--out'): void {
     throw usageError(`${flag} ${out}: the file already exists`, 'Give a new path.');
 }
 
-/** Hex that the schema has checked. */
+/** Decodes hex that a schema has already validated. */
 export const bytesOf = (text: string): Bytes => fromHex(text) ?? new Uint8Array(0);

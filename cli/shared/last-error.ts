@@ -12,7 +12,7 @@ import { explainError } from './errors.ts';
 const FILE_BYTES_MAX = 1 << 16;
 const fileOf = (beside: string): string => `${beside}.last-error`;
 
-/** Null forgets the last error. Never throws, since the disk may be the trouble. */
+/** Saves the error, or deletes the saved one if `error` is null. Never throws, because the disk may be at fault. */
 export function leaveError(beside: string, error: unknown): void {
   try {
     rmSync(fileOf(beside), { force: true });
@@ -23,7 +23,7 @@ export function leaveError(beside: string, error: unknown): void {
     writeFileSync(file, Buffer.from(explainError(error).text).subarray(0, FILE_BYTES_MAX));
     closeSync(file);
   } catch {
-    // Standard error has the text too.
+    // Nothing is lost, because the error is also printed to standard error.
   }
 }
 

@@ -146,7 +146,8 @@ export function locate(where: Where, wanted: 'network' | 'node' = 'network'): Lo
   // In a copy of a node's directory, the config may name a path of another host.
   const beside = join(directory, GENESIS_FILE);
   const isBeside = config === null || (!isFile && !existsSync(config.genesis) && existsSync(beside));
-  if (!isBeside && !isFile && wanted === 'network' && differ(beside, config.genesis))
+  const isAmbiguous = !isBeside && !isFile && wanted === 'network' && differ(beside, config.genesis);
+  if (isAmbiguous)
     throw usageError(
       `which network? ${beside} is not the genesis document that ${file} names`,
       'Give the right genesis file, or the config file, with --network.',
@@ -160,7 +161,7 @@ const differ = (one: string, other: string): boolean =>
 /** Tells a config from a genesis document by a field that only one of them has. */
 function isConfigFile(path: string, otherwise: boolean): boolean {
   try {
-    // A pipe can be read only once.
+    // Inspect only a regular file, because a pipe can be read only once.
     const json = statSync(path).isFile() ? JSON.parse(readTextFile(path)) : {};
     return 'dataDir' in json || (otherwise && !('members' in json));
   } catch {
@@ -177,7 +178,8 @@ export function announceDefault(where: Where): void {
   if (source === null) return;
 
   const { config } = locate(where);
-  if (isConfigFile(CONFIG_FILE, false) && (config === null || differ(CONFIG_FILE, config.file)))
+  const isInOtherNode = isConfigFile(CONFIG_FILE, false) && (config === null || differ(CONFIG_FILE, config.file));
+  if (isInOtherNode)
     throw usageError(
       `which node? SYNOD_NETWORK names ${resolve(path)}, but the current folder is another node`,
       'Name the one that you mean on the command line, or unset SYNOD_NETWORK.',
@@ -191,7 +193,8 @@ export function announceDefault(where: Where): void {
 // ---- what is there ----------------------------------------------------------------------------------------------
 
 /**
- * Returns the config of one node, and makes root the node's user. Throws if the path names a whole network.
+ * Returns the config of one node. If this process is root, it becomes the node's user. Throws if the path names a whole
+ * network.
  */
 export function findNode(node: Where | string | undefined): NodeConfig {
   const config = readNode(node);

@@ -25,7 +25,7 @@ export function installPipeHandling(): void {
   if (fstatSync(1).isFile()) process.stdout._write = (chunk, _, done) => done(appendWhole(chunk));
 
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
-    // EIO: the terminal has closed.
+    // EPIPE means that the reader has closed the pipe, and EIO that the terminal has closed.
     const isGone = error.code === 'EPIPE' || (error.code === 'EIO' && process.stdout.isTTY);
     const sentence = `standard output failed: ${error.message}`;
     ended ??= isGone
@@ -46,7 +46,7 @@ function appendWhole(bytes: Uint8Array): Error | null {
     return null;
   } catch (error) {
     try {
-      // Otherwise another process has written too.
+      // Remove the partial write, unless the size shows that another process has written too.
       if (fstatSync(1).size === size + done) ftruncateSync(1, size);
     } catch {
       // The file is append-only.
@@ -55,7 +55,7 @@ function appendWhole(bytes: Uint8Array): Error | null {
   }
 }
 
-/** Resolves when the reader can take more. Throws ReaderGone once it has left, and a complaint if the write failed. */
+/** Resolves when the reader can take more. Throws ReaderGone once it has left, or `Complaint` if the write failed. */
 export async function write(text: string | Uint8Array): Promise<void> {
   // `drain` never comes when the pipe breaks; `error` does, and `once` rejects on it.
   if (ended === undefined && !process.stdout.write(text)) await once(process.stdout, 'drain').catch(() => undefined);

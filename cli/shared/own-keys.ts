@@ -43,8 +43,8 @@ export interface OwnFiles {
 }
 
 /**
- * Returns a node's config, its genesis document, and the paths of its keys and sign-states. Opens no secret. @throws
- * Complaint, KeyError
+ * Returns a node's config, its genesis document, and the paths of its keys and sign-states. Opens no secret.
+ * @throws Complaint, KeyError
  */
 export async function ownFilesOf(node: string | undefined, find = findNode): Promise<OwnFiles> {
   const config = find(node);
@@ -53,7 +53,9 @@ export async function ownFilesOf(node: string | undefined, find = findNode): Pro
   const first = genesis.initial.members.find(({ name }) => name === config.member)?.publicKey;
   const stated = publicKeyIn(config.key);
   // The genesis document does not describe members that joined later or changed their key.
-  if (stated === undefined || (first !== undefined && equalBytes(stated, first) && !existsSync(config.epochsFile))) {
+  const isAsInGenesis =
+    stated === undefined || (first !== undefined && equalBytes(stated, first) && !existsSync(config.epochsFile));
+  if (isAsInGenesis) {
     const problem = checkAgainstGenesis(config, genesis);
     if (problem !== undefined) orComplain(problem);
   }
@@ -123,7 +125,7 @@ export async function withOwnLog<Result>(
       keepsSegments: true,
     });
 
-    // [DMG-4] Without a floor, a log that has failed an earlier check may pass this one.
+    // Without a floor, a log that has failed an earlier check may pass this one (DMG-4).
     if (isFirst || floor !== null) await releaseFiles(logDir, true);
     return await Promise.resolve(own)
       .then(use)
@@ -175,7 +177,7 @@ async function signStateOf(
   return beside;
 }
 
-/** A running node locks the file, and uses it for its current key. */
+/** True if the sign-state belongs to this key. A file that a running node has locked belongs to its current key. */
 async function isOf(path: string, owner: SignStateOwner, isCurrent: boolean): Promise<boolean> {
   try {
     return (await inspectSignState(path, owner)) !== undefined;

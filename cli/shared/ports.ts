@@ -24,8 +24,8 @@ export async function freePortRange(host: string, count: number, reserved: reado
 
   for (let attempt = 0; attempt < attemptsMax; attempt++) {
     const base = lowest + Math.floor(Math.random() * (highest - lowest - count));
-    if (reserved.every((port) => port < base || port >= base + count) && (await areFree(host, base, count)))
-      return base;
+    const avoidsReserved = reserved.every((port) => port < base || port >= base + count);
+    if (avoidsReserved && (await areFree(host, base, count))) return base;
   }
 
   throw new Complaint({

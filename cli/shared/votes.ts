@@ -50,7 +50,7 @@ export async function votesProblem(files: OwnFiles): Promise<Complaint | null> {
   const silent = others.filter(({ quarantined }) => quarantined === null).map(({ name }) => name);
   if (others.length - lost.length < quorum) return tooFew(member, lost, quorum);
 
-  // Members with new keys give no answer that this host believes.
+  // After a recovery, this host cannot verify the answers of members with new keys. So check for a recovery.
   const urls = [...files.config.peers.values(), ...last.members.flatMap(({ address }) => address ?? [])];
   const talk = { epochs, crypto: native, openSocket: openWebSocket, timeoutMs: FIRST_ANSWER_MS };
   return (await isRecovered([...new Set(urls)], talk)) ? recovered(files) : unknown(member, silent, quorum);
@@ -101,7 +101,7 @@ async function askOthers(files: OwnFiles): Promise<Others> {
   } catch (error) {
     if (!(error instanceof ClientError)) throw error;
 
-    // Fewer than f+1 can be reached.
+    // The client could not connect to f+1 members, so every member's status is unknown.
     const others = epochs.last.members.filter(({ name }) => name !== config.member);
     return { others: others.map(({ name }) => ({ name, quarantined: null })), quorum: quorumsOf(epochs.last).quorum };
   } finally {

@@ -43,7 +43,8 @@ export function checkReceipts(receipts: readonly Committed[], bundles: readonly 
   let before = { height: 0, end: 0 };
   for (const { receipt } of receipts) {
     const { height, firstIndex, transactionCount } = receipt;
-    if (height < before.height || (height === before.height && firstIndex < before.end)) inOrder = false;
+    const precedesPrevious = height < before.height || (height === before.height && firstIndex < before.end);
+    if (precedesPrevious) inOrder = false;
     before = { height, end: firstIndex + transactionCount };
     proved += transactionCount;
   }
@@ -100,7 +101,7 @@ export function checkCatchUp({ replica, behind, caughtUpAt, restartedAt }: Crash
 /** Checks that all replicas hold the same chain. Fetches the headers from each HTTP API, and hashes them here. */
 export async function checkChains({ keepers }: Stage): Promise<Check> {
   const seen = await Promise.all(keepers.map(({ http }) => hashesOf(http)));
-  // One may be a block ahead at the moment when it is asked, in basic-paxos most of all.
+  // A replica may be a block ahead when it is asked, especially in basic-paxos. So wait for the others to catch up.
   const height = Math.max(...seen.map((chain) => chain.length));
   const chains = await Promise.all(keepers.map(({ http }, i) => hashesUpTo(http, height, seen[i]!)));
 

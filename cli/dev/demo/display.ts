@@ -28,13 +28,13 @@ export class Display {
     this.#live = this.#stream.isTTY === true && process.env.TERM !== 'dumb';
   }
 
-  /** A line that stays, with the seconds since the start. */
+  /** Prints a permanent line that begins with the seconds since the start. */
   say(line: string): void {
     const seconds = ((performance.now() - this.#startedAt) / 1000).toFixed(1).padStart(5);
     this.line(`${this.palette.dim(seconds)}  ${line}`);
   }
 
-  /** A line that stays, as it is. */
+  /** Prints a permanent line above the panel. */
   line(line: string): void {
     this.#clear();
     this.#stream.write(`${line}\n`);

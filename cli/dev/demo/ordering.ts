@@ -88,7 +88,7 @@ export async function submitAll(client: Client, { bundles, paceMs }: DemoPlan, p
   for (const [index, bundle] of bundles.entries()) {
     const wait = startedAt + index * paceMs - performance.now();
     if (wait > 0) await sleep(wait);
-    // The kill needs half of the transactions.
+    // The last bundle waits for the kill, but only if half of the transactions are sent, because the kill needs those.
     if (index === bundles.length - 1 && progress.sent >= bundle.length) await inTime(progress.killed.promise);
     if (!client.writable) await client.drained();
 

@@ -277,7 +277,7 @@ Ctrl-C ends it.`);
 const bundleOverheadBytes = 256;
 const transactionOverheadBytes = 8;
 
-/** Undefined: a transaction is larger than the chain allows. */
+/** Returns undefined if a transaction is larger than the chain allows. */
 function cutIntoBundles(
   transactions: readonly Bytes[],
   countMax: number,
@@ -290,11 +290,11 @@ function cutIntoBundles(
 
     const size = transaction.length + transactionOverheadBytes;
     const open = bundles.at(-1);
-    if (
+    const needsNewBundle =
       open === undefined ||
       open.length >= Math.min(countMax, parameters.bundleTransactionsMax) ||
-      bytes + size > parameters.bundleBytesMax
-    ) {
+      bytes + size > parameters.bundleBytesMax;
+    if (needsNewBundle) {
       bundles.push([transaction]);
       bytes = bundleOverheadBytes + size;
     } else {

@@ -85,7 +85,7 @@ export class Stage {
     });
   }
 
-  /** False: the condition did not become true in time. Throws when the stage ends. */
+  /** Returns false if the condition does not become true in time. Throws when the stage ends. */
   async until(condition: () => boolean, msMax = Number.POSITIVE_INFINITY): Promise<boolean> {
     const deadline = performance.now() + msMax;
     while (!condition()) {

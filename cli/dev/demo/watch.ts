@@ -28,8 +28,8 @@ export class Watch {
   readonly #onEvent: (event: LoggedEvent) => void;
   /** Null if the replica does not answer. */
   readonly #statuses = new Map<string, NodeStatus | null>();
-  /** Each replica has a loop of its own: one that hangs must not hide the others. */
   #stopped = false;
+  /** Each replica has its own polling loop, so that one that hangs does not hide the others. */
   #loops: Promise<unknown> = Promise.resolve();
 
   constructor(replicas: readonly KnownReplica[], onEvent: (event: LoggedEvent) => void) {

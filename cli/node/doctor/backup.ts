@@ -23,7 +23,7 @@ const contentOf = ({ key, nextKey, epochsFile }: NodeConfig) => ({
 });
 
 export function noteBackup(config: NodeConfig, withLog = false): void {
-  // The old note may belong to another user.
+  // Delete the old note instead of overwriting it, because it may belong to another user.
   rmSync(noteOf(config), { force: true });
   writeFileSync(noteOf(config), JSON.stringify({ at: Date.now(), ...contentOf(config), withLog }), { flag: 'wx' });
 }
