@@ -65,12 +65,19 @@ const partOf = (s: SharedState, debts: ReadonlyMap<Use, number>): number =>
 /** [BUDGET-1] Pays the debts with the time since the last step. */
 export function payDebts(s: SharedState): void {
   const { budget, now } = s;
-  for (const debts of now > budget.paidAt ? budget.debts.values() : []) {
-    const paid = (now - budget.paidAt) * partOf(s, debts);
-    for (const [use, bytes] of debts)
-      if (bytes > paid * WEIGHTS[use]) debts.set(use, bytes - paid * WEIGHTS[use]);
-      else debts.delete(use);
+  const elapsedMs = now - budget.paidAt;
+
+  if (elapsedMs > 0) {
+    for (const debts of budget.debts.values()) {
+      const paidPerWeight = elapsedMs * partOf(s, debts);
+      for (const [use, bytes] of debts) {
+        const paid = paidPerWeight * WEIGHTS[use];
+        if (bytes > paid) debts.set(use, bytes - paid);
+        else debts.delete(use);
+      }
+    }
   }
+
   for (const [peer, debts] of budget.debts) if (debts.size === 0) budget.debts.delete(peer);
   budget.paidAt = now;
 }
@@ -79,9 +86,14 @@ export function payDebts(s: SharedState): void {
 export function hasBudget(s: SharedState, peer: ReplicaId, use: Use, debtMax = BURST_MS * rateOf(s)): boolean {
   const debts = s.budget.debts.get(peer);
   const excess = (debts?.get(use) ?? 0) - debtMax;
-  // Large messages leave one after another, so that each blocks its connection only briefly.
-  const freeAt = use === 'relay' || use === 'answer' ? s.budget.freeAt - BURST_MS : 0;
-  if (debts === undefined || excess <= 0) return s.out.hasCome(freeAt, s.now);
+
+  if (debts === undefined || excess <= 0) {
+    // Large messages leave one after another, so that each blocks its connection only briefly.
+    const isLarge = use === 'relay' || use === 'answer';
+    return s.out.hasCome(isLarge ? s.budget.freeAt - BURST_MS : 0, s.now);
+  }
+
+  // The message waits until the excess is paid. Retransmissions alone never raise the rate.
   s.budget.isShort ||= use !== 'repeat';
   return s.out.hasCome(s.now + excess / partOf(s, debts) / WEIGHTS[use], s.now);
 }
@@ -92,12 +104,19 @@ export function spend(s: SharedState, peer: ReplicaId, use: Use, bytes: number):
   const debts = s.budget.debts.get(peer) ?? new Map<Use, number>();
   const debt = (debts.get(use) ?? 0) + bytes + FRAME_BYTES;
   s.budget.debts.set(peer, debts.set(use, debt));
+
   // Headers and votes take up to a quarter of the uplink, which leaves three times the rate.
   const ms = use === 'repeat' ? 0 : bytes / rateOf(s) / 3;
   s.budget.freeAt = Math.max(s.budget.freeAt, s.now) + ms;
-  if (wasFull(s) && s.uplink.bytes > 2 * s.uplink.bytesMax) s.budget.yieldMs += ms;
+
+  // Own batches pause for that time. If they overfill the send window, the pause waits until it is empty (BUDGET-4).
+  const isWindowOverfull = wasFull(s) && s.uplink.bytes > 2 * s.uplink.bytesMax;
+  if (isWindowOverfull) s.budget.yieldMs += ms;
   else s.budget.yieldsUntil = Math.max(s.budget.yieldsUntil, s.now - QUEUE_MS) + ms;
-  return s.now + s.uplink.bytes / rateOf(s) / 3 + debt / partOf(s, debts) / WEIGHTS[use];
+
+  const windowMs = s.uplink.bytes / rateOf(s) / 3;
+  const repaymentMs = debt / partOf(s, debts) / WEIGHTS[use];
+  return s.now + windowMs + repaymentMs;
 }
 
 /**
@@ -110,6 +129,7 @@ export function yieldsUplink({ budget, uplink, out, now }: SharedState): boolean
     budget.yieldsUntil = Math.max(budget.yieldsUntil, now) + budget.yieldMs;
     budget.yieldMs = 0;
   }
+
   return !out.hasCome(budget.yieldsUntil, now);
 }
 
@@ -125,15 +145,18 @@ export function repeat(s: SharedState, to: ReplicaId, signed: Verified<ReplicaMe
  */
 export function adaptBudget(s: SharedState): boolean {
   const { budget, uplink } = s;
-  const safe = Math.max(leastRate(s), Math.min(uplink.bytesPerMs, Math.max(0, ...uplink.rates))) / 4;
+  const measuredRate = Math.min(uplink.bytesPerMs, Math.max(0, ...uplink.rates));
+  const safeRate = Math.max(leastRate(s), measuredRate) / 4;
+
   let rate = rateOf(s);
   if (showsQueue(s)) rate *= ADAPTION.fall;
   else if (budget.isShort && !wasFull(s, ADAPTION.calmTimeouts)) rate *= ADAPTION.rise;
+
   const isUsed = budget.isUsed || budget.debts.size > 0;
-  budget.bytesPerMs = Math.max(safe, rate);
+  budget.bytesPerMs = Math.max(safeRate, rate);
   budget.isUsed = false;
   budget.isShort = false;
-  return rate > safe && isUsed;
+  return rate > safeRate && isUsed;
 }
 
 /** [BUDGET-3] Queues a catch-up request, unless the same one waits. */
@@ -149,12 +172,15 @@ export function serveRequests(s: SharedState, mustWait: (request: FetchRequest) 
     for (const [key, { request, at }] of waiting) {
       if (mustWait(request)) continue;
       if (reading.has(to) || !hasBudget(s, to, 'answer')) break;
+
       waiting.delete(key);
-      // The peer has long since asked another member.
+      // An old request is dropped, because the peer has long since asked another member.
       if (s.now - at > REQUESTS.timeouts * s.parameters.viewTimeoutMs) continue;
+
       reading.add(to);
       s.out.serve.push({ to, request, bytesMax: Math.ceil((ANSWER_MS * rateOf(s)) / requests.size) });
     }
+
     if (waiting.size === 0) requests.delete(to);
   }
 }

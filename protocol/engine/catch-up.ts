@@ -235,6 +235,7 @@ export class CatchUp {
     const known = this.#wants.get(key);
     if (known !== undefined) known.inTransit &&= inTransit;
     if (known !== undefined || this.#wants.size >= WANTS_MAX) return;
+
     this.#wants.set(key, {
       height,
       hash,
@@ -282,32 +283,40 @@ export class CatchUp {
     const { block } = signed.message;
     const key = toHex(block.hash) as Hex; // as above
     if (!this.#wants.delete(key)) return; // a duplicate, or never requested
+
     this.#unanswered.delete(signed.sender);
     if (block.header.height > host.chainState.height) host.known.set(key, { block, stored: false });
   }
 
   /**
-   * [PBFT-CU-1] Compares heads and asks for what is missing. Called at every step. `awaitsBodies`:
-   * the next block lacks only batches.
+   * [PBFT-CU-1] Compares heads and asks for what is missing. Called at every step.
+   * @param awaitsBodies true if the next block lacks only batches
    */
   tick(host: CatchUpHost, awaitsBodies = false): void {
     this.#askForWants(host);
     if (this.#latePeers.size > 0 && this.believed(host) <= host.chainState.height) this.#endBackoff();
     this.#expire(host, this.#blockRequests, this.#largestBytes);
     if (this.#ranges.size + this.#certifiedRun.length > 0) this.#decideRanges(host);
+
     if (host.chainState.ended !== null) return;
     if (this.#transfer !== null) return this.#askForChunks(host, this.#transfer);
+
     const height = host.chainState.height;
     const goal = this.#goal(host);
     if (goal <= height) return this.#caughtUp(host);
+
     this.#gainedAt ??= host.now;
     if (this.#awaitsCheckpoint(host)) return;
-    if (this.#behind === null || (this.#behind.at < height && !this.#announced))
-      this.#behind = { since: host.now, at: height };
+
+    const startsNewLag = this.#behind !== null && this.#behind.at < height && !this.#announced;
+    if (this.#behind === null || startsNewLag) this.#behind = { since: host.now, at: height };
+
     // [LINK-21] Votes usually arrive shortly after the status, and large blocks some time later, so wait for them.
-    const near = goal <= horizonAbove(height, host.parameters) && !this.#announced;
-    const isSoon = host.now - this.#behind.since < VOTES_HEARTBEATS * host.parameters.heartbeatMs + transitMs(host);
-    if ((near && isSoon) || (awaitsBodies && !this.#announced)) return;
+    const isNear = goal <= horizonAbove(height, host.parameters);
+    const graceMs = VOTES_HEARTBEATS * host.parameters.heartbeatMs + transitMs(host);
+    const awaitsVotes = isNear && host.now - this.#behind.since < graceMs;
+    if ((awaitsVotes || awaitsBodies) && !this.#announced) return;
+
     this.#ask(host, goal);
   }
 
@@ -348,6 +357,7 @@ export class CatchUp {
   #awaitsCheckpoint(host: CatchUpHost): boolean {
     if (this.#request === null) return false;
     if (host.now - this.#request.at < this.#backoff * host.parameters.viewTimeoutMs) return true;
+
     this.#noteMiss(host, this.#request.peer);
     this.#request = null;
     return false;
@@ -359,8 +369,10 @@ export class CatchUp {
    */
   #goal(host: CatchUpHost): Height {
     let goal = host.headCertificate?.height ?? asHeight(0);
-    for (const [replica, { status, connected }] of host.peers)
-      if (connected && status !== null && status.height > goal && !this.#isSkipped(host, replica)) goal = status.height;
+    for (const [replica, { status, connected }] of host.peers) {
+      const isAhead = connected && status !== null && status.height > goal;
+      if (isAhead && !this.#isSkipped(host, replica)) goal = status.height;
+    }
     return goal;
   }
 
@@ -375,9 +387,11 @@ export class CatchUp {
     this.#announced = false;
     this.#behind = null;
     this.#shortfall = 0;
+
     // A lagging replica also gets here while it skips all peers that are ahead.
     if (this.#gainedAt !== null && this.believed(host) <= host.chainState.height) this.#gainedAt = null;
     this.#installed = null;
+
     // The sizes of blocks and the state of the links may differ at the next catch-up.
     const hasMeasured = this.#blockBytes !== null || this.#largestBytes > 0;
     if (this.#gainedAt === null && hasMeasured && this.#blockRequests.keys().length === 0) {
@@ -385,6 +399,7 @@ export class CatchUp {
       this.#largestBytes = 0;
       this.#blockRequests = new Requests();
     }
+
     this.#learnStable(host);
   }
 
@@ -395,10 +410,14 @@ export class CatchUp {
     if (this.#awaitsCheckpoint(host)) return;
     for (const [replica, { status, connected }] of host.peers) {
       if (!connected || status === null || this.#isSkipped(host, replica)) continue;
-      if (status.stable <= host.checkpoints.stableHeight || status.stable > host.chainState.height) continue;
-      // The checkpoint votes are probably in transit.
+      const isLearnable = status.stable > host.checkpoints.stableHeight && status.stable <= host.chainState.height;
+      if (!isLearnable) continue;
+
+      // The checkpoint votes are probably in transit, so wait one view timeout for them.
+
       this.#unstableSince ??= host.now;
       if (host.now - this.#unstableSince < host.parameters.viewTimeoutMs) return;
+
       this.#unstableSince = null;
       return this.#askForCheckpoint(host, replica);
     }
@@ -409,15 +428,19 @@ export class CatchUp {
     const from = this.#next(host);
     const ahead = this.#having(host, from);
     if (ahead.length === 0) return;
+
     // One peer's claim justifies a request, but not a `catching-up` event.
     const believed = this.believed(host);
-    if (!this.#announced && believed - host.chainState.height > 2 * host.parameters.window) {
+    const isFarBehind = believed - host.chainState.height > 2 * host.parameters.window;
+    if (isFarBehind && !this.#announced) {
       this.#announced = true;
       host.out.events.push({ type: 'catching-up', from, to: believed });
     }
+
     // [PBFT-CU-6] The next block is scarce if an honest peer has pruned it, or if nothing has arrived for a long time.
     const isScarce = honestClaim(host, 'lowest') > from || isOverdue(host, this.#gainedAt ?? host.now);
     if (!isScarce) this.#shortfall = 0;
+
     const isAsked = this.#rangeAt(from) !== undefined;
     const isServed = isAsked || ahead.some((peer) => serves(host, peer, from));
     if (isServed && this.#shortfall < SHORTFALL_MAX) {
@@ -429,7 +452,8 @@ export class CatchUp {
       this.#shortfall = Math.max(0, this.#shortfall - 1);
       this.#shortfallAt = null;
       this.#announced ||= this.#mayTakeCheckpoint(host);
-      this.#askForCheckpoint(host, this.#rankAfterMiss(rotated(ahead, this.#rotation++))[0]!); // not empty
+      const candidates = this.#rankAfterMiss(rotated(ahead, this.#rotation++));
+      this.#askForCheckpoint(host, candidates[0]!); // `ahead` is not empty
     }
   }
 
@@ -458,11 +482,12 @@ export class CatchUp {
   #having(host: CatchUpHost, height: number): ReplicaId[] {
     const { headCertificate: head } = host;
     const signers = head !== null && head.height >= height ? head.signatures.map(({ replica }) => replica) : [];
-    return [...host.peers].flatMap(([peer, { connected, status }]) =>
-      connected && !this.#isSkipped(host, peer) && ((status?.height ?? 0) >= height || signers.includes(peer))
-        ? peer
-        : [],
-    );
+
+    return [...host.peers].flatMap(([peer, { connected, status }]) => {
+      if (!connected || this.#isSkipped(host, peer)) return [];
+      const hasDecided = (status?.height ?? 0) >= height || signers.includes(peer);
+      return hasDecided ? peer : [];
+    });
   }
 
   /**
@@ -472,8 +497,10 @@ export class CatchUp {
   #noteShortfall(host: CatchUpHost, believed: Height): void {
     if (this.#shortfallAt !== null && host.now - this.#shortfallAt < host.parameters.viewTimeoutMs) return;
     this.#shortfallAt = host.now;
-    const then = this.#installed;
-    const isGaining = then !== null && host.chainState.height - then.height > GAIN_FACTOR * (believed - then.believed);
+
+    const installed = this.#installed;
+    const isGaining =
+      installed !== null && host.chainState.height - installed.height > GAIN_FACTOR * (believed - installed.believed);
     this.#shortfall = isGaining ? 0 : this.#shortfall + 1;
   }
 
@@ -483,47 +510,64 @@ export class CatchUp {
   #askForBlocks(host: CatchUpHost, goal: Height): boolean {
     const blockBytes = this.#expectedBlockBytes(host);
     const next: number = this.#next(host);
-    const before = this.#ranges.size;
+    const rangesBefore = this.#ranges.size;
+
     // [LINK-21] A miss may mean large blocks on a thin link. So until the next answer, a request is for one block.
     const isProbing = this.#blockBytes === null && this.#latePeers.size > 0;
     const hasDoubled = this.#backoff > 1;
     const isYoung = ({ at }: Range) => host.now - at < host.parameters.viewTimeoutMs;
+
     for (let from = next; from <= goal; from = this.#ranges.get(from)!.to + 1) {
       from = this.#rangeAt(from) ?? from;
       if (this.#ranges.has(from)) continue;
+
       // The first answer tells the size of the blocks. Until then, one more peer is asked in each view timeout,
       // unless the deadline has doubled.
       const awaitsFirst = this.#blockBytes === null && (hasDoubled || [...this.#ranges.values()].some(isYoung));
       if (from > next && (awaitsFirst || this.#ranges.size >= RANGES_MAX)) break;
+
       const candidates = this.#rankAfterMiss(rotated(this.#serving(host, from), this.#rotation));
       const source = this.#blockRequests.withRoom(candidates);
       if (source === undefined) break;
+
       const bytes = Math.min(source.bytesMax / 2, FRAME_PART * PAYLOAD_BYTES_MAX);
       const count = isProbing ? 1 : Math.max(1, Math.min(BLOCKS_PER_REQUEST, Math.floor(bytes / blockBytes)));
-      // The newest few blocks come with the answer before them.
-      if (from > next && goal - from + 1 < Math.min(count, host.parameters.window)) break;
+      // A short range at the end needs no request, because those blocks come with the answer before them.
+      const isShortTail = from > next && goal - from + 1 < Math.min(count, host.parameters.window);
+      if (isShortTail) break;
+
       this.#rotation += 1;
       // The request reaches beyond the goal, because the chain grows while the request travels.
-      const to = asHeight(Math.min(from + count, ...[...this.#ranges.keys()].filter((first) => first > from)) - 1);
+      const laterStarts = [...this.#ranges.keys()].filter((first) => first > from);
+      const to = asHeight(Math.min(from + count, ...laterStarts) - 1);
       this.#ranges.set(from, { to: asHeight(Math.min(to, goal)), at: host.now, answer: null });
       this.#askForRange(host, source.peer, asHeight(from), to);
     }
-    return this.#ranges.size > before;
+
+    return this.#ranges.size > rangesBefore;
   }
 
   /** [PBFT-CU-10] Repeats slow requests at peers that are idle, the lowest range first. */
   #hedge(host: CatchUpHost): void {
     const idle = this.#blockRequests.idle();
-    for (const [from, range] of idle.length === 0 ? [] : [...this.#ranges].sort(([a], [b]) => a - b)) {
+    if (idle.length === 0) return;
+
+    for (const [from, range] of this.#sortedRanges()) {
       const waitedMs = host.now - range.at;
       if (range.answer !== null || waitedMs < host.parameters.viewTimeoutMs) continue;
+
       const serving = this.#serving(host, from);
       const faster = idle.filter(({ peer, answerMs }) => serving.includes(peer) && waitedMs >= SLOW_FACTOR * answerMs);
       const source = this.#blockRequests.withRoom(faster.map(({ peer }) => peer));
       if (source === undefined) continue;
+
       range.at = host.now;
       this.#askForRange(host, source.peer, asHeight(from), range.to);
     }
+  }
+
+  #sortedRanges(): [from: number, range: Range][] {
+    return [...this.#ranges].sort(([a], [b]) => a - b);
   }
 
   #askForRange(host: CatchUpHost, peer: ReplicaId, from: Height, to: Height): void {
@@ -543,11 +587,12 @@ export class CatchUp {
   /** [PBFT-CU-7] True if this replica may skip its next block, and take a checkpoint instead. */
   #mayTakeCheckpoint(host: CatchUpHost): boolean {
     // A peer's statement counts after its connection has closed, so that a transfer is not lost.
-    const gone = [...host.peers.values()].filter(({ status }) => (status?.lowest ?? 0) > host.chainState.height + 1);
-    return (
-      gone.length >= host.quorums.oneHonest ||
-      (this.#owed?.at === host.chainState.height && isOverdue(host, this.#owed.since))
-    );
+    const { height } = host.chainState;
+    const prunedPeers = [...host.peers.values()].filter(({ status }) => (status?.lowest ?? 0) > height + 1);
+    if (prunedPeers.length >= host.quorums.oneHonest) return true;
+
+    // Otherwise a checkpoint must have proved that the block exists, and nobody has delivered the block in time.
+    return this.#owed?.at === height && isOverdue(host, this.#owed.since);
   }
 
   #askForCheckpoint(host: CatchUpHost, peer: ReplicaId): void {
@@ -566,55 +611,78 @@ export class CatchUp {
     // If they made this replica skip the peer, its open requests would bring more such answers, without an end.
     const from = blocks.length === 0 ? owed[0] : owed.find((first) => first === blocks[0]!.block.header.height);
     if (from === undefined) return;
+
     this.#noteAnswer(host, this.#blockRequests, peer, from, payload.length);
     if (tail !== null) this.#actions.noteCertificate(tail.certificate);
-    const count = (unprovableIn(message)[0]?.block.header.height ?? from + blocks.length) - from;
+
+    // Only the blocks below the first unproved one are of use.
+    const firstUnproved = unprovableIn(message)[0]?.block.header.height ?? from + blocks.length;
+    const count = firstUnproved - from;
     if (count === 0) {
       this.#skipPeer(host, peer);
     } else {
       this.#blockBytes = Math.ceil(payload.length / blocks.length);
       this.#largestBytes = Math.max(this.#largestBytes, ...blocks.map(({ block }) => block.header.payloadBytes));
+
       // An overdue answer has no range. It is kept all the same, because a second request may be just as slow.
-      if (this.#ranges.has(from) || from <= this.#next(host) || this.#ranges.size < 2 * RANGES_MAX)
+      const hasRoom = this.#ranges.has(from) || from <= this.#next(host) || this.#ranges.size < 2 * RANGES_MAX;
+      if (hasRoom)
         this.#ranges.set(from, {
           to: asHeight(from + count - 1),
           at: host.now,
           answer: { peer, blocks: blocks.slice(0, count), later: tail?.certificate ?? null },
         });
     }
+
     this.#decideRanges(host);
   }
 
   /** Decides the answers that follow the head, and forgets the ranges that are decided or no longer requested. */
   #decideRanges(host: CatchUpHost): void {
-    const open = this.#blockRequests.keys();
+    const requested = this.#blockRequests.keys();
     this.#certifiedRun = this.#certifiedRun.filter(({ block }) => block.header.height > host.chainState.height);
-    for (const [from, { to, answer }] of [...this.#ranges].sort(([a], [b]) => a - b)) {
-      if (answer !== null && from <= this.#next(host)) this.#decide(host, answer);
-      else if (to >= this.#next(host) && (answer !== null || open.includes(from))) continue;
-      this.#ranges.delete(from);
+
+    for (const [from, { to, answer }] of this.#sortedRanges()) {
+      const next = this.#next(host);
+      if (answer !== null && from <= next) {
+        this.#decide(host, answer);
+        this.#ranges.delete(from);
+        continue;
+      }
+
+      const isPending = to >= next && (answer !== null || requested.includes(from));
+      if (!isPending) this.#ranges.delete(from);
     }
   }
 
+  /** Appends the answer's blocks to the certified run, and decides the run whenever a certificate completes it. */
   #decide(host: CatchUpHost, { peer, blocks, later }: Answer): void {
     for (const { block, certificate } of blocks) {
       const { height, parent } = block.header;
       if (height < this.#next(host)) continue;
-      if (!equalBytes(parent, (this.#certifiedRun.at(-1)?.block ?? host.chainState.head).hash)) {
+
+      const previous = this.#certifiedRun.at(-1)?.block ?? host.chainState.head;
+      if (!equalBytes(parent, previous.hash)) {
         host.out.refuse(peer, 'blocks', 'blocks-not-linked');
         return this.#skipPeer(host, peer);
       }
+
+      // Each block lowers the shortfall by its share of a full answer (PBFT-CU-6).
       if (this.#shortfall > 0) {
         const share = Math.max(1 / BLOCKS_PER_REQUEST, certifiedBlockBytes({ block, certificate }) / PAYLOAD_BYTES_MAX);
         this.#shortfall = Math.max(0, this.#shortfall - share * REQUESTS_PER_FULL_ANSWER);
       }
+
       this.#gainedAt = host.now;
       this.#certifiedRun.push({ block, later });
-      const own =
+
+      // The block's certificate may have come as the tail of an earlier answer.
+      const proof =
         certificate ?? this.#certifiedRun.find((each) => each.later && equalBytes(each.later.hash, block.hash))?.later;
-      if (!own) continue;
+      if (!proof) continue;
+
       for (const each of this.#certifiedRun.splice(0))
-        this.#actions.decideFetched(each.block, each.block === block ? own : null);
+        this.#actions.decideFetched(each.block, each.block === block ? proof : null);
     }
   }
 
@@ -625,26 +693,33 @@ export class CatchUp {
   onCheckpointProof(host: CatchUpHost, signed: Verified<CheckpointProof>): void {
     if (this.#request?.peer !== signed.sender) return;
     this.#request = null;
+
     const { checkpoint, headerBytes } = signed.message;
     const header = decodeHeader(headerBytes);
-    if (
-      header === undefined ||
-      !equalBytes(blockHash(host.sha256, headerBytes), checkpoint.hash) ||
-      header.height !== checkpoint.height
-    ) {
+    const isHeaderValid =
+      header !== undefined &&
+      equalBytes(blockHash(host.sha256, headerBytes), checkpoint.hash) &&
+      header.height === checkpoint.height;
+    if (!isHeaderValid) {
       host.out.refuse(signed.sender, 'checkpoint-proof', 'checkpoint-header-mismatch');
       return this.#skipPeer(host, signed.sender);
     }
+
+    // A checkpoint at or below the head may become stable here, but does not help a replica that is behind.
     if (checkpoint.height <= host.chainState.height) {
       host.checkpoints.learn(host, checkpoint);
       if (this.#goal(host) > host.chainState.height) this.#skipPeer(host, signed.sender);
       return;
     }
+
+    // The checkpoint proves that the next block exists, so the deadline for that block begins (PBFT-CU-7).
     if (this.#owed?.at !== host.chainState.height) this.#owed = { since: host.now, at: host.chainState.height };
     if (!this.#mayTakeCheckpoint(host)) return this.#skipPeer(host, signed.sender);
-    // [PBFT-CU-5] Only the sender might still have this state.
-    if (checkpoint.height + host.parameters.checkpointInterval < honestClaim(host, 'stable'))
-      return this.#skipPeer(host, signed.sender);
+
+    // [PBFT-CU-5] An old checkpoint is refused, because only the sender might still have its state.
+    const isOutdated = checkpoint.height + host.parameters.checkpointInterval < honestClaim(host, 'stable');
+    if (isOutdated) return this.#skipPeer(host, signed.sender);
+
     this.#transfer = {
       certificate: checkpoint,
       header,
@@ -653,6 +728,7 @@ export class CatchUp {
       chunkBytes: null,
       silent: new Set(),
     };
+
     this.#chunkRequests = new Requests();
     this.#askForChunks(host, this.#transfer);
   }
@@ -660,6 +736,7 @@ export class CatchUp {
   /** [PBFT-CU-3] Requests the missing chunks of the state, several at a time and spread over the peers. */
   #askForChunks(host: CatchUpHost, transfer: Transfer): void {
     for (const peer of this.#expire(host, this.#chunkRequests)) transfer.silent.add(peer);
+
     const peers = [...host.peers]
       .filter(([replica, { connected }]) => connected && !this.#isSkipped(host, replica))
       .map(([replica]) => replica);
@@ -669,15 +746,18 @@ export class CatchUp {
       if (asked.size === 0) this.#transfer = null;
       return;
     }
+
     // The buckets of sessions have similar sizes. Chunk 0 tells nothing about them, so it comes last.
     const bytes = (transfer.chunkBytes ?? BUCKET_SESSIONS_MAX * SESSION_BYTES) + CHUNK_OVERHEAD_BYTES;
     for (let chunk = STATE_CHUNKS - 1; chunk >= 0; chunk--) {
       if (transfer.chunks.has(chunk) || asked.has(chunk)) continue;
+
       // A silent peer is tried with one chunk at a time.
       const busy = this.#chunkRequests.peers();
       const usable = peers.filter((peer) => !transfer.silent.has(peer) || !busy.includes(peer));
       const source = this.#chunkRequests.withRoom(this.#rankChunkSources(transfer, rotated(usable, chunk)));
       if (source === undefined) return;
+
       this.#chunkRequests.sent(source.peer, chunk, bytes, host.now);
       host.out.send.push({
         to: source.peer,
@@ -703,10 +783,13 @@ export class CatchUp {
     const { height, chunk, bytes, proof } = signed.message;
     if (transfer === null || height !== transfer.certificate.height) return;
     if (!this.awaitsChunk(chunk, signed.sender)) return;
+
     this.#noteAnswer(host, this.#chunkRequests, signed.sender, chunk, bytes.length);
     const leaf = leafHash(host.sha256, bytes);
     const root = transfer.certificate.stateDigest;
-    if (!verifyInclusion({ sha256: host.sha256, leaf, index: chunk, size: STATE_CHUNKS, proof, root })) {
+    const isProved = verifyInclusion({ sha256: host.sha256, leaf, index: chunk, size: STATE_CHUNKS, proof, root });
+
+    if (!isProved) {
       host.out.refuse(signed.sender, 'state-chunk', 'state-chunk-proof');
       this.#skipPeer(host, signed.sender);
       // Move this peer's other requests to other peers, so that a liar costs one chunk.
@@ -719,10 +802,16 @@ export class CatchUp {
       transfer.silent.delete(signed.sender);
       this.#gainedAt = host.now;
     }
+
     if (transfer.chunks.size < STATE_CHUNKS) return this.#askForChunks(host, transfer);
+    this.#finishTransfer(host, transfer);
+  }
+
+  /** Installs the complete state, unless blocks that have arrived meanwhile make the checkpoint unnecessary. */
+  #finishTransfer(host: CatchUpHost, transfer: Transfer): void {
     this.#transfer = null;
-    // Blocks came first.
     if (transfer.certificate.height <= host.chainState.height || !this.#mayTakeCheckpoint(host)) return;
+
     this.#shortfall = 0;
     this.#actions.install(transfer);
     this.#installed = { height: transfer.certificate.height, believed: this.believed(host) };
@@ -732,6 +821,7 @@ export class CatchUp {
   /** Returns the open requests and the time of the last progress. Null unless this replica is behind. */
   view(host: AskingHost): CatchUpView | null {
     if (this.#gainedAt === null) return null;
+
     const transfer = this.#transfer;
     const asked = [this.#request?.peer, ...(transfer === null ? this.#blockRequests : this.#chunkRequests).peers()];
     return {
@@ -757,27 +847,40 @@ export class CatchUp {
   #askForWants(host: AskingHost): void {
     // [LINK-21] Ranges will bring these blocks, or the lower ones that they need.
     const isFetching = this.#ranges.size > 0 && honestClaim(host, 'height') > host.chainState.height;
+
     for (const [key, want] of this.#wants) {
       if (want.height <= host.chainState.height || want.holders.length === 0) {
         this.#wants.delete(key);
         continue;
       }
-      if (isFetching || (want.inTransit && host.now - Math.max(want.since, host.decidedAt) < transitMs(host))) continue;
+
+      if (isFetching) continue;
+      const mayStillArrive = want.inTransit && host.now - Math.max(want.since, host.decidedAt) < transitMs(host);
+      if (mayStillArrive) continue;
+
       if (want.asked !== null) {
         const { peer, at } = want.asked;
-        // [LINK-21] The block is probably as large as the last one, and waits behind the others that this peer owes.
-        const owed = [...this.#wants.values()].filter(({ asked }) => asked?.peer === peer).length;
-        const bytes = Math.min(PAYLOAD_BYTES_MAX, owed * host.chainState.head.header.payloadBytes);
-        if (host.now - at < host.parameters.viewTimeoutMs / 2 + Math.floor(transferMs(bytes))) continue;
+        if (host.now - at < this.#wantTimeoutMs(host, peer)) continue;
         this.#unanswered.set(peer, (this.#unanswered.get(peer) ?? 0) + 1);
         want.misses += 1;
       }
+
       const peer = this.#holderOf(want);
       want.asked = { peer, at: host.now };
       const message = { kind: 'fetch-block', height: want.height, hash: want.hash } as const;
       host.out.send.push({ to: peer, message });
       if (want.misses >= want.holders.length) host.out.send.push({ to: otherSourceOf(host, want), message });
     }
+  }
+
+  /**
+   * [LINK-21] Returns how long the peer may take to send a wanted block.
+   * The block is probably as large as the last one, and waits behind the others that this peer owes.
+   */
+  #wantTimeoutMs({ chainState, parameters }: AskingHost, peer: ReplicaId): number {
+    const owedBlocks = [...this.#wants.values()].filter(({ asked }) => asked?.peer === peer).length;
+    const bytes = Math.min(PAYLOAD_BYTES_MAX, owedBlocks * chainState.head.header.payloadBytes);
+    return parameters.viewTimeoutMs / 2 + Math.floor(transferMs(bytes));
   }
 
   /** [LIVE-1] Returns the holder with the fewest unanswered requests. Holders with equally many rotate. */
@@ -849,7 +952,7 @@ export class CatchUp {
 }
 
 /**
- * [LIVE-1] Returns a replica that is no known holder, a different one after each miss, and this replica first.
+ * [LIVE-1] Returns a replica that is not a known holder, a different one after each miss, and this replica first.
  * A damaged disk can take a block from all honest voters, and a rebuilt log stores blocks that its core does not know.
  */
 function otherSourceOf({ self, peers }: AskingHost, { holders, misses }: Want): ReplicaId {

@@ -196,10 +196,12 @@ export class ChainState {
     this.document = document ?? genesisEpoch(sha256, genesis);
     this.#mayBeEmpty = !isByzantine(this.document.protocol);
     this.#cachingCrypto = withSignatureCache(crypto, this.document);
+
     this.genesisBlock = genesisBlock({ sha256, genesis, memberSetHash: this.document.hash });
     this.#frontier = Frontier.empty(sha256);
     this.#grants = grantsAtStart(this.document);
     this.#head = this.genesisBlock;
+
     const empty = leafHash(sha256, new Uint8Array(0));
     this.#chunkLeaves = Array.from({ length: STATE_CHUNKS }, () => empty);
   }
@@ -239,15 +241,17 @@ export class ChainState {
 
   /** Returns the session after the undecided blocks in `chain`. Undefined if it is new, or has expired at `height`. */
   session(chain: readonly Extension[], bundle: SignedBundle, height: Height): ClientSession | undefined {
-    const found = this.#entryOf(chain, sessionKey(bundle))?.session;
-    return found !== undefined && found.expires >= height ? found : undefined;
+    const session = this.#entryOf(chain, sessionKey(bundle))?.session;
+    return session !== undefined && session.expires >= height ? session : undefined;
   }
 
   /** Returns the newest record of a session, even if it has expired. */
   #entryOf(chain: readonly Extension[], key: SessionKey): BucketedSession | undefined {
-    let found: BucketedSession | undefined;
-    for (let i = chain.length - 1; i >= 0 && found === undefined; i--) found = chain[i]!.sessions.get(key);
-    return found ?? this.#sessions.get(key);
+    for (let i = chain.length - 1; i >= 0; i--) {
+      const entry = chain[i]!.sessions.get(key);
+      if (entry !== undefined) return entry;
+    }
+    return this.#sessions.get(key);
   }
 
   /** Returns the sequence number that this session's next bundle needs in a block at `height` on top of `chain`. */
@@ -279,15 +283,20 @@ export class ChainState {
     // The start of an epoch is a checkpoint, regardless of the interval (EPO-10).
     const regular = Math.floor((height - 1) / interval) * interval;
     const checkpoint = asHeight(Math.max(this.document.start.height, regular));
+
+    // An expired session keeps its entry until a checkpoint forgets it, so a new session of that name reuses the entry.
     const expired = this.#entryOf(chain, sessionKey(bundle));
     if (expired !== undefined && expired.session.expires >= checkpoint) return expired.bucket;
+
+    // Exact sizes are expensive, so they are computed only if an upper bound shows that the home bucket may be full.
     const home = bucketOf(this.#sha256, bundle);
-    // The upper bound is nearly always enough to decide.
     let bound = this.#sessions.sizeOf(home);
     for (const { opened } of [...chain, running]) bound += opened.get(home) ?? 0;
     if (bound >= BUCKET_SESSIONS_MAX) running.sizes ??= this.#sizes([...chain, running], checkpoint);
     const { sizes } = running;
     if (sizes === null) return home;
+
+    // A full bucket overflows into the emptiest one.
     const bucket = sizes[home]! < BUCKET_SESSIONS_MAX ? home : sizes.indexOf(Math.min(...sizes));
     if (sizes[bucket]! >= BUCKET_SESSIONS_MAX) return null;
     sizes[bucket]! += 1;
@@ -316,6 +325,7 @@ export class ChainState {
     const refuse = (refused: BlockProblem) => ({ refused });
     const parent = chain.at(-1)?.block ?? this.#head;
     const { header } = block;
+
     if (!equalBytes(header.chainId, this.document.chainId) || header.epoch !== this.document.epoch)
       return refuse('block-wrong-chain');
     if (header.height !== parent.header.height + 1 || !equalBytes(header.parent, parent.hash))
@@ -323,6 +333,7 @@ export class ChainState {
     if (!equalBytes(header.memberSetHash, this.memberSetHash)) return refuse('block-wrong-members');
     if (this.endsEpoch(chain)) return refuse('block-after-epoch-end');
     if (header.time < parent.header.time) return refuse('block-time-runs-back');
+
     if (block.bundles.length === 0 && !this.#mayBeEmpty) return refuse('block-empty'); // BLK-6
     if (this.isTooLarge(header)) return refuse('block-too-large');
     if (header.transactionTotal !== parent.header.transactionTotal + header.transactionCount)
@@ -338,9 +349,11 @@ export class ChainState {
     const { successor } = running;
     if (!equalBytes(header.handoverHash, this.#handoverHash(successor, header.height)))
       return refuse('block-wrong-members');
+
     const frontier = (chain.at(-1)?.frontier ?? this.#frontier).clone();
     frontier.append(leafHash(this.#sha256, logLeafData(header)));
     if (!equalBytes(frontier.root(), header.logRoot)) return refuse('block-log-root-wrong'); // BLK-3
+
     const { sessions, opened, grants } = running;
     return { block, frontier, sessions, opened, grants, next: this.#nextAfter(successor, block) };
   }
@@ -424,6 +437,7 @@ export class ChainState {
     const horizon = validBlocksMax(bundle.sequence, parameters);
     const parent = (chain.at(-1)?.block ?? this.#head).header;
     if (hasExpired(bundle, parent) || bundle.validUntil > height + horizon) return 'block-bundle-out-of-date';
+
     const key = sessionKey(bundle);
     const entry = running.sessions.get(key) ?? this.#entryOf(chain, key);
     const live = entry !== undefined && entry.session.expires >= height ? entry : undefined;
@@ -449,11 +463,14 @@ export class ChainState {
       if (running.sessionless.has(key)) return 'block-bundle-out-of-sequence';
       running.sessionless.add(key);
     }
+
+    // The bundle is valid, so its effects are recorded.
     running.successor ??= successor;
     if (change !== null) running.grants = withChange(grants, change, parent.time);
     const firstTransaction = running.transactions;
     running.transactions += bundle.transactions.length;
     if (bucket === null) return null;
+
     if (before === undefined) {
       running.openings += 1;
       running.opened.set(bucket, (running.opened.get(bucket) ?? 0) + 1);
@@ -461,7 +478,7 @@ export class ChainState {
     running.sessions.set(key, {
       bucket,
       session: {
-        // A copy: a view into the bundle's frame would keep all of it in memory.
+        // The key is copied, because a view would keep the bundle's whole frame in memory.
         client: before?.client ?? Uint8Array.from(bundle.client),
         session: bundle.session,
         lastSequence: bundle.sequence,
@@ -510,16 +527,19 @@ export class ChainState {
     },
   ): Extension | null {
     if (this.endsEpoch(chain)) return null;
+
     const parent = chain.at(-1)?.block ?? this.#head;
     const height = asHeight(parent.header.height + 1);
     const { bundles: chosen, running } = this.#choose(chain, candidates, height);
     const { successor } = running;
     if (chosen.length === 0 && !this.#mayBeEmpty) return null;
+
     // If nothing was left out, keep the same array, so that results computed for it are reused.
     const isWhole = chosen.length === candidates.length;
     const bundles = isWhole ? candidates : chosen;
     const { transactionRoot, bodyHash, bundleCount, transactionCount, payloadBytes } =
       isWhole && marks !== undefined ? marks : bodyMarks(this.#sha256, bundles);
+
     const withoutLogRoot = {
       chainId: this.document.chainId,
       epoch: this.document.epoch,
@@ -536,15 +556,18 @@ export class ChainState {
       payloadBytes,
       handoverHash: this.#handoverHash(successor, height),
     };
+
     const frontier = (chain.at(-1)?.frontier ?? this.#frontier).clone();
     frontier.append(leafHash(this.#sha256, logLeafData(withoutLogRoot)));
     const header: BlockHeader = Object.assign(withoutLogRoot, { logRoot: asHash(frontier.root()) });
     const headerBytes = encodeHeader(header);
     const block: Block = { header, headerBytes, hash: blockHash(this.#sha256, headerBytes), bundles };
+
     const { sessions, opened, grants } = running;
     return { block, frontier, sessions, opened, grants, next: this.#nextAfter(successor, block) };
   }
 
+  /** [EPO-8] Returns the first valid control bundle alone, or else all valid ordinary bundles, with their execution. */
   #choose(chain: readonly Extension[], candidates: readonly SignedBundle[], height: Height) {
     for (const bundle of candidates.filter(holdsControl)) {
       const running = this.#beginBlock();
@@ -592,12 +615,14 @@ export class ChainState {
   succeed(recovered: EpochDocument | null = null): ChainState {
     const document = recovered ?? this.#ended?.next;
     assert(document !== undefined && equalBytes(document.start.hash, this.#head.hash), 'the epoch has ended here');
+
     const chainState = new ChainState({ crypto: this.#crypto, genesis: this.#genesis, document });
     chainState.#sessions = this.#sessions;
     chainState.#chunkLeaves = this.#chunkLeaves;
     chainState.#frontier = this.#frontier;
     chainState.#grants = grantsAfter(this.document, this.#grants, document, recovered !== null);
     chainState.#head = this.#head;
+
     this.#successor = chainState;
     return chainState;
   }
@@ -614,10 +639,12 @@ export class ChainState {
   checkpoint(): { stateDigest: Hash; logRoot: Hash; changed: readonly { chunk: number; bytes: Bytes }[] } {
     this.#sessions.forget(this.height);
     this.#forgottenAt = this.height;
+
     const changed = [
       { chunk: 0, bytes: encodeLogChunk(this.#frontier, this.#grants, this.document) },
       ...this.#sessions.takeChanged().map(({ bucket, bytes }) => ({ chunk: 1 + bucket, bytes })),
     ];
+
     for (const { chunk, bytes } of changed) this.#chunkLeaves[chunk] = leafHash(this.#sha256, bytes);
     this.#stateDigest = null;
     return { stateDigest: this.stateDigest, logRoot: this.logRoot, changed };
@@ -632,6 +659,7 @@ export class ChainState {
     this.#grants = grants;
     this.#frontier = frontier;
     this.#head = { header, hash };
+
     const nothing = new Uint8Array(0);
     // Most chunks are empty, so they share one leaf.
     const emptyLeaf = leafHash(this.#sha256, nothing);
@@ -694,9 +722,11 @@ const GRANTS_PREFIX_BYTES = 1 + 4;
 function encodeLogChunk(frontier: ReadonlyFrontier, grants: Grants, document: EpochDocument): Bytes {
   const { size, hashes } = frontier.state();
   const parts = [new LayoutWriter(FRONTIER_PREFIX_BYTES).u64(size).u32(hashes.length).done(), ...hashes];
+
   const lists = encodeGrants(grants); // GRANT-8
   if (lists.length > 0)
     parts.push(new LayoutWriter(GRANTS_PREFIX_BYTES).u8(GRANTS_MARK).u32(lists.length).done(), lists);
+
   // [EPO-10] The state includes its epoch document, except in epoch 0, which the genesis document defines.
   if (document.epoch > 0) parts.push(encodeEpoch(document));
   return concat(...parts);
@@ -706,6 +736,7 @@ function partsOf(chunk: Bytes) {
   const reader = new LayoutReader(chunk);
   const size = reader.u64();
   const hashes = Array.from({ length: reader.u32() }, () => reader.bytes(32));
+
   const rest = chunk.subarray(FRONTIER_PREFIX_BYTES + 32 * hashes.length);
   const end = rest[0] === GRANTS_MARK ? GRANTS_PREFIX_BYTES + new LayoutReader(rest.subarray(1)).u32() : 0;
   return { size, hashes, grants: rest.subarray(GRANTS_PREFIX_BYTES, end), document: rest.subarray(end) };
@@ -717,6 +748,7 @@ function decodeLogChunk(sha256: Sha256, chunk: Bytes | undefined, epoch: EpochDo
   const { size, hashes, grants } = partsOf(chunk);
   const frontier = Frontier.restore(sha256, { size, hashes });
   assert(frontier !== undefined && size === height, 'a certified log chunk is well formed');
+
   const document = documentIn(sha256, chunk);
   assert(document === null ? epoch.epoch === 0 : equalBytes(document.hash, epoch.hash), 'the state is of this epoch');
   return { frontier, grants: decodeGrants(epoch, grants) };

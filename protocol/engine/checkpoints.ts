@@ -131,6 +131,7 @@ export class Checkpoints {
     const { height } = block.header;
     const content = checkpointContentOf(host.chainState);
     host.out.records.push(...recordsOf(content, changed));
+
     if (height <= this.stableHeight) return;
     this.#own.set(height, content);
     host.out.pledge({ kind: 'checkpoint', ...content });
@@ -157,14 +158,19 @@ export class Checkpoints {
   onVote(host: CheckpointHost, signed: Verified<CheckpointVote>): void {
     const { message, sender } = signed;
     if (message.height <= this.stableHeight) return;
-    if (message.height % this.#interval !== 0 && message.height !== this.#start)
-      return host.out.refuse(sender, message.kind, 'not-a-checkpoint-height');
-    if (message.height > Math.max(this.stableHeight, host.chainState.height) + INTERVALS_MAX * this.#interval) return;
+
+    const isCheckpointHeight = message.height % this.#interval === 0 || message.height === this.#start;
+    if (!isCheckpointHeight) return host.out.refuse(sender, message.kind, 'not-a-checkpoint-height');
+
+    const horizon = Math.max(this.stableHeight, host.chainState.height) + INTERVALS_MAX * this.#interval;
+    if (message.height > horizon) return;
+
     let tally = this.#votes.get(message.height);
     if (tally === undefined) {
       tally = new Tally();
       this.#votes.set(message.height, tally);
     }
+
     const before = tally.get(sender);
     if (before !== undefined) {
       if (keyOf(before.message) === keyOf(message)) return;
@@ -172,6 +178,7 @@ export class Checkpoints {
       host.out.refuse(sender, message.kind, 'equivocation');
       return;
     }
+
     tally.set(sender, keyOf(message), signed);
     this.#settle(host, message.height);
   }
@@ -184,9 +191,11 @@ export class Checkpoints {
     const own = this.#own.get(height);
     const tally = this.#votes.get(height);
     if (own === undefined || tally === undefined) return;
+
     for (const [, { message }] of tally.entries()) {
       const equal = tally.withKey(keyOf(message));
       if (equal.length < this.#quorums.quorum) continue;
+
       assert(keyOf(message) === keyOf(own), () => `the state at height ${height} differs from what a quorum signed`);
       const signatures = equal
         .slice(0, this.#quorums.quorum)
@@ -210,6 +219,7 @@ export class Checkpoints {
   /** Adopts a verified stable checkpoint from the log or from a peer. Ignores older ones. */
   adopt(certificate: CheckpointCertificate): void {
     if (certificate.height <= this.stableHeight && this.#stable !== null) return;
+
     this.#stable = certificate;
     for (const map of [this.#votes, this.#own])
       for (const at of map.keys()) if (at <= certificate.height) map.delete(at);
@@ -218,8 +228,11 @@ export class Checkpoints {
   /** Accepts a peer's verified stable checkpoint at or below the head. */
   learn(host: StableHost & Pick<CheckpointHost, 'chainState'>, certificate: CheckpointCertificate): void {
     if (certificate.height <= this.stableHeight || certificate.height > host.chainState.height) return;
+
+    // Without its own checkpoint to compare with, this replica waits for a later one.
     const own = this.#own.get(certificate.height);
-    if (own === undefined) return; // this replica has no checkpoint to compare with, so it waits for a later one
+    if (own === undefined) return;
+
     assert(
       keyOf(own) === keyOf(certificate),
       () => `the state at height ${certificate.height} differs from what a quorum signed`,

@@ -118,6 +118,7 @@ export class SessionTable {
     const old = this.#all.get(key);
     if (old === undefined) this.#watch(key, entry.session);
     else if (old.bucket !== entry.bucket) this.#remove(key, old);
+
     this.#all.set(key, entry);
     this.#buckets[entry.bucket]!.set(key, entry.session);
     this.#changed(key, entry);
@@ -141,6 +142,7 @@ export class SessionTable {
   /** Returns the size of each bucket, without the sessions that a checkpoint at `height` would forget. */
   sizesAt(height: Height): number[] {
     const sizes = this.#buckets.map((_, bucket) => this.sizeOf(bucket));
+
     // After a restore, two spans may name one session.
     const due = new Set([...this.#expiring].flatMap(([span, keys]) => (span < height ? [...keys] : [])));
     for (const key of due) {
@@ -165,14 +167,14 @@ export class SessionTable {
   forget(height: Height): void {
     const due = [...this.#expiring].filter(([span]) => span < height);
     for (const [span] of due) this.#expiring.delete(span);
+
     for (const key of due.flatMap(([, keys]) => [...keys])) {
       const entry = this.#all.get(key);
       if (entry === undefined) continue;
-      if (entry.session.expires >= height) {
-        this.#watch(key, entry.session);
-        continue;
-      }
-      this.#remove(key, entry);
+
+      // A session that was renewed meanwhile moves to the span of its new expiry.
+      if (entry.session.expires >= height) this.#watch(key, entry.session);
+      else this.#remove(key, entry);
     }
   }
 
@@ -181,6 +183,7 @@ export class SessionTable {
     const changed = [...this.#dirty.keys()]
       .sort((a, b) => a - b)
       .map((bucket) => ({ bucket, bytes: this.#encode(bucket) }));
+
     for (const { bucket, bytes } of changed) this.#chunks[bucket] = bytes;
     this.#dirty.clear();
     return changed;
@@ -191,6 +194,8 @@ export class SessionTable {
     const old = this.#chunks[bucket]!;
     const changes = [...(this.#dirty.get(bucket) ?? [])].map(([key, session]) => ({ key, row: rowOf(session) }));
     if (changes.length === 0) return old;
+
+    // Unchanged rows are copied. A changed row replaces its old one, and the row of a forgotten session is left out.
     const parts: Bytes[] = [];
     let from = 0;
     for (const { key, row } of changes.sort((a, b) => compareBytes(a.row, b.row))) {
@@ -204,13 +209,16 @@ export class SessionTable {
   /** Fills a bucket from a chunk whose bytes a quorum has signed for, or that this replica wrote itself. */
   restore(bucket: number, bytes: Bytes): void {
     assert(bytes.length % SESSION_BYTES === 0, 'a certified session chunk is whole');
+
     const into = this.#buckets[bucket]!;
     // A chunk that was restored just before may hold a newer session of the same name.
     for (const key of into.keys()) if (this.#all.get(key)?.bucket === bucket) this.#all.delete(key);
     into.clear();
     this.#dirty.delete(bucket);
-    // A copy: a view would keep all of its frame in memory.
+
+    // The bytes are copied, because a view would keep their whole frame in memory.
     this.#chunks[bucket] = bytes.length === 0 ? NO_BYTES : new Uint8Array(bytes);
+
     const reader = new LayoutReader(bytes);
     for (let at = 0; at < bytes.length; at += SESSION_BYTES) {
       const session: ClientSession = {
@@ -222,6 +230,7 @@ export class SessionTable {
         firstTransaction: reader.u32(),
         transactionCount: reader.u32(),
       };
+
       const key = sessionKey(session);
       into.set(key, session);
       this.#watch(key, session);
@@ -241,6 +250,7 @@ export class SessionTable {
     for (const bucket of this.#buckets) bucket.clear();
     this.#all.clear();
     this.#chunks.fill(NO_BYTES);
+
     for (const [index, bytes] of buckets) this.restore(index, bytes);
     this.#dirty.clear();
     for (const index of dirty) this.#dirty.set(index, new Map());
@@ -259,6 +269,7 @@ function rowOf(s: ClientSession): Bytes {
 function findRow(chunk: Bytes, name: Bytes): { readonly start: number; readonly end: number } {
   let low = 0;
   let high = chunk.length / SESSION_BYTES;
+
   while (low < high) {
     const middle = (low + high) >> 1;
     const start = middle * SESSION_BYTES;

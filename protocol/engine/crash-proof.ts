@@ -26,7 +26,7 @@ type ProvenReady = Omit<Ready, 'deliver'> & { readonly deliver: readonly Proven[
 
 /** Returns the Ready with proven blocks. PBFT needs no signer: its core delivers the commit certificates. */
 export function withProofs(ready: Ready, blockSigner: BlockSigner | undefined): ProvenReady {
-  // Both ways give every block its proof.
+  // The cast is safe, because either the core or `attested` has given every block its proof.
   return (blockSigner === undefined ? ready : attested(ready, blockSigner)) as ProvenReady;
 }
 
@@ -36,6 +36,7 @@ export function withProofs(ready: Ready, blockSigner: BlockSigner | undefined): 
  */
 export function attested(ready: Ready, { self, epoch, sign }: BlockSigner): Ready {
   if (ready.deliver.length === 0) return ready;
+
   const proofs = new Map<Height, Certificate>();
   const deliver = ready.deliver.map((decided): Decided => {
     const { height } = decided.block.header;
@@ -45,12 +46,14 @@ export function attested(ready: Ready, { self, epoch, sign }: BlockSigner): Read
     proofs.set(height, certificate);
     return { ...decided, certificate };
   });
+
   const records = ready.records.map((record): LogRecord => {
     const proof = record.type === 'decided' ? proofs.get(record.height) : undefined;
     return record.type === 'decided' && proof !== undefined
       ? { ...record, certificate: encodeCertificate(proof) }
       : record;
   });
+
   const { ended } = ready;
   const own = ended === null ? undefined : proofs.get(ended.next.start.height);
   if (ended === null || own === undefined) return { ...ready, deliver, records };

@@ -42,6 +42,7 @@ export function deliver(s: DeliveryHost, extension: Extension, certificate: Cert
   const { block } = extension;
   const endsGrant = endsBetween(s.chainState.grants(), s.chainState.head.header.time, block.header.time);
   s.chainState.apply(extension);
+
   s.out.records.push({
     type: 'decided',
     height: block.header.height,
@@ -50,10 +51,12 @@ export function deliver(s: DeliveryHost, extension: Extension, certificate: Cert
     bundles: block.bundles.map((bundle) => bundle.digest),
   });
   if (isFrontierKept(s.chainState.height)) s.out.records.push(logTreeOf(s.chainState));
+
   if (s.queue?.sent.size) for (const { digest } of block.bundles) s.queue.sent.delete(hexOf(digest));
   s.out.deliver.push({ block, certificate });
   s.out.admissions.push(...s.mempool.settle(block.bundles, s.now));
-  // [GRANT-7] The clients of these bundles learn at once that they have no grant.
+
+  // [GRANT-7] If a grant has ended or changed, sweep now, so that its client learns of the refusal at once.
   if (endsGrant || extension.grants !== null) s.out.admissions.push(...s.mempool.sweep(s.chainState, s.chain));
 }
 
@@ -89,6 +92,7 @@ export function endEpoch(
   assert(s.chainState.ended !== null, 'the block ends the epoch');
   const { next, control } = s.chainState.ended;
   s.out.records.push(...checkpointOf(s.chainState.succeed()));
+
   s.out.ended = {
     next,
     proof: { headerBytes, certificate, control },
@@ -111,6 +115,7 @@ export function adoptState(s: DeliveryHost, { certificate, header, headerBytes, 
   assert(height > s.chainState.height, 'a checkpoint is installed only above the head');
   s.chainState.restore(header, certificate.hash, chunks);
   assert(equalBytes(s.chainState.stateDigest, certificate.stateDigest), 'proved chunks make up the signed digest');
+
   for (const [chunk, bytes] of chunks)
     if (bytes.length > 0) s.out.records.push({ type: 'state-chunk', height, chunk, bytes });
   s.out.records.push(logTreeOf(s.chainState), {
@@ -120,5 +125,6 @@ export function adoptState(s: DeliveryHost, { certificate, header, headerBytes, 
     content: encodeCheckpointContent(certificate),
     certificate: encodeCheckpointCertificate(certificate),
   });
+
   s.checkpoints.adopt(certificate);
 }

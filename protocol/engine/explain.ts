@@ -31,6 +31,7 @@ export function findTransaction(
   for (const bundle of bundles) {
     cost += costOf(bundle);
     if (cost > SEARCHED_COST_MAX) return undefined;
+
     const transaction = bundle.transactions.findIndex((each: Bytes) => equalBytes(sha256(each), digest));
     if (transaction >= 0) return { bundle, transaction };
   }
@@ -54,10 +55,12 @@ export function explainBundle(
     : findTransaction(s.sha256, [...proposed, ...s.mempool.waiting(), ...others], digest);
   const bundle = named ?? holder?.bundle;
   if (bundle === undefined) return { digest: null, transaction: null, height: null, mempool: null };
+
   const block = blocks.find(({ bundles }) => bundles.some((each) => equalBytes(each.digest, bundle.digest)));
   const position = s.mempool.position(bundle.digest);
   const { session, sequence, validUntil } = bundle;
   const nextSequence = s.chainState.nextSequence(s.chain, bundle, plus.height(s.chainState.height, 1));
+
   return {
     digest: bundle.digest,
     transaction: holder?.transaction ?? null,
@@ -68,7 +71,7 @@ export function explainBundle(
   };
 }
 
-// The latest of branded numbers.
+/** Returns the latest time. The cast restores the brand that `Math.max` drops. */
 export const latest = (...times: readonly Millis[]): Millis => Math.max(...times) as Millis;
 
 type VotesOf = (peer: ReplicaId) => Explanation['peers'][number]['votes'];

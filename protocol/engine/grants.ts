@@ -74,6 +74,7 @@ const listOf = (lists: Grants, key: Bytes) => lists.find(({ issuer }) => equalBy
  */
 export function grantAt(lists: Grants, client: Bytes, time: number): Grant | null {
   if (lists.length === 0) return null;
+
   const name = toHex(client);
   let best: Grant | null = null;
   for (const { grants } of lists) {
@@ -111,6 +112,7 @@ export function accessProblem(
     const isValid = change !== null && change.epoch <= document.epoch && mayChange(lists, change, parent.time);
     return isValid ? null : 'grant-refused';
   }
+
   const isGranted = grantAt(lists, bundle.client, parent.time) !== null;
   return mayWrite(document, bundle, isGranted) || isMemberNoOp(bundle, document, parent.height) ? null : 'not-granted';
 }
@@ -122,15 +124,20 @@ export function mayWrite(
   isGranted: boolean,
 ): boolean {
   const member = members.find(({ publicKey }) => equalBytes(publicKey, bundle.client));
-  return isSelfAuthorised(bundle) || (member ? !member.isSuspended : issuers === undefined || isGranted);
+  if (isSelfAuthorised(bundle)) return true;
+  if (member !== undefined) return !member.isSuspended;
+  return issuers === undefined || isGranted;
 }
 
 /** True if the issuer exists, the serial is new, and the issuer's list has room for the change. */
 function mayChange(lists: Grants, { issuer, epoch, serial, client, share }: GrantChange, time: number): boolean {
   const list = listOf(lists, issuer);
   if (list === undefined || epoch < list.since || serial <= list.serial) return false;
+
   const { grants } = list;
-  return share === 0 || grants.size < ISSUER_GRANTS_MAX || grants.has(toHex(client)) || endsBetween([list], -1, time);
+  const needsRoom = share !== 0 && grants.size >= ISSUER_GRANTS_MAX && !grants.has(toHex(client));
+  // A full list has room if one of its grants has ended, because the change removes ended grants.
+  return !needsRoom || endsBetween([list], -1, time);
 }
 
 /** [GRANT-4] Returns the grants after a valid change. */
@@ -138,6 +145,7 @@ export function withChange(lists: Grants, { epoch: _, serial, ...changed }: Gran
   const name = toHex(changed.client);
   return lists.map((list) => {
     if (!equalBytes(list.issuer, changed.issuer)) return list;
+
     const grants = new Map<string, Grant>();
     for (const [key, grant] of list.grants) if (key !== name && grant.end > time) grants.set(key, grant);
     if (changed.share > 0) grants.set(name, changed);

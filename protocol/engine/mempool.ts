@@ -126,6 +126,7 @@ export class Mempool {
       const control = controlIn([bundle]);
       if (control !== null && controls.push(control) === POOLED_CONTROLS_MAX) break;
     }
+
     const oldest = this.#oldest(chainState);
     const oldestMs = oldest ? now - Math.max(oldest.arrivedAt, oldest.session.advancedAt ?? 0) : null;
     return { oldestMs, oldest: oldest?.bundle.digest ?? null, controls };
@@ -149,6 +150,7 @@ export class Mempool {
   position(digest: Hash): { readonly since: Millis; readonly ahead: number } | undefined {
     const entry = this.#entries.get(hex(digest));
     if (entry === undefined) return undefined;
+
     let ahead = 0;
     for (const other of this.#entries.values()) {
       if (other === entry) break;
@@ -189,10 +191,13 @@ export class Mempool {
     if (hasExpired(bundle, chainState.head.header)) return 'expired';
     if (bundle.validUntil > chainState.height + validBlocksMax(bundle.sequence, parameters))
       return 'valid-until-too-far';
+
     const nextSequence = chainState.nextSequence([], bundle, nextHeight);
     if (bundle.sequence < nextSequence) return 'sequence-passed';
+
     const problem = forbidden(chainState, chain, bundle);
-    return problem ?? (bundle.sequence >= nextSequence + this.#limits.sessionWindowMax ? 'sequence-gap' : null);
+    if (problem !== null) return problem;
+    return bundle.sequence >= nextSequence + this.#limits.sessionWindowMax ? 'sequence-gap' : null;
   }
 
   /**
@@ -205,6 +210,7 @@ export class Mempool {
     const problem = this.chainStateProblem(bundle, host);
     if (problem !== null) return problem;
     if (!isWithinLimits(bundle, parameters)) return 'bundle-invalid';
+
     const nextHeight = plus.height(chainState.height, 1);
     const nextSequence = chainState.nextSequence([], bundle, nextHeight);
     const name = toHex(bundle.client) as Hex; // as above
@@ -212,23 +218,28 @@ export class Mempool {
     const key = sessionKey(bundle);
     const session = client.sessions.get(key) ?? { key, bySequence: new Map<number, MempoolEntry>(), advancedAt: null };
     if (session.bySequence.has(bundle.sequence)) return 'sequence-taken';
-    const next = chainState.nextSequence(chain, bundle, nextHeight);
-    const isEarly = followsGap(session, bundle, next);
+
+    const nextAfterAccepted = chainState.nextSequence(chain, bundle, nextHeight);
+    const isEarly = followsGap(session, bundle, nextAfterAccepted);
     // [LINK-40] If the session has not begun, it was probably forgotten, and its client must learn that at once.
-    if (isEarly && next === 1) return 'sequence-gap';
+    if (isEarly && nextAfterAccepted === 1) return 'sequence-gap';
+
     if (nextSequence === 1 && chainState.isSessionTableFull(bundle, nextHeight)) return 'sessions-full';
     if (chainState.controlProblem(bundle, nextHeight) !== null) return 'control-refused'; // EPO-7
     if (this.isPaused(bundle)) return 'disk-low';
+
     const cost = costOf(bundle);
     const { mempoolBundlesMax, mempoolCostMax, earlyShare } = this.#limits;
     const exceeds = (used: { bundles: number; cost: number }, part: number) =>
       used.bundles >= mempoolBundlesMax * part || used.cost + cost > mempoolCostMax * part;
     if (exceeds(this, 1)) return 'mempool-full';
+
     // [REQ-4] A client that floods the mempool must leave room for the others.
     const share = parameters.clientMempoolPercent / 100;
     // [LINK-40] Early bundles may never be ordered.
     // They must leave room for all others, and for the bundle that closes their gap.
     if (isEarly && (exceeds(this, earlyShare) || exceeds(client, share * earlyShare))) return 'sequence-gap';
+
     // Always allow one bundle. Otherwise a bundle larger than the share would be refused forever.
     if (exceeds(client, share) && client.bundles > 0) return 'client-quota';
 
@@ -250,61 +261,71 @@ export class Mempool {
     const transactionsMax = blockTransactionsMax(parameters);
     let bytes = 0;
     let transactions = 0;
-    const nextOf = new Map<SessionKey, number>();
+    const nextSequences = new Map<SessionKey, number>();
     let openings = 0;
     /** The first client whose new session found no room. */
     let postponed: MempoolClient | undefined;
     /**
      * [GRANT-7] The last picked serial of each issuer.
-     * Copies of a grant would take the room of others, and the block would have room.
+     * Without it, copies of one grant would displace other bundles, and then be left out of the block.
      */
     const serials = new Map<string, number>();
+
     const mayStand = ({ bundle, client }: MempoolEntry): boolean => {
       if (hasExpired(bundle, (chain.at(-1)?.block ?? chainState.head).header) || this.isPaused(bundle)) return false;
       if (chainState.accessProblem(chain, bundle) !== null) return false;
       // A change may have expired since its admission. Until the next sweep, it must not take the room of others.
       if (chainState.controlProblem(bundle, height) !== null) return false;
+
       const change = grantIn(bundle);
       if (change !== null && change.serial <= (serials.get(toHex(change.issuer)) ?? 0)) return false;
+
       if (bundle.sequence > 1) return true;
       if (openings < BLOCK_OPENINGS_MAX) return !chainState.isSessionTableFull(bundle, height); // SES-7
       postponed ??= client;
       return false;
     };
+
+    // In each round, every client that still has an eligible bundle adds one.
     let round = [...this.#clients.values()];
     while (round.length > 0) {
-      const again: MempoolClient[] = [];
+      const nextRound: MempoolClient[] = [];
       for (const client of round) {
         const entry = this.#nextOf(
           client,
-          nextOf,
+          nextSequences,
           (bundle) => chainState.nextSequence(chain, bundle, height),
           mayStand,
         );
         if (entry === undefined) continue;
-        if (
+
+        const { bundle, session } = entry;
+        const isBlockFull =
           picked.length >= parameters.blockBundlesMax ||
-          (picked.length > 0 && bytes + entry.bundle.payload.length > parameters.blockBytesMax) ||
-          transactions + entry.bundle.transactions.length > transactionsMax
-        ) {
+          (picked.length > 0 && bytes + bundle.payload.length > parameters.blockBytesMax) ||
+          transactions + bundle.transactions.length > transactionsMax;
+        if (isBlockFull) {
           // The client that was left out comes first next time.
           this.#rotateTo(client);
           return picked;
         }
-        picked.push(entry.bundle);
-        const change = grantIn(entry.bundle);
+
+        picked.push(bundle);
+        bytes += bundle.payload.length;
+        transactions += bundle.transactions.length;
+        nextSequences.set(session.key, bundle.sequence + 1);
+        if (bundle.sequence === 1) openings += 1;
+        const change = grantIn(bundle);
         if (change !== null) serials.set(toHex(change.issuer), change.serial);
-        if (entry.bundle.sequence === 1) openings += 1;
+
         // Sessions rotate too, so that one session of a client never starves another.
-        client.sessions.delete(entry.session.key);
-        client.sessions.set(entry.session.key, entry.session);
-        bytes += entry.bundle.payload.length;
-        transactions += entry.bundle.transactions.length;
-        nextOf.set(entry.session.key, entry.bundle.sequence + 1);
-        again.push(client);
+        client.sessions.delete(session.key);
+        client.sessions.set(session.key, session);
+        nextRound.push(client);
       }
-      round = again;
+      round = nextRound;
     }
+
     if (postponed !== undefined) this.#rotateTo(postponed);
     return picked;
   }
@@ -312,18 +333,19 @@ export class Mempool {
   /** Returns the client's next bundle that the block may take, from the first of its sessions that has one. */
   #nextOf(
     client: MempoolClient,
-    nextOf: Map<SessionKey, number>,
-    fromChainState: (bundle: SignedBundle) => number,
+    nextSequences: Map<SessionKey, number>,
+    nextSequenceOnChain: (bundle: SignedBundle) => number,
     mayStand: (entry: MempoolEntry) => boolean,
   ): MempoolEntry | undefined {
     for (const session of client.sessions.values()) {
-      let sequence = nextOf.get(session.key);
+      let sequence = nextSequences.get(session.key);
       if (sequence === undefined) {
-        const any = session.bySequence.values().next().value;
-        if (any === undefined) continue;
-        sequence = fromChainState(any.bundle);
-        nextOf.set(session.key, sequence);
+        const anyEntry = session.bySequence.values().next().value;
+        if (anyEntry === undefined) continue;
+        sequence = nextSequenceOnChain(anyEntry.bundle);
+        nextSequences.set(session.key, sequence);
       }
+
       const entry = session.bySequence.get(sequence);
       if (entry !== undefined && mayStand(entry)) return entry;
     }
@@ -355,10 +377,12 @@ export class Mempool {
     for (const bundle of bundles) {
       const own = this.#entries.get(hex(bundle.digest));
       if (own !== undefined) this.#remove(own);
+
       const client = this.#clients.get(toHex(bundle.client) as Hex); // as above
       const session = client?.sessions.get(sessionKey(bundle));
       if (session === undefined) continue;
       session.advancedAt = now;
+
       const rival = session.bySequence.get(bundle.sequence);
       if (rival === undefined) continue;
       this.#remove(rival);
@@ -378,21 +402,27 @@ export class Mempool {
       this.#remove(entry);
       dropped.push({ digest: entry.bundle.digest, code });
     };
+
     for (const entry of [...this.#entries.values()]) {
-      if (!this.#entries.has(hex(entry.bundle.digest))) continue;
-      const { sequence } = entry.bundle;
-      const problem = hasExpired(entry.bundle, chainState.head.header)
-        ? 'expired'
-        : forbidden(chainState, chain, entry.bundle);
-      if (sequence < chainState.nextSequence([], entry.bundle, nextHeight)) drop(entry, 'sequence-passed');
-      else if (problem !== null || chainState.controlProblem(entry.bundle, nextHeight) !== null) {
-        drop(entry, problem ?? 'control-refused');
-        // The later bundles of this session now follow a gap that will never be filled.
-        for (let next = sequence + 1; ; next++) {
-          const follower = entry.session.bySequence.get(next);
-          if (follower === undefined) break;
-          drop(follower, 'sequence-gap');
-        }
+      // The entry may have been dropped together with an earlier bundle of its session.
+      const { bundle, session } = entry;
+      if (!this.#entries.has(hex(bundle.digest))) continue;
+
+      const problem = hasExpired(bundle, chainState.head.header) ? 'expired' : forbidden(chainState, chain, bundle);
+      if (bundle.sequence < chainState.nextSequence([], bundle, nextHeight)) {
+        drop(entry, 'sequence-passed');
+        continue;
+      }
+
+      const isValid = problem === null && chainState.controlProblem(bundle, nextHeight) === null;
+      if (isValid) continue;
+      drop(entry, problem ?? 'control-refused');
+
+      // The later bundles of this session now follow a gap that will never be filled.
+      for (let next = bundle.sequence + 1; ; next++) {
+        const follower = session.bySequence.get(next);
+        if (follower === undefined) break;
+        drop(follower, 'sequence-gap');
       }
     }
     return dropped;
@@ -406,10 +436,12 @@ export class Mempool {
     const nextHeight = plus.height(chainState.height, 1);
     const early = [...this.#entries.values()].filter(({ isEarly }) => isEarly);
     const dropped: Dropped[] = [];
+
     for (const entry of early.sort((a, b) => a.bundle.sequence - b.bundle.sequence)) {
       const { bundle, session } = entry;
       const waitedMs = now - Math.max(entry.arrivedAt, session.advancedAt ?? 0);
       entry.isEarly = followsGap(session, bundle, chainState.nextSequence(chain, bundle, nextHeight));
+
       if (!entry.isEarly) {
         session.advancedAt = now;
         this.#fresh.push(entry);
@@ -439,10 +471,11 @@ export class Mempool {
       name,
       sessions: [...sessions.values()].map(({ key, advancedAt }) => ({ key, advancedAt })),
     }));
+
     // Skip the entries that takeFresh would skip: their bundles were removed, or readmitted as later entries.
     const fresh = this.#fresh.flatMap((entry) => positions.get(entry) ?? []);
     return {
-      // The other fields of an entry are not shared.
+      // Entries share their clients and sessions, so those are listed separately.
       entries: entries.map(({ client: _client, session: _session, ...fields }) => fields),
       clients,
       fresh,
@@ -456,6 +489,7 @@ export class Mempool {
     this.#sources.clear();
     this.#bytes = 0;
     this.#cost = 0;
+
     for (const { name, sessions } of clients) {
       const queues = sessions.map(({ key, advancedAt }): [SessionKey, Queue] => [
         key,
@@ -463,6 +497,7 @@ export class Mempool {
       ]);
       this.#clients.set(name, { name, sessions: new Map(queues), bundles: 0, cost: 0 });
     }
+
     const loaded = entries.map((fields): MempoolEntry => {
       const { bundle } = fields;
       const client = this.#clients.get(toHex(bundle.client) as Hex); // as above
@@ -472,6 +507,7 @@ export class Mempool {
       this.#put(entry);
       return entry;
     });
+
     const entryAt = (at: number): MempoolEntry => {
       const entry = loaded[at];
       assert(entry !== undefined, 'what is fresh is in the mempool');
@@ -484,6 +520,7 @@ export class Mempool {
   #put(entry: MempoolEntry): void {
     const { bundle, client, session } = entry;
     session.bySequence.set(bundle.sequence, entry);
+
     const cost = costOf(bundle);
     for (const used of [client, this.usedBy(entry.source)]) {
       used.bundles += 1;
@@ -497,6 +534,7 @@ export class Mempool {
   #remove(entry: MempoolEntry): void {
     const key = hex(entry.bundle.digest);
     this.#entries.delete(key);
+
     const cost = costOf(entry.bundle);
     this.#bytes -= entry.bundle.payload.length;
     this.#cost -= cost;
@@ -504,6 +542,7 @@ export class Mempool {
       used.bundles -= 1;
       used.cost -= cost;
     }
+
     entry.session.bySequence.delete(entry.bundle.sequence);
     if (entry.session.bySequence.size === 0) entry.client.sessions.delete(entry.session.key);
     if (entry.client.sessions.size === 0) this.#clients.delete(entry.client.name);

@@ -79,10 +79,16 @@ export class QuietChain {
   isDue({ height, waits }: Pick<Explanation, 'height' | 'waits'>): boolean {
     const rise = height - this.#height;
     this.#height = height;
+
+    // If the only new block is this replica's no-op, the chain is still quiet, and the next no-op is due at once.
     if (rise === 0) this.#looks += 1;
     else this.#looks = this.#isOurs && rise === 1 ? QUIET_LOOKS : 0;
     if (rise > 0) this.#isOurs = false;
-    if (this.#looks < QUIET_LOOKS || !waits.some(({ what }) => what === 'readmission')) return false;
+
+    if (this.#looks < QUIET_LOOKS) return false;
+    const awaitsReadmission = waits.some(({ what }) => what === 'readmission');
+    if (!awaitsReadmission) return false;
+
     this.#looks = 0;
     this.#isOurs = true;
     return true;

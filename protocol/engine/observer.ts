@@ -91,6 +91,7 @@ export class Observer {
       assert(header !== undefined, 'a stored header is well formed');
       this.#chainState.restore(header, blockHash(this.#crypto.sha256, checkpoint.header), checkpoint.chunks);
     }
+
     const context = { sha256: this.#crypto.sha256, parameters: storedParameters };
     for (const { bytes } of decided) {
       const block = decodeStoredBlock(bytes, context);
@@ -109,6 +110,7 @@ export class Observer {
     const { hash } = block;
     const { height } = block.header;
     this.#apply(block);
+
     const records: LogRecord[] = [
       { type: 'block', height, hash, bytes: { header: block.headerBytes, body: bodyOf(block.bundles) } },
       {
@@ -120,11 +122,13 @@ export class Observer {
       },
     ];
     if (isFrontierKept(height)) records.push(logTreeOf(this.#chainState));
+
     const next = recovered ?? this.#chainState.ended?.next ?? null;
     if (next !== null) {
       assert(certificate !== null, 'nothing extends the block that ends an epoch, so its certificate is its own');
       this.#chainState = this.#chainState.succeed(recovered);
     }
+
     const isCheckpoint = height % this.#chainState.document.parameters.checkpointInterval === 0;
     return next !== null || isCheckpoint ? [...records, ...checkpointOf(this.#chainState)] : records;
   }
@@ -133,6 +137,7 @@ export class Observer {
   recover(epochs: Pick<EpochChain, 'recoveredAt'>): LogRecord[] {
     const next = epochs.recoveredAt(this.document.epoch, this);
     if (next === null) return [];
+
     this.#chainState = this.#chainState.succeed(next);
     return [...checkpointOf(this.#chainState), ...this.recover(epochs)];
   }
@@ -143,17 +148,20 @@ export class Observer {
   install({ certificate, headerBytes, chunks }: FetchedState): LogRecord[] {
     const { height } = certificate;
     assert(height > this.height, 'a checkpoint is installed only above the head');
+
     const header = decodeHeader(headerBytes);
     const log = chunks.get(0);
     assert(header !== undefined && log !== undefined, 'a certified checkpoint has its header and its log chunk');
     const document = documentIn(this.#crypto.sha256, log) ?? genesisEpoch(this.#crypto.sha256, this.#genesis);
     assert(document.epoch === certificate.epoch, 'a state is of the epoch whose members have signed for it');
+
     this.#chainState = new ChainState({ crypto: this.#crypto, genesis: this.#genesis, document });
     this.#chainState.restore(header, certificate.hash, chunks);
     assert(
       equalBytes(this.#chainState.stateDigest, certificate.stateDigest),
       'proved chunks make up the signed digest',
     );
+
     const records: LogRecord[] = [];
     for (const [chunk, bytes] of chunks)
       if (bytes.length > 0) records.push({ type: 'state-chunk', height, chunk, bytes });

@@ -53,11 +53,16 @@ export interface Pace {
 function smallBlockAt(s: SharedState, { eagerDepth, bareRoundMs }: Pace): number {
   const { chain, pacing, parameters, members } = s;
   if (chain.length === 0) return s.now;
+
+  // The first few undecided blocks wait only for a busy processor.
   const busyGapMs = LAG.factor * Math.max(0, s.paths.lagMs - LAG.usualMs);
   if (chain.length < eagerDepth) return pacing.proposedAt + busyGapMs;
+
+  // Further blocks are spread over the round, if the round is long enough to hold them.
   const gapMsMin = Math.max(GAP_MS_PER_MEMBER * members.length, busyGapMs);
   const depth = Math.min(parameters.window - 1, bareRoundMs / gapMsMin);
   if (chain.length > depth || depth <= eagerDepth) return Number.POSITIVE_INFINITY;
+
   return pacing.proposedAt + Math.ceil(Math.max(gapMsMin, pacing.votingMs / depth));
 }
 

@@ -62,6 +62,7 @@ export class Paths {
 export function pathTo({ paths }: SharedState, peer: ReplicaId): Path {
   const known = paths.byPeer.get(peer);
   if (known !== undefined) return known;
+
   const path = { unacknowledged: [], delays: [], baseMs: Number.POSITIVE_INFINITY, ackAt: 0 };
   paths.byPeer.set(peer, path);
   return path;
@@ -84,7 +85,7 @@ export const wasFull = ({ paths, now, parameters }: SharedState, timeouts = FULL
 export const connectedPeers = (s: SharedState): ReplicaId[] =>
   [...s.peers.keys()].filter((id) => s.peers.get(id)!.connected); // a key of the map
 
-/** Returns the connected peers that were heard within the last T. */
+/** Returns the connected peers that have sent a message within the last T. */
 export const livePeers = (s: SharedState): ReplicaId[] =>
   connectedPeers(s).filter((id) => s.now - (s.peers.get(id)!.heardAt ?? 0) <= s.parameters.viewTimeoutMs); // as above
 
@@ -110,14 +111,17 @@ export function forgetShortestTrips({ paths }: SharedState): void {
  */
 export function roundTrips(s: SharedState, except?: ReplicaId): { quorumMs: number; farthestMs: number } {
   const peers = livePeers(s).filter((peer) => pathTo(s, peer).delays.length > 0);
+
   // Any member can make queues, by asking for blocks.
   // So a queue counts only as far as the send windows of two members make one.
   const msTo = (peer: ReplicaId) => Math.min(pathTo(s, peer).baseMs + 2 * QUEUE_MS, ...pathTo(s, peer).delays);
   const others = peers.filter((peer) => peer !== except).map(msTo);
   const sorted = peers.map(msTo).sort((a, b) => a - b);
+
   // This replica is one member of the quorum, and the list counts from 0.
   const quorumMs = sorted[s.quorums.quorum - 2];
   if (quorumMs === undefined) return { quorumMs: ROUND_TRIP_MS_MAX, farthestMs: ROUND_TRIP_MS_MAX };
+
   // The (f+1)th longest round trip is no longer than that to some honest peer.
   const honestMs = sorted.at(-1 - s.quorums.f) ?? 0;
   return { quorumMs, farthestMs: Math.min(Math.max(0, ...others), Math.max(ROUND_TRIP_MS_MAX, honestMs)) };
@@ -145,10 +149,14 @@ export function sendBatch(
   const { paths, uplink, now } = s;
   const bytesMax = Math.max(OVERDUE_BYTES_MIN, (2 * uplink.bytesMax) / peers.length);
   const to = peers.filter((peer) => overdueBytes(s, pathTo(s, peer)) < bytesMax);
-  const earlier = Math.max(0, paths.unasked.bytes - ((now - paths.unasked.at) * leastRate(s)) / 4);
-  const bytes = Math.ceil(earlier) + batchBytes(bundles) * to.length;
+
+  // Bytes without a flight count as gone at a quarter of U. If the rest fills a quarter of the window, a flight begins.
+  const drainedBytes = ((now - paths.unasked.at) * leastRate(s)) / 4;
+  const earlierBytes = Math.max(0, paths.unasked.bytes - drainedBytes);
+  const bytes = Math.ceil(earlierBytes) + batchBytes(bundles) * to.length;
   const flight = bytes > uplink.bytesMax / 4 ? beginFlight(s, to, bytes) : 0;
   paths.unasked = { bytes: flight === 0 ? bytes : 0, at: now };
+
   s.out.say(to, { kind: 'batch', epoch: s.epoch, number, flight, bundles });
   return flight;
 }
@@ -162,6 +170,8 @@ function beginFlight(s: SharedState, to: readonly ReplicaId[], bytes: number): n
   const flight = ++s.paths.flight;
   for (const peer of to) pathTo(s, peer).unacknowledged.push({ flight, bytes: bytes / to.length, sentAt: s.now });
   if (bytes === 0) return flight;
+
+  // The flight stays in the send window until a quorum has it. This replica is one member of that quorum.
   s.paths.awaited.set(flight, Math.max(1, Math.min(to.length, s.quorums.quorum - 1)));
   s.uplink.sent(flight, bytes, s.now);
   return flight;
@@ -172,12 +182,14 @@ export function tendPaths(s: SharedState): void {
   const { paths, uplink, now } = s;
   const { viewTimeoutMs } = s.parameters;
   uplink.slackMs = Math.min(viewTimeoutMs, wasFull(s, 1) ? paths.lagMs : busyMs(s));
+
   for (const [peer, flight] of paths.acks) {
     if (!s.out.hasCome(pathTo(s, peer).ackAt, now)) continue;
     s.out.say(peer, { kind: 'ack', epoch: s.epoch, flight });
     pathTo(s, peer).ackAt = now + s.members.length;
     paths.acks.delete(peer);
   }
+
   // [LINK-1] A long queue must not look like a loss, or the window would feed it.
   const lostMs = LOST_TIMEOUTS[isByzantine(s.chainState.document.protocol) ? 'pbft' : 'crash'] * viewTimeoutMs;
   for (const [flight, { sentAt, load }] of uplink.flights) {
@@ -185,6 +197,7 @@ export function tendPaths(s: SharedState): void {
     uplink.forget(flight);
     paths.awaited.delete(flight);
   }
+
   for (const { unacknowledged } of paths.byPeer.values())
     while (now - (unacknowledged[0]?.sentAt ?? now) > lostMs + transferMs(uplink.bytes)) unacknowledged.shift();
 }
@@ -195,13 +208,17 @@ export function onAck(s: SharedState, peer: ReplicaId, seen: number): void {
   const path = pathTo(s, peer);
   const arrived = path.unacknowledged.filter(({ flight }) => flight <= seen);
   path.unacknowledged = path.unacknowledged.slice(arrived.length);
+
   for (const { flight, sentAt } of arrived) {
     if (flight === seen) measure(s, path, s.now - sentAt);
+
     const missing = awaited.get(flight) ?? 0;
     if (missing > 1) awaited.set(flight, missing - 1);
     if (missing !== 1) continue;
+
+    // This acknowledgement completes the quorum. It measures the delay of the newest flight only.
     awaited.delete(flight);
-    // Only the newest flight's delay is known.
+
     if (flight === seen) s.uplink.delivered(flight, s.now, queueMs(s));
     else s.uplink.forget(flight);
   }
@@ -212,10 +229,13 @@ function measure(s: SharedState, path: Path, ms: number): void {
   const { uplink } = s;
   path.delays = [...path.delays, ms].slice(-DELAY_SAMPLES);
   path.baseMs = Math.min(ms, path.baseMs);
+
   // If even the smallest window shows a delay, the route has grown longer, so the base moves towards the new delay.
   if (uplink.isPathLonger && uplink.bytes <= 2 * uplink.bytesMax) path.baseMs += (ms - path.baseMs) / 4;
+
   // [LINK-5] Votes and answers are outside the window, and can fill the uplink alone.
-  if (2 * uplink.bytes < uplink.bytesMax && showsQueue(s)) s.paths.fullAt = s.now;
+  const isWindowMostlyEmpty = 2 * uplink.bytes < uplink.bytesMax;
+  if (isWindowMostlyEmpty && showsQueue(s)) s.paths.fullAt = s.now;
 }
 
 /** True if the queue on the uplink is longer than the send window aims at. */
@@ -231,6 +251,7 @@ function queueMs(s: SharedState): number {
     const waitingMs = s.now - (unacknowledged[0]?.sentAt ?? s.now);
     return Math.max(delays.at(-1)!, waitingMs) - baseMs; // a measured peer has a delay
   };
+
   const queues = measured.map(queueOf).sort((a, b) => a - b);
   return queues[s.quorums.oneHonest - 1] ?? 0;
 }

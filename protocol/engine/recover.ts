@@ -69,10 +69,12 @@ export function recoverChainState(
     // Skip a certificate of another epoch, because no member of this epoch could check it.
     if (stable.epoch === s.epoch) s.checkpoints.adopt(stable);
   }
+
   if (log.checkpoint !== null) {
     const header = decodeHeader(log.checkpoint.header);
     assert(header !== undefined, 'a stored header is well formed');
     s.chainState.restore(header, blockHash(s.sha256, log.checkpoint.header), log.checkpoint.chunks);
+
     const content = known(decodeCheckpointContent(log.checkpoint.content));
     assert(
       equalBytes(content.stateDigest, s.chainState.stateDigest),
@@ -80,12 +82,14 @@ export function recoverChainState(
     );
     if (log.checkpoint.height > s.checkpoints.stableHeight) s.checkpoints.resume(content);
   }
+
   for (const stored of log.decided) {
     const extension = s.chainState.extend([], decoded(stored.bytes, s));
     assert(!('refused' in extension), () => `a decided block is valid: ${JSON.stringify(extension)}`);
     s.chainState.apply(extension);
     if (stored.certificate !== null) certified(known(decodeCertificate(stored.certificate)));
   }
+
   s.lowest = log.lowest;
 }
 

@@ -64,19 +64,21 @@ export function enqueue({ queue }: SharedState, bundle: SignedBundle): void {
   const digest = hexOf(bundle.digest);
   if (queue.sent.has(digest) || queue.waiting.has(digest)) return;
   if (isSelfAuthorised(bundle) && bundle.sequence === 1) return void queue.urgent.push(bundle);
+
   queue.waiting.set(digest, bundle);
   queue.waitingBytes += bundle.payload.length;
+
   const client = toHex(bundle.client);
-  const own = queue.clients.get(client);
-  if (own === undefined) queue.clients.set(client, [digest]);
-  else own.push(digest);
+  const digests = queue.clients.get(client);
+  if (digests === undefined) queue.clients.set(client, [digest]);
+  else digests.push(digest);
 }
 
 /** [REQ-4] Returns the next bundle to leave, and drops those before it that have left the mempool. */
 export function nextToLeave({ queue, mempool }: SharedState): SignedBundle | undefined {
   const { urgent, waiting, clients } = queue;
   while (urgent.length + waiting.size > 0) {
-    // If nothing is urgent, a bundle waits, and no client's list is empty.
+    // The assertions hold: without an urgent bundle `waiting` is not empty, and no client's list is ever empty.
     const [digest] = queue.isOldestNext ? waiting.keys() : (clients.values().next().value ?? []);
     const bundle = urgent[0] ?? waiting.get(digest!)!;
     if (mempool.has(bundle.digest)) return bundle;
@@ -88,10 +90,13 @@ export function nextToLeave({ queue, mempool }: SharedState): SignedBundle | und
 /** Removes the next bundle to leave. It is the first one of its client. */
 function take(queue: SendQueue, bundle: SignedBundle): void {
   if (queue.urgent.shift() !== undefined) return;
+
   const client = toHex(bundle.client);
   const rest = queue.clients.get(client)!; // the bundle waits
   queue.waiting.delete(rest.shift()!); // as above
   queue.waitingBytes -= bundle.payload.length;
+
+  // The client moves to the end of the fair queue.
   queue.isOldestNext = !queue.isOldestNext;
   queue.clients.delete(client);
   if (rest.length > 0) queue.clients.set(client, rest);
@@ -105,19 +110,26 @@ export function takeBatch(s: SharedState, filled: number, blocksMax: number): Si
   const { queue, uplink, paths } = s;
   const bundles: SignedBundle[] = [];
   if (filled >= SHARE_PART[queue.urgent.length > 0 ? 'urgent' : 'usual']) return bundles;
-  if (uplink.room <= 0 && (paths.awaited.size >= FLIGHTS_MIN || s.budget.debts.size > 0)) {
+
+  // A full window still allows a minimum of flights, unless the budget's traffic needs the uplink too (LINK-1).
+  const mayExceedWindow = paths.awaited.size < FLIGHTS_MIN && s.budget.debts.size === 0;
+  if (uplink.room <= 0 && !mayExceedWindow) {
     paths.fullAt = s.now;
     return bundles;
   }
+
   let bytes = 0;
   let blocks = 0;
   for (let bundle = nextToLeave(s); bundle !== undefined; bundle = nextToLeave(s)) {
     bytes += bundle.payload.length;
     blocks += blockShareOf(s, bundle);
-    if (bundles.length > 0 && (bytes > batchBytesMax(s) || blocks > blocksMax)) break;
+    const isBatchFull = bundles.length > 0 && (bytes > batchBytesMax(s) || blocks > blocksMax);
+    if (isBatchFull) break;
     take(queue, bundle);
+
     // [LINK-40] Early bundles may never be ordered, so they leave room for the others. The mempool reports them again.
     if (filled >= SHARE_PART.early && s.mempool.isEarly(bundle.digest)) continue;
+
     bundles.push(bundle);
     queue.sent.set(hexOf(bundle.digest), { bundle, at: s.now });
   }

@@ -14,8 +14,9 @@ export const noStalls: StallsView = { loop: null, disk: null, loopMs: 0, diskMs:
 export function withStall(stalls: StallsView, now: Millis, what: Stall['what'], ms: number): StallsView {
   const last = stalls[what];
   // A stall of the disk is reported in pieces, which count as one.
-  const goesOn = what === 'disk' && last !== null && now - last.at <= 2 * ms;
-  return { ...stalls, [what]: { at: now, ms: goesOn ? last.ms + ms : ms }, [`${what}Ms`]: stalls[`${what}Ms`] + ms };
+  const continuesLast = what === 'disk' && last !== null && now - last.at <= 2 * ms;
+  const stall = { at: now, ms: continuesLast ? last.ms + ms : ms };
+  return { ...stalls, [what]: stall, [`${what}Ms`]: stalls[`${what}Ms`] + ms };
 }
 
 /** Returns the total reported time of one kind of stall, in ms. */

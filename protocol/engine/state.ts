@@ -110,6 +110,7 @@ export function newSharedState(options: CoreOptions, inherited: ChainState | nul
   const { epoch, members, parameters, start } = chainState.document;
   const quorums = quorumsOf(chainState.document);
   const votes = { ...quorums, quorum: checkpointQuorum(chainState.document, quorums.quorum) };
+
   return {
     members,
     parameters,

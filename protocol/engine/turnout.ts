@@ -73,15 +73,15 @@ export class Turnout {
   heard({ kind, height, hash }: Vote, sender: ReplicaId, now: Millis): void {
     const sample = this.#at(height);
     if (sample === undefined || sample[kind].has(sender)) return;
+
     sample.begunAt ??= now;
     sample[kind].set(sender, hexOf(hash));
   }
 
   #at(height: Height): HeightTurnout | undefined {
     const last = this.samples.at(-1);
-    return last === undefined || height > last.height
-      ? undefined
-      : this.samples.findLast((sample) => sample.height === height);
+    if (last === undefined || height > last.height) return undefined;
+    return this.samples.findLast((sample) => sample.height === height);
   }
 
   /** Records whether a member could vote. On a quiet chain there are no votes, so only statuses show this. */
@@ -99,6 +99,7 @@ export class Turnout {
   decided(height: Height, now: Millis, { quorum, primary }: { quorum: number; primary: ReplicaId }): void {
     const last = this.samples.at(-1);
     if (last === undefined || last.decidedAt !== null || last.height > height) return;
+
     const votes = [...last.commit.values()];
     // This replica's own vote is not in the list.
     const hash = votes.find((vote) => votes.filter((each) => each === vote).length >= quorum - 1);
@@ -106,7 +107,9 @@ export class Turnout {
       this.samples.pop();
       return;
     }
-    last.prepare.set(primary, hash); // PBFT-PP-5
+
+    // The primary sends no prepare, because its proposal counts as one (PBFT-PP-5).
+    last.prepare.set(primary, hash);
     last.hash = hash;
     last.decidedAt = now;
   }
@@ -137,10 +140,12 @@ export class Turnout {
   of(member: ReplicaId, now: Millis, viewTimeoutMs: number): TurnoutView {
     const status = this.members.get(member);
     if (status === undefined) return { heard: 0, of: 0, silentSince: null };
+
     const { able, since } = status;
     const samples = this.samples.filter(
       (sample) => isOver(sample, now, viewTimeoutMs) && (sample.begunAt ?? since) >= since && able,
     );
+
     const hasVoted = ({ hash, prepare, commit }: HeightTurnout) =>
       prepare.get(member) === hash && commit.get(member) === hash;
     const missed = samples.slice(samples.findLastIndex(hasVoted) + 1);

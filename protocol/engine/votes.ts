@@ -50,9 +50,11 @@ export class VoteBox {
       slot = { prepare: new Map(), commit: new Map() };
       this.#slots.set(height, slot);
     }
+
     const before = slot[phase].get(replica);
     if (before !== undefined) return equalBytes(before.hash, hash) ? 'repeated' : 'conflicting';
-    // Copies: the vote may be a view into a larger frame.
+
+    // The signature is copied, because the vote may be a view into a larger frame.
     slot[phase].set(replica, { hash, signature: new Uint8Array(signature) });
     return 'counted';
   }
@@ -73,6 +75,7 @@ export class VoteBox {
   votersAgainst(height: Height, hash: Hash): ReplicaId[] {
     const slot = this.#slots.get(height);
     if (slot === undefined) return [];
+
     const casts = [...slot.prepare, ...slot.commit];
     const loyal = new Set(casts.flatMap(([replica, cast]) => (equalBytes(cast.hash, hash) ? [replica] : [])));
     const others = casts.flatMap(([replica]) => (loyal.has(replica) ? [] : [replica]));
@@ -107,6 +110,7 @@ export class VoteBox {
   quorumHash(phase: VotePhase, height: Height): Hash | undefined {
     const slot = this.#slots.get(height);
     if (slot === undefined || slot[phase].size < this.#quorums.quorum) return undefined;
+
     // This runs in every step, and the first hash nearly always wins, so no map is built.
     for (const { hash } of slot[phase].values()) {
       let count = 0;
@@ -123,6 +127,7 @@ export class VoteBox {
     if ((this.#slots.get(height)?.[phase].size ?? 0) < this.#quorums.quorum) return undefined;
     const voters = this.voters(phase, height, hash);
     if (voters.length < this.#quorums.quorum) return undefined;
+
     const signatures = voters
       .sort((a, b) => a - b)
       .slice(0, this.#quorums.quorum)

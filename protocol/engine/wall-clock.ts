@@ -63,6 +63,7 @@ export const quorumClock = (clocks: Clocks): number | null => knownClocks(clocks
 export function clockOffset(clocks: Clocks): number | null {
   const middle = medians(clocks);
   if (middle === null) return null;
+
   const [low, high] = middle;
   const { wallAheadMs } = clocks;
   return wallAheadMs < low ? wallAheadMs - low : Math.max(0, wallAheadMs - high);
@@ -87,6 +88,7 @@ function believed(clocks: Clocks): readonly [WallTime, WallTime] {
   const own = blockClock(clocks);
   const known = knownClocks(clocks);
   if (known === null) return [own, own];
+
   const { now, quorums, wallAheadMs } = clocks;
   const low = known.at(-quorums.quorum)!; // a quorum is known
   // If f others confirm the voter's own clock, the voter still trusts it, whatever slow clocks a liar reports.
@@ -113,8 +115,10 @@ export function timeProblem(
 ): number {
   const drift = clocks.parameters.timeDriftMsMax;
   const [earliest, latest] = believed(clocks);
+
   // The chain state refuses a time before the parent's, regardless of the clocks.
   if (time < parent) return 0;
+
   if (time < earliest - drift - heldUpMs) return time - earliest;
   return time > latest + drift && time > parent ? time - latest : 0;
 }
