@@ -61,8 +61,8 @@ export class TurnBill {
 
   #charge({ message, sender }: Verified<ReplicaMessage>, { from, channel, isRequested }: FrameCost, ms: number): void {
     // [SHARE-4] The owner of a batch pays for a requested relay too, or withholding would be free.
-    if (message.kind === 'batch' && (sender === from || isRequested))
-      this.#shares.chargeBatch(sender, message.bundles, ms);
+    const isPaidByOwner = sender === from || isRequested;
+    if (message.kind === 'batch' && isPaidByOwner) this.#shares.chargeBatch(sender, message.bundles, ms);
     else if (!isRequested) this.#shares.charge(from, channel, ms);
   }
 }

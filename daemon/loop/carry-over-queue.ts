@@ -51,8 +51,8 @@ export class CarryOverQueue {
   }
 
   /**
-   * Puts a client's new bundle behind the others; returns false if there is no room. `from`:
-   * the protocol of this epoch.
+   * Puts a client's new bundle behind the others. Returns false if there is no room.
+   * @param from the protocol of this epoch
    */
   follow(bundle: SignedBundle, from: Protocol): boolean {
     if (this.#waiting.length >= LOOP_LIMITS.bundlesMax || this.#bytes >= LOOP_LIMITS.bundleBytesMax) return false;
@@ -65,6 +65,7 @@ export class CarryOverQueue {
     this.#bytes += bundle.payload.length;
   }
 
+  /** Submits as many waiting bundles as one turn has time and room for, and defers the rest. */
   #take(destination: Destination): void {
     if (destination !== this.#destination) return;
 
@@ -72,16 +73,25 @@ export class CarryOverQueue {
     const began = now();
     let taken = 0;
     let submitted = 0;
+
     for (const { bundle, from } of this.#waiting) {
-      if (taken > 0 && now() - began > LOOP_LIMITS.turnMsMax) break;
-      if (!goesOn(bundle, { from, ...destination })) refuse(bundle.digest, 'bundle-invalid');
-      else if (destination.submit(bundle)) submitted += 1;
-      // The replica makes room in its own turn. If it has made none, it is ending.
-      else if (submitted > 0) break;
-      else refuse(bundle.digest, 'mempool-full');
+      const isOutOfTime = taken > 0 && now() - began > LOOP_LIMITS.turnMsMax;
+      if (isOutOfTime) break;
+
+      if (!goesOn(bundle, { from, ...destination })) {
+        refuse(bundle.digest, 'bundle-invalid');
+      } else if (destination.submit(bundle)) {
+        submitted += 1;
+      } else {
+        // The replica's queue is full, and its own turn will make room. If it took no bundle at all, it is ending.
+        if (submitted > 0) break;
+        refuse(bundle.digest, 'mempool-full');
+      }
+
       taken += 1;
       this.#bytes -= bundle.payload.length;
     }
+
     this.#waiting.splice(0, taken);
     if (this.isOpen) defer(() => this.#take(destination));
   }

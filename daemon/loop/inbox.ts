@@ -165,8 +165,11 @@ export class PeerInbox<Frame> {
     const votes = this.#queue(from, 'vote');
     const bulk = this.#queue(from, 'bulk');
     const answers = this.#queue(from, 'answers');
+
     const bytes = votes.bytes + bulk.bytes + answers.bytes;
     if (bytes >= frameBytesPerPeerMax || shares?.isThrottled(from, 'vote')) return true;
+
+    // The bulk connection is blocked earlier, so that the peer's votes still have room.
     const frames = bulk.frames.length + answers.frames.length;
     const isHalfFull = bytes >= frameBytesPerPeerMax / 2 || frames >= framesPerPeerMax / 2;
     return channel === 'bulk' && (isHalfFull || shares?.isThrottled(from, 'bulk') === true);
@@ -182,16 +185,20 @@ export class PeerInbox<Frame> {
     const kind = opener.kindOf(frame);
     const queue = this.#queue(from, queueOf(kind));
     const cost = shares?.meterFrame(opener.sizeOf(frame));
+
     const isFull = queue.frames.length >= LOOP_LIMITS.framesPerPeerMax;
     if (isFull) dropped();
-    const signed = isFull ? 'unwanted' : this.#glance(arrived, kind);
-    if (signed === 'unwanted') {
+    const preview = isFull ? 'unwanted' : this.#glance(arrived, kind);
+    if (preview === 'unwanted') {
       shares?.charge(from, 'vote', cost?.() ?? 0);
       return false;
     }
+
+    const signed = preview === 'undecoded' ? null : preview;
     queue.frames.push({ from, frame, key, at: now(), number: this.#pushed++, signed, costMs: cost?.() ?? 0 });
     queue.bytes += opener.sizeOf(frame);
     this.#filled.add(queue);
+
     if (shares?.isThrottled(from, queue.channel)) return false;
     return signed === null || this.presses(signed.message, signed.sender);
   }
@@ -215,23 +222,27 @@ export class PeerInbox<Frame> {
     const { core } = this.#parts;
     if (core.presses === undefined) return true;
     if (!isVote(message)) return core.presses(message, sender, nobody);
+
     this.#waiting.add(message, sender);
     return core.presses(message, sender, this.#waiting.like(message));
   }
 
   /**
    * Decodes a frame of a kind that may wait.
-   * Returns null for other kinds and for irregular frames, which the turn handles.
+   * Returns 'undecoded' for other kinds and for irregular frames, which the turn handles.
    */
-  #glance(arrived: Arrived<Frame>, kind = ''): SignedMessage<ReplicaMessage> | 'unwanted' | null {
+  #glance(arrived: Arrived<Frame>, kind = ''): SignedMessage<ReplicaMessage> | 'unwanted' | 'undecoded' {
     const { opener, core } = this.#parts;
-    if (core.presses === undefined || arrived.key !== undefined || mayWait[kind] === undefined) return null;
-    if (opener.sizeOf(arrived.frame) > SMALL_BYTES) return null;
+    const canWait = core.presses !== undefined && arrived.key === undefined && mayWait[kind] !== undefined;
+    if (!canWait || opener.sizeOf(arrived.frame) > SMALL_BYTES) return 'undecoded';
+
     const signed = opener.open(arrived);
-    if (!('message' in signed)) return null;
+    if (!('message' in signed)) return 'undecoded';
+
     const { message, sender } = signed;
-    const isPlain = sender === arrived.from && 'epoch' in message && message.epoch === opener.epoch;
-    if (!isPlain) return null;
+    const isOfThisEpoch = 'epoch' in message && message.epoch === opener.epoch;
+    if (sender !== arrived.from || !isOfThisEpoch) return 'undecoded';
+
     return core.wants(message, sender) ? signed : 'unwanted';
   }
 
@@ -240,9 +251,11 @@ export class PeerInbox<Frame> {
    * If peers have shares, returns the bill of these inputs, with which the caller must run the step.
    */
   take(inputs: Input[]): TurnBill | undefined {
-    const { opener, now, shares } = this.#parts;
+    const { now, shares } = this.#parts;
     const bill = shares && new TurnBill(shares);
     const began = now();
+
+    // This replica's own votes count towards the quorums that make further votes unnecessary (LOOP-2).
     this.#waiting.clear();
     this.#votes.clear();
     for (const input of inputs) {
@@ -250,31 +263,44 @@ export class PeerInbox<Frame> {
       this.#votes.add(input.signed.message, input.signed.sender);
       shares?.voted();
     }
-    // Only a queue that is served can get into debt during the turn.
+
     const ranks = new Map<Queue<Frame>, number>();
     for (const queue of this.#filled) this.#rank(queue, ranks);
+
     while (ranks.size > 0) {
       const [queue] = [...ranks].reduce((first, other) => (other[1] < first[1] ? other : first));
-      const { from, frame, key, signed, costMs } = queue.frames.shift()!; // a ranked queue is not empty
-      queue.bytes -= opener.sizeOf(frame);
-      queue.servedAt = ++this.#taken;
-      if (queue.frames.length === 0) this.#filled.delete(queue);
-      const arrived = { from, frame, key };
-      const cost = shares?.meterWork();
-      const checked = signed === null ? this.#open(arrived) : this.#check(arrived, signed);
-      const ms = costMs + (cost?.() ?? 0);
-      if (checked === null) {
-        shares?.charge(from, queue.channel, ms);
-      } else {
-        this.#noteVote(checked);
-        bill?.add(checked, from, queue.channel, ms);
-        inputs.push({ type: 'message', signed: checked, ...(checked.sender !== from && { via: from }) });
-      }
+      this.#processNextFrame(queue, inputs, bill);
+      // Only the queue that was served can have got into debt, so the others keep their ranks.
       this.#rank(queue, ranks);
       if (now() - began > LOOP_LIMITS.turnMsMax) break;
     }
+
     this.#isBehind = ranks.size > 0;
     return bill;
+  }
+
+  /** Removes the queue's oldest frame, and adds its message to `inputs` if that is wanted and valid. */
+  #processNextFrame(queue: Queue<Frame>, inputs: Input[], bill: TurnBill | undefined): void {
+    const { opener, shares } = this.#parts;
+    const { from, frame, key, signed, costMs } = queue.frames.shift()!; // a ranked queue is not empty
+    queue.bytes -= opener.sizeOf(frame);
+    queue.servedAt = ++this.#taken;
+    if (queue.frames.length === 0) this.#filled.delete(queue);
+
+    const arrived = { from, frame, key };
+    const readCostMs = shares?.meterWork();
+    const verified = signed === null ? this.#open(arrived) : this.#check(arrived, signed);
+    const ms = costMs + (readCostMs?.() ?? 0);
+
+    // A dropped frame causes no further work, so its sender pays now. Other frames are charged after the step.
+    if (verified === null) {
+      shares?.charge(from, queue.channel, ms);
+      return;
+    }
+
+    this.#noteVote(verified);
+    bill?.add(verified, from, queue.channel, ms);
+    inputs.push({ type: 'message', signed: verified, ...(verified.sender !== from && { via: from }) });
   }
 
   /**
@@ -286,6 +312,7 @@ export class PeerInbox<Frame> {
     const { from, channel, frames, servedAt } = queue;
     const [next] = frames;
     if (next === undefined || this.#parts.shares?.isThrottled(from, channel)) return void ranks.delete(queue);
+
     // No count of frames exceeds `#pushed`, so the priority always decides first.
     const order = this.#isBehind ? servedAt : next.number;
     ranks.set(queue, this.#priorityOf(queue) * (this.#pushed + 1) + order);
@@ -312,17 +339,22 @@ export class PeerInbox<Frame> {
   #open(arrived: Arrived<Frame>): Verified<ReplicaMessage> | null {
     const { from, frame, key } = arrived;
     const { opener } = this.#parts;
+
     // [EPO-23] Every frame under another key belongs to a later epoch, except answers to this replica's requests.
     if (key !== undefined && !isAnswer(opener.kindOf(frame))) return this.#keep(arrived);
+
     const signed = opener.open(arrived);
     if ('ofEpoch' in signed) return this.#ofOtherEpoch(arrived, signed.ofEpoch);
-    // [LANE-4] A relayed batch may bear a key that its owner has only in another epoch.
-    if ('refused' in signed && signed.refused === 'sender-unknown' && signed.kind === 'batch') return null;
-    if ('refused' in signed) return this.#refuse(from, signed.refused, signed.kind);
+    if ('refused' in signed) {
+      // [LANE-4] A relayed batch may bear a key that its owner has only in another epoch.
+      const mayBeHonest = signed.refused === 'sender-unknown' && signed.kind === 'batch';
+      return mayBeHonest ? null : this.#refuse(from, signed.refused, signed.kind);
+    }
+
     const epoch = epochIn(signed.message);
-    if (epoch !== null && !countsIn(opener.epoch, epoch, signed.message.kind) && signed.message.kind !== 'status')
-      return this.#ofOtherEpoch(arrived, epoch);
-    return this.#check(arrived, signed);
+    const { kind } = signed.message;
+    const isOfOtherEpoch = epoch !== null && !countsIn(opener.epoch, epoch, kind) && kind !== 'status';
+    return isOfOtherEpoch ? this.#ofOtherEpoch(arrived, epoch) : this.#check(arrived, signed);
   }
 
   /** Verifies a decoded message if the core wants it. Returns null if the message is unwanted or refused. */
@@ -330,7 +362,9 @@ export class PeerInbox<Frame> {
     const { core, opener } = this.#parts;
     const { from } = arrived;
     const { message, sender } = signed;
-    if (!core.wants(message, sender, isVote(message) ? this.#votes.like(message) : undefined)) return null;
+    const equalVoters = isVote(message) ? this.#votes.like(message) : undefined;
+    if (!core.wants(message, sender, equalVoters)) return null;
+
     // Only some kinds may be relayed (PBFT-NV-5, LANE-4). Other messages must come from their signer.
     if (sender !== from && !canBeCarried(message.kind)) return this.#refuse(from, 'not-the-sender', message.kind);
     return opener.check(signed, arrived);
@@ -358,6 +392,7 @@ export class PeerInbox<Frame> {
     const kept = this.#early.get(from) ?? { frames: [], bytes: 0 };
     const { earlyFramesPerPeerMax, earlyBytesPerPeerMax } = LOOP_LIMITS;
     if (kept.frames.length >= earlyFramesPerPeerMax || kept.bytes + bytes > earlyBytesPerPeerMax) return null;
+
     kept.frames.push(arrived);
     kept.bytes += bytes;
     this.#early.set(from, kept);

@@ -122,6 +122,7 @@ export class Loop<Frame> {
   submit(bundle: SignedBundle): boolean {
     const { bundlesMax, bundleBytesMax } = LOOP_LIMITS;
     if (this.#bundles >= bundlesMax || this.#bundleBytes >= bundleBytesMax) return false;
+
     this.#bundles += 1;
     this.#bundleBytes += bundle.payload.length;
     this.input({ type: 'bundle', bundle });
@@ -143,48 +144,63 @@ export class Loop<Frame> {
 
   /** Runs one turn, and returns the Ready after passing it on. Null if the core needed no step. */
   turn(now: Millis): Ready | null {
-    const { inbox, log, step, blockSigner, deliver, speak } = this.#parts;
+    const { inbox, step, blockSigner, deliver, speak } = this.#parts;
     if (this.#hasEnded) return null;
+
     const inputs = this.#inputs;
     this.#inputs = [];
     this.#bundles = 0;
     this.#bundleBytes = 0;
     const bill = inbox.take(inputs);
-    if (contiguousFrom(log) !== this.#lowest) {
-      this.#lowest = contiguousFrom(log);
-      inputs.push({ type: 'retained', lowest: this.#lowest });
-    }
-    if ((this.#parts.isDiskLow?.() ?? false) !== this.#isDiskLow) {
-      this.#isDiskLow = !this.#isDiskLow;
-      inputs.push({ type: 'disk', isLow: this.#isDiskLow });
-    }
-    // No frame was wanted, and no timer is due.
+    this.#addStorageInputs(inputs);
+
+    // The core needs no step if no frame was wanted and no timer is due.
     if (inputs.length === 0 && now < this.#wakeAt) return null;
-    const all = [...this.#ownStalls(now), ...inputs];
-    const asked = bill?.chargeStep(inputs, (observer) => step(all, now, observer)) ?? step(all, now);
-    const ready = withProofs(asked, blockSigner);
+
+    const allInputs = [...this.#ownStalls(now), ...inputs];
+    const output = bill?.chargeStep(inputs, (observer) => step(allInputs, now, observer)) ?? step(allInputs, now);
+    const ready = withProofs(output, blockSigner);
     this.#wakeAt = ready.wakeAt;
     this.#hasEnded = ready.ended !== null;
+
     // Deliver first: sending wakes the peers, which would compete for the processor while a client waits.
     if (ready.deliver.length > 0) deliver(ready.deliver);
     speak(this.#withoutOwnRequests(ready));
     for (const each of ready.serve)
       this.#parts.serve(each, (bytes) => this.input({ type: 'answered', peer: each.to, bytes }));
+
     // The core may have ended before it took every bundle, so pass them all on. The next mempool recognizes duplicates.
     if (this.#hasEnded) this.#inputs.unshift(...inputs.filter(({ type }) => type === 'bundle'));
     return ready;
+  }
+
+  /** Adds an input if the log's lowest block has changed, and one if the disk has become low or has recovered. */
+  #addStorageInputs(inputs: Input[]): void {
+    const lowest = contiguousFrom(this.#parts.log);
+    if (lowest !== this.#lowest) {
+      this.#lowest = lowest;
+      inputs.push({ type: 'retained', lowest });
+    }
+
+    const isLow = this.#parts.isDiskLow?.() ?? false;
+    if (isLow !== this.#isDiskLow) {
+      this.#isDiskLow = isLow;
+      inputs.push({ type: 'disk', isLow });
+    }
   }
 
   /** [LIVE-1] Passes the core's requests to itself on to the log, and returns the rest. */
   #withoutOwnRequests(ready: Ready): Ready {
     const { self, askLog } = this.#parts;
     if (!ready.send.some(({ to }) => to === self)) return ready;
+
     const take = (message: FetchAnswer | null) => {
       if (message === null) return;
       // The answer never leaves this process, so it needs no signature.
       const answer = { sender: self, message, payload: encodePayload(message), signature: new Uint8Array(64) };
       this.input({ type: 'message', signed: asVerified(answer) });
     };
+
     for (const { to, message } of ready.send) if (to === self && message.kind === 'fetch-block') askLog(message, take);
     return { ...ready, send: ready.send.filter(({ to }) => to !== self) };
   }
@@ -196,6 +212,7 @@ export class Loop<Frame> {
   #ownStalls(now: Millis): Input[] {
     const { stalls, wallAheadMs } = this.#parts;
     const told: Input[] = [...stalls(now - this.#wakeAt)];
+
     const aheadMs = wallAheadMs();
     if (aheadMs !== this.#wallAheadMs) {
       this.#wallAheadMs = aheadMs;

@@ -38,6 +38,7 @@ export function gather(pending: Pending, ready: Ready): void {
     Object.assign(pending, { ...nothingPending(), records: pending.records });
     return;
   }
+
   pending.pledges.push(...ready.pledges);
   forgetStale(pending, ready);
   pending.lock = ready.lock ?? pending.lock;
@@ -53,6 +54,7 @@ function forgetStale(pending: Pending, { deliver, pledges, events }: Ready): voi
   let decided: number = deliver.at(-1)?.block.header.height ?? 0;
   let view = 0;
   let stable = 0;
+
   for (const { pledge } of pledges) if (pledge.kind === 'view-change') view = Math.max(view, pledge.view);
   for (const event of events) {
     // The replica may skip ahead, into a view that others opened or to a fetched checkpoint.
@@ -62,9 +64,12 @@ function forgetStale(pending: Pending, { deliver, pledges, events }: Ready): voi
     if (event.type === 'checkpoint-stable' || event.type === 'checkpoint-installed')
       stable = Math.max(stable, event.height);
   }
+
   if (decided === 0 && view === 0 && stable === 0) return;
+
   pending.pledges = pending.pledges.filter(({ pledge }) => {
     if (pledge.kind === 'checkpoint') return pledge.height >= stable;
-    return (pledge.kind !== 'prepare' && pledge.kind !== 'commit') || (pledge.height > decided && pledge.view >= view);
+    if (pledge.kind !== 'prepare' && pledge.kind !== 'commit') return true;
+    return pledge.height > decided && pledge.view >= view;
   });
 }

@@ -104,6 +104,7 @@ export class Persister {
     const { voice } = this.#parts;
     for (const { to, message } of ready.send) voice.sendStatement(to, message);
     for (const { to, signed } of ready.resend) voice.send(to, signed);
+
     gather(this.#pending, ready);
     this.#pendingBytes += sizeOf(ready.records);
     this.#hasEnded ||= ready.ended !== null;
@@ -136,15 +137,18 @@ export class Persister {
    */
   begin(): Write {
     assert(this.#batch === null && !this.isEmpty, 'one write at a time, and no empty write');
+
     const pending = this.#pending;
     this.#pending = nothingPending();
     this.#pendingBytes = 0;
     this.#lag.begin(this.#parts.now());
+
     const { records } = pending;
     const guard = isUrgent(pending);
     const missing = new Set<StoredIn>();
     if (records.length > 0) missing.add('log');
     if (guard) missing.add('guard');
+
     const promised = guard ? this.#remember(pending) : { pledges: [], kept: [], led: null };
     this.#batch = { missing, ...promised, readmit: pending.readmit };
     return { records, guard };
@@ -156,6 +160,7 @@ export class Persister {
   #remember({ pledges, lock, lead, readmit }: Pending): Pick<Batch, 'pledges' | 'kept' | 'led'> {
     const { log, voice } = this.#parts;
     const { rules } = this.#parts.guard;
+
     const encoded = pledges.map((each) => ({ payload: encodePayload(each.pledge), ...each }));
     const kept = rules.rememberAllowed(
       {
@@ -166,10 +171,12 @@ export class Persister {
       },
       ({ pledge }, why) => voice.refused(pledge.kind, why),
     );
+
     if (readmit !== null) {
       const { view, height, prepared } = readmit;
       rules.readmit({ view, height, lock: encodeCertificate(prepared) }); // REC-4
     }
+
     const isLed = lead !== null && rules.leadIfAllowed(lead, (why) => voice.refused('lead', why));
     return { pledges: encoded, kept, led: isLed ? lead : null };
   }
@@ -179,8 +186,10 @@ export class Persister {
     const { log, guard, now, back } = this.#parts;
     const batch = this.#batch;
     assert(batch !== null, 'a write is under way');
+
     batch.missing.delete(file);
     if (batch.missing.size > 0) return false;
+
     this.#batch = null;
     this.#lag.end(now());
     log.moveFloor(guard.floor);
@@ -191,17 +200,19 @@ export class Persister {
   /** Signs and sends the pledges, which are now durable. Returns the inputs for the core. */
   #speak({ pledges, kept, led, readmit }: Batch): Input[] {
     const { voice } = this.#parts;
-    const back: Input[] = [];
-    if (led !== null) back.push({ type: 'leading', view: led });
-    if (readmit !== null) back.push({ type: 'readmitted', view: readmit.view, height: readmit.height });
+    const inputs: Input[] = [];
+    if (led !== null) inputs.push({ type: 'leading', view: led });
+    if (readmit !== null) inputs.push({ type: 'readmitted', view: readmit.view, height: readmit.height });
+
     for (const each of kept) {
       const signed = voice.sign(each);
       if (signed === null) continue;
       if (each.broadcast) voice.send(each.to ?? 'all', signed);
-      back.push({ type: 'own', signed });
+      inputs.push({ type: 'own', signed });
     }
-    for (const each of pledges) if (!kept.includes(each)) back.push({ type: 'refused', pledge: each.pledge });
-    return back;
+
+    for (const each of pledges) if (!kept.includes(each)) inputs.push({ type: 'refused', pledge: each.pledge });
+    return inputs;
   }
 
   /** The duration of the current write so far; 0 if there is none. */
@@ -262,6 +273,7 @@ export class WriteLag {
     const running = this.#lag(at);
     const ms = Math.floor(this.#untold + running);
     if (ms === 0) return 0;
+
     this.#told += running;
     this.#untold = this.#untold + running - ms;
     return ms;

@@ -48,11 +48,14 @@ export function nextRole(situation: Situation): Role {
   const { last, own, latest, marks } = situation;
   const goal = goalWithoutFiles(situation);
   if (goal !== null) return { kind: 'observer', until: goal };
+
   const isOver = latest.epoch > own.epoch;
   // [REC-7] A restored replica has only its current key, and the proofs of that key's epoch.
   if (!own.isMember) return isOver && latest.isMember ? { kind: 'observer', until: latest.epoch } : { kind: 'refuse' };
+
   // [REC-10] The guard has dropped the marks of the log's epoch, so the key could vote twice there.
   if (marks !== null && marks > own.epoch) return { kind: 'observer', until: marks };
+
   // [EPO-32] If no node serves the end of the epoch, its members may still have to decide it.
   // [EPO-14] A member that has just decided the end of one epoch goes on as a member of the next.
   if (isOver && last !== 'gave-up' && last !== 'epoch-ended') return { kind: 'observer', until: latest.epoch };

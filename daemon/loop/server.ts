@@ -116,6 +116,7 @@ export class FetchServer {
   *#blocks({ from, to }: FetchBlocks, bytesMax: number): Reading<Blocks> {
     const last = asHeight(Math.min(to, from + BLOCKS_PER_ANSWER_MAX - 1));
     const range = yield* now(this.#log.readDecidedRange({ from, to: last, bytesMax, toCertificate: true }));
+
     const blocks: CertifiedBlock[] = [];
     let bytes = LIST_HEADER_BYTES;
     for (const stored of range.blocks) {
@@ -123,12 +124,15 @@ export class FetchServer {
       if (certificate !== null && isRefusal(certificate))
         throw new Error(`the log holds a malformed certificate at ${stored.height}`);
       const entry: CertifiedBlock = { block: this.#decode(stored.bytes), certificate };
+
       // [EPO-14] An answer is verified against the members of one epoch.
       if (blocks.length > 0 && entry.block.header.epoch !== blocks[0]!.block.header.epoch) break;
       bytes += certifiedBlockBytes(entry);
       if (bytes > PAYLOAD_BYTES_MAX) break;
       blocks.push(entry);
     }
+
+    // The answer ends with its last certified block. If it has none, a tail must prove its blocks.
     const certified = blocks.findLastIndex((entry) => entry.certificate !== null);
     if (certified >= 0 || blocks.length === 0)
       return { kind: 'blocks', blocks: blocks.slice(0, certified + 1), tail: null };
@@ -141,18 +145,21 @@ export class FetchServer {
    */
   *#withTail(blocks: CertifiedBlock[]): Reading<Blocks> {
     let bytes = blocks.reduce((sum, entry) => sum + certifiedBlockBytes(entry), TAIL_BYTES_MAX);
-    // There is one more.
+    // The first block always stays, so `pop` returns a block.
     while (blocks.length > 1 && bytes > PAYLOAD_BYTES_MAX) bytes -= certifiedBlockBytes(blocks.pop()!);
+
     const last = blocks.at(-1)!; // never emptied
     const from = asHeight(last.block.header.height + 1);
     const to = asHeight(last.block.header.height + LINKS_MAX);
     const { blocks: above } = yield* now(
       this.#log.readDecidedRange({ from, to, bytesMax: PAYLOAD_BYTES_MAX, headersOnly: true }),
     );
+
     const end = above.findIndex((stored) => stored.certificate !== null);
     const stored = above[end]?.certificate ?? null;
     const certificate = stored === null ? null : decodeCertificate(stored);
     if (certificate === null || isRefusal(certificate)) return { kind: 'blocks', blocks: [], tail: null };
+
     return {
       kind: 'blocks',
       blocks,
@@ -164,6 +171,7 @@ export class FetchServer {
     const stored = yield* now(this.#log.readCheckpoint());
     if (stored === undefined || stored.certificate === null || stored.header === null) return null;
     if (asker !== undefined) this.#log.pin(asker, stored.height);
+
     const checkpoint = decodeCheckpointCertificate(stored.certificate);
     if (isRefusal(checkpoint)) throw new Error(`the log holds a malformed checkpoint at ${stored.height}`);
     return { kind: 'checkpoint-proof', checkpoint, headerBytes: stored.header };
@@ -173,24 +181,28 @@ export class FetchServer {
     if (chunk >= STATE_CHUNKS) return null;
     const checkpoint = yield* now(this.#log.readCheckpoint(height));
     if (checkpoint?.certificate == null) return null;
+
     const content = decodeCheckpointContent(checkpoint.content);
     if (isRefusal(content)) throw new Error(`the log holds a malformed checkpoint at ${height}`);
+
     const tree = yield* now(this.#treeAt(height, content.stateDigest));
     const bytes = yield* this.#bytes(height, chunk);
-    // Chunk < STATE_CHUNKS.
+
+    // The log may have deleted this state during the read, so the bytes are compared with their leaf.
     if (tree === null || !equalBytes(leafHash(this.#sha256, bytes), tree.leaf(chunk))) return null;
     return { kind: 'state-chunk', height, chunk, bytes, proof: tree.inclusionProof(chunk) };
   }
 
   #treeAt(height: Height, digest: Hash): Eventually<MerkleTree | null> {
-    let tree = this.#trees.get(height);
-    if (tree === undefined) {
-      tree = run(this.#hashState(height, digest));
-      this.#trees.set(height, tree);
-      // A failed read must not answer the later requests too.
-      if (tree instanceof Promise) tree.catch(() => this.#trees.delete(height));
-      for (const older of [...this.#trees.keys()].slice(0, -TREES_MAX)) this.#trees.delete(older);
-    }
+    const cached = this.#trees.get(height);
+    if (cached !== undefined) return cached;
+
+    const tree = run(this.#hashState(height, digest));
+    this.#trees.set(height, tree);
+    // A failed read must not answer the later requests too.
+    if (tree instanceof Promise) tree.catch(() => this.#trees.delete(height));
+
+    for (const older of [...this.#trees.keys()].slice(0, -TREES_MAX)) this.#trees.delete(older);
     return tree;
   }
 

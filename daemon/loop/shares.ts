@@ -199,6 +199,7 @@ export class PeerShares {
     const { chargeMsMax, creditMs } = SHARE_LIMITS;
     const account = this.#account(peer, channel);
     account.debtMs += Math.min(ms, chargeMsMax[channel]);
+
     // Time that nobody else wanted is not owed later.
     if (!this.#isContended(account.paidAt)) account.debtMs = Math.min(account.debtMs, creditMs);
   }
@@ -208,10 +209,11 @@ export class PeerShares {
     return this.#account(peer, channel).debtMs > SHARE_LIMITS.creditMs / 2;
   }
 
-  /** [SHARE-2] True if the peer's frames of this channel must wait. */
+  /** [SHARE-2] True if the peer's frames of this channel must wait. Also records that wait for the report. */
   isThrottled(peer: ReplicaId, channel: Channel): boolean {
     const at = this.#parts.now();
     if (!this.#isContended(at) || this.#account(peer, channel).debtMs <= SHARE_LIMITS.creditMs) return false;
+
     const before = this.#throttled.get(peer);
     const goesOn = before !== undefined && at - before.at < SHARE_LIMITS.reportMs;
     this.#throttled.set(peer, { since: goesOn ? before.since : at, at });
@@ -238,6 +240,8 @@ export class PeerShares {
    */
   offered(source: ReplicaId, bundles: readonly SignedBundle[]): void {
     if (bundles.length === 0) return;
+
+    // The source's account is marked as if it had already received this income, so only the others earn it.
     const earnedMs = priceOf(bundles) / 2 / this.#faulty;
     this.#account(source, 'bulk').incomeMs += earnedMs;
     this.#incomeMs.bulk += earnedMs;
@@ -250,13 +254,17 @@ export class PeerShares {
     const priceMs = priceOf(bundles);
     const dueMs = Math.max(ms, priceMs);
     this.offered(from, bundles);
+
     const hasRival = [...this.#sources].some(([id, at]) => id !== from && now() - at < SHARE_LIMITS.contentionMs);
     // A flood can slow the blocks until votes are rare, and that must not lift the shares.
     if (hasRival && bundles.length > 0) this.#contendedAt = now();
-    for (const bundle of hasRival && from !== core.primary ? [] : bundles) {
+
+    const isRefundable = !hasRival || from === core.primary;
+    for (const bundle of isRefundable ? bundles : []) {
       const key = toHex(bundle.digest);
       // Each body has its own price. Otherwise small bodies that are decided would pay for a large one that is not.
-      this.#paid.set(key, (this.#paid.get(key) ?? new Map()).set(from, (dueMs * priceOf([bundle])) / priceMs));
+      const refundMs = (dueMs * priceOf([bundle])) / priceMs;
+      this.#paid.set(key, (this.#paid.get(key) ?? new Map()).set(from, refundMs));
     }
 
     // The price has already given the other peers their income, so only the rest counts for the level.
@@ -294,10 +302,12 @@ export class PeerShares {
     // A new primary's proposals must not wait for what it sent during the view change.
     if (primary !== undefined && primary !== this.#primary) this.#accounts.bulk.delete(primary);
     this.#primary = primary;
+
     const now = this.#parts.now();
     const incomeMs = this.#incomeMs[channel];
     const account = this.#accounts[channel].get(peer) ?? { debtMs: 0, paidAt: now, incomeMs };
     this.#accounts[channel].set(peer, account);
+
     const rate = this.#shareOf(peer, channel);
     account.debtMs = Math.max(0, account.debtMs - rate * (now - account.paidAt) - (incomeMs - account.incomeMs));
     account.paidAt = now;

@@ -167,6 +167,7 @@ export class EvidenceBook implements EvidenceSource {
     const { genesis, document, epochs, crypto, meter, logger } = this.#options;
     const peer = document.members[culprit]?.name ?? String(culprit);
     meter.count('synod_evidence_total', { peer });
+
     const piece = encodeEvidence(evidenceOf(document, first, second));
     const proven = verifyEvidence(piece, { genesis, crypto, epochs });
     if ('refused' in proven) {
@@ -174,17 +175,21 @@ export class EvidenceBook implements EvidenceSource {
       logger.error({ peer, code: proven.refused, field: proven.field }, 'invalid evidence was reported');
       return;
     }
+
     const fields = { peer, ...proven.conflict };
     if (this.#positions.has(nameOf(culprit, proven.conflict))) return logger.debug(fields, 'the same evidence again');
+
     const content = encodeEvidenceFile(genesis.chainId, [{ sort: 'evidence', bytes: piece }]);
     const id = toHex(crypto.sha256(piece).subarray(0, 16));
     const { publicKey } = proven.culprit;
     const bytes = content.length;
     const kept = { id, culprit, name: peer, publicKey, conflict: proven.conflict, bytes, keptAt: Date.now() };
+
     // Pieces against a member's former keys, or large ones, must not keep out the piece that a report needs.
     const isNeeded = !this.#smallest.has(toHex(publicKey)) && piece.length <= REPORTED_EVIDENCE_BYTES_MAX;
     if (!isNeeded && !this.#hasRoom(kept))
       return logger.warn(fields, 'more evidence against this replica than is kept');
+
     logger.error({ ...fields, id }, `a replica ${describeOffence(proven.conflict)}`);
     this.#add(kept, piece);
     this.#write({ id, content, at: kept.keptAt, onFailure: () => this.#drop(kept) });
@@ -196,9 +201,11 @@ export class EvidenceBook implements EvidenceSource {
     for (const record of records) {
       const state = record.type === 'hard-state' ? decodeHardState(record.bytes) : undefined;
       if (state?.mode !== 'active' || state.newView === null) continue;
+
       const { epoch, view } = state;
       const id = newViewId(epoch, view);
       if (this.#newViews.has(id)) continue;
+
       const { sender, payload, signature } = state.newView;
       const frame = encodeFrame({ kind: 'new-view', payload, sender: document.members[sender]!.publicKey, signature });
       const content = encodeEvidenceFile(genesis.chainId, [{ sort: 'frame', bytes: frame }]);
@@ -211,6 +218,7 @@ export class EvidenceBook implements EvidenceSource {
   async read(id: string): Promise<Bytes | null> {
     const isKnown = this.#pieces.has(id) || this.newViews.some((kept) => kept.id === id);
     if (!isKnown) return null;
+
     await this.#writes;
     const bytes = await readFile(this.#pathOf(id)).catch(() => null);
     return bytes === null ? null : this.#proven(bytes);
@@ -244,9 +252,10 @@ export class EvidenceBook implements EvidenceSource {
 
   #add(kept: KeptPiece, piece: Bytes): void {
     const key = toHex(kept.publicKey);
-    // A copy, because the piece may be a view into a large file.
+    // The piece is copied, because it may be a view into a large file.
     if (piece.length <= (this.#smallest.get(key)?.length ?? REPORTED_EVIDENCE_BYTES_MAX))
       this.#smallest.set(key, Uint8Array.from(piece));
+
     this.#pieces.set(kept.id, kept);
     this.#positions.add(nameOf(kept.culprit, kept.conflict));
     this.#report(kept.name);
@@ -267,6 +276,7 @@ export class EvidenceBook implements EvidenceSource {
     const { newViewsMax, newViewBytesMax } = EVIDENCE_LIMITS;
     const kept = this.newViews;
     let bytes = kept.reduce((sum, each) => sum + each.bytes, 0);
+
     // The newest stays, however large.
     for (const [index, oldest] of kept.slice(0, -1).entries()) {
       if (kept.length - index <= newViewsMax && bytes <= newViewBytesMax) return;
@@ -299,11 +309,13 @@ export class EvidenceBook implements EvidenceSource {
         logger.warn({ id, code: evidence.refused, problem: evidence.problem }, 'this evidence file is invalid');
         continue;
       }
+
       for (const { proven, bytes: piece } of evidence.pieces) {
         const { culprit, conflict } = proven;
         const { id: number, name, publicKey } = culprit;
         this.#add({ id, culprit: number, name, publicKey, conflict, bytes: bytes.length, keptAt: at }, piece);
       }
+
       for (const { signed } of evidence.statements) {
         if (signed.message.kind !== 'new-view') continue;
         const { epoch, view } = signed.message;
@@ -353,6 +365,7 @@ export async function collectEvidenceFile(
     if (error.code === 'ENOENT') return []; // the replica has never started
     throw error;
   });
+
   const records = files.flatMap(({ bytes }) => {
     const decoded = decodeEvidenceFile(bytes, genesis.chainId);
     return 'refused' in decoded ? [] : decoded;

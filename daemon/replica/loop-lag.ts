@@ -50,11 +50,13 @@ export class LoopLag {
     const now = this.#now();
     const since = now - this.#toldAt;
     this.#toldAt = now;
+
     if (lateMs > this.#quietMs) {
       // The histogram would report the same stall again.
       this.#ownedUntil = now + this.#quietMs;
       return 0;
     }
+
     const behind = oldestFrameAt !== null && now - oldestFrameAt > this.#quietMs;
     return Math.floor(Math.max(behind ? since : 0, this.#delayMs(now)));
   }
@@ -72,9 +74,11 @@ export class LoopLag {
   /** Returns the longest delay since the last check if it was a stall, else 0. Checks once per heartbeat. */
   #delayMs(now: number): number {
     if (this.#histogram === null || now - this.#readAt < this.#quietMs) return 0;
+
     const ms = this.#histogram.maxMs;
     this.#readAt = now;
     this.#histogram.reset();
+
     // Load arrives at once, and a single quiet heartbeat does not end it.
     this.#usualMs += (ms - this.#usualMs) / (ms > this.#usualMs ? RISE_HEARTBEATS : FALL_HEARTBEATS);
     return ms > this.#quietMs && now > this.#ownedUntil ? ms : 0;

@@ -20,12 +20,14 @@ export function submitNoOps(replica: Replica, signer: Guard, stopping: AbortSign
   const { core, crypto } = replica.view;
   const chain = new QuietChain();
   let inQuarantine = signer.state.quarantined;
+
   const submit = (height: Height, cause: NoOpCause) =>
     replica.submit(noOpBundle({ crypto, document: replica.document }, signer, height, cause));
-  // [SES-11]
+  // [SES-11] While the session table is full, no-ops make the blocks that let sessions expire.
   const expireSessions = () => {
     if (core.noOpHeight !== null) submit(core.noOpHeight, 'full-table');
   };
+
   const look = () => {
     expireSessions();
     if (!inQuarantine) return;
@@ -33,12 +35,14 @@ export function submitNoOps(replica: Replica, signer: Guard, stopping: AbortSign
     inQuarantine = explanation.phase === 'quarantine';
     if (chain.isDue(explanation)) submit(explanation.height, 'quarantine'); // REC-13
   };
+
   const stop = () => {
     clearInterval(timer);
     stopping.removeEventListener('abort', stop);
     unsubscribe();
   };
-  // Outside a quarantine each decision causes a look, so the timer only covers the start and a refused no-op.
+
+  // Outside a quarantine each decision causes a check, so the timer only covers the start and a refused no-op.
   const { heartbeatMs, viewTimeoutMs } = replica.document.parameters;
   const timer = setInterval(look, inQuarantine ? heartbeatMs : viewTimeoutMs);
   const unsubscribe = replica.subscribe({ decided: expireSessions, ended: stop, fatal: stop });

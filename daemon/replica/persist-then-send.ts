@@ -105,6 +105,7 @@ export class Speaker implements Voice {
 
   #persistSoon(): void {
     if (this.#writing !== null || this.#stopped) return;
+
     const { due } = this.#persister;
     if (due === 'now') {
       // Write after the sockets are flushed (transport/connection.ts),
@@ -120,6 +121,7 @@ export class Speaker implements Voice {
     this.#lazy = null;
     this.#persisting = false;
     if (this.#writing !== null || this.#stopped || this.#persister.isEmpty) return;
+
     this.#writing = this.#write()
       .catch((error: unknown) => this.#parts.failed(error))
       .finally(() => {
@@ -131,12 +133,14 @@ export class Speaker implements Voice {
   async #write(): Promise<void> {
     const { log, guard, meter } = this.#parts;
     const write = this.#persister.begin();
+
     const writes: Promise<void>[] = [];
     if (write.records.length > 0) {
       meter.observe('synod_log_write_bytes', sizeOf(write.records));
       writes.push(this.#stores('log', this.#timed('synod_log_write_ms', log.write(write.records))));
     }
     if (write.guard) writes.push(this.#stores('guard', this.#timed('synod_guard_write_ms', guard.settle())));
+
     await Promise.all(writes);
   }
 
@@ -179,14 +183,13 @@ export class Speaker implements Voice {
     const { guard, self } = this.#parts;
     const sent = compactBlockOf(message) ?? message;
     const payload = encodePayload(sent);
-    let signature: Bytes;
-    if (message.kind === 'pre-prepare') {
-      const proposed = this.#signProposal(message);
-      if (proposed === null) return 0;
-      signature = proposed;
-    } else {
-      signature = guard.signStatement(message.kind, signedPart(message, payload));
-    }
+
+    const signature =
+      message.kind === 'pre-prepare'
+        ? this.#signProposal(message)
+        : guard.signStatement(message.kind, signedPart(message, payload));
+    if (signature === null) return 0;
+
     this.#sendFrame(to, { kind: sent.kind, payload, sender: this.#publicKeys[self]!, signature });
     return payload.length;
   }

@@ -156,6 +156,7 @@ export class Recorder implements StepRecorder {
   before(core: RecordedCore, inputs: readonly Input[], now: Millis): void {
     this.#running = null;
     if (this.#closed) return;
+
     try {
       if (this.#segment === null && this.#monotonic() < this.#resumeAt) return this.#miss();
       const step = encodeStep({ now, inputs });
@@ -170,6 +171,7 @@ export class Recorder implements StepRecorder {
     const step = this.#running;
     this.#running = null;
     if (step === null || this.#segment === null) return;
+
     try {
       this.#append(encodeStepRecord(digestOf(ready), step));
       this.#segment.steps += 1;
@@ -182,6 +184,7 @@ export class Recorder implements StepRecorder {
     const step = this.#running;
     this.#running = null;
     if (step === null || this.#segment === null) return;
+
     this.#append(encodeThrew(error, step));
     this.#segment = null;
     this.#closed = true;
@@ -191,6 +194,7 @@ export class Recorder implements StepRecorder {
   /** Starts a new segment for this core. Writes it later, because peers wait for the core's first messages. */
   enter(position: Pick<RecorderOptions, 'epoch' | 'self'>, core: RecordedCore): void {
     if (this.#closed) return;
+
     try {
       if (this.#segment !== null) this.#end('stopped', null);
       this.#options = { ...this.#options, ...position };
@@ -213,6 +217,7 @@ export class Recorder implements StepRecorder {
         this.#failed(error);
       }
     }
+
     this.#closed = true;
     this.#flush();
     await this.#writing;
@@ -247,17 +252,22 @@ export class Recorder implements StepRecorder {
       this.#end('disk-slow', null);
       return this.#pause('disk-slow', RECORDER_LIMITS.pauseMs);
     }
+
     const hasRoom = segment !== null && segment.bytes + bytes + END_BYTES_MAX <= this.#segmentBytesMax;
     if (hasRoom && segment.steps < STEPS_MAX) return true;
-    // Earlier writes are still pending.
+
+    // No new segment begins while many bytes of the previous one still wait for the disk.
     if (segment === null && this.#waiting > RECORDER_LIMITS.waitingBytesMax / 2)
       return this.#pause('disk-slow', RECORDER_LIMITS.pauseMs);
+
+    // A new segment needs a keyframe, and keyframes may take only their share of the time.
     const readyAt = this.#keyframeAt + RECORDER_LIMITS.pace * this.#keyframeMs;
     const wait = readyAt - this.#monotonic();
     if (wait > 0) {
       if (segment !== null) this.#end('paced', null);
       return this.#pause('paced', wait);
     }
+
     const keyframe = this.#keyframe(core);
     if (segment !== null) this.#end('full', keyframe);
     return keyframe === null ? this.#tooLarge('state-too-large') : this.#begin(keyframe, bytes);
@@ -284,9 +294,11 @@ export class Recorder implements StepRecorder {
     const head = { chainId, replica: self, member, software, startedAt, genesis, epoch };
     const state = encodeState(keyframe);
     const gap = { gap: this.#gap, missed: this.#missed };
+
     // The number is not known until the folder is listed, so reserve room for the largest.
     const start = encodeHead({ ...head, ...gap, number: Number.MAX_SAFE_INTEGER }).length + lengthOf(state);
     if (start + bytes + END_BYTES_MAX > this.#segmentBytesMax) return this.#tooLarge('step-too-large');
+
     this.#segment = { bytes: start, steps: 0, start };
     this.#work.push({ type: 'begin', head: { ...head, ...gap }, parts: state });
     this.#waiting += lengthOf(state);
@@ -315,12 +327,14 @@ export class Recorder implements StepRecorder {
     const code = error instanceof Error && 'code' in error ? String(error.code) : 'internal';
     this.#options.meter.count('synod_recorder_errors_total', { code });
     this.#complain({ error: String(error) }, 'write-failed');
+
     this.#segment = null;
     this.#running = null;
     this.#parts = [];
     this.#work = [];
     this.#partBytes = 0;
     this.#waiting = 0;
+
     this.#pause('write-failed', RECORDER_LIMITS.pauseMs);
     this.#miss();
   }
@@ -339,6 +353,7 @@ export class Recorder implements StepRecorder {
     this.#partBytes += bytes;
     this.#waiting += bytes;
     this.#segment!.bytes += bytes; // a segment is open
+
     if (this.#partBytes >= RECORDER_LIMITS.flushBytes) this.#flush();
     else this.#flushSoon();
   }
@@ -380,6 +395,7 @@ export class Recorder implements StepRecorder {
       const parts = work.type === 'begin' ? await this.#beginFile(work) : work.parts;
       // The file is null if an earlier write of this segment failed.
       if (work.type === 'append') await this.#file?.append(parts);
+
       this.#options.meter.count('synod_recorder_bytes_total', {}, lengthOf(parts));
       this.#waiting = Math.max(0, this.#waiting - waited);
       this.#complained = false;
@@ -392,6 +408,7 @@ export class Recorder implements StepRecorder {
     await this.#closeFile();
     const number = await this.#makeRoom();
     const parts = [encodeHead({ ...head, number }), ...state];
+
     this.#file = await folder.create(number);
     try {
       await this.#file.append(parts);
@@ -408,6 +425,7 @@ export class Recorder implements StepRecorder {
   async #makeRoom(): Promise<number> {
     const { folder, bytesMax } = this.#options;
     const segments = await folder.list();
+
     let bytes = segments.reduce((sum, segment) => sum + segment.bytes, 0);
     for (const [index, { number, bytes: freed }] of segments.entries()) {
       const isFew = segments.length - index < filesMaxOf(bytesMax);
@@ -415,6 +433,7 @@ export class Recorder implements StepRecorder {
       await folder.remove(number);
       bytes -= freed;
     }
+
     return (segments.at(-1)?.number ?? 0) + 1;
   }
 

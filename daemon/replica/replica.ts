@@ -17,7 +17,7 @@
 //   - Its epoch ends. It takes no more turns, and `leave` returns the unused input for the next replica.
 //   - It drains. It refuses new bundles, transfers leadership if it leads, finishes its writes and stops.
 //   - A write fails or the core throws. It stops at once and sends nothing more, because going on could break
-//     agreement. The subscribers hear `fatal`, and the process must end.
+//     agreement. The subscribers receive `fatal`, and the process must end.
 //
 // Example: a proposal and a status message arrive in one pass of the event loop. One turn verifies both and steps the
 // core, which asks for a record and a prepare. When the write is durable, the prepare is signed and sent, and becomes
@@ -143,18 +143,21 @@ export class Replica implements PeerEvents {
     this.view = parts;
     this.document = parts.verify.document;
     this.#head = parts.head;
+
     this.#speaker = new Speaker({
       ...parts,
       document: parts.verify.document,
       back: (inputs) => this.#loop.back(inputs),
       failed: (error) => this.#die(error),
     });
+
     const { core, verify, meter, self, log, blockSigner, clock } = parts;
     const faultyMax = quorumsOf(verify.document).f;
     const now = () => performance.now();
     const hasShares = core.primary !== undefined;
     this.#shares = hasShares ? new PeerShares({ core, faultyMax, now, stopwatch, processorPart }) : undefined;
     this.#uplinks = new UplinkWatch(core);
+
     this.#inbox = frameInbox({
       core,
       shares: this.#shares,
@@ -163,6 +166,7 @@ export class Replica implements PeerEvents {
       meter,
       refused: (from, code, kind) => this.#refused(from, code, kind, 'frame'),
     });
+
     this.#loop = new Loop({
       self,
       inbox: this.#inbox,
@@ -178,6 +182,7 @@ export class Replica implements PeerEvents {
       askLog: (request, take) => void this.#askLog(request).then(take),
       wake: () => this.#wake(),
     });
+
     this.#phases = new PhaseMeter(meter);
     this.#loopLag = new LoopLag(verify.document.parameters.heartbeatMs);
     const { sha256 } = parts.crypto;
@@ -255,11 +260,13 @@ export class Replica implements PeerEvents {
   #step(inputs: readonly Input[], now: Millis, observer?: StepObserver): Ready {
     const { core, meter, recorder } = this.#parts;
     for (const input of inputs) if (input.type === 'message') this.#sawProposed(input.signed.message);
+
     recorder?.before(core, inputs, now);
     const started = performance.now();
     const ready = this.#stepped(inputs, now, observer);
     // Record the core's unchanged output, which a replay can reproduce without a key.
     recorder?.after(ready);
+
     this.#uplinks.note(now);
     meter.observe('synod_step_ms', performance.now() - started);
     meter.observe('synod_step_inputs', inputs.length);
@@ -295,12 +302,14 @@ export class Replica implements PeerEvents {
     ];
     const told = stalls.filter(({ ms }) => ms > 0);
     for (const { what, ms } of told) this.#parts.meter.count('synod_stalled_seconds_total', { what }, ms / 1_000);
+
     const lagMs = this.#loopLag.takeUsualMs();
     return lagMs === null ? told : [...told, { type: 'lag', ms: lagMs }];
   }
 
   #refused(from: ReplicaId, code: string, kind: string, what: 'frame' | 'message'): void {
     this.#parts.meter.count('synod_refusals_total', { code, kind });
+
     // [VER-4] A later build may have sent this frame. It cost no signature check.
     if (code === 'frame-version' || code === 'frame-kind-unknown') return;
     this.#parts.logger.warn({ peer: this.#nameOf(from), code, kind }, `refused a ${what}`);
@@ -317,10 +326,12 @@ export class Replica implements PeerEvents {
   #tell(ready: Ready): void {
     for (const admission of ready.admissions) this.#admitted(admission);
     this.#reads.answered(ready.reads);
+
     // Each of these codes means that no honest replica would send the message.
     for (const { from, code, kind } of ready.refusals) this.#refused(from, code, kind, 'message');
     for (const evidence of ready.evidence) this.#parts.evidence.found(evidence);
     this.#parts.evidence.entered(ready.records);
+
     for (const event of ready.events) {
       this.#parts.meter.count('synod_events_total', { type: event.type });
       if (event.type === 'transferring-leadership') this.#isTransferring = true;
@@ -328,6 +339,7 @@ export class Replica implements PeerEvents {
       else this.#parts.logger.info(this.#withNames(event), event.type);
       for (const subscriber of this.#subscribers) subscriber.event?.(event);
     }
+
     if (ready.ended !== null) return this.#end(ready.ended);
     this.#reportLoad();
     this.#setAlarm();
@@ -337,13 +349,16 @@ export class Replica implements PeerEvents {
   #reportLoad(): void {
     const { meter, logger, clock } = this.#parts;
     if (clock.now() - this.#reported.at < SHARE_LIMITS.reportMs) return;
+
     const peers = this.throttled();
     meter.gauge('synod_uplink_full', Number(this.isUplinkFull()));
     for (const { id, name } of this.document.members) {
       if (id !== this.view.self) meter.gauge('synod_peer_throttled', Number(peers.includes(id)), { peer: name });
-      if (peers.includes(id) && !this.#reported.peers.includes(id))
+      const isNewlyThrottled = peers.includes(id) && !this.#reported.peers.includes(id);
+      if (isNewlyThrottled)
         logger.warn({ peer: name, code: 'throttled' }, 'a peer asks for more than its share, and is throttled');
     }
+
     this.#reported = { peers, at: clock.now() };
   }
 
@@ -359,7 +374,9 @@ export class Replica implements PeerEvents {
   #end(end: EpochEnd): void {
     this.#reads.close();
     this.#parts.logger.info({ epoch: end.next.epoch - 1, height: end.next.start.height }, 'the epoch has ended');
-    const written = this.#speaker.flush().then(() => !this.#stopped); // stopped: a write failed
+
+    // If the replica has stopped by the end of the flush, a write has failed.
+    const written = this.#speaker.flush().then(() => !this.#stopped);
     for (const subscriber of this.#subscribers) subscriber.ended?.(end, written);
   }
 
@@ -372,6 +389,7 @@ export class Replica implements PeerEvents {
       if (this.#alarmAt <= this.#loop.wakeAt) return;
       clearTimeout(this.#alarm);
     }
+
     this.#alarmAt = this.#loop.wakeAt;
     this.#alarm = setTimeout(
       () => {
@@ -402,6 +420,7 @@ export class Replica implements PeerEvents {
       // [SHARE-2] The request may have been queued before its peer got into debt.
       while (!this.#stopped && this.#shares?.isThrottled(to, 'bulk'))
         await pause(LOOP_LIMITS.turnMsMax, null, { ref: false });
+
       const answer = await run(timed(this.#server.reading(request, to, bytesMax), stopwatch, charge));
       const elapsed = stopwatch();
       const bytes = answer === null || this.#stopped ? 0 : this.#speaker.sendStatement(to, answer);
@@ -422,6 +441,7 @@ export class Replica implements PeerEvents {
     const certificate =
       blocks.findLast((decided) => decided.certificate !== null)?.certificate ?? this.#head.certificate;
     this.#head = { height: last.block.header.height, hash: last.block.hash, certificate };
+
     for (const { block } of blocks) {
       meter.count('synod_blocks_decided_total');
       meter.count('synod_transactions_decided_total', {}, block.header.transactionCount);
@@ -430,6 +450,7 @@ export class Replica implements PeerEvents {
       this.#phases.decided(block.header.height);
       this.#shares?.decided(block.bundles);
     }
+
     for (const subscriber of this.#subscribers) subscriber.decided?.(blocks);
   }
 
@@ -469,11 +490,13 @@ export class Replica implements PeerEvents {
       const { phase, primary } = this.view.core.explain();
       return phase === 'view-change' ? null : this.#nameOf(primary);
     };
+
     const before = leader();
     const until = performance.now() + TRANSFER_TIMEOUTS_MAX * this.document.parameters.viewTimeoutMs;
     this.#input({ type: 'transfer-leadership' });
-    const isLed = () => ![null, this.#nameOf(this.view.self)].includes(leader());
-    while (!this.#stopped && !isLed() && performance.now() < until) await pause(CHECK_MS);
+
+    const hasOtherLeader = () => ![null, this.#nameOf(this.view.self)].includes(leader());
+    while (!this.#stopped && !hasOtherLeader() && performance.now() < until) await pause(CHECK_MS);
     return { before, after: leader() };
   }
 
@@ -484,16 +507,21 @@ export class Replica implements PeerEvents {
     this.#draining = true;
     this.#isTransferring = false;
     this.#input({ type: 'transfer-leadership' });
+
     const { viewTimeoutMs } = this.document.parameters;
     const since = performance.now();
     const isBusy = (): boolean => {
       const { inFlight, phase, primary } = this.view.core.explain();
       const timeouts = (performance.now() - since) / viewTimeoutMs;
-      const isLed = phase !== 'view-change' && primary !== this.view.self;
-      return (inFlight > 0 && timeouts < 2) || (this.#isTransferring && !isLed && timeouts < 1);
+      const hasOtherLeader = phase !== 'view-change' && primary !== this.view.self;
+      const awaitsDecisions = inFlight > 0 && timeouts < 2;
+      const awaitsSuccessor = this.#isTransferring && !hasOtherLeader && timeouts < 1;
+      return awaitsDecisions || awaitsSuccessor;
     };
+
     do await pause(CHECK_MS);
     while (!this.#stopped && isBusy());
+
     await this.#speaker.flush();
     this.stop();
   }
@@ -519,9 +547,11 @@ export class Replica implements PeerEvents {
   /** A write failed, or an invariant broke: nothing is sent any more, and the process must end. */
   #die(cause: unknown): void {
     if (this.#fatal !== null) return;
+
     const error = cause instanceof Error ? cause : new Error(String(cause));
     this.#fatal = error;
     this.stop();
+
     this.#parts.logger.error({ error: error.message, name: error.name, stack: error.stack }, 'this replica must stop');
     for (const subscriber of this.#subscribers) subscriber.fatal?.(error);
   }
@@ -537,14 +567,15 @@ class ReadTracker {
   #asked = 0;
   #closed = false;
 
-  /** @param give hands the read to the core */
-  ask(give: (id: number) => void): Promise<ReadPoint> {
+  /** @param sendToCore hands the read to the core */
+  ask(sendToCore: (id: number) => void): Promise<ReadPoint> {
     if (this.#closed) return Promise.resolve({ refused: 'read-unconfirmed' });
+
     this.#asked += 1;
     const id = this.#asked;
     return new Promise((resolve) => {
       this.#waiting.set(id, resolve);
-      give(id);
+      sendToCore(id);
     });
   }
 
@@ -591,6 +622,7 @@ class PhaseMeter {
     const block = this.#blocks.get(height);
     if (block === undefined) return;
     this.#blocks.delete(height);
+
     const now = performance.now();
     if (block.preparedAt !== null)
       this.#meter.observe('synod_phase_ms', now - block.preparedAt, { phase: 'prepared-to-decided' });

@@ -39,6 +39,7 @@ export function folderAt(directory: string): RecordingFolder {
         if (error.code === 'ENOENT') return [];
         throw error;
       });
+
       const found: { number: number; bytes: number }[] = [];
       for (const name of names) {
         const number = segmentNumber(name);

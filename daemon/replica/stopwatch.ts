@@ -23,9 +23,11 @@ export function stopwatch(): () => number {
   const began = performance.now();
   if (began - reading.at > TICK_MS) reading = { at: began, usage: process.cpuUsage() };
   const before = reading.usage;
+
   return () => {
     const ms = performance.now() - began;
     if (ms <= TICK_MS) return ms;
+
     const { user, system } = process.cpuUsage(before);
     // The processor time includes other threads.
     return Math.min(ms, Math.max(TICK_MS, (user + system) / 1_000));
