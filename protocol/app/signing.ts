@@ -105,6 +105,7 @@ export function signingStep<Proved extends HighWaterMark>(
 ): SigningRecord<Proved> | null {
   const kept = stillBinding(record, documents);
   const certifiedHeight = kept.certified?.height ?? -1;
+
   switch (input.type) {
     case 'sign': {
       const { state, key, app } = input;
@@ -117,6 +118,7 @@ export function signingStep<Proved extends HighWaterMark>(
       // A state says nothing about those that were signed after a patch, or after a change of its signers' keys.
       if (marksOf(kept).some((mark) => mark.epoch > epoch)) return null;
       if (height >= firstRevoked(documents, epoch) || height < certifiedHeight) return null;
+
       if (height === kept.certified?.height && epoch === kept.certified.epoch) return record;
       return { ...kept, certified: input.state, signed: kept.signed.filter((mark) => mark.height > height) };
     }
@@ -150,6 +152,7 @@ function maySign(
   if ((app.noted ?? 0) > state.epoch) return false;
   if (state.height < app.floor || state.height > app.height) return false;
   if ((hashAt(app, state.height) ?? state.hash) !== state.hash) return false;
+
   const descends = (mark: HighWaterMark) => {
     const own = hashAt(app, mark.height);
     // If this run has no hash for a lower mark, the state has passed the mark in an earlier run.
@@ -163,8 +166,10 @@ function withMark(signed: readonly SignedMark[], { epoch, height, hash }: HighWa
   const same = signed.find((mark) => mark.height === height);
   assert(same === undefined || same.hash === hash, 'a member signs one hash for a height');
   assert(signed.length <= SIGNED_MARKS_MAX, 'the signed marks are bounded');
+
   const marks = [...signed.filter((mark) => mark !== same), { lowest: height, ...same, epoch, height, hash }];
   marks.sort((a, b) => a.height - b.height);
+
   const shared = marks.splice(Math.min(marks.length, SIGNED_MARKS_MAX) - 1);
   const highest = shared.at(-1);
   assert(highest?.epoch === epoch, 'no state of an earlier epoch lies above one of a later epoch');
@@ -201,6 +206,7 @@ export function statePause(marks: readonly HighWaterMark[], app: ExecutedState, 
   if (marks.some((mark) => mark.height >= firstChanged(documents, mark.epoch))) return 'patch';
   if (app.height >= firstOvertaken(app, documents)) return 'overtaken';
   if (app.noted === null && marks.some((mark) => mark.isDisputed && mark.height < app.height)) return 'contradicts';
+
   const own = hashAt(app, app.height);
   const contradicts = own !== undefined && marks.some((mark) => mark.height === app.height && mark.hash !== own);
   return contradicts ? 'contradicts' : undefined;
@@ -241,6 +247,7 @@ function firstChanged(documents: Documents, epoch: number): number {
   // The usual case, which the search below would make slow on a chain with many epochs.
   if (documents.slice(epoch + 1).every(({ app, skips }) => !skips && (app === undefined || isSameApp(named, app))))
     return Number.POSITIVE_INFINITY;
+
   const earlier = documents.slice(0, epoch + 1);
   const changes = documents.flatMap(({ app, skips = [] }) => [...skips, ...(app === undefined ? [] : [app])]);
   const heights = [...new Set(changes.map(({ from }) => from))].filter((height) => {

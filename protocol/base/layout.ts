@@ -26,10 +26,12 @@ let poolUsed = 0;
  */
 export function pooledBytes(size: number): Uint8Array {
   if (size > POOL_BYTES / 8) return new Uint8Array(size);
+
   if (poolUsed + size > POOL_BYTES) {
     pool = new ArrayBuffer(POOL_BYTES);
     poolUsed = 0;
   }
+
   poolUsed += size;
   return new Uint8Array(pool, poolUsed - size, size);
 }

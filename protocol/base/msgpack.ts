@@ -60,6 +60,7 @@ export function decodeMsgpack(
 ): { readonly value: WireValue } | { readonly refused: MsgpackRefusal } {
   const refused = scanMsgpack(bytes, limits);
   if (refused !== undefined) return { refused };
+
   try {
     // Use a fresh view: msgpackr adds a property to its input, and a Buffer would make every bin a Buffer.
     const value: WireValue = unpackr.unpack(new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length));
@@ -73,7 +74,7 @@ export function decodeMsgpack(
 /** Returns the canonical encoding in new memory. Throws on a number outside the subset, which is a bug. */
 export function encodeMsgpack(value: WireValue): Bytes {
   const ready = widen(value);
-  // A copy: msgpackr's result is a slice of a slab that it would keep alive.
+  // The result is copied, because msgpackr returns a slice that would keep its whole slab alive.
   const bytes = new Uint8Array(packr.pack(ready));
   if (ready !== value) int64ToUint64(bytes);
   return bytes;
@@ -83,17 +84,20 @@ export function encodeMsgpack(value: WireValue): Bytes {
 export function scanMsgpack(bytes: Bytes, { bytesMax, depthMax, valuesMax }: ScanLimits): MsgpackRefusal | undefined {
   const end = bytes.length;
   if (end > bytesMax) return 'msgpack-too-large';
+
   /** Values still to come in each open array but the innermost; never longer than depthMax. */
   const outer: number[] = [];
   let left = 1;
   let at = 0;
   let values = 0;
+
   for (;;) {
     while (left === 0) {
       const enclosing = outer.pop();
       if (enclosing === undefined) return at === end ? undefined : 'msgpack-trailing';
       left = enclosing;
     }
+
     left -= 1;
     values += 1;
     if (values > valuesMax) return 'msgpack-values';
@@ -117,9 +121,11 @@ export function scanMsgpack(bytes: Bytes, { bytesMax, depthMax, valuesMax }: Sca
       if (number < leastOf(tag)) return 'msgpack-not-minimal';
       continue;
     }
+
     if (width > 0 && number < leastOf(tag)) return 'msgpack-not-minimal';
     // Every value takes at least one byte, so no count or length can exceed the remaining bytes.
     if (number > end - at) return 'msgpack-truncated';
+
     if (isArray(tag)) {
       if (outer.length >= depthMax) return 'msgpack-depth';
       outer.push(left);
@@ -187,11 +193,13 @@ function leastOf(tag: number): number {
  */
 function isUtf8(bytes: Bytes, start: number, end: number): boolean {
   if (end - start >= 3 && bytes[start] === 0xef && bytes[start + 1] === 0xbb && bytes[start + 2] === 0xbf) return false;
+
   let at = start;
   while (at < end) {
     const first = bytes[at]!;
     at += 1;
     if (first < 0x80) continue;
+
     const more = continuationBytes(first);
     if (more === 0 || at + more > end) return false;
     if (!isSecondByte(first, bytes[at]!)) return false;
@@ -230,6 +238,7 @@ function widen(value: WireValue): Packable {
     return value > 0xffff_ffff ? BigInt(value) : value;
   }
   if (value === null || typeof value !== 'object' || value instanceof Uint8Array) return value;
+
   let changed: Packable[] | undefined;
   for (let i = 0; i < value.length; i++) {
     const before = value[i]!;
@@ -253,11 +262,13 @@ function int64ToUint64(bytes: Uint8Array): void {
       at += 9;
       continue;
     }
+
     at += 1;
     const width = Math.max(0, widthOf(tag));
     let number = tag >= 0xa0 && tag <= 0xbf ? tag & 0x1f : 0;
     for (let i = 0; i < width; i++) number = number * 256 + bytes[at + i]!;
     at += width;
+
     // Only str and bin are followed by raw bytes.
     if (isString(tag) || (tag >= 0xc4 && tag <= 0xc6)) at += number;
   }

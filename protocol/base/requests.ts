@@ -91,28 +91,35 @@ export class Requests {
     const { window } = source;
     const [oldest] = window.flights.keys();
     if (oldest === key) source.movedAt = now;
+
     const request = window.flights.get(key) ?? source.late.find((each) => each.key === key);
     if (request !== undefined) source.answerMs = now - request.sentAt;
     source.late = source.late.filter((each) => each.key !== key);
+
     window.delivered(key, now);
     return now - (request?.sentAt ?? Number.NEGATIVE_INFINITY);
   }
 
   /**
-   * [LINK-21] Returns the peers whose oldest answer had `timeoutMs`, and the time for its bytes, or for `bytesMin`. All
-   * their requests become overdue. If `oneHonest` peers have answered slowly, every peer gets more time.
+   * [LINK-21] Returns the peers whose oldest request is past its deadline, and makes all their requests overdue.
+   * The deadline is `timeoutMs` plus the time for the answer's bytes, which count as at least `bytesMin`.
+   * If `oneHonest` peers have answered slowly, every peer gets more time.
    * @param backoff the factor by which earlier misses have raised the deadline
    */
   expire(now: Millis, timeoutMs: number, oneHonest: number, bytesMin = 0, backoff = 1): ReplicaId[] {
     const overdue: ReplicaId[] = [];
     const measured = [...this.#sources.values()].map(({ answerMs }) => answerMs ?? 0).sort((a, b) => b - a);
     const slowMs = SLOW_FACTOR * (measured[oneHonest - 1] ?? 0);
+
     for (const [peer, { window, movedAt, late }] of this.#sources) {
       const [oldest] = window.flights.values();
       if (oldest === undefined) continue;
+
       const waitedMs = now - Math.max(oldest.sentAt, movedAt);
       const dueMs = timeoutMs + SHARED_FACTOR * transferMs(Math.max(oldest.bytes, bytesMin));
-      if (waitedMs < Math.max(backoff * dueMs, Math.min(slowMs, RAISE_FACTOR_MAX * dueMs))) continue;
+      const deadlineMs = Math.max(backoff * dueMs, Math.min(slowMs, RAISE_FACTOR_MAX * dueMs));
+      if (waitedMs < deadlineMs) continue;
+
       const all = [...late, ...[...window.flights].map(([key, { sentAt }]) => ({ key, sentAt }))];
       this.#sources.set(peer, {
         window: new SendWindow(),

@@ -31,6 +31,7 @@ export class SeenSignatures implements Seen {
   has(publicKey: Bytes, message: Bytes, signature: Bytes): boolean {
     // A longer signature must not pass for the one it begins with (rule (a) of crypto/rule.ts).
     if (!areSized(publicKey, signature)) return false;
+
     const entry = this.#entries.get(bucketOf(signature));
     return (
       entry?.length === KEY_BYTES + SIGNATURE_BYTES + message.length &&

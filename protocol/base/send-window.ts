@@ -107,20 +107,25 @@ export class SendWindow {
   delivered(key: number, now: Millis, queuedMs?: number): void {
     const flight = this.forget(key);
     if (flight === undefined) return;
+
     const ms = now - flight.sentAt;
     this.total = { bytes: this.total.bytes + flight.bytes, at: now };
     const rate = (this.total.bytes - flight.before.bytes) / Math.max(QUEUE_MS, now - flight.before.at);
     if (flight.bytes > BYTES_MIN) this.rates = [...this.rates, rate].slice(-SAMPLES);
+
     this.baseMs = Math.min(ms, this.baseMs ?? ms);
     if (this.isPathLonger) this.baseMs += (ms - this.baseMs) / 4;
     if (queuedMs !== undefined) this.baseMs = Math.max(0, ms - queuedMs);
     const delayMs = Math.max(0, ms - this.baseMs - this.slackMs);
     this.delays = [...this.delays, delayMs].slice(-SAMPLES);
+
     // On a long path the messages leave in bursts, which make a queue although the link is often idle.
     const targetMs = QUEUE_MS + this.baseMs / 4;
     const gain = Math.max(-1 / 2, 1 - delayMs / targetMs);
     // An unused window shows nothing about the link, and a single late acknowledgement shows no queue.
-    if (gain > 0 ? 2 * flight.load < this.bytesMax : this.queueMs <= targetMs) return;
+    const isInconclusive = gain > 0 ? 2 * flight.load < this.bytesMax : this.queueMs <= targetMs;
+    if (isInconclusive) return;
+
     const bytes = Math.round(this.bytesMax + gain * (gain > 0 ? flight.bytes : Math.min(flight.bytes, this.bytesMax)));
     this.bytesMax = Math.max(BYTES_MIN, Math.min(BYTES_MAX, bytes));
   }

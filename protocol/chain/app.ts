@@ -86,6 +86,7 @@ export function skippedAt(documents: readonly { readonly skips?: readonly Skip[]
   const latest = new Map<string, Skip>();
   for (const { skips = [] } of documents)
     for (const skip of skips) latest.set(`${skip.transaction} ${skip.from}`, skip);
+
   const applying = [...latest.values()].filter(({ from, isUndo }) => from <= height && !isUndo);
   return [...new Set(applying.map(({ transaction }) => transaction))].sort();
 }

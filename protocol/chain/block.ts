@@ -108,6 +108,7 @@ export function encodeHeader(header: BlockHeader): Bytes {
 export function decodeHeader(bytes: Bytes): BlockHeader | undefined {
   if (bytes.length !== HEADER_BYTES) return undefined;
   for (let i = 0; i < 16; i++) if (bytes[i] !== headerTag[i]) return undefined;
+
   const reader = new LayoutReader(bytes);
   reader.bytes(16);
   const header: BlockHeader = {
@@ -127,6 +128,7 @@ export function decodeHeader(bytes: Bytes): BlockHeader | undefined {
     payloadBytes: reader.u32(),
     handoverHash: asHash(reader.bytes(32)),
   };
+
   const integers = [header.epoch, header.height, header.time, header.transactionTotal];
   return integers.every(Number.isSafeInteger) ? header : undefined;
 }

@@ -37,6 +37,7 @@ export function genesisBlock({
     payloadBytes: 0,
     handoverHash: zero,
   };
+
   const headerBytes = encodeHeader(header);
   return { header, headerBytes, hash: blockHash(sha256, headerBytes), bundles: [] };
 }

@@ -182,28 +182,35 @@ export function parseGenesis(crypto: Crypto, document: Bytes, text: string): Gen
   } catch (error) {
     return refuse('(document)', `not JSON: ${error instanceof Error ? error.message : 'unreadable'}`);
   }
+
   const older = olderSchema.safeParse(json);
   if (older.success) {
     const problem = `the document names ${older.data.rules ?? 'none'}, and this version needs at least ${RULES_MIN}`;
     return { refused: 'genesis-older', field: 'rules', problem };
   }
+
   const parsed = documentSchema.safeParse(json);
   if (!parsed.success) {
     const issue = parsed.error.issues[0];
     return refuse(issue?.path.join('.') || '(document)', issue?.message ?? 'invalid');
   }
+
   const { name, protocol, rules, createdAt, members, app, parameters, policy } = parsed.data;
   if (members.length < membersMin(protocol))
     return refuse('members', `${protocol} needs at least ${membersMin(protocol)} of them`);
   const list = readMembers(crypto, members);
   if ('refused' in list) return list;
+
   const issuers = readIssuers(crypto, parsed.data.issuers ?? []);
   if ('refused' in issuers) return issuers;
+
   const problem = parameterProblem(parameters, protocol);
   if (problem !== null) return refuse(`parameters.${problem.field}`, problem.problem);
+
   const operators = list.filter(({ operatorKey }) => operatorKey !== undefined).length;
   if (policy !== undefined && policy.signatures > operators)
     return refuse('policy.signatures', `there are ${operators} operator keys`);
+
   return {
     chainId: chainIdOf(crypto.sha256, document),
     name,
@@ -232,15 +239,18 @@ function readMembers(crypto: Crypto, entries: GenesisDocument['members']): Membe
     keys.add(hex);
     return bytes;
   };
+
   const members: Member[] = [];
   for (const [index, entry] of entries.entries()) {
     const at = `members.${index}`;
     if (names.has(entry.name)) return refuse(`${at}.name`, `${entry.name} appears twice`);
     names.add(entry.name);
+
     const publicKey = readKey(`${at}.publicKey`, entry.publicKey);
     if ('refused' in publicKey) return publicKey;
     const operatorKey = entry.operatorKey === undefined ? undefined : readKey(`${at}.operatorKey`, entry.operatorKey);
     if (operatorKey !== undefined && 'refused' in operatorKey) return operatorKey;
+
     members.push({
       id: asReplicaId(index),
       name: entry.name,
@@ -305,14 +315,17 @@ export function parameterProblem(parameters: Parameters, protocol: Protocol): Pa
     const field = parameterNames.find((candidate) => candidate === issue?.path[0]) ?? '(parameters)';
     return { field, problem: issue?.message ?? 'invalid' };
   }
+
   if (parameters.bundleBytesMax > parameters.blockBytesMax)
     return { field: 'bundleBytesMax', problem: 'a bundle must fit into a block (blockBytesMax)' };
   if (parameters.transactionBytesMax + 256 > parameters.bundleBytesMax)
     return { field: 'transactionBytesMax', problem: 'a transaction must fit into a bundle (bundleBytesMax - 256)' };
+
   if (parameters.heartbeatMs * 3 > parameters.viewTimeoutMs)
     return { field: 'heartbeatMs', problem: 'at least three heartbeats must fit into viewTimeoutMs' };
   if (parameters.checkpointInterval < 2 * parameters.window && parameters.checkpointInterval < 16)
     return { field: 'checkpointInterval', problem: 'at least twice the window, or 16' };
+
   const { leaseMs, heartbeatMs, viewTimeoutMs } = parameters;
   if (leaseMs > 0 && protocol !== 'multi-paxos')
     return { field: 'leaseMs', problem: 'only a leader of multi-paxos has a lease' };

@@ -78,9 +78,11 @@ export function grantSigningBytes(chainId: Hash, change: GrantChange): Bytes {
 export function grantIn({ transactions }: Pick<Bundle, 'transactions'>): GrantChange | null {
   const [only] = transactions;
   if (transactions.length !== 1 || only?.length !== BODY_BYTES + 64 || !isGrant(only)) return null;
-  // A copy: a view would keep all of its frame in memory.
+
+  // The bytes are copied, because a view would keep their whole frame in memory.
   const reader = new LayoutReader(Uint8Array.from(only.subarray(tag.length, BODY_BYTES)));
   const change = { issuer: reader.bytes(32), epoch: reader.u64(), serial: reader.u64(), ...readRow(reader) };
+
   if (change.name !== '' && !NAME_PATTERN.test(change.name)) return null;
   // A number above 2^53 is read as NaN, and fails its comparison.
   return change.epoch >= 0 && change.serial > 0 && change.share <= SHARE_MAX && change.end <= NO_END ? change : null;
@@ -93,6 +95,7 @@ export function grantIn({ transactions }: Pick<Bundle, 'transactions'>): GrantCh
 export function isGrantValid(bundle: Pick<Bundle, 'transactions'>, crypto: Crypto, chainId: Hash): boolean {
   const transaction = bundle.transactions.find(isGrant);
   if (transaction === undefined) return true;
+
   const change = grantIn(bundle);
   const signed = concat(transaction.subarray(0, BODY_BYTES), chainId);
   return change !== null && crypto.verify(change.issuer, signed, transaction.subarray(BODY_BYTES));

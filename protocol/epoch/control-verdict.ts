@@ -41,10 +41,13 @@ export function controlVerdict(
   const transaction = transactions.find(isControl);
   if (transaction === undefined) return 'valid';
   if (transactions.length > 1) return 'invalid';
+
   const control = decodeControl(crypto.sha256, transaction);
   if ('refused' in control || judgeAuthority(epoch, control, height) !== null) return 'unfit';
+
   const caching = withSignatureCache(crypto, epoch);
   if (operatorFlaw(caching, epoch.chainId, control) !== null) return 'invalid';
+
   if ('refused' in judgeControl(epoch, control, height)) return 'unfit';
   return newKeyFlaw(caching, epoch.chainId, control) === null ? 'valid' : 'invalid';
 }

@@ -309,6 +309,7 @@ export function encodeControl({
 }: Pick<Control, 'payload' | 'signatures' | 'joins'>): Bytes {
   const rising = [...signatures].sort((a, b) => compareBytes(a.operatorKey, b.operatorKey));
   const joined = [...joins].sort((a, b) => compareBytes(a.publicKey, b.publicKey));
+
   return concat(
     controlTag,
     encodeMsgpack([
@@ -327,9 +328,11 @@ export function encodeControl({
 export function decodeControl(sha256: Sha256, transaction: Bytes): Control | WireRefusal {
   if (!isControl(transaction)) return refuse('payload-malformed', 'control', 'tag');
   if (transaction.length > CONTROL_BYTES_MAX) return refuse('field-out-of-range', 'control', '(size)');
+
   const limits = { bytesMax: CONTROL_BYTES_MAX, depthMax: 3, valuesMax: 8 + 3 * MEMBERS_MAX + 4 * CHANGES_MAX };
   const parts = decodeFields('control', transaction.subarray(controlTag.length), limits, 3, readControlParts);
   if ('refused' in parts) return parts;
+
   const body = decodeControlBody(parts.payload);
   return 'refused' in body ? body : { ...parts, digest: asHash(sha256(parts.payload)), body };
 }
@@ -345,6 +348,7 @@ function readControlParts(fields: Fields): Pick<Control, 'payload' | 'signatures
     height: item.height('height'),
     signature: item.owned('signature', 64),
   }));
+
   if (!isRising(signatures.map(({ operatorKey }) => operatorKey)))
     fields.problem.note('field-out-of-range', 'signatures.operatorKey');
   if (!isRising(joins.map(({ publicKey }) => publicKey))) fields.problem.note('field-out-of-range', 'joins.publicKey');
@@ -386,12 +390,12 @@ export function newKeyFlaw(crypto: Crypto, chainId: Hash, { body, digest, joins 
   for (const [index, { publicKey, height, signature }] of joins.entries())
     if (!crypto.verify(publicKey, joinSigningBytes(chainId, digest, height), signature))
       return { refused: 'control-signature', field: `joins.${index}` };
+
   for (const [index, change] of body.changes.entries()) {
-    if (
-      change.change === 'set-rules' &&
-      !change.statements.every((each) => isStated(crypto, chainId, body.epoch, each))
-    )
-      return { refused: 'control-signature', field: `changes.${index}.statements` };
+    const hasForgedStatement =
+      change.change === 'set-rules' && !change.statements.every((each) => isStated(crypto, chainId, body.epoch, each));
+    if (hasForgedStatement) return { refused: 'control-signature', field: `changes.${index}.statements` };
+
     const keys = ['publicKey' in change ? change.publicKey : null, 'operatorKey' in change ? change.operatorKey : null];
     for (const key of 'issuers' in change ? change.issuers : keys)
       if (key !== null && crypto.admitKey(key) !== 'ok') return { refused: 'control-key', field: `changes.${index}` };

@@ -177,13 +177,16 @@ export function decodeEpoch(sha256: Sha256, bytes: Bytes): EpochDocument | WireR
   const limits = { bytesMax: EPOCH_DOCUMENT_BYTES_MAX, depthMax: 3, valuesMax };
   const decoded = decodeMsgpack(bytes, limits);
   if ('refused' in decoded) return refuse('payload-malformed', 'epoch', '', decoded.refused);
-  const problem = new FirstError();
+
+  // An absent optional field takes no bytes, so each one is recognised by its type.
   const optional = Array.isArray(decoded.value) ? decoded.value.slice(DOCUMENT_FIELDS) : [];
   const hasApp = optional.some((field) => Array.isArray(field) && typeof field[0] === 'string');
   const hasSkips = optional.some((field) => Array.isArray(field) && Array.isArray(field[0]));
   const isClosed = Array.isArray(optional[Number(hasApp) + Number(hasSkips)]);
   const hasOwnChanges = optional.at(-1) instanceof Uint8Array;
   const count = DOCUMENT_FIELDS + Number(isClosed) + Number(hasApp) + Number(hasSkips) + Number(hasOwnChanges);
+
+  const problem = new FirstError();
   const fields = Fields.of(decoded.value, count, '', problem);
   const rules = fields.uint('rules', Number.MAX_SAFE_INTEGER, 1);
   const chainId = fields.hash('chainId');
@@ -195,6 +198,7 @@ export function decodeEpoch(sha256: Sha256, bytes: Bytes): EpochDocument | WireR
   const values = fields.values('parameters', range, (item) => item.uint('parameters'));
   const policy = fields.uint('policy', MEMBERS_MAX);
   const firstPrimary = asReplicaId(fields.uint('firstPrimary', Math.max(0, members.length - 1)));
+
   const issuers = isClosed
     ? fields.values('issuers', { min: 1, max: ISSUERS_MAX }, (item) => item.owned('issuers', 32))
     : [];
@@ -204,6 +208,7 @@ export function decodeEpoch(sha256: Sha256, bytes: Bytes): EpochDocument | WireR
   const ownChanges =
     hasOwnChanges && problem.found === undefined ? { ownChanges: readOwnChanges(fields, members) } : {};
   if (problem.found !== undefined) return refuse(problem.found.code, 'epoch', problem.found.field);
+
   // The cast is safe: every name has a value.
   const parameters = Object.fromEntries(parameterNames.map((name, i) => [name, values[i]])) as unknown as Parameters;
   const document: EpochDocument = {
@@ -243,6 +248,7 @@ function readMember(fields: Fields, index: number): Member {
   const publicKey = fields.owned('publicKey', 32);
   const operatorKey = fields.nullable((item) => item.owned('operatorKey', 32));
   const address = fields.nullable((item) => item.text('address', ADDRESS_PATTERN));
+
   return {
     id: asReplicaId(index),
     name,

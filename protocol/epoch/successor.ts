@@ -163,18 +163,22 @@ export function judgeRecovery(sha256: Sha256, epoch: EpochDocument, control: Con
   const base = recovery === null ? undefined : decodeHeader(recovery.header);
   if (recovery === null || base === undefined || !isByzantine(epoch.protocol))
     return refuse('control-recovery', 'changes.0', 'not a recovery of an epoch in Byzantine mode');
+
   const isOfEpoch = base.epoch === epoch.epoch && equalBytes(base.memberSetHash, epoch.hash);
   // [REC-31] No quorum has certified the genesis block.
   const isStart = epoch.epoch > 0 && equalBytes(blockHash(sha256, recovery.header), epoch.start.hash);
   if (!isStart && (!isOfEpoch || !equalBytes(base.chainId, epoch.chainId) || base.height <= epoch.start.height))
     return refuse('control-recovery', 'changes.0.header', `not a block of epoch ${epoch.epoch}`);
+
   const mismatch = epochMismatch(epoch, control, base.height);
   if (mismatch !== null) return mismatch;
+
   const signers = signersOf(epoch, control);
   if ('refused' in signers) return signers;
   const { quorum } = quorumsOf(epoch);
   if (signers.length < quorum)
     return refuse('control-unauthorised', 'signatures', `${signers.length} of ${quorum}, for a recovery`);
+
   const next = successorOf(epoch, control, null);
   if ('refused' in next || equalBytes(recovery.handoverHash, recoveredHash(sha256, epoch, next))) return next;
   return refuse('control-recovery', 'changes.0.handoverHash', 'not the members that the changes lead to');
@@ -220,9 +224,11 @@ export function nextEpoch(
 ): EpochDocument {
   const { chainId } = epoch;
   const start = { height: header.height, hash };
+
   // [PBFT-VC-8] The proposer of the last block goes on leading. If it leaves, the next member that stays leads.
   const fromProposer = [...epoch.members.slice(header.proposer), ...epoch.members];
   const staying = fromProposer.flatMap(({ name }) => members.find((member) => member.name === name) ?? []);
+
   return epochDocument(sha256, {
     rules,
     chainId,
@@ -251,10 +257,12 @@ export function epochMismatch(
   if (!equalBytes(body.chainId, epoch.chainId)) return refuse('control-chain', 'chainId', 'of another chain');
   if (!isOpen(epoch, body))
     return refuse('control-epoch', 'epoch', `it ends epoch ${body.epoch}, and this is epoch ${epoch.epoch}`);
+
   // The epochs between these two have the same operators, and the document does not keep their hashes.
   const named = [epoch, agreedOf(epoch)].find((each) => each.epoch === body.epoch);
   if (named !== undefined && !equalBytes(body.epochHash, named.hash))
     return refuse('control-epoch', 'epochHash', `not the epoch ${body.epoch} of this chain`);
+
   if (height !== null && body.validUntil < height)
     return refuse('control-expired', 'validUntil', `valid up to height ${body.validUntil}, and this is ${height}`);
   return null;
@@ -277,6 +285,7 @@ const hasChangedSince = ({ ownChanges }: EpochDocument, { id }: Member, since: E
 function ownChangesAfter(epoch: EpochDocument, { changes }: Pick<ControlBody, 'changes'>): OwnChanges | null {
   const owner = ownerOf(changes);
   if (owner === null) return null;
+
   const { epoch: agreed, hash } = agreedOf(epoch);
   const changedIn = epoch.members.map(({ id, name }) =>
     name === owner ? asEpoch(epoch.epoch + 1) : (epoch.ownChanges?.changedIn[id] ?? agreed),
@@ -293,10 +302,13 @@ function unauthorised(epoch: EpochDocument, control: Control, height: Height | n
   // [REC-21] A recovery names the epoch's last block, so no block may hold it.
   if (recoveryIn(body) !== null)
     return refuse('control-recovery', 'changes.0', 'a recovery is not ordered: each operator applies it locally');
+
   const signers = signersOf(epoch, control);
   if ('refused' in signers) return signers;
+
   const { need, operators } = signaturesNeeded(epoch);
   if (signers.length >= need) return null;
+
   const own = signers.find(({ name }) => name === ownerOf(body.changes));
   if (own === undefined)
     return refuse('control-unauthorised', 'signatures', `${signers.length} of ${need} (${operators} operators)`);
@@ -348,6 +360,7 @@ function draftOf(epoch: EpochDocument, body: Pick<ControlBody, 'epoch' | 'change
   };
   const ownChanges = ownChangesAfter(epoch, body);
   if (ownChanges !== null) draft.ownChanges = ownChanges;
+
   const hasChanged = (member: Member) => hasChangedSince(epoch, member, body.epoch);
   const isRecovery = recoveryIn(body) !== null;
   for (const [index, change] of body.changes.entries()) {
@@ -357,11 +370,13 @@ function draftOf(epoch: EpochDocument, body: Pick<ControlBody, 'epoch' | 'change
       return refuse('control-recovery', `changes.${index}`, 'a patch must be ordered after the recovery');
     if (change.change === 'set-rules' && body.changes.length > 1)
       return refuse('control-rules', `changes.${index}`, 'a change of the rules must be the only change');
+
     const at = `changes.${index}`;
     const refused =
       change.change === 'set-rules' ? raiseRules(draft, change, at, hasChanged) : apply(draft, change, at);
     if (refused !== null) return refused;
   }
+
   draft.members = draft.members.map((member, id) => ({ ...member, id: asReplicaId(id) }));
   return illFormed(draft) ?? draft;
 }
@@ -448,11 +463,13 @@ function raiseRules(
 ): ControlRefusal | null {
   if (rules <= draft.rules)
     return refuse('control-rules', `${at}.rules`, `rules only rise, and this epoch has rules ${draft.rules}`);
+
   const stranger = behind.find((name) => !draft.members.some((member) => member.name === name));
   if (stranger !== undefined) return refuse('control-name-unknown', `${at}.behind`, `${stranger} is not a member`);
   const { f } = quorumsOf(draft);
   if (behind.length > f)
     return refuse('control-too-many-leave', `${at}.behind`, `${behind.length} are left behind; at most ${f} may be`);
+
   const ready = new Set(statements.filter(({ known }) => known >= rules).map(({ publicKey }) => toHex(publicKey)));
   const missing = draft.members.filter(({ name, publicKey }) => !ready.has(toHex(publicKey)) && !behind.includes(name));
   // A member cannot void its statement by replacing its key: the statement of the former key stands for the member.
@@ -461,8 +478,10 @@ function raiseRules(
     const names = missing.map(({ name }) => name).join(', ');
     return refuse('control-rules-unconfirmed', `${at}.statements`, `no statement for rules ${rules} from ${names}`);
   }
+
   if (ready.size < statements.length || statements.length + behind.length !== draft.members.length)
     return refuse('control-rules', `${at}.statements`, 'each member must appear exactly once');
+
   draft.rules = rules;
   return null;
 }
@@ -496,6 +515,7 @@ function illFormed(draft: Draft): ControlRefusal | null {
       'changes',
       `${members.length} members; ${least} to ${MEMBERS_MAX} can run ${protocol}`,
     );
+
   const keys = new Set<string>();
   for (const { name, publicKey, operatorKey } of members)
     for (const key of [publicKey, operatorKey]) {
@@ -504,8 +524,10 @@ function illFormed(draft: Draft): ControlRefusal | null {
         return refuse('control-key-taken', 'changes', `${toHex(key)} of ${name} is another member's, or its other key`);
       keys.add(toHex(key));
     }
+
   const problem = parameterProblem(parameters, protocol);
   if (problem !== null) return refuse('control-parameter', problem.field, problem.problem);
+
   const { need, operators } = signaturesNeeded(draft);
   if (need > operators)
     return refuse(
@@ -513,6 +535,7 @@ function illFormed(draft: Draft): ControlRefusal | null {
       'changes',
       `${policy.signatures} needs ${need} signatures of ${operators} operators`,
     );
+
   const bytes = CONTROL_BASE_BYTES + CONTROL_SIGNATURE_BYTES * need;
   if (parameters.transactionBytesMax < bytes)
     return refuse('control-parameter', 'transactionBytesMax', `at least ${bytes}, or nobody could end the epoch again`);
@@ -535,11 +558,13 @@ function discontinuous(
   const { f } = quorumsOf(epoch);
   if (leaving > f && !isRecovery)
     return refuse('control-too-many-leave', 'changes', `${leaving} members leave or change keys; at most ${f} may`);
+
   const old = new Set(epoch.members.map(({ publicKey }) => toHex(publicKey)));
   const fresh = new Set(draft.members.map(({ publicKey }) => toHex(publicKey)).filter((key) => !old.has(key)));
   for (const [index, { publicKey }] of joins.entries())
     if (!fresh.has(toHex(publicKey)))
       return refuse('control-join-unneeded', `joins.${index}`, `${toHex(publicKey)} is not a new key`);
+
   const farthest = JOIN_INTERVALS_MAX * epoch.parameters.checkpointInterval;
   for (const key of fresh) {
     const join = joins.find(({ publicKey }) => toHex(publicKey) === key);
@@ -547,6 +572,7 @@ function discontinuous(
     if (height !== null && height - join.height > farthest)
       return refuse('control-join-far', 'joins', `${key} is ${height - join.height} blocks behind; limit: ${farthest}`);
   }
+
   return !isRecovery && same(epoch, draft) ? refuse('control-nothing', 'changes', 'they change nothing') : null;
 }
 
@@ -560,5 +586,6 @@ function same(epoch: EpochDocument, draft: Draft): boolean {
       Object.entries(parameters).sort(),
       policy.signatures,
     ]);
+
   return draft.skips === undefined && epoch.rules === draft.rules && shape(epoch) === shape(draft);
 }
