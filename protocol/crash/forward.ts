@@ -8,7 +8,8 @@ import { hexOf, type ReplicaId } from '../base/types.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import { costOf } from '../engine/mempool-limits.ts';
 import { batchBytes, leastRate, sendBatch } from '../engine/paths.ts';
-import { enqueue, nextToLeave, partOfShare, SendQueue, takeBatch } from '../engine/send-queue.ts';
+import { enqueue, nextToLeave, partOfShare, takeBatch } from '../engine/send-queue.ts';
+import { SendQueue } from '../engine/traffic-state.ts';
 import type { CrashState } from './state.ts';
 
 /** [LINK-2] Sends the waiting bundles to the leader. `leader` is null if no bundles can leave now. */

@@ -15,17 +15,17 @@
 // Each gets 78 kB/s. If the honest peer also asks for blocks, its relays get 69 kB/s, and its blocks 9 kB/s.
 
 import { QUEUE_MS } from '../base/send-window.ts';
-import type { Millis, ReplicaId } from '../base/types.ts';
+import type { ReplicaId } from '../base/types.ts';
 import type { FetchRequest, ReplicaMessage, Verified } from '../wire/replica-messages.ts';
 import { FRAME_BYTES, leastRate, showsQueue, wasFull } from './paths.ts';
 import type { SharedState } from './state.ts';
+import type { BudgetUse } from './traffic-state.ts';
 
 /**
  * The uses, with their weights in a peer's part: relays of batches; relays for which a block waits; answers to
  * catch-up requests; and small retransmissions. Relays set the rate of a lane, so they get most.
  */
-const WEIGHTS = { relay: 8, urgent: 6, answer: 1, repeat: 1 } as const;
-type Use = keyof typeof WEIGHTS;
+const WEIGHTS: Readonly<Record<BudgetUse, number>> = { relay: 8, urgent: 6, answer: 1, repeat: 1 };
 
 /** A message may leave while the debt of its use is at most what the rate pays in this time. */
 const BURST_MS = 20;
@@ -36,30 +36,10 @@ const REQUESTS = { max: 32, timeouts: 8 } as const;
 /** [BUDGET-2] The factors by which the rate rises and falls, and the T after a full uplink in which it does not rise. */
 const ADAPTION = { rise: 1.5, fall: 1 / 2, calmTimeouts: 4 } as const;
 
-export class UplinkBudget {
-  /** The rate that this uplink has shown to have room for, in bytes per ms. It counts if it exceeds a quarter of U. */
-  bytesPerMs = 0;
-  /** The bytes that each peer owes for each use. No entry is empty or 0. */
-  debts = new Map<ReplicaId, Map<Use, number>>();
-  paidAt = 0;
-  /** When the last relay or answer has left, if it has the whole uplink. */
-  freeAt = 0;
-  /** [BUDGET-4] The time that own batches still have to leave to such messages, and the end of that pause. */
-  yieldMs = 0;
-  yieldsUntil = 0;
-  /** True if a message has left, and if one has had to wait, since the rate was last adapted. */
-  isUsed = false;
-  isShort = false;
-  /** Each peer's waiting catch-up requests by their content, oldest first. */
-  requests = new Map<ReplicaId, Map<string, { readonly request: FetchRequest; readonly at: Millis }>>();
-  /** The peers for which the caller reads an answer now. */
-  reading = new Set<ReplicaId>();
-}
-
 const rateOf = (s: SharedState): number => Math.max(leastRate(s) / 4, s.budget.bytesPerMs);
 
 /** Returns the rate at which a peer's debts are paid now, for each unit of their weights. */
-const partOf = (s: SharedState, debts: ReadonlyMap<Use, number>): number =>
+const partOf = (s: SharedState, debts: ReadonlyMap<BudgetUse, number>): number =>
   rateOf(s) / s.budget.debts.size / [...debts.keys()].reduce((sum, use) => sum + WEIGHTS[use], 0);
 
 /** [BUDGET-1] Pays the debts with the time since the last step. */
@@ -83,7 +63,7 @@ export function payDebts(s: SharedState): void {
 }
 
 /** [BUDGET-1] True if a message of this use may leave for the peer. Otherwise asks for a step at the time when it may. */
-export function hasBudget(s: SharedState, peer: ReplicaId, use: Use, debtMax = BURST_MS * rateOf(s)): boolean {
+export function hasBudget(s: SharedState, peer: ReplicaId, use: BudgetUse, debtMax = BURST_MS * rateOf(s)): boolean {
   const debts = s.budget.debts.get(peer);
   const excess = (debts?.get(use) ?? 0) - debtMax;
 
@@ -99,9 +79,9 @@ export function hasBudget(s: SharedState, peer: ReplicaId, use: Use, debtMax = B
 }
 
 /** [BUDGET-1] Charges a message that leaves now. Returns when it will have left behind the send window, and be paid. */
-export function spend(s: SharedState, peer: ReplicaId, use: Use, bytes: number): number {
+export function spend(s: SharedState, peer: ReplicaId, use: BudgetUse, bytes: number): number {
   s.budget.isUsed = true;
-  const debts = s.budget.debts.get(peer) ?? new Map<Use, number>();
+  const debts = s.budget.debts.get(peer) ?? new Map<BudgetUse, number>();
   const debt = (debts.get(use) ?? 0) + bytes + FRAME_BYTES;
   s.budget.debts.set(peer, debts.set(use, debt));
 
@@ -134,7 +114,12 @@ export function yieldsUplink({ budget, uplink, out, now }: SharedState): boolean
 }
 
 /** Retransmits a signed message, and charges it. */
-export function repeat(s: SharedState, to: ReplicaId, signed: Verified<ReplicaMessage>, use: Use = 'repeat'): void {
+export function repeat(
+  s: SharedState,
+  to: ReplicaId,
+  signed: Verified<ReplicaMessage>,
+  use: BudgetUse = 'repeat',
+): void {
   s.out.resend.push({ to, signed });
   spend(s, to, use, signed.payload.length);
 }

@@ -45,10 +45,11 @@ import { genesisBlock } from '../chain/genesis-block.ts';
 import { grantIn, isGrantValid } from '../chain/grant.ts';
 import { bodyMarks } from '../chain/transaction-tree.ts';
 import { type ControlFlaw, decodeControl, isControl } from '../epoch/control.ts';
+import type { ControlRefusal } from '../epoch/control-refusal.ts';
 import { withSignatureCache } from '../epoch/control-verdict.ts';
 import { decodeEpoch, type EpochDocument, encodeEpoch, genesisEpoch } from '../epoch/document.ts';
 import { encodeHandover } from '../epoch/handover.ts';
-import { type ControlRefusal, judgeControl, nextEpoch, type Successor, verifyControl } from '../epoch/successor.ts';
+import { judgeControl, nextEpoch, type Successor, verifyControl } from '../epoch/successor.ts';
 import { controlIn, epochAfter } from '../verify/epoch-chain.ts';
 import type { BucketedSession, ClientSession, SessionKey } from './client-sessions.ts';
 import {

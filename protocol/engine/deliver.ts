@@ -20,7 +20,7 @@ import type { ChainState, Extension } from './chain-state.ts';
 import { type Checkpoints, checkpointOf, logTreeOf } from './checkpoints.ts';
 import { endsBetween } from './grants.ts';
 import type { Mempool, MempoolHost } from './mempool.ts';
-import type { SendQueue } from './send-queue.ts';
+import type { SendQueue } from './traffic-state.ts';
 
 export interface DeliveryHost {
   readonly now: Millis;

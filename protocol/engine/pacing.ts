@@ -30,14 +30,6 @@ const LAG = { usualMs: 10, factor: 8 } as const;
 /** The usual voting time is a moving average, which each block moves by its difference divided by this. */
 const VOTING_SMOOTHING = 4;
 
-export class Pacing {
-  /** [PACE-1] The usual time from accepting a block to its commit certificate. */
-  votingMs = 0;
-  /** [PACE-4] When this replica last proposed a block, and when a small block that waits is due. */
-  proposedAt = 0;
-  proposeAt = Number.POSITIVE_INFINITY;
-}
-
 export interface Pace {
   /** [PACE-6] The earliest time for a small block. */
   readonly notBefore?: number;

@@ -13,9 +13,10 @@
 
 import { isByzantine } from '../base/modes.ts';
 import { QUEUE_MS, transferMs } from '../base/send-window.ts';
-import type { Millis, ReplicaId } from '../base/types.ts';
+import type { ReplicaId } from '../base/types.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import type { SharedState } from './state.ts';
+import type { Path } from './traffic-state.ts';
 
 /** The longest round trip between honest members that the bounds of progress assume. */
 export const ROUND_TRIP_MS_MAX = 350;
@@ -32,32 +33,6 @@ const LOST_TIMEOUTS = { pbft: 20, crash: 2 } as const;
 const TURNS_PER_ROUND_TRIP = 4;
 /** [LINK-5] A full uplink is remembered for this many T. */
 const FULL_TIMEOUTS = 20;
-
-interface Path {
-  /** The flights that the peer has not acknowledged, oldest first, with the bytes of one copy. */
-  unacknowledged: { readonly flight: number; readonly bytes: number; readonly sentAt: Millis }[];
-  /** The times from the last three flights to their acknowledgements, and the shortest such time on this connection. */
-  delays: readonly number[];
-  baseMs: number;
-  /** The earliest time of the next acknowledgement to the peer. */
-  ackAt: number;
-}
-
-export class Paths {
-  byPeer = new Map<ReplicaId, Path>();
-  /** The number of the last flight, which is its key in the send window. */
-  flight = 0;
-  /** By flight in the send window: the acknowledgements that are still missing. */
-  awaited = new Map<number, number>();
-  /** The bytes that have left since the last flight, less a quarter of U. */
-  unasked = { bytes: 0, at: 0 };
-  /** By peer: the flight that this replica still has to acknowledge. */
-  acks = new Map<ReplicaId, number>();
-  /** [LINK-5] When the uplink was last full. */
-  fullAt = Number.NEGATIVE_INFINITY;
-  /** [LINK-4] How late this replica's event loop usually is. */
-  lagMs = 0;
-}
 
 export function pathTo({ paths }: SharedState, peer: ReplicaId): Path {
   const known = paths.byPeer.get(peer);

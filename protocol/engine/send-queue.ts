@@ -10,7 +10,7 @@
 import { toHex } from '../../crypto/bytes.ts';
 import { isByzantine } from '../base/modes.ts';
 import { QUEUE_MS } from '../base/send-window.ts';
-import { type Hex, hexOf, type Millis } from '../base/types.ts';
+import { hexOf, type Millis } from '../base/types.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import { blockTransactionsMax } from '../chain/genesis.ts';
 import type { UplinkLoad } from '../explanation.ts';
@@ -18,6 +18,7 @@ import { BLOCK_OPENINGS_MAX } from './client-sessions.ts';
 import { isSelfAuthorised } from './grants.ts';
 import { wasFull } from './paths.ts';
 import type { SharedState } from './state.ts';
+import type { SendQueue } from './traffic-state.ts';
 
 /** A batch of this many bytes is worth its frames and reports. */
 export const WORTHWHILE_BYTES = 8 << 10;
@@ -29,21 +30,6 @@ const FLIGHTS_MIN = 2;
 const STORE = { bundles: 6144, cost: 96 << 20 } as const;
 /** [LANE-2] The part of its share at a peer that a member fills, by the kind of its next bundle. */
 const SHARE_PART = { early: 1 / 4, usual: 1 / 2, urgent: 3 / 4 } as const;
-
-export class SendQueue {
-  /** Unsent bundles by digest, oldest first. `clients` has the same digests as a fair queue of the clients. */
-  waiting = new Map<Hex, SignedBundle>();
-  clients = new Map<string, Hex[]>();
-  /** [REQ-4] True if the oldest bundle leaves next, and false if the next client's does. */
-  isOldestNext = true;
-  waitingBytes = 0;
-  /** Signed changes and grants, which leave before all other bundles. */
-  urgent: SignedBundle[] = [];
-  /** The bundles that have left and are undecided, by digest, in the order of sending. */
-  sent = new Map<Hex, { readonly bundle: SignedBundle; readonly at: Millis }>();
-  /** [PLACE-1] The transactions of this member's users since its last report. */
-  submitted = 0;
-}
 
 /** [LANE-2] Returns the part of one peer's share of the room that so many bundles and bytes of memory take. */
 export const partOfShare = ({ members }: SharedState, { bundles, cost }: { bundles: number; cost: number }): number =>

@@ -25,17 +25,14 @@ import type { Block } from '../chain/block.ts';
 import type { Parameters } from '../chain/genesis.ts';
 import type { StallsView } from '../explanation.ts';
 import type { Status } from '../wire/replica-messages.ts';
-import { UplinkBudget } from './budget.ts';
 import type { CatchUp } from './catch-up.ts';
 import type { ChainState, Extension, ReadonlyChainState } from './chain-state.ts';
 import { Checkpoints } from './checkpoints.ts';
 import { Mempool } from './mempool.ts';
 import { CoreOutput, type NonVotingOutput } from './output.ts';
-import { Pacing } from './pacing.ts';
-import { Paths } from './paths.ts';
-import { SendQueue } from './send-queue.ts';
 import { noStalls } from './stalls.ts';
 import { type CoreOptions, startOf } from './start.ts';
+import { Pacing, Paths, SendQueue, UplinkBudget } from './traffic-state.ts';
 import { ownWall } from './wall-clock.ts';
 
 export interface SharedPeer {

@@ -19,8 +19,8 @@
 
 import type { Height, Member } from '../base/types.ts';
 import type { ControlBody } from './control.ts';
+import type { ControlRefusal } from './control-refusal.ts';
 import { agreedOf, type EpochDocument, signaturesNeeded } from './document.ts';
-import type { ControlRefusal } from './successor.ts';
 
 /** The first rules that limit the number and the size of lone changes. */
 export const LONE_LIMITS_RULES = 6;

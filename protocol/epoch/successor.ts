@@ -50,6 +50,7 @@ import {
   type Recovery,
   recoveryIn,
 } from './control.ts';
+import type { ControlCode, ControlRefusal } from './control-refusal.ts';
 import {
   agreedOf,
   type EpochDocument,
@@ -61,39 +62,6 @@ import {
 } from './document.ts';
 import { encodeHandover } from './handover.ts';
 import { checkLoneChange } from './lone-changes.ts';
-
-/** Stable codes, explained in docs/reference/wire.md. */
-export type ControlCode =
-  | 'control-chain'
-  | 'control-epoch'
-  | 'control-expired'
-  | 'control-signer-unknown'
-  | 'control-unauthorised'
-  | 'control-too-soon'
-  | 'control-name-unknown'
-  | 'control-name-taken'
-  | 'control-key-taken'
-  | 'control-member-count'
-  | 'control-parameter'
-  | 'control-policy'
-  | 'control-protocol-unknown'
-  | 'control-rules'
-  | 'control-rules-unconfirmed'
-  | 'control-nothing'
-  | 'control-too-many-leave'
-  | 'control-join-missing'
-  | 'control-join-unneeded'
-  | 'control-join-far'
-  | 'control-recovery';
-
-/** The reason why a control transaction may not end an epoch. */
-export interface ControlRefusal {
-  readonly refused: ControlCode;
-  /** The refused field, such as `changes.2.name`. */
-  readonly field: string;
-  /** A human-readable detail, such as the two compared numbers or a parameter's rule. */
-  readonly problem: string;
-}
 
 /**
  * How many checkpoint intervals a new member or key may lag.
