@@ -32,7 +32,7 @@ export interface OpenerParts extends Pick<InboxParts<Bytes>, 'refused'> {
   readonly runVerification: typeof verifyMessage;
 }
 
-/** Returns the opener of the frames that arrive in the epoch of `verify`. */
+/** Returns the decoder of the frames that arrive in the epoch of `verify`. */
 export function frameOpener({ verify, refused, runVerification }: OpenerParts): Opener<Bytes> {
   return {
     epoch: verify.epoch,

@@ -15,7 +15,7 @@
 //     replica.
 //
 // Example: node-2 signs prepares for two different blocks at one view and height. The core reports the pair, and the
-// book stores it under the piece's hash. A third prepare for that view and height is only counted. After a restart,
+// store saves it under the piece's hash. A third prepare for that view and height is only counted. After a restart,
 // `synod why` still names node-2.
 
 import { mkdir, readdir, readFile, rm, stat } from 'node:fs/promises';

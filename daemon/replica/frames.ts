@@ -1,4 +1,4 @@
-// Builds the inbox of a real replica: the loop's inbox and opener (daemon/loop/), with the metrics of both.
+// Builds the inbox of a real replica: the loop's inbox and decoder (daemon/loop/), with the metrics of both.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Core } from '../../protocol/core.ts';
