@@ -3,7 +3,7 @@
 import t from 'tap';
 import { FoundingCommands, foundingPage } from '../support/hosts/founding-page.ts';
 
-const steps = foundingPage.slice(0, foundingPage.indexOf('\n## Afterwards'));
+const steps = foundingPage.slice(0, foundingPage.indexOf('\n## Next steps'));
 
 t.test('a party types at most eleven commands, even if it is also the issuer and the assembler', async (t) => {
   const commands = new FoundingCommands().left;
