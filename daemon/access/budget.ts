@@ -17,7 +17,7 @@
 //     account, connections take turns by cost (turns.ts).
 //
 // Debts are used instead of one queue, so that an expensive request delays only its sender. Time is divided by address
-// first, because an address is the only thing that costs a stranger something. docs/reference/node.md, "Under load",
+// first, because an address is the only thing that costs a stranger something. docs/reference/node.md, "Rate limits and overload protection",
 // lists what a flood can still do.
 //
 // Invariants: a debt outlives its connection, so reconnecting does not help. A time account saves nothing while it is
