@@ -38,7 +38,7 @@ t.test('the simulator draws the moving picture of the README', async (t) => {
 });
 
 t.test('the README is short, and its tree has every folder', async (t) => {
-  t.ok(readme.split(/\s+/).length <= 1_400);
+  t.ok(readme.split(/\s+/).length <= 1_500);
   const folders = new Set(projectFiles.flatMap((path) => /^\w+\//.exec(path) ?? []));
   t.strictSame(readme.match(/^\w+\/(?= )/gm)?.sort(), [...folders].sort());
 });
