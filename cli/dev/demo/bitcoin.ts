@@ -41,7 +41,7 @@ export function parseBitcoinBlock(sha256: Sha256, bytes: Bytes): BitcoinBlock | 
 
   if (reader.problem === null && reader.at !== bytes.length) reader.fail('bytes after the last transaction');
   if (reader.problem === null && count === 0) reader.fail('no transaction');
-  if (reader.problem !== null) return { problem: `no Bitcoin block: ${reader.problem} at byte ${reader.at}` };
+  if (reader.problem !== null) return { problem: `not a Bitcoin block: ${reader.problem} at byte ${reader.at}` };
   return { hash: displayed(doubleSha256(sha256, header)), merkleRoot: header.slice(36, 68), transactions };
 }
 

@@ -178,14 +178,14 @@ export async function checkReceiptOffline(proof: Receipt, stage: Stage): Promise
 
   return [
     {
-      name: 'a receipt convinces a process that knows only the genesis document',
+      name: 'a receipt verifies in a process that knows only the genesis document',
       passed,
       detail: passed
         ? `transaction ${sha256.slice(0, 16)}... in block ${verified.data.height}, signed by ${verified.data.signers.join(', ')}`
         : `synod verify: exit code ${good.code} ${good.stderr.trim()}`,
     },
     {
-      name: 'the same receipt with one bit of the transaction changed does not',
+      name: 'the same receipt with one bit of the transaction changed is rejected',
       passed: bad.code === 3,
       detail: bad.stderr.split('\n')[0] ?? '',
     },

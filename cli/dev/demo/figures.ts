@@ -80,7 +80,7 @@ export function figuresTable(figures: Figures): string[] {
       'latency before the crash',
       `p50 ${inMs(figures.calmLatencyP50Ms)}, p99 ${inMs(figures.calmLatencyP99Ms)}, from sending a bundle to its verified receipt`,
     ],
-    ['latency of all', `p50 ${inMs(figures.latencyP50Ms)}, p99 ${inMs(figures.latencyP99Ms)}`],
+    ['overall latency', `p50 ${inMs(figures.latencyP50Ms)}, p99 ${inMs(figures.latencyP99Ms)}`],
     ['failover gap', `${inMs(figures.failoverGapMs)}, the longest time without a receipt after the kill`],
     ['view change', `${inMs(figures.viewChangeMs)} from the kill to the new view`],
     ['catch-up', `${inMs(figures.catchUpMs)} from the start of the process to the height of the others`],

@@ -119,7 +119,7 @@ export async function crashPrimary(
 
   await stage.until(() => progress.committed >= total / 2);
   const lead = watch.lead();
-  if (lead === null) throw new Complaint({ code: 'no-primary', sentence: 'no replica says who leads' });
+  if (lead === null) throw new Complaint({ code: 'no-primary', sentence: 'no replica reports a primary' });
 
   const { primary: replica, view: oldView } = lead;
   const committedThen = progress.committed;

@@ -138,14 +138,14 @@ async function perform(stage: Stage, display: Display, block: BitcoinBlock, opti
   const { bold } = display.palette;
   const bytes = block.transactions.reduce((sum, { length }) => sum + length, 0);
   const total = block.transactions.length;
-  const whatever = lies ? 'whatever one of the replicas does' : 'though one of the replicas falls silent';
+  const whatever = lies ? 'whatever one of the replicas does' : 'even if one of the replicas crashes';
 
   display.line(bold(`A replicated log that stays correct, ${whatever}`));
   display.say(
     `Bitcoin block ${block.hash.replace(/^0+/, '0..0')}: ${grouped(total)} transactions, ${grouped(bytes)} bytes`,
   );
   display.say(
-    `${n} replicas with keys of their own, ${options.protocol}, quorum ${quorum}, ${f} may ${lies ? 'fail in any way' : 'fall silent'}; files in ${stage.directory}`,
+    `${n} replicas with keys of their own, ${options.protocol}, quorum ${quorum}, ${f} may ${lies ? 'fail in any way' : 'crash'}; files in ${stage.directory}`,
   );
 
   await stage.start();
@@ -165,7 +165,7 @@ async function perform(stage: Stage, display: Display, block: BitcoinBlock, opti
     const reader = await connect({ genesis: network.genesis, replicas });
     clients.push(reader);
 
-    const paced = options.pace > 0 ? `one every ${options.pace} ms` : 'as fast as it goes';
+    const paced = options.pace > 0 ? `one every ${options.pace} ms` : 'as fast as possible';
     display.say(`a client submits them in order in ${bundles.length} bundles, ${paced}; another one follows the chain`);
     display.show(() => panelOf(stage, display, progress, total));
 
@@ -270,7 +270,12 @@ Try, in another terminal:
   npx synod submit --network ${directory} "pay 5 to bob"
   npx synod follow --network ${directory} --from newest
   npm run playground    # learn how it works, in your browser
-Ctrl-C ends it.`);
+
+Your own ledger, in any language, reads the ordered transactions with one call:
+  curl -s '${http}/v1/deliver?after=start'
+The lesson docs/learn/own-ledger.md builds such a ledger in Python, Go and Java.
+
+The demo is still running; Ctrl-C ends it.`);
 }
 
 /** Upper bounds for the overhead of a bundle and of each transaction (docs/reference/wire.md, "Bundles"). */
