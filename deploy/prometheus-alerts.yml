@@ -11,8 +11,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Users are not served, says {{ $labels.member }}"
-          description: "Run `synod why`, and do what it says."
+          summary: "Users are not served (reported by {{ $labels.member }})"
+          description: "Run `synod why`, which names the cause and the remedy."
 
       - alert: SynodServiceUnknown
         expr: >-
@@ -23,7 +23,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.member }} cannot tell whether users are served"
-          description: "This member may be cut off, or too many others are. Run `synod why`."
+          description: "This member may be disconnected, or too many other members are unreachable. Run `synod why`."
 
       - alert: SynodNobodyReports
         expr: >-
@@ -33,7 +33,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.member }} cannot be scraped, and no other member tells whether users are served"
+          summary: "{{ $labels.member }} cannot be scraped, and no other member reports whether users are served"
           description: "Run `synod why` in the node's folder."
 
       # docs/how-to/monitor.md sets up the probe that writes this series.
@@ -43,7 +43,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The probe at {{ $labels.instance }} gets no receipt on the users' road"
+          summary: "The probe at {{ $labels.instance }} gets no receipt through the public URL"
           description: "Run its `synod node probe --url` by hand, and then `synod why`."
 
       # This also catches a health status that keeps changing between troubles. A full uplink has its own rule.
@@ -57,7 +57,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Users wait longer than usual, or some are not served, says {{ $labels.member }}"
+          summary: "Users wait longer than usual, or some are not served (reported by {{ $labels.member }})"
           description: "Run `synod why`."
 
       - alert: SynodRequestsFail
@@ -90,7 +90,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.peer }} is away, says {{ $labels.member }}"
+          summary: "{{ $labels.peer }} is unreachable (reported by {{ $labels.member }})"
           description: "`synod why` gives the reason. Repair that before another member fails."
 
       - alert: SynodNoFailureTolerated
@@ -101,7 +101,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "No further member may fail, says {{ $labels.member }}"
+          summary: "One more failed member would cause an outage (reported by {{ $labels.member }})"
           description: "`synod why` names the members that do not vote, or sign no state."
 
       - alert: SynodDuplicateProcess
@@ -112,7 +112,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Two processes use the key of {{ $labels.peer }}, says {{ $labels.member }}"
+          summary: "Two processes use the key of {{ $labels.peer }} (reported by {{ $labels.member }})"
           description: "`synod why` shows their addresses. Stop one, or replace the key."
 
       - alert: SynodPeerHeldBack
@@ -123,7 +123,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.peer }} asks for more than its share, says {{ $labels.member }}"
+          summary: "{{ $labels.peer }} exceeds its rate limit (reported by {{ $labels.member }})"
           description: "If that member neither catches up nor forwards for many clients, it is faulty."
 
       - alert: SynodUplinkFull
@@ -134,7 +134,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The uplink of {{ $labels.member }} is full"
+          summary: "The uplink of {{ $labels.member }} is saturated"
           description: "Nothing is broken, but transactions may wait or be refused. Add bandwidth, or submit through other members."
 
       - alert: SynodUplinkSlow
@@ -156,7 +156,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.peer }} signed contradicting statements, says {{ $labels.member }}"
+          summary: "{{ $labels.peer }} has double-signed (equivocation) (reported by {{ $labels.member }})"
           description: "Verify the proof with `synod audit evidence`, and replace the member."
 
       - alert: SynodMemberNotVoting
@@ -167,7 +167,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.peer }} answers but rarely votes, says {{ $labels.member }}"
+          summary: "{{ $labels.peer }} answers but rarely votes (reported by {{ $labels.member }})"
           description: "Look at the log of that member."
 
       - alert: SynodBehind
@@ -178,7 +178,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.member }} is behind"
+          summary: "{{ $labels.member }} lags behind the other members"
           description: "Run `synod why`."
 
       - alert: SynodObserverCutOff
@@ -189,8 +189,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The observer {{ $labels.member }} reaches too few members, and takes no transactions"
-          description: "Ask its /readyz, and check the paths from it to the members."
+          summary: "The observer {{ $labels.member }} reaches too few members, and accepts no transactions"
+          description: "Read the observer's /readyz, and check its network connections to the members."
 
       - alert: SynodCertificateProblem
         expr: >-
@@ -211,7 +211,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.member }} is still in quarantine"
+          summary: "{{ $labels.member }} is still in quarantine, and does not vote"
           description: "Run `synod why`."
 
       # A leader that is stopped transfers leadership. With its return, that takes up to three view changes.
@@ -223,7 +223,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.member }} changes views often"
+          summary: "{{ $labels.member }} sees frequent leader changes (view changes)"
           description: "Run `synod doctor` on each host."
 
       - alert: SynodClockOff
@@ -245,7 +245,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The chain's time is ahead of the clocks, says {{ $labels.member }}"
+          summary: "The chain's time is ahead of the clocks (reported by {{ $labels.member }})"
           description: "Blocks were ordered while clocks were fast. Check NTP on all hosts."
 
       - alert: SynodDamaged
@@ -254,7 +254,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.member }} has damage that does not heal: {{ $labels.part }}"
+          summary: "{{ $labels.member }} has corrupt data that is still not repaired: {{ $labels.part }}"
           description: "Run `synod why`, which names the damaged data and the remedy."
 
       - alert: SynodDiskLostData
@@ -263,8 +263,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.member }} has found damaged data"
-          description: "Check the disk, even if the node has healed. The node's log says what was damaged."
+          summary: "{{ $labels.member }} has found corrupt data"
+          description: "Check the disk, even if the node has repaired the data. The node's log says what was damaged."
 
       - alert: SynodScrubOld
         expr: (synod_scrub_age_seconds > 7 * 86400) * on (job, instance) group_left (member) synod_member_info
@@ -296,7 +296,7 @@ groups:
           severity: warning
         annotations:
           summary: "The disk of {{ $labels.member }} is nearly full"
-          description: "Enlarge the volume, or lower retainMiB. If an application holds the log, synod why says so."
+          description: "Enlarge the volume, or lower retainMiB. If an application prevents pruning, synod why says so."
 
       - alert: SynodDiskFilling
         expr: >-
