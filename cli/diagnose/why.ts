@@ -49,12 +49,12 @@ const define = () =>
     .summary('say whether the network is healthy, and if not, why')
     .description(
       'Say whether the network is healthy and commits transactions. If not, name the cause and what to do about ' +
-        'it. Without a fault, the first word is "healthy" if a user had a success within 20 seconds, and otherwise ' +
+        'it. Without a fault, the first word is "healthy" if a user request succeeded within 20 seconds, and otherwise ' +
         '"idle". Both give exit code 0.',
     )
     .argument(
       '[subject]',
-      'instead, show how far this has come, and what it waits for: a block height, the SHA-256 of a transaction as ' +
+      'instead, trace one item, and show what it waits for: a block height, the SHA-256 of a transaction as ' +
         '`synod submit` prints it, or the digest of a bundle as `synod follow --json` prints it',
       parseSubject,
     )
@@ -96,7 +96,7 @@ async function why(subject: string | undefined, options: OptionsOf<typeof define
   const checked = await checkHealth(options);
   if (typeof checked === 'string' || checked.overview.level !== 'well') process.exitCode = EXIT.failure;
   if (typeof checked === 'string') {
-    const words = `nothing is known of the network: ${checked}`;
+    const words = `the health of the network is unknown: ${checked}`;
     return writeLine(options.json ? JSON.stringify({ healthy: false, state: 'unreachable', words }) : words);
   }
 
@@ -135,7 +135,7 @@ async function pastOf({ reader, endpoints }: HealthCheck, sinceMs: number, timeo
 }
 
 function pastLines({ incidentsFrom, incidents }: Awaited<ReturnType<typeof pastOf>>): string[] {
-  if (incidentsFrom.length === 0) return ['the past is unknown: no member gives its incidents'];
+  if (incidentsFrom.length === 0) return ['the incident history is unknown: no member reports its incidents'];
   const lines = incidents.map(({ began, ended, isOpen, felt, words, code, accordingTo }) => {
     const when = `${new Date(began).toISOString().slice(0, 19)}Z, ${age(ended - began)}${isOpen ? ' so far' : ''}`;
     const source = accordingTo.length > 0 ? `, according to ${accordingTo.join(', ')}` : '';

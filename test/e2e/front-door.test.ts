@@ -68,7 +68,7 @@ const probe = (timeout: string) =>
 
 t.test('a working probe is no evidence of users, and each broken proxy fails it', { timeout: 0 }, async (t) => {
   await eventually('the probe passes', async () => (await probe('30s')).code === 0);
-  t.match(await says(/"healthy":true,"level"/), { words: /^idle: .*no user has had a success/ });
+  t.match(await says(/"healthy":true,"level"/), { words: /^idle: .*no user request has succeeded/ });
   const cached = await post('synod-v1:noop\0\0\0');
   const faults: [RegExp, Proxy][] = [
     [/token-missing/, forwarding({ headers: {} })],

@@ -219,7 +219,7 @@ tap.test('why: two of four are stopped, and it says which; nothing is ordered, a
   const stopped = await told(/^nothing is ordered: 2 of 4 replicas answer/);
   t.equal(stopped.code, 1);
   const lines = stopped.stdout.split('\n');
-  t.match(lines[0], /3 are needed; node-1 was last heard [\d.]+ m?s ago, node-3 was last heard .* \[no-quorum\]$/);
+  t.match(lines[0], /3 are needed; node-1 was last seen [\d.]+ m?s ago, node-3 was last seen .* \[no-quorum\]$/);
   t.match(lines[1], /^ {2}do: bring back node-1 or node-3\b/);
   t.match(lines.slice(2).join('\n'), /^ {2}node-1 gives no report: .*\n {2}node-3 gives no report: .*\n$/);
   const heard = /^nothing is ordered: 2 of 4 .*\n[\s\S]*\n {2}heard: node-0: \w+ \d+/;
@@ -249,7 +249,7 @@ tap.test('why: two of four are stopped, and it says which; nothing is ordered, a
   const less = await told(/^degraded: .*\[member-away\]/);
   t.match(less, {
     code: 1,
-    stdout: /^degraded: .* node-1 was last heard .*; no further replica may fail/,
+    stdout: /^degraded: .* node-1 was last seen .*; no further replica may fail/,
   });
   await told(/is decided: block 2, index 0/, explain);
 });

@@ -356,7 +356,7 @@ t.test('a heading holds still', async (t) => {
   const flaps = [0, 1, 2, 3, 4, 5].map((i): [number, string, string?] =>
     i % 2 === 0 ? [100 * i, 'idle', 'disk-slow'] : [100 * i, 'idle'],
   );
-  const again = 'again and again, disk-slow';
+  const again = 'repeatedly, disk-slow';
   t.same(shown(...flaps, [15_000, 'idle'], [16_000, 'idle'], [17_000, 'idle']).slice(4), [
     again,
     again,

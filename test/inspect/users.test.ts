@@ -90,7 +90,7 @@ t.test("a ledger's refusal, a retry, and an answer from other nodes are service"
     t.equal(net.wait().status().level, 'well');
   const often = new Network();
   for (let i = 0; i < 5; i++) often.answer([0], three, 'busy').answer([0], three, SERVED);
-  t.match(often.status().headline, /must repeat failed requests/);
+  t.match(often.status().headline, /must retry failed requests/);
   for (let i = 0; i < 5; i++) often.answer(Array(19).fill(0), three, 'app-threw').answer([0], three, SERVED);
   t.equal(often.status().level, 'stopped', 'one success in twenty is no service');
 });
@@ -154,7 +154,7 @@ t.test('without users, the trials give the status and the margin', async (t) => 
     net.status((id) => (id === 0 ? stopped : state())),
     {
       headline:
-        /^degraded: no known user asks, and a quorum works, but the application of a does not answer at its socket; no further/,
+        /^degraded: a quorum works, and no known user sends requests, but the application of a does not answer at its socket; no further/,
       ready: [false, true, true, true],
     },
   );
@@ -272,7 +272,7 @@ t.test("[WHY-27] an observer's status begins with that observer", async (t) => {
   t.match(statusAt(serving, null, 'ECONNREFUSED'), { level: 'warning', headline: /^own cannot/, action: 'start own' });
   t.match(statusAt(hidden, null, 'timeout'), { level: 'stopped', headline: /^own cannot.*no report \(timeout\)/ });
   t.match(statusAt(serving, { reach }), { level: 'warning', headline: /^own cannot submit and deliver: .* 0 of/ });
-  t.match(statusAt(hidden, { reach }), { level: 'stopped', headline: /^nothing is known/ });
+  t.match(statusAt(hidden, { reach }), { level: 'stopped', headline: /^the health of the network is unknown/ });
   t.match(statusAt(hidden, { reach: { ...reach, isCutOff: false } }), { level: 'well', headline: /its sources/ });
 
   own.answer([0], ['ann'], 'not-granted', 'receipt').wait();

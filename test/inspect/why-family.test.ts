@@ -121,7 +121,7 @@ t.test('the leader is cut off: only the leader is named', async (t) => {
       cluster.run(ms);
       const { codes, action, words } = network(cluster);
       t.strictSame(codes, [`cut-off ${primary}`], protocol);
-      t.match(words[0], /^node-0 runs and does not hear a quorum for [\d.]+ s; the others do, 2 of 3$/);
+      t.match(words[0], /^node-0 runs and does not reach a quorum for [\d.]+ s; the others do, 2 of 3$/);
       t.strictSame(action, { code: 'connect', who: [primary], count: 1 });
       t.strictSame(codesOf(own(cluster, primary).causes), [`no-quorum ${others}`], 'as it sees it');
       t.strictSame(codesOf(own(cluster, others[0]!).causes), [`member-away ${primary}`]);
@@ -147,7 +147,7 @@ t.test('one connection to the leader is down: that connection is named, and no o
     const { words, action } = own(cluster, 2);
     t.match(
       words[0],
-      /^node-2 hears no leader for [\d.]+ s, and others do: 1 of 3 replicas says so, 2 must for another/,
+      /^node-2 reaches no leader for [\d.]+ s, and others do: 1 of 3 replicas says so, 2 must for another/,
     );
     t.strictSame(action, { code: 'connect', who: [2], count: 1 });
     cluster.run(4 * T);
@@ -174,7 +174,7 @@ t.test('an unanswered election: reports the candidate, its votes, and the missin
     t.strictSame(network(cluster).codes, ['member-away 0', 'view-change 2']);
     t.match(
       own(cluster, 2).words[0],
-      /^no leader is heard for [\d.]+ m?s: 2 of 3 replicas say so, enough to start an election$/,
+      /^no leader is reachable for [\d.]+ m?s: 2 of 3 replicas say so, enough to start an election$/,
     );
     t.equal(own(cluster, 2).ready, true, 'submissions wait for the election');
   }

@@ -79,7 +79,7 @@ t.test('each cause about connections gives the reason, and the action follows it
   const expired = west('certificate-expired');
   t.equal(
     network(expired, expired, expired, null).words,
-    'west was never heard; 3 of 4 answer, 3 are needed; the TLS certificate of west has expired | renew the TLS certificate of west',
+    'west was never seen; 3 of 4 answer, 3 are needed; the TLS certificate of west has expired | renew the TLS certificate of west',
   );
   const both = { 2: 'refused', 3: 'refused' };
   t.match(network(both, both, null, null).words, /^2 of 4 .*to east and west are refused \| bring back east or west; /);
@@ -87,14 +87,14 @@ t.test('each cause about connections gives the reason, and the action follows it
   const undialled = west('no-address');
   t.match(
     network(undialled, undialled, undialled, stale).words,
-    /^west runs and does not hear .* not accepted at west \(according to west\).*`synod recover accept` at west$/,
+    /^west runs and does not reach .* not accepted at west \(according to west\).*`synod recover accept` at west$/,
   );
   const far = { 2: 'no-answer', 3: 'no-answer' };
   const near = { 0: 'no-answer', 1: 'no-answer' };
-  t.match(network(far, far, near, near).words, /hear each other.* time out \| fix the network between/);
+  t.match(network(far, far, near, near).words, /reach each other.* time out \| fix the network between/);
   t.match(
     network({}, west('name-unknown'), {}, { 1: 'no-address' }).words,
-    /^south and west do not hear each other; the host name of west is not found \(according to south\).* \| correct the host name of west/,
+    /^south and west cannot reach each other; the host name of west is not found \(according to south\).* \| correct the host name of west/,
   );
   t.match(
     own({ 2: 'wrong-key', 3: 'no-answer' }).words,
@@ -106,7 +106,7 @@ t.test('a liar is named as the source, is outvoted, and gets nobody replaced', a
   const refused = { 3: 'refused' };
   for (const code of reasonCodes) {
     const lone = network({ 1: code }, {}, {}, {});
-    t.match(lone.words, /^north and south do not hear each other; .*\(according to north\) \|/);
+    t.match(lone.words, /^north and south cannot reach each other; .*\(according to north\) \|/);
     t.equal(lone.action?.code, 'connect');
     if (code === 'small-frames') continue; // that liar claims to hear west
     const outvoted = network({ 3: code }, refused, refused, null).words;
@@ -119,7 +119,7 @@ t.test('members that lose large packets are named, and still count as answering'
   const small = { 3: 'small-frames' };
   t.match(network(small, small, {}, { 0: 'small-frames' }), {
     state: 'idle',
-    words: /hear each other; the network to west loses large packets, and only small frames pass \| check the MTU/,
+    words: /reach each other; the network to west loses large packets, and only small frames pass \| check the MTU/,
   });
   t.match(network(small, null, null, null).words, /large packets.*\| check the MTU/, 'the reports are lost too');
   t.match(own({ 1: 'small-frames', 2: 'small-frames' }), { ready: true, words: /large packets.*\| check the MTU/ });

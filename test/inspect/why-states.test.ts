@@ -116,7 +116,7 @@ t.test('the remedy is a skip only if several members name one transaction', asyn
   const { causes, action } = network(failsAt('ee'), failsAt('ab'), failsAt('ab'), failsAt('ab'));
   t.match(
     causes.map(({ cause }) => describeCause(cause, formatter)).join(),
-    'the application of b, c and d keeps failing in block 7, at transaction ab, and is restarted after pauses',
+    'the application of b, c and d keeps failing in block 7, at transaction ab, and is restarted with a backoff',
   );
   t.has(action, { about: 'skip', transaction: 'ab' }, 'one liar does not choose the hash');
   t.equal(told(failsAt('ab'), runs('x'), runs('x'), runs('x')).at(-1), 'look 0');

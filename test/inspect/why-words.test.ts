@@ -106,7 +106,7 @@ const sentences: readonly (readonly [Cause, string])[] = [
   ],
   [
     { code: 'no-quorum', who: ids(2, 3), since: ago(3_000), ...counts },
-    '2 of 4 replicas answer, 3 are needed; east was last heard 3.0 s ago, west was never heard',
+    '2 of 4 replicas answer, 3 are needed; east was last seen 3.0 s ago, west was never seen',
   ],
   [
     { code: 'working-set', who: ids(0, 2), from: [], since: ago(7_000) },
@@ -134,13 +134,13 @@ const sentences: readonly (readonly [Cause, string])[] = [
   ],
   ...(
     [
-      ['leader', [], 2, 'no leader is heard for 1.5 s: 2 of 4 replicas say so, 3 must for one to be elected'],
-      ['leader', [], 3, 'no leader is heard for 1.5 s: 3 of 4 replicas say so, enough to start an election'],
+      ['leader', [], 2, 'no leader is reachable for 1.5 s: 2 of 4 replicas say so, 3 must for one to be elected'],
+      ['leader', [], 3, 'no leader is reachable for 1.5 s: 3 of 4 replicas say so, enough to start an election'],
       [
         'leader',
         [0],
         1,
-        'north hears no leader for 1.5 s, and others do: 1 of 4 replicas says so, 3 must for another to be elected',
+        'north reaches no leader for 1.5 s, and others do: 1 of 4 replicas says so, 3 must for another to be elected',
       ],
       [
         'promise',
@@ -181,7 +181,7 @@ const sentences: readonly (readonly [Cause, string])[] = [
   ]),
   [
     { code: 'member-away', who: ids(1), since: ago(1_500), have: 6, need: 5, of: 7 },
-    'south was last heard 1.5 s ago; 6 of 7 answer, 5 are needed',
+    'south was last seen 1.5 s ago; 6 of 7 answer, 5 are needed',
   ],
   [
     { code: 'catching-up', who: ids(3), from: ids(1), since: ago(40), height: h(12), to: h(340), chunks: null },
@@ -201,15 +201,15 @@ const sentences: readonly (readonly [Cause, string])[] = [
   ],
   [
     { code: 'behind', who: ids(3), from: ids(0, 1), since: ago(5_000), height: h(12), to: h(340), chunks: null },
-    'west is behind: at height 12 of 340, and nothing has come for 5.0 s; north and south answer and are ahead',
+    'west is behind: at height 12 of 340, and no data has arrived for 5.0 s; north and south answer and are ahead',
   ],
   [
     { code: 'behind', who: ids(3), from: ids(1), since: ago(5_000), height: h(12), to: h(340), chunks: null },
-    'west is behind: at height 12 of 340, and nothing has come for 5.0 s; south answers and is ahead',
+    'west is behind: at height 12 of 340, and no data has arrived for 5.0 s; south answers and is ahead',
   ],
   [
     { code: 'behind', who: ids(3), from: [], since: ago(5_000), height: h(12), to: h(340), chunks: null },
-    'west is behind: at height 12 of 340, and nothing has come for 5.0 s; no replica that is ahead answers',
+    'west is behind: at height 12 of 340, and no data has arrived for 5.0 s; no replica that is ahead answers',
   ],
   [
     { code: 'block-missing', who: ids(3), from: ids(0, 1, 2), since: ago(900), height: h(7) },
@@ -227,11 +227,11 @@ const sentences: readonly (readonly [Cause, string])[] = [
   ],
   [
     { code: 'clock-off', who: ids(3), since: null, offMs: 12_000 },
-    'the clock of west is 12.0 s ahead of those of the others; blocks are dated by the others',
+    'the clock of west is 12.0 s ahead of those of the others; block timestamps follow the other clocks',
   ],
   [
     { code: 'clock-off', who: ids(2, 3), since: null, offMs: 12_000 },
-    'the clocks of east and west differ from those of the others; blocks are dated by the others',
+    'the clocks of east and west differ from those of the others; block timestamps follow the other clocks',
   ],
   [
     { code: 'proposal-misdated', who: ids(3), since: null, height: h(7), offMs: -12_000 },
@@ -263,7 +263,7 @@ const sentences: readonly (readonly [Cause, string])[] = [
   ],
   [
     { code: 'primary-silent', who: ids(0), since: ago(320), view: asView(4) },
-    'north, the primary of view 4, has not been heard for 320 ms',
+    'north, the primary of view 4, has sent no message for 320 ms',
   ],
   [
     {
@@ -278,15 +278,15 @@ const sentences: readonly (readonly [Cause, string])[] = [
   ],
   [
     { code: 'stalled', who: ids(0), since: ago(320), what: 'disk', ms: 4_000 },
-    'the disk of north itself took 4.0 s, 320 ms ago: it blames nobody for that time',
+    'the disk of north itself took 4.0 s, 320 ms ago: that delay is not counted against other members',
   ],
   [
     { code: 'stalled', who: ids(0), since: ago(320), what: 'loop', ms: 700 },
-    'north itself stalled for 700 ms, 320 ms ago (event loop): it blames nobody for that time',
+    'north itself stalled for 700 ms, 320 ms ago (event loop): that delay is not counted against other members',
   ],
   [
     { code: 'member-away', who: ids(1), since: ago(1_500), have: 3, need: 3, of: 4 },
-    'south was last heard 1.5 s ago; 3 of 4 answer, 3 are needed',
+    'south was last seen 1.5 s ago; 3 of 4 answer, 3 are needed',
   ],
   [
     { code: 'throttled', who: ids(2), since: null },
@@ -341,7 +341,7 @@ const sentences: readonly (readonly [Cause, string])[] = [
     'the application is slow at south: work waits 4.0 s for it',
   ],
   [{ code: 'unproved', who: [asReplicaId(1)], since: null }, 'too few members sign the state of south'],
-  [{ code: 'not-signing', who: [asReplicaId(1)], since: null }, 'south answers and has not signed the state lately'],
+  [{ code: 'not-signing', who: [asReplicaId(1)], since: null }, 'south answers and has not signed the state recently'],
   [{ code: 'requests-fail', who: [asReplicaId(1)], since: null, answer: 'not-granted' }, 'the answer is `not-granted`'],
   [
     { code: 'app-split', who: ids(3), since: null, height: 7, groups: [ids(0, 1, 2), ids(3)], without: [], need: 3 },
@@ -355,22 +355,25 @@ const sentences: readonly (readonly [Cause, string])[] = [
     { code: 'app-code', who: ids(1), since: null },
     "the application's code at south differs from that of the others, and the chain names no application",
   ],
-  [{ code: 'recording-missing', who: ids(1), since: null }, 'no report comes from south, and the peers hear it'],
+  [
+    { code: 'recording-missing', who: ids(1), since: null },
+    'no report comes from south, but the peers receive messages from it',
+  ],
   [
     { code: 'cut-off', who: ids(0), since: ago(9_000), have: 3, need: 3, of: 4 },
-    'north runs and does not hear a quorum for 9.0 s; the others do, 3 of 4',
+    'north runs and does not reach a quorum for 9.0 s; the others do, 3 of 4',
   ],
   [
     { code: 'split', who: ids(2, 3), since: ago(9_000), have: 4, need: 3, of: 4, groups: [ids(0, 1), ids(2, 3)] },
-    '4 of 4 replicas run, and no 3 of them hear each other for 9.0 s: {north and south} {east and west}',
+    '4 of 4 replicas run, and no 3 of them reach each other for 9.0 s: {north and south} {east and west}',
   ],
   [
     { code: 'link-down', who: ids(0, 3), since: null, pairs: [[asReplicaId(0), asReplicaId(3)]] },
-    'north and west do not hear each other',
+    'north and west cannot reach each other',
   ],
   [
     { code: 'observer-cut-off', who: ids(4), since: null, have: 2, need: 3, of: 4 },
-    'this observer takes no transactions: 2 of 4 members answer it, 3 are needed, and no source reaches them',
+    'this observer accepts no transactions: 2 of 4 members answer it, 3 are needed, and no source reaches them',
   ],
   [{ code: 'unreachable', who: ids(0, 1, 2, 3), since: null }, 'north, south, east and west cannot be reached'],
 ];
@@ -501,7 +504,7 @@ t.test('[NET-8] an observer that is behind does not say that the members are sil
       { code: 'behind', who: ids(4), from: [], since: null, height: h(0), to: h(60), chunks: null },
       observer,
     ),
-    'this node is behind: at height 0 of 60, and nothing has come; its link is too slow for the next blocks, or its source withholds them',
+    'this node is behind: at height 0 of 60, and no data has arrived; its connection is too slow for the next blocks, or its source withholds them',
   );
 });
 
@@ -540,7 +543,7 @@ t.test('headlines, waits, peers, ages', async (t) => {
   );
   t.equal(
     describeWait(wait('leader'), formatter),
-    'leader: none is heard, as 1 say and 3 must, missing east and west, for 100 ms',
+    'leader: none is reachable, as 1 say and 3 must, missing east and west, for 100 ms',
   );
   const leaderless = { ...explanation, waits: [wait('leader')] };
   t.equal(describePosition(leaderless, formatter), 'at height 9, without a leader');
@@ -554,9 +557,9 @@ t.test('headlines, waits, peers, ages', async (t) => {
   );
   t.equal(
     describePeer({ ...peer, votes: { heard: 14, of: 16, silentSince: null } }, formatter),
-    'south: prepare 40 ms ago, at height 3 in view 0, 14 of 16 votes heard',
+    'south: prepare 40 ms ago, at height 3 in view 0, 14 of 16 votes received',
   );
-  t.equal(describePeer({ ...peer, heardAt: null }, formatter), 'south: nothing was ever heard');
+  t.equal(describePeer({ ...peer, heardAt: null }, formatter), 'south: no message was ever received');
   t.strictSame([-5, 0, 999, 1_000, 119_900, 120_000, 7_200_000, 400_000_000].map(age), [
     '0 ms',
     '0 ms',
@@ -1024,7 +1027,7 @@ t.test('HTTP APIs that lie, are slow, or are unreachable give a code, and their 
       synod(['why', '1', ...args]),
     ]);
     t.equal(exit, 1, code);
-    t.match(stdout, new RegExp(`^nothing is known of the network: http://127[ -~]*\\[${code}\\]\\n$`));
+    t.match(stdout, new RegExp(`^the health of the network is unknown: http://127[ -~]*\\[${code}\\]\\n$`));
     t.equal(explained.code, 4);
     t.match(explained.stderr, /^synod: [ -~]* \[no-replica-answers\]\n {2}`synod why` says which members run\.\n$/);
   }

@@ -105,7 +105,7 @@ t.test('the primary is cut off: only the primary is named', async (t) => {
   t.ok(order(cluster, client, [1, 2, 3]), 'the others have another primary');
   const { codes, action, words } = network(cluster);
   t.strictSame(codes, ['cut-off 0']);
-  t.match(words[0], /node-0 runs and does not hear a quorum for [\d.]+ s; the others do, 3 of 4/);
+  t.match(words[0], /node-0 runs and does not reach a quorum for [\d.]+ s; the others do, 3 of 4/);
   t.strictSame(action, { code: 'connect', who: [0], count: 1 });
   t.strictSame(codesOf(own(cluster, 0).causes), ['no-quorum 1,2,3'], 'as it sees it');
   t.strictSame(codesOf(own(cluster, 1).causes), ['member-away 0']);

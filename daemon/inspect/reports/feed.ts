@@ -84,7 +84,9 @@ const member = z
       .object({
         tripsMs: z.array(int.nullable()).describe('The round trip to each member, in the order of `members`.'),
         receiptMs: int.nullable().describe('The time that the network alone needs for a receipt at this member.'),
-        betterPrimary: text.nullable().describe('The member to which the lead will move, if the figures stay.'),
+        betterPrimary: text
+          .nullable()
+          .describe('The member that will become the primary, if the latencies stay the same.'),
       })
       .optional()
       .describe("From the member's own report, under PBFT."),
@@ -121,7 +123,7 @@ export const networkOverviewSchema = z.object({
   level: z.enum(['well', 'warning', 'stopped']).describe('With a warning there is a cause, but no outage.'),
   headline: text.describe('The sentence of `synod why`.'),
   action: text.nullable(),
-  service: service.describe('What users get.'),
+  service: service.describe('The health status for users.'),
   state: z
     .object({ certified: int.nullable(), waitingMs: int })
     .nullable()
@@ -137,7 +139,7 @@ export const networkOverviewSchema = z.object({
   head: z.object({ height: int, hash: text }),
   waiting: z.object({ bundles: int, oldestMs: int.nullable() }).describe('The bundles in the mempool.'),
   accusations: findings.describe('Codes: proven-faulty, accused, false-report, disputed-report, fork.'),
-  warnings: findings.describe('Future trouble. Codes: disk, clock, versions, keys, proofs-swell, own-changes-limit.'),
+  warnings: findings.describe('Early warnings. Codes: disk, clock, versions, keys, proofs-swell, own-changes-limit.'),
   changes: z.array(change),
 });
 

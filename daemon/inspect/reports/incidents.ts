@@ -55,10 +55,10 @@ const incidentSchema = z.object({
   began: time,
   ended: time.describe('The last time at which the trouble was seen.'),
   level: z.enum(['warning', 'stopped']),
-  code: z.string().max(64).describe('The cause that led for the longest time.'),
+  code: z.string().max(64).describe('The cause that ranked first for the longest time.'),
   who: z.array(z.string().max(64)).max(WHO_MAX),
   words: z.string().max(WORDS_MAX),
-  service: z.enum(serviceCodes).nullable().describe('The worst that users got. Null while the node did not run.'),
+  service: z.enum(serviceCodes).nullable().describe('The worst health status. Null while the node did not run.'),
   waitedMs: count.describe('The longest wait.'),
   unserved: count.describe('The most users that were not served at one time.'),
 });
@@ -68,7 +68,7 @@ export const incidentListSchema = z.object({ at: time, incidents: z.array(incide
 
 const told = incidentSchema.extend({
   isOpen: z.boolean(),
-  felt: z.string().describe('What users got, in words.'),
+  felt: z.string().describe('The impact on users, as a sentence.'),
   accordingTo: z.array(z.string()).describe('The members that report the incident, if they are too few to confirm it.'),
 });
 export const toldIncidentsSchema = incidentListSchema.extend({ incidents: z.array(told) });
@@ -325,9 +325,9 @@ function joined(event: ToldIncident, part: ToldIncident): ToldIncident {
 }
 
 const FELT: Record<ServiceCode, string> = {
-  idle: 'a quorum worked, and no user asked',
+  idle: 'a quorum worked, and no user sent requests',
   served: 'users were served',
-  lapsed: 'known users stayed away',
+  lapsed: 'known users stopped sending requests',
   slow: 'service was slow',
   partial: 'some users were not served',
   unknown: 'it is unknown whether users were served',

@@ -200,9 +200,9 @@ export class Overview {
     // If the members refuse this reader's key, say so, or a healthy network would look like an outage.
     // More than f must refuse, so that faulty members cannot hide the health status.
     if (refusing.length > quorumsOf(document).f) {
-      const words = `reading is closed to this key at ${refusing.join(', ')}`;
+      const words = `this key has no read permission at ${refusing.join(', ')}`;
       const causes = [toldOf({ code: 'read-refused', who: refusing, words })];
-      return { ...found, code: 'unknown', words: 'nothing is known of the network', isOutage: false, causes };
+      return { ...found, code: 'unknown', words: 'the health of the network is unknown', isOutage: false, causes };
     }
 
     // A member that only this health checker cannot use comes last, because the network is not affected.
@@ -267,7 +267,7 @@ const problemIn = ({ report, problem }: MemberAnswer): string =>
   report ? `its report of epoch ${report.explanation.epoch} is ignored` : printable(problem);
 
 function unheardOf(name: string, answers: Answers): Finding {
-  const words = `${name} gives no signed report (${problemIn(answers.get(name)!)}), although its peers hear it`;
+  const words = `${name} gives no signed report (${problemIn(answers.get(name)!)}), although its peers receive its messages`;
   return { code: 'report-missing', who: [name], words };
 }
 
@@ -286,7 +286,7 @@ function remedyOf({ code, who: [name] }: Finding): string {
   if (code === 'read-refused')
     return "run this in a member's folder as its user, with --passphrase-file if its node has never run; or give --key with a key that has a grant";
   if (code === 'damaged') return `at ${name}, ${remedyFor('promises')}`;
-  if (code === 'fork') return 'stop the clients, and find the culprits with `synod audit forks`';
+  if (code === 'fork') return 'stop the clients, and find the faulty members with `synod audit forks`';
   if (code === 'accused') return `verify the evidence of ${name} with \`synod audit evidence\``;
   if (code === 'report-missing') return `check the address and the log of ${name}`;
   return `do not trust the page of ${name}; examine its host, and replace the member if it was tampered with`;

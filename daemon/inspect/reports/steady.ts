@@ -71,7 +71,7 @@ export class Steady {
     const flapping = [...this.#seen.values()].filter(({ returns }) => returns >= 2).map(({ told }) => told);
     const others = causes.filter((told) => !flapping.includes(told));
     const position = others.findIndex((each) => !isRoot(each));
-    const marked = flapping.map((told) => ({ ...told, words: `again and again, ${told.words}` }));
+    const marked = flapping.map((told) => ({ ...told, words: `repeatedly, ${told.words}` }));
     return others.toSpliced(position < 0 ? others.length : position, 0, ...marked);
   }
 }

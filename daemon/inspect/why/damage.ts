@@ -11,13 +11,14 @@ export const damageParts = {
       'keep the log for `synod audit forks`, since two histories are signed; `synod node repair --log` then sets the log aside',
   },
   rollback: {
-    noun: 'the memory of votes',
+    noun: 'the record of votes',
     remedy: 'stop any second process with this key, and run `synod node repair`',
   },
   'sign-state': { noun: 'the sign-state', remedy: 'stop the node, and run `synod node repair`' },
   promises: {
     noun: 'the undecided part of the log',
-    remedy: 'give the member a new key (`synod change member rotate`), if this lasts while the others decide',
+    remedy:
+      'give the member a new key (`synod change member rotate`), if the problem persists while the other members decide blocks',
   },
   'signed-states': {
     noun: 'the record of signed states',
@@ -59,10 +60,10 @@ export type Damage = z.output<typeof damageSchema>;
 
 /** Returns a sentence such as "the log of node-1 is damaged (body 7: checksum)". */
 export const describeDamage = ({ part, what, isHealed }: Omit<Damage, 'at'>, node: string): string =>
-  `${damageParts[part].noun} of ${node} ${isHealed ? `was damaged (${what}), and is whole again` : `is damaged (${what})`}`;
+  `${damageParts[part].noun} of ${node} ${isHealed ? `was damaged (${what}), and has been repaired` : `is damaged (${what})`}`;
 
 export const remedyFor = (part: DamagePart): string =>
-  damageParts[part].remedy ?? 'check the disk; a running node repairs this by itself, if any node has a sound copy';
+  damageParts[part].remedy ?? 'check the disk; a running node repairs this by itself, if any node has an intact copy';
 
 /** [DMG-7] The reason why the report of a member that only observes is of no further use. */
 export const WITHOUT_PROMISES = 'without-promises';

@@ -80,7 +80,7 @@ export function healthStatusOf({ code, words, isOutage, causes, margin, activity
   const action = first?.action?.words ?? null;
   const told = (level: 'well' | 'warning' | 'stopped', headline: string) => ({ level, headline, action });
   const isServed = code === 'idle' || code === 'served';
-  const good = code === 'served' ? 'users are served' : 'no known user asks, and a quorum works';
+  const good = code === 'served' ? 'users are served' : 'a quorum works, and no known user sends requests';
   if (isServed) {
     if (first === undefined) return told('well', describeFaultless(activity, words));
 

@@ -23,10 +23,10 @@ export const codeRemedies: Record<NonNullable<Action['about']>, string> = {
   code: 'have the operators sign the new code (`synod change app switch`), or give {all} the signed code and restart the application',
   overtaken: `at {all}: ${rebuild}`,
   patch:
-    'ask again in a minute; if all members run and no state is certified by then, undo the patch (`synod change app switch --undo`)',
+    'check again in a minute; if all members run and no state is certified by then, undo the patch (`synod change app switch --undo`)',
   contradicts: `give {all} code that executes old blocks as before (\`synod app check\`); then ${rebuild}; if no state has a quorum, have \`synod change app switch VERSION --patch\` signed`,
   stopped:
-    'read the error in the logs of {all}; if one block stops every application, ask again in some minutes for a transaction to skip, or install code with a new version, and have `synod change app switch VERSION --patch` signed',
+    'read the error in the logs of {all}; if one block stops every application, check again in a few minutes for a transaction to skip, or install code with a new version, and have `synod change app switch VERSION --patch` signed',
   skip: 'run `synod change app skip {transaction} --out skip.json`, and have the operators sign and submit that file (`synod change`)',
   unnamed:
     'give {all} the same code as the others; before an upgrade, name the application (`synod change app switch`)',

@@ -106,7 +106,7 @@ const explanationSchema = z.object({
     .object({
       tripsMs: z.array(count.nullable()).max(128).describe('The round trip to each member, by id.'),
       receiptMs: count.nullable().describe('The time that the network alone needs for a receipt at this member.'),
-      betterPrimary: id.nullable().describe('The member to which the lead will move, if the figures stay.'),
+      betterPrimary: id.nullable().describe('The member that will become the primary, if the latencies stay the same.'),
     })
     .optional(),
   proven: ids,
@@ -168,7 +168,7 @@ export const reportSchema = z.object({
       certified: count.nullable(),
       waitingMs: count,
       lagMs: count.optional().describe('How long a block or a query waits for the application.'),
-      failingMs: count.optional().describe('How long the trial of the application has failed; 0 if it passes.'),
+      failingMs: count.optional().describe('How long the self-test of the application has failed; 0 if it passes.'),
       unsigned: ids.optional().describe("The members that have not lately signed this node's state."),
       /** This node's own hashes at some recent heights. */
       hashes: z

@@ -52,7 +52,7 @@ const requestsSchema = z.object({
 });
 
 const activitySchema = z.object({
-  lastSuccessMsAgo: count.nullable().describe("Null if no user has had a success since the node's start."),
+  lastSuccessMsAgo: count.nullable().describe("Null if no user request has succeeded since the node's start."),
   refusals: z
     .array(z.object({ code: name, count, firstMsAgo: count, lastMsAgo: count }))
     .max(LISTED_REFUSALS)
@@ -63,7 +63,7 @@ export const serviceSchema = z.object({
   waitingMs: count.describe('The wait of the oldest submission that could be ordered.'),
   quietMs: count.nullable().describe('The time since a block with submissions was decided here.'),
   writeMs: count.describe('The longest synced write of the last seconds.'),
-  answer: name.optional().describe('The commonest recent answer that was no service, also to strangers.'),
+  answer: name.optional().describe('The most frequent recent error, also for unauthenticated clients.'),
   activity: activitySchema.optional().describe('Release 0.4 does not send this.'),
   readers: z
     .object({ name, open: count })

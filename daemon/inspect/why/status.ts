@@ -42,7 +42,7 @@ export const statusOf = (reports: Reports, margin: Margin): ServiceStatus =>
 /** Returns the status if nothing can be ordered, or nothing is known. Otherwise null. */
 function unordered(reports: Reports): ServiceStatus | null {
   const { doubt } = reports.input;
-  if (reports.all.length === 0) return outage('unknown', 'nothing is known of the network');
+  if (reports.all.length === 0) return outage('unknown', 'the health of the network is unknown');
 
   const able = reports.all.filter((each) => isAble(reports, each));
   const unable = reports.all.filter((each) => !able.includes(each));
@@ -125,7 +125,7 @@ function delayed(reports: Reports): ServiceStatus | null {
 
   const retrying = reports.users.flatMap((each) => each.retrying);
   if (retrying.length > 0)
-    return slow(`${usersOf(reports, retrying)} (${listed(distinct(retrying, 'name'))}) must repeat failed requests`);
+    return slow(`${usersOf(reports, retrying)} (${listed(distinct(retrying, 'name'))}) must retry failed requests`);
 
   if (reports.leaveNoQuorum(reports.all.filter(({ report }) => report.app?.stage === 'starting')))
     return { code: 'slow', words: 'users must wait for the applications' };

@@ -88,7 +88,7 @@ export function describeFaultless(activity: Activity | undefined, position: stri
 export function describeActivity({ lastSuccessMsAgo, refusals }: Activity): string {
   const success =
     lastSuccessMsAgo === null
-      ? 'no user has had a success since the last start'
+      ? 'no user request has succeeded since the last start'
       : `the last success was ${age(lastSuccessMsAgo)} ago`;
   const answers = refusals.map(
     ({ code, count, lastMsAgo }) => `\`${code}\` (at least ${counted(count, 'time')}, last ${age(lastMsAgo)} ago)`,
@@ -192,7 +192,7 @@ function describeWithoutReasons(cause: Cause, formatter: Formatter): string {
     case 'no-quorum':
       return `${cause.have} of ${cause.of} replicas answer, ${cause.need} are needed; ${lastHeard(cause.who, formatter)}`;
     case 'observer-cut-off':
-      return `this observer takes no transactions: ${cause.have} of ${cause.of} members answer it, ${cause.need} are needed, and no source reaches them`;
+      return `this observer accepts no transactions: ${cause.have} of ${cause.of} members answer it, ${cause.need} are needed, and no source reaches them`;
     case 'working-set': {
       const any = named(cause.who, formatter, 'or');
       const why = 'only the latest working set knows what was chosen';
@@ -215,10 +215,10 @@ function describeWithoutReasons(cause: Cause, formatter: Formatter): string {
       return `${who()} is catching up: at height ${cause.height} of ${cause.to}${chunksOf(cause)}${asks}${gained}`;
     }
     case 'behind': {
-      const stuck = `${who()} is behind: at height ${cause.height} of ${cause.to}${chunksOf(cause)}, and nothing has come${lasting}`;
+      const stuck = `${who()} is behind: at height ${cause.height} of ${cause.to}${chunksOf(cause)}, and no data has arrived${lasting}`;
       // An observer has no peers to name. If too few members answered it, the cause would be `observer-cut-off`.
       if (formatter.isObserver)
-        return `${stuck}; its link is too slow for the next blocks, or its source withholds them`;
+        return `${stuck}; its connection is too slow for the next blocks, or its source withholds them`;
       const ahead = `${answer(cause.from)} and ${cause.from.length === 1 ? 'is' : 'are'} ahead`;
       return cause.from.length === 0
         ? `${stuck}; no replica that is ahead answers`
@@ -243,7 +243,7 @@ function describeWithoutReasons(cause: Cause, formatter: Formatter): string {
     case 'unproved':
       return `too few members sign the state of ${who()}`;
     case 'not-signing':
-      return `${who()} ${answer(cause.who)} and ${has(cause.who)} not signed the state lately`;
+      return `${who()} ${answer(cause.who)} and ${has(cause.who)} not signed the state recently`;
     case 'requests-fail':
       return cause.answer === 'app-threw'
         ? 'the application throws (`app-threw`)'
@@ -263,7 +263,7 @@ function describeWithoutReasons(cause: Cause, formatter: Formatter): string {
         : `${disks} nearly full; with ${cause.lowMax + 1} such disks, submissions are refused`;
     }
     case 'clock-off': {
-      const blocks = 'blocks are dated by the others';
+      const blocks = 'block timestamps follow the other clocks';
       return cause.who.length === 1
         ? `the clock of ${who()} is ${apart(cause.offMs)} those of the others; ${blocks}`
         : `the clocks of ${who()} differ from those of the others; ${blocks}`;
@@ -277,13 +277,13 @@ function describeWithoutReasons(cause: Cause, formatter: Formatter): string {
     case 'checkpoint-missing':
       return `nothing is proposed before the checkpoint at ${cause.height}, which has ${cause.have} of ${cause.of} signatures${lasting}, ${cause.need} are needed; ${who()} ${answer(cause.who)} and ${has(cause.who)} not signed`;
     case 'primary-silent':
-      return `${who()}, the primary of view ${cause.view}, has not been heard${lasting}`;
+      return `${who()}, the primary of view ${cause.view}, has sent no message${lasting}`;
     case 'primary-slow':
       return `${who()}, the primary of view ${cause.view}, lets bundles wait too long: it was late for ${age(cause.lateMs)}, and at ${age(cause.lateMsMax)} it is suspected`;
     case 'stalled':
       return cause.what === 'disk'
-        ? `the disk of ${who()} itself took ${age(cause.ms)}${ago(cause.since, formatter)}: it blames nobody for that time`
-        : `${who()} itself stalled for ${age(cause.ms)}${ago(cause.since, formatter)} (event loop): it blames nobody for that time`;
+        ? `the disk of ${who()} itself took ${age(cause.ms)}${ago(cause.since, formatter)}: that delay is not counted against other members`
+        : `${who()} itself stalled for ${age(cause.ms)}${ago(cause.since, formatter)} (event loop): that delay is not counted against other members`;
     case 'two-proposals':
       return `${who()}, the primary, has proposed two blocks for height ${cause.height}: ${named(cause.from, formatter)} ${cause.from.length === 1 ? 'votes' : 'vote'} for another one`;
     case 'proven-faulty':
@@ -307,14 +307,14 @@ function describeWithoutReasons(cause: Cause, formatter: Formatter): string {
     case 'member-away':
       return `${lastHeard(cause.who, formatter)}; ${cause.have} of ${cause.of} answer, ${cause.need} are needed`;
     case 'recording-missing':
-      return `no report comes from ${who()}, and the peers hear ${cause.who.length === 1 ? 'it' : 'them'}`;
+      return `no report comes from ${who()}, but the peers receive messages from ${cause.who.length === 1 ? 'it' : 'them'}`;
     case 'cut-off':
-      return `${who()} ${cause.who.length === 1 ? 'runs and does' : 'run and do'} not hear a quorum${lasting}; the others do, ${cause.have} of ${cause.of}`;
+      return `${who()} ${cause.who.length === 1 ? 'runs and does' : 'run and do'} not reach a quorum${lasting}; the others do, ${cause.have} of ${cause.of}`;
     case 'split':
-      return `${cause.have} of ${cause.of} replicas run, and no ${cause.need} of them hear each other${lasting}: ${describeGroups(cause.groups, formatter)}`;
+      return `${cause.have} of ${cause.of} replicas run, and no ${cause.need} of them reach each other${lasting}: ${describeGroups(cause.groups, formatter)}`;
     case 'link-down':
       return cause.pairs
-        .map(([a, b]) => `${formatter.nameOf(a)} and ${formatter.nameOf(b)} do not hear each other`)
+        .map(([a, b]) => `${formatter.nameOf(a)} and ${formatter.nameOf(b)} cannot reach each other`)
         .join(', ');
     case 'unreachable':
       return `${who()} cannot be reached`;
@@ -335,9 +335,9 @@ function describeElection(
   if (stage === 'leader') {
     const said = `${have} of ${of} replicas ${have === 1 ? 'says' : 'say'}`;
     if (who.length > 0)
-      return `${named(who, formatter)} hears no leader${lasting}, and others do: ${said} so, ${need} must for another to be elected`;
+      return `${named(who, formatter)} reaches no leader${lasting}, and others do: ${said} so, ${need} must for another to be elected`;
     const next = have >= need ? 'enough to start an election' : `${need} must for one to be elected`;
-    return `no leader is heard${lasting}: ${said} so, ${next}`;
+    return `no leader is reachable${lasting}: ${said} so, ${next}`;
   }
   const [votes, done] = stage === 'vote' ? ['votes', 'voted'] : ['promises', 'promised'];
   return `no leader is elected: ${owner} is a candidate in view ${view} and has ${have} of ${of} ${votes}${lasting}, ${need} are needed${lack(done)}`;
@@ -361,7 +361,7 @@ const remedies: Record<ActionCode, string> = {
     'replace {all}: add another member first, then remove {all} (`synod change member add`, `synod change member remove`)',
   stop: 'stop the second process of {all}; if its operator did not start it, replace the key (`synod change member rotate`)',
   spread: 'give a heavy reader a token of its own, or move the readers of {all} to observers',
-  widen: 'nothing is broken; for a higher rate, give {all} more bandwidth, or submit through other members',
+  widen: 'nothing is broken; for more throughput, give {all} more bandwidth, or submit through other members',
   uplink: 'give {all} more bandwidth, or lower the parameter (`synod change param set uplinkMbit=N`)',
   rebuild:
     'give {all} the same deterministic application as the others (`synod app check`); then stop {all}, run `synod app set-aside`, and start again',
@@ -373,7 +373,7 @@ const remedies: Record<ActionCode, string> = {
     'enlarge the volume of {all} and set `retainBlocks` to "all" without `retainMiB`, or give the application `export` and `import`; `pruneWithoutSnapshots` frees space too, but then no backup holds the state',
   repair: 'at {all}, {how}',
   store:
-    "enlarge the volume of {all}, or get the application going (see the node's log); lower limits free nothing until then",
+    "enlarge the volume of {all}, or repair the application (see the node's log); lower retention limits free no space until then",
   run: 'start {any} with the application (`appSocket`, or `--app` in development)',
   submit: 'submit transactions if the network is idle: new blocks end the quarantine',
   wait: 'nothing yet: this will resolve itself, or another cause will appear',
@@ -399,9 +399,9 @@ function detailOf({ code, reason, about, answer, part, transaction = '' }: Actio
 /** Describes a peer's last message, and how many of its recent votes arrived. */
 export function describePeer(peer: PeerView, formatter: Formatter): string {
   const { replica, connected, heardAt, heard, height, view, votes } = peer;
-  const share = votes === null || votes.of === 0 ? '' : `, ${votes.heard} of ${votes.of} votes heard`;
+  const share = votes === null || votes.of === 0 ? '' : `, ${votes.heard} of ${votes.of} votes received`;
   const connection = connected ? share : ', not connected';
-  if (heardAt === null) return `${formatter.nameOf(replica)}: nothing was ever heard${connection}`;
+  if (heardAt === null) return `${formatter.nameOf(replica)}: no message was ever received${connection}`;
   const kind = printable(heard ?? 'a message');
   return `${formatter.nameOf(replica)}: ${kind} ${age(formatter.at - heardAt)} ago, at height ${height} in view ${view}${connection}`;
 }
@@ -417,7 +417,7 @@ export function describeWait(
   if (what === 'standing')
     return `standing: ${have} of ${need} answers needed, missing ${named(missing, formatter)}, ${lasting}`;
   if (what === 'leader')
-    return `leader: none is heard, as ${have} say and ${need} must, missing ${named(missing, formatter)}, ${lasting}`;
+    return `leader: none is reachable, as ${have} say and ${need} must, missing ${named(missing, formatter)}, ${lasting}`;
   const where = ofView.includes(what) ? `view ${view}` : `block ${height}`;
   return `${what} for ${where}: ${have} of ${need} needed, missing ${named(missing, formatter)}, ${lasting}`;
 }
@@ -442,14 +442,14 @@ function lastHeard(who: readonly ReplicaId[], formatter: Formatter): string {
   const texts = who.slice(0, NAMES_MAX).map((id) => {
     const at = formatter.heardAt(id);
     const name = formatter.nameOf(id);
-    if (at === null) return `${name} was never heard`;
+    if (at === null) return `${name} was never seen`;
 
     const silentMs = formatter.at - at;
     return silentMs < SILENCE_MS_MIN
       ? `${name} has just stopped answering`
-      : `${name} was last heard ${age(silentMs)} ago`;
+      : `${name} was last seen ${age(silentMs)} ago`;
   });
-  if (who.length > NAMES_MAX) texts.push(`${who.length - NAMES_MAX} more are away`);
+  if (who.length > NAMES_MAX) texts.push(`${who.length - NAMES_MAX} more are unreachable`);
   return texts.join(', ');
 }
 
@@ -496,7 +496,7 @@ const mismatchTexts = {
 function describeAppTrouble({ stage, height, failing, fetched }: AppTrouble, who: string, isOne: boolean): string {
   if (failing !== undefined && (isOne || failing.transaction !== undefined)) {
     const where = `in block ${failing.height}${failing.transaction ? `, at transaction ${failing.transaction}` : ''}`;
-    return `the application of ${who} keeps ${stage === 'hung' ? 'hanging' : 'failing'} ${where}, and is restarted after pauses of up to 10 s`;
+    return `the application of ${who} keeps ${stage === 'hung' ? 'hanging' : 'failing'} ${where}, and is restarted with a backoff of up to 10 s`;
   }
   const at = (words: string) => (isOne ? `${words} height ${height}` : '');
   const trouble = {

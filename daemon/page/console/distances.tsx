@@ -41,7 +41,7 @@ export function Distances({ members, primary }: NetworkOverview) {
         </table>
       </div>
       <p class="soft small">
-        The time that a receipt needs, and the round trip to each member. These times are the network's alone; disks, processors and queues add to them.
+        The latency of a receipt, and the round-trip time to each member. These are network delays only; disks, processors and queues add to them.
         {better && ` ${primary} finds ${better} nearer to the users, and will transfer leadership if that lasts.`}
       </p>
     </Card>

@@ -29,7 +29,7 @@ export function WhoHearsWhom({ members, causes }: NetworkOverview) {
   };
 
   return (
-    <Card title="Who hears whom">
+    <Card title="Connectivity">
       <div class="hearing">
         {members.length <= DRAWN_MAX && (
           <svg viewBox="-200 -105 400 210" aria-hidden="true">
@@ -57,7 +57,7 @@ export function WhoHearsWhom({ members, causes }: NetworkOverview) {
               <b>{list(names)}</b> {names.length === 1 ? 'reports' : 'report'} no messages from {deaf}.
             </p>
           ))}
-          <p class="soft small">Half a line leads from each member to those that it hears, by its own report.</p>
+          <p class="soft small">Each member's half of a line means that it reports messages from the other end.</p>
         </div>
       </div>
     </Card>

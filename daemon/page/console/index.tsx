@@ -122,11 +122,11 @@ function Network({ history, lost }: { history: History; lost: boolean }) {
   const causes = overview.causes.filter(
     ({ words }) => !overview.headline.includes(words) && !accusations.some((each) => each.words === words),
   );
-  const caption = `${voting} of ${seats.length} ${noQuorum ? 'answer' : 'vote'}, a decision takes ${quorum}: ${margin}`;
+  const caption = `${voting} of ${seats.length} ${noQuorum ? 'answer' : 'vote'}, a quorum is ${quorum}: ${margin}`;
 
   return (
     <div class="network">
-      <Seats seats={seats} quorum={quorum} words={overview.level === 'well' ? `a decision takes ${quorum}` : caption} />
+      <Seats seats={seats} quorum={quorum} words={overview.level === 'well' ? `a quorum is ${quorum}` : caption} />
       {/* A screen reader announces an accusation only if the region existed before. */}
       <section aria-label="Accusations" aria-live="assertive">
         <Findings title="Accused members" tone="bad" findings={accusations}>
@@ -138,7 +138,7 @@ function Network({ history, lost }: { history: History; lost: boolean }) {
       <Members {...overview} noQuorum={noQuorum} />
       <Distances {...overview} />
       <Findings title="Other causes" tone="warn" findings={causes} />
-      <Findings title="Trouble ahead" tone="warn" findings={warnings} />
+      <Findings title="Early warnings" tone="warn" findings={warnings} />
       <Epoch {...overview} />
       <PastTroubles {...overview} />
       <Past history={history} lost={lost} />

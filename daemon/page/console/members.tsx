@@ -18,7 +18,7 @@ const STATES = {
 
 const LATE_MS = 1000;
 
-/** A row is hidden if its value is false or null. The card "Trouble ahead" warns of disks and clocks. */
+/** A row is hidden if its value is false or null. The card "Early warnings" warns of disks and clocks. */
 const ROWS: Record<string, (member: MemberStatus, overview: NetworkOverview) => string | number | false | null> = {
   Votes: ({ votes }) => votes !== null && votes.heard < votes.of / 2 && `${votes.heard} of ${votes.of}`,
   Height: ({ height, behindMs, state }, { head }) =>
@@ -27,9 +27,9 @@ const ROWS: Record<string, (member: MemberStatus, overview: NetworkOverview) => 
     members.some((other) => other.height === height && (other.hash ?? hash) !== hash) && (hash?.slice(0, 8) ?? null),
   Behind: ({ behindMs: ms }) => ms !== null && ms >= LATE_MS && duration(ms),
   View: ({ view }, overview) => view !== overview.view && view,
-  Heard: ({ heardMsAgo: ms, state }) => ms !== null && state === 'away' && `${duration(ms)} ago`,
+  'Last seen': ({ heardMsAgo: ms, state }) => ms !== null && state === 'away' && `${duration(ms)} ago`,
   Version: ({ version }, { warnings }) => warnings.some(({ code }) => code === 'versions') && version,
-  'Key of': ({ keyEpoch }) => keyEpoch > 0 && `epoch ${keyEpoch}`,
+  'Key since': ({ keyEpoch }) => keyEpoch > 0 && `epoch ${keyEpoch}`,
   'Oldest block': ({ own, height }) => own?.lowest !== undefined && own.lowest <= (height ?? 0) && own.lowest,
   'Disk full in': ({ own }) => typeof own?.diskDaysToFull === 'number' && count(own.diskDaysToFull, 'day'),
 };

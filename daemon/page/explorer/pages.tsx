@@ -339,7 +339,7 @@ async function fateSheet(chain: ExploredChain, block: ProvedBlock, index: number
     <Proved title="Outcome" trust={fate.provedAt.trust}>
       <p class="value">{isThisBlock && !places ? 'One of several copies' : 'A copy, which had no effect'}</p>
       <p>
-        This payment was executed only once, in{' '}
+        This transaction was executed only once, in{' '}
         <To page="block" name={fate.height}>
           block {fate.height}
         </To>

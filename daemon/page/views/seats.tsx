@@ -28,7 +28,7 @@ export function Seats({ seats, quorum, words }: { seats: readonly SeatView[]; qu
           </li>
         ))}
       </ul>
-      <p class="soft">{words ?? `${voting.length} of ${seats.length} vote, a decision takes ${quorum}: ${margin}`}</p>
+      <p class="soft">{words ?? `${voting.length} of ${seats.length} vote, a quorum is ${quorum}: ${margin}`}</p>
     </div>
   );
 }

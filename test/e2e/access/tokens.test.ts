@@ -281,7 +281,7 @@ t.test('applications, observers, the console and a member that is behind still r
   const operators = running.map((name) => at('operators', `${name}.key`));
   for (const [key, words] of [
     [[], /^degraded/],
-    [['--key', operators[0]!], /^nothing is known of the network: reading is closed/],
+    [['--key', operators[0]!], /^the health of the network is unknown: this key has no read permission/],
   ] as const) {
     const program = new Program(['console', '--network', at(), ...key]);
     net.nodes.set('console', program);

@@ -73,11 +73,11 @@ landing?.test('[DMG-3] three disks have one damaged block each, and the fourth m
   await net.scrubbed();
   for (const name of three) t.match(await net.damage(name), [{ part: 'log', isHealed: true }], `${name} says so`);
   t.same(await net.damage('node-3'), []);
-  await whySays(net, /the log of node-1 was damaged \(.+\), and is whole again/);
+  await whySays(net, /the log of node-1 was damaged \(.+\), and has been repaired/);
 
   await t.test('[DMG-8] the commands read every byte of a stopped node', async (t) => {
     await net.stop('node-2');
-    t.match(await net.synod('node', 'repair', 'net/node-2'), { code: 0, stdout: /log: valid[\s\S]*whole again/ });
+    t.match(await net.synod('node', 'repair', 'net/node-2'), { code: 0, stdout: /log: valid[\s\S]*has been repaired/ });
     harm(net, 'node-2', 'old-node-0', 'flip');
     t.match(await net.synod('backup', 'net/node-2', '--out', 'b', '--with-log'), {
       code: 1,

@@ -114,7 +114,7 @@ t.test('the console of a network', async (t) => {
   await page.getByText('no more may fail').last().waitFor();
   signal('node-2', 'SIGKILL');
   await headline(/2 of 4/);
-  await page.getByText('2 of 4 answer, a decision takes 3: 1 too few').waitFor();
+  await page.getByText('2 of 4 answer, a quorum is 3: 1 too few').waitFor();
   await page.getByLabel('Digest').fill((await submit('stuck', 'wait=accepted')).bundle);
   await shows('Follow a transaction', /Why not yet.*no-quorum/);
   await page.getByRole('button', { name: 'light and dark' }).click();
@@ -159,12 +159,12 @@ t.test('the console of a network', async (t) => {
   const body = `data: ${JSON.stringify({ ...update, overview })}\n\n`;
   await page.route('**/v1/events', (route) => route.fulfill({ contentType: 'text/event-stream', body }));
   await shows('Accusations', words);
-  await shows('Trouble ahead', 'nearly full');
+  await shows('Early warnings', 'nearly full');
   await shows('Epoch 0', 'Signed by ann (1 of 2 needed). Not signed by bo.');
   await shows('node-0', /Head\s*aa/);
   await shows('node-0', /Oldest block\s*5\s*Disk full in\s*40 days/);
-  await shows('Who hears whom', 'node-0 and node-1 report no messages from node-2 and node-3.');
-  t.equal(await card('Who hears whom').locator('line').count(), 4);
+  await shows('Connectivity', 'node-0 and node-1 report no messages from node-2 and node-3.');
+  t.equal(await card('Connectivity').locator('line').count(), 4);
   await shows('Distances', /node-0\s*190 ms\s*161 ms\s*\?\s*18 ms/);
   await page.setViewportSize({ width: 375, height: 700 });
   const lines = `[...document.querySelectorAll('.distances b')].map((each) => each.getClientRects().length)`;

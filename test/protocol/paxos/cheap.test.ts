@@ -335,7 +335,7 @@ t.test(
       t.strictSame(codesOf(auxiliary.causes), ['view-change ', 'member-away 0']);
       t.match(
         auxiliary.words[0],
-        /^no leader is heard for [\d.]+ m?s: 2 of 3 replicas say so, enough to start an election$/,
+        /^no leader is reachable for [\d.]+ m?s: 2 of 3 replicas say so, enough to start an election$/,
       );
     }
     cluster.boot(left);
