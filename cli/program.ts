@@ -55,11 +55,11 @@ async function change() {
 
 /** The commands under their headings, in the order of the help. */
 const groups: Record<string, Loaders> = {
-  'Try it:': {
+  'Getting started:': {
     demo: async () => (await import('./dev/demo.ts')).demoCommand(),
     dev: async () => (await import('./dev/dev.ts')).devCommand(),
   },
-  'Found and run:': {
+  'Setup:': {
     init: async () => (await import('./genesis/init.ts')).initCommand(),
     keys: async () => (await import('./genesis/keys.ts')).keysCommand(),
     genesis: async () => (await import('./genesis/genesis.ts')).genesisCommand(),
@@ -67,13 +67,13 @@ const groups: Record<string, Loaders> = {
     observe: async () => (await import('./node/observe.ts')).observeCommand(),
     app: async () => (await import('./app/app.ts')).appCommand(),
   },
-  'Use it:': {
+  'Transactions and proofs:': {
     submit: async () => (await import('./log/submit.ts')).submitCommand(),
     follow: async () => (await import('./log/follow.ts')).followCommand(),
     ledger: async () => (await import('./log/ledger.ts')).ledgerCommand(),
     verify: async () => (await import('./audit/verify.ts')).verifyCommand(),
   },
-  'Look at it:': {
+  'Diagnostics:': {
     status: async () => (await import('./diagnose/status.ts')).statusCommand(),
     why: async () => (await import('./diagnose/why.ts')).whyCommand(),
     console: async () => (await import('./diagnose/console.ts')).consoleCommand(),
@@ -84,7 +84,7 @@ const groups: Record<string, Loaders> = {
       forks: async () => (await import('./audit/audit.ts')).forksCommand(),
     }),
   },
-  'Keep a node:': {
+  'Maintenance:': {
     backup: async () => (await import('./node/backup.ts')).backupCommand(),
     restore: async () => (await import('./node/restore.ts')).restoreCommand(),
     node: group('node', 'probe, repair and manage one node', 'probe net/node-0', {
@@ -96,7 +96,7 @@ const groups: Record<string, Loaders> = {
       'transfer-leadership': async () => (await import('./node/transfer-leadership.ts')).transferLeadershipCommand(),
     }),
   },
-  'Change the network:': {
+  'Reconfiguration and recovery:': {
     change,
     grant: async () => (await import('./reconfigure/grant.ts')).grantCommand(),
     recover: async () => (await import('./reconfigure/recover.ts')).recoverCommand(),
@@ -171,7 +171,7 @@ Exit codes:
   5    \`audit\` has proved that members broke the protocol.
   6    \`audit\` has found a fork, but cannot name enough of the members that caused it.
   7    \`ledger\` has proved that the transaction is never applied.
-  8    \`ledger\` has no proved fate: the transaction may have an effect.
+  8    \`ledger\` has no proved outcome: the transaction may have an effect.
   130  A signal interrupted the command.`,
     );
 

@@ -66,7 +66,7 @@ export const clientErrors = {
     'submit-refused':
       'the node says that it refuses the transaction; a faulty node may order it anyway, and submitting the same bytes again is safe',
     'transaction-invalid':
-      "the bytes are no transaction that a user has signed for this chain, and nothing was sent; check the genesis document, or give the ledger's own `read`",
+      "the bytes are not a transaction that a user has signed for this chain, and nothing was sent; check the genesis document, or give the ledger's own `read`",
     'state-misused': 'the application has called its State in a wrong way',
     'value-invalid': 'a ledger may store and report only plain JSON; check the value before that',
     'limit-passed': 'the ledger has passed a limit of LEDGER_LIMITS; check sizes first, and scan a long range in parts',

@@ -495,7 +495,10 @@ export function checkAgainstGenesis(config: NodeConfig, genesis: Genesis): Confi
 
   const names = genesis.initial.members.map((member) => member.name);
   if (!names.includes(config.member))
-    return refuse('member', `${config.member} is no member of ${config.genesis}; the members are ${names.join(', ')}`);
+    return refuse(
+      'member',
+      `${config.member} is not a member of ${config.genesis}; the members are ${names.join(', ')}`,
+    );
 
   for (const name of config.peers.keys())
     if (!names.includes(name)) return refuse(`peers.${name}`, `no member of ${config.genesis}`);

@@ -29,7 +29,7 @@ units=synod
 if grep -q '"appSocket"' $config; then units='synod-app synod'; fi
 
 if [ $# -eq 1 ]; then
-  [ -f "$1" ] || [ -f "$1/main.js" ] || fail "$1 is no application [enable-usage]" 'Give a module, or a folder with main.js.'
+  [ -f "$1" ] || [ -f "$1/main.js" ] || fail "$1 is not an application [enable-usage]" 'Give a module, or a folder with main.js.'
   [ "$units" != synod ] || fail "$config names no application [enable-usage]" "Leave out $1, or set appSocket to /run/synod-app/app.sock."
   # Only root may change the code. Links in a folder are not followed, because they could lead to a secret.
   draft=$(mktemp -d /srv/.synod-XXXXXX)

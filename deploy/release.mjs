@@ -69,7 +69,7 @@ function inspectNode(program) {
     const question = "JSON.stringify(['execPath', 'platform', 'arch', 'versions', 'config'].map((k) => process[k]))";
     facts = JSON.parse(run(program, '-p', question));
   } catch {
-    refuse('is no Node that runs on this machine');
+    refuse('is not a Node that runs on this machine');
   }
   const [path, platform, arch, versions, { variables }] = facts;
   if (platform !== 'linux') refuse('is not built for Linux');

@@ -371,7 +371,7 @@ export abstract class Ledger<Value = unknown, Body = Signed['body']> implements 
       this.#store.passed = undefined;
       if (passed !== undefined) return { refused: passed.refused };
 
-      traced.error = error instanceof Error ? String(error.stack) : 'a value that is no Error';
+      traced.error = error instanceof Error ? String(error.stack) : 'a value that is not an Error';
       // Only the first exception of a block is logged, because strangers choose how often this happens.
       if (this.#loggedHeight < block.height && this.#store.parts.chain.trace === undefined)
         process.stderr.write(`block ${block.height}: refused as app-threw: ${traced.error.slice(0, 2_000)}\n`);

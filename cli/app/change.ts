@@ -6,7 +6,7 @@ import { addSwitchCommand } from './switch.ts';
 
 export function changeAppCommand() {
   const command = new Command('app')
-    .summary('draft an upgrade or a rescue of the application')
+    .summary('draft an upgrade or an emergency patch of the application')
     .description('Draft a change of the application that executes the blocks.');
   addSwitchCommand(command);
   addSkipCommand(command);

@@ -85,7 +85,7 @@ const define = () =>
     .addHelpText(
       'after',
       `
-A replica that ends is not restarted. Ctrl-C stops all replicas.
+A replica that exits is not restarted. Ctrl-C stops all replicas.
 
 Examples:
   $ synod dev

@@ -102,7 +102,7 @@ const APP_SOCKET = '/run/synod-app/app.sock';
 
 export function genesisCommand() {
   const genesis = new Command('genesis')
-    .summary('create a network among organisations that do not trust each other')
+    .summary('run a genesis ceremony among independent organisations')
     .description(
       'Create a network among organisations that do not trust each other, so that no secret key leaves its owner. ' +
         'Each organisation, called a party, runs one member. Each party first runs `synod keys generate --party` ' +

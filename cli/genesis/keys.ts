@@ -87,7 +87,7 @@ const defineGenerate = () =>
     )
     .option(
       '--operator <key>',
-      'with --party: the public half of the key with which you will approve reconfigurations, in hex or as a file .pub',
+      'with --party: the public key with which you will approve reconfigurations, in hex or as a file .pub',
     );
 
 type GenerateOptions = OptionsOf<typeof defineGenerate>;

@@ -48,21 +48,21 @@ function zonedTime(text: string): number {
 }
 
 const defineSend = () =>
-  subcommand('send', 'sign a body as a user, submit it, and print its proved fate')
+  subcommand('send', 'sign a JSON body as a user, submit it, and print its proved outcome')
     .argument('<body>', "the JSON object that the ledger's method `apply` gets")
     .requiredOption('--key <file>', "the user's key file, from `synod keys generate`")
     .addOption(passphraseFileOption())
-    .option('--id <id>', 'name the payment, so that the ledger applies it once (default: a random id)')
+    .option('--id <id>', 'the idempotency key: the ledger applies each id only once (default: a random id)')
     .option(
       '--first-attempt <time>',
-      'refuse a repeat that could pay twice; give every attempt with this --id the time of the first one, such as ' +
-        '2030-01-31T12:00:00Z (default: no check, so a repeat after a day may pay again)',
+      'refuse a retry that could be applied twice; give every attempt with this --id the time of the first one, such as ' +
+        '2030-01-31T12:00:00Z (default: no check, so a retry after a day may be applied again)',
       zonedTime,
     )
     .option('--save <file>', 'save the signed transaction to this file before it is sent, for `synod ledger fate`');
 
 const defineList = () =>
-  subcommand('list', 'print the keys that begin with a prefix, and their values, proved complete')
+  subcommand('list', 'print the keys that begin with a prefix, and their values, with a proof that none is missing')
     .argument('[prefix]', 'the beginning of the keys (default: all keys)')
     .option('--after <key>', 'begin after this key')
     .option('--limit <n>', 'print one page of at most this many keys (default: all pages)', wholeNumber(1, 256));
@@ -71,14 +71,14 @@ type Options = OptionsOf<typeof subcommand>;
 
 export const ledgerCommand = () =>
   new Command('ledger')
-    .summary("sign and send a ledger's transactions, and read its keys")
+    .summary('write to and read from an application of the `Ledger` class')
     .description(
-      'Use an application that extends `Ledger`, as one of its users. Every answer is verified, so you need not ' +
+      'Use an application that extends the `Ledger` class, as one of its users. Every answer is verified, so you need not ' +
         'trust the node. The command asks the HTTP API that you give with --replica, or else the first that answers.',
     )
     .addCommand(defineSend().action(exiting(send)))
     .addCommand(
-      subcommand('fate', 'print the fate of a transaction that was sent before')
+      subcommand('fate', 'print the status and outcome of a transaction that was sent before')
         .argument('<transaction>', 'the file from `send --save`, or the signed transaction in hex')
         .action(exiting(fate)),
     )
@@ -161,7 +161,7 @@ async function send(text: string, options: OptionsOf<typeof defineSend>): Promis
 /** [EXACT-1] Parses a body. Refuses one that parsing would change, because the user would sign another one. */
 function bodyOf(text: string): Record<string, unknown> {
   const example = `Give a JSON object in single quotes, such as '{"to":"bob","amount":5}'.`;
-  if (!text.trimStart().startsWith('{')) throw usageError('the body is no JSON object', example);
+  if (!text.trimStart().startsWith('{')) throw usageError('the body is not a JSON object', example);
   try {
     return parsePortable(text) as Record<string, unknown>;
   } catch (error) {

@@ -24,7 +24,7 @@ export interface AccessChoice {
 export const closeOption = () =>
   new Option('--close', "change the node's config, so that reading and submitting need a token").conflicts('leaveOpen');
 
-export const leaveOpenOption = () => new Option('--leave-open', 'go on serving callers that have no token');
+export const leaveOpenOption = () => new Option('--leave-open', 'keep allowing anonymous access, without a token');
 
 export const describeOpenFields = (fields: readonly string[]): string =>
   `callers without a token can use the chain at this node (open: ${fields.join(', ')})`;

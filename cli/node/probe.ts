@@ -28,10 +28,10 @@ const EPOCHS_IN_RECEIPT_MAX = Math.floor(answerBytesMax / 2 / (2 * EPOCH_PROOF_B
 
 const define = () =>
   new Command('probe')
-    .summary("check that a node is alive, or that the users' road works")
+    .summary('run a health check: liveness, readiness or end-to-end')
     .description(
       'Check that the node on this host is alive, as a liveness probe for containers. With --url, check the ' +
-        "users' road instead. The exit code is 0 if the check passes, and 1 if not.",
+        'public URL end to end instead. The exit code is 0 if the check passes, and 1 if not.',
     )
     .addArgument(nodeArgument())
     .option('--ready', 'check readiness instead: the node must also have caught up, and be connected to a quorum')

@@ -107,7 +107,7 @@ const define = () =>
     .addHelpText(
       'after',
       `
-First end the old process permanently, on whatever host it runs. Two processes with one key can double-sign.
+First stop the old process permanently, on whatever host it runs. Two processes with one key can double-sign.
 Then restore, and start the node. The quarantine ends by itself, and \`synod why\` says what it waits for.
 While this replica does not vote, a quorum of the other members must vote, so the command asks them first. Restore
 one member, wait until its quarantine has ended, and only then restore the next one.

@@ -52,7 +52,7 @@ Examples:
         '(status and blocks), submit (transactions)',
       parseRoles,
     )
-    .option('--until <date>', 'the token ends at this time, such as 2040-01-31 (default: never)', futureTime)
+    .option('--until <date>', 'the token expires at this time, such as 2040-01-31 (default: never)', futureTime)
     .addOption(closeOption())
     .addOption(leaveOpenOption())
     .option('--json', 'print JSON')
@@ -77,13 +77,15 @@ Examples:
 
   add('export', 'export > tokens.json')
     .summary("print the tokens' hashes and the revocations, for another node")
-    .description("Print the tokens' hashes and the revocations, for another node behind the same balancer.")
+    .description("Print the tokens' hashes and the revocations, for another node behind the same load balancer.")
     .addArgument(nodeArgument())
     .action(exportAll);
 
   add('import', 'import < tokens.json')
     .summary("add another node's tokens and revocations")
-    .description('Add the output of `node token export` from standard input. A restored node is not ready before this.')
+    .description(
+      'Add the output of `node token export` from standard input. A restored node that needs tokens is not ready until then.',
+    )
     .addArgument(nodeArgument())
     .option('--none', 'import nothing, and declare that this node has all its tokens')
     .addOption(closeOption())
@@ -109,7 +111,7 @@ async function importAll(
   const addsTokens = Object.keys(set?.tokens ?? {}).some((name) => tokens.read(name) === null);
   if (addsTokens || (set !== null && choice.close)) await applyAccessChoice(config, choice);
 
-  const problem = set === null ? 'it is no output of `synod node token export`' : await tokens.import(set);
+  const problem = set === null ? 'it is not the output of `synod node token export`' : await tokens.import(set);
   if (problem !== null)
     throw usageError(`standard input is not imported: ${problem}`, 'Revoke what is in the way, and export again.');
   await writeLine(`the tokens of this node: ${tokens.names().join(', ') || 'none'}`);

@@ -81,7 +81,7 @@ export interface EpochAtHand {
 export const epochCommand = (name: string) =>
   networkCommand(name).option(
     '--height <height>',
-    'only for the check of the change: assume that it lands in the block at this height; this does not schedule ' +
+    'only for the check of the change: assume that it is ordered in the block at this height; this does not schedule ' +
       'the change (default: the next block, or 1 if no replica can be asked)',
     wholeNumber(1),
   );
@@ -148,7 +148,7 @@ export function changeCommand(drafts: readonly CommandUnknownOpts[]) {
     .addHelpText(
       'after',
       `
-The file travels from operator to operator, and the operators' keys stay where they are. Each operator reviews the
+The operators exchange only the file, and never their keys. Each operator reviews the
 file, signs it and passes it on. Operators may also sign separate copies, which \`change combine\` merges.
 
 Examples:
@@ -234,7 +234,7 @@ async function sign(file: string, options: OptionsOf<typeof defineSign>): Promis
   if (member === undefined)
     throw new Complaint({
       code: 'operator-unknown',
-      sentence: `${toHex(publicKey)} is no operator's key in epoch ${epoch.epoch}`,
+      sentence: `${toHex(publicKey)} is not an operator's key in epoch ${epoch.epoch}`,
       remedy: `The operators are those of ${operators.join(', ') || 'nobody'}.`,
     });
 

@@ -143,7 +143,7 @@ Examples:
     );
 
   changing(member, 'revoke')
-    .summary("draft a change that ends a member's stolen replica key")
+    .summary("draft a change that revokes a member's stolen replica key")
     .description(
       "Draft a change that replaces a member's replica key by one that nobody holds. The signature of the member's " +
         'own operator is enough, unless `synod why` warns of the limit on own changes. The member then counts as ' +
@@ -228,7 +228,7 @@ Examples:
     )
     .option(
       '--leave-behind <names...>',
-      'go on although these members have not stated their support; they stop taking part until they are upgraded',
+      'continue although these members have not stated their support; they stop taking part until they are upgraded',
     )
     .action(async (rules, options) => {
       const leaveBehind = (options.leaveBehind ?? []).map(nameOf);

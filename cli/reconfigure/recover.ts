@@ -101,7 +101,7 @@ The steps:
   3. Collect all files from step 2. \`recover draft --plan\` shows what would be lost, and \`--out\` writes the
      recovery.
   4. A quorum of the operators signs the recovery with \`synod change sign\`. Each new key signs it with \`synod
-     member promote --at 0\`.
+     change member promote --at 0\`.
   5. On each member, run \`recover accept\`, and then start the node.
 
 Examples:

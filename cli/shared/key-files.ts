@@ -97,14 +97,15 @@ export function keyOf(text: string): Bytes {
 function sshKeyIn(path: string): Bytes | undefined {
   if (!path.endsWith('.pub')) return undefined;
   const blob = /^ssh-ed25519 (\S{68})(\s|$)/.exec(readFileSync(path, 'latin1'))?.[1];
-  if (blob === undefined) throw usageError(`${path} is no key of the type ssh-ed25519`, 'Run `ssh-keygen -t ed25519`.');
+  if (blob === undefined)
+    throw usageError(`${path} is not a key of the type ssh-ed25519`, 'Run `ssh-keygen -t ed25519`.');
   return Uint8Array.from(Buffer.from(blob, 'base64').subarray(-32));
 }
 
 export const signWithOption = () =>
   new Option(
     '--sign-with <program>',
-    'sign in a device, through `ssh-agent` or this program (docs/how-to/sign-in-a-device.md); --key is then the ' +
+    'sign with an HSM or other external signer, through `ssh-agent` or this program (docs/how-to/sign-in-a-device.md); --key is then the ' +
       'public key, in hex or as a file .pub',
   ).conflicts('passphraseFile');
 

@@ -315,7 +315,8 @@ export class LedgerClient<L = unknown> {
     return this.#nodes.patiently(async (node, signal) => {
       const { state } = await this.#askFate(node, bucketQuestion(name), { consistency: 'stale' }, signal);
       const bucket = provedBucket(name, state);
-      if (bucket === null) throw new ClientError('value-unproven', { because: 'the answer is no bucket of this id' });
+      if (bucket === null)
+        throw new ClientError('value-unproven', { because: 'the answer is not a bucket of this id' });
       return bucket;
     });
   }

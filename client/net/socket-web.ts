@@ -34,7 +34,7 @@ export const openWebSocket: OpenSocket = (url, events) => {
   socket.onmessage = ({ data }) => {
     if (ended) return;
     if (data instanceof ArrayBuffer && data.byteLength <= FRAME_BYTES_MAX) events.message(new Uint8Array(data));
-    else end('the message is no frame');
+    else end('the message is not a frame');
   };
   socket.onclose = ({ reason }) => end(NODE_REASONS.includes(reason) ? reason : 'closed');
 

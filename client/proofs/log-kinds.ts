@@ -83,7 +83,7 @@ export function checkpointFacts(note: string, verifier: Verifier) {
   const checkpoint = importCheckpointNote(note, { ...signers, span: { start, end: null }, quorum: needed(signers) });
   if ('refused' in checkpoint) throw notProved(checkpoint.refused);
   if (note.split('\n\u2014 ').length - 1 > checkpoint.signatures.length)
-    throw notProved('proof-malformed', "a signature line is no member's");
+    throw notProved('proof-malformed', "a signature line is not a member's");
 
   const { epoch, height } = checkpoint;
   if (height > (end?.height ?? height) || !certificateLasts(epochs, checkpoint, needed))

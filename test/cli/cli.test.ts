@@ -72,7 +72,7 @@ tap.test('help, version, usage', async (t) => {
     'change',
   ];
   for (const command of commands) t.match(help.stdout, new RegExp(`^  ${command}\\b`, 'm'));
-  t.match(help.stdout, /^Use it:\n {2}submit /m);
+  t.match(help.stdout, /^Transactions and proofs:\n {2}submit /m);
   t.notMatch(help.stdout, /^Commands:/m, 'every command is in a group');
   const pages = await Promise.all(commands.map((command) => synod([command, '--help'])));
   for (const [index, page] of pages.entries()) {
@@ -198,7 +198,7 @@ tap.test('start: a wrong config names the field and what to do', async (t) => {
     [{ dataDir: undefined }, 'config-invalid', /dataDir: missing/],
     [{ retainBlocks: 'some' }, 'config-invalid', /retainBlocks: a number of blocks from 1024, or "all"/],
     [{ peers: { 'node-1': 'http://x' } }, 'config-invalid', /peers\.node-1: an address such as ws:/],
-    [{ member: 'node-9' }, 'config-genesis', /member: node-9 is no member.*node-0, node-1/],
+    [{ member: 'node-9' }, 'config-genesis', /member: node-9 is not a member.*node-0, node-1/],
     [{ peers: {} }, 'config-genesis', /peers\.node-1: missing/],
     [{ genesis: 'nowhere.json' }, 'genesis-unreadable', /nowhere\.json/],
   ];

@@ -27,7 +27,7 @@ t.test("the driver's options end where the program begins", async (t) => {
   const options = readOptions(['--rpc', 'a:1', '--any-version', '--rpc=[::1]:9', 'geth', '--rpc', 'x'], 1);
   t.match(options, { host: '::1', port: 9, anyVersion: true, command: ['geth', '--rpc', 'x'] });
   t.throws(() => readOptions(['--cache', '9'], 1), /--cache is unknown before the program/);
-  t.throws(() => readOptions(['--rpc', '8545'], 1), /--rpc 8545 is no address/);
+  t.throws(() => readOptions(['--rpc', '8545'], 1), /--rpc 8545 is not an address/);
 });
 
 t.test('DRV-1: a genesis file must have its hash, and a wrong switch brings no earlier settings back', async (t) => {

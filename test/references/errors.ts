@@ -43,7 +43,7 @@ const changes: Record<(ControlProblem | ControlFlaw)['refused'], string> = {
   'control-chain': 'of another network',
   'control-epoch': 'for another epoch; make the change again',
   'control-expired': 'past its last height',
-  'control-signer-unknown': 'a signer is no operator',
+  'control-signer-unknown': 'a signer is not an operator',
   'control-unauthorised':
     'too few operators have signed; under rules 6, also for an own change beyond [the limits](../how-to/change-members.md#changes-by-one-operator)',
   'control-too-soon':

@@ -64,7 +64,7 @@ const withoutApplication: readonly Example[] = [
       'It answers with the receipt, or with `bundle-pending`, `bundle-expired` or `bundle-pruned`. ' +
       'After `expiresAt`, a node that reaches a quorum answers `bundle-pending` only for a few more seconds. ' +
       'On a quiet chain it has one block made for that. ' +
-      'That first block after `expiresAt` may still hold the bundle, so the time alone is no answer. ' +
+      'That first block after `expiresAt` may still hold the bundle, so the time alone is not an answer. ' +
       'If your readers cannot recognise a repeat, send the transactions again only after `bundle-expired`. ' +
       "That answer is the node's claim, and has no proof.",
     command: `curl -s "$API/v1/transactions?wait=accepted" ${BYTES} --data-binary 'pay carol 7'`,

@@ -14,7 +14,7 @@ const field = { parent: 0, timestamp: 11, slotNumber: 22 };
 /** Returns the span of the content of the RLP list at `at` (Yellow Paper, appendix B). It may lie beyond the bytes. */
 function listAt(bytes: Buffer, at: number): { start: number; end: number } {
   const short = bytes.readUInt8(at) - 0xc0;
-  if (short <= 55) throw new Error('the blocks are no chain');
+  if (short <= 55) throw new Error('the blocks do not form a chain');
   const start = at + 1 + short - 55;
   return { start, end: start + bytes.readUIntBE(at + 1, short - 55) };
 }
@@ -31,7 +31,7 @@ export async function checkHeaders(file: string, last: Uint8Array, progress?: ()
       const block = listAt(head, 0);
       const header = head.subarray(block.start, listAt(head, block.start).end);
       const fields = RLP.decode(header) as Uint8Array[]; // anything else has another hash
-      if (hex(fields[field.parent]!) !== hash) throw new Error('the blocks are no chain');
+      if (hex(fields[field.parent]!) !== hash) throw new Error('the blocks do not form a chain');
       if (field.slotNumber in fields) amsterdamTime ??= Number(hex(fields[field.timestamp]!));
       hash = hex(keccak_256(header));
       at += block.end;

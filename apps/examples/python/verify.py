@@ -66,13 +66,13 @@ def need_form(value, form):
         for name, part in present.items():
             need_form(value[name], part)
     elif type(form) is list:
-        need(type(value) is list, 'a field is no list')
+        need(type(value) is list, 'a field is not a list')
         for each in value:
             need_form(each, form[0])
     elif form is bytes:
         unhex(value)
     elif form is int:
-        need(type(value) is int and value >= 0, 'a field is no count')
+        need(type(value) is int and value >= 0, 'a field is not a count')
     else:
         need(form in (object, type(value), value), 'a field has another value than its kind demands')
 
@@ -169,7 +169,7 @@ class Chain:
         """Returns the keys that have certified a block. In crash-fault mode, one member states the decision."""
         epoch, indices = self.epochs[header.epoch], [index for index, _ in signatures]
         need(header.height > (epoch.start.height if epoch.start else 0), 'the block is older than its epoch')
-        need(indices == sorted(set(indices)) and len(indices) == block_signers(epoch), 'the signers are no quorum')
+        need(indices == sorted(set(indices)) and len(indices) == block_signers(epoch), 'the signers are not a quorum')
         vote = tag('vote') + self.id + struct.pack('>QBQQ', header.epoch, phase, view, header.height) + header.hash
         need(all(is_signed(epoch.keys[index], vote, each) for index, each in signatures), 'a vote is false')
         return {epoch.keys[index] for index in indices}
@@ -228,7 +228,7 @@ class Chain:
         headers = [self.header(unhex(each)) for each in [data, *file['links']]]
         block, tip, certificate = headers[0], headers[-1], file['certificate']
         for parent, child in zip(headers, headers[1:]):
-            need((child.parent, child.epoch) == (parent.hash, parent.epoch), 'the headers are no chain')
+            need((child.parent, child.epoch) == (parent.hash, parent.epoch), 'the headers do not form a chain')
         need(len(file['links']) <= 64, 'the certificate is too far away')
         need_shown(certificate, epoch=tip.epoch, height=tip.height, hash=tip.hash.hex())
         epoch, later, is_base = self.epochs[block.epoch], self.epochs[block.epoch + 1:], 'phase' in certificate
@@ -291,7 +291,7 @@ class Chain:
             need_shown(each, epoch=number, epochHash=first['epochHash'], epochStart=first['epochStart'])
             need(is_signed(unhex(each['key']), signed, unhex(each['signature'])), 'a statement is false')
         keys = {unhex(each['key']) for each in file['statements']} & set(epoch.keys)
-        need(len(file['statements']) == len(keys) >= epoch.quorum, 'the signers are no quorum')
+        need(len(file['statements']) == len(keys) >= epoch.quorum, 'the signers are not a quorum')
         if epoch.start:  # The chain id covers all of epoch 0.
             need(first['epochStart'] == epoch.start.hash.hex(), 'the statements are of another history')
             need(height >= epoch.start.height, 'the state is older than its epoch')
@@ -361,7 +361,7 @@ def page(root, bounds, value, proof):
     values = [proof[:32]] + [sha256(text) for _, text in rows[1:-1]]
     paths = [bytes(32) if row[0] == b'null' else sha256(row[0]) for row in rows]
     leaves = [paths[at] + values[at] + paths[at + 1] for at in range(len(values))]
-    need(subtree(leaves, proof[32:]) == (root, b''), 'the lines are no neighbours in the state')
+    need(subtree(leaves, proof[32:]) == (root, b''), 'the lines are not neighbours in the state')
     before, *keys = [json.loads(row[0]) for row in rows]
     need_form(bounds, dict(_prefix=str, _from=str, _to=str, _after=str, _limit=int))
     need(len(rows) > 1 and len(rows[0]) == len(rows[-1]) == 1, 'a neighbour of the page shows a value')

@@ -53,7 +53,7 @@ export function readOptions(args: readonly string[], rpcPort: number): LocalOpti
 
   const { values } = parseArgs({ args: args.slice(0, end), options });
   const [, host, port] = /^\[?(.+?)\]?:(\d{1,5})$/.exec(values.rpc ?? `127.0.0.1:${rpcPort}`) ?? [];
-  if (host === undefined || Number(port) > 65_535) throw new Error(`--rpc ${values.rpc} is no address; ${USAGE}`);
+  if (host === undefined || Number(port) > 65_535) throw new Error(`--rpc ${values.rpc} is not an address; ${USAGE}`);
 
   const anyVersion = values['any-version'] === true;
   return { host, port: Number(port), genesis: values.genesis, anyVersion, command: args.slice(end) };

@@ -321,5 +321,9 @@ t.test('an EVM network in production', needs('geth'), async (t) => {
   const chain = readFileSync(net.path('chain.rlp'));
   chain[100]! ^= 1;
   writeFileSync(net.path('chain.rlp'), chain);
-  await t.rejects(checkHeaders(net.path('chain.rlp'), bytesOf(last.hash)), /no chain/, 'DRV-7: another header');
+  await t.rejects(
+    checkHeaders(net.path('chain.rlp'), bytesOf(last.hash)),
+    /do not form a chain/,
+    'DRV-7: another header',
+  );
 });
