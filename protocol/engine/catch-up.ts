@@ -190,6 +190,8 @@ export class CatchUp {
   #gainedAt: Millis | null = null;
   /** The open request for a checkpoint. */
   #request: { readonly peer: ReplicaId; readonly at: Millis } | null = null;
+  /** [PBFT-CU-3] The peers that were asked for a checkpoint, each once, the most recently asked last. */
+  #checkpointSources: readonly ReplicaId[] = [];
   /** By the first height. */
   #ranges: Map<number, Range> = new Map();
   /** [LOG-22] The fetched blocks right above the head that wait for the end of their certified run. At most 64. */
@@ -414,7 +416,6 @@ export class CatchUp {
       if (!isLearnable) continue;
 
       // The checkpoint votes are probably in transit, so wait one view timeout for them.
-
       this.#unstableSince ??= host.now;
       if (host.now - this.#unstableSince < host.parameters.viewTimeoutMs) return;
 
@@ -452,7 +453,10 @@ export class CatchUp {
       this.#shortfall = Math.max(0, this.#shortfall - 1);
       this.#shortfallAt = null;
       this.#announced ||= this.#mayTakeCheckpoint(host);
-      const candidates = this.#rankAfterMiss(rotated(ahead, this.#rotation++));
+
+      // The peers take turns, because a liar can waste a transfer without ever being skipped.
+      const lastTurn = (peer: ReplicaId): number => this.#checkpointSources.indexOf(peer);
+      const candidates = rotated(ahead, this.#rotation++).sort((a, b) => lastTurn(a) - lastTurn(b));
       this.#askForCheckpoint(host, candidates[0]!); // `ahead` is not empty
     }
   }
@@ -597,6 +601,7 @@ export class CatchUp {
 
   #askForCheckpoint(host: CatchUpHost, peer: ReplicaId): void {
     this.#request = { peer, at: host.now };
+    this.#checkpointSources = [...this.#checkpointSources.filter((other) => other !== peer), peer];
     host.out.send.push({ to: peer, message: { kind: 'fetch-checkpoint' } });
   }
 
@@ -742,8 +747,7 @@ export class CatchUp {
       .map(([replica]) => replica);
     const asked = new Set(this.#chunkRequests.keys());
     if (peers.every((peer) => transfer.silent.has(peer))) {
-      // [PBFT-CU-5] Perhaps no peer has this checkpoint any more. Start again with a newer one.
-      if (asked.size === 0) this.#transfer = null;
+      if (asked.size === 0) this.#dropTransfer(host);
       return;
     }
 
@@ -764,6 +768,16 @@ export class CatchUp {
         message: { kind: 'fetch-state', height: transfer.certificate.height, chunk },
       });
     }
+  }
+
+  /**
+   * [PBFT-CU-5] Gives up a checkpoint that perhaps no peer has any more. A liar may have chosen that checkpoint, so the
+   * missed chunks prove nothing about the other peers. After one view timeout, all peers are equally usable again.
+   */
+  #dropTransfer(host: CatchUpHost): void {
+    this.#transfer = null;
+    const retryAt = plus.millis(host.now, host.parameters.viewTimeoutMs);
+    for (const peer of host.peers.keys()) this.#skippedUntil.set(peer, retryAt);
   }
 
   /**
@@ -906,6 +920,7 @@ export class CatchUp {
       behind: this.#behind,
       gainedAt: this.#gainedAt,
       request: this.#request,
+      checkpointSources: this.#checkpointSources,
       ranges: this.#ranges,
       certifiedRun: this.#certifiedRun,
       blockRequests: this.#blockRequests.dump(),
@@ -932,6 +947,7 @@ export class CatchUp {
     this.#behind = fields.behind;
     this.#gainedAt = fields.gainedAt;
     this.#request = fields.request;
+    this.#checkpointSources = fields.checkpointSources;
     this.#ranges = fields.ranges;
     this.#certifiedRun = fields.certifiedRun;
     this.#blockRequests.load(fields.blockRequests);

@@ -281,6 +281,48 @@ t.test('PBFT-CU-5: false chunks keep no transfer alive', async (t) => {
   t.ok(solo.asked.has('fetch-checkpoint'), 'it asks for a newer checkpoint');
 });
 
+for (const n of [4, 7])
+  t.test(`PBFT-CU-5: a liar among ${n} cannot choose the checkpoint again and again`, async (t) => {
+    const solo = new Solo({ n, self: n - 1, parameters: small }).connect();
+    const [deleted, current] = snapshotsOf(solo, history(solo, 8)) as [Snapshot, Snapshot];
+    const ahead = solo.status({ height: asHeight(8), stable: asHeight(8), lowest: asHeight(9) });
+    let liar: number | undefined;
+    let isLiarAway = false;
+
+    // The liar offers a checkpoint that the others have deleted, so only they miss deadlines.
+    // The liar answers its first requests truly, and then stays away until the transfer is dropped.
+    const answer = (out: Out): Step[] => {
+      const replies: Step[] = [];
+      for (const { to } of sentKinds(out, 'fetch-checkpoint')) {
+        liar ??= Number(to);
+        replies.push(heard(Number(to), (to === liar ? deleted : current).proof()));
+      }
+
+      for (const { to, message } of sentKinds(out, 'fetch-state')) {
+        const { height, chunk } = message as { height: number; chunk: number };
+        if (height === current.content.height) replies.push(heard(Number(to), current.answer(chunk)));
+        else if (to === liar) {
+          replies.push({ type: 'disconnected', peer: asReplicaId(liar) }, heard(liar, deleted.answer(chunk)));
+          isLiarAway = true;
+        }
+      }
+      return replies;
+    };
+
+    for (const end = solo.now + 100 * T; solo.now < end && solo.core.explain().height === 0; solo.now += T / 10) {
+      let steps: Step[] = [];
+      if (isLiarAway && solo.core.explain().catchUp?.what !== 'state') {
+        steps.push({ type: 'connected', peer: asReplicaId(liar!), secret: new Uint8Array(32) });
+        isLiarAway = false;
+      }
+
+      for (const peer of solo.others) if (!isLiarAway || peer !== liar) steps.push(heard(peer, ahead));
+      while (steps.length > 0) steps = answer(solo.all(...steps));
+    }
+
+    t.equal(solo.core.explain().height, 8);
+  });
+
 t.test('PBFT-CU-3: after a long silence of all peers, each of them is still asked', async (t) => {
   for (const lowest of [1, 9].map(asHeight)) {
     const solo = new Solo({ n: 4, self: 3, parameters: small }).connect();
